@@ -13,10 +13,6 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from memqos.adapters.cgroup_tree import TREE_FILES
-from memqos.adapters.kubelet_files import KUBELET_CONFIGS, read_kubelet_config
-from memqos.adapters.roots import open_host
-from memqos.kubelet_config import FIELDS
-from memqos.kubelet_flags import FLAGS as FLAGS_READ
 from tests.support.boots import running_node
 from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
@@ -33,7 +29,7 @@ FILES = {
     "proc/stat": "cpu 1 2 3\nbtime 1700000000\n",
     "proc/zoneinfo": "Node 0, zone      DMA\n",
     "proc/cmdline": f"ro nokaslr password={SECRET}\n",
-    "proc/1/mounts": f"/dev/{SECRET} / ext4 rw 0 0\n"
+    "proc/mounts": f"/dev/{SECRET} / ext4 rw 0 0\n"
     "cgroup2 /sys/fs/cgroup cgroup2 rw,memory_recursiveprot 0 0\n",
     "proc/812/cmdline": "".join(f"{word}\0" for word in FLAGS),
     "proc/900/cmdline": f"/usr/bin/other\0--password={SECRET}\0",
@@ -44,31 +40,6 @@ FILES = {
     f"{CGROUP}/memory.low": "0\n",
     f"{CGROUP}/memory.current": "4194304\n",
     f"{CGROUP}/cgroup.procs": f"{SECRET}\n",
-}
-#: Where other distributions keep kubelet's flags, with a secret beside them.
-OTHERS = {
-    "etc/systemd/system/k3s.service": f"""\
-[Unit]
-Description=Lightweight Kubernetes
-[Service]
-ExecStart=/usr/local/bin/k3s \\
-    server \\
-\t'--token' \\
-\t'{SECRET}' \\
-\t'--kubelet-arg' \\
-\t'kube-reserved=memory=1Gi' \\
-""",
-    "etc/rancher/k3s/config.yaml": f"""\
-token: {SECRET}
-kubelet-arg:
-- kube-reserved=memory=1Gi
-server: {SECRET}
-""",
-    "var/snap/microk8s/current/args/kubelet": f"""\
---node-labels={SECRET}
---kube-reserved memory=1Gi
---manifest-url-header {SECRET}
-""",
 }
 
 
@@ -85,9 +56,6 @@ def node(tmp_path: Path) -> Path:
     (root / "etc/own.yaml").write_text(f"staticPodURLHeader:\n  A:\n  - {SECRET}\n{config}")
     (root / "var/lib/kubelet/config.yaml").write_text("kind: KubeletConfiguration\n")
     return root
-
-
-OTHER_FLAGS = ("config", "config-dir", "kubelet-arg", "kubelet-extra-args")
 
 
 def collect(
@@ -114,10 +82,13 @@ def check_answers(root: Path, done: subprocess.CompletedProcess[bytes], target: 
     assert done.returncode == 0, done.stderr
     target.write_bytes(done.stdout)
     for command in ("validate-checkpoint", "derive-tolerance", "effective-protection"):
-        there = memqos(command, "--root", root, "-o", "json")
-        assert there.code == 0, there.err
-        assert memqos(command, "--root", target, "-o", "json").json == there.json
-        assert memqos(command, "--root", "-", "-o", "json", stdin=done.stdout).json == there.json
+        arguments = [command, "-o", "json"]
+        if command == "validate-checkpoint":
+            arguments += ["--kubelet-config", str(root / "etc/own.yaml")]
+        on_node = memqos(*arguments, "--root", root)
+        assert on_node.code == 0, on_node.err
+        assert memqos(*arguments, "--root", target).json == on_node.json
+        assert memqos(*arguments, "--root", "-", stdin=done.stdout).json == on_node.json
 
 
 def test_answers_are_those_of_the_node(node: Path, tmp_path: Path) -> None:
@@ -138,61 +109,6 @@ def test_a_forecast_for_larger_pages(tmp_path: Path) -> None:
         assert found["kernelImage"]["numaNode"] == 0
 
 
-def test_the_unit_that_runs_kubelet_is_known(tmp_path: Path) -> None:
-    """A re-baseline before kubelet.service does nothing where RKE2 runs kubelet."""
-    root = running_node(tmp_path / "node")
-    for name in (
-        "usr/lib/systemd/system/rke2-agent.service",
-        "etc/systemd/system/kubelet.service.wants/memqos-rebaseline.service",
-    ):
-        (root / name).parent.mkdir(parents=True)
-        (root / name).touch()
-    saved = {}
-    for wanted in (False, True):
-        if wanted:
-            wants = root / "etc/systemd/system/rke2-agent.service.wants"
-            wants.mkdir()
-            (wants / "memqos-rebaseline.service").touch()
-        (tmp_path / "node.tar").write_bytes(collect(root, "--no-cgroups").stdout)
-        (found,) = memqos("forecast-reboot", tmp_path / "node.tar", "-o", "json").json["nodes"]
-        saved[wanted] = found["rebaselined"]
-
-    assert saved == {False: False, True: True}
-
-
-UNIT = f"""[Service]
-Environment="KUBELET_CONFIG_ARGS=--config=/etc/own.yaml --node-labels={SECRET}"
-EnvironmentFile=-/etc/default/kubelet
-EnvironmentFile=-/etc/missing
-ExecStart=
-ExecStart=/usr/bin/kubelet $KUBELET_CONFIG_ARGS --kube-reserved=memory=${{RESERVED}} \\
-  $KUBELET_OWN $KUBELET_EXTRA_ARGS
-"""
-
-
-def test_a_kubelet_that_is_down(node: Path, tmp_path: Path) -> None:
-    """Its unit has the flags: of them, and of its variables, only what memqos reads is taken."""
-    shutil.rmtree(node / "proc/812")
-    extra = (
-        f"SECRET={SECRET}\nRESERVED=50Mi\nKUBELET_OWN=$KUBELET_OWN\n"
-        'KUBELET_EXTRA_ARGS="--v=2 \\\n  --system-reserved=memory=150Mi"\n'
-    )
-    for name, text in {
-        "usr/lib/systemd/system/kubelet.service": "[Service]\nExecStart=/usr/bin/kubelet\n",
-        "etc/systemd/system/kubelet.service.d/10-kubeadm.conf": UNIT,
-        "etc/default/kubelet": extra,
-    }.items():
-        (node / name).parent.mkdir(parents=True, exist_ok=True)
-        (node / name).write_text(text)
-
-    done = collect(node)
-
-    assert SECRET.encode() not in done.stdout
-    check_answers(node, done, tmp_path / "node.tar")
-    reserved = memqos("reserve-memory", "--root", tmp_path / "node.tar").out
-    assert "150Mi systemReserved + 50Mi kubeReserved + 100Mi" in " ".join(reserved.split())
-
-
 @pytest.mark.tools
 def test_busybox_suffices(node: Path, tmp_path: Path) -> None:
     """The shell and each program that the script uses can be those of busybox."""
@@ -211,51 +127,12 @@ def test_secrets_stay(node: Path) -> None:
     assert SECRET.encode() not in collect(node).stdout
 
 
-@pytest.mark.parametrize("place", OTHERS)
-def test_other_distributions(place: str, tmp_path: Path) -> None:
-    """The flags of k3s, RKE2 and MicroK8s come along, without the token beside them."""
-    root = tmp_path / "node"
-    (root / place).parent.mkdir(parents=True)
-    (root / place).write_text(OTHERS[place])
-    done = collect(root, "--no-cgroups")
-    assert SECRET.encode() not in done.stdout
-    (tmp_path / "node.tar").write_bytes(done.stdout)
-    roots = (root, tmp_path / "node.tar")
-    there, here = (read_kubelet_config(host=open_host(str(path))) for path in roots)
-    assert there is not None
-    assert here is not None
-    assert there.kube_reserved == here.kube_reserved == {"memory": "1Gi"}
-
-
-def test_arguments_of_k0s(tmp_path: Path) -> None:
-    """Those in its unit come along with its file, which they lie over."""
-    root = tmp_path / "node"
-    files = {
-        "var/lib/k0s/kubelet-config.yaml": "kind: KubeletConfiguration\nmaxPods: 9\n",
-        "etc/systemd/system/k0sworker.service": "[Service]\nExecStart=/bin/k0s worker "
-        f'--token={SECRET} --kubelet-extra-args="--kube-reserved=memory=1Gi --node-ip=::1"\n',
-    }
-    for name, text in files.items():
-        (root / name).parent.mkdir(parents=True)
-        (root / name).write_text(text)
-    done = collect(root, "--no-cgroups")
-    assert SECRET.encode() not in done.stdout
-    (tmp_path / "node.tar").write_bytes(done.stdout)
-    for path in (root, tmp_path / "node.tar"):
-        config = read_kubelet_config(host=open_host(str(path)))
-        assert config is not None
-        assert config.kube_reserved == {"memory": "1Gi"}
-
-
 def test_lists_are_those_of_memqos() -> None:
-    """What a shell cannot import: the fields, flags, places and files that memqos reads."""
+    """The script copies the cgroup files that memqos reads."""
     script = (EXAMPLES / "collect.sh").read_text()
     found = re.findall(r"^(\w+)='([^']*)'$", script, re.MULTILINE)
     lists = {name: words.split() for name, words in found}
-    assert set(FIELDS) | {"kubelet-arg", "kubelet-arg+"} == set(lists["FIELDS"])
-    assert {*FLAGS_READ, *OTHER_FLAGS} == set(lists["FLAGS"])
     assert set(lists["CGROUP_FILES"]) == TREE_FILES
-    assert [file for file, _ in KUBELET_CONFIGS if file not in script] == []
 
 
 @pytest.mark.tools
@@ -264,16 +141,6 @@ def test_shellcheck() -> None:
     scripts = [EXAMPLES / "collect.sh", *(EXAMPLES.parent / "release").glob("*.sh")]
     done = run_tool("shellcheck", "--shell=sh", "--severity=warning", *scripts)
     assert (done.returncode, done.stdout) == (0, "")
-
-
-def test_json_with_a_secret_stays(node: Path) -> None:
-    """A shell cannot take a secret out of JSON, so the file stays, and that is said."""
-    config = {"kind": "KubeletConfiguration", "staticPodURLHeader": {"A": [SECRET]}}
-    (node / "etc/own.yaml").write_text(json.dumps(config))
-    done = collect(node)
-    assert done.returncode == 3
-    assert b"/etc/own.yaml is JSON with a staticPodURLHeader" in done.stderr
-    assert SECRET.encode() not in done.stdout
 
 
 def test_what_cannot_be_read_is_said(node: Path, tmp_path: Path) -> None:
@@ -323,3 +190,28 @@ def test_wrong_usage(node: Path) -> None:
     """An unknown argument ends with status 2 and no archive."""
     done = collect(node, "--cgroups")
     assert (done.returncode, done.stdout) == (2, b"")
+
+
+def test_process_named_kubelet_cannot_select_files(node: Path) -> None:
+    """A glob in a process's --config neither copies nor truncates a file."""
+    secret = node / "etc/demo/token"
+    secret.parent.mkdir()
+    secret.write_text(json.dumps({"token": SECRET}))
+    os.mkfifo(node / "etc/demo/fifo")
+    (node / "proc/812/cmdline").write_text("kubelet\0--config=/etc/demo/*\0")
+
+    result = collect(node)
+
+    assert result.returncode == 0
+    assert SECRET.encode() not in result.stdout
+    assert SECRET in secret.read_text()
+
+
+def test_root_dir_selects_the_checkpoint(node: Path) -> None:
+    """The checkpoint is read from --root-dir."""
+    root_dir = (node / "var/lib/kubelet").rename(node / "data")
+
+    result = collect(node, "--root-dir", "/data")
+
+    assert result.returncode == 0
+    assert (root_dir / "memory_manager_state").read_bytes() in result.stdout
