@@ -20,7 +20,14 @@ from memqos.kubelet_config import KubeletConfig, parse_kubelet_config
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import parse_pod
 from memqos.memory_manager import Start, Verdict, rebaseline, validate_start
-from memqos.memory_qos import Driver, FindingCode, Plan, audit, effective_protection, plan
+from memqos.memory_qos import (
+    Driver,
+    FindingCode,
+    Plan,
+    audit_cgroups,
+    effective_protection,
+    plan_cgroups,
+)
 from memqos.oom import parse_config, select_victim
 from memqos.oom.expression import Checked, check
 from memqos.pods import Pod
@@ -144,10 +151,10 @@ def applied(made: Plan, pods: list[Pod]) -> CgroupTree:
 def test_what_was_planned_audits_clean(chance: Random) -> None:
     """An audit of what kubelet wrote finds no value that differs or is missing."""
     config, node, pods, driver = make_plan(chance)
-    made = plan(config, node, pods, driver=driver)
+    made = plan_cgroups(config, node, pods, driver=driver)
     if not made.kubelet_starts:
         return
-    found = audit(applied(made, pods), config, node, pods, release=37)
+    found = audit_cgroups(applied(made, pods), config, node, pods, release=37)
     wrong = {FindingCode.VALUE_DIFFERS, FindingCode.VALUE_MISSING, FindingCode.CGROUP_MISSING}
     assert [item for item in found.findings if item.code in wrong] == []
 
@@ -159,7 +166,7 @@ def test_the_order_of_pods_plans_nothing_else(chance: Random) -> None:
     config, node, pods, driver = make_plan(chance)
 
     def files(listed: list[Pod]) -> Mapping[str, Mapping[str, str]]:
-        made = plan(config, node, listed, driver=driver)
+        made = plan_cgroups(config, node, listed, driver=driver)
         return {f"{cgroup.role} {cgroup.path}": cgroup.files for cgroup in made.cgroups}
 
     assert files(pods) == files(chance.sample(pods, len(pods)))

@@ -17,7 +17,7 @@ from memqos.adapters.host import Host
 from memqos.adapters.kubelet_files import read_kubelet_config
 from memqos.cgroup import CgroupTree
 from memqos.known_fields import Validation
-from memqos.memory_qos import Severity, audit
+from memqos.memory_qos import Severity, audit_cgroups
 from memqos_cli.cgroup_options import PartOptions, part_options, recursiveprot_option
 from memqos_cli.exit_codes import NO, YES
 from memqos_cli.ignores import Judged, judged_option
@@ -109,7 +109,7 @@ def command(
     own = None if cgroup_root else read_facts(host)
     node_host = None if cgroup_root else host
     kubelet = read_kubelet_config(kubelet_config, validate=validate, host=node_host)
-    found = audit(
+    found = audit_cgroups(
         tree,
         kubelet,
         node.choose(own=own, name=names.node),

@@ -13,7 +13,7 @@ from memqos.adapters.sources import Sources
 from memqos.known_fields import Validation
 from memqos.kubelet_config import KubeletConfig
 from memqos.manifests import ManifestReader, replicate
-from memqos.memory_qos import PLAN_CODES, Driver, Severity, compare_plans, plan
+from memqos.memory_qos import PLAN_CODES, Driver, Severity, compare_plans, plan_cgroups
 from memqos_cli.exit_codes import NO, YES
 from memqos_cli.ignores import Judged, judged_option
 from memqos_cli.node_options import GivenNode, node_options
@@ -121,10 +121,10 @@ def command(
     kubelet = read_kubelet_config(kubelet_config, validate=validate) or _DEFAULTS
     coming = None if diff is None else read_kubelet_config([diff], validate=validate)
     coming = coming or kubelet
-    found = plan(kubelet, facts, pods, driver=driver)
+    found = plan_cgroups(kubelet, facts, pods, driver=driver)
     if diff is not None or diff_version is not None:
         found = compare_plans(
-            found, plan(coming, facts, pods, release=diff_version, driver=driver)
+            found, plan_cgroups(coming, facts, pods, release=diff_version, driver=driver)
         )
     notes = {name: workload.pod.ignore for name, workload in workloads.items()}
     judged = Judged.read(baseline, no_ignores=no_ignores, annotations=notes)

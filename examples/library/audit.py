@@ -10,7 +10,7 @@ from memqos.adapters import read_cgroups
 
 
 tree = read_cgroups(sys.argv[1] if sys.argv[1:] else "/")
-audit = memory_qos.audit(tree)
+audit = memory_qos.audit_cgroups(tree)
 for finding in audit.findings:
     print(finding.severity, finding.code, finding.path, finding.message)
 for path, protected in audit.protected.items():

@@ -14,7 +14,7 @@ from memqos.manifests import NodeFacts, parse_manifests
 configuration, pods = (Path(name).read_text() for name in sys.argv[1:])
 kubelet = parse_kubelet(configuration)
 manifests = parse_manifests(pods)
-plan = memory_qos.plan(kubelet, NodeFacts(capacity_bytes=64 << 30), manifests.pods)
+plan = memory_qos.plan_cgroups(kubelet, NodeFacts(capacity_bytes=64 << 30), manifests.pods)
 for cgroup in plan.cgroups:
     print(cgroup.path, dict(cgroup.files))
 for finding in plan.findings:

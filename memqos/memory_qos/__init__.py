@@ -4,10 +4,10 @@ The jobs, in the order in which people need them:
 
 | function | answers |
 | --- | --- |
-| `plan` | What will kubelet write for these pods, and what is wrong with that? |
+| `plan_cgroups` | What will kubelet write for these pods, and what is wrong with that? |
 | `compare_plans` | What changes with another configuration or release, and when? |
 | `compare_policies` | What does each reservation policy protect, and for whom? |
-| `audit` | Is a live tree what it should be? |
+| `audit_cgroups` | Is a live tree what it should be? |
 | `effective_protection` | What are memory.min and memory.low of each cgroup worth? |
 | `measure_events` | What happened in each cgroup between two readings? |
 | `event_findings` | Which of it is a problem? |
@@ -23,14 +23,14 @@ from memqos.exports import load_on_demand
 
 
 if TYPE_CHECKING:
-    from memqos.memory_qos.auditing import Audit, audit
+    from memqos.memory_qos.auditing import Audit, audit_cgroups
     from memqos.memory_qos.event_rules import event_findings
     from memqos.memory_qos.events import CgroupState, EventDelta, measure_events, pod_events
     from memqos.memory_qos.findings import PLAN_CODES, Finding, FindingCode, NextStep, Severity
     from memqos.memory_qos.names import CgroupNames, name_cgroups
     from memqos.memory_qos.paths import Driver
     from memqos.memory_qos.planned import Plan, PlanChange, PlannedCgroup, When
-    from memqos.memory_qos.planning import compare_plans, plan
+    from memqos.memory_qos.planning import compare_plans, plan_cgroups
     from memqos.memory_qos.policies import PolicyComparison, compare_policies
     from memqos.memory_qos.protection import Protected, effective_protection
 
@@ -52,14 +52,14 @@ __all__ = [
     "Protected",
     "Severity",
     "When",
-    "audit",
+    "audit_cgroups",
     "compare_plans",
     "compare_policies",
     "effective_protection",
     "event_findings",
     "measure_events",
     "name_cgroups",
-    "plan",
+    "plan_cgroups",
     "pod_events",
 ]
 
@@ -67,14 +67,14 @@ if not TYPE_CHECKING:  # or every name would pass
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
-            "auditing": "Audit audit",
+            "auditing": "Audit audit_cgroups",
             "planned": "Plan PlanChange PlannedCgroup When",
             "event_rules": "event_findings",
             "events": "CgroupState EventDelta measure_events pod_events",
             "findings": "PLAN_CODES Finding FindingCode NextStep Severity",
             "names": "CgroupNames name_cgroups",
             "paths": "Driver",
-            "planning": "compare_plans plan",
+            "planning": "compare_plans plan_cgroups",
             "policies": "PolicyComparison compare_policies",
             "protection": "Protected effective_protection",
         },

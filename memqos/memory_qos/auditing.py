@@ -74,7 +74,7 @@ def _uncompared(found: Audit, why: str) -> Audit:
     return evolve(found, notes=(f"{why}: values are not compared with a plan", *others))
 
 
-def audit(
+def audit_cgroups(
     tree: CgroupTree,
     kubelet: KubeletConfig | None = None,
     node: NodeFacts = UNKNOWN_NODE,
@@ -111,13 +111,13 @@ def audit(
         >>> from memqos.cgroup import CgroupFiles, CgroupTree
         >>> files = {"memory.min": "4096", "memory.max": "4096"}
         >>> tree = CgroupTree(cgroups=(CgroupFiles("/kubepods", 0, files),))
-        >>> [str(finding.code) for finding in audit(tree).findings]
+        >>> [str(finding.code) for finding in audit_cgroups(tree).findings]
         ['min-equals-max']
     """
     require_type(tree, CgroupTree, "tree")
     tree = tree.ordered()
     if kubelet is None and pods is not None and not rollback:
-        found = audit(tree, None, node, release=release, before=before, reread=reread)
+        found = audit_cgroups(tree, None, node, release=release, before=before, reread=reread)
         return _uncompared(found, "no kubelet configuration was found or given")
     kubelet = kubelet or (_GATE_OFF if rollback else KubeletConfig())
     require_type(kubelet, KubeletConfig, "kubelet")
@@ -131,7 +131,9 @@ def audit(
             identity.uid for identity in identify(cgroup.path for cgroup in tree.cgroups).values()
         )
     ):
-        found = audit(tree, kubelet, node, release=release, before=before, rollback=rollback)
+        found = audit_cgroups(
+            tree, kubelet, node, release=release, before=before, rollback=rollback
+        )
         return _uncompared(found, "the list has no pods, and the tree has some")
     found = _audit(tree, config, node, pods, before, rollback=rollback)
     doubtful = _ineffective(found)

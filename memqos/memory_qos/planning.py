@@ -22,7 +22,7 @@ from memqos.pods import Pod
 UNKNOWN_NODE = NodeFacts()
 
 
-def plan(
+def plan_cgroups(
     kubelet: KubeletConfig,
     node: NodeFacts = UNKNOWN_NODE,
     pods: Iterable[Pod] = (),
@@ -49,7 +49,7 @@ def plan(
         >>> from memqos.kubelet_config import KubeletConfig
         >>> from memqos.manifests import NodeFacts
         >>> node = NodeFacts(capacity_bytes=8 << 30)
-        >>> plan(KubeletConfig(), node).cgroups[0].files["memory.max"]
+        >>> plan_cgroups(KubeletConfig(), node).cgroups[0].files["memory.max"]
         '8589934592'
     """
     require_type(kubelet, KubeletConfig, "kubelet")

@@ -15,7 +15,7 @@ from memqos.manifests import NodeFacts
 from memqos.memory_qos.config import DEFAULT_RELEASE, FIRST_RELEASE_WITH_POLICY
 from memqos.memory_qos.findings import Finding, FindingCode
 from memqos.memory_qos.planned import BESTEFFORT, BURSTABLE, KUBEPODS, Plan, PlannedCgroup
-from memqos.memory_qos.planning import plan
+from memqos.memory_qos.planning import plan_cgroups
 from memqos.memory_qos.protection import CgroupMemory, protect
 from memqos.memory_qos.refusals import Policy
 from memqos.pods import Pod, QOSClass
@@ -125,7 +125,7 @@ def compare_policies(
     pods = tuple(pod for pod in pods if pod.active)
     gates = {**kubelet.feature_gates, "MemoryQoS": True}
     plans = {
-        policy: plan(
+        policy: plan_cgroups(
             kubelet._replace(memory_reservation_policy=policy, feature_gates=gates),
             node,
             pods,

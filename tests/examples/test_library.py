@@ -144,9 +144,9 @@ CALLS: list[Callable[[], object]] = [
     lambda: evolve(START, config=TEXT),
     lambda: evolve(START, release=TEXT),
     lambda: kubelet.parse_kubelet(BYTES),
-    lambda: memory_qos.plan(TEXT),
-    lambda: memory_qos.audit(TEXT),
-    lambda: memory_qos.audit(CgroupTree(), TEXT),
+    lambda: memory_qos.plan_cgroups(TEXT),
+    lambda: memory_qos.audit_cgroups(TEXT),
+    lambda: memory_qos.audit_cgroups(CgroupTree(), TEXT),
     lambda: memory_qos.effective_protection(TEXT),
     lambda: oom.select_victim(TEXT, {}),
     lambda: oom.select_victim(oom.parse_config(), TEXT),
@@ -173,5 +173,5 @@ def test_copies_of_a_tree_are_compared(tmp_path: Path) -> None:
     deltas = memory_qos.measure_events(before, after)
 
     assert {delta.state for delta in deltas.values()} == {CgroupState.SAME}
-    codes = {finding.code for finding in memory_qos.audit(after, before=before).findings}
+    codes = {finding.code for finding in memory_qos.audit_cgroups(after, before=before).findings}
     assert FindingCode.THROTTLED in codes

@@ -19,7 +19,7 @@ from memqos.memory_manager.checkpoint import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.encoding import machine_state_document
 from memqos.memory_manager.settings import Settings, check_reserved_memory
 from memqos.memory_manager.validation import decide
-from memqos.memory_qos import Driver, plan
+from memqos.memory_qos import Driver, plan_cgroups
 from memqos.quantity import parse_quantity
 from tests.support.vectors import machine_of
 
@@ -161,7 +161,9 @@ def _cgroups(question: Question, minor: int) -> Answer:
     ]
     driver = Driver(document.get("cgroupDriver", "cgroupfs"))
     try:
-        planned = plan(parse_kubelet_config(document), node, pods, release=minor, driver=driver)
+        planned = plan_cgroups(
+            parse_kubelet_config(document), node, pods, release=minor, driver=driver
+        )
     except InputError:
         return {"refused": True}
     if not planned.kubelet_starts:

@@ -9,7 +9,7 @@ import pytest
 from memqos.kubelet_config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import parse_pod
-from memqos.memory_qos import Driver, plan
+from memqos.memory_qos import Driver, plan_cgroups
 from tests.support.judge import memqos_answer
 
 
@@ -45,7 +45,7 @@ def test_what_a_running_kubelet_wrote() -> None:
         system_reserved={"memory": "100Mi"},
     )
     capacity = int(node["tree"]["kubepods"]["memory.max"]) + (100 << 20)
-    found = plan(config, NodeFacts(capacity_bytes=capacity), pods, driver=Driver.CGROUPFS)
+    found = plan_cgroups(config, NodeFacts(capacity_bytes=capacity), pods, driver=Driver.CGROUPFS)
     ids = {
         f"container:Pod/default/{pod['metadata']['name']}/{status['name']}": status["containerID"]
         for pod in node["pods"]

@@ -10,7 +10,7 @@ from memqos.cgroup import CgroupFiles, CgroupTree
 from memqos.errors import InputError
 from memqos.kubelet_config import KubeletConfig
 from memqos.manifests import NodeFacts
-from memqos.memory_qos import Audit, FindingCode, audit
+from memqos.memory_qos import Audit, FindingCode, audit_cgroups
 from memqos.pods import Container, ContainerRole, Pod, Resources
 from memqos.quantity import NANO
 
@@ -54,7 +54,7 @@ def pod(uid: str, request: int, runtime_class: str | None = None) -> Pod:
 def test_two_containers_fill_a_pod() -> None:
     """What counts is the children's sum, even where no cgroup has min equal to max."""
     inner = "/kubepods/podg"
-    found = audit(
+    found = audit_cgroups(
         tree(
             {
                 "/kubepods": {"min": 300},
@@ -79,7 +79,9 @@ def test_cruns_inner_cgroup_relies_on_the_mount_option(
     held = {"current": MIB, "min": MIB}
     inner = f"/kubepods/podg/crio-{ID}"
     paths = {"/kubepods": held, "/kubepods/podg": held, inner: held}
-    found = audit(tree({**paths, f"{inner}/container": {"current": usage}}, recursive=recursive))
+    found = audit_cgroups(
+        tree({**paths, f"{inner}/container": {"current": usage}}, recursive=recursive)
+    )
 
     assert [severity for code, severity, _ in told(found)] == expected
 
@@ -88,14 +90,14 @@ def test_cruns_inner_cgroup_relies_on_the_mount_option(
 def test_memory_low_is_no_floor_under_mglru(mglru: bool | None, expected: int) -> None:
     """It is said where memory.low protects anything at all."""
     for file, times in (("low", expected), ("min", 0)):
-        found = audit(tree({"/k": {"current": MIB, file: MIB}}, mglru=mglru))
+        found = audit_cgroups(tree({"/k": {"current": MIB, file: MIB}}, mglru=mglru))
         assert [code for code, _, _ in told(found)] == ["low-not-floor"] * times
 
 
 def test_top_level_memory_min_beyond_the_machine() -> None:
     """What is promised as hard protection cannot be more than there is."""
     node = NodeFacts(capacity_bytes=400 * MIB)
-    found = audit(tree({"/a": {"min": 300 * MIB}, "/b": {"min": 200 * MIB}}), node=node)
+    found = audit_cgroups(tree({"/a": {"min": 300 * MIB}, "/b": {"min": 200 * MIB}}), node=node)
 
     assert told(found) == [("protection-exceeds-allocatable", "error", None)]
 
@@ -105,7 +107,7 @@ def test_kubepods_beyond_allocatable(own: int, expected: list[str]) -> None:
     """From what kubectl shows on a warning, from the absolute allocatable on an error."""
     # Of 1024 MiB 24 are reserved, and 100 are the eviction threshold.
     kubelet = KubeletConfig(system_reserved={"memory": "24Mi"})
-    found = audit(
+    found = audit_cgroups(
         tree({"/kubepods": {"min": own * MIB}}), kubelet, NodeFacts(capacity_bytes=1024 * MIB)
     )
 
@@ -119,7 +121,7 @@ def test_old_kernel_with_symptoms(key: str) -> None:
         tree({"/a": {"high": MIB, "events": f"{key} {count}", "events.local": f"{key} {count}"}})
         for count in (0, 1)
     )
-    found = audit(after, node=NodeFacts(kernel="5.4.0"), before=before)
+    found = audit_cgroups(after, node=NodeFacts(kernel="5.4.0"), before=before)
 
     expected = "error" if key == "high" else "warning"
     assert ("kernel-livelock", expected, None) in told(found)
@@ -164,7 +166,7 @@ def test_what_clears_it(
     )
     cgroups = {path: {"current": MIB} for path in places.values()}
     cgroups[places[role]][file] = MIB
-    found = audit(tree(cgroups), reserved, release=release, rollback=True)
+    found = audit_cgroups(tree(cgroups), reserved, release=release, rollback=True)
 
     (item,) = (item for item in found.findings if item.code.startswith("stale-"))
     assert item.next.explanation.removesuffix(" (not on old CRI-O)") == expected
@@ -195,7 +197,7 @@ def test_sandboxed_pods(runtime_class: str | None, present: bool, missing: int) 
     }
     if present:
         cgroups[f"{place}/{ID}"] = {"low": MIB, "min": 0}
-    found = audit(tree(cgroups), TIERED, pods=[pod("a", MIB, runtime_class)])
+    found = audit_cgroups(tree(cgroups), TIERED, pods=[pod("a", MIB, runtime_class)])
 
     codes = [str(item.code) for item in found.findings]
     assert codes.count("cgroup-missing") == missing
@@ -214,14 +216,14 @@ def test_containers_outside_their_pods() -> None:
     cgroups: dict[str, dict[str, int]] = {path: {} for path in (*paths, f"{inner}/{name}")}
 
     for pods in (None, [pod("a", 0)]):
-        findings = audit(tree(cgroups), KubeletConfig(), pods=pods).findings
+        findings = audit_cgroups(tree(cgroups), KubeletConfig(), pods=pods).findings
         (found,) = (item for item in findings if item.code is FindingCode.CGROUP_MISSING)
         assert found.path is None  # or it would be left out where one pod is asked for
         assert f"1 container, such as {paths[2]}" in found.message
         assert "SystemdCgroup = true" in found.next.explanation
 
     left = tree({f"/{name}:cri-containerd:{ID}": {"current": 0}})
-    assert audit(left).findings == ()
+    assert audit_cgroups(left).findings == ()
 
 
 def test_several_kubelets() -> None:
@@ -234,7 +236,7 @@ def test_several_kubelets() -> None:
         cgroups |= {f"{top}/besteffort": {}, f"{top}/burstable": {"low": size}}
         cgroups |= {f"{top}/burstable/pod{name}": {"low": size}}
         pods.append(evolve(pod(name, size), container_ids=()))
-    found = audit(tree(cgroups), TIERED, pods=pods)
+    found = audit_cgroups(tree(cgroups), TIERED, pods=pods)
 
     assert [item for item in found.findings if item.code.startswith("value-")] == []
     assert any("of which the tree has 2" in note for note in found.notes)
@@ -249,7 +251,7 @@ def test_a_pod_without_a_status() -> None:
 
     crashed = evolve(nameless, ended_ids=(("c", "0301" * 16),))
     for item, is_noted in ((nameless, True), (crashed, False), (pod("a", MIB), False)):
-        notes = audit(tree(cgroups), TIERED, pods=[item]).notes
+        notes = audit_cgroups(tree(cgroups), TIERED, pods=[item]).notes
         assert any("without container IDs" in note for note in notes) is is_noted
 
 
@@ -258,7 +260,7 @@ def test_a_node_of_unknown_capacity() -> None:
     files = tree({"/kubepods": {}, "/kubepods/burstable": {}, "/kubepods/burstable/poda": {}})
     for capacity, is_noted in ((None, True), (64 << 30, False)):
         node = NodeFacts(capacity_bytes=capacity)
-        notes = audit(files, TIERED, node, [pod("a", MIB)]).notes
+        notes = audit_cgroups(files, TIERED, node, [pod("a", MIB)]).notes
         assert any("memory.max of kubepods" in note for note in notes) is is_noted
 
 
@@ -270,14 +272,16 @@ def test_a_pod_that_does_not_run_yet() -> None:
     }
 
     for item, missing in ((waiting, 0), (pod("a", MIB), 2)):
-        codes = [finding.code for finding in audit(tree(cgroups), TIERED, pods=[item]).findings]
+        codes = [
+            finding.code for finding in audit_cgroups(tree(cgroups), TIERED, pods=[item]).findings
+        ]
         assert codes.count(FindingCode.CGROUP_MISSING) == missing
 
 
 def test_a_refused_configuration_is_not_compared_with() -> None:
     """Kubelet cannot run with it, so what is there comes from another."""
     refused = KubeletConfig(memory_throttling_factor=7.0)
-    found = audit(tree({"/kubepods": {"min": 0, "low": 0}}), refused, pods=[pod("a", MIB)])
+    found = audit_cgroups(tree({"/kubepods": {"min": 0, "low": 0}}), refused, pods=[pod("a", MIB)])
 
     assert told(found) == [("factor-range", "error", None)]
 
@@ -285,7 +289,7 @@ def test_a_refused_configuration_is_not_compared_with() -> None:
 def test_a_tree_without_kubelet() -> None:
     """A machine that is not a node has nothing that could be wrong: say so."""
     for path, expected in (("/kubepods.slice", False), ("/system.slice", True)):
-        notes = audit(tree({path: {}})).notes
+        notes = audit_cgroups(tree({path: {}})).notes
         assert any("there is no kubepods cgroup" in text for text in notes) is expected
 
 
@@ -293,13 +297,13 @@ def test_a_tree_without_kubelet() -> None:
 def test_kubepods_alone(path: str) -> None:
     """An audit that misses every pod in it finds no fault."""
     with pytest.raises(InputError, match="this is kubepods alone"):
-        audit(tree({path: {}}), KubeletConfig(), NodeFacts())
+        audit_cgroups(tree({path: {}}), KubeletConfig(), NodeFacts())
 
 
 def test_part_of_a_tree() -> None:
     """The real root has no memory.current; in a container there is more above than is seen."""
     for files, expected in (({}, False), ({"current": MIB}, True)):
-        notes = audit(tree({"/": files, "/kubepods": {}})).notes
+        notes = audit_cgroups(tree({"/": files, "/kubepods": {}})).notes
         assert any("part of a larger one" in text for text in notes) is expected
 
 
@@ -327,7 +331,7 @@ def test_protection_is_checked_again() -> None:
     void, fine = node_tree(8 * MIB, 8 * MIB, top=0), node_tree(8 * MIB, 8 * MIB)
     expected = [(FindingCode.INEFFECTIVE_ANCESTOR, "error", "/kubepods/poda")]
 
-    assert told(audit(void)) == expected
-    assert told(audit(void, reread=trees(void))) == expected
-    assert told(audit(void, reread=trees(fine))) == []
-    assert told(audit(fine, reread=trees())) == []  # and no second look where all is well
+    assert told(audit_cgroups(void)) == expected
+    assert told(audit_cgroups(void, reread=trees(void))) == expected
+    assert told(audit_cgroups(void, reread=trees(fine))) == []
+    assert told(audit_cgroups(fine, reread=trees())) == []  # and no second look where all is well

@@ -16,7 +16,7 @@ from memqos.memory_qos import (
     Plan,
     Severity,
     compare_plans,
-    plan,
+    plan_cgroups,
 )
 
 
@@ -36,7 +36,9 @@ def planned(settings: Mapping[str, Any], *pods: Any, release: int = 37, **node: 
     driver = node.pop("driver", None)
     facts = NodeFacts(**({"capacity_bytes": 16 << 30} | node))
     parsed = [parse_pod("Pod", {"name": "p"}, item["spec"], item["status"]) for item in pods]
-    return plan(parse_kubelet_config(settings), facts, parsed, release=release, driver=driver)
+    return plan_cgroups(
+        parse_kubelet_config(settings), facts, parsed, release=release, driver=driver
+    )
 
 
 def resources(request: str | None = None, limit: str | None = None) -> dict[str, Any]:
@@ -559,8 +561,8 @@ def test_the_release_is_the_nodes_own(version: str | None, release: int) -> None
     """Unless another is asked for; the newest that is released where the node does not say."""
     node = NodeFacts(kubelet_version=version)
 
-    assert plan(parse_kubelet_config({}), node).config.release == release
-    assert plan(parse_kubelet_config({}), node, release=34).config.release == 34
+    assert plan_cgroups(parse_kubelet_config({}), node).config.release == release
+    assert plan_cgroups(parse_kubelet_config({}), node, release=34).config.release == 34
 
 
 @pytest.mark.parametrize(("settings", "release"), [(ON, 33), ({}, 39), (OFF, 99)])
