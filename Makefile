@@ -14,7 +14,7 @@ PIP := $(BIN)/python -m pip --disable-pip-version-check -qq
 export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
 
 .DEFAULT_GOAL := help
-.PHONY: docs help demo test test-tools test-guest judge coverage fuzz mutants lint format bench
+.PHONY: docs help demo test test-tools test-guest conformance coverage fuzz mutants lint format bench
 .PHONY: zipapp binary release clean
 
 help: ## Show this list
@@ -32,17 +32,17 @@ test-tools: $(STAMP) ## Run the tests that need promtool and other programs of D
 test-guest: $(STAMP) ## Run the tests on real kernels under QEMU
 	$(BIN)/python -m pytest -m guest
 
-judge: $(STAMP) ## Compare memqos with the released kubelets; the first build takes an hour
-	$(BIN)/python judge/gates.py
-	$(BIN)/python judge/compare.py
+conformance: $(STAMP) ## Compare memqos with the released kubelets; the first build takes an hour
+	$(BIN)/python hack/generate_gate_table.py
+	$(BIN)/python tests/conformance/compare.py
 
 coverage: $(STAMP) ## Show which lines no test of `make test` runs
 	$(BIN)/python -m pytest -m "not tools and not guest" --cov $(PYTEST_ARGS)
 
 fuzz: $(STAMP) ## Feed parsers and commands with damaged input for SECONDS=60, from SEED=0
 	@$(PIP) install --only-binary atheris --group fuzz || echo "No wheel of atheris for this Python"
-	$(BIN)/python fuzz/run.py --seconds $(SECONDS) --seed $(SEED)
-	$(BIN)/python fuzz/run.py --deep --seconds $(SECONDS) --seed $(SEED)
+	$(BIN)/python tests/fuzz/run.py --seconds $(SECONDS) --seed $(SEED)
+	$(BIN)/python tests/fuzz/run.py --deep --seconds $(SECONDS) --seed $(SEED)
 
 mutants: $(STAMP) ## Change the code that decides, and show the changes that no test notices
 	@$(PIP) install --group mutants
@@ -67,20 +67,20 @@ docs: $(STAMP) ## Build the site and the man pages from docs/ into build/
 	@echo "Open build/docs/index.html, or read build/man"
 
 bench: $(STAMP) ## Compare what people wait for with the least that any program has to do
-	$(BIN)/python benchmarks/table.py
+	$(BIN)/python tests/benchmarks/table.py
 
 zipapp: $(BIN)/python ## Build dist/memqos.pyz, one file for any Python from 3.9 on
-	$(BIN)/python -m release.zipapp dist/memqos.pyz
+	$(BIN)/python -m hack.release.zipapp dist/memqos.pyz
 
 binary: $(STAMP) ## Build dist/memqos, one program that needs no Python; as root on a Debian
-	PYTHON=$(abspath $(BIN))/python release/binary.sh dist/memqos
+	PYTHON=$(abspath $(BIN))/python hack/release/binary.sh dist/memqos
 
 release: zipapp binary ## Build all files of a release into dist, as root on a Debian
 	rm -f dist/*.whl dist/*.tar.gz
 	$(BIN)/python -m hatchling build -d dist
-	$(BIN)/python -m release.image dist/memqos-image.tar
+	$(BIN)/python -m hack.release.image dist/memqos-image.tar
 	cp examples/collect.sh dist
-	$(BIN)/python -m release.sbom >dist/memqos.cdx.json
+	$(BIN)/python -m hack.release.sbom >dist/memqos.cdx.json
 	cd dist && sha256sum memqos* collect.sh >SHA256SUMS
 
 clean: ## Remove .venv, caches and build output

@@ -14,8 +14,8 @@ from typing import NamedTuple, TypeVar
 
 from attrs import evolve, frozen
 
+from memqos._util import parse_int
 from memqos.errors import InputError
-from memqos.integers import parse_int
 
 
 Value = TypeVar("Value")

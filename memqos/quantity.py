@@ -9,9 +9,8 @@ import re
 
 from attrs import frozen
 
-from memqos.enums import StrEnum
+from memqos._util import StrEnum, parse_int
 from memqos.errors import QuantityError
-from memqos.integers import parse_int
 
 
 MAX_INT64 = 2**63 - 1

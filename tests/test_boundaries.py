@@ -102,7 +102,9 @@ def library_children() -> set[str]:
 def test_every_module_has_a_layer() -> None:
     """A new module of memqos cannot be left out of the layers."""
     layered = {
-        name.strip("() ") for layer in contracts()["layers"]["layers"] for name in layer.split("|")
+        name.strip("() ")
+        for layer in contracts()["layers"]["layers"]
+        for name in layer.replace(":", "|").split("|")
     }
 
     assert library_children() - layered == set()

@@ -1,4 +1,4 @@
-"""release/image.py: an OCI image without a container engine."""
+"""hack/release/image.py: an OCI image without a container engine."""
 
 import gzip
 import hashlib
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from release.image import NAME, make_root, write_image
+from hack.release.image import NAME, make_root, write_image
 from tests.support.cgroups import make_cgroup_host
 from tests.support.debian import debian_packages
 from tests.support.examples import KUBERNETES, documents

@@ -1,7 +1,8 @@
 """What holds for every input, whatever it is.
 
-Two more are elsewhere: a recording replays to what the watch did (tests/adapters/test_watcher.py),
-and a snapshot answers like its host (tests/cli/test_snapshot.py).
+Two more are elsewhere: a recording replays to what the watch did
+(tests/adapters/oom/test_watcher.py),
+and a snapshot answers like its host (tests/cli/commands/test_snapshot.py).
 """
 
 import json
@@ -13,12 +14,12 @@ from attrs import evolve
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from judge.questions import random_cgroups, random_start
 from memqos.cel import EvaluationError
 from memqos.cgroup import CgroupFiles, CgroupTree
-from memqos.kubelet_config import KubeletConfig, parse_kubelet_config
+from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
 from memqos.manifests import NodeFacts
-from memqos.manifests.pod import parse_pod
+from memqos.manifests.pod import Pod
+from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_manager import Start, Verdict, rebaseline, validate_start
 from memqos.memory_qos import (
     Driver,
@@ -30,7 +31,7 @@ from memqos.memory_qos import (
 )
 from memqos.oom import parse_config, select_victim
 from memqos.oom.expression import Checked, check
-from memqos.pods import Pod
+from tests.conformance.questions import random_cgroups, random_start
 from tests.support.expressions import ENVIRONMENT, SCALARS, VALUES, Maker
 from tests.support.vectors import machine_of
 

@@ -1,6 +1,6 @@
 """The bill of materials of a release."""
 
-from release.sbom import bill, component
+from hack.release.sbom import bill, component
 
 
 def test_a_part_is_listed_once() -> None:

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from memqos.adapters.schemas import schema_kinds, schema_text
+from hack.release.zipapp import build, install
+from memqos.adapters.package_data import schema_kinds, schema_text
 from memqos_cli.main import cli
-from release.zipapp import build, install
 from tests.support.debian import debian_root
 from tests.support.program import memqos
 

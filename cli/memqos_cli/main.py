@@ -8,8 +8,7 @@ from typing import Any
 import click
 
 from memqos import __version__
-from memqos.integers import counted
-from memqos.spelling import did_you_mean
+from memqos._util import counted, did_you_mean
 
 
 #: By job: each command with what it answers. Its module has the same name.
@@ -122,7 +121,7 @@ class _LazyGroup(click.Group):
     def get_command(self, _ctx: click.Context, name: str) -> click.Command | None:
         if name not in COMMANDS:
             return None
-        command: Any = import_module(f"memqos_cli.{name.replace('-', '_')}").command
+        command: Any = import_module(f"memqos_cli.commands.{name.replace('-', '_')}").command
         return command if isinstance(command, click.Command) else None
 
     def format_commands(self, _ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -139,7 +138,7 @@ class _LazyGroup(click.Group):
         name, command, rest = super().resolve_command(ctx, args)
         if name is not None and command is not None:
             if name not in WITHOUT_SETTINGS:
-                from memqos_cli.settings import apply_settings
+                from memqos_cli.options.defaults import apply_settings
 
                 apply_settings(ctx, name, command, rest)
             if {"-h", "--help"}.intersection(rest):

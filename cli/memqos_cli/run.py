@@ -11,8 +11,8 @@ from typing import TextIO
 import click
 from click.exceptions import Exit
 
+from memqos._util import did_you_mean
 from memqos.errors import MemqosError
-from memqos.spelling import did_you_mean
 from memqos_cli.exit_codes import BROKEN_PIPE, INTERRUPTED, NO_ANSWER, USAGE, YES
 from memqos_cli.output.terminal import printable
 

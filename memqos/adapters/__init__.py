@@ -16,15 +16,15 @@ The first four take the root of a node: ``/``, a mounted host, or a snapshot.
 
 from typing import TYPE_CHECKING
 
-from memqos.exports import load_on_demand
+from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
-    from memqos.adapters.boot_record import read_boots
-    from memqos.adapters.cgroup_tree import read_cgroups
-    from memqos.adapters.kubelet_files import read_kubelet_config
-    from memqos.adapters.kubelet_node import read_start
-    from memqos.adapters.oom_files import read_oom_tree, read_recording
+    from memqos.adapters.node.boot_history import read_boots
+    from memqos.adapters.node.cgroups import read_cgroups
+    from memqos.adapters.node.checkpoint_reader import read_start
+    from memqos.adapters.node.kubelet_config import read_kubelet_config
+    from memqos.adapters.oom.reader import read_oom_tree, read_recording
 
 
 __all__ = [
@@ -40,10 +40,10 @@ if not TYPE_CHECKING:  # or every name would pass
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
-            "boot_record": "read_boots",
-            "cgroup_tree": "read_cgroups",
-            "kubelet_files": "read_kubelet_config",
-            "kubelet_node": "read_start",
-            "oom_files": "read_oom_tree read_recording",
+            "node.boot_history": "read_boots",
+            "node.cgroups": "read_cgroups",
+            "node.checkpoint_reader": "read_start",
+            "node.kubelet_config": "read_kubelet_config",
+            "oom.reader": "read_oom_tree read_recording",
         },
     )

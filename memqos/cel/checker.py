@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from attrs import field, frozen
 
+from memqos._util import nearest
 from memqos.cel.library import FUNCTIONS, Functions, has_patterns
 from memqos.cel.nodes import Call, Element, Ident, Items, Literal, Macro, Node, Select
 from memqos.cel.problems import SyntaxProblemError
@@ -24,7 +25,6 @@ from memqos.cel.types import (
 )
 from memqos.cel.unify import Bindings, most_general
 from memqos.cel.values import KINDS, TypeName
-from memqos.spelling import nearest
 
 
 MAX_DEPTH: Final = 100

@@ -1,4 +1,4 @@
-"""Reads a text by the tables of an LALR(1) grammar, which ``judge/grammar.py`` writes."""
+"""Reads a text by the tables of an LALR(1) grammar, which ``hack/grammar.py`` writes."""
 
 from __future__ import annotations
 

@@ -6,10 +6,10 @@ import re
 from contextlib import suppress
 from typing import Any
 
+from memqos._util import parse_int
 from memqos.cel.problems import SyntaxProblemError
 from memqos.cel.values import INT_MAX, INT_MIN, UINT_MAX, Uint
 from memqos.errors import InputError
-from memqos.integers import parse_int
 
 
 _ESCAPED = re.compile(

@@ -7,9 +7,9 @@ import re
 from contextlib import suppress
 from typing import NoReturn
 
+from memqos._util import parse_int
 from memqos.cel.problems import EvaluationError
 from memqos.cel.values import INT_MAX, INT_MIN, UINT_MAX, Uint
-from memqos.integers import parse_int
 
 
 # Go's underscores stand between digits, or behind 0x. A number can be read in one way only.

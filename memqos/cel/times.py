@@ -7,11 +7,11 @@ import re
 from decimal import Decimal
 from typing import NoReturn
 
+from memqos._util import parse_int
 from memqos.cel.numbers import fail, to_int
 from memqos.cel.values import INT_MAX, INT_MIN, Duration, Timestamp
-from memqos.duration import parse_duration
 from memqos.errors import InputError
-from memqos.integers import parse_int
+from memqos.formats.duration import parse_duration
 
 
 SECOND = 10**9

@@ -11,7 +11,7 @@ LimitRange, RuntimeClass and Node objects in the same stream are used; other kin
 
 from typing import TYPE_CHECKING
 
-from memqos.exports import load_on_demand
+from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:

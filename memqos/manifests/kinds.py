@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from memqos.spelling import nearest
+from memqos._util import nearest
 
 
 _CORE = ""

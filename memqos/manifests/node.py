@@ -7,9 +7,9 @@ from collections.abc import Mapping
 
 from attrs import frozen
 
-from memqos import fields
+from memqos._util import parse_int
 from memqos.errors import InputError
-from memqos.integers import parse_int
+from memqos.formats import fields
 
 
 @frozen(kw_only=True)

@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 from attrs import Factory, define, evolve
 
-from memqos import fields
-from memqos.documents import Document, read_documents
+from memqos._util import counted
 from memqos.errors import InputError
-from memqos.integers import counted
-from memqos.known_fields import Validation, has_type, knows_any, unknown_fields
+from memqos.formats import fields
+from memqos.formats.api_fields import Validation, has_type, knows_any, unknown_fields
+from memqos.formats.documents import Document, read_documents
 from memqos.manifests.admission import (
     NEWEST_RELEASE,
     LimitRangeItem,
@@ -23,7 +23,6 @@ from memqos.manifests.admission import (
     parse_limit_range,
     parse_overhead,
 )
-from memqos.manifests.described import described_objects
 from memqos.manifests.kinds import (
     GROUPS_WITH_TEMPLATES,
     brings_no_pods,
@@ -31,10 +30,11 @@ from memqos.manifests.kinds import (
     missing_kind,
     nearest_kind,
 )
+from memqos.manifests.kubectl_describe import described_objects
 from memqos.manifests.node import NodeFacts, parse_node
-from memqos.manifests.pod import namespace_of
+from memqos.manifests.pod import Pod, Resources
+from memqos.manifests.pod_spec import namespace_of
 from memqos.manifests.workload import Workload, owners_of_templates, parse_workload
-from memqos.pods import Pod, Resources
 
 
 #: of which nothing is known

@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from attrs import Factory, evolve, frozen
 
-from memqos import fields
-from memqos.documents import Document
 from memqos.errors import InputError
-from memqos.manifests.pod import parse_pod
-from memqos.pods import Pod
+from memqos.formats import fields
+from memqos.formats.documents import Document
+from memqos.manifests.pod import Pod
+from memqos.manifests.pod_spec import parse_pod
 
 
 #: kustomize sets it with ``buildMetadata: [originAnnotations]``

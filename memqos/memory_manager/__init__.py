@@ -24,25 +24,29 @@ What cannot be understood raises `memqos.errors.InputError`. Sizes are bytes.
 
 from typing import TYPE_CHECKING
 
-from memqos.exports import load_on_demand
+from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
-    from memqos.memory_manager.advice import Action, Advice, advise
-    from memqos.memory_manager.boot_record import Boot
-    from memqos.memory_manager.decision import StartDecision
-    from memqos.memory_manager.drift_report import DriftReport, report_drift
-    from memqos.memory_manager.forecast import Forecast, forecast_reboot
+    from memqos.memory_manager.fleet.report import DriftReport, report_drift
+    from memqos.memory_manager.fleet.results import NodeFailure, NodeResult, node_result, what_if
     from memqos.memory_manager.iomem import KernelImage, derive_tolerance
     from memqos.memory_manager.kubelet_log import LogAnswer, explain_log
-    from memqos.memory_manager.landing import Landing, Outcome
     from memqos.memory_manager.machine import Hugepages, Machine, NUMANode, parse_machine_info
-    from memqos.memory_manager.node_outcome import NodeFailure, NodeResult, node_result, what_if
-    from memqos.memory_manager.preparing import prepare_reboot
     from memqos.memory_manager.reasons import Verdict
-    from memqos.memory_manager.rebaselining import Rebaselined, rebaseline
-    from memqos.memory_manager.reserving import Reservation, reserve_memory
-    from memqos.memory_manager.start import Start, validate_start
+    from memqos.memory_manager.reboot.forecast import (
+        Forecast,
+        Landing,
+        Outcome,
+        forecast_reboot,
+        prepare_reboot,
+    )
+    from memqos.memory_manager.reboot.history import Boot
+    from memqos.memory_manager.remediation.advice import Action, Advice, advise
+    from memqos.memory_manager.remediation.rebaseline import Rebaselined, rebaseline
+    from memqos.memory_manager.remediation.reserved_memory import Reservation, reserve_memory
+    from memqos.memory_manager.result import StartDecision
+    from memqos.memory_manager.validate import Start, validate_start
 
 
 __all__ = [
@@ -83,20 +87,18 @@ if not TYPE_CHECKING:  # or every name would pass
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
-            "advice": "Action Advice advise",
-            "boot_record": "Boot",
-            "decision": "StartDecision",
-            "drift_report": "DriftReport report_drift",
-            "forecast": "Forecast forecast_reboot",
+            "fleet.report": "DriftReport report_drift",
+            "fleet.results": "NodeFailure NodeResult node_result what_if",
             "iomem": "KernelImage derive_tolerance",
             "kubelet_log": "LogAnswer explain_log",
-            "landing": "Landing Outcome",
             "machine": "Hugepages Machine NUMANode parse_machine_info",
-            "node_outcome": "NodeFailure NodeResult node_result what_if",
-            "preparing": "prepare_reboot",
             "reasons": "Verdict",
-            "rebaselining": "Rebaselined rebaseline",
-            "reserving": "Reservation reserve_memory",
-            "start": "Start validate_start",
+            "reboot.forecast": "Forecast forecast_reboot Landing Outcome prepare_reboot",
+            "reboot.history": "Boot",
+            "remediation.advice": "Action Advice advise",
+            "remediation.rebaseline": "Rebaselined rebaseline",
+            "remediation.reserved_memory": "Reservation reserve_memory",
+            "result": "StartDecision",
+            "validate": "Start validate_start",
         },
     )

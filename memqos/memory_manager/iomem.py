@@ -7,9 +7,8 @@ from typing import ClassVar, NamedTuple
 
 from attrs import frozen
 
-from memqos.enums import StrEnum
+from memqos._util import StrEnum, parse_int
 from memqos.errors import InputError, require_type
-from memqos.integers import parse_int
 
 
 # Kernel images are tens of MiB. A span above this comes from a stray entry: kubelet takes it,

@@ -13,15 +13,15 @@ from typing import NamedTuple
 
 from attrs import frozen
 
+from memqos._util import parse_int
 from memqos.errors import InputError, require_type
-from memqos.integers import parse_int
-from memqos.memory_manager.advice import Action, Advice, explain_large_drift
-from memqos.memory_manager.comparison import Difference
-from memqos.memory_manager.decision import NodeDrift, StartDecision
+from memqos.formats.terminal import uncoloured
+from memqos.memory_manager.drift import Difference
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.reasons import Reason, Refusal, Verdict
+from memqos.memory_manager.remediation.advice import Action, Advice, explain_large_drift
+from memqos.memory_manager.result import NodeDrift, StartDecision
 from memqos.memory_manager.state import MEMORY
-from memqos.pasted import uncoloured
 from memqos.quantity import mebibytes
 
 

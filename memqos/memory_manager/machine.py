@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from attrs import frozen
 
-from memqos import fields
+from memqos._util import parse_int
 from memqos.errors import InputError
-from memqos.integers import parse_int
+from memqos.formats import fields
 from memqos.memory_manager.state import MEMORY, UINT64, MachineState, MemoryTable, NUMANodeState
 from memqos.quantity import bytes_quantity
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from memqos.enums import StrEnum
+from memqos._util import StrEnum
 
 
 class Verdict(StrEnum):

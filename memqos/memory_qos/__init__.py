@@ -19,19 +19,19 @@ refuses is a value with its reasons.
 
 from typing import TYPE_CHECKING
 
-from memqos.exports import load_on_demand
+from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
-    from memqos.memory_qos.auditing import Audit, audit_cgroups
-    from memqos.memory_qos.event_rules import event_findings
-    from memqos.memory_qos.events import CgroupState, EventDelta, measure_events, pod_events
+    from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
+    from memqos.memory_qos.audit.event_checks import event_findings
+    from memqos.memory_qos.audit.events import CgroupState, EventDelta, measure_events, pod_events
     from memqos.memory_qos.findings import PLAN_CODES, Finding, FindingCode, NextStep, Severity
-    from memqos.memory_qos.names import CgroupNames, name_cgroups
+    from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
+    from memqos.memory_qos.model import Plan, PlanChange, PlannedCgroup, When
     from memqos.memory_qos.paths import Driver
-    from memqos.memory_qos.planned import Plan, PlanChange, PlannedCgroup, When
-    from memqos.memory_qos.planning import compare_plans, plan_cgroups
-    from memqos.memory_qos.policies import PolicyComparison, compare_policies
+    from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
+    from memqos.memory_qos.plan.policies import PolicyComparison, compare_policies
     from memqos.memory_qos.protection import Protected, effective_protection
 
 
@@ -67,15 +67,15 @@ if not TYPE_CHECKING:  # or every name would pass
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
-            "auditing": "Audit audit_cgroups",
-            "planned": "Plan PlanChange PlannedCgroup When",
-            "event_rules": "event_findings",
-            "events": "CgroupState EventDelta measure_events pod_events",
+            "audit.auditor": "Audit audit_cgroups",
+            "audit.event_checks": "event_findings",
+            "audit.events": "CgroupState EventDelta measure_events pod_events",
             "findings": "PLAN_CODES Finding FindingCode NextStep Severity",
-            "names": "CgroupNames name_cgroups",
+            "hierarchy": "CgroupNames name_cgroups",
+            "model": "Plan PlanChange PlannedCgroup When",
             "paths": "Driver",
-            "planning": "compare_plans plan_cgroups",
-            "policies": "PolicyComparison compare_policies",
+            "plan.planner": "compare_plans plan_cgroups",
+            "plan.policies": "PolicyComparison compare_policies",
             "protection": "Protected effective_protection",
         },
     )

@@ -8,8 +8,8 @@ from shlex import quote
 
 from attrs import field, frozen
 
+from memqos._util import StrEnum
 from memqos.cgroup import MOUNT
-from memqos.enums import StrEnum
 from memqos.quantity import bytes_quantity
 
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from memqos.enums import StrEnum
-from memqos.pods import QOSClass
+from memqos._util import StrEnum
+from memqos.manifests.pod import QOSClass
 
 
 class Driver(StrEnum):

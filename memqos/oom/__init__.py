@@ -21,7 +21,7 @@
 '/sys/fs/cgroup/kubepods/besteffort/pod1'
 
 What cannot be understood raises `memqos.errors.InputError`. Sizes are bytes; a tree maps a
-cgroup's path below the mount to the texts of its files. `memqos.adapters.oom_files` reads all of
+cgroup's path below the mount to the texts of its files. `memqos.adapters.oom.reader` reads all of
 it from a node.
 """
 
@@ -29,20 +29,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from memqos.exports import load_on_demand
+from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
-    from memqos.oom.action import ActionOutcome, ActionRecord, judge_action, parse_actions
+    from memqos.oom.action_log import ActionOutcome, ActionRecord, judge_action, parse_actions
     from memqos.oom.config import ConfigError, OOMConfig, parse_config
     from memqos.oom.expression import expression_names
     from memqos.oom.handler import Cycle, Outcome, run_cycle
-    from memqos.oom.kill_causes import KillExplanation, explain_kills
     from memqos.oom.killable import KillablePod, find_killable
     from memqos.oom.layout import LAYOUTS, OOMClass, detect_layout
     from memqos.oom.lint import lint_config
-    from memqos.oom.recording import Sample, Step, replay
-    from memqos.oom.replay_summary import ReplaySummary, summarize
+    from memqos.oom.postmortem.causes import KillExplanation, explain_kills
+    from memqos.oom.recording import ReplaySummary, Sample, Step, replay, summarize
     from memqos.oom.victim import Guards, Preference, Selection, select_victim
 
 
@@ -81,16 +80,15 @@ if not TYPE_CHECKING:  # or every name would pass
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
-            "action": "ActionOutcome ActionRecord judge_action parse_actions",
+            "action_log": "ActionOutcome ActionRecord judge_action parse_actions",
             "config": "ConfigError OOMConfig parse_config",
             "expression": "expression_names",
             "handler": "Cycle Outcome run_cycle",
-            "kill_causes": "KillExplanation explain_kills",
             "killable": "KillablePod find_killable",
             "layout": "LAYOUTS OOMClass detect_layout",
             "lint": "lint_config",
-            "recording": "Sample Step replay",
-            "replay_summary": "ReplaySummary summarize",
+            "postmortem.causes": "KillExplanation explain_kills",
+            "recording": "Sample Step replay ReplaySummary summarize",
             "victim": "Guards Preference Selection select_victim",
         },
     )

@@ -12,14 +12,13 @@ from typing import NamedTuple
 
 from attrs import evolve, frozen
 
-from memqos import fields
+from memqos._util import nearest, parse_int
 from memqos.cel import Problems
-from memqos.duration import parse_duration
 from memqos.errors import InputError
-from memqos.integers import parse_int
-from memqos.oom.config_documents import FIELDS, KIND, find_configs, lay_over, set_expressions
+from memqos.formats import fields
+from memqos.formats.duration import parse_duration
+from memqos.oom.config_loader import FIELDS, KIND, find_configs, lay_over, set_expressions
 from memqos.oom.expression import Checked, check_ranking, check_trigger
-from memqos.spelling import nearest
 
 
 DEFAULT_TRIGGER = """\

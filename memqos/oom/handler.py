@@ -7,12 +7,12 @@ from typing import Any
 
 from attrs import Factory, evolve, frozen
 
+from memqos._util import StrEnum
 from memqos.cel import EvaluationError
-from memqos.enums import StrEnum
 from memqos.oom.config import OOMConfig
 from memqos.oom.expression import Checked
 from memqos.oom.layout import Layout, Members, Tree, children, detect_layout, expand
-from memqos.oom.metrics import NEVER_NS, CollectError, Variables, is_blind, keep_figures
+from memqos.oom.variables import NEVER_NS, CollectError, Variables, is_blind, keep_figures
 from memqos.oom.victim import Candidate, Selection, choose, find_candidates, score_all
 
 

@@ -6,10 +6,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from memqos.errors import require_type
-from memqos.oom.config import OOMConfig
-from memqos.oom.layout import OOMClass
-from memqos.oom.victim import LARGE_BYTES, PARENTS, USUAL_BYTES, Candidate, score
-from memqos.pods import (
+from memqos.manifests.pod import (
     ContainerRole,
     Pod,
     QOSClass,
@@ -18,6 +15,9 @@ from memqos.pods import (
     qos_class,
     to_bytes,
 )
+from memqos.oom.config import OOMConfig
+from memqos.oom.layout import OOMClass
+from memqos.oom.victim import LARGE_BYTES, PARENTS, USUAL_BYTES, Candidate, score
 
 
 _CLASSES = {

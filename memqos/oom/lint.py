@@ -7,12 +7,12 @@ from itertools import chain, islice, product
 from math import inf
 from typing import NamedTuple
 
+from memqos._util import StrEnum
 from memqos.cel import EvaluationError
-from memqos.enums import StrEnum
 from memqos.oom.config import OOMConfig
 from memqos.oom.expression import Checked
 from memqos.oom.layout import OOMClass
-from memqos.oom.metrics import NEVER_NS, Variables
+from memqos.oom.variables import NEVER_NS, Variables
 from memqos.oom.victim import LARGE_BYTES, PARENTS, USUAL_BYTES, Candidate, score
 
 

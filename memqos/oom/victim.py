@@ -13,11 +13,10 @@ from typing import Any, Final, NamedTuple
 
 from attrs import Factory, evolve, frozen
 
+from memqos._util import StrEnum, parse_int
 from memqos.cel import EvaluationError
 from memqos.cgroup import MOUNT
-from memqos.enums import StrEnum
 from memqos.errors import InputError, require_type
-from memqos.integers import parse_int
 from memqos.oom.config import OOMConfig
 from memqos.oom.expression import Checked
 from memqos.oom.layout import (

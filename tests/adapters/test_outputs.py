@@ -8,12 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from memqos.adapters.action_log import ActionLog
-from memqos.adapters.files import write_atomically
-from memqos.adapters.recorder import Recorder
-from memqos.adapters.snapshot import Snapshot, save_snapshot
+from memqos.adapters.fs.files import write_atomically
+from memqos.adapters.node.snapshot import Snapshot, save_snapshot
+from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos.errors import MachineError
-from memqos.oom.action import ActionRecord
+from memqos.oom.action_log import ActionRecord
 from memqos.oom.recording import Sample
 
 
@@ -128,7 +127,7 @@ def test_a_directory_that_is_replaced(tmp_path: Path, monkeypatch: pytest.Monkey
 
 
 def test_nothing_else_writes_files() -> None:
-    """Each of these has its reason; what is new goes through `memqos.adapters.files`."""
+    """Each of these has its reason; what is new goes through `memqos.adapters.fs.files`."""
     root = Path(__file__).parents[2]
     writes = re.compile(
         r'O_CREAT|O_WRONLY|open\(.*, "[wax]b?\+?"|\.write_text\(|file\.write_bytes\('
@@ -142,10 +141,10 @@ def test_nothing_else_writes_files() -> None:
     assert found == {
         "files.py",
         "recorder.py",  # appends to what `open_own` opens
-        "state_file.py",  # keeps owner, mode and attributes of the checkpoint
+        "checkpoint_writer.py",  # keeps owner, mode and attributes of the checkpoint
         "snapshot.py",  # fills a directory that only memqos can write to
         "kill.py",  # a file of the kernel
-        "self_protection.py",  # the same
+        "process.py",  # the same
         "run.py",  # /dev/null in place of a closed output
         "kubectl.py",  # a temporary folder of its own
     }

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from memqos_cli import validate_checkpoint
+from memqos_cli.commands import validate_checkpoint
 from tests.support.boots import boots
 from tests.support.program import PROGRAM, memqos, run_program
 

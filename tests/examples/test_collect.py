@@ -12,7 +12,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from memqos.adapters.cgroup_tree import TREE_FILES
+from memqos.adapters.node.cgroups import TREE_FILES
 from tests.support.boots import running_node
 from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
@@ -138,7 +138,7 @@ def test_lists_are_those_of_memqos() -> None:
 @pytest.mark.tools
 def test_shellcheck() -> None:
     """The scripts keep to POSIX, and shellcheck finds no fault."""
-    scripts = [EXAMPLES / "collect.sh", *(EXAMPLES.parent / "release").glob("*.sh")]
+    scripts = [EXAMPLES / "collect.sh", *(EXAMPLES.parent / "hack" / "release").glob("*.sh")]
     done = run_tool("shellcheck", "--shell=sh", "--severity=warning", *scripts)
     assert (done.returncode, done.stdout) == (0, "")
 

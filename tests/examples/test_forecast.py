@@ -21,7 +21,7 @@ PAGES = 64 * 1024  # what no forecast knows
 @pytest.fixture(scope="module")
 def script() -> dict[str, Any]:
     """Load the script that makes the table."""
-    return runpy.run_path(str(ROOT / "benchmarks" / "forecast_boots.py"))
+    return runpy.run_path(str(ROOT / "tests" / "benchmarks" / "forecast_boots.py"))
 
 
 def test_the_table_is_what_the_script_prints(
@@ -82,7 +82,9 @@ def test_the_released_kubelets_stay_down_where_it_was_forecast(
     script: dict[str, Any], release: str
 ) -> None:
     """judge/ asked them about the captured reboots whose files are kept."""
-    lines = (ROOT / f"tests/data/judge/{release}.jsonl").read_text(encoding="utf-8").splitlines()
+    lines = (
+        (ROOT / f"tests/data/conformance/{release}.jsonl").read_text(encoding="utf-8").splitlines()
+    )
     cases = [json.loads(line) for line in lines if line.startswith('{"name": "boots/')]
     records = {boot.boot_id: boots for _, boots in script["machines"]() for boot in boots}
     reboots = [pair for config in configs() for pair in pairwise(captured(config))]

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from memqos_cli.output.oom_metrics import Counters
+from memqos_cli.output.oom.watch import Counters
 from tests.support.cgroups import POD as POD_UID
 from tests.support.cgroups import make_cgroup_host
 from tests.support.examples import EXAMPLES, KUBERNETES, commands, documents

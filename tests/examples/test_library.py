@@ -11,9 +11,10 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from memqos import adapters, kubelet, memory_manager, memory_qos, oom
+from memqos import adapters, memory_manager, memory_qos, oom
 from memqos.adapters import read_cgroups
 from memqos.cgroup import CgroupTree
+from memqos.kubelet import loader as kubelet
 from memqos.memory_manager import Machine, Start
 from memqos.memory_qos import CgroupState, FindingCode
 from tests.support.cgroups import capture

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from memqos_cli.output.oom_metrics import Counters
+from memqos_cli.output.oom.watch import Counters
 from tests.support.examples import KUBERNETES, documents
 from tests.support.tools import run_tool
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.adapters.boot_record import OTHER_UNITS
+from memqos.adapters.node.boot_history import OTHER_UNITS
 from tests.support.examples import SYSTEMD, check_command, commands
 from tests.support.tools import run_tool, tool
 

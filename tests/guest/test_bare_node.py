@@ -23,7 +23,7 @@ def build_binary(folder: Path) -> dict[str, bytes]:
     """Return the program of `make binary`, or nothing where it cannot be built."""
     if os.geteuid() != 0:
         return {}
-    command = [ROOT / "release" / "binary.sh", folder / "memqos"]
+    command = [ROOT / "hack" / "release" / "binary.sh", folder / "memqos"]
     done = subprocess.run(command, check=False, env={**os.environ, "PYTHON": sys.executable})
     assert done.returncode in (0, APT_FAILED)
     return {path.name: path.read_bytes() for path in folder.iterdir()}

@@ -1,6 +1,7 @@
 """Released kubelets on a real kernel, and what memqos says of them beforehand.
 
-The guest runs kubelet standalone, with containerd and static pods of each QoS class. `make judge`
+The guest runs kubelet standalone, with containerd and static pods of each QoS class.
+`make conformance`
 builds the newest, and conda-forge has older ones; without either, its tests are skipped. 1.31 is
 the last that compares each NUMA node by itself.
 """
@@ -12,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from judge.build import kubelet_program
+from tests.conformance.build import kubelet_program
 from tests.support.guest import Guest
 from tests.support.tools import conda_program
 
@@ -32,7 +33,7 @@ def kubelet(request: pytest.FixtureRequest) -> bytes:
         return conda_program("kubelet", f"kubernetes-node={request.param}").read_bytes()
     program = kubelet_program()
     if not program.exists():
-        pytest.skip(f"no kubelet in {program}: make judge builds it")
+        pytest.skip(f"no kubelet in {program}: make conformance builds it")
     return program.read_bytes()
 
 

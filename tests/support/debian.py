@@ -1,4 +1,4 @@
-"""Programs of other Debian releases, unpacked by release/debian.sh."""
+"""Programs of other Debian releases, unpacked by hack/release/debian.sh."""
 
 import shutil
 import subprocess
@@ -10,7 +10,7 @@ import pytest
 
 
 ROOT = Path(__file__).parents[2]
-#: Exit status of release/debian.sh where the packages cannot be had.
+#: Exit status of hack/release/debian.sh where the packages cannot be had.
 APT_FAILED = 100
 
 
@@ -33,7 +33,9 @@ def debian_root(suite: str, *packages: str) -> Path:
     if not target.exists():
         new = target.with_suffix(".new")
         with debian_packages():
-            subprocess.run([ROOT / "release" / "debian.sh", suite, new, *packages], check=True)
+            subprocess.run(
+                [ROOT / "hack" / "release" / "debian.sh", suite, new, *packages], check=True
+            )
         new.rename(target)
         shutil.rmtree(f"{new}.debs")
     return target

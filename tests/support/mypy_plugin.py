@@ -1,4 +1,4 @@
-"""Lets mypy refuse ``int(text)`` in what users run: `memqos.integers.parse_int` bounds it."""
+"""Lets mypy refuse ``int(text)`` in what users run: `memqos._util.parse_int` bounds it."""
 
 from collections.abc import Callable
 
@@ -19,10 +19,10 @@ def _is_text(kind: Type) -> bool:
 
 def _refuse_text(context: FunctionContext) -> Type:
     is_ours = context.api.path.startswith(("memqos/", "cli/"))
-    if is_ours and not context.api.path.endswith("/integers.py"):
+    if is_ours and not context.api.path.endswith("/_util.py"):
         for kind in context.arg_types[0] if context.arg_types else ():
             if _is_text(kind):
-                context.api.fail("int() of a text; use memqos.integers.parse_int", context.context)
+                context.api.fail("int() of a text; use memqos._util.parse_int", context.context)
     return context.default_return_type
 
 

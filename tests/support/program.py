@@ -12,7 +12,7 @@ from typing import Any
 from attrs import frozen
 from jsonschema import Draft202012Validator
 
-from memqos.adapters.schemas import schema_text
+from memqos.adapters.package_data import schema_text
 from memqos_cli.run import run
 
 

@@ -9,11 +9,11 @@ from typing import Any, TypeAlias
 
 import pytest
 
-from memqos.kubelet_config import MemoryReservation
-from memqos.memory_manager.checkpoint import LoadedCheckpoint, LoadFailure, load
+from memqos.kubelet.config import MemoryReservation
+from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
+from memqos.memory_manager.config import DRIFT_TOLERANCE, GATE, Settings, check_reserved_memory
 from memqos.memory_manager.iomem import KernelImage, derive_tolerance
 from memqos.memory_manager.machine import Hugepages, Machine, NUMANode
-from memqos.memory_manager.settings import DRIFT_TOLERANCE, GATE, Settings, check_reserved_memory
 from memqos.memory_manager.state import CheckpointContent
 from memqos.quantity import Quantity, bytes_quantity
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from memqos.adapters.files import write_atomically
+from memqos.adapters.fs.files import write_atomically
 from memqos.errors import MemqosError
 from memqos_cli.output.terminal import note_replaced
 

@@ -18,7 +18,7 @@ from types import FrameType
 from typing import Any, Self
 from unittest.mock import patch
 
-from memqos.adapters import kill
+from memqos.adapters.oom import kill
 from memqos.errors import MachineError
 from tests.guest.scripts.node import (
     MIB,

@@ -4,10 +4,10 @@ from pathlib import Path
 
 from attrs import evolve
 
-from memqos.adapters.host import Host
-from memqos.adapters.node import read_machine
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.memory import read_machine
 from memqos.memory_manager.assignments import AssignmentFailure, apply_assignments, assignments
-from memqos.memory_manager.encoding import encode_v3
+from memqos.memory_manager.checkpoint.encoder import encode_v3
 from memqos.memory_manager.machine import default_state
 from memqos.memory_manager.state import Block, CheckpointContent, ContainerAssignments
 

@@ -12,11 +12,11 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from memqos.adapters.oom_files import read_recording
-from memqos.adapters.recorder import Recorder
-from memqos.adapters.watch import Watcher
+from memqos.adapters.oom.reader import read_recording
+from memqos.adapters.oom.recorder import Recorder
+from memqos.adapters.oom.watcher import Watcher
 from memqos.oom import detect_layout, parse_config, replay
-from memqos_cli.output.watch_outputs import WatchOutputs
+from memqos_cli.output.oom.watch import WatchOutputs
 from tests.guest.scripts.node import (
     BESTEFFORT,
     MIB,

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from memqos.kubelet_config import parse_kubelet_config
+from memqos.kubelet.config import parse_kubelet_config
 from memqos.memory_manager import Machine, NUMANode
-from memqos.memory_manager.checkpoint import LoadedCheckpoint, load
-from memqos.memory_manager.encoding import encode_v1, encode_v2, encode_v3
-from memqos.memory_manager.reasons import Reason, Refusal
-from memqos.memory_manager.settings import (
+from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v2, encode_v3
+from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
+from memqos.memory_manager.config import (
     DRIFT_TOLERANCE,
     Tolerance,
     ToleranceSource,
     resolve_tolerance,
     settings_from_config,
 )
+from memqos.memory_manager.reasons import Reason, Refusal
 from tests.support.vectors import Case, checksum_bytes, vectors
 
 

@@ -1,4 +1,4 @@
-"""The cases of memoryqos.json that no command can be asked; see tests/cli/test_plan_cgroups.py."""
+"""Vectors of memoryqos.json that only the library can run."""
 
 import json
 from collections.abc import Mapping
@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from memqos import fields
-from memqos.kubelet_config import parse_kubelet_config
+from memqos.formats import fields
+from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests import NodeFacts
-from memqos.manifests.pod import parse_pod
+from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos import name_cgroups
-from memqos.memory_qos.cgroup_files import page_floor, plan_files
+from memqos.memory_qos.calculator import page_floor, plan_files
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 
 

@@ -3,10 +3,10 @@
 from typing import Any
 
 from memqos.manifests.admission import default_requests
-from memqos.manifests.pod import parse_pod
+from memqos.manifests.pod import Pod
+from memqos.manifests.pod_spec import parse_pod
 from memqos.oom.config import parse_config
 from memqos.oom.killable import KillablePod, find_killable
-from memqos.pods import Pod
 
 
 GIB = 1024**3

@@ -17,7 +17,7 @@ from memqos.oom.config import DEFAULT_RANKING, DEFAULT_TRIGGER, OOMConfig, parse
 from memqos.oom.expression import Checked, check_ranking, check_trigger
 from memqos.oom.handler import HandlerState, Outcome, before_first, run_cycle
 from memqos.oom.layout import OOMClass, Tree, detect_layout
-from memqos.oom.metrics import NEVER_NS, Variables
+from memqos.oom.variables import NEVER_NS, Variables
 from memqos.oom.victim import choose, find_candidates, score_all
 
 

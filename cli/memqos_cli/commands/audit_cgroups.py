@@ -1,0 +1,138 @@
+"""``memqos audit-cgroups``."""
+
+from __future__ import annotations
+
+import click
+from attrs import evolve
+
+from memqos.adapters.fs.files import write_atomically
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.cgroups import (
+    AUDIT_FILES,
+    EVENT_FILES,
+    read_capture,
+    read_cgroups,
+    read_facts,
+)
+from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.cgroup import CgroupTree
+from memqos.formats.api_fields import Validation
+from memqos.memory_qos import Severity, audit_cgroups
+from memqos_cli.exit_codes import NO, YES
+from memqos_cli.options.cgroup import PartOptions, part_options, recursiveprot_option
+from memqos_cli.options.common import (
+    cgroup_root_option,
+    debug_option,
+    kubelet_config_option,
+    output_option,
+    require_one_stdin,
+    root_option,
+    validate_option,
+)
+from memqos_cli.options.node import GivenNode, node_options
+from memqos_cli.options.suppressions import Judged, judged_option
+from memqos_cli.output.memory_qos import audit as audit_report
+from memqos_cli.output.terminal import note, write
+
+
+@click.command()
+@root_option
+@cgroup_root_option
+@kubelet_config_option
+@part_options
+@node_options
+@recursiveprot_option
+@click.option("--rollback", is_flag=True, help="Memory QoS was turned off: show what is left.")
+@click.option(
+    "--before",
+    type=click.Path(readable=False),
+    metavar="DIR|TAR",
+    help="An earlier capture of the tree: also report throttling and OOM kills since then.",
+)
+@click.option(
+    "--severity",
+    type=click.Choice([str(severity) for severity in Severity]),
+    default="warning",
+    show_default=True,
+    help="Exit 1 for findings of this severity and above.",
+)
+@judged_option
+@validate_option
+@output_option("prometheus")
+@debug_option
+def command(
+    host: Host,
+    cgroup_root: str | None,
+    kubelet_config: tuple[str, ...],
+    asked: PartOptions,
+    node: GivenNode,
+    recursive: bool | None,
+    rollback: bool,
+    before: str | None,
+    severity: str,
+    baseline: str | None,
+    no_ignores: bool,
+    validate: Validation,
+    output: str,
+    textfile: str | None,
+) -> None:
+    """Find values in a live cgroup tree that are wrong, stale, or without effect.
+
+    With --pods, compares each value with what kubelet writes for the pods on this node; --node
+    says which node it is. Without --pods, checks the tree alone: protection that an ancestor
+    voids, over-commitment, memory.min equal to memory.max, values that contradict one another, and
+    pressure. --rollback shows what is left after Memory QoS was turned off, whether it is still in
+    force, and what clears it. --before adds the throttling and the OOM kills since an earlier
+    capture. Writes only --textfile.
+
+    \b
+    Examples:
+      kubectl get pods -A -o json | memqos audit-cgroups --pods -
+      memqos audit-cgroups --rollback
+      memqos audit-cgroups --before yesterday.tar --pod default/web
+    """
+    require_one_stdin(asked.pods, *kubelet_config, node.file)
+    if rollback and before is not None:
+        raise click.UsageError("--rollback and --before cannot be used together")
+    part = asked.read(host, cgroup_root)
+    if cgroup_root is None:
+        host.check()
+
+    def read() -> CgroupTree:
+        counts = before is not None or output == "prometheus"
+        names = {*AUDIT_FILES, *EVENT_FILES} if counts else AUDIT_FILES
+        tree = read_cgroups(host, names, root=cgroup_root)
+        return tree if recursive is None else evolve(tree, recursive=recursive)
+
+    tree = read()
+    names = part.names(cgroup.path for cgroup in tree.cgroups)
+    own = None if cgroup_root else read_facts(host)
+    node_host = None if cgroup_root else host
+    kubelet = read_kubelet_config(kubelet_config, validate=validate, host=node_host)
+    found = audit_cgroups(
+        tree,
+        kubelet,
+        node.choose(own=own, name=names.node),
+        part.pods,
+        before=None if before is None else read_capture(before),
+        rollback=rollback,
+        reread=read,
+    )
+    tops = part.tops(host, names)
+    if tops is not None:
+        found = found.below(tops)
+    labels = names.labels
+    notes = {f"{pod.namespace}/{pod.name}": pod.ignore for pod in part.pods or ()}
+    judged = Judged.read(baseline, no_ignores=no_ignores, annotations=notes, are_live=True)
+    found = evolve(found, findings=judged.leave_out(found.findings, labels))
+    if textfile is not None:
+        metrics = audit_report.render(found, tree, {}, "prometheus", rollback=rollback)
+        write_atomically(textfile, metrics.encode())
+    write(audit_report.render(found, tree, labels, output, rollback=rollback))
+    for text in (*(kubelet.notes if kubelet else ()), *found.notes):
+        note(text)
+    is_copy = cgroup_root is not None or host.root != "/"
+    if output == "text" and is_copy and any(finding.next.command for finding in found.findings):
+        note("run the commands on the node that these files came from")
+    is_bad = any(finding.matches((severity,)) for finding in found.findings)
+    click.get_current_context().exit(NO if is_bad else YES)

@@ -1,0 +1,27 @@
+"""``memqos completion``."""
+
+from __future__ import annotations
+
+import click
+from click.shell_completion import get_completion_class
+
+from memqos_cli.options.common import debug_option
+from memqos_cli.output.terminal import write
+
+
+@click.command()
+@click.argument("shell", type=click.Choice(["bash", "fish", "zsh"]))
+@debug_option
+@click.pass_context
+def command(context: click.Context, shell: str) -> None:
+    """Print the script that completes commands and options in a SHELL.
+
+    \b
+    Examples:
+      source <(memqos completion bash)
+      memqos completion fish > ~/.config/fish/completions/memqos.fish
+    """
+    found = get_completion_class(shell)
+    if found is not None:
+        root = context.find_root().command
+        write(found(root, {}, "memqos", "_MEMQOS_COMPLETE").source() + "\n")

@@ -1,0 +1,106 @@
+"""``memqos effective-protection``."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+from attrs import evolve
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.cgroups import PROTECTION_FILES, check_v2, read_cgroups
+from memqos.cgroup import is_below
+from memqos.memory_qos import effective_protection
+from memqos_cli.exit_codes import YES
+from memqos_cli.options.cgroup import PartOptions, part_options, recursiveprot_option
+from memqos_cli.options.common import (
+    cgroup_root_option,
+    debug_option,
+    output_option,
+    page_size_option,
+    root_option,
+)
+from memqos_cli.output import document
+from memqos_cli.output.memory_qos.protection import protection_fields, render_tree
+from memqos_cli.output.plot import PlotFile
+from memqos_cli.output.terminal import note, write
+
+
+@click.command()
+@root_option
+@cgroup_root_option
+@click.option(
+    "--reclaim-root",
+    default="/",
+    show_default=True,
+    metavar="PATH",
+    help="The cgroup whose limit was hit; / is global memory pressure.",
+)
+@part_options
+@page_size_option
+@recursiveprot_option
+@output_option()
+@click.option(
+    "--plot",
+    type=PlotFile(),
+    metavar="FILE.svg|.html|.png",
+    help="Also draw the tree (needs matplotlib).",
+)
+@debug_option
+def command(
+    host: Host,
+    cgroup_root: str | None,
+    reclaim_root: str,
+    asked: PartOptions,
+    page_size: int,
+    recursive: bool | None,
+    output: str,
+    plot: str | None,
+) -> None:
+    """Show how much memory.min and memory.low protect, and which ancestor limits them.
+
+    The kernel gives a cgroup no more protection than its ancestors have. memqos computes the
+    result as the kernel does, for memory pressure on the node, or below one cgroup that reached
+    its limit. --pod, --container and --pid show one cgroup with its ancestors.
+
+    \b
+    Examples:
+      memqos effective-protection
+      memqos effective-protection --reclaim-root /kubepods.slice -o json
+      memqos effective-protection --pod default/web --plot web.svg
+    """
+    part = asked.read(host, cgroup_root)
+    if cgroup_root is None:
+        host.check()
+    check_v2(host, root=cgroup_root)
+    tree = read_cgroups(host, PROTECTION_FILES, root=cgroup_root)
+    if recursive is not None:
+        tree = evolve(tree, recursive=recursive)
+    reclaim_root = tree.locate(reclaim_root)
+    found = effective_protection(tree, page_size=page_size, reclaim_root=reclaim_root)
+    names = part.names(cgroup.path for cgroup in tree.cgroups)
+    tops = part.tops(host, names)
+    if tops is not None:
+        found = tuple(
+            item
+            for item in found
+            if is_below(item.cgroup.path, tops)
+            or any(is_below(top, [item.cgroup.path]) for top in tops)
+        )
+    if plot is not None:
+        from memqos_cli.output.memory_qos.protection_plot import draw
+
+        draw(found, plot, names.labels)
+    if output == "text":
+        write(render_tree(found, names.labels))
+    else:
+        fields: dict[str, Any] = {
+            "reclaimRoot": reclaim_root,
+            "pageSize": page_size,
+            "memoryRecursiveprot": tree.recursive,
+            "cgroups": [protection_fields(item) for item in found],
+        }
+        write(document.render("EffectiveProtection", fields, output))
+    for text in tree.notes:
+        note(text)
+    click.get_current_context().exit(YES)

@@ -1,0 +1,151 @@
+"""``memqos plan-cgroups``."""
+
+from __future__ import annotations
+
+from time import time as now
+
+import click
+from attrs import evolve
+
+from memqos.adapters.manifests import read_manifests
+from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.source_map import Sources
+from memqos.formats.api_fields import Validation
+from memqos.kubelet.config import KubeletConfig
+from memqos.manifests import ManifestReader, replicate
+from memqos.memory_qos import PLAN_CODES, Driver, Severity, compare_plans, plan_cgroups
+from memqos_cli.exit_codes import NO, YES
+from memqos_cli.options.common import (
+    KubeletVersion,
+    debug_option,
+    file_option,
+    kubelet_config_option,
+    manifests_option,
+    output_option,
+    require_one_stdin,
+    validate_option,
+)
+from memqos_cli.options.node import GivenNode, node_options
+from memqos_cli.options.suppressions import Judged, judged_option
+from memqos_cli.output.memory_qos import plan as plan_report
+from memqos_cli.output.memory_qos.plan import CI_FORMATS
+from memqos_cli.output.terminal import note, write
+
+
+_DEFAULTS = KubeletConfig(notes=("no --kubelet-config: kubelet's defaults are assumed",))
+
+
+@click.command()
+@manifests_option
+@kubelet_config_option
+@node_options
+@click.option(
+    "--cgroup-driver",
+    type=click.Choice([str(driver) for driver in Driver]),
+    help="kubelet's cgroup driver, which decides the paths.  [default: from the configuration, "
+    "else systemd]",
+)
+@click.option(
+    "--cgroup-version", type=click.IntRange(1, 2), default=2, show_default=True, help="1 or 2."
+)
+@click.option(
+    "--replicas/--per-workload",
+    default=False,
+    help="Plan every replica on the node, or one pod for each workload.  [default: per workload]",
+)
+@file_option("--diff", help="Compare with another configuration.")
+@click.option(
+    "--diff-version", type=KubeletVersion(), metavar="1.NN", help="Compare with another release."
+)
+@click.option(
+    "--fail-on",
+    type=click.Choice([*sorted(map(str, PLAN_CODES)), *map(str, Severity)]),
+    multiple=True,
+    metavar="CODE|SEVERITY",
+    help="Exit 1 for findings with this code, or of this severity and above; repeatable.",
+)
+@judged_option
+@click.option(
+    "--source-dir",
+    type=click.Path(),
+    default=".",
+    metavar="DIR",
+    help="The directory to which file names in the output of Helm and kustomize are relative.",
+)
+@validate_option
+@click.option("--strict", is_flag=True, help="Refuse kinds that memqos does not know.")
+@output_option("tree", "table", *CI_FORMATS)
+@debug_option
+def command(
+    filenames: tuple[str, ...],
+    kubelet_config: tuple[str, ...],
+    node: GivenNode,
+    cgroup_driver: str | None,
+    cgroup_version: int,
+    replicas: bool,
+    diff: str | None,
+    diff_version: int | None,
+    fail_on: tuple[str, ...],
+    baseline: str | None,
+    no_ignores: bool,
+    source_dir: str,
+    validate: Validation,
+    strict: bool,
+    output: str,
+) -> None:
+    """Show what kubelet will write into each memory cgroup for these manifests.
+
+    Pods of every workload kind are planned as the API server stores them. LimitRange, RuntimeClass
+    and Node objects among the manifests count, too. --diff and --diff-version name the next
+    configuration and release; the answer then shows what changes when kubelet starts, what changes
+    later, and what stays stale. Exits 1 when kubelet would refuse to start, and for findings that
+    --fail-on names.
+
+    \b
+    Examples:
+      kustomize build | memqos plan-cgroups -f - --capacity memory=64Gi
+      memqos plan-cgroups -f deploy/ --kubelet-config kubelet.yaml --node node.yaml -o tree
+      memqos plan-cgroups -f pods.yaml --kubelet-version 1.36 --diff-version 1.37
+    """
+    began = now()
+    require_one_stdin(*filenames, *kubelet_config, node.file, diff)
+    lines = output in CI_FORMATS
+    reader = ManifestReader(replicas=replicas, strict=strict, validate=validate, lines=lines)
+    read_manifests(filenames, reader)
+    facts = node.choose(reader.nodes, name=reader.pod_node)
+    facts = evolve(facts, cgroup_version=cgroup_version)
+    workloads = {workload.pod.path: workload for workload in reader.workloads(facts)}
+    facts = evolve(facts, name=facts.name or reader.pod_node)
+    pods = replicate([*workloads.values()])
+    driver = None if cgroup_driver is None else Driver(cgroup_driver)
+    kubelet = read_kubelet_config(kubelet_config, validate=validate) or _DEFAULTS
+    coming = None if diff is None else read_kubelet_config([diff], validate=validate)
+    coming = coming or kubelet
+    found = plan_cgroups(kubelet, facts, pods, driver=driver)
+    if diff is not None or diff_version is not None:
+        found = compare_plans(
+            found, plan_cgroups(coming, facts, pods, release=diff_version, driver=driver)
+        )
+    notes = {name: workload.pod.ignore for name, workload in workloads.items()}
+    judged = Judged.read(baseline, no_ignores=no_ignores, annotations=notes)
+    found = evolve(found, findings=judged.leave_out(found.findings))
+    config = next((name for name in (diff, *kubelet_config) if name not in (None, "-")), None)
+    sources = Sources(workloads=workloads, config=config, root=source_dir)
+    write(plan_report.render(found, sources, output, (began, now())))
+    if node.kubelet_version is None and facts.kubelet_version is not None:
+        odd = "" if facts.release else "; that is not a release, so the newest is assumed"
+        note(f"kubelet {facts.kubelet_version}, as the node reports{odd}")
+    if lines and (missing := sources.missing()):
+        note(
+            f"{missing} is not in {source_dir}, so findings cannot point at its lines: give the "
+            "directory of the chart, or of the kustomization, as --source-dir"
+        )
+    if lines and any(each.source == "-" and not each.origin for each in workloads.values()):
+        note(
+            "findings name no file, as the manifests come from standard input; with kustomize, "
+            "set buildMetadata: [originAnnotations]"
+        )
+    for text in dict.fromkeys((*kubelet.notes, *coming.notes, *reader.notes())):
+        note(text)
+    fails = any(finding.is_refusal or finding.matches(fail_on) for finding in found.findings)
+    click.get_current_context().exit(NO if fails else YES)

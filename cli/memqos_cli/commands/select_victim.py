@@ -1,0 +1,89 @@
+"""``memqos select-victim``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+import click
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.cgroups import CGROUP_MOUNT, check_v2
+from memqos.adapters.oom.reader import read_attributes, read_oom_tree
+from memqos.errors import InputError
+from memqos.oom import select_victim
+from memqos_cli.exit_codes import YES
+from memqos_cli.options.common import (
+    cgroup_root_option,
+    debug_option,
+    output_option,
+    require_one_stdin,
+    root_option,
+)
+from memqos_cli.options.oom import (
+    Guarding,
+    Policy,
+    guard_options,
+    layout_options,
+    policy_options,
+    xattrs_option,
+)
+from memqos_cli.output import document
+from memqos_cli.output.oom.victim import selection_fields, selection_text
+from memqos_cli.output.terminal import write
+
+
+@click.command()
+@root_option
+@cgroup_root_option
+@layout_options
+@policy_options("config", "talos", "ranking", "strict", "swap")
+@guard_options
+@xattrs_option
+@output_option()
+@debug_option
+def command(
+    host: Host,
+    cgroup_root: str | None,
+    detect: Callable[..., Any],
+    policy: Policy,
+    guarding: Guarding,
+    xattrs: bool,
+    output: str,
+) -> None:
+    """Show which pod the OOM handler would kill now, and why not the others. Kills nothing.
+
+    \b
+    Examples:
+      memqos select-victim
+      memqos select-victim --config oom.yaml -o json
+      memqos select-victim --preferences pods.txt --xattrs
+      talosctl cgroups --preset memory | memqos select-victim --root -
+    """
+    require_one_stdin(policy.config, guarding.preferences)
+    config = policy.require()
+    if xattrs and cgroup_root is None and host.is_packed:
+        raise click.UsageError("--xattrs needs a live tree: an archive has no such attributes")
+    guards = guarding.read()
+    if cgroup_root is None:
+        host.check()
+    check_v2(host, root=cgroup_root)
+    attributes = partial(read_attributes, cgroup_root or host.resolve(CGROUP_MOUNT))
+    try:
+        selection = select_victim(
+            config,
+            read_oom_tree(host, root=cgroup_root),
+            layout=detect,
+            guards=guards,
+            attributes=attributes if xattrs else None,
+        )
+    except InputError as error:
+        raise error.locate(source=cgroup_root or host.display(CGROUP_MOUNT)) from None
+    if output == "text":
+        write(selection_text(selection, strict=config.strict))
+    else:
+        preferred = xattrs or guarding.preferences is not None or bool(guards.protected)
+        fields = selection_fields(selection, swap=policy.swap, preferred=preferred)
+        write(document.render("VictimSelection", {**fields, "strict": config.strict}, output))
+    click.get_current_context().exit(YES)

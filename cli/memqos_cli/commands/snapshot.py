@@ -1,0 +1,86 @@
+"""``memqos snapshot``."""
+
+from __future__ import annotations
+
+import io
+from pathlib import Path
+
+import click
+
+from memqos._util import counted
+from memqos.adapters.fs.files import read_input
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.snapshot import save_snapshot, take_snapshot, write_archive
+from memqos.adapters.process import exit_on_signals
+from memqos.errors import InputError, MachineError
+from memqos_cli.exit_codes import YES
+from memqos_cli.options.common import debug_option, file_option, output_option, root_option
+from memqos_cli.output import document
+from memqos_cli.output.terminal import note, note_replaced, printable, write, write_bytes
+
+
+@click.command()
+@click.argument("target", metavar="FILE.tar|DIR")
+@root_option
+@click.option(
+    "--cgroups/--no-cgroups",
+    default=True,
+    help="Whether to save the cgroup tree; report-drift and forecast-reboot do not need it.",
+)
+@file_option(
+    "--iomem",
+    help="Save this copy of /proc/iomem, made by root; a container sees no addresses in its own.",
+)
+@click.option(
+    "--allow-incomplete",
+    is_flag=True,
+    help="Save what is there, even if some commands cannot use the snapshot.",
+)
+@output_option()
+@debug_option
+def command(
+    target: str, host: Host, cgroups: bool, iomem: str | None, allow_incomplete: bool, output: str
+) -> None:
+    """Save the files that the commands read, to run the commands elsewhere with --root.
+
+    FILE.tar, .tar.gz, .tgz, .tar.bz2 or .tar.xz makes an archive, "-" writes one to standard
+    output, and any other name makes a new directory. The snapshot has no command lines and no
+    environment of processes. It has only those fields of the kubelet configuration that memqos
+    reads, and only the names of the pods' logs. Exits 3 and writes nothing when a file is missing
+    that a command needs.
+
+    \b
+    Examples:
+      memqos snapshot node-1.tar
+      memqos validate-checkpoint --root node-1.tar
+      memqos audit-cgroups --root node-1.tar
+    """
+    host.check()
+    given = None if iomem is None else read_input(iomem)
+    snapshot = take_snapshot(host, cgroups=cgroups, iomem=given)
+    if not snapshot.files:
+        raise MachineError(host.root, f"there is nothing to save: {snapshot.needed[0]}")
+    if snapshot.needed and not allow_incomplete:
+        raise InputError(f"{snapshot.needed[0]} (--allow-incomplete saves the rest)")
+    missing = [*snapshot.needed, *snapshot.missing]
+    for text in missing:
+        note(f"not saved: {text}")
+    if target == "-":
+        buffer = io.BytesIO()  # nothing is written of what turns out to be too large
+        write_archive(snapshot, buffer, "standard output")
+        write_bytes(buffer.getbuffer())
+    else:
+        note_replaced(target)
+        with exit_on_signals():
+            save_snapshot(snapshot, target)
+        if output == "text":
+            slash = "/" if Path(target).is_dir() else ""  # whatever its name ends in
+            write(f"saved {counted(len(snapshot.files), 'file')} to {printable(target)}{slash}\n")
+        else:
+            fields = {
+                "path": target,
+                "files": sorted(snapshot.files),
+                "missing": missing,
+            }
+            write(document.render("Snapshot", fields, output))
+    click.get_current_context().exit(YES)

@@ -1,0 +1,82 @@
+"""``memqos validate-checkpoint``."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import click
+
+from memqos.adapters.fs.files import write_atomically
+from memqos.adapters.node.memory import read_kernel
+from memqos.errors import InputError
+from memqos.memory_manager import advise, validate_start
+from memqos_cli.exit_codes import NO, YES
+from memqos_cli.options.common import output_option
+from memqos_cli.options.kubelet import checkpoint_options, read_node
+from memqos_cli.output import document
+from memqos_cli.output.memory_manager.checkpoint import (
+    validation_fields,
+    validation_text,
+)
+from memqos_cli.output.memory_manager.next_step import CheckpointCommand, next_command, next_step
+from memqos_cli.output.terminal import note, write
+
+
+@click.command(cls=CheckpointCommand)
+@checkpoint_options
+@output_option("prometheus")
+def command(output: str, textfile: str | None, **options: Any) -> None:
+    """Show whether kubelet starts with its Memory Manager CHECKPOINT, or why not and what helps.
+
+    CHECKPOINT defaults to ROOT/var/lib/kubelet/memory_manager_state. It can also be a kubelet log,
+    as journalctl prints it. Exits 0 when kubelet starts, 1 when it refuses. Writes only
+    --textfile.
+
+    \b
+    Examples:
+      memqos validate-checkpoint
+      memqos validate-checkpoint --drift-tolerance auto -o json
+      memqos validate-checkpoint state.json --machine-info machine.json --iomem iomem.txt
+      journalctl -u kubelet | memqos validate-checkpoint -
+    """
+    inputs = read_node(**options)
+    results: Mapping[str, Any] = {}
+    with_metrics = textfile is not None or output == "prometheus"
+    if with_metrics:
+        from memqos.adapters.node.boot_history import read_boots
+        from memqos.memory_manager import what_if
+        from memqos_cli.output.memory_manager.metrics import validation_metrics
+    if inputs.start is not None:
+        if with_metrics:
+            kernel, (boots, warning) = read_kernel(options["host"]), read_boots(options["host"])
+            results = what_if(inputs.start, kernel_release=kernel, boots=boots)
+            if warning:
+                note(warning)
+        if textfile is not None and results["configured"].verdict is None:
+            # The metrics say that it is not known, and the error that follows says why.
+            write_atomically(textfile, validation_metrics(inputs, None, results).encode())
+        decision = validate_start(inputs.start)
+        advice = advise(inputs.start, decision)
+    else:
+        from memqos.memory_manager import explain_log
+
+        try:
+            answer = explain_log(inputs.log or "", inputs.image)
+        except InputError as error:
+            raise error.locate(source=inputs.checkpoint_path) from None
+        decision, advice = answer.decision, answer.advice
+    if textfile is not None:
+        write_atomically(textfile, validation_metrics(inputs, decision, results).encode())
+    if output == "text":
+        write(validation_text(inputs, decision, advice, next_step(inputs, advice)))
+    elif output == "prometheus":
+        write(validation_metrics(inputs, decision, results))
+    else:
+        step = next_command(inputs, advice)
+        fields = validation_fields(inputs, decision, advice, step)
+        write(document.render("CheckpointValidation", fields, output))
+    assumptions = inputs.start.assumptions if inputs.start else ()
+    for text in (*assumptions, *inputs.warnings, *decision.warnings):
+        note(text)
+    click.get_current_context().exit(YES if decision.starts else NO)

@@ -1,0 +1,16 @@
+"""``memqos version``."""
+
+from __future__ import annotations
+
+import click
+
+from memqos import __version__
+from memqos_cli.options.common import debug_option
+from memqos_cli.output.terminal import write
+
+
+@click.command()
+@debug_option
+def command() -> None:
+    """Print the version of memqos."""
+    write(f"memqos, version {__version__}\n")

@@ -1,0 +1,222 @@
+"""The loop of ``memqos watch-oom``: a cycle each interval, and what SIGHUP reads again."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Any
+
+import click
+from attrs import evolve
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.cgroups import (
+    CGROUP_MOUNT,
+    OOM_FILES,
+    check_v2,
+    read_tree,
+    require_cgroups,
+)
+from memqos.adapters.oom.kill import find_kill_obstacle
+from memqos.adapters.oom.reader import read_preferences
+from memqos.adapters.oom.watcher import PATHS, Watcher
+from memqos.adapters.process import SignalClock, has_watchdog, lock_memory, notify
+from memqos.errors import InputError, MachineError, MemqosError
+from memqos.oom import ConfigError
+from memqos_cli.options.common import (
+    cgroup_root_option,
+    debug_option,
+    live_root_option,
+    require_distinct_files,
+    require_one_stdin,
+)
+from memqos_cli.options.oom import (
+    Guarding,
+    Policy,
+    layout_options,
+    policy_options,
+    timed_guard_options,
+    xattrs_option,
+)
+from memqos_cli.options.watch import Destinations, Hooks, destination_options, hook_options
+from memqos_cli.output.oom.watch import WatchOutputs, announce
+from memqos_cli.output.terminal import note
+
+
+def watch(
+    watcher: Watcher,
+    clock: SignalClock,
+    outputs: WatchOutputs,
+    *,
+    reloads: Iterable[Callable[[], None]],
+    cycles: int | None,
+) -> None:
+    """Run a cycle each interval, until a signal raises SystemExit or for so many cycles."""
+    tick = outputs.start_ns
+    run_cycle = partial(_run_cycle, watcher, clock, outputs)
+    is_watched = has_watchdog()
+    notify("READY=1")
+    while cycles is None or cycles > 0:
+        if clock.wait(tick):
+            notify(f"RELOADING=1\nMONOTONIC_USEC={clock.now_ns() // 1000}")
+            for reload in reloads:
+                _go_on(outputs, "reload", reload)
+            notify("READY=1")
+            tick = min(tick, clock.now_ns() + watcher.config.interval_ns)
+            if clock.now_ns() < tick:
+                continue
+        _go_on(outputs, "cycle", run_cycle)
+        if is_watched:
+            notify("WATCHDOG=1")
+        now = clock.now_ns()
+        tick, missed = watcher.next_tick(tick, now)
+        if missed:
+            outputs.report_missed(missed, now)
+        cycles = None if cycles is None else cycles - 1
+
+
+def _run_cycle(watcher: Watcher, clock: SignalClock, outputs: WatchOutputs) -> None:
+    layout = watcher.layout.name
+    seen = watcher.observe()
+    if watcher.layout.name != layout:
+        announce(f"the layout is {watcher.layout.name} now; it was {layout}")
+    if not seen.fired:
+        outputs.report(seen)
+        return
+    with clock.held():  # what was killed is always reported
+        seen = watcher.act(seen)
+        if seen.action is not None:
+            outputs.report_action(seen.action)
+        outputs.report(seen)
+
+
+def _go_on(outputs: WatchOutputs, name: str, step: Callable[[], None]) -> None:
+    """Run a step of the loop; report whatever it raises, and go on with what there was."""
+    try:
+        step()
+    except BrokenPipeError:
+        raise  # the only output is closed: see WatchOutputs.is_sole
+    except Exception as error:  # noqa: BLE001  # a watcher that ended protects no node
+        outputs.complain(f"{name} error", f"the {name} failed: {type(error).__name__}: {error}")
+    else:
+        outputs.complain(f"{name} error", None)
+
+
+def reload_config(watcher: Watcher, policy: Policy) -> None:
+    """Read the configuration again; a bad one is reported, and the old one stays in force."""
+    try:
+        _require_file(policy.config)
+        config = policy.read()
+    except ConfigError as error:
+        for problem in error.problems:
+            announce(f"the configuration stays as it was: {problem}")
+    except MemqosError as error:
+        announce(f"the configuration stays as it was: {error}")
+    else:
+        watcher.replace_config(config)
+        announce("the configuration was read again")
+        for text in config.notes:
+            announce(f"{policy.config}: {text}")
+
+
+def reload_preferences(watcher: Watcher, name: str) -> None:
+    """Read the preferences again; bad ones are reported, and the old ones stay in force."""
+    try:
+        _require_file(name)
+        preferences = read_preferences(name)
+    except MemqosError as error:
+        announce(f"the preferences stay as they were: {error}")
+        return
+    watcher.guards = evolve(watcher.guards, preferences=preferences)
+    announce("the preferences were read again")
+    for text in watcher.absent():
+        announce(text)
+
+
+def _require_file(name: str | None) -> None:
+    if name == "-":
+        raise InputError("standard input cannot be read again")
+
+
+@click.command()
+@live_root_option()
+@cgroup_root_option
+@layout_options
+@policy_options("config", "swap")
+@click.option("--kill", is_flag=True, help="Kill the victim. Without this option, only report it.")
+@click.option("--once", is_flag=True, help="Run two cycles, an interval apart, and end.")
+@destination_options
+@hook_options
+@timed_guard_options
+@xattrs_option
+@click.option(
+    "--protect-self/--no-protect-self",
+    default=None,
+    help="Lock the memory of memqos. The unit in examples/systemd also sets the OOM score and "
+    "memory.min.  [default: with --kill]",
+)
+@debug_option
+def command(
+    host: Host,
+    cgroup_root: str | None,
+    detect: Callable[..., Any],
+    policy: Policy,
+    kill: bool,
+    once: bool,
+    destinations: Destinations,
+    hooks: Hooks,
+    guarding: Guarding,
+    xattrs: bool,
+    protect_self: bool | None,
+) -> None:
+    """Watch a live node, and report which cgroup the OOM handler would kill; --kill kills it.
+
+    Each cycle reads the metrics, evaluates the trigger and, if it fires, chooses one cgroup.
+    SIGTERM ends the watch, SIGHUP reads the configuration and the preferences again. With
+    --layout auto each cycle detects the layout, so it may start before kubelet does.
+
+    \b
+    Examples:
+      memqos watch-oom --record storm.jsonl
+      memqos watch-oom --config oom.yaml --kill --actions /var/lib/memqos/actions.jsonl
+      memqos watch-oom --preferences pods.txt --xattrs
+      memqos watch-oom --config swap.yaml --swap-variables --record swap.jsonl
+    """
+    inputs = ("--config", policy.config), ("--preferences", guarding.preferences)
+    require_one_stdin(policy.config, guarding.preferences)
+    require_distinct_files(*inputs, *destinations.files())
+    context = click.get_current_context()
+    clock = context.with_resource(SignalClock())
+    policy = evolve(policy, talos="1.14")  # this handler has no faults of an earlier one
+    config = policy.require()
+    mount = host.resolve(CGROUP_MOUNT) if cgroup_root is None else cgroup_root
+    check_v2(host, root=cgroup_root)
+    if kill and (problem := find_kill_obstacle(mount)) is not None:
+        raise MachineError(mount, f"memqos cannot kill here: {problem}")
+    try:
+        watcher = Watcher(
+            mount=mount,
+            detect=detect,
+            config=config,
+            guards=guarding.read(),
+            xattrs=xattrs,
+            kill=kill,
+            record=destinations.record is not None,
+            paths={name: host.resolve(name) for name in PATHS},
+            clock=clock.now_ns,
+            before=hooks.before,
+            after=hooks.after,
+        )
+    except InputError as error:
+        raise error.locate(source=mount) from None
+    require_cgroups(read_tree(host, OOM_FILES, root=mount, unreadable=lambda *_: None), mount)
+    for text in watcher.notes():
+        note(text)
+    if (kill if protect_self is None else protect_self) and (problem := lock_memory()):
+        note(f"cannot protect itself: {problem}")
+    outputs = destinations.open(context, clock.now_ns(), kill=kill)
+    context.call_on_close(partial(notify, "STOPPING=1"))
+    reloads = [partial(reload_config, watcher, policy)]
+    if guarding.preferences is not None:
+        reloads.append(partial(reload_preferences, watcher, guarding.preferences))
+    watch(watcher, clock, outputs, reloads=reloads, cycles=2 if once else None)

@@ -1,0 +1,161 @@
+"""Where ``watch-oom`` writes, and the commands that it runs beside a kill."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Callable
+from functools import partial
+from typing import Any, NamedTuple
+
+import click
+from attrs import frozen
+
+from memqos._util import parse_int
+from memqos.adapters.oom.recorder import ActionLog, Recorder
+from memqos_cli.options.common import duration_option, option_group, size_option
+from memqos_cli.output.oom.watch import WatchOutputs, announce
+from memqos_cli.output.terminal import note
+
+
+_ADDRESS = re.compile(r"(?:\[([^][]+)\]|([^][:]*)):([0-9]{1,5})")
+
+
+@frozen(kw_only=True)
+class Destinations:
+    """The outputs that were asked for, None where one was not."""
+
+    record: str | None
+    record_size: int
+    actions: str | None
+    listen: tuple[str, int] | None
+    textfile: str | None
+
+    def files(self) -> tuple[tuple[str, str | None], ...]:
+        """Return each option with the file that it writes."""
+        return (
+            ("--actions", self.actions),
+            ("--textfile", self.textfile),
+            ("--record", self.record),
+            ("--record, once it is full,", self.record and f"{self.record}.1"),
+        )
+
+    def open(self, context: click.Context, start_ns: int, *, kill: bool) -> WatchOutputs:
+        """Open them until the context ends.
+
+        Raises:
+            MachineError: a file or address cannot be used.
+            InputError: a file is there, and is something else.
+        """
+        outputs = WatchOutputs(
+            start_ns=start_ns,
+            is_sole=not (kill or self.actions or self.textfile or self.record or self.listen),
+            actions=None if self.actions is None else ActionLog(self.actions),
+            textfile=self.textfile,
+        )
+        context.call_on_close(outputs.write_textfile)
+        if self.record is not None:
+            outputs.recorder = Recorder(self.record, limit=self.record_size)
+            context.call_on_close(outputs.recorder.close)
+        if self.listen is not None:
+            from memqos.adapters.oom.metrics_server import MetricsServer  # 3 MiB that few need
+
+            server = MetricsServer(*self.listen, outputs.counters.render)
+            context.call_on_close(server.close)
+            note(f"serving metrics on {server.place}")
+        return outputs
+
+
+def _address(_ctx: Any, _param: Any, value: str | None) -> tuple[str, int] | None:
+    if value is None:
+        return None
+    match = _ADDRESS.fullmatch(value)
+    if match is None or not value.isascii() or parse_int(match[3]) > 65535:
+        raise click.BadParameter(f"{value!r} is not of the form ADDR:PORT, [IPV6]:PORT or :PORT")
+    return match[1] or match[2] or "127.0.0.1", parse_int(match[3])
+
+
+#: A command takes `destinations`, a `Destinations`.
+destination_options = option_group(
+    "destinations",
+    Destinations,
+    {
+        "record": click.option("--record", metavar="FILE", help="Record samples for replay-oom."),
+        "record_size": size_option(
+            "--record-size",
+            help_text="Size at which the recording is renamed to FILE.1.",
+            default="64Mi",
+        ),
+        "actions": click.option(
+            "--actions", metavar="FILE", help="Keep the last 50 actions, as JSON Lines."
+        ),
+        "listen": click.option(
+            "--listen",
+            metavar="[ADDR]:PORT",
+            callback=_address,
+            help="Serve Prometheus metrics. ADDR defaults to 127.0.0.1; write IPv6 in brackets.",
+        ),
+        "textfile": click.option(
+            "--textfile", metavar="FILE", help="Write metrics for node_exporter."
+        ),
+    },
+)
+
+
+class Hooks(NamedTuple):
+    """What is called with a victim's path before a kill, and with its outcome, too, after it."""
+
+    before: Callable[[str], None] | None
+    after: Callable[[str, str], None] | None
+
+
+def _hooks(before_kill: str | None, after_kill: str | None, hook_timeout: int) -> Hooks:
+    before, after = (
+        None if command is None else partial(_run_hook, command, hook_timeout / 1e9)
+        for command in (before_kill, after_kill)
+    )
+    return Hooks(before, after)
+
+
+def _run_hook(command: str, seconds: float, path: str, outcome: str = "") -> None:
+    from memqos.adapters.oom.hooks import run_hook  # half a MiB that few need
+
+    problem = run_hook(command, seconds, victim=path, outcome=outcome)
+    if problem:
+        announce(f"hook {command!r}: {problem}")
+
+
+def _command(_ctx: Any, _param: Any, value: str | None) -> str | None:
+    try:
+        if value is not None and not "".join(shlex.split(value)[:1]):
+            raise click.BadParameter(f"{value!r} names no program")
+    except ValueError as error:
+        raise click.BadParameter(f"{value!r}: {error}") from None
+    return value
+
+
+#: A command takes `hooks`, a `Hooks`.
+hook_options = option_group(
+    "hooks",
+    _hooks,
+    {
+        "before_kill": click.option(
+            "--before-kill",
+            metavar="COMMAND",
+            callback=_command,
+            help="Run before a kill; $MEMQOS_VICTIM is its path.",
+        ),
+        "after_kill": click.option(
+            "--after-kill",
+            metavar="COMMAND",
+            callback=_command,
+            help="Run after a kill; see also $MEMQOS_OUTCOME.",
+        ),
+        "hook_timeout": duration_option(
+            "--hook-timeout",
+            help_text="Time limit of each --before-kill and --after-kill.",
+            default="2s",
+            above_zero=True,
+        ),
+    },
+)

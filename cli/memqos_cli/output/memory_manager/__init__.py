@@ -1,0 +1,1 @@
+"""Render Memory Manager results."""

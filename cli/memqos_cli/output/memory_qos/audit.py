@@ -1,0 +1,155 @@
+"""An audit: JSON, YAML, Prometheus, and text grouped by cgroup."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import Any
+
+from memqos._util import counted, parse_int
+from memqos.cgroup import CgroupTree, parent_of
+from memqos.memory_qos import Audit, Finding, FindingCode, Protected, pod_events
+from memqos_cli.output import document
+from memqos_cli.output.memory_qos.findings import grouped, severity_counts, step_fields, step_text
+from memqos_cli.output.memory_qos.labels import short_name, short_size
+from memqos_cli.output.memory_qos.protection import protection_fields
+from memqos_cli.output.prometheus import Metric
+from memqos_cli.output.prometheus import render as render_metrics
+from memqos_cli.output.terminal import table, wrap
+
+
+def render(
+    found: Audit, tree: CgroupTree, labels: Mapping[str, str], output: str, *, rollback: bool
+) -> str:
+    """Render as ``text``, ``json``, ``yaml`` or ``prometheus``.
+
+    Args:
+        found: the audit.
+        tree: what was audited.
+        labels: what pods and containers are called, by path.
+        output: the format.
+        rollback: whether only what is left over was asked for.
+    """
+    if output == "text":
+        return _rollback(found, labels) if rollback else _text(found, labels)
+    if output == "prometheus":
+        return _prometheus(found, tree)
+    fields: dict[str, Any] = {
+        "kubeletVersion": f"1.{found.config.release}",
+        "cgroupVersion": tree.version,
+        "memoryRecursiveprot": tree.recursive,
+        "findings": [
+            {
+                **document.pick(
+                    finding, "code severity path file expected actual ancestor message"
+                ),
+                "next": step_fields(finding.next),
+            }
+            for finding in found.findings
+        ],
+        "effective": [
+            {key: value for key, value in protection_fields(item).items() if key != "limitedBy"}
+            for _, item in sorted(found.protected.items())
+        ],
+    }
+    return document.render("CgroupAudit", fields, output)
+
+
+# --- text --------------------------------------------------------------------------------------
+
+
+def _text(report: Audit, labels: Mapping[str, str]) -> str:
+    return grouped(report.findings, labels) + (
+        f"{counted(len(report.protected), 'cgroup')}: {severity_counts(report.findings)} "
+        f"(kubelet 1.{report.config.release})\n"
+    )
+
+
+def _rollback(report: Audit, labels: Mapping[str, str]) -> str:
+    """Answer what is still in force, in which cgroup, and what clears it."""
+    lines = [
+        f"{wrap(f'{finding.severity} {finding.code}: {finding.message}')}\n"
+        + step_text(finding.next, indent=2)
+        for finding in report.findings
+        if finding.path is None
+    ]
+    full = sum(item.code is FindingCode.MIN_EQUALS_MAX for item in report.findings)
+    left = [item for item in report.findings if item.code.startswith("stale-")]
+    count = counted(len(report.protected), "cgroup")
+    if not left:
+        return "".join(lines) + f"nothing is left of Memory QoS in {count}\n"
+    left.sort(key=lambda finding: finding.code is FindingCode.STALE_PROTECTION_NEUTRAL)
+    rows = []
+    for finding in left:
+        path = finding.path or ""
+        rows.append(
+            (
+                labels.get(path) or _last(path),
+                finding.file or "",
+                short_size(parse_int(finding.actual or "0"))
+                if (finding.actual or "").isdigit()
+                else "",
+                _in_force(finding, report.protected.get(path)),
+                finding.next.explanation,
+            )
+        )
+    acts = sum(finding.code is not FindingCode.STALE_PROTECTION_NEUTRAL for finding in left)
+    header = ("CGROUP", "FILE", "VALUE", "IN FORCE", "CLEARED BY")
+    lines.append(table(header, rows))
+    if full:
+        lines.append(
+            f"\n{full} cgroups still have memory.min up to memory.max: page cache that fills them "
+            "ends\nin an OOM kill, whatever their ancestors have\n"
+        )
+    lines.append(
+        "\n-o json has the command that clears each\n"
+        f"{counted(len(left), 'value')} left of Memory QoS in {count}, {acts} in force\n"
+    )
+    return "".join(lines)
+
+
+def _last(path: str) -> str:
+    """Keep the last two names of a path, which tell pod and container."""
+    parent = parent_of(path)
+    names = [short_name(path)] if parent in ("", "/") else [short_name(parent), short_name(path)]
+    return "/".join(
+        name.removesuffix(".slice").removesuffix(".scope").removeprefix("cri-containerd-")
+        for name in names
+    )
+
+
+def _in_force(finding: Finding, protected: Protected | None) -> str:
+    if finding.code is FindingCode.STALE_PROTECTION_NEUTRAL:
+        in_container = finding.path is not None and "its pod's own limit" in finding.message
+        return "at the pod's limit" if in_container and finding.file == "memory.min" else "no"
+    if finding.code is FindingCode.STALE_HIGH or protected is None:
+        return "throttles"
+    is_min = finding.file == "memory.min"
+    return f"keeps {short_size(protected.effective_min if is_min else protected.effective_low)}"
+
+
+def _prometheus(report: Audit, tree: CgroupTree) -> str:
+    counts = Counter((str(item.code), str(item.severity)) for item in report.findings)
+    return render_metrics(
+        [
+            Metric(
+                "memqos_cgroup_findings",
+                "Findings of the last audit of the cgroup tree.",
+                tuple(
+                    ({"code": code, "severity": severity}, count)
+                    for (code, severity), count in sorted(counts.items())
+                ),
+            ),
+            Metric(
+                "memqos_audited_cgroups",
+                "Cgroups that the last audit judged.",
+                (({}, len(report.protected)),),
+            ),
+            Metric(
+                "memqos_pod_memory_events_total",
+                "Events of memory.events in all pods: high is a throttled allocation.",
+                tuple(({"event": event}, count) for event, count in pod_events(tree).items()),
+                "counter",
+            ),
+        ]
+    )

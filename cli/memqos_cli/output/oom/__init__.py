@@ -1,0 +1,1 @@
+"""Render OOM handler results."""

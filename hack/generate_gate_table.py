@@ -1,0 +1,63 @@
+"""Writes memqos/kubelet/_gate_table.py: the feature gates that each released kubelet knows."""
+
+from __future__ import annotations
+
+import sys
+import textwrap
+from pathlib import Path
+
+
+sys.path.insert(0, str(Path(__file__).parents[1]))
+
+from tests.conformance.build import RELEASES
+from tests.conformance.compare import Judge
+
+
+_TARGET = Path(__file__).parents[1] / "memqos" / "kubelet" / "_gate_table.py"
+_HEAD = '''\
+"""The feature gates of kubelet; `make conformance` writes this file.
+
+Each minor release has those that are new or have changed. A word is a gate: its stage (a: alpha,
+b: beta, g: GA, d: deprecated, p: before alpha, -: removed), + where it is on by default, ! where
+it cannot be changed, and < with the gates that it depends on.
+"""
+
+from __future__ import annotations
+
+
+KNOWN_GATES = {
+'''
+_STAGES = {"ALPHA": "a", "BETA": "b", "": "g", "DEPRECATED": "d", "PRE-ALPHA": "p"}
+
+
+def word(name: str, gate: dict[str, object]) -> str:
+    """Write a gate."""
+    others = gate["depends_on"]
+    text = f"{name}:{_STAGES[str(gate['stage'])]}{'+' if gate['default'] else ''}"
+    text += "!" if gate["locked"] else ""
+    return text + (f"<{','.join(sorted(others))}" if isinstance(others, list) else "")
+
+
+def changes(before: set[str], gates: dict[str, dict[str, object]]) -> str:
+    """Write the gates of a release that the one before has not, or has otherwise."""
+    words = {word(name, gate) for name, gate in gates.items()} - before
+    words |= {f"{name}:-" for name in {old.partition(":")[0] for old in before} - gates.keys()}
+    lines = textwrap.wrap(
+        " ".join(sorted(words)), 99, break_long_words=False, break_on_hyphens=False
+    )
+    return "\n".join(lines)
+
+
+def main() -> None:
+    """Ask each release, and write the file."""
+    text = _HEAD
+    before: set[str] = set()
+    for minor in RELEASES:
+        gates = Judge(minor).ask({"kind": "gates"})["configuration"]
+        text += f'    {minor}: """\n{changes(before, gates)}\n""",\n'
+        before = {word(name, gate) for name, gate in gates.items()}
+    _TARGET.write_text(text + "}\n", encoding="utf-8")
+
+
+if __name__ == "__main__":
+    main()

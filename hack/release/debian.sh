@@ -1,0 +1,42 @@
+#!/bin/sh
+# Unpack packages of a Debian release, and those that they need, into a new folder:
+#
+#   hack/release/debian.sh SUITE FOLDER PACKAGE…
+#
+# Nothing is installed, and apt resolves against an empty system, so that the folder depends on
+# nothing of this one. The packages stay beside it, in FOLDER.debs.
+set -eu
+
+suite=$1
+root=$(realpath -m "$2")
+work=$root.debs
+shift 2
+mirror=${DEBIAN_MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' |
+    grep -m 1 '/debian/$' || echo https://deb.debian.org/debian/)}
+
+apt() {
+    apt-get -qq -o Dir::State="$work" -o Dir::State::status="$work/status" -o Dir::Cache="$work" \
+        -o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=/dev/null \
+        -o APT::Sandbox::User=root -o Acquire::Retries=2 "$@"
+}
+
+rm -rf "$root" "$work"
+mkdir -p "$work/lists/partial" "$work/archives/partial"
+: >"$work/status"
+options="[signed-by=/usr/share/keyrings/debian-archive-keyring.gpg check-valid-until=no]"
+echo "deb $options $mirror $suite main" >"$work/sources.list"
+if [ "$suite" != sid ]; then # which gets its fixes directly
+    fixes=$(echo "$mirror" | sed 's,/debian\b,/debian-security,')
+    echo "deb $options $fixes $suite-security main" >>"$work/sources.list"
+fi
+apt update
+apt --yes --no-install-recommends --download-only install "$@"
+
+for folder in bin sbin lib lib64; do # as in every Debian from 12 on
+    mkdir -p "$root/usr/$folder"
+    ln -s "usr/$folder" "$root/$folder"
+done
+mkdir -p "$root/dev" "$root/proc" "$root/tmp"
+for package in "$work"/archives/*.deb; do
+    dpkg-deb --fsys-tarfile "$package" | tar -C "$root" -x --keep-directory-symlink --no-same-owner
+done

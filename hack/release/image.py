@@ -1,0 +1,130 @@
+"""Assemble an image of memqos without a container engine: Debian's Python and shell, and memqos.
+
+``ctr images import``, ``docker load``, ``podman load`` and ``skopeo`` take the archive. The
+DaemonSets run in it as in the image of examples/kubernetes/Dockerfile.
+"""
+
+from __future__ import annotations
+
+import gzip
+import hashlib
+import io
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tarfile
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from hack.release.zipapp import ROOT, copy_packages, install
+from memqos import __version__
+
+
+_EPOCH = int(os.environ.get("SOURCE_DATE_EPOCH", "315532800"))  # 1980
+_UNUSED = ("usr/share/locale", "usr/share/man", "usr/share/info", "usr/share/zoneinfo")
+_OCI = "application/vnd.oci.image"
+#: What a pod names as its image on a node that has loaded the archive.
+NAME = f"docker.io/library/memqos:{__version__}"
+#: Python, and what the scripts of the DaemonSets call.
+_PACKAGES = ("python3-minimal", "python3", "dash", "coreutils", "findutils")
+_PROGRAM = """\
+#!/usr/bin/python3
+from memqos_cli.__main__ import main
+
+main()
+"""
+
+
+def make_root(folder: Path) -> None:
+    """Unpack Debian's Python, put memqos beside its modules, and compile them."""
+    script = ROOT / "hack" / "release" / "debian.sh"
+    subprocess.run([script, "bookworm", folder, *_PACKAGES], check=True)
+    for name in _UNUSED:
+        shutil.rmtree(folder / name, ignore_errors=True)
+    site = folder / "site"
+    install(site)
+    copy_packages(site, folder / "usr/lib/python3/dist-packages")
+    shutil.rmtree(site)
+    program = folder / "usr/local/bin/memqos"
+    program.parent.mkdir(parents=True, exist_ok=True)
+    program.write_text(_PROGRAM)
+    program.chmod(0o755)
+    # Where memqos runs nothing can be written, and compiling at each start takes long.
+    compiling = ["-m", "compileall", "-q", "--invalidation-mode", "unchecked-hash", "/usr/lib"]
+    command = ["chroot", str(folder), "/usr/bin/python3", *compiling]
+    subprocess.run(
+        command, check=False, env={**os.environ, "PYTHONHASHSEED": "0"}, stdout=subprocess.DEVNULL
+    )
+
+
+def add(archive: tarfile.TarFile, name: str, data: bytes) -> None:
+    """Add a file of the image's own format."""
+    entry = tarfile.TarInfo(name)
+    entry.size, entry.mtime = len(data), _EPOCH
+    archive.addfile(entry, io.BytesIO(data))
+
+
+def plain(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+    """Leave out of an entry what differs between two builds."""
+    entry.uid = entry.gid = 0
+    entry.uname = entry.gname = ""
+    entry.mtime = _EPOCH
+    entry.mode = 0o755 if entry.mode & 0o100 else 0o644  # whatever the umask was
+    return entry
+
+
+def pack_layer(folder: Path) -> bytes:
+    """Pack a root."""
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
+        for path in sorted(folder.rglob("*")):
+            archive.add(path, str(path.relative_to(folder)), recursive=False, filter=plain)
+    return buffer.getvalue()
+
+
+def write_image(folder: Path, target: Path) -> None:
+    """Write a root as an image of one layer, in an OCI archive."""
+    layer = pack_layer(folder)
+    config = {
+        "architecture": "amd64",
+        "os": "linux",
+        "created": datetime.fromtimestamp(_EPOCH, UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
+        "config": {"Entrypoint": ["memqos"], "Cmd": ["--help"]},
+        "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]},
+    }
+    blobs: dict[str, bytes] = {}
+
+    def blob(kind: str, data: bytes) -> dict[str, Any]:
+        digest = hashlib.sha256(data).hexdigest()
+        blobs[f"blobs/sha256/{digest}"] = data
+        return {"mediaType": f"{_OCI}.{kind}", "digest": f"sha256:{digest}", "size": len(data)}
+
+    manifest = {
+        "schemaVersion": 2,
+        "mediaType": f"{_OCI}.manifest.v1+json",
+        "config": blob("config.v1+json", json.dumps(config).encode()),
+        "layers": [blob("layer.v1.tar+gzip", gzip.compress(layer, mtime=0))],
+    }
+    config_path, layer_path = blobs
+    entry = blob("manifest.v1+json", json.dumps(manifest).encode())
+    entry["annotations"] = {
+        "io.containerd.image.name": NAME,
+        "org.opencontainers.image.ref.name": __version__,
+    }
+    index = {"schemaVersion": 2, "manifests": [entry]}
+    for_docker = [{"Config": config_path, "RepoTags": [NAME], "Layers": [layer_path]}]
+    with tarfile.open(target, "w") as archive:
+        add(archive, "oci-layout", b'{"imageLayoutVersion": "1.0.0"}')
+        add(archive, "index.json", json.dumps(index).encode())
+        add(archive, "manifest.json", json.dumps(for_docker).encode())
+        for name, data in sorted(blobs.items()):
+            add(archive, name, data)
+
+
+if __name__ == "__main__":
+    root = ROOT / ".cache" / "image"  # sbom.py lists the packages beside it
+    make_root(root)
+    write_image(root, Path(sys.argv[1]))

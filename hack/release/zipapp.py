@@ -1,0 +1,76 @@
+"""Build memqos.pyz: every command in one file, for any Python from 3.9 on without pip."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+import time
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
+
+
+ROOT = Path(__file__).parents[2]
+_SOURCES = (ROOT / "memqos", ROOT / "cli" / "memqos_cli")
+# Built for one Python on one kind of machine. PyYAML does without, only slower.
+_LEFT_OUT = ("__pycache__", "*.so", "bin", "RECORD", "direct_url.json")
+# Any Python reads this far, so that an old one gets an answer.
+_MAIN = """\
+import sys
+
+if sys.version_info < (3, 9):
+    found = sys.version.split()[0]
+    sys.stderr.write("memqos: needs Python 3.9 or newer, and this is %s\\n" % found)
+    sys.exit(3)
+
+from memqos_cli.__main__ import main
+
+main()
+"""
+
+
+def install(folder: Path) -> None:
+    """Install what memqos needs, as Python 3.9 gets it."""
+    command = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet", "install"]
+    command += ["--target", str(folder), "--no-deps", "--no-compile"]
+    command += ["--python-version", "3.9", "--only-binary", ":all:"]
+    subprocess.run(
+        [*command, "-r", str(ROOT / "hack" / "release" / "requirements.txt")], check=True
+    )
+
+
+def copy_packages(site: Path, folder: Path) -> None:
+    """Copy memqos and the packages in `site` into a folder."""
+    for source in (*_SOURCES, *site.iterdir()):
+        if source.is_dir():
+            ignore = shutil.ignore_patterns(*_LEFT_OUT)
+            shutil.copytree(source, folder / source.name, ignore=ignore, dirs_exist_ok=True)
+
+
+def build(target: Path, site: Path) -> None:
+    """Pack memqos with the packages in a folder; the same input gives the same bytes."""
+    with TemporaryDirectory() as work:
+        copy_packages(site, Path(work))
+        Path(work, "__main__.py").write_text(_MAIN, encoding="utf-8")
+        _pack(Path(work), target)
+
+
+def _pack(folder: Path, target: Path) -> None:
+    stamp = time.gmtime(int(os.environ.get("SOURCE_DATE_EPOCH", "315532800")))[:6]  # 1980
+    target.parent.mkdir(parents=True, exist_ok=True)
+    with target.open("wb") as file:
+        file.write(b"#!/usr/bin/env python3\n")
+        with ZipFile(file, "w") as archive:
+            for path in sorted(path for path in folder.rglob("*") if path.is_file()):
+                entry = ZipInfo(path.relative_to(folder).as_posix(), stamp)
+                entry.external_attr = 0o100644 << 16
+                archive.writestr(entry, path.read_bytes(), ZIP_DEFLATED)
+    target.chmod(0o755)
+
+
+if __name__ == "__main__":
+    with TemporaryDirectory() as folder:
+        install(Path(folder))
+        build(Path(sys.argv[1]), Path(folder))

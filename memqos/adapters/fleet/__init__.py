@@ -1,0 +1,1 @@
+"""Read results for many nodes from files or Prometheus."""

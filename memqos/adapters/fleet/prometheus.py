@@ -1,0 +1,134 @@
+"""Asking a Prometheus, or what speaks its HTTP API, for the nodes that it scrapes."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import re
+import time
+from collections.abc import Iterator
+from typing import Any
+from urllib.error import HTTPError
+from urllib.parse import urlencode
+from urllib.request import Request, urlopen
+
+from attrs import frozen
+
+from memqos.adapters.fs.files import read_input
+from memqos.errors import MachineError
+from memqos.memory_manager import NodeFailure, NodeResult
+from memqos.memory_manager.fleet.results import NodeQuery, Sample, parse_metrics
+
+
+_SECONDS = 300  # for an answer
+_SILENT_SECONDS = 60  # without a byte
+_MAX_BYTES = 256 * 1024 * 1024  # three times the drift of 100,000 nodes
+_STEP = 1024 * 1024
+_TOKEN = re.compile("[!-~]+")
+_URL = re.compile(r"https?://([\w.-]+|\[[\da-f:]+\])(:\d+)?(/[^?#\s]*)?", re.IGNORECASE)
+
+
+@frozen(kw_only=True)
+class Prometheus:
+    """A server.
+
+    Attributes:
+        url: as a browser has it, with the path that a proxy may want.
+        token_file: a file with a bearer token.
+        time: seconds since the epoch at which to evaluate, None for now.
+    """
+
+    url: str
+    token_file: str | None = None
+    time: float | None = None
+
+    def read_nodes(
+        self,
+        *,
+        matchers: str = "",
+        node_labels: tuple[str, ...] = ("instance",),
+        lookback: str = "7d",
+        drift_tolerance: str | None = None,
+    ) -> Iterator[NodeResult | NodeFailure]:
+        """Read what each node last told about its Memory Manager.
+
+        The arguments are those of `memqos.memory_manager.fleet.results.NodeQuery`.
+
+        Raises:
+            MachineError: there is no whole answer.
+        """
+        query = NodeQuery(
+            matchers=matchers,
+            node_labels=node_labels,
+            lookback=lookback,
+            drift_tolerance=drift_tolerance,
+        )
+        answers = {what: self.evaluate(text) for what, text in query.expressions().items()}
+        if not answers["decision"] and not answers["silent"]:
+            raise MachineError(self.url, "no such node has metrics of memqos validate-checkpoint")
+        return parse_metrics(query, answers)
+
+    def evaluate(self, expression: str) -> list[Sample]:
+        """Evaluate an expression that gives an instant vector.
+
+        Raises:
+            MachineError: there is no whole answer.
+        """
+        parameters = {"query": expression}
+        if self.time is not None:
+            parameters["time"] = str(self.time)
+        answer = self._post(urlencode(parameters).encode())
+        try:
+            if answer["status"] != "success":
+                raise MachineError(self.url, f"{answer['errorType']}: {answer['error']}")
+            if answer.get("warnings"):  # a Thanos without some of its stores
+                raise MachineError(self.url, f"an incomplete answer: {answer['warnings'][0]}")
+            return [
+                Sample(item["metric"], float(item["value"][1]))
+                for item in answer["data"]["result"]
+            ]
+        except (KeyError, TypeError, ValueError, IndexError, AttributeError):
+            raise MachineError(self.url, "this is not an answer of Prometheus") from None
+
+    def _post(self, form: bytes) -> Any:
+        if not _URL.fullmatch(self.url):
+            text = "is not the URL of a Prometheus, such as http://HOST:9090"
+            raise MachineError(self.url, text)
+        request = Request(f"{self.url.rstrip('/')}/api/v1/query", data=form)  # noqa: S310  # see above
+        if self.token_file is not None:
+            token = read_input(self.token_file).decode("utf-8", "replace").strip()
+            if not _TOKEN.fullmatch(token):  # http.client would quote it in its error
+                raise MachineError(self.token_file, "no token: expected one word of ASCII")
+            # Not passed on to where a redirect leads.
+            request.add_unredirected_header("Authorization", f"Bearer {token}")
+        try:
+            try:
+                with urlopen(request, timeout=_SILENT_SECONDS) as response:  # noqa: S310  # see above
+                    data = self._read(response)
+            except HTTPError as error:  # Prometheus says what is wrong, a proxy does not
+                with error:
+                    data = self._read(error)
+                if not data.startswith(b'{"status"'):
+                    text = f"HTTP status {error.code} {error.reason}"
+                    raise MachineError(self.url, text) from None
+        except (OSError, http.client.HTTPException, ValueError) as error:
+            reason = getattr(error, "reason", None) or error
+            raise MachineError(
+                self.url, getattr(reason, "strerror", None) or str(reason)
+            ) from None
+        try:
+            return json.loads(data)
+        except (ValueError, RecursionError):
+            raise MachineError(self.url, "this is not an answer of Prometheus") from None
+
+    def _read(self, response: Any) -> bytes:
+        deadline = time.monotonic() + _SECONDS
+        data = bytearray()
+        while part := response.read1(_STEP):
+            data += part
+            if len(data) > _MAX_BYTES:
+                text = f"the answer is larger than {_MAX_BYTES} bytes: ask for fewer nodes"
+                raise MachineError(self.url, text)
+            if time.monotonic() > deadline:
+                raise MachineError(self.url, f"no complete answer in {_SECONDS} seconds")
+        return bytes(data)

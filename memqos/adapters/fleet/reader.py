@@ -1,0 +1,371 @@
+"""Reading the starts of many kubelets: snapshots and ``CheckpointValidation`` documents.
+
+Everything streams: inputs are found one by one, read in chunks by a bounded number of workers,
+and given back in the order in which they were found.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import pickle
+import stat
+import threading
+from collections import deque
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from functools import partial
+from itertools import chain, islice
+from tempfile import SpooledTemporaryFile
+from typing import BinaryIO, Generic, NamedTuple, Protocol, TypeVar, Union
+
+from attrs import define, frozen
+
+from memqos.adapters.fs.files import MAX_INPUT_BYTES, machine_error, open_file, standard_input
+from memqos.adapters.fs.roots import ARCHIVES, open_host
+from memqos.adapters.node.boot_history import read_boots
+from memqos.adapters.node.checkpoint_reader import read_start_inputs
+from memqos.adapters.node.memory import read_kernel
+from memqos.errors import InputError, MachineError, MemqosError
+from memqos.memory_manager import NodeFailure, NodeResult, node_result
+from memqos.memory_manager.fleet.results import parse_validation
+
+
+Outcome = Union[NodeResult, NodeFailure]
+Result = TypeVar("Result")
+
+_ROOT_FOLDERS = ("proc", "sys", "var")
+_DOCUMENTS = (".json", ".jsonl")
+_BRACKETS = {b"{": b"}", b"[": b"]"}  # an array is none, and is refused as one
+
+_CHUNK = 16
+_CHUNK_BYTES = 1024 * 1024  # of documents; a larger one is a chunk of its own
+_PR_SET_PDEATHSIG = 1  # of linux/prctl.h
+_CHUNKS_IN_FLIGHT = 4  # per worker
+_HELD_BYTES = 4 * 1024 * 1024  # in memory; more goes to the disk
+
+
+class Snapshot(NamedTuple):
+    """A snapshot to read: a directory or a tar archive."""
+
+    path: str
+
+
+class ResultDocument(NamedTuple):
+    """One JSON document to read, where it is from, and the line at which it starts."""
+
+    source: str
+    line: int
+    text: bytes
+
+
+Input = Union[Snapshot, ResultDocument, NodeFailure]
+
+
+@frozen(kw_only=True)
+class FleetOptions:
+    """How to decide.
+
+    Attributes:
+        kubelet_version: NN of kubelet 1.NN; None to find it out for each node.
+        drift_tolerance: sets the option and its gate, for the question "what if".
+    """
+
+    kubelet_version: int | None = None
+    drift_tolerance: str | None = None
+
+
+def available_cores() -> int:
+    """Count the cores that this process may use."""
+    return len(os.sched_getaffinity(0))
+
+
+# --- finding -------------------------------------------------------------------------------------
+
+
+def find_inputs(name: str) -> Iterator[Input]:
+    """Find the inputs behind an argument, in a stable order.
+
+    It is a snapshot, a directory of snapshots and documents, a file of documents, or ``-`` for
+    documents on standard input. What is not there, empty, or cannot be listed is a failure.
+    """
+    found = False
+    for item in _inputs(name):
+        found = True
+        yield item
+    if not found:
+        yield NodeFailure(name, f"{name}: there are no snapshots or results in it")
+
+
+def _inputs(name: str) -> Iterator[Input]:
+    if name == "-":
+        try:
+            yield from _documents(standard_input(), "-")
+        except MachineError as error:
+            yield NodeFailure(name, str(error))
+        return
+    try:
+        if not stat.S_ISDIR(os.stat(name).st_mode):
+            yield from _file(name)
+            return
+        if any(os.path.lexists(os.path.join(name, folder)) for folder in _ROOT_FOLDERS):
+            yield Snapshot(name)
+            return
+        entries = sorted(os.listdir(name))
+    except (OSError, ValueError) as error:
+        yield _failure(name, error)
+        return
+    for entry in entries:
+        path = os.path.join(name, entry)
+        if entry.startswith("."):
+            continue
+        if os.path.isdir(path):
+            yield Snapshot(path)
+        elif entry.lower().endswith((*ARCHIVES, *_DOCUMENTS)):
+            yield from _file(path)
+
+
+def _file(path: str) -> Iterator[Input]:
+    if not path.lower().endswith(_DOCUMENTS):
+        yield Snapshot(path)
+        return
+    try:
+        with open_file(path) as file:
+            yield from _documents(file, path)
+    except MachineError as error:
+        yield NodeFailure(path, str(error))
+
+
+def _documents(file: BinaryIO, source: str) -> Iterator[Input]:
+    """Cut a stream into documents: one a line, or indented between lines of brackets."""
+    number = start = 0
+    parts: list[bytes] = []
+    size = 0
+    try:
+        while line := file.readline(MAX_INPUT_BYTES + 1):
+            number += 1
+            bare = line.removeprefix(b"\xef\xbb\xbf").rstrip() if number == 1 else line.rstrip()
+            if not parts and not bare:
+                continue
+            start = start if parts else number
+            parts.append(bare)
+            size += len(line)
+            if size > MAX_INPUT_BYTES:
+                yield NodeFailure(
+                    f"{source}:{start}",
+                    f"{source}: line {start}: larger than {MAX_INPUT_BYTES} bytes; what follows "
+                    "is not read",
+                )
+                return
+            if bare == _BRACKETS.get(parts[0], bare):
+                yield ResultDocument(source, start, b"\n".join(parts))
+                parts, size = [], 0
+    except OSError as error:
+        yield _failure(source, error)
+        return
+    if parts:
+        yield ResultDocument(source, start, b"\n".join(parts))
+    elif not start:  # as a shell leaves it when ssh fails
+        yield NodeFailure(source, f"{source}: the file is empty: nothing was collected")
+
+
+def _failure(name: str, error: OSError | ValueError) -> NodeFailure:
+    if isinstance(error, OSError):
+        error = OSError(error.errno, error.strerror or str(error))
+        return NodeFailure(name, str(machine_error(name, error)))
+    return NodeFailure(name, f"{name}: {error}")
+
+
+# --- reading -------------------------------------------------------------------------------------
+
+
+def read_one(item: Input, options: FleetOptions) -> Outcome:
+    """Read one input; whatever is wrong with it is a failure, not an exception."""
+    if isinstance(item, NodeFailure):
+        return item
+    name = item.path if isinstance(item, Snapshot) else _document_name(item)
+    try:
+        if isinstance(item, ResultDocument):
+            return _read_document(item, name)
+        host = open_host(item.path)
+        inputs = read_start_inputs(
+            host,
+            kubelet_version=options.kubelet_version,
+            drift_tolerance=options.drift_tolerance,
+        )
+        assert inputs.start is not None  # noqa: S101  # a root is not a log
+        return node_result(
+            name, inputs.start, kernel_release=read_kernel(host), boots=read_boots(host).boots
+        )
+    except Exception as error:  # noqa: BLE001  # one snapshot is not to end the report on all
+        return NodeFailure(name, describe_failure(name, error))
+
+
+def describe_failure(name: str, error: Exception) -> str:
+    """Say why a node cannot be judged, be it an error of memqos itself."""
+    if isinstance(error, MemqosError):
+        return str(error)
+    return f"{name}: internal error: {type(error).__name__}: {error}"
+
+
+def _document_name(item: ResultDocument) -> str:
+    whole_file = item.line == 1 and item.source.endswith(".json")
+    return item.source if whole_file else f"{item.source}:{item.line}"
+
+
+def _read_document(item: ResultDocument, name: str) -> Outcome:
+    try:
+        data = json.loads(item.text)
+    except (ValueError, RecursionError) as error:
+        text = f"not JSON: {error}"
+        raise InputError(text, source=item.source, line=item.line) from None
+    try:
+        return parse_validation(data, name)
+    except InputError as error:
+        raise error.locate(source=item.source, line=item.line) from None
+
+
+# --- each node once ------------------------------------------------------------------------------
+
+
+class Known(Protocol):
+    """What was read of a node, which `boot_ids` tells from others; see `NodeResult`."""
+
+    @property
+    def boot_ids(self) -> Sequence[str]:
+        """The ids of its boots, the newest last."""
+
+
+Node = TypeVar("Node", bound=Known)
+
+
+@define
+class Newest(Generic[Node]):
+    """The nodes of a fleet, each once: an older snapshot of a node is left out.
+
+    The newer one has the last boot of the older one in its record. Of two from the same boot, the
+    one given last counts. From the first snapshot on, all wait in a temporary file until the last
+    one is read.
+
+    Attributes:
+        nodes: as they are read.
+        left_out: how many were left out so far.
+    """
+
+    nodes: Iterable[Node]
+    left_out: int = 0
+
+    def __iter__(self) -> Iterator[Node]:
+        held = 0
+        newest: dict[str, int] = {}  # the last boot of a node, and the number of what counts
+        with SpooledTemporaryFile(_HELD_BYTES) as file:
+            for node in self.nodes:
+                if not node.boot_ids and not held:
+                    yield node
+                    continue
+                pickle.dump(node, file)
+                newest.update(dict.fromkeys(node.boot_ids[-1:], held))
+                held += 1
+            file.seek(0)
+            for _ in range(held):
+                for earlier in pickle.load(file).boot_ids[:-1]:  # noqa: S301  # our own file
+                    newest.pop(earlier, None)
+            file.seek(0)
+            for number in range(held):
+                node = pickle.load(file)  # noqa: S301  # our own file
+                if not node.boot_ids or newest.get(node.boot_ids[-1]) == number:
+                    yield node
+                else:
+                    self.left_out += 1
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """Say what was left out."""
+        if not self.left_out:
+            return ()
+        return (f"snapshots left out, as newer ones of the same nodes are given: {self.left_out}",)
+
+
+# --- in parallel ---------------------------------------------------------------------------------
+
+
+def read_fleet(inputs: Iterable[Input], options: FleetOptions, *, jobs: int) -> Generator[Outcome]:
+    """Decide the starts behind inputs with a number of workers, and yield the outcomes in order.
+
+    Raises:
+        MachineError: a worker was killed, or could not be started.
+    """
+    return read_inputs(partial(read_one, options=options), inputs, jobs=jobs)
+
+
+def read_inputs(
+    read: Callable[[Input], Result], inputs: Iterable[Input], *, jobs: int
+) -> Generator[Result]:
+    """Read inputs with a number of workers, and yield what `read` gives, in order.
+
+    Raises:
+        MachineError: a worker was killed, or could not be started.
+    """
+    chunks = _cut(inputs)
+    head = list(islice(chunks, jobs))
+    chunks = chain(head, chunks)
+    if len(head) < 2:
+        yield from (read(item) for chunk in chunks for item in chunk)
+        return
+    # A node alone takes less time than to load these.
+    import multiprocessing
+    import signal
+    from concurrent.futures import Future, ProcessPoolExecutor
+    from concurrent.futures.process import BrokenProcessPool
+
+    # Forking is fastest, and safe as long as there is one thread.
+    context = multiprocessing.get_context("fork" if threading.active_count() == 1 else "spawn")
+    pool = ProcessPoolExecutor(
+        len(head), mp_context=context, initializer=_start_worker, initargs=(os.getpid(),)
+    )
+    pending: deque[Future[list[Result]]] = deque()
+    try:
+        for chunk in chunks:
+            # A worker that starts here has Ctrl-C blocked from its first moment on.
+            mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
+            try:
+                pending.append(pool.submit(_read_chunk, read, chunk))
+            finally:
+                signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+            if len(pending) >= len(head) * _CHUNKS_IN_FLIGHT:
+                yield from pending.popleft().result()
+        while pending:
+            yield from pending.popleft().result()
+    except BrokenProcessPool:
+        raise MachineError("a worker process", "was killed") from None
+    except OSError as error:
+        raise MachineError("a worker process", f"cannot be started: {error.strerror}") from None
+    finally:
+        pool.shutdown(cancel_futures=True)
+
+
+def _cut(inputs: Iterable[Input]) -> Iterator[list[Input]]:
+    chunk: list[Input] = []
+    size = 0
+    for item in inputs:
+        chunk.append(item)
+        size += len(item.text) if isinstance(item, ResultDocument) else 0
+        if len(chunk) == _CHUNK or size > _CHUNK_BYTES:
+            yield chunk
+            chunk, size = [], 0
+    if chunk:
+        yield chunk
+
+
+def _read_chunk(read: Callable[[Input], Result], chunk: list[Input]) -> list[Result]:
+    return [read(item) for item in chunk]
+
+
+def _start_worker(parent: int) -> None:
+    """Leave Ctrl-C to the parent, and end with it whatever ends it."""
+    import ctypes
+    import signal
+
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    if os.getppid() != parent:  # it ended before it was asked for
+        os._exit(1)

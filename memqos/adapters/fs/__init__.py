@@ -1,0 +1,1 @@
+"""File access on a live node, a mounted root or an archive."""

@@ -1,0 +1,360 @@
+"""Reading what a kubelet's start is decided on: a node, its kubelet's settings and checkpoint."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+from memqos.adapters.fs.files import (
+    MAX_INPUT_BYTES,
+    MAX_LOG_BYTES,
+    decode_log,
+    plain,
+    read_input,
+)
+from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.roots import Root, open_host
+from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_version import read_release
+from memqos.adapters.node.memory import (
+    CHECKPOINT,
+    IOMEM,
+    read_checkpoint,
+    read_image,
+    read_image_file,
+    read_machine,
+)
+from memqos.errors import InputError, MachineError
+from memqos.kubelet.config import KubeletConfig
+from memqos.memory_manager import (
+    KernelImage,
+    Machine,
+    Start,
+    parse_machine_info,
+)
+from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
+from memqos.memory_manager.config import FIRST_MINOR_WITH_DRIFT_TOLERANCE, GATE
+from memqos.memory_manager.machine import find_logged_machine
+from memqos.memory_manager.reasons import Reason, Refusal
+
+
+_NEWEST_RELEASE = 37
+_RESERVATION = (Reason.RESERVED_MEMORY_MISMATCH, Reason.NO_SYSTEM_RESERVED_MEMORY)
+
+
+class StartInputs(NamedTuple):
+    """A start, and where the parts of it come from.
+
+    Attributes:
+        start: what to decide on; None when the checkpoint given is a log of kubelet.
+        log: that log.
+        image: the kernel image, None when it is not known.
+        checkpoint_path: as the user would type it.
+        checkpoint_file: the file to replace, None when it came from standard input.
+        unit: the systemd unit of kubelet where that runs on this machine, else None.
+        release_source: how the release of kubelet is known, in words.
+        warnings: what looked odd on the way.
+    """
+
+    start: Start | None
+    log: str | None
+    image: KernelImage | None
+    checkpoint_path: str
+    checkpoint_file: str | None
+    unit: str | None
+    release_source: str
+    warnings: tuple[str, ...]
+
+
+def read_start(root: Root = "/") -> Start:
+    """Read a node, or a saved snapshot of one, for `memqos.memory_manager.validate_start`.
+
+    Raises:
+        MachineError: something cannot be read.
+        InputError: something cannot be understood.
+    """
+    start = read_start_inputs(open_host(root)).start
+    assert start is not None  # noqa: S101  # only a file that was named can be a log
+    return start
+
+
+def read_start_inputs(
+    host: Host,
+    *,
+    kubelet_version: int | None = None,
+    drift_tolerance: str | None = None,
+    checkpoint: str | None = None,
+    first_start: bool = False,
+    kubelet_config: Sequence[str] = (),
+    machine_info: str | None = None,
+    iomem: str | None = None,
+    flags: Mapping[str, Any] | None = None,
+) -> StartInputs:
+    """Read every input, from the host or from the files given in its place.
+
+    Args:
+        host: where the default paths are.
+        kubelet_version: NN of kubelet 1.NN; None to find it out.
+        drift_tolerance: sets the option and its gate, for the question "what if".
+        checkpoint: a file in place of kubelet's own; ``-`` is standard input, here and below.
+        first_start: that file may be missing.
+        kubelet_config: files in place of kubelet's own, see `read_kubelet_config`.
+        machine_info: cAdvisor's MachineInfo in place of ``/sys``.
+        iomem: a file in place of ``/proc/iomem``.
+        flags: the fields that kubelet's flags set, see `memqos.kubelet.flags.parse_flags`.
+
+    Raises:
+        MachineError: something cannot be read.
+        InputError: something cannot be understood.
+    """
+    host.check()
+    flags = flags or {}
+    gates = flags.get("featureGates", {})
+    if not kubelet_config and flags.keys() == {"featureGates"}:
+        flags = {}  # gates alone do not describe a kubelet
+    described = bool(kubelet_config or flags)
+    data, path, file = _read_checkpoint(host, checkpoint, directory_required=not described)
+    is_log = data is not None and checkpoint is not None and _is_log(data)
+    # A log, or a machine that is described, is hardly of the machine that memqos runs on.
+    elsewhere = host.root == "/" and (is_log or machine_info is not None)
+    image, image_warning = _read_image(host, iomem, elsewhere=elsewhere)
+    inputs = StartInputs(
+        start=None,
+        log=decode_log(data or b"", path) if is_log else None,
+        image=image,
+        checkpoint_path=path,
+        checkpoint_file=file,
+        unit=find_unit(host) if host.root == "/" and not elsewhere else None,
+        release_source="",
+        warnings=(image_warning,) if image_warning and (iomem or not is_log) else (),
+    )
+    if is_log:
+        return inputs
+    if len(data or b"") > MAX_INPUT_BYTES:
+        raise MachineError(path, f"larger than {MAX_INPUT_BYTES} bytes")
+    found, notes = _check_checkpoint(
+        data, path, given=checkpoint is not None, may_miss=first_start
+    )
+    if found != data:  # it is only a part of the file
+        inputs = inputs._replace(checkpoint_file=None)
+    config = read_kubelet_config(kubelet_config, flags, host=host)
+    machine, machine_warnings = _read_machine(host, machine_info)
+    release, source = _release(host, kubelet_version, config, gates)
+    start = Start(
+        machine=machine,
+        checkpoint=found,
+        kernel_image=image,
+        config=config,
+        feature_gates=gates,
+        release=release,
+        drift_tolerance=drift_tolerance,
+    )
+    _refuse_part(start)
+    place = _judged_for(host, checkpoint, machine_info, start)
+    warnings = (
+        *notes,
+        *place,
+        *(config.notes if config else ()),
+        *machine_warnings,
+        *start.warnings,
+    )
+    if start.settings.policy_name == "Static":  # or nothing depends on the kernel image
+        warnings += inputs.warnings
+    return inputs._replace(start=start, release_source=source, warnings=warnings)
+
+
+def _is_log(data: bytes) -> bool:
+    from memqos.memory_manager.kubelet_log import is_kubelet_log  # few checkpoints are named
+
+    return is_kubelet_log(data)
+
+
+def _check_checkpoint(
+    data: bytes | None, path: str, *, given: bool, may_miss: bool
+) -> tuple[bytes | None, tuple[str, ...]]:
+    """Refuse a file that is not there or was never a checkpoint; return it, and what to know.
+
+    A file of kubelet's own name may hold anything, as kubelet reads it all the same.
+    """
+    name = os.path.basename(CHECKPOINT)
+    if data is None:
+        # The advice to do without a checkpoint moves it aside like that.
+        if given and not may_miss and not os.path.lexists(f"{path}.old"):
+            raise InputError("no such file; --first-start judges a start without it", source=path)
+        return None, (f"{path}: no such file, so this is judged as kubelet's first start",)
+    if given and os.path.basename(path) != name:
+        if data[257:262] == b"ustar":  # the mark of tar
+            raise InputError("a snapshot; --root reads a node from one", source=path)
+        from memqos.memory_manager.checkpoint.detect import describe_other_file, restore_checkpoint
+
+        if (other := describe_other_file(data)) is not None:
+            if (whole := restore_checkpoint(data)) is not None:
+                note = "the checkpoint in it is whole, as its checksum shows; the rest is left out"
+                return whole, (f"{path}: {note}",)
+            wanted = f"expected kubelet's {name}; validate-checkpoint also reads its log"
+            raise InputError(f"{other}; {wanted}", source=path)
+    return data, ()
+
+
+def _judged_for(
+    host: Host, checkpoint: str | None, machine_info: str | None, start: Start
+) -> tuple[str, ...]:
+    """Say that a file from elsewhere is judged for this machine, if it may be its own."""
+    if checkpoint is None or machine_info is not None or host.root != "/":
+        return ()
+    directory, place = os.path.dirname(CHECKPOINT), os.path.dirname(os.path.abspath(checkpoint))
+    if place == f"/{directory}":
+        return ()
+    text = "the checkpoint is compared with this machine"
+    decision = start.decision
+    is_compared = (
+        decision.expected
+        or decision.excess
+        or decision.reason is Reason.RESERVED_MEMORY_UNKNOWN_NODE
+    )
+    # A kubelet in another directory, such as /var/lib/k0s/kubelet, has its pods there.
+    has_kubelet = host.exists(directory) or os.path.isdir(f"{place}/pods")
+    if is_compared and not decision.starts and not has_kubelet:
+        raise InputError(
+            f"{text}, where no kubelet has run, and differs; give its node's --root or "
+            "--machine-info",
+            source=checkpoint,
+        )
+    return (f"{text}; --root or --machine-info gives another",)
+
+
+def _refuse_part(start: Start) -> None:
+    """Refuse to judge by a part of a configuration what the rest of it may turn around."""
+    config, loaded = start.config, start.loaded
+    if config is None or not config.unstated:
+        return
+    policy = config.memory_manager_policy
+    recorded = loaded.policy_name if isinstance(loaded, LoadedCheckpoint) else policy
+    if "memoryManagerPolicy" in config.unstated and (recorded != policy or loaded is None):
+        what = f"the checkpoint is of {recorded}" if loaded else "there is no checkpoint"
+        raise InputError(
+            "the kubelet configuration does not say the policy of the Memory Manager, and "
+            f"{what}: give the file that kubelet reads, or --memory-manager-policy"
+        )
+    refusal = start.settings.system_reserved
+    if policy == "Static" and isinstance(refusal, Refusal) and refusal.reason in _RESERVATION:
+        raise InputError(
+            f"the kubelet configuration does not say {' and '.join(config.unstated)}, and "
+            "reservedMemory does not add up: give the file that kubelet reads, too"
+        )
+
+
+def read_description(
+    host: Host,
+    *,
+    kubelet_config: Sequence[str] = (),
+    machine_info: str | None = None,
+) -> tuple[KubeletConfig | None, Machine, KernelImage | None]:
+    """Read what a kubelet is told and what it runs on, without its checkpoint.
+
+    Args:
+        host: where the default paths are.
+        kubelet_config: as for `read_start_inputs`.
+        machine_info: cAdvisor's MachineInfo in place of ``/sys``.
+
+    Returns:
+        The configuration, None when none is found; the NUMA nodes; the kernel image, None when it
+        is not known.
+
+    Raises:
+        MachineError: something cannot be read.
+        InputError: something cannot be understood.
+    """
+    host.check()
+    config = read_kubelet_config(kubelet_config, host=host)
+    machine, _ = _read_machine(host, machine_info)
+    elsewhere = host.root == "/" and machine_info is not None
+    image, _ = _read_image(host, None, elsewhere=elsewhere)
+    return config, machine, image
+
+
+def find_unit(host: Host) -> str | None:
+    """Find the unit that runs kubelet, ``kubelet`` while it is down; None without systemd."""
+    if not host.exists("run/systemd/system"):
+        return None
+    from memqos.adapters.node.checkpoint_writer import running_kubelet
+
+    try:
+        pid = running_kubelet(host)
+        cgroup = host.read_text(f"proc/{pid}/cgroup") if pid else ""
+    except MachineError:
+        cgroup = ""
+    match = re.search(r"/([\w@.-]+)\.service", cgroup)
+    return match[1] if match else "kubelet"
+
+
+def _release(
+    host: Host, asked: int | None, config: KubeletConfig | None, gates: Mapping[str, bool]
+) -> tuple[int, str]:
+    """Find out which kubelet starts, and say how it is known."""
+    if asked is not None:
+        return asked, "as asked for"
+    if GATE in gates or (
+        config is not None
+        and (config.memory_manager_policy_options or GATE in config.feature_gates)
+    ):
+        return FIRST_MINOR_WITH_DRIFT_TOLERANCE, "as its configuration has the drift tolerance"
+    found = read_release(host)
+    return found or (_NEWEST_RELEASE, "the newest released, as that of the node is not known")
+
+
+def _read_checkpoint(
+    host: Host, name: str | None, *, directory_required: bool
+) -> tuple[bytes | None, str, str | None]:
+    """Return the bytes, the path as the user would type it, and the file to replace."""
+    if name == "-":
+        return read_input("-", limit=MAX_LOG_BYTES), "standard input", None
+    if name is not None and os.path.isdir(name):
+        raise MachineError(name, "is a directory; --root reads a node from one")
+    if name is not None:  # it may be a log, which is longer
+        data = read_checkpoint(host, name, limit=MAX_LOG_BYTES)
+        if data is None or os.path.basename(name) == os.path.basename(CHECKPOINT):
+            return data, name, name
+        # A log that was packed, or a copy that went through Windows.
+        copy = plain(data, name, limit=MAX_LOG_BYTES)
+        return copy, name, name if copy == data else None
+    data = read_checkpoint(host, directory_required=directory_required)
+    return data, host.display(CHECKPOINT), host.place(CHECKPOINT)
+
+
+def _read_machine(host: Host, machine_info: str | None) -> tuple[Machine, tuple[str, ...]]:
+    if machine_info is None:
+        return read_machine(host)
+    from memqos.formats.documents import read_documents
+
+    data = read_input(machine_info)
+    try:
+        if (logged := find_logged_machine(data.decode("utf-8", "replace"))) is not None:
+            return logged, ()
+        is_document = b"topology" in data or data.lstrip()[:1] in b"{["  # not as lscpu prints it
+        documents = read_documents(data, machine_info) if is_document else ()
+        return parse_machine_info(documents[0].data if documents else {}), ()
+    except InputError as error:
+        raise error.locate(source=machine_info) from None
+
+
+def _read_image(
+    host: Host, iomem: str | None, *, elsewhere: bool
+) -> tuple[KernelImage | None, str | None]:
+    """Return the kernel image, None when it is not known, and what is odd about it."""
+    if iomem is None and elsewhere:
+        return None, (
+            "the kernel image of that node is not known; give its /proc/iomem with --iomem FILE"
+        )
+    if iomem is not None:
+        image = read_image_file(iomem)
+    else:
+        iomem = host.display(IOMEM)
+        try:
+            image = read_image(host)
+        except MachineError as error:
+            return None, f"{error}; the kernel image's size is unknown"
+    warning = f"{iomem}: {image.warning}" if image.warning else None
+    return image, warning

@@ -1,0 +1,192 @@
+"""Reading a Kubernetes node: its NUMA nodes, its kernel image, its kubelet's files."""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+from contextlib import suppress
+
+from memqos._util import parse_int
+from memqos.adapters.fs.files import read_file, read_input
+from memqos.adapters.fs.host import Host
+from memqos.errors import InputError, MachineError
+from memqos.memory_manager import (
+    KernelImage,
+    Machine,
+    NUMANode,
+    derive_tolerance,
+)
+from memqos.memory_manager.iomem import bare_iomem
+from memqos.memory_manager.machine import parse_mem_total, parse_numa_node
+
+
+CHECKPOINT = "var/lib/kubelet/memory_manager_state"
+# kubelet's directories with k0s and MicroK8s
+_ELSEWHERE = ("var/lib/k0s/kubelet", "var/snap/microk8s/common/var/lib/kubelet")
+KUBELET_CONFIG = "var/lib/kubelet/config.yaml"
+IOMEM = "proc/iomem"
+_NODES = "sys/devices/system/node"
+_NODE = re.compile(r"node(0|[1-9][0-9]{0,8})")
+
+#: A thousand pinned containers need a tenth of this.
+CHECKPOINT_LIMIT = 4 * 1024 * 1024
+
+_GONE = (errno.ENOENT, errno.ENODEV, errno.ENOTDIR)
+
+
+def read_checkpoint(
+    host: Host,
+    path: str | None = None,
+    *,
+    directory_required: bool = True,
+    limit: int = CHECKPOINT_LIMIT,
+) -> bytes | None:
+    """Read a checkpoint, None when there is none.
+
+    Args:
+        host: whose kubelet it is.
+        path: a file as given by the user, outside the root; kubelet's own by default.
+        directory_required: a missing directory is an error: a wrong path, or a wrong mount.
+        limit: the most bytes to read.
+
+    Raises:
+        MachineError: it cannot be read, or its directory does not exist either.
+    """
+    try:
+        if path is None:
+            return host.read(CHECKPOINT, limit=limit)
+        return read_file(path, limit=limit)
+    except MachineError as error:
+        if error.errno != errno.ENOENT or path == "":
+            raise
+        directory = os.path.dirname(CHECKPOINT if path is None else path)
+        known = host.exists(directory) if path is None else os.path.isdir(directory or ".")
+        if directory_required and not known:
+            if path is not None:
+                raise MachineError(directory, "no such directory") from None
+            message = f"no such directory: {_where_else(host)}"
+            raise MachineError(host.display(directory), message) from None
+        return None
+
+
+def _where_else(host: Host) -> str:
+    """Say where the checkpoint of a host may be that has no directory for it."""
+    directory, name = os.path.split(CHECKPOINT)
+    if other := next(filter(host.exists, _ELSEWHERE), None):
+        return f"the checkpoint here is {host.display(f'{other}/{name}')}; give that file"
+    with suppress(MachineError):  # a folder that was packed from outside
+        for inner in host.list(""):
+            if host.exists(f"{inner}/{directory}"):
+                return f"the node's files are below {inner}/; give that folder"
+    if host.root == "/":
+        return "has a kubelet run here?"
+    return "has a kubelet run here? memqos snapshot copies all that is needed"
+
+
+def read_image(host: Host) -> KernelImage:
+    """Read the kernel image from ``proc/iomem``.
+
+    Raises:
+        MachineError: the file cannot be read.
+    """
+    return derive_tolerance(host.read_text(IOMEM))
+
+
+def read_image_file(name: str) -> KernelImage:
+    """Read the kernel image from a copy of ``/proc/iomem``, which may be empty.
+
+    Raises:
+        MachineError: the file cannot be read.
+        InputError: it is something else.
+    """
+    text = bare_iomem(read_input(name).decode("utf-8", "replace"))
+    image = derive_tolerance(text)
+    if image.is_foreign and not image.segments and text.strip("\0 \t\r\n"):
+        raise InputError(
+            "not a copy of /proc/iomem; expected lines such as '01000000-02ffffff : Kernel code'",
+            source=name,
+        )
+    return image
+
+
+def read_machine(host: Host) -> tuple[Machine, tuple[str, ...]]:
+    """Read the NUMA nodes as cAdvisor does, and what looked odd on the way.
+
+    A node that vanishes meanwhile is left out, a node whose meminfo cannot be read counts 0 bytes.
+
+    Raises:
+        MachineError: there are no NUMA nodes to read, or no permission to.
+        InputError: a file is not in the kernel's form; `source` says which.
+    """
+    try:
+        names = host.list(_NODES)
+    except MachineError as error:
+        if error.errno not in _GONE:
+            raise
+        raise MachineError(
+            host.display(_NODES), "no such directory; give --machine-info instead", error.errno
+        ) from None
+    nodes = []
+    warnings: list[str] = []
+    for name in names:
+        match = _NODE.fullmatch(name)
+        if match is None:
+            continue
+        node = _read_node(host, parse_int(match[1]), f"{_NODES}/{name}", warnings)
+        if node is not None:
+            nodes.append(node)
+    if not nodes:
+        raise MachineError(host.display(_NODES), "has no NUMA nodes; give --machine-info instead")
+    nodes.sort(key=lambda node: node.id)
+    return Machine(tuple(nodes), _read_capacity(host, nodes)), tuple(warnings)
+
+
+def _read_node(host: Host, node_id: int, path: str, warnings: list[str]) -> NUMANode | None:
+    try:
+        meminfo = host.read_text(f"{path}/meminfo")
+    except MachineError as error:
+        if error.errno in (errno.EACCES, errno.EPERM):
+            raise
+        if not host.exists(path):
+            warnings.append(f"NUMA node {node_id} vanished while it was read")
+            return None
+        warnings.append(f"{error}; kubelet counts NUMA node {node_id} as 0 bytes then")
+        meminfo = "MemTotal: 0 kB"
+    cpus = host.find_text(f"{path}/cpulist")
+    try:
+        return parse_numa_node(node_id, meminfo, _read_pages(host, f"{path}/hugepages"), cpus)
+    except InputError as error:
+        raise error.locate(source=host.display(path)) from None
+
+
+def _read_pages(host: Host, path: str) -> dict[str, str] | None:
+    """Read ``nr_hugepages`` of each page size; None where the directory was not copied."""
+    try:
+        names = host.list(path)
+    except MachineError as error:
+        if error.errno not in _GONE:
+            raise
+        # A kernel without hugepages has this directory, and none in it.
+        mm = "sys/kernel/mm"
+        return {} if host.exists(mm) and not host.exists(f"{mm}/hugepages") else None
+    return {name: host.read_text(f"{path}/{name}/nr_hugepages") for name in names}
+
+
+def read_kernel(host: Host) -> str | None:
+    """Read the running kernel's release, None where it cannot be told."""
+    return host.find_text("proc/sys/kernel/osrelease").strip() or None
+
+
+def read_capacity(host: Host) -> int | None:
+    """Read the machine's MemTotal in bytes, None where it cannot be told."""
+    try:
+        return parse_mem_total(host.find_text("proc/meminfo"))
+    except InputError:
+        return None
+
+
+def _read_capacity(host: Host, nodes: list[NUMANode]) -> int:
+    """Read the machine's MemTotal, which only percentages need; the nodes' sum stands in."""
+    capacity = read_capacity(host)
+    return sum(node.memory_bytes for node in nodes) if capacity is None else capacity

@@ -1,0 +1,1 @@
+"""Parsers for generic formats: YAML, JSON, gzip and Go durations."""

@@ -1,0 +1,224 @@
+"""The feature gates of kubelet; `make conformance` writes this file.
+
+Each minor release has those that are new or have changed. A word is a gate: its stage (a: alpha,
+b: beta, g: GA, d: deprecated, p: before alpha, -: removed), + where it is on by default, ! where
+it cannot be changed, and < with the gates that it depends on.
+"""
+
+from __future__ import annotations
+
+
+KNOWN_GATES = {
+    34: """
+APIResponseCompression:b+ APIServerIdentity:b+ APIServerTracing:g+! APIServingWithRoutine:a
+AggregatedDiscoveryRemoveBetaType:d+ AllAlpha:a AllBeta:b AllowDNSOnlyNodeCSR:d
+AllowInsecureKubeletCertificateSigningRequests:d AllowOverwriteTerminationGracePeriodSeconds:d
+AllowParsingUserUIDFromCertAuth:b+ AllowServiceLBStatusOnNonLB:d!
+AllowUnsafeMalformedObjectDeletion:a AnonymousAuthConfigurableEndpoints:g+! AnyVolumeDataSource:g+!
+AuthorizeNodeWithSelectors:g+! AuthorizeWithSelectors:g+! BtreeWatchCache:g+!
+CBORServingAndStorage:a CPUManagerPolicyAlphaOptions:a CPUManagerPolicyBetaOptions:b+
+CPUManagerPolicyOptions:g+! CRDValidationRatcheting:g+! CSIMigrationPortworx:g+! CSIVolumeHealth:a
+ClearingNominatedNodeNameAfterBinding:a ClientsAllowCBOR:a ClientsPreferCBOR:a
+CloudControllerManagerWebhook:a ClusterTrustBundle:b ClusterTrustBundleProjection:b
+ComponentFlagz:a ComponentSLIs:g+! ComponentStatusz:a ConcurrentWatchObjectDecode:b
+ConsistentListFromCache:g+! ContainerCheckpoint:b+ ContainerRestartRules:a ContainerStopSignals:a
+ContextualLogging:b+ CoordinatedLeaderElection:b CronJobsScheduledAnnotation:g+!
+CrossNamespaceVolumeDataSource:a CustomCPUCFSQuotaPeriod:a CustomResourceFieldSelectors:g+!
+DRAAdminAccess:b+ DRAConsumableCapacity:a DRADeviceBindingConditions:a DRADeviceTaints:a
+DRAExtendedResource:a DRAPartitionableDevices:a DRAPrioritizedList:b+
+DRAResourceClaimDeviceStatus:b+ DRASchedulerFilterTimeout:b+ DeclarativeValidation:b+
+DeclarativeValidationTakeover:b DeploymentReplicaSetTerminatingReplicas:a
+DetectCacheInconsistency:b+ DisableAllocatorDualWrite:g+ DisableCPUQuotaWithExclusiveCPUs:b+
+DisableNodeKubeProxyVersion:d+ DynamicResourceAllocation:g+ EnvFiles:a EventedPLEG:a
+ExecProbeTimeout:g+ ExternalServiceAccountTokenSigner:b+ GitRepoVolumeDriver:d
+GracefulNodeShutdown:b+ GracefulNodeShutdownBasedOnPodPriority:b+ HPAConfigurableTolerance:a
+HPAScaleToZero:a HonorPVReclaimPolicy:g+! HostnameOverride:a ImageMaximumGCAge:b+ ImageVolume:b
+InOrderInformers:b+ InPlacePodVerticalScaling:b+ InPlacePodVerticalScalingAllocatedStatus:d
+InPlacePodVerticalScalingExclusiveCPUs:a InPlacePodVerticalScalingExclusiveMemory:a
+InTreePluginPortworxUnregister:a InformerResourceVersion:a JobBackoffLimitPerIndex:g+!
+JobManagedBy:b+ JobPodReplacementPolicy:g+! JobSuccessPolicy:g+! KMSv1:d
+KubeletCgroupDriverFromCRI:g+! KubeletCrashLoopBackOffMax:a KubeletEnsureSecretPulledImages:a
+KubeletFineGrainedAuthz:b+ KubeletInUserNamespace:a KubeletPSI:b+
+KubeletPodResourcesDynamicResources:b+ KubeletPodResourcesGet:b+
+KubeletPodResourcesListUseActivePods:d+ KubeletRegistrationGetOnExistsOnly:d
+KubeletSeparateDiskGC:b+ KubeletServiceAccountTokenForCredentialProviders:b+ KubeletTracing:g+!
+ListFromCacheSnapshot:b+ LoadBalancerIPMode:g+! LocalStorageCapacityIsolationFSQuotaMonitoring:b
+LogarithmicScaleDown:g+! LoggingAlphaOptions:a LoggingBetaOptions:b+
+MatchLabelKeysInPodAffinity:g+! MatchLabelKeysInPodTopologySpread:b+
+MatchLabelKeysInPodTopologySpreadSelectorMerge:b+ MaxUnavailableStatefulSet:a MemoryManager:g+!
+MemoryQoS:a MultiCIDRServiceAllocator:g+! MutableCSINodeAllocatableCount:b
+MutatingAdmissionPolicy:b NFTablesProxyMode:g+! NodeInclusionPolicyInPodTopologySpread:g+!
+NodeLogQuery:b NodeSwap:g+! NominatedNodeNameForExpectation:a OpenAPIEnums:b+
+OrderedNamespaceDeletion:g+! PodAndContainerStatsFromCRI:a PodCertificateRequest:a
+PodDeletionCost:b+ PodIndexLabel:g+! PodLevelResources:b+ PodLifecycleSleepAction:g+!
+PodLifecycleSleepActionAllowZero:g+! PodLogsQuerySplitStreams:a PodObservedGenerationTracking:b+
+PodReadyToStartContainersCondition:b+ PodSchedulingReadiness:g+! PodTopologyLabelsAdmission:a
+PortForwardWebsockets:b+ PreferSameTrafficDistribution:b+ PreventStaticPodAPIReferences:b+
+ProbeHostPodSecurityStandards:g+! ProcMountType:b+ QOSReserved:a RecoverVolumeExpansionFailure:g+!
+RecursiveReadOnlyMounts:g+! ReduceDefaultCrashLoopBackOffDecay:a RelaxedDNSSearchValidation:g+!
+RelaxedEnvironmentVariableValidation:g+! RelaxedServiceNameValidation:a
+ReloadKubeletServerCertificateFile:b+ RemoteRequestHeaderUID:b+
+ResilientWatchCacheInitialization:g+! ResourceHealthStatus:a RetryGenerateName:g+!
+RotateKubeletServerCertificate:b+ RuntimeClassInImageCriApi:a SELinuxChangePolicy:b+ SELinuxMount:b
+SELinuxMountReadWriteOncePod:b+ SchedulerAsyncAPICalls:b SchedulerAsyncPreemption:b+
+SchedulerPopFromBackoffQ:b+ SchedulerQueueingHints:g+! SeparateCacheWatchRPC:d
+SeparateTaintEvictionController:g+! ServiceAccountNodeAudienceRestriction:b+
+ServiceAccountTokenJTI:g+! ServiceAccountTokenNodeBinding:g+!
+ServiceAccountTokenNodeBindingValidation:g+! ServiceAccountTokenPodNodeInfo:g+!
+ServiceTrafficDistribution:g+! SidecarContainers:g+! SizeBasedListCostEstimate:b+
+SizeMemoryBackedVolumes:g+! StatefulSetAutoDeletePVC:g+! StatefulSetSemanticRevisionComparison:b+
+StorageCapacityScoring:a StorageNamespaceIndex:d+ StorageVersionAPI:a StorageVersionHash:b+
+StorageVersionMigrator:a StreamingCollectionEncodingToJSON:g+!
+StreamingCollectionEncodingToProtobuf:g+! StrictCostEnforcementForVAP:g+!
+StrictCostEnforcementForWebhooks:g+! StrictIPCIDRValidation:a
+StructuredAuthenticationConfiguration:g+! StructuredAuthenticationConfigurationEgressSelector:b+
+StructuredAuthorizationConfiguration:g+! SupplementalGroupsPolicy:b+ SystemdWatchdog:b+
+TokenRequestServiceAccountUIDValidation:b+ TopologyAwareHints:g+!
+TopologyManagerPolicyAlphaOptions:a TopologyManagerPolicyBetaOptions:b+
+TopologyManagerPolicyOptions:g+ TranslateStreamCloseWebsocketRequests:b+
+UnauthenticatedHTTP2DOSMitigation:b+ UnknownVersionInteroperabilityProxy:a
+UserNamespacesPodSecurityStandards:a UserNamespacesSupport:b+ VolumeAttributesClass:g+
+WatchCacheInitializationPostStartHook:b WatchFromStorageWithoutResourceVersion:d! WatchList:b+
+WatchListClient:b WinDSR:g+! WinOverlay:g+! WindowsCPUAndMemoryAffinity:a
+WindowsGracefulNodeShutdown:b+ WindowsHostNetwork:d
+""",
+    35: """
+AggregatedDiscoveryRemoveBetaType:d+! AllowOverwriteTerminationGracePeriodSeconds:d!
+AllowServiceLBStatusOnNonLB:- AuthorizeNodeWithSelectors:g+!<AuthorizeWithSelectors
+AuthorizePodWebsocketUpgradeCreatePermission:b+ CRDObservedGenerationTracking:b
+CSIServiceAccountTokenSecrets:b+ ChangeContainerStatusOnKubeletRestart:d
+ClearingNominatedNodeNameAfterBinding:b+ CloudControllerManagerWatchBasedRoutesReconciliation:a
+ClusterTrustBundleProjection:b<ClusterTrustBundle ComponentSLIs:- ConstrainedImpersonation:a
+ContainerRestartRules:b+ CronJobsScheduledAnnotation:- DRAAdminAccess:b+<DynamicResourceAllocation
+DRAConsumableCapacity:a<DynamicResourceAllocation
+DRADeviceBindingConditions:a<DRAResourceClaimDeviceStatus,DynamicResourceAllocation
+DRADeviceTaintRules:a<DRADeviceTaints DRADeviceTaints:a<DynamicResourceAllocation
+DRAExtendedResource:a<DynamicResourceAllocation DRAPartitionableDevices:a<DynamicResourceAllocation
+DRAPrioritizedList:b+<DynamicResourceAllocation
+DRASchedulerFilterTimeout:b+<DynamicResourceAllocation
+DeclarativeValidationTakeover:b<DeclarativeValidation DeploymentReplicaSetTerminatingReplicas:b+
+DisableAllocatorDualWrite:g+!<MultiCIDRServiceAllocator DynamicResourceAllocation:g+! EnvFiles:b+
+ExecProbeTimeout:g+! GangScheduling:a<GenericWorkload GenericWorkload:a
+GracefulNodeShutdownBasedOnPodPriority:b+<GracefulNodeShutdown HPAConfigurableTolerance:b+
+HostnameOverride:b+ ImageMaximumGCAge:g+! ImageVolume:b+ InOrderInformersBatchProcess:b+
+InPlacePodLevelResourcesVerticalScaling:a<InPlacePodVerticalScaling,NodeDeclaredFeatures,PodLevelResources
+InPlacePodVerticalScaling:g+! InPlacePodVerticalScalingAllocatedStatus:d<InPlacePodVerticalScaling
+InPlacePodVerticalScalingExclusiveCPUs:a<InPlacePodVerticalScaling
+InPlacePodVerticalScalingExclusiveMemory:a<InPlacePodVerticalScaling,MemoryManager
+InformerResourceVersion:g+ JobManagedBy:g+! KubeletCrashLoopBackOffMax:b+
+KubeletEnsureSecretPulledImages:b+ LoadBalancerIPMode:-
+MatchLabelKeysInPodTopologySpreadSelectorMerge:b+<MatchLabelKeysInPodTopologySpread
+MaxUnavailableStatefulSet:b MutableCSINodeAllocatableCount:b+ MutablePVNodeAffinity:a
+MutablePodResourcesForSuspendedJobs:a MutableSchedulingDirectivesForSuspendedJobs:a
+NodeDeclaredFeatures:a NominatedNodeNameForExpectation:b+ OpportunisticBatching:b+
+PodCertificateRequest:b<AuthorizeNodeWithSelectors PodIndexLabel:-
+PodLifecycleSleepActionAllowZero:g+!<PodLifecycleSleepAction PodObservedGenerationTracking:g+!
+PodTopologyLabelsAdmission:b+ PreferSameTrafficDistribution:g+! ProbeHostPodSecurityStandards:-
+ProcMountType:b+<UserNamespacesSupport ResourceHealthStatus:a<DynamicResourceAllocation
+RestartAllContainersOnContainerExits:a<ContainerRestartRules,NodeDeclaredFeatures
+ServiceAccountTokenNodeBinding:g+!<ServiceAccountTokenNodeBindingValidation
+SizeMemoryBackedVolumes:- StatefulSetAutoDeletePVC:- StorageVersionAPI:a<APIServerIdentity
+StorageVersionMigrator:b StrictCostEnforcementForVAP:- StrictCostEnforcementForWebhooks:-
+StructuredAuthenticationConfigurationEgressSelector:b+<StructuredAuthenticationConfiguration
+StructuredAuthenticationConfigurationJWKSMetrics:b+<StructuredAuthenticationConfiguration
+SupplementalGroupsPolicy:g+! SystemdWatchdog:g+! TaintTolerationComparisonOperators:a
+UnknownVersionInteroperabilityProxy:a<APIServerIdentity
+UserNamespacesHostNetworkSupport:a<UserNamespacesSupport UserNamespacesPodSecurityStandards:-
+VolumeLimitScaling:a WatchListClient:b+ WindowsCPUAndMemoryAffinity:a<MemoryManager
+WindowsGracefulNodeShutdown:b+<GracefulNodeShutdown
+""",
+    36: """
+AllowServiceExternalIPs:g+ AtomicFIFO:b+ CRDObservedGenerationTracking:b+ CRIListStreaming:a
+CSIMigrationPortworx:- CSIServiceAccountTokenSecrets:g+! ClientsAllowCARotation:b+
+ClientsAllowTLSCacheGC:b+ ComponentFlagz:b+ ComponentStatusz:b+ ConstrainedImpersonation:b+
+ControllerManagerReleaseLeaderElectionLockOnExit:a CustomCPUCFSQuotaPeriod:g+
+DRAAdminAccess:g+!<DynamicResourceAllocation DRAConsumableCapacity:b+<DynamicResourceAllocation
+DRADeviceBindingConditions:b+<DRAResourceClaimDeviceStatus,DynamicResourceAllocation
+DRADeviceTaintRules:b<DRADeviceTaints DRADeviceTaints:b+<DynamicResourceAllocation
+DRAExtendedResource:b+<DynamicResourceAllocation DRAListTypeAttributes:a<DynamicResourceAllocation
+DRANodeAllocatableResources:a<DynamicResourceAllocation
+DRAPartitionableDevices:b+<DynamicResourceAllocation
+DRAPrioritizedList:g+<DynamicResourceAllocation
+DRAResourceClaimGranularStatusAuthorization:b+<DRAResourceClaimDeviceStatus,DynamicResourceAllocation
+DRAResourcePoolStatus:a<DynamicResourceAllocation
+DRAWorkloadResourceClaims:a<DynamicResourceAllocation,GenericWorkload DeclarativeValidation:g+!
+DeclarativeValidationBeta:b+<DeclarativeValidation
+DeclarativeValidationTakeover:d<DeclarativeValidation DisableCPUQuotaWithExclusiveCPUs:d+
+DisableNodeKubeProxyVersion:d+! ExtendWebSocketsToKubelet:b+<NodeDeclaredFeatures
+ExternalServiceAccountTokenSigner:g+! GitRepoVolumeDriver:d! HonorPVReclaimPolicy:- ImageVolume:g+!
+ImageVolumeWithDigest:a<ImageVolume InOrderInformers:g+!
+InPlacePodLevelResourcesVerticalScaling:b+<InPlacePodVerticalScaling,NodeDeclaredFeatures,PodLevelResources
+InPlacePodVerticalScalingAllocatedStatus:-
+InPlacePodVerticalScalingExclusiveMemory:a<InPlacePodVerticalScaling
+InPlacePodVerticalScalingInitContainers:b+<InPlacePodVerticalScaling,NodeDeclaredFeatures
+InTreePluginPortworxUnregister:- KubeletFineGrainedAuthz:g+! KubeletPSI:g+!
+KubeletPodResourcesDynamicResources:g+! KubeletPodResourcesGet:g+!
+ManifestBasedAdmissionControlConfig:a MemoryManager:- MutableCSINodeAllocatableCount:g+!
+MutablePodResourcesForSuspendedJobs:b+ MutableSchedulingDirectivesForSuspendedJobs:b+
+MutatingAdmissionPolicy:g+ NativeHistograms:a NodeDeclaredFeatures:b+ NodeLogQuery:g+!
+PLEGOnDemandRelist:b+ PersistentVolumeClaimUnusedSinceTime:a
+PodLevelResourceManagers:a<PodLevelResources PodsAPI:a ProcMountType:g+!<UserNamespacesSupport
+RelaxedServiceNameValidation:b+ ReloadKubeletClientCAFile:b+
+ResourceHealthStatus:b+<DynamicResourceAllocation
+ResourceHealthStatusMessage:b+<ResourceHealthStatus
+RestartAllContainersOnContainerExits:b+<ContainerRestartRules,NodeDeclaredFeatures
+SELinuxChangePolicy:g+! SELinuxMountReadWriteOncePod:g+! SeparateCacheWatchRPC:d!
+ServiceCIDRStatusFieldWiping:d+ ServiceTrafficDistribution:- ShardedListAndWatch:a
+StaleControllerConsistencyDaemonSet:b+<AtomicFIFO StaleControllerConsistencyJob:b+<AtomicFIFO
+StaleControllerConsistencyReplicaSet:b+<AtomicFIFO
+StaleControllerConsistencyStatefulSet:b+<AtomicFIFO StrictIPCIDRValidation:b+
+StructuredAuthorizationConfiguration:- TopologyAwareHints:-
+TopologyAwareWorkloadScheduling:a<GenericWorkload TopologyManagerPolicyOptions:g+!
+UnknownVersionInteroperabilityProxy:b+<APIServerIdentity UnlockWhileProcessingFIFO:b+
+UserNamespacesHostNetworkSupport:a<NodeDeclaredFeatures,UserNamespacesSupport
+UserNamespacesSupport:g+! VolumeAttributesClass:g+! WatchCacheInitializationPostStartHook:b+
+WatchFromStorageWithoutResourceVersion:- WindowsCPUAndMemoryAffinity:a
+WorkloadAwarePreemption:a<GangScheduling WorkloadWithJob:a<GenericWorkload
+""",
+    37: """
+APIServerTracing:- APIServerWebhookAuthenticationToken:a AllowUnsafeMalformedObjectDeletion:b+
+AnonymousAuthConfigurableEndpoints:- AnyVolumeDataSource:- AtomicWriteVolumeUserFields:a
+AuthorizeNodeWithSelectors:- AuthorizeWithSelectors:- BtreeWatchCache:- ClusterTrustBundle:g+
+ClusterTrustBundleProjection:g+<ClusterTrustBundle
+CompositePodGroup:a<GenericWorkload,TopologyAwareWorkloadScheduling ConcurrentWatchObjectDecode:b+
+ConsistentListFromCache:- ConsistentListFromCacheSkipTimeoutFallback:a
+DRADerivedAttributes:a<DynamicResourceAllocation
+DRADeviceCompatibilityGroups:a<DRAPartitionableDevices,DynamicResourceAllocation
+DRADeviceTaintRules:g+<DRADeviceTaints DRADeviceTaints:g+<DynamicResourceAllocation
+DRAExtendedResource:g+!<DynamicResourceAllocation
+DRAFractionalCapacityRange:b<DRAConsumableCapacity
+DRAOptionalNodeOperations:a<DynamicResourceAllocation,NodeDeclaredFeatures
+DRAPartitionableDevicesType:a<DRAPartitionableDevices,DRAResourcePoolStatus,DynamicResourceAllocation
+DRAPrioritizedList:g+!<DynamicResourceAllocation DRAResourceClaimDeviceStatus:g+!
+DRAWorkloadResourceClaims:b<DynamicResourceAllocation,GenericWorkload
+DeclarativeValidationTakeover:d!<DeclarativeValidation DefaultPodSysctls:a
+DisableCPUQuotaWithExclusiveCPUs:d+! EmptyDirVolumeMode:a EtcdRangeStream:b+
+EventedPLEG:a<PLEGOnDemandRelist EvictionRequestAPI:a ExcludeAdmissionWebhookVirtualResources:b+
+GRPCContainerProbeTLS:a GangScheduling:- GenericWorkload:b H2CContainerProbe:a<NodeDeclaredFeatures
+HPAConfigurableTolerance:g+! HPAGeneration:b+ HPAOptimizedSelectorStore:b+ HPAScaleToZero:b+
+HostnameOverride:g+! HugepageAwareEviction:b+
+InPlacePodVerticalScalingInitContainers:g+!<InPlacePodVerticalScaling,NodeDeclaredFeatures
+InPlacePodVerticalScalingMemoryBackedVolumes:a<InPlacePodVerticalScaling,NodeDeclaredFeatures
+InPlacePodVerticalScalingSchedulerPreemption:a<InPlacePodVerticalScaling
+InterPodAffinityHostnameFastPath:a JobBackoffLimitPerIndex:- JobPodReplacementPolicy:-
+JobSuccessPolicy:- KubeProxyIPVS:d+ KubeProxyNFTablesLocalhostNodePorts:a
+KubeletAllocatedPodsEndpoint:a<InPlacePodVerticalScaling KubeletInUserNamespace:b+
+LogarithmicScaleDown:- ManifestBasedAdmissionControlConfig:b+ MaxUnavailableStatefulSet:b+
+MemoryQoS:b+ NFTablesNetlink:b+ NativeHistograms:b+ NodeControllerLeaseCircuitBreaker:b+<AtomicFIFO
+NodeDeclaredFeatures:g+! NodeLifecycleConditions:a OrderedNamespaceDeletion:-
+PLEGOnDemandRelist:g+! PersistentVolumeClaimUnusedSinceTime:b+ PodAndContainerStatsFromCRI:b
+PodCertificateRequest:g+ PodGroupPreemptionPolicy:a<GenericWorkload
+PodLevelResourceManagers:b<PodLevelResources PodLevelResourcesFixDefaulting:b+<PodLevelResources
+PodLevelResourcesFixKubeletQOSClass:b+<PodLevelResources PodLifecycleSleepAction:-
+PodLifecycleSleepActionAllowZero:- PodReadyToStartContainersCondition:g+! PodsAPI:b+
+PreventStaticPodAPIReferences:- RelaxedDNSSearchValidation:- RelaxedServiceNameValidation:g+!
+ResilientWatchCacheInitialization:- RetryGenerateName:- SELinuxMount:g+ SchedulerPreQueueingHints:a
+SchedulerQueueingHints:- SidecarContainers:- StaleControllerConsistencyHPA:b+<AtomicFIFO
+StatefulSetRecreateStrategy:a StorageCapacityScoring:b+ StorageVersionMigrator:g+
+StreamingCollectionEncodingToJSON:- StreamingCollectionEncodingToProtobuf:-
+StructuredAuthenticationConfiguration:- StructuredAuthenticationConfigurationEgressSelector:b+
+StructuredAuthenticationConfigurationJWKSMetrics:b+ VolumeBindMountOptions:a VolumeLimitScaling:b+
+WatchCacheInitializationPostStartHook:g+! WatchListCompression:b+ WebhookRoundTripLoadBalancing:b+
+WorkloadAwarePreemption:-
+""",
+}

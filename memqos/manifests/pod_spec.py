@@ -1,0 +1,282 @@
+"""Reading a pod from plain data."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import lru_cache
+
+from memqos._util import nearest
+from memqos.errors import InputError
+from memqos.formats import fields
+from memqos.manifests.pod import NOTHING, Container, ContainerRole, Pod, QOSClass, Resources
+
+
+_MIRROR = "kubernetes.io/config.mirror"
+_SOURCE = "kubernetes.io/config.source"
+_CRITICAL_PRIORITY = 2_000_000_000
+_CRITICAL_CLASSES = ("system-node-critical", "system-cluster-critical")
+_STATUS_FIELDS = (
+    "containerStatuses",
+    "initContainerStatuses",
+    "ephemeralContainerStatuses",
+)
+_QOS_CLASSES = tuple(QOSClass)
+_RESOURCES = ("cpu", "memory", "ephemeral-storage")
+_CONTAINER_FIELDS = (
+    ("containers", ContainerRole.APP),
+    ("initContainers", ContainerRole.INIT),
+    ("ephemeralContainers", ContainerRole.EPHEMERAL),
+)
+
+
+def parse_pod(
+    kind: str, metadata: object, spec: object, status: object = None, path: str = "$"
+) -> Pod:
+    """Read a pod from plain data.
+
+    Args:
+        kind: the kind of the object that has it.
+        metadata: of the object, not of its template.
+        spec: the PodSpec.
+        status: the PodStatus, where there is one.
+        path: JSON path of the object that holds `spec`, for errors.
+
+    Raises:
+        InputError: a field has the wrong type, or a quantity is malformed.
+    """
+    meta = fields.mapping(metadata, f"{path}.metadata")
+    body = fields.mapping(spec, f"{path}.spec")
+    state = fields.mapping(status, f"{path}.status")
+    annotations = meta.get("annotations") or {}
+    requests, limits = None, None
+    own = fields.mapping(body.get("resources"), f"{path}.spec.resources")
+    if own.get("requests") or own.get("limits"):  # hugepages alone count, too
+        requests, limits = _checked_resources(own, f"{path}.spec.resources")
+    containers: list[Container] = []
+    for name, role in _CONTAINER_FIELDS:
+        if body.get(name):
+            containers += _containers(body[name], role, f"{path}.spec.{name}")
+    if not any(container.role is ContainerRole.APP for container in containers):
+        hint = (
+            "only a status is there"
+            if state and not body
+            else "build a patch first, as kustomize does"
+        )
+        raise InputError(f"no containers; {hint}", path=f"{path}.spec")
+    names = [container.name for container in containers]
+    if repeated := [name for name in names if names.count(name) > 1]:
+        raise InputError(f"two containers are called {repeated[0]}", path=f"{path}.spec")
+    pending = _is_resize_pending(state, f"{path}.status")
+    if pending:
+        containers = _as_they_run(containers, state, f"{path}.status")
+        if requests is not None and state.get("resources"):
+            requests, limits = _resources(state.get("resources"), f"{path}.status.resources")
+    qos = state.get("qosClass")
+    running, ended = _container_ids(state, f"{path}.status")
+    return Pod(
+        kind=kind,
+        namespace=namespace_of(meta, path),
+        name=_name(meta, path),
+        node=_optional_string(body.get("nodeName"), f"{path}.spec.nodeName"),
+        uid=_uid(meta, annotations, path),
+        containers=tuple(containers),
+        requests=requests,
+        limits=limits,
+        overhead=parse_amounts(body.get("overhead"), f"{path}.spec.overhead"),
+        runtime_class=_optional_string(
+            body.get("runtimeClassName"), f"{path}.spec.runtimeClassName"
+        ),
+        status_qos=QOSClass(str(qos)) if qos in _QOS_CLASSES else None,
+        active=state.get("phase") not in ("Succeeded", "Failed") and not _is_for_windows(body),
+        critical=_is_critical(body, annotations),
+        resize_pending=pending,
+        container_ids=tuple(running),
+        ended_ids=tuple(ended),
+    )
+
+
+def _container_ids(
+    state: Mapping[str, object], path: str
+) -> tuple[list[tuple[str, str]], list[tuple[str, str]]]:
+    """Return names and IDs of the containers that run, and of those that have ended."""
+    running: list[tuple[str, str]] = []
+    ended: list[tuple[str, str]] = []
+    for name in _STATUS_FIELDS:
+        for index, item in enumerate(fields.items(state.get(name), f"{path}.{name}")):
+            place = f"{path}.{name}[{index}]"
+            status = fields.mapping(item, place)
+            now = status.get("state")
+            has_ended = isinstance(now, dict) and bool(now) and "running" not in now
+            found = [
+                (ended if has_ended else running, status.get("containerID")),
+                # A container that was restarted has another ID.
+                (ended, _last_id(now)),
+                (ended, _last_id(status.get("lastState"))),
+            ]
+            for ids, full in found:
+                if isinstance(full, str) and full:
+                    owner = fields.string(status.get("name"), f"{place}.name")
+                    ids.append((owner, full.rpartition("/")[2]))
+    return running, ended
+
+
+def _last_id(state: object) -> object:
+    terminated = state.get("terminated") if isinstance(state, dict) else None
+    return terminated.get("containerID") if isinstance(terminated, dict) else None
+
+
+def namespace_of(metadata: Mapping[str, object], path: str) -> str:
+    """Return the namespace in an object's metadata; `path` is the object's, for errors."""
+    namespace = _optional_string(metadata.get("namespace"), f"{path}.metadata.namespace")
+    return namespace or "default"
+
+
+def _name(meta: Mapping[str, object], path: str) -> str:
+    name = meta.get("name")
+    if name is None and "generateName" in meta:
+        return f"{fields.string(meta['generateName'], f'{path}.metadata.generateName')}*"
+    return fields.string(name, f"{path}.metadata.name")
+
+
+def _optional_string(value: object, path: str) -> str | None:
+    return None if value is None else fields.string(value, path)
+
+
+def _uid(meta: Mapping[str, object], annotations: object, path: str) -> str | None:
+    mirror = annotations.get(_MIRROR) if isinstance(annotations, dict) else None
+    if isinstance(mirror, str) and mirror:
+        return mirror
+    return _optional_string(meta.get("uid"), f"{path}.metadata.uid")
+
+
+def _is_resize_pending(state: Mapping[str, object], path: str) -> bool:
+    found = fields.items(state.get("conditions"), f"{path}.conditions")
+    return bool(state.get("resize")) or any(  # up to 1.32 there was no condition
+        isinstance(condition, dict)
+        and condition.get("type") in ("PodResizePending", "PodResizeInProgress")
+        and condition.get("status") == "True"
+        for condition in found
+    )
+
+
+def _as_they_run(
+    containers: list[Container], state: Mapping[str, object], path: str
+) -> list[Container]:
+    """Take the resources of ``containerStatuses``: kubelet works with what it has allocated."""
+    running = {}
+    for field in ("containerStatuses", "initContainerStatuses"):
+        for index, item in enumerate(fields.items(state.get(field), f"{path}.{field}")):
+            place = f"{path}.{field}[{index}]"
+            body = fields.mapping(item, place)
+            if body.get("resources"):
+                name = fields.string(body.get("name"), f"{place}.name")
+                running[name] = _resources(body["resources"], f"{place}.resources")
+    return [
+        Container(item.name, item.role, *running[item.name]) if item.name in running else item
+        for item in containers
+    ]
+
+
+def _is_for_windows(body: Mapping[str, object]) -> bool:
+    """Return whether a pod never runs on a node that has cgroups."""
+    system, selector = body.get("os"), body.get("nodeSelector")
+    return (isinstance(system, dict) and system.get("name") == "windows") or (
+        isinstance(selector, dict) and selector.get("kubernetes.io/os") == "windows"
+    )
+
+
+def _is_critical(body: Mapping[str, object], annotations: object) -> bool:
+    priority = body.get("priority")
+    if isinstance(priority, int) and priority >= _CRITICAL_PRIORITY:
+        return True
+    if body.get("priorityClassName") in _CRITICAL_CLASSES:
+        return True
+    return isinstance(annotations, dict) and (
+        _MIRROR in annotations or annotations.get(_SOURCE, "api") != "api"
+    )
+
+
+def _containers(value: object, role: ContainerRole, path: str) -> list[Container]:
+    found = []
+    for index, item in enumerate(fields.items(value, path)):
+        place = f"{path}[{index}]"
+        body = fields.mapping(item, place)
+        actual = role
+        if role is ContainerRole.INIT and body.get("restartPolicy") == "Always":
+            actual = ContainerRole.SIDECAR
+        requests, limits = _checked_resources(body.get("resources"), f"{place}.resources")
+        found.append(
+            Container(fields.string(body.get("name"), f"{place}.name"), actual, requests, limits)
+        )
+    return found
+
+
+def _resources(value: object, path: str) -> tuple[Resources, Resources]:
+    if not value:
+        return NOTHING, NOTHING
+    body = fields.mapping(value, path)
+    return (
+        parse_amounts(body.get("requests"), f"{path}.requests"),
+        parse_amounts(body.get("limits"), f"{path}.limits"),
+    )
+
+
+def _checked_resources(value: object, path: str) -> tuple[Resources, Resources]:
+    """Read requests and limits; refuse what the API server does, as far as memory and names go."""
+    body = fields.mapping(value, path)
+    requests = fields.mapping(body.get("requests"), f"{path}.requests")
+    limits = fields.mapping(body.get("limits"), f"{path}.limits")
+    requested = _checked_amounts(requests, f"{path}.requests")
+    limited = _checked_amounts(limits, f"{path}.limits")
+    for name, amount in requested.items():
+        if amount > limited.get(name, amount):
+            raise InputError(
+                f"{requests[name]} is more than the {name} limit of {limits[name]}",
+                path=fields.member(f"{path}.requests", name),
+            )
+    return (
+        Resources(requested.get("cpu"), requested.get("memory")),
+        Resources(limited.get("cpu"), limited.get("memory")),
+    )
+
+
+def _checked_amounts(body: Mapping[str, object], path: str) -> dict[str, int]:
+    found = {}
+    for name in body:
+        if name not in _RESOURCES and "/" not in name and not name.startswith("hugepages-"):
+            near = nearest(name, _RESOURCES)
+            hint = f"; did you mean {near}?" if near else ""
+            message = f"not a resource that Kubernetes knows{hint}"
+            raise InputError(message, path=fields.member(path, name))
+        if (amount := _amount(body, name, path)) is not None:
+            found[name] = amount
+    return found
+
+
+def parse_amounts(value: object, path: str) -> Resources:
+    """Read requests, limits or others of their kind: resource name to quantity."""
+    if not value:
+        return NOTHING
+    body = fields.mapping(value, path)
+    return Resources(_amount(body, "cpu", path), _amount(body, "memory", path))
+
+
+def _amount(body: Mapping[str, object], name: str, path: str) -> int | None:
+    value = body.get(name)
+    if value is None:
+        return None
+    nanos = _parse(value) if isinstance(value, str) else None
+    if nanos is None:  # not a string, or not a quantity, which raises with the path
+        nanos = fields.quantity(value, fields.member(path, name)).nanos
+    if nanos < 0:
+        raise InputError(f"{value} is negative", path=fields.member(path, name))
+    return nanos
+
+
+@lru_cache(maxsize=4096)
+def _parse(text: str) -> int | None:
+    """Parse a quantity; manifests repeat a few of them thousands of times."""
+    try:
+        return fields.quantity(text, "").nanos
+    except InputError:
+        return None

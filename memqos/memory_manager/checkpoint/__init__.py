@@ -1,0 +1,1 @@
+"""The Memory Manager checkpoint file: decoding, encoding and checksum."""

@@ -1,0 +1,209 @@
+"""Reading a checkpoint as a kubelet of a given release does: formats v1, v2, v3.
+
+Source: kubelet ``pkg/kubelet/cm/memorymanager/state``; v3 came with kubernetes/kubernetes#139626.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from memqos._util import StrEnum
+from memqos.errors import JSONSyntaxError
+from memqos.formats.gojson import Object, Value, fold, parse
+from memqos.memory_manager.checkpoint.checksum import (
+    STRUCT_NAME_V1,
+    content_checksums,
+    data_checksum,
+)
+from memqos.memory_manager.checkpoint.decoder import Decoded, decode
+from memqos.memory_manager.state import CheckpointContent
+
+
+class Format(StrEnum):
+    """The formats of the file. 1.36 with PodLevelResourceManagers writes v2; 1.37 writes v3."""
+
+    V1 = "v1"
+    V2 = "v2"
+    V3 = "v3"
+
+
+class ChecksumStatus(StrEnum):
+    """What became of the checksum; 1.36 and later take `ZERO` and `ABSENT` unchecked."""
+
+    VALID = "valid"
+    INVALID = "invalid"
+    ZERO = "zero"
+    ABSENT = "absent"
+
+
+class LoadFailureKind(StrEnum):
+    """Why a kubelet cannot load a checkpoint."""
+
+    JSON_SYNTAX = "json_syntax"
+    JSON_TYPE = "json_type"
+    CORRUPTED = "corrupted"
+    V3_CORRUPTED = "v3_corrupted"
+    V3_BAD_DATA = "v3_bad_data"
+    V3_BAD_OUTER = "v3_bad_outer"
+
+
+class LoadedCheckpoint(NamedTuple):
+    """A checkpoint that kubelet accepts.
+
+    Attributes:
+        format: the format that was accepted, not always the one the file looks like.
+        content: what it says; pod entries only where kubelet keeps them.
+        checksum_status: never `INVALID` here.
+        dropped_pod_entries: the file holds pod entries that this kubelet loses.
+    """
+
+    format: Format
+    content: CheckpointContent
+    checksum_status: ChecksumStatus
+    dropped_pod_entries: bool = False
+
+    @property
+    def policy_name(self) -> str:
+        """The policy that wrote it."""
+        return self.content.policy_name
+
+    @property
+    def assignments(self) -> int:
+        """Blocks assigned to containers and pods."""
+        return self.content.block_count
+
+
+class LoadFailure(NamedTuple):
+    """A checkpoint that kubelet refuses.
+
+    Attributes:
+        kind: which step failed.
+        message: the cause in words, with the place where one is known.
+        format: the format whose check failed; None when the text could not be decoded.
+        checksum_status: `INVALID` when a checksum was compared, else None.
+        policy_name: as decoded, None if it was not.
+        hint: what else is known about the file, or None.
+        assignments: None, as nothing can be counted.
+    """
+
+    kind: LoadFailureKind
+    message: str
+    format: Format | None = None
+    checksum_status: ChecksumStatus | None = None
+    policy_name: str | None = None
+    hint: str | None = None
+    assignments: None = None
+
+
+_V1_FIELDS = ("policyname", "machinestate", "entries", "checksum")
+_V2_FIELDS = (*_V1_FIELDS, "podentries")
+_V3_FIELDS = (*_V1_FIELDS, "data", "datachecksum")
+_V3_DATA_FIELDS = ("policyname", "machinestate", "entries", "podentries")
+
+
+def load(
+    data: bytes, *, release: int, pod_level_gate: bool = False
+) -> LoadedCheckpoint | LoadFailure:
+    """Load a checkpoint as kubelet 1.``release`` does.
+
+    1.37 and later try v3, then v2, then v1. 1.36 tries v2, then v1, with PodLevelResourceManagers
+    on, and v1 alone with it off. Earlier releases know v1 alone, and compare a stored checksum of
+    0 like any other.
+    """
+    try:
+        document = parse(data)
+    except JSONSyntaxError as error:
+        return LoadFailure(kind=LoadFailureKind.JSON_SYNTAX, message=str(error))
+    decoded = decode(document)
+    if release >= 37 and (decoded.data or decoded.data_checksum):
+        return _load_v3(decoded)
+    computed = content_checksums(decoded.content)
+    reads_v2 = release >= 37 or (release == 36 and pod_level_gate)
+    if reads_v2 and decoded.type_error(_V2_FIELDS) is None and decoded.checksum == computed.v2:
+        return LoadedCheckpoint(
+            format=Format.V2, content=decoded.content, checksum_status=ChecksumStatus.VALID
+        )
+    loaded = _load_v1(
+        decoded,
+        computed.v1,
+        has_pod_entries=_has_field(document, "podentries"),
+        zero_is_accepted=release >= 36,
+        v1_name_is_accepted=release == 36 and not pod_level_gate,
+    )
+    if release == 36 and pod_level_gate and isinstance(loaded, LoadedCheckpoint):
+        # 1.36 keeps what its attempt at v2 has read; 1.37 drops it.
+        kept = loaded.content._replace(pod_entries=decoded.content.pod_entries)
+        return loaded._replace(content=kept, dropped_pod_entries=False)
+    return loaded
+
+
+def _load_v3(decoded: Decoded) -> LoadedCheckpoint | LoadFailure:
+    def fail(
+        kind: LoadFailureKind, message: str, status: ChecksumStatus | None = None
+    ) -> LoadFailure:
+        return LoadFailure(kind=kind, message=message, format=Format.V3, checksum_status=status)
+
+    if (type_error := decoded.type_error(_V3_FIELDS)) is not None:
+        return fail(LoadFailureKind.V3_BAD_OUTER, type_error)
+    try:
+        inner = parse(decoded.data)
+    except JSONSyntaxError as error:
+        return fail(LoadFailureKind.V3_BAD_DATA, f"$.data: {error.message}")
+    content = decode(inner)
+    if (type_error := content.type_error(_V3_DATA_FIELDS)) is not None:
+        return fail(LoadFailureKind.V3_BAD_DATA, f"$.data: {type_error}")
+    computed = data_checksum(decoded.data)
+    if decoded.data_checksum != computed:
+        return fail(
+            LoadFailureKind.V3_CORRUPTED,
+            f"dataChecksum is {decoded.data_checksum}, the data hashes to {computed}",
+            ChecksumStatus.INVALID,
+        )
+    return LoadedCheckpoint(
+        format=Format.V3, content=content.content, checksum_status=ChecksumStatus.VALID
+    )
+
+
+def _load_v1(
+    decoded: Decoded,
+    computed: int,
+    *,
+    has_pod_entries: bool,
+    zero_is_accepted: bool,
+    v1_name_is_accepted: bool,
+) -> LoadedCheckpoint | LoadFailure:
+    if (type_error := decoded.type_error(_V1_FIELDS)) is not None:
+        return LoadFailure(kind=LoadFailureKind.JSON_TYPE, message=type_error)
+
+    def has_v1_name() -> bool:
+        return decoded.checksum == content_checksums(decoded.content, STRUCT_NAME_V1).v1
+
+    content = decoded.content._replace(pod_entries={})
+    if decoded.checksum == computed or (v1_name_is_accepted and has_v1_name()):
+        status = ChecksumStatus.VALID
+    elif decoded.checksum == 0 and zero_is_accepted:
+        status = ChecksumStatus.ZERO if decoded.has_checksum else ChecksumStatus.ABSENT
+    else:
+        return LoadFailure(
+            kind=LoadFailureKind.CORRUPTED,
+            message=f"the checksum is {decoded.checksum}, the content hashes to {computed}",
+            format=Format.V2 if has_pod_entries else Format.V1,
+            checksum_status=ChecksumStatus.INVALID,
+            policy_name=content.policy_name,
+            hint="the checksum is that of a 1.36 kubelet which hashed the v1 form under another "
+            "type name; other kubelets refuse it"
+            if has_v1_name()
+            else None,
+        )
+    return LoadedCheckpoint(
+        format=Format.V1,
+        content=content,
+        checksum_status=status,
+        dropped_pod_entries=has_pod_entries,
+    )
+
+
+def _has_field(document: Value, folded: str) -> bool:
+    return isinstance(document, Object) and any(
+        fold(key) == folded and value is not None for key, value in document
+    )

@@ -1,0 +1,392 @@
+"""What the Memory Manager reads of kubelet's configuration, and what kubelet refuses of it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from memqos._util import StrEnum
+from memqos.errors import InputError, QuantityError
+from memqos.kubelet.config import (
+    RESERVABLE,
+    KubeletConfig,
+    MemoryReservation,
+    eviction_threshold_bytes,
+)
+from memqos.kubelet.feature_gates import FeatureGates, resolve_gates
+from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
+from memqos.memory_manager.iomem import KernelImage
+from memqos.memory_manager.machine import Machine, SystemReserved
+from memqos.memory_manager.reasons import Reason, Refusal
+from memqos.memory_manager.state import MEMORY, is_hugepages
+from memqos.quantity import (
+    Quantity,
+    QuantityFormat,
+    bytes_quantity,
+    mebibytes,
+    parse_quantity,
+)
+
+
+DRIFT_TOLERANCE = "memory-drift-tolerance"
+GATE = "MemoryManagerDriftTolerance"
+POD_LEVEL_GATE = "PodLevelResourceManagers"
+
+#: KEP-6232 is alpha in 1.38; earlier kubelets know neither the gate nor the option.
+FIRST_MINOR_WITH_DRIFT_TOLERANCE = 38
+
+
+class Settings(NamedTuple):
+    """The part of kubelet's configuration that its Memory Manager looks at.
+
+    Attributes:
+        policy_name: ``memoryManagerPolicy``.
+        policy_options: ``memoryManagerPolicyOptions``.
+        drift_tolerance_gate: whether MemoryManagerDriftTolerance is on.
+        pod_level_gate: whether PodLevelResourceManagers is on.
+        system_reserved: bytes per NUMA node, or kubelet's refusal of ``reservedMemory``.
+        config_refusal: what kubelet refuses before any of this, or None.
+        release: NN of kubelet 1.NN.
+    """
+
+    policy_name: str
+    policy_options: Mapping[str, str]
+    drift_tolerance_gate: bool
+    pod_level_gate: bool
+    system_reserved: SystemReserved | Refusal
+    config_refusal: Refusal | None = None
+    release: int = 38
+
+
+def settings_from_config(
+    config: KubeletConfig,
+    machine: Machine,
+    *,
+    release: int,
+    drift_tolerance: str | None = None,
+) -> Settings:
+    """Read kubelet's configuration as its Memory Manager does.
+
+    Args:
+        config: the configuration.
+        machine: the NUMA nodes, for the checks of ``reservedMemory``.
+        release: NN of kubelet 1.NN.
+        drift_tolerance: sets the ``memory-drift-tolerance`` option and its gate, whatever the
+            release, for the question "what if".
+    """
+    gates = resolve_gates(config.feature_gates, release)
+    options: dict[str, str] = {}
+    if release >= FIRST_MINOR_WITH_DRIFT_TOLERANCE:
+        options |= config.memory_manager_policy_options
+    if drift_tolerance is not None:
+        options[DRIFT_TOLERANCE] = drift_tolerance
+    reserved: SystemReserved | Refusal
+    try:
+        refusal = _config_refusal(config, gates)
+        reservation = node_reservation(config, machine)
+        reserved = check_reserved_memory(config.reserved_memory, reservation, machine)
+    except (InputError, QuantityError) as error:
+        refusal = Refusal(Reason.CONFIG_INVALID, str(error))
+        reserved = refusal
+    return Settings(
+        policy_name=config.memory_manager_policy,
+        policy_options=options,
+        drift_tolerance_gate=drift_tolerance is not None or GATE in gates.on,
+        pod_level_gate=POD_LEVEL_GATE in gates.on,
+        system_reserved=reserved,
+        config_refusal=refusal,
+        release=release,
+    )
+
+
+def assume_settings(
+    checkpoint: LoadedCheckpoint | LoadFailure | None,
+    *,
+    release: int,
+    drift_tolerance: str | None = None,
+    feature_gates: Mapping[str, bool] | None = None,
+) -> Settings:
+    """Take policy and reservations from the checkpoint, where no configuration is known.
+
+    That is, the configuration is taken to be what it was when the checkpoint was written.
+    """
+    content = checkpoint.content if isinstance(checkpoint, LoadedCheckpoint) else None
+    config = KubeletConfig(feature_gates=feature_gates or {})
+    gates = resolve_gates(config.feature_gates, release)
+    return Settings(
+        policy_name=content.policy_name if content else "Static",
+        policy_options={} if drift_tolerance is None else {DRIFT_TOLERANCE: drift_tolerance},
+        drift_tolerance_gate=drift_tolerance is not None or GATE in gates.on,
+        pod_level_gate=POD_LEVEL_GATE in gates.on,
+        system_reserved=recorded_reservations(checkpoint),
+        config_refusal=_config_refusal(config, gates),
+        release=release,
+    )
+
+
+def config_warnings(config: KubeletConfig, *, release: int) -> list[str]:
+    """Say what kubelet reads otherwise than one may think."""
+    found = []
+    threshold = config.memory_available or ""
+    if threshold.endswith("%") and config.memory_manager_policy == "Static":
+        found.append(
+            f"evictionHard memory.available of {threshold} moves with MemTotal at each boot, "
+            "while reservedMemory must match it to the byte: use an absolute threshold"
+        )
+    if threshold and not threshold.endswith("%") and _is_zero(threshold):
+        found.append(
+            f"kubelet itself refuses an evictionHard memory.available of {threshold}; memqos "
+            "treats it as no threshold; use 0%"
+        )
+    if config.memory_manager_policy_options and release < FIRST_MINOR_WITH_DRIFT_TOLERANCE:
+        found.append(f"kubelet 1.{release} ignores memoryManagerPolicyOptions")
+    return found
+
+
+def _is_zero(text: str) -> bool:
+    try:
+        return parse_quantity(text).nanos == 0
+    except QuantityError:
+        return False
+
+
+def recorded_reservations(checkpoint: LoadedCheckpoint | LoadFailure | None) -> SystemReserved:
+    """Return what was reserved on each NUMA node when the checkpoint was written."""
+    content = checkpoint.content if isinstance(checkpoint, LoadedCheckpoint) else None
+    return {
+        node_id: {
+            name: table.system_reserved
+            for name, table in (node.memory_map or {}).items()
+            if table is not None
+        }
+        for node_id, node in ((content and content.machine_state) or {}).items()
+        if node is not None
+    }
+
+
+def _config_refusal(config: KubeletConfig, gates: FeatureGates) -> Refusal | None:
+    """Give the first thing that kubelet refuses while it reads its configuration."""
+    if gates.errors:
+        return Refusal(Reason.CONFIG_INVALID, gates.errors[0])
+    seen = set()
+    for item in config.reserved_memory:
+        for resource, quantity in item.limits.items():
+            place = f"reservedMemory of {resource!r} on NUMA node {item.numa_node}"
+            if resource != MEMORY and not is_hugepages(resource):
+                return Refusal(
+                    Reason.CONFIG_INVALID, f"{place}: only memory and hugepages-* can be reserved"
+                )
+            if quantity.nanos == 0:
+                return Refusal(Reason.CONFIG_INVALID, f"{place} is zero")
+            if (item.numa_node, resource) in seen:
+                return Refusal(Reason.CONFIG_INVALID, f"{place} is given twice")
+            seen.add((item.numa_node, resource))
+    return reservation_refusal(config)
+
+
+def reservation_refusal(config: KubeletConfig) -> Refusal | None:
+    """Give the first amount of ``systemReserved`` and ``kubeReserved`` that kubelet refuses.
+
+    Raises:
+        InputError: an amount is not a quantity.
+    """
+    for name in ("systemReserved", "kubeReserved"):
+        amounts = config.system_reserved if name == "systemReserved" else config.kube_reserved
+        for resource, text in amounts.items():
+            if resource not in RESERVABLE:
+                return Refusal(
+                    Reason.CONFIG_INVALID, f'cannot reserve "{resource}" resource ({name})'
+                )
+            if _quantity(f"{name}.{resource}", text).nanos < 0:
+                return Refusal(
+                    Reason.CONFIG_INVALID,
+                    f'resource quantity for "{resource}" cannot be negative: {text} ({name})',
+                )
+    return None
+
+
+# --- reserved memory -----------------------------------------------------------------------------
+
+
+def node_reservation(config: KubeletConfig, machine: Machine) -> Mapping[str, Quantity]:
+    """Add up what Node Allocatable sets aside: system, kube, and the hard eviction threshold.
+
+    Raises:
+        InputError: an amount is not a quantity.
+    """
+    nanos = 0
+    format_ = QuantityFormat.BINARY
+    for name, amounts in (("system", config.system_reserved), ("kube", config.kube_reserved)):
+        if MEMORY in amounts:
+            quantity = _quantity(f"{name}Reserved.memory", amounts[MEMORY])
+            nanos += quantity.nanos
+            format_ = quantity.format
+    threshold = eviction_threshold_bytes(config.memory_available, machine.capacity_bytes)
+    nanos += bytes_quantity(threshold).nanos
+    return {MEMORY: Quantity(nanos, format_)} if nanos else {}
+
+
+def excess_reservation(config: KubeletConfig, machine: Machine) -> str | None:
+    """Say that more memory is set aside than the node has.
+
+    kubelet checks this right after its Memory Manager has started, and ends.
+    """
+    try:
+        wanted = node_reservation(config, machine).get(MEMORY)
+    except InputError:  # kubelet refuses it before that
+        return None
+    if wanted is None or wanted.value <= machine.capacity_bytes:
+        return None
+    return (
+        f"systemReserved, kubeReserved and evictionHard set aside {mebibytes(wanted.value)}, and "
+        f"the node has {mebibytes(machine.capacity_bytes)}"
+    )
+
+
+def _quantity(name: str, text: str) -> Quantity:
+    try:
+        return parse_quantity(text)
+    except QuantityError as error:
+        raise QuantityError(f"{name}: {error.message}") from None
+
+
+def check_reserved_memory(
+    reserved_memory: tuple[MemoryReservation, ...],
+    reservation: Mapping[str, Quantity],
+    machine: Machine,
+) -> SystemReserved | Refusal:
+    """Apply the checks of the Static policy, in kubelet's order.
+
+    Args:
+        reserved_memory: as configured.
+        reservation: systemReserved + kubeReserved + hard eviction threshold, per resource.
+        machine: whose NUMA nodes must exist.
+
+    Returns:
+        The bytes reserved per NUMA node, or kubelet's refusal.
+    """
+    known = {node.id for node in machine.nodes}
+    for item in reserved_memory:
+        if item.numa_node not in known:
+            return Refusal(
+                Reason.RESERVED_MEMORY_UNKNOWN_NODE,
+                "the reserved memory configuration references a NUMA node "
+                f"{item.numa_node} that does not exist on this machine",
+            )
+    totals: dict[str, int] = {}
+    reserved: dict[int, dict[str, int]] = {}
+    for item in reserved_memory:
+        for resource, quantity in item.limits.items():
+            totals[resource] = totals.get(resource, 0) + quantity.nanos
+            reserved.setdefault(item.numa_node, {})[resource] = quantity.value
+    resources = {name for name in reservation if name == MEMORY or is_hugepages(name)}
+    for resource in sorted(resources | set(totals)):
+        total = totals.get(resource, 0)
+        wanted = reservation.get(resource, Quantity(0))
+        if total != wanted.nanos:
+            found = _sum_like(total, resource, reserved_memory)
+            return Refusal(
+                Reason.RESERVED_MEMORY_MISMATCH,
+                f'the total amount "{found}" of type "{resource}" is not equal to the value '
+                f'"{wanted}" determined by Node Allocatable feature',
+            )
+    for item in reserved_memory:
+        for resource, quantity in item.limits.items():
+            if not quantity.is_integer:
+                return Refusal(
+                    Reason.RESERVED_MEMORY_MISMATCH,
+                    f"could not covert a variable of type Quantity to int64: {resource} "
+                    f"{quantity} on NUMA node {item.numa_node} is not a whole number of bytes",
+                )
+    if sum(amounts.get(MEMORY, 0) for amounts in reserved.values()) <= 0:
+        return Refusal(
+            Reason.NO_SYSTEM_RESERVED_MEMORY,
+            "[memorymanager] you should specify the system reserved memory",
+        )
+    return reserved
+
+
+def _sum_like(nanos: int, resource: str, items: tuple[MemoryReservation, ...]) -> Quantity:
+    """Give a sum the notation of its first summand, as Go's Quantity.Add does."""
+    for item in items:
+        if resource in item.limits:
+            return Quantity(nanos, item.limits[resource].format)
+    return Quantity(nanos)
+
+
+# --- memory-drift-tolerance ----------------------------------------------------------------------
+
+
+class ToleranceSource(StrEnum):
+    """Where the bound comes from; `UNDERIVABLE`: ``auto``, but the image size is unknown."""
+
+    UNSET = "unset"
+    OFF = "off"
+    EXPLICIT = "explicit"
+    KERNEL_IMAGE = "kernel-image"
+    UNDERIVABLE = "underivable"
+
+
+class Tolerance(NamedTuple):
+    """The bound in effect; 0 bytes means exact comparison.
+
+    Attributes:
+        bytes: the bound.
+        source: where it comes from.
+        saturated: the quantity is beyond 2^63-1, where kubelet's own value is undefined.
+    """
+
+    bytes: int
+    source: ToleranceSource
+    saturated: bool = False
+
+
+def resolve_tolerance(
+    options: Mapping[str, str], *, gate: bool, image: KernelImage | None
+) -> Tolerance | Refusal:
+    """Turn ``memoryManagerPolicyOptions`` into a bound.
+
+    Args:
+        options: as configured.
+        gate: whether MemoryManagerDriftTolerance is on.
+        image: the kernel image, None when its size is unknown.
+    """
+    unknown = sorted(name for name in options if name != DRIFT_TOLERANCE)
+    if unknown:
+        return Refusal(
+            Reason.OPTION_UNKNOWN, f'unknown Memory Manager Policy option: "{unknown[0]}"'
+        )
+    text = options.get(DRIFT_TOLERANCE)
+    if text is None:
+        return Tolerance(0, ToleranceSource.UNSET)
+    if not gate:
+        return Refusal(
+            Reason.OPTION_REQUIRES_GATE,
+            f'memory manager policy option "{DRIFT_TOLERANCE}" requires the {GATE} feature gate',
+        )
+    if text == "off":
+        return Tolerance(0, ToleranceSource.OFF)
+    if text == "auto":
+        bound = None if image is None else image.tolerance_bytes
+        if bound is None:
+            return Tolerance(0, ToleranceSource.UNDERIVABLE)
+        return Tolerance(bound, ToleranceSource.KERNEL_IMAGE)
+    try:
+        quantity = parse_quantity(text)
+    except QuantityError as error:
+        return Refusal(
+            Reason.OPTION_BAD_VALUE,
+            f'bad value for option "{DRIFT_TOLERANCE}": {error.message}; '
+            'valid are "auto", "off" and a quantity',
+        )
+    if quantity.nanos < 0:
+        return Refusal(
+            Reason.OPTION_NEGATIVE,
+            f'bad value for option "{DRIFT_TOLERANCE}": the quantity {text} is negative',
+        )
+    if quantity.nanos == 0:
+        return Refusal(
+            Reason.OPTION_BAD_VALUE,
+            f'bad value for option "{DRIFT_TOLERANCE}": the quantity {text} is zero; use "off"',
+        )
+    return Tolerance(quantity.value, ToleranceSource.EXPLICIT, quantity.saturated)

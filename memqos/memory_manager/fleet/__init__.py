@@ -1,0 +1,1 @@
+"""Drift results for many nodes."""

@@ -1,0 +1,1 @@
+"""Boot history and reboot forecasts."""

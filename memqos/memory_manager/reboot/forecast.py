@@ -1,0 +1,512 @@
+"""What the next reboot does to kubelet's start.
+
+The kernel image lies on one NUMA node and takes its memory. At each boot KASLR may put it on
+another one. So the memory of two nodes moves, and kubelet compares it with its checkpoint.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from attrs import evolve, frozen
+
+from memqos._util import StrEnum
+from memqos.errors import InputError
+from memqos.kubelet.config import KubeletConfig
+from memqos.memory_manager.assignments import (
+    Applied,
+    AssignmentFailure,
+    apply_assignments,
+    assignments,
+)
+from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
+from memqos.memory_manager.config import (
+    DRIFT_TOLERANCE,
+    FIRST_MINOR_WITH_DRIFT_TOLERANCE,
+    GATE,
+    Settings,
+)
+from memqos.memory_manager.iomem import ImageStatus, KernelImage
+from memqos.memory_manager.machine import Machine, NUMANode, default_state
+from memqos.memory_manager.reasons import Reason, Refusal
+from memqos.memory_manager.reboot.history import Boot
+from memqos.memory_manager.remediation.advice import Action, Advice, advise
+from memqos.memory_manager.remediation.config_fixes import repair_config
+from memqos.memory_manager.result import StartDecision
+from memqos.memory_manager.state import MEMORY
+from memqos.memory_manager.validate import Start, decide_with, validate_start
+
+
+# A few pages come and go at any boot: 12 KiB were seen, and a page can have 64 KiB.
+_FEW_PAGES_BYTES = 64 * 1024
+
+
+class Outcome(StrEnum):
+    """What becomes of kubelet.
+
+    `UNCERTAIN`: it starts only if no page more or less is left than now, or than at the boot on
+    which the checkpoint was written.
+    """
+
+    STARTS = "starts"
+    UNCERTAIN = "uncertain"
+    STAYS_DOWN = "stays-down"
+
+
+class MemoryForecast(NamedTuple):
+    """The MemTotal of one NUMA node, now and after the reboot, but for a few pages; bytes."""
+
+    numa_node: int
+    now_bytes: int
+    lowest_bytes: int
+    highest_bytes: int
+
+
+@frozen(kw_only=True)
+class Landing:
+    """A reboot after which the kernel image lies on one NUMA node.
+
+    Attributes:
+        numa_node: that node.
+        chance: how likely the image lies there, from 0 to 1: its share of the memory, as KASLR
+            takes each place alike.
+        outcome: what becomes of kubelet.
+        memory: of each NUMA node.
+        reason: kubelet's, in the worst case.
+        misfits: the pinned containers and pods for which too little memory would be left.
+        advice: what to do before the reboot.
+    """
+
+    numa_node: int
+    chance: float
+    outcome: Outcome
+    memory: tuple[MemoryForecast, ...]
+    reason: Reason
+    misfits: tuple[AssignmentFailure, ...]
+    advice: Advice
+
+
+def decide_landing(
+    start: Start,
+    place: int,
+    memory: tuple[MemoryForecast, ...],
+    *,
+    chance: float,
+    rebaselined: bool,
+) -> Landing:
+    """Decide the start in the middle and at the ends of what is possible, and at the record."""
+    recorded = _recorded_memory(start)
+    middle = {node.numa_node: (node.lowest_bytes + node.highest_bytes) // 2 for node in memory}
+    lowest = {node.numa_node: max(0, node.lowest_bytes - _FEW_PAGES_BYTES) for node in memory}
+    highest = {node.numa_node: node.highest_bytes + _FEW_PAGES_BYTES for node in memory}
+    nearest = {
+        node: min(max(recorded.get(node, 0), lowest[node]), highest[node]) for node in middle
+    }
+    sizes = [middle, lowest, highest]
+    if nearest not in sizes:
+        sizes.append(nearest)
+    machines = [_with_memory(start, each) for each in sizes]
+    decisions = [_decide(start, machine, tolerant=rebaselined) for machine in machines]
+    up = repaired = [
+        item.starts and not (rebaselined and item.order_dependent) for item in decisions
+    ]
+    if not all(up) and not rebaselined:
+        tolerant = [_decide(start, machine, tolerant=True) for machine in machines]
+        repaired = [item.starts and not item.order_dependent for item in tolerant]
+    outcome = Outcome.STARTS if all(up) else Outcome.UNCERTAIN if any(up) else Outcome.STAYS_DOWN
+    worst = up.index(min(up))
+    misfits = _misfits(start, machines[1])
+    advice = Advice(action=Action.NOTHING, explanation="nothing to do")
+    if outcome is not Outcome.STARTS:
+        then = evolve(start, machine=machines[worst])
+        changes_config = any(item.reason is Reason.RESERVED_MEMORY_MISMATCH for item in decisions)
+        if changes_config and start.config is not None:
+            advice = _fix_threshold(then, start.config)
+        else:
+            advice = _advise(then, decisions[worst], misfits, helps=all(repaired))
+    return Landing(
+        numa_node=place,
+        chance=chance,
+        outcome=outcome,
+        memory=memory,
+        reason=decisions[worst].reason,
+        misfits=misfits,
+        advice=advice,
+    )
+
+
+def _decide(start: Start, machine: Machine, *, tolerant: bool = False) -> StartDecision:
+    """Decide the start on another machine; `tolerant`: with the drift that ``auto`` allows.
+
+    That is also the drift that a re-baseline takes away.
+    """
+    settings = _settings(start, machine)
+    if tolerant:
+        options = {DRIFT_TOLERANCE: "auto"}
+        settings = settings._replace(policy_options=options, drift_tolerance_gate=True)
+    return decide_with(start, settings, machine)
+
+
+def _settings(start: Start, machine: Machine) -> Settings:
+    """Read the configuration again where its threshold is a share of the memory."""
+    is_share = start.config and (start.config.memory_available or "").endswith("%")
+    return evolve(start, machine=machine).settings if is_share else start.settings
+
+
+def _recorded_memory(start: Start) -> dict[int, int]:
+    """Return the totals that the checkpoint has."""
+    loaded = start.loaded
+    state = (isinstance(loaded, LoadedCheckpoint) and loaded.content.machine_state) or {}
+    tables = {node_id: ((node and node.memory_map) or {}) for node_id, node in state.items()}
+    return {
+        node_id: table.total
+        for node_id, memory_map in tables.items()
+        if (table := memory_map.get(MEMORY)) is not None
+    }
+
+
+def _with_memory(start: Start, sizes: dict[int, int]) -> Machine:
+    """Give the machine other sizes."""
+    machine = start.machine
+    nodes = tuple(evolve(node, memory_bytes=sizes[node.id]) for node in machine.nodes)
+    change = sum(sizes.values()) - sum(node.memory_bytes for node in machine.nodes)
+    return Machine(nodes, machine.capacity_bytes + change)
+
+
+def _misfits(start: Start, machine: Machine) -> tuple[AssignmentFailure, ...]:
+    loaded, settings = start.loaded, _settings(start, machine)
+    if not isinstance(loaded, LoadedCheckpoint) or isinstance(settings.system_reserved, Refusal):
+        return ()
+    content = loaded.content
+    applied = apply_assignments(
+        default_state(machine, settings.system_reserved),
+        assignments(
+            content.entries or {}, content.pod_entries if settings.pod_level_gate else None
+        ),
+    )
+    return applied.misfits if isinstance(applied, Applied) else (applied,)
+
+
+def _fix_threshold(start: Start, config: KubeletConfig) -> Advice:
+    """Take an amount for a threshold that is a share of the memory: nothing else moves the sum."""
+    text = (
+        f"evictionHard memory.available of {config.memory_available} moves with MemTotal at each "
+        "boot, while reservedMemory must match it to the byte: set an amount"
+    )
+    return Advice(action=Action.CONFIGURE, explanation=text, fields=repair_config(start))
+
+
+def _advise(
+    start: Start, decision: StartDecision, misfits: tuple[AssignmentFailure, ...], *, helps: bool
+) -> Advice:
+    """Say what to do before the reboot."""
+    if helps:
+        text = "re-baseline the checkpoint before each start of kubelet"
+        if start.release < FIRST_MINOR_WITH_DRIFT_TOLERANCE:
+            return Advice(action=Action.REBASELINE, explanation=text)
+        text = f"let kubelet tolerate the drift, or {text}"
+        config = {
+            "featureGates": {**start.gates, GATE: True},
+            "memoryManagerPolicyOptions": {DRIFT_TOLERANCE: "auto"},
+        }
+        return Advice(action=Action.REBASELINE, explanation=text, fields=config)
+    if misfits:
+        text = (
+            "too little memory is left for pinned pods: drain them from the node before the "
+            "reboot, or make them smaller; reserve-memory says how much a NUMA node has for pods"
+        )
+        return Advice(action=Action.RESET, explanation=text)
+    return advise(start, decision)
+
+
+class ImageSource(StrEnum):
+    """How it is known what the kernel image occupies.
+
+    `MEASURED`: by an earlier boot on which it lay elsewhere. `IOMEM`: ``/proc/iomem`` bounds it.
+    `GIVEN`: it is another kernel's, whose size was given. At least three quarters of that stay
+    occupied; of the kernels that were measured, it is 79 to 85 percent.
+    """
+
+    MEASURED = "measured"
+    IOMEM = "iomem"
+    GIVEN = "given"
+
+
+class Span(NamedTuple):
+    """A size that lies between two bounds, both included; bytes."""
+
+    lowest: int
+    highest: int
+
+
+_NOTHING = Span(0, 0)
+
+# What can be the size of a kernel image; most have tens of MiB.
+_IMAGE_SIZES = Span(1 << 20, 1 << 30)
+
+# Another kernel needs other memory beside its image, on each NUMA node: 1 MiB was seen.
+_OTHER_KERNEL_BYTES = 2 * 1024 * 1024
+
+
+@frozen(kw_only=True)
+class Forecast:
+    """What the next reboot does to kubelet's start.
+
+    Attributes:
+        outcome: the worst of all landings.
+        decision: what kubelet would decide now, without a reboot.
+        image_node: the NUMA node on which the kernel image lies now; None when nothing depends on
+            it, it is not known, or the image lies on several.
+        image_bytes: what the image of the next kernel occupies; None when nothing depends on it.
+        image_source: how that is known; None as above.
+        landings: one for each NUMA node on which the image may lie; none when kubelet's start does
+            not depend on the memory of the NUMA nodes.
+    """
+
+    outcome: Outcome
+    decision: StartDecision
+    image_node: int | None = None
+    image_bytes: Span | None = None
+    image_source: ImageSource | None = None
+    landings: tuple[Landing, ...] = ()
+
+    @property
+    def chance_to_stay_down(self) -> float:
+        """How likely kubelet does not start, from 0 to 1, but for what is uncertain."""
+        if not self.landings:
+            return float(self.outcome is Outcome.STAYS_DOWN)
+        down = (item.chance for item in self.landings if item.outcome is Outcome.STAYS_DOWN)
+        return sum(down)
+
+    @property
+    def message(self) -> str:
+        """What becomes of kubelet, in a sentence."""
+        if not self.landings:
+            return f"with or without a reboot, {self.decision.message}"
+        down, uncertain = (
+            [item.numa_node for item in self.landings if item.outcome is outcome]
+            for outcome in (Outcome.STAYS_DOWN, Outcome.UNCERTAIN)
+        )
+        if len(down) == len(self.landings):
+            return "kubelet does not start, wherever the kernel image lies"
+        if down:
+            *others, last = map(str, down)
+            nodes = f"{', '.join(others)} or {last}" if others else last
+            return (
+                f"kubelet does not start if the kernel image lies on NUMA node {nodes}, a chance "
+                f"of {self.chance_to_stay_down:.0%}"
+            )
+        if uncertain and self.image_node is None:
+            return (
+                "kubelet may not start: it is not known on which NUMA node the kernel image lies "
+                "now; run memqos on the node as root, or take a new snapshot there"
+            )
+        if uncertain:
+            return "kubelet does not start if its memory changes by a single page"
+        return "kubelet starts, wherever the kernel image lies"
+
+
+def forecast_reboot(
+    start: Start,
+    boots: Sequence[Boot],
+    *,
+    next_image_bytes: int | None = None,
+    rebaselined: bool = False,
+) -> Forecast:
+    """Say for each NUMA node what happens if the kernel image lies on it after the next reboot.
+
+    Args:
+        start: kubelet's start as it would be now.
+        boots: the record of the node's boots, of which the last is the present one.
+        next_image_bytes: the size of another kernel's image, which the reboot is to start. None
+            for the same kernel.
+        rebaselined: the checkpoint is re-baselined before each start of kubelet.
+
+    Raises:
+        InputError: it is not known how large the kernel image is, and the answer depends on it; or
+            no kernel image has `next_image_bytes`.
+
+    >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
+    >>> machine = Machine((node,), capacity_bytes=8 << 30)
+    >>> start = Start(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
+    >>> forecast_reboot(start, ()).outcome
+    <Outcome.STAYS_DOWN: 'stays-down'>
+    """
+    if next_image_bytes is not None and not (
+        _IMAGE_SIZES.lowest <= next_image_bytes <= _IMAGE_SIZES.highest
+    ):
+        raise InputError(
+            f"no kernel image has {next_image_bytes} bytes; expected one such as 44Mi"
+        )
+    boots = boots if _is_of(start.machine, boots) else ()
+    start = with_recorded_image(start, boots)
+    now = validate_start(start)
+    if now.excess or now.expected is None:  # nothing is compared, now or then
+        outcome = Outcome.STARTS if now.starts else Outcome.STAYS_DOWN
+        return Forecast(outcome=outcome, decision=now)
+    image_node = _image_node(start.machine, boots)
+    occupied, source = measure_image(boots), ImageSource.MEASURED
+    if occupied is None:
+        occupied, source = _image_bounds(start.kernel_image), ImageSource.IOMEM
+    coming, other = occupied, 0
+    if next_image_bytes is not None:
+        other = _OTHER_KERNEL_BYTES
+        coming = Span(next_image_bytes * 3 // 4, next_image_bytes)
+        source = ImageSource.GIVEN
+        start = evolve(start, kernel_image=_image(next_image_bytes))
+    places = {
+        node.id: node.memory_bytes + (occupied.highest if node.id == image_node else 0)
+        for node in start.machine.nodes
+        if node.id == image_node
+        or (node.memory_bytes > coming.highest and (image_node is None or boots[-1].image_moves))
+    }
+
+    def after(node: NUMANode, place: int) -> MemoryForecast:
+        """Give a node back what the image has there, and take what the next one needs."""
+        now_bytes = node.memory_bytes
+        gains = occupied if node.id == image_node else _NOTHING
+        if image_node is None:  # it may be any, or a part of it
+            gains = Span(0, occupied.highest)
+        loses = coming if node.id == place else _NOTHING
+        if not now_bytes or (gains is loses and not other):  # the same image takes the same
+            return MemoryForecast(node.id, now_bytes, now_bytes, now_bytes)
+        lowest = max(0, now_bytes + gains.lowest - loses.highest - other)
+        highest = now_bytes + gains.highest - loses.lowest + other
+        return MemoryForecast(node.id, now_bytes, lowest, highest)
+
+    landings = tuple(
+        decide_landing(
+            start,
+            place,
+            tuple(after(node, place) for node in start.machine.nodes),
+            chance=size / sum(places.values()),
+            rebaselined=rebaselined,
+        )
+        for place, size in places.items()
+    )
+    return Forecast(
+        outcome=max((landing.outcome for landing in landings), key=list(Outcome).index),
+        decision=now,
+        image_node=image_node,
+        image_bytes=coming,
+        image_source=source,
+        landings=landings,
+    )
+
+
+def measure_image(boots: Sequence[Boot]) -> Span | None:
+    """Measure what the last boot's kernel image occupies, by a boot on which it lay elsewhere.
+
+    None when the record has no such boot of the same kernel on the same machine.
+    """
+    if not boots:
+        return None
+    last = boots[-1]
+    here, parts, size = last.image_node, last.image_parts_bytes, last.image_bytes
+    if here is None or parts is None or size is None:
+        return None
+    for other in reversed(boots[:-1]):
+        if other.kernel != last.kernel or other.image_node in (None, here):
+            continue
+        if other.memory_bytes.keys() != last.memory_bytes.keys():
+            continue
+        moved = other.memory_bytes[here] - last.memory_bytes[here]
+        if parts <= moved <= size:  # else there is more that has changed
+            return Span(moved, moved)
+    return None
+
+
+def _is_of(machine: Machine, boots: Sequence[Boot]) -> bool:
+    """Tell whether the last boot is that of this machine."""
+    memory = {node.id: node.memory_bytes for node in machine.nodes}
+    return bool(boots) and boots[-1].memory_bytes == memory
+
+
+def with_recorded_image(start: Start, boots: Sequence[Boot]) -> Start:
+    """Take the kernel image from the record, where ``/proc/iomem`` could not be read."""
+    image = start.kernel_image
+    if (image and image.size_bytes) or not _is_of(start.machine, boots):
+        return start
+    if boots[-1].image_bytes is None:
+        return start
+    return evolve(start, kernel_image=_image(boots[-1].image_bytes, boots[-1].image_parts_bytes))
+
+
+def _image(size_bytes: int, parts_bytes: int | None = None) -> KernelImage:
+    return KernelImage(
+        status=ImageStatus.OK, size_bytes=size_bytes, segments=(), parts_bytes=parts_bytes
+    )
+
+
+def _image_node(machine: Machine, boots: Sequence[Boot]) -> int | None:
+    """Return where the image lies; None when it is not known, or on several NUMA nodes."""
+    with_memory = [node.id for node in machine.nodes if node.memory_bytes]
+    if len(with_memory) == 1:
+        return with_memory[0]
+    return boots[-1].image_node if boots else None
+
+
+def _image_bounds(image: KernelImage | None) -> Span:
+    """Bound what the image occupies: at least its named parts, at most all from start to end."""
+    if image is None or image.size_bytes is None:
+        raise InputError(
+            "the size of the kernel image is not known: run memqos on the node as root, or take a "
+            "new snapshot there"
+        )
+    return Span(image.parts_bytes or 0, image.size_bytes)
+
+
+def prepare_reboot(
+    forecast: Forecast,
+    start: Start,
+    boots: Sequence[Boot],
+    *,
+    next_image_bytes: int | None = None,
+    rebaselined: bool = False,
+) -> tuple[Advice, ...]:
+    """Name the steps after which kubelet starts, wherever the kernel image lies.
+
+    Each step is taken on paper, kubelet is restarted, and the reboot forecast again. The last step
+    is `Action.LOOK` where no more is known to help. The other arguments are those of the forecast.
+
+    >>> from memqos.memory_manager import Machine, NUMANode
+    >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
+    >>> machine = Machine((node,), capacity_bytes=8 << 30)
+    >>> start = Start(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
+    >>> forecast = forecast_reboot(start, ())
+    >>> [str(step.action) for step in prepare_reboot(forecast, start, ())]
+    ['reset']
+    """
+    start = with_recorded_image(start, boots)
+    steps: list[Advice] = []
+    while forecast.outcome is not Outcome.STARTS:
+        step = _next_step(start, forecast)
+        if any(step.action is taken.action for taken in steps):  # once more does not help
+            break
+        steps.append(step)
+        if step.action is Action.REBASELINE:
+            rebaselined = True
+        elif step.action is Action.RESET:
+            start = start.with_new_checkpoint()
+        elif step.action is Action.CONFIGURE and start.config is not None:
+            config = start.config.with_fields(step.fields)
+            start = evolve(start, config=config, feature_gates={}, drift_tolerance=None)
+            start = start.with_new_checkpoint() if start.checkpoint is None else start
+        else:
+            break
+        try:
+            forecast = forecast_reboot(
+                start, boots, next_image_bytes=next_image_bytes, rebaselined=rebaselined
+            )
+        except InputError:  # the rest depends on what was not collected
+            break
+    return tuple(steps)
+
+
+def _next_step(start: Start, forecast: Forecast) -> Advice:
+    """Return what helps a kubelet that is down already, or else at the worst landing."""
+    now = advise(start, forecast.decision)
+    if not forecast.landings or now.action not in (Action.NOTHING, Action.REBASELINE):
+        return now
+    return max(forecast.landings, key=lambda item: list(Outcome).index(item.outcome)).advice

@@ -1,0 +1,1 @@
+"""Fixes for a checkpoint or configuration that kubelet rejects."""

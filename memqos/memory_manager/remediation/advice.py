@@ -1,0 +1,332 @@
+"""What to do after a decision: one next step that works, and what other settings would give."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from attrs import evolve
+
+from memqos._util import StrEnum
+from memqos.errors import require_type
+from memqos.memory_manager.assignments import AssignmentFailure
+from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
+from memqos.memory_manager.config import DRIFT_TOLERANCE, POD_LEVEL_GATE
+from memqos.memory_manager.drift import Difference
+from memqos.memory_manager.iomem import ImageStatus, KernelImage
+from memqos.memory_manager.reasons import Reason, Verdict
+from memqos.memory_manager.remediation.config_fixes import explain_reservation, repair_config
+from memqos.memory_manager.remediation.rebaseline import rebaseline
+from memqos.memory_manager.result import STARTING, StartDecision
+from memqos.memory_manager.state import MEMORY, is_hugepages
+from memqos.memory_manager.validate import Start, decide_with
+from memqos.quantity import mebibytes, parse_quantity
+
+
+# A larger bound is none: it would hide a lost module. Kernel images have up to about 130 MiB.
+_LARGEST_BOUND_BYTES = 256 * 1024 * 1024
+
+_BEFORE_THE_FILE = (
+    Reason.UNKNOWN_POLICY,
+    Reason.POLICY_UNAVAILABLE,
+    Reason.NO_SYSTEM_RESERVED_MEMORY,
+    Reason.RESERVED_MEMORY_MISMATCH,
+    Reason.RESERVED_MEMORY_UNKNOWN_NODE,
+    Reason.OPTION_UNKNOWN,
+    Reason.OPTION_REQUIRES_GATE,
+    Reason.OPTION_BAD_VALUE,
+    Reason.OPTION_NEGATIVE,
+    Reason.OPTION_UNSUPPORTED_FOR_POLICY,
+    Reason.CONFIG_INVALID,
+)
+_ASSIGNMENTS = (
+    Reason.ASSIGNMENT_COUNT_DIFFERS,
+    Reason.CELLS_DIFFER,
+    Reason.GROUP_FREE_DIFFERS,
+    Reason.GROUP_RESERVED_DIFFERS,
+)
+_UNREADABLE = (Reason.CHECKPOINT_CORRUPT, Reason.CHECKPOINT_INVALID_JSON)
+
+
+class Action(StrEnum):
+    """What to do next.
+
+    `REBASELINE`: give the checkpoint this boot's machine state. `CONFIGURE`: set fields of the
+    KubeletConfiguration. `RESET`: drain the node, and move the checkpoint aside, for kubelet
+    cannot use it. `LOOK`: read the explanation; nothing is known that would be safe to do.
+    """
+
+    NOTHING = "nothing"
+    REBASELINE = "rebaseline"
+    CONFIGURE = "configure"
+    RESET = "reset"
+    LOOK = "look"
+
+
+class WhatIf(NamedTuple):
+    """What another ``memory-drift-tolerance`` would give."""
+
+    option: str
+    verdict: Verdict
+    reason: Reason
+
+
+class Advice(NamedTuple):
+    """What to do next.
+
+    Attributes:
+        action: the step.
+        explanation: what has changed, as far as it is known, and why this step helps.
+        fields: for `CONFIGURE`, the fields of the KubeletConfiguration with their new values.
+        what_if: what ``off``, ``auto`` and the smallest sufficient quantity would give; a value
+            that cannot help, or that would turn the check off, is left out.
+    """
+
+    action: Action
+    explanation: str
+    fields: Mapping[str, object] = {}
+    what_if: tuple[WhatIf, ...] = ()
+
+
+def advise(start: Start, decision: StartDecision) -> Advice:
+    """Say what to do after the decision on a start.
+
+    >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
+    >>> machine = Machine((node,), capacity_bytes=8 << 30)
+    >>> start = Start(machine=machine, checkpoint=b'{"poli', kernel_image=None, config=None)
+    >>> advise(start, validate_start(start)).action
+    <Action.RESET: 'reset'>
+    """
+    require_type(start, Start, "start")
+    require_type(decision, StartDecision, "decision")
+    return _next(start, decision)._replace(what_if=_what_if(start))
+
+
+def _next(start: Start, decision: StartDecision) -> Advice:
+    reason = decision.reason
+    if decision.order_dependent:
+        return _reset(
+            start,
+            "the pinned pods use overlapping NUMA groups, and kubelet re-derives them in random "
+            "order: it may start at one attempt and fail at another",
+        )
+    if decision.excess is not None:
+        fields = repair_config(start)
+        return Advice(action=Action.CONFIGURE, explanation=decision.excess, fields=fields)
+    if decision.starts:
+        text = "nothing to do"
+        if decision.verdict is Verdict.TOLERATED:
+            text += " on a kubelet with this tolerance; others need a re-baseline"
+        elif decision.expected is not None and decision.tolerance and not decision.tolerance.bytes:
+            text += " now; before a reboot, ask memqos forecast-reboot"
+        return Advice(action=Action.NOTHING, explanation=text)
+    if reason in _BEFORE_THE_FILE:
+        return _configure(start, decision)
+    if reason in _UNREADABLE:
+        return _unreadable(start)
+    if reason is Reason.POLICY_MISMATCH:
+        loaded = start.loaded
+        policy = loaded.content.policy_name if isinstance(loaded, LoadedCheckpoint) else ""
+        if not policy:
+            return _unreadable(start)
+        return _reset(
+            start,
+            "kubelet accepts a checkpoint only with the policy that wrote it; to keep this "
+            f"one, set memoryManagerPolicy to {policy}",
+        )
+    # A copy reads the checkpoint once more.
+    untold = start if start.drift_tolerance is None else evolve(start, drift_tolerance=None)
+    if rebaseline(untold).checkpoint is not None:
+        return Advice(
+            action=Action.REBASELINE,
+            explanation="a moved kernel image explains the drift; kubelet fails at each restart "
+            "until the checkpoint is re-baselined to this boot. kubelet 1.38 and later can "
+            "tolerate the drift: memory-drift-tolerance: auto",
+        )
+    auto = _with_tolerance(start, "auto")
+    if start.config is not None and auto.verdict in STARTING:
+        options = {**start.config.memory_manager_policy_options, DRIFT_TOLERANCE: "auto"}
+        return Advice(
+            action=Action.CONFIGURE,
+            explanation="a moved kernel image explains the drift, and the tolerance is too small "
+            "for that",
+            fields={
+                **(repair_config(start) if auto.excess else {}),
+                "memoryManagerPolicyOptions": options,
+            },
+        )
+    return _changed(start, decision)
+
+
+def _with_tolerance(start: Start, option: str) -> StartDecision:
+    """Decide with another ``memory-drift-tolerance``."""
+    options = {DRIFT_TOLERANCE: option}
+    settings = start.settings._replace(policy_options=options, drift_tolerance_gate=True)
+    return decide_with(start, settings)
+
+
+def _reset(start: Start, why: str) -> Advice:
+    """Advise to do without the checkpoint: it was read, and kubelet cannot use it."""
+    loaded = start.loaded
+    pinned = not isinstance(loaded, LoadedCheckpoint) or loaded.content.block_count
+    step = (
+        "Drain the node, then move the checkpoint aside"
+        if pinned
+        else "Move the checkpoint aside; no pod is pinned, so the node needs no drain"
+    )
+    return Advice(action=Action.RESET, explanation=f"{why}. {step}")
+
+
+def _configure(start: Start, decision: StartDecision) -> Advice:
+    fields = repair_config(start)
+    explanation = "kubelet refuses its configuration, before it reads the checkpoint"
+    policy = fields.get("memoryManagerPolicy")
+    if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and start.config is not None:
+        explanation = explain_reservation(start.config, start.machine)
+    elif decision.reason is Reason.UNKNOWN_POLICY and policy:
+        explanation += f' (did you mean "{policy}"?)'
+    if not fields:
+        return Advice(action=Action.LOOK, explanation=explanation)
+    return Advice(
+        action=Action.CONFIGURE, explanation=f"{explanation}. Set these fields", fields=fields
+    )
+
+
+def _unreadable(start: Start) -> Advice:
+    data = start.checkpoint or b""
+    if b'"defaultCpuSet"' in data:
+        return Advice(
+            action=Action.LOOK,
+            explanation="this is the state of the CPU Manager; that of the Memory Manager is in "
+            "memory_manager_state beside it",
+        )
+    if data.strip(b"\0 \n{}") and b'"poli' not in data[:4096]:
+        return Advice(
+            action=Action.LOOK,
+            explanation="this does not look like a file that kubelet's Memory Manager wrote: "
+            "check the path, and change nothing on the node because of it",
+        )
+    hint = start.loaded.hint if isinstance(start.loaded, LoadFailure) else None
+    if re.search(rb'"nodes"\s*:\s*\[', data):
+        hint = "kubelet 1.21 or 1.22 wrote this file, with a field that later ones call cells"
+    why = hint or "kubelet wrote this file and cannot read it any more"
+    return _reset(
+        start,
+        f"{why}. If this is a copy, compare it with the file on the node first; restore an "
+        "earlier one, if there is one",
+    )
+
+
+def _changed(start: Start, decision: StartDecision) -> Advice:
+    """Name what has changed; find a configuration that fits the checkpoint, if there is one."""
+    cause = decision.cause
+    if not isinstance(cause, Difference):
+        return _reset(start, _lost_assignment(cause))
+    if cause.reason is Reason.SYSTEM_RESERVED_DIFFERS:
+        why = "reservedMemory has changed since the checkpoint was written"
+        if fields := repair_config(start):
+            why += "; these are the values from then"
+            return Advice(action=Action.CONFIGURE, explanation=why, fields=fields)
+        return _reset(start, why)
+    if cause.reason in _ASSIGNMENTS and not any(drift.drift_bytes for drift in decision.drifts):
+        return _assignments_differ(start)
+    worst = max((drift.drift_bytes for drift in decision.drifts), key=abs, default=0)
+    too_large = explain_large_drift(worst, start.kernel_image)
+    bound = start.kernel_image.tolerance_bytes if start.kernel_image else None
+    is_broken = cause.reason is Reason.MEMORY_TABLE_INCONSISTENT
+    if cause.resource == MEMORY and bound is None and not is_broken and not too_large:
+        return Advice(
+            action=Action.LOOK,
+            explanation="whether a moved kernel image explains the drift is not known without the "
+            "addresses in /proc/iomem: run memqos as root on the node, or give them with --iomem",
+        )
+    return _reset(start, _known_difference(cause, too_large))
+
+
+def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> str | None:
+    """Say that a NUMA node changed by more than a moved kernel image explains; None if not."""
+    bound = image.tolerance_bytes if image else None
+    largest = _LARGEST_BOUND_BYTES if bound is None else bound
+    if abs(drift_bytes) <= largest:
+        return None
+    return (
+        f"{mebibytes(drift_bytes, sign=True)} is more than a moved kernel image explains "
+        f"({mebibytes(largest)}): memory was added, removed or has failed"
+    )
+
+
+def _lost_assignment(cause: object) -> str:
+    """Say what a pod holds that this machine has not."""
+    if not isinstance(cause, AssignmentFailure):
+        return "the checkpoint has the memory of pinned pods, and no machine state"
+    holder = f"container {cause.container} of pod {cause.pod}" if cause.container else cause.pod
+    if cause.missing_bytes is not None:
+        short = mebibytes(cause.missing_bytes)
+        return f"{holder} holds {short} more of {cause.resource} than its NUMA nodes have left"
+    if cause.resource is None:
+        return f"{holder} holds memory on NUMA node {cause.node}, which this machine does not have"
+    return f"{holder} holds {cause.resource} on NUMA node {cause.node}, which has none"
+
+
+def _assignments_differ(start: Start) -> Advice:
+    """What pods hold depends on whether they are assigned memory as a whole."""
+    on = start.settings.pod_level_gate
+    loaded = start.loaded
+    pods = loaded.content.pod_entries if isinstance(loaded, LoadedCheckpoint) else None
+    why = "the assignments of the pods do not add up to the recorded machine state"
+    if pods:
+        why += (
+            f"; {POD_LEVEL_GATE} is {'on' if on else 'off'}, so the podEntries "
+            f"{'replace the entries of their containers' if on else 'are ignored'}"
+        )
+    gates = {**start.gates, POD_LEVEL_GATE: not on}
+    other = evolve(start, feature_gates=gates)
+    if other.decision.starts:
+        return Advice(action=Action.CONFIGURE, explanation=why, fields={"featureGates": gates})
+    return _reset(start, why)
+
+
+def _known_difference(cause: Difference, too_large: str | None) -> str:
+    old, new = cause.recorded, cause.expected
+    if cause.reason in (Reason.NODE_SET_DIFFERS, Reason.RESOURCE_SET_DIFFERS):
+        kind = "NUMA node " if cause.reason is Reason.NODE_SET_DIFFERS else ""
+        before, now = (item if isinstance(item, list) else [item] for item in (old, new))
+        changes = [f"{kind}{item} is new" for item in now if item not in (*before, None)]
+        changes += [f"{kind}{item} is gone" for item in before if item not in (*now, None)]
+        return f"{', '.join(changes)} since the checkpoint was written"
+    if cause.resource is not None and is_hugepages(cause.resource):
+        back = ""
+        if isinstance(old, int) and cause.field == "total":
+            size = parse_quantity(cause.resource.removeprefix("hugepages-")).value
+            place = f"node{cause.node}/hugepages/hugepages-{size // 1024}kB/nr_hugepages"
+            back = f"; to keep the checkpoint, write {old // size} to {place} instead"
+        return (
+            f"the number of {cause.resource} on NUMA node {cause.node} has changed since kubelet "
+            f"wrote the checkpoint{back}"
+        )
+    if cause.reason is Reason.KUBELET_WOULD_PANIC:
+        return f"the checkpoint lacks what kubelet needs of NUMA node {cause.node}"
+    if too_large:
+        return too_large
+    if cause.field is not None:
+        return (
+            f"the recorded {cause.field} of {cause.resource} on NUMA node {cause.node} does not "
+            "follow from the other figures"
+        )
+    return "the pinned pods no longer match this machine"
+
+
+def _what_if(start: Start) -> tuple[WhatIf, ...]:
+    if start.settings.policy_name != "Static":
+        return ()
+    exact = _with_tolerance(start, "off")
+    found = [("off", exact)]
+    image = start.kernel_image
+    if image is not None and image.status is not ImageStatus.HIDDEN and not image.is_foreign:
+        found.append(("auto", _with_tolerance(start, "auto")))
+    needed = max((abs(drift.drift_bytes) for drift in exact.drifts), default=0)
+    if 0 < needed <= _LARGEST_BOUND_BYTES:
+        enough = _with_tolerance(start, str(needed))
+        found += [(str(needed), enough)] if enough.verdict in STARTING else []
+    return tuple(WhatIf(option, made.verdict, made.reason) for option, made in found)

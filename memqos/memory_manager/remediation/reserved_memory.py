@@ -1,0 +1,213 @@
+"""A ``reservedMemory`` that kubelet takes, now and after each reboot."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from types import MappingProxyType
+from typing import Any, NamedTuple
+
+from attrs import frozen
+
+from memqos.errors import InputError
+from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, eviction_threshold_bytes
+from memqos.kubelet.merge import DEFAULT_EVICTION_HARD
+from memqos.memory_manager.config import node_reservation, reservation_refusal
+from memqos.memory_manager.machine import Machine
+from memqos.memory_manager.remediation.config_fixes import explain_reservation
+from memqos.memory_manager.state import MEMORY
+from memqos.quantity import bytes_quantity, mebibytes
+
+
+# Room for a kernel image whose size is not known: few are larger.
+_USUAL_IMAGE_BYTES = 128 * 1024 * 1024
+_MIB = 1024 * 1024
+
+
+class NodeShare(NamedTuple):
+    """One NUMA node; bytes.
+
+    Attributes:
+        numa_node: its number.
+        memory_bytes: its MemTotal without hugepages.
+        reserved_bytes: its part of the reservation.
+        pods_bytes: what is left for pods after any reboot, with the kernel image on this node.
+    """
+
+    numa_node: int
+    memory_bytes: int
+    reserved_bytes: int
+    pods_bytes: int
+
+
+@frozen(kw_only=True)
+class Reservation:
+    """What to reserve.
+
+    Attributes:
+        nodes: with their shares, which add up to what Node Allocatable sets aside.
+        image_bytes: the room that each of them keeps for the kernel image.
+        fields: what to set in the KubeletConfiguration.
+        config: the configuration with these fields.
+        explanation: what adds up, part by part.
+        refusal: why this cannot be reserved, else None.
+    """
+
+    nodes: tuple[NodeShare, ...]
+    image_bytes: int
+    fields: Mapping[str, object]
+    config: KubeletConfig
+    explanation: str
+    refusal: str | None
+
+    def changes(self, config: KubeletConfig) -> bool:
+        """Tell whether a NUMA node had another share with this configuration."""
+        given = dict.fromkeys((node.numa_node for node in self.nodes), 0)
+        for item in config.reserved_memory:
+            if MEMORY in item.limits:
+                given[item.numa_node] = item.limits[MEMORY].value
+        return given != {node.numa_node: node.reserved_bytes for node in self.nodes}
+
+    def fit_pod(self, size_bytes: int) -> tuple[int, ...]:
+        """Return the fewest NUMA nodes that hold a Guaranteed pod on an idle machine.
+
+        None of them when the whole machine is too small. The kernel image lies on one of them.
+        """
+        free = {node.numa_node: node.memory_bytes - node.reserved_bytes for node in self.nodes}
+        largest = sorted(free, key=lambda node: (-free[node], node))
+        held = -self.image_bytes
+        for count, node in enumerate(largest, 1):
+            held += free[node]
+            if held >= size_bytes:
+                return tuple(sorted(largest[:count]))
+        return ()
+
+
+def reserve_memory(
+    config: KubeletConfig,
+    machine: Machine,
+    *,
+    reservations: Mapping[str, Mapping[str, str]] = MappingProxyType({}),
+    image_bytes: int | None = None,
+    numa_nodes: Collection[int] = (),
+) -> Reservation:
+    """Share out among the NUMA nodes what Node Allocatable sets aside.
+
+    Each node gets the same, as far as it has that much, so that all machines of a node group can
+    have the same configuration. A threshold that is a share of MemTotal becomes an amount: the
+    share would move at each boot, and the sum must match to the byte.
+
+    Args:
+        config: with ``systemReserved``, ``kubeReserved`` and ``evictionHard``.
+        machine: its NUMA nodes.
+        reservations: amounts to set in these fields; all others stay.
+        image_bytes: the size of the kernel image, for which each node keeps room; None when it is
+            not known, for 128 MiB.
+        numa_nodes: reserve on these nodes only; none for all that have CPUs.
+
+    Raises:
+        InputError: an amount is no quantity, or there is no such NUMA node.
+
+    >>> from memqos.kubelet.config import KubeletConfig
+    >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
+    >>> reserve_memory(KubeletConfig(), Machine((node,), 8 << 30)).fields["reservedMemory"]
+    [{'numaNode': 0, 'limits': {'memory': '100Mi'}}]
+    """
+    known = [node.id for node in machine.nodes]
+    for numa_node in numa_nodes:
+        if numa_node not in known:
+            raise InputError(
+                f"there is no NUMA node {numa_node}, only {', '.join(map(str, known))}"
+            )
+    image_bytes = _USUAL_IMAGE_BYTES if image_bytes is None else image_bytes
+    fields = _changed_fields(config, reservations)
+    config = config._replace(
+        system_reserved=fields.get("systemReserved", config.system_reserved),
+        kube_reserved=fields.get("kubeReserved", config.kube_reserved),
+        eviction_hard=fields.get("evictionHard", config.eviction_hard),
+    )
+    threshold = config.memory_available or ""
+    if threshold.endswith("%"):
+        share = eviction_threshold_bytes(threshold, machine.capacity_bytes)
+        if share:
+            amount = str(bytes_quantity(-(-share // _MIB) * _MIB))
+            eviction = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: amount}
+            config = config._replace(eviction_hard=eviction)
+            fields["evictionHard"] = eviction
+    reservation = node_reservation(config, machine).get(MEMORY)
+    wanted = reservation.value if reservation else 0
+    available = {
+        node.id: node.memory_bytes - sum(size.total_bytes for size in node.hugepages or ())
+        for node in machine.nodes
+    }
+    chosen = numa_nodes or [node.id for node in machine.nodes if node.has_cpus] or known
+    room = {node: max(0, size - image_bytes) for node, size in available.items() if node in chosen}
+    shares = _share_out(wanted, room)
+    fields["reservedMemory"] = [
+        {"numaNode": node, "limits": {MEMORY: str(bytes_quantity(shares[node]))}}
+        for node in known
+        if shares.get(node)
+    ]
+    refusal = None
+    invalid = reservation_refusal(config)
+    if invalid is not None:
+        refusal = invalid.message
+    elif not wanted:
+        refusal = "nothing is reserved, and the Static policy needs some memory for the system"
+    elif reservation and not reservation.is_integer:
+        refusal = f"{reservation} is not a whole number of bytes, and reservedMemory must be one"
+    elif sum(shares.values()) < wanted:
+        refusal = (
+            f"{mebibytes(wanted)} must be reserved, and the NUMA nodes have "
+            f"{mebibytes(sum(room.values()))} beside the kernel image and hugepages"
+        )
+    return Reservation(
+        nodes=tuple(
+            NodeShare(
+                numa_node=node,
+                memory_bytes=size,
+                reserved_bytes=shares.get(node, 0),
+                pods_bytes=max(0, size - image_bytes - shares.get(node, 0)),
+            )
+            for node, size in available.items()
+        ),
+        image_bytes=image_bytes,
+        fields=fields,
+        config=config.with_fields(fields),
+        explanation=explain_reservation(config, machine),
+        refusal=refusal,
+    )
+
+
+def _changed_fields(
+    config: KubeletConfig, given: Mapping[str, Mapping[str, str]]
+) -> dict[str, Any]:
+    """Return the fields that change, as a whole.
+
+    Where evictionHard is missing, kubelet has defaults for each signal. It has none where one
+    signal is given, so they are written out.
+    """
+    eviction = config.eviction_hard
+    fields = {
+        "systemReserved": config.system_reserved,
+        "kubeReserved": config.kube_reserved,
+        "evictionHard": DEFAULT_EVICTION_HARD if eviction is None else eviction,
+    }
+    return {name: {**fields[name], **amounts} for name, amounts in given.items()}
+
+
+def _share_out(wanted: int, room: Mapping[int, int]) -> dict[int, int]:
+    """Give each node the same number of MiB, or all that it has; the first takes what is over."""
+    shares: dict[int, int] = {}
+    rest = dict(room)
+    left = wanted
+    while rest:
+        even = left // len(rest) // _MIB * _MIB
+        small = {node: size for node, size in rest.items() if size < even}
+        if not small:
+            over = left - even * len(rest)
+            taker = next((node for node, size in rest.items() if size >= even + over), None)
+            return shares | {node: even + (over if node == taker else 0) for node in rest}
+        shares |= small
+        left -= sum(small.values())
+        rest = {node: size for node, size in rest.items() if node not in small}
+    return shares

@@ -1,0 +1,444 @@
+"""kubelet's start with the Memory Manager: one verdict, with its reason.
+
+Source: kubelet policy_static.go (Start, validateState) and KEP-6232, whose text wins over the
+early revisions of its code.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import cached_property
+
+from attrs import evolve, field, frozen
+from attrs.validators import instance_of, optional
+
+from memqos.errors import InputError, require_type
+from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.feature_gates import resolve_gates
+from memqos.memory_manager.assignments import (
+    Assignment,
+    AssignmentFailure,
+    apply_assignments,
+    assignments,
+    other_orders,
+)
+from memqos.memory_manager.checkpoint.encoder import encode_v1
+from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
+from memqos.memory_manager.config import (
+    DRIFT_TOLERANCE,
+    POD_LEVEL_GATE,
+    Settings,
+    Tolerance,
+    ToleranceSource,
+    assume_settings,
+    config_warnings,
+    excess_reservation,
+    resolve_tolerance,
+    settings_from_config,
+)
+from memqos.memory_manager.drift import Difference, compare_exactly, compare_within
+from memqos.memory_manager.iomem import KernelImage
+from memqos.memory_manager.machine import Machine, default_state
+from memqos.memory_manager.reasons import Reason, Refusal, Unknown, Verdict
+from memqos.memory_manager.result import CORRUPT, STARTING, NodeDrift, StartDecision
+from memqos.memory_manager.state import MEMORY, CheckpointContent, MachineState, is_hugepages
+
+
+# Up to 1.31 nodes were compared one by one; kubernetes/kubernetes#127074 made it group sums.
+_FIRST_MINOR_WITH_GROUP_SUMS = 32
+
+
+def decide(
+    settings: Settings,
+    machine: Machine,
+    checkpoint: LoadedCheckpoint | LoadFailure | None,
+    image: KernelImage | None,
+) -> StartDecision:
+    """Decide a kubelet start.
+
+    Args:
+        settings: kubelet's configuration.
+        machine: the NUMA nodes now.
+        checkpoint: as this kubelet loads it, None when there is no file.
+        image: the kernel image, None when its size is unknown.
+    """
+    refusal = _policy_refusal(settings)
+    if refusal is not None:
+        return _error(refusal)
+    if settings.policy_name != "Static":
+        return _load_without_validation(settings, checkpoint)
+    if isinstance(settings.system_reserved, Refusal):
+        return _error(settings.system_reserved)
+    tolerance = resolve_tolerance(
+        settings.policy_options, gate=settings.drift_tolerance_gate, image=image
+    )
+    if isinstance(tolerance, Refusal):
+        return _error(tolerance)
+    idle = default_state(machine, settings.system_reserved)
+    content = _load(settings, checkpoint)
+    if isinstance(content, StartDecision):
+        decision = content
+    elif not content.machine_state:
+        decision = _start_from_nothing(content, idle)
+    else:
+        decision = _validate_state(settings, content, content.machine_state, idle, tolerance)
+    return decision._replace(tolerance=tolerance)
+
+
+def _error(cause: LoadFailure | Refusal | Difference) -> StartDecision:
+    if not isinstance(cause, LoadFailure):
+        reason = cause.reason
+    elif cause.kind in CORRUPT:
+        reason = Reason.CHECKPOINT_CORRUPT
+    else:
+        reason = Reason.CHECKPOINT_INVALID_JSON
+    return StartDecision(verdict=Verdict.ERROR, reason=reason, cause=cause)
+
+
+def _policy_refusal(settings: Settings) -> Refusal | None:
+    name = settings.policy_name
+    if settings.config_refusal is not None:
+        return settings.config_refusal
+    if name not in ("None", "Static", "BestEffort"):
+        return Refusal(Reason.UNKNOWN_POLICY, f'unknown policy: "{name}"')
+    if name != "Static" and settings.policy_options:
+        options = " ".join(sorted(settings.policy_options))
+        return Refusal(
+            Reason.OPTION_UNSUPPORTED_FOR_POLICY,
+            f'policy "{name}" does not support policy options: {options}',
+        )
+    if name == "BestEffort":
+        return Refusal(
+            Reason.POLICY_UNAVAILABLE, 'policy "BestEffort" is not available on this platform'
+        )
+    return None
+
+
+def _load(
+    settings: Settings, checkpoint: LoadedCheckpoint | LoadFailure | None
+) -> CheckpointContent | StartDecision:
+    """Take the content of a checkpoint, or decide what stops kubelet from doing so."""
+    if checkpoint is None:
+        return CheckpointContent()
+    if isinstance(checkpoint, LoadFailure):
+        return _error(checkpoint)
+    content = checkpoint.content
+    if content.policy_name != settings.policy_name:
+        message = (
+            f'[memorymanager] configured policy "{settings.policy_name}" differs from '
+            f'state checkpoint policy "{content.policy_name}"'
+        )
+        return _error(Refusal(Reason.POLICY_MISMATCH, message))
+    for node_id, node in sorted((content.machine_state or {}).items()):
+        for resource, table in sorted(((node and node.memory_map) or {}).items()):
+            if table is None:
+                panic = Difference(
+                    reason=Reason.KUBELET_WOULD_PANIC, node=node_id, resource=resource
+                )
+                return _error(panic)
+    return content
+
+
+def _load_without_validation(
+    settings: Settings, checkpoint: LoadedCheckpoint | LoadFailure | None
+) -> StartDecision:
+    content = _load(settings, checkpoint)
+    if isinstance(content, StartDecision):
+        return content._replace(tolerance=_NO_TOLERANCE)
+    return StartDecision(
+        verdict=Verdict.EXACT,
+        reason=Reason.POLICY_NONE_NOT_VALIDATED,
+        tolerance=_NO_TOLERANCE,
+        file_rewritten=checkpoint is None,
+        state_after=content.machine_state or {},
+    )
+
+
+_NO_TOLERANCE = Tolerance(0, ToleranceSource.UNSET)
+
+
+def _start_from_nothing(content: CheckpointContent, idle: MachineState) -> StartDecision:
+    if content.entries:
+        return StartDecision(
+            verdict=Verdict.REJECTED, reason=Reason.MACHINE_STATE_EMPTY_WITH_ASSIGNMENTS
+        )
+    return StartDecision(
+        verdict=Verdict.EXACT,
+        reason=Reason.INITIALIZED,
+        file_rewritten=True,
+        state_after=idle,
+        expected=idle,
+    )
+
+
+def _validate_state(
+    settings: Settings,
+    content: CheckpointContent,
+    stored: MachineState,
+    idle: MachineState,
+    tolerance: Tolerance,
+) -> StartDecision:
+    items = assignments(
+        content.entries or {}, content.pod_entries if settings.pod_level_gate else None
+    )
+    per_node = settings.release < _FIRST_MINOR_WITH_GROUP_SUMS
+
+    def decide(order: tuple[Assignment, ...]) -> StartDecision:
+        return _decide(stored, idle, order, tolerance.bytes, per_node=per_node)
+
+    decision = decide(items)
+    orders = other_orders(items)
+    decision = decision._replace(order_dependent=not orders.complete)
+    for order in orders.tried:
+        other = decide(order)
+        if other.verdict is not decision.verdict:
+            decision = decision._replace(
+                order_dependent=True, other_order=(other.verdict, other.reason)
+            )
+            break
+    return decision._replace(drifts=_node_drifts(stored, idle))
+
+
+def _decide(
+    stored: MachineState,
+    idle: MachineState,
+    items: tuple[Assignment, ...],
+    bound_bytes: int,
+    *,
+    per_node: bool,
+) -> StartDecision:
+    applied = apply_assignments(idle, items)
+    if isinstance(applied, AssignmentFailure):
+        return StartDecision(
+            verdict=Verdict.REJECTED, reason=applied.reason, cause=applied, expected=idle
+        )
+    expected = applied.state
+    difference = compare_exactly(stored, expected, per_node=per_node)
+    if difference is None:
+        return StartDecision(
+            verdict=Verdict.EXACT, reason=Reason.EQUAL, state_after=stored, expected=expected
+        )
+    if bound_bytes > 0 and applied.misfits:
+        return StartDecision(
+            verdict=Verdict.REJECTED,
+            reason=applied.misfits[0].reason,
+            cause=applied.misfits[0],
+            expected=expected,
+        )
+    if bound_bytes > 0:
+        difference = compare_within(stored, expected, bound_bytes)
+    if difference is None:
+        return StartDecision(
+            verdict=Verdict.TOLERATED,
+            reason=Reason.DRIFT_WITHIN_BOUND,
+            file_rewritten=True,
+            state_after=_sort_cells(expected),
+            expected=expected,
+        )
+    panics = difference.reason is Reason.KUBELET_WOULD_PANIC
+    return StartDecision(
+        verdict=Verdict.ERROR if panics else Verdict.REJECTED,
+        reason=difference.reason,
+        cause=difference,
+        expected=expected,
+    )
+
+
+def _sort_cells(state: MachineState) -> MachineState:
+    return {
+        node_id: node and node._replace(cells=tuple(sorted(node.cells or ())))
+        for node_id, node in state.items()
+    }
+
+
+def _node_drifts(stored: MachineState, current: MachineState) -> tuple[NodeDrift, ...]:
+    """Pair the `memory` tables of the nodes that both states have."""
+    drifts = []
+    for node_id in sorted(stored.keys() & current.keys()):
+        old, new = stored[node_id], current[node_id]
+        recorded = ((old and old.memory_map) or {}).get(MEMORY)
+        now = ((new and new.memory_map) or {}).get(MEMORY)
+        if recorded is not None and now is not None:
+            drifts.append(NodeDrift(node_id, now.total - recorded.total, recorded.total))
+    return tuple(drifts)
+
+
+class UnknownAnswerError(InputError):
+    """The answer depends on something that was not collected.
+
+    Attributes:
+        reason: what that is.
+    """
+
+    def __init__(self, reason: Unknown, message: str) -> None:
+        super().__init__(message)
+        self.reason = reason
+
+
+@frozen(kw_only=True, slots=False)  # for cached_property
+class Start:
+    """What a start of kubelet is decided on.
+
+    Attributes:
+        machine: its NUMA nodes now.
+        checkpoint: the content of ``memory_manager_state``, None when there is no such file.
+        kernel_image: from ``/proc/iomem``, None when it is not known.
+        config: kubelet's configuration. None when it is not known: policy and reservations are
+            taken to be those that the checkpoint was written with.
+        feature_gates: override those of the configuration.
+        release: NN of kubelet 1.NN.
+        drift_tolerance: sets ``memory-drift-tolerance`` and its gate, whatever the release, for
+            the question "what if".
+    """
+
+    machine: Machine = field(validator=instance_of(Machine))
+    checkpoint: bytes | None = field(validator=optional(instance_of(bytes)))
+    kernel_image: KernelImage | None = field(validator=optional(instance_of(KernelImage)))
+    config: KubeletConfig | None = field(validator=optional(instance_of(KubeletConfig)))
+    feature_gates: Mapping[str, bool] = field(factory=dict)
+    release: int = field(default=37, validator=instance_of(int))
+    drift_tolerance: str | None = None
+
+    @property
+    def assumptions(self) -> tuple[str, ...]:
+        """What is assumed for want of a configuration."""
+        if self.config is not None:
+            return ()
+        return (
+            "no kubelet configuration found: policy and reservations are taken from the checkpoint"
+            if isinstance(self.loaded, LoadedCheckpoint)
+            else "no kubelet configuration found: policy Static and no reservations are assumed",
+        )
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """What kubelet reads otherwise than one may think."""
+        found = []
+        if isinstance(self.loaded, LoadedCheckpoint) and self.loaded.dropped_pod_entries:
+            found.append("kubelet drops the podEntries of the checkpoint, it loads as v1")
+        if self.config is not None:
+            found += config_warnings(self.config, release=self.release)
+        return tuple(found)
+
+    @property
+    def gates(self) -> Mapping[str, bool]:
+        """The feature gates that are set."""
+        return {**(self.config.feature_gates if self.config else {}), **self.feature_gates}
+
+    @cached_property
+    def loaded(self) -> LoadedCheckpoint | LoadFailure | None:
+        """The checkpoint as this kubelet loads it, None when there is no file."""
+        if self.checkpoint is None:
+            return None
+        on = resolve_gates(self.gates, self.release).on
+        return load(
+            self.checkpoint,
+            release=self.release,
+            pod_level_gate=POD_LEVEL_GATE in on,
+        )
+
+    @cached_property
+    def settings(self) -> Settings:
+        """What the Memory Manager reads of the configuration."""
+        if self.config is None:
+            return assume_settings(
+                self.loaded,
+                release=self.release,
+                drift_tolerance=self.drift_tolerance,
+                feature_gates=self.gates,
+            )
+        return settings_from_config(
+            self.config._replace(feature_gates=self.gates),
+            self.machine,
+            release=self.release,
+            drift_tolerance=self.drift_tolerance,
+        )
+
+    def with_new_checkpoint(self) -> Start:
+        """Return the start after one without a checkpoint: kubelet has written a new one.
+
+        No pod is pinned in it, and every release reads it (format v1). It is None if kubelet does
+        not start without a checkpoint either.
+        """
+        fresh = evolve(self, checkpoint=None)
+        state = fresh.decision.state_after
+        if state is None:
+            return fresh
+        content = CheckpointContent(
+            policy_name=fresh.settings.policy_name, machine_state=state, entries={}
+        )
+        return evolve(self, checkpoint=encode_v1(content).encode())
+
+    @cached_property
+    def decision(self) -> StartDecision:
+        """What kubelet decides, as far as that is known: see `validate_start`."""
+        return decide_with(self, self.settings)
+
+
+def validate_start(start: Start) -> StartDecision:
+    """Say whether kubelet starts with this checkpoint on this machine, and why.
+
+    Source: kubelet's ``policy_static.go``, and KEP-6232 for the drift tolerance.
+
+    Raises:
+        UnknownAnswerError: the answer depends on something that was not collected.
+
+    >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
+    >>> machine = Machine((node,), capacity_bytes=8 << 30)
+    >>> start = Start(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
+    >>> validate_start(start).reason
+    <Reason.CHECKPOINT_INVALID_JSON: 'checkpoint_invalid_json'>
+    """
+    require_type(start, Start, "start")
+    decision = start.decision
+    if decision.expected is None or decision.verdict in STARTING:
+        return decision
+    if decision.reason in (Reason.RESOURCE_SET_DIFFERS, Reason.ASSIGNMENT_RESOURCE_MISSING):
+        _require_hugepages(start)
+    image = start.kernel_image
+    tolerance = decision.tolerance
+    if (
+        (image is None or image.is_unseen)
+        and tolerance is not None
+        and tolerance.source is ToleranceSource.UNDERIVABLE
+        and _is_tolerable(start, decision)
+    ):
+        why = image.warning if image else "give its /proc/iomem (--iomem FILE)"
+        raise UnknownAnswerError(
+            Unknown.KERNEL_IMAGE,
+            "memory-drift-tolerance is auto and a NUMA node has drifted, so the answer depends on "
+            f"the kernel image of that boot, which is not known: {why}",
+        )
+    return decision
+
+
+def _is_tolerable(start: Start, decision: StartDecision) -> bool:
+    """Whether a large enough tolerance lets kubelet start."""
+    drift = max((abs(drift.drift_bytes) for drift in decision.drifts), default=0)
+    options = {DRIFT_TOLERANCE: str(drift or 1)}
+    return decide_with(start, start.settings._replace(policy_options=options)).verdict in STARTING
+
+
+def decide_with(start: Start, settings: Settings, machine: Machine | None = None) -> StartDecision:
+    """Decide a start with other settings than its own, or on another machine."""
+    machine = machine or start.machine
+    decision = decide(settings, machine, start.loaded, start.kernel_image)
+    if start.config is None or decision.verdict not in STARTING:
+        return decision
+    return decision._replace(excess=excess_reservation(start.config, machine))
+
+
+def _require_hugepages(start: Start) -> None:
+    """Refuse to compare hugepages that are not known with those of the checkpoint."""
+    loaded = start.loaded
+    state = (isinstance(loaded, LoadedCheckpoint) and loaded.content.machine_state) or {}
+    for node in start.machine.nodes:
+        recorded = state.get(node.id)
+        names = sorted(filter(is_hugepages, (recorded and recorded.memory_map) or ()))
+        if node.hugepages is None and names:
+            raise UnknownAnswerError(
+                Unknown.HUGEPAGES,
+                f"the checkpoint has {names[0]} on NUMA node {node.id}, and the hugepages of this "
+                "machine are not known: copy all of /sys/devices/system/node, or use "
+                "memqos snapshot",
+            )

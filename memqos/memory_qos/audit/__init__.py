@@ -1,0 +1,1 @@
+"""Audit live cgroup values and event counters."""

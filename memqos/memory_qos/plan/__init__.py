@@ -1,0 +1,1 @@
+"""Plan cgroup values for pods and check the plan."""

@@ -1,0 +1,240 @@
+"""The reservation policies side by side: what each protects on a node with its pods."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from attrs import frozen
+
+from memqos._util import parse_int
+from memqos.cgroup import MAX
+from memqos.errors import InputError
+from memqos.kubelet.config import KubeletConfig
+from memqos.manifests import NodeFacts
+from memqos.manifests.pod import Pod, QOSClass
+from memqos.memory_qos.config import DEFAULT_RELEASE, FIRST_RELEASE_WITH_POLICY, Policy
+from memqos.memory_qos.findings import Finding, FindingCode
+from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, Plan, PlannedCgroup
+from memqos.memory_qos.plan.planner import plan_cgroups
+from memqos.memory_qos.protection import CgroupMemory, protect
+
+
+#: Policies that no kubelet has yet: kubernetes/enhancements#6362 proposes them for 1.38. The
+#: request of every pod goes into this file. The ancestors are to get the sums, or it is void.
+PROPOSED: Mapping[str, str] = {"Hard": "memory.min", "Soft": "memory.low"}
+
+_ROOMS = {
+    QOSClass.GUARANTEED: "/kubepods",
+    QOSClass.BURSTABLE: "/kubepods/burstable",
+    QOSClass.BEST_EFFORT: "/kubepods/besteffort",
+}
+_PATHS = {
+    KUBEPODS: _ROOMS[QOSClass.GUARANTEED],
+    BURSTABLE: _ROOMS[QOSClass.BURSTABLE],
+    BESTEFFORT: _ROOMS[QOSClass.BEST_EFFORT],
+}
+
+
+class Share(NamedTuple):
+    """What a policy protects for the pods of one class, or for a reserved cgroup; bytes.
+
+    Attributes:
+        owner: the QoS class, or the role of the reserved cgroup.
+        used_bytes: what they use.
+        hard_bytes: what the kernel never takes back, however short the node is.
+        soft_bytes: what it takes back only when there is nothing else.
+    """
+
+    owner: str
+    used_bytes: int
+    hard_bytes: int
+    soft_bytes: int
+
+
+@frozen(kw_only=True)
+class PolicyEffect:
+    """What one policy does.
+
+    Attributes:
+        policy: value of ``memoryReservationPolicy``.
+        is_proposed: no kubelet has it yet.
+        shares: who is protected.
+    """
+
+    policy: str
+    is_proposed: bool
+    shares: tuple[Share, ...]
+
+    @property
+    def hard_bytes(self) -> int:
+        """What the kernel can never take back."""
+        return sum(share.hard_bytes for share in self.shares)
+
+
+@frozen(kw_only=True)
+class PolicyComparison:
+    """The policies side by side.
+
+    Attributes:
+        release: NN of kubelet 1.NN.
+        effects: one for each policy.
+        throttled: containers, and pods with pod-level resources, that use more than their
+            memory.high; the same under each policy.
+        refusals: why kubelet does not start; there is nothing else then.
+        notes: why no policy protects anything.
+    """
+
+    release: int
+    effects: tuple[PolicyEffect, ...] = ()
+    throttled: tuple[str, ...] = ()
+    refusals: tuple[Finding, ...] = ()
+    notes: tuple[str, ...] = ()
+
+
+def compare_policies(
+    kubelet: KubeletConfig,
+    node: NodeFacts,
+    pods: Iterable[Pod],
+    *,
+    release: int | None = None,
+    usage: Mapping[str, int] | None = None,
+    recursive: bool = True,
+) -> PolicyComparison:
+    """Work out what each ``memoryReservationPolicy`` protects when the node runs short of memory.
+
+    Args:
+        kubelet: its configuration; the gate MemoryQoS counts as on.
+        node: what is known of the node.
+        pods: those that run there.
+        release: NN of kubelet 1.NN; by default the node's own, else the newest released.
+        usage: what each pod and container uses in bytes, by UID and by container id. None where it
+            is not known: each container uses its limit then, or else its request.
+        recursive: the mount option memory_recursiveprot.
+
+    Raises:
+        InputError: this kubelet has no such policies.
+    """
+    release = release or node.release or DEFAULT_RELEASE
+    if release < FIRST_RELEASE_WITH_POLICY:
+        raise InputError(
+            f"kubelet 1.{release} has no memoryReservationPolicy; 1.{FIRST_RELEASE_WITH_POLICY} "
+            "and later have one"
+        )
+    pods = tuple(pod for pod in pods if pod.active)
+    gates = {**kubelet.feature_gates, "MemoryQoS": True}
+    plans = {
+        policy: plan_cgroups(
+            kubelet._replace(memory_reservation_policy=policy, feature_gates=gates),
+            node,
+            pods,
+            release=release,
+        )
+        for policy in Policy
+    }
+    tiered = plans[Policy.TIERED]
+    if not tiered.kubelet_starts:
+        return PolicyComparison(release=release, refusals=tiered.findings)
+    void = [item for item in tiered.findings if item.code is FindingCode.CGROUP_ROOT_UNPROTECTED]
+    used = _assumed_usage(tiered) if usage is None else _measured_usage(pods, usage)
+    variants = [(str(policy), False, made.cgroups) for policy, made in plans.items()]
+    variants += [(policy, True, _all_in(tiered, file)) for policy, file in PROPOSED.items()]
+    if void:  # what kubepods does not get, nothing in it gets
+        variants = [
+            (policy, is_proposed, tuple(map(_unprotect_kubepods, cgroups)))
+            for policy, is_proposed, cgroups in variants
+        ]
+    effects = (
+        PolicyEffect(
+            policy=policy,
+            is_proposed=is_proposed,
+            shares=_shares(cgroups, used, recursive=recursive, page_size=node.page_size),
+        )
+        for policy, is_proposed, cgroups in variants
+    )
+    throttled = (
+        cgroup.role.partition(":")[2]
+        for cgroup in tiered.cgroups
+        if used.get(cgroup.role, 0) > parse_int(cgroup.files.get("memory.high", str(MAX)))
+    )
+    return PolicyComparison(
+        release=release,
+        effects=tuple(effects),
+        throttled=tuple(throttled),
+        notes=tuple(item.message for item in void),
+    )
+
+
+def _measured_usage(pods: Iterable[Pod], usage: Mapping[str, int]) -> Mapping[str, int]:
+    """Return what pods and containers use, by role; those without a cgroup use nothing."""
+    found = {}
+    for pod in pods:
+        found[f"pod:{pod.path}"] = usage.get(pod.uid or "", 0)
+        for name, identifier in pod.container_ids:
+            found[f"container:{pod.path}/{name}"] = usage.get(identifier, 0)
+    return found
+
+
+def _assumed_usage(tiered: Plan) -> Mapping[str, int]:
+    """Let everybody use the limit, or without one the request."""
+    return {
+        cgroup.role: parse_int(cgroup.files.get("memory.max") or str(_request(cgroup)))
+        for cgroup in tiered.cgroups
+        if cgroup.pod is not None
+    }
+
+
+def _request(cgroup: PlannedCgroup) -> int:
+    """Return what a plan with TieredReservation protects, hard or soft; it is the request."""
+    return max(parse_int(cgroup.files.get(file, "0")) for file in ("memory.min", "memory.low"))
+
+
+def _all_in(tiered: Plan, file: str) -> tuple[PlannedCgroup, ...]:
+    """Protect all requests by one file."""
+    return tuple(
+        cgroup
+        if cgroup.pod is None and cgroup.role not in _PATHS
+        else cgroup._replace(files={file: str(_request(cgroup))})
+        for cgroup in tiered.cgroups
+    )
+
+
+def _unprotect_kubepods(cgroup: PlannedCgroup) -> PlannedCgroup:
+    return cgroup._replace(files={}) if cgroup.role == KUBEPODS else cgroup
+
+
+def _shares(
+    cgroups: Iterable[PlannedCgroup], used: Mapping[str, int], *, recursive: bool, page_size: int
+) -> tuple[Share, ...]:
+    """Sum up by class what the kernel leaves the pods when the whole node is short."""
+    owners: dict[str, str] = {}
+    memory = []
+    for number, cgroup in enumerate(cgroups):
+        if cgroup.container is not None:
+            continue
+        path = _PATHS.get(cgroup.role, f"/{cgroup.role}")
+        usage = parse_int(cgroup.files.get("memory.max", "0"))
+        if cgroup.qos is not None:
+            path, usage = f"{_ROOMS[cgroup.qos]}/{number}", used.get(cgroup.role, 0)
+        if cgroup.role in _PATHS:
+            usage = 0  # the sum of what is in it
+        else:
+            owners[path] = cgroup.qos or cgroup.role
+        low, hard = (
+            parse_int(cgroup.files.get(file, "0")) for file in ("memory.low", "memory.min")
+        )
+        memory.append(CgroupMemory(path, usage, hard, low))
+    sums: dict[str, Share] = {}
+    for item in protect(memory, recursive=recursive, page_size=page_size):
+        owner = owners.get(item.cgroup.path)
+        if owner is None:
+            continue
+        usage = item.cgroup.usage or 0
+        hard = min(usage, item.effective_min or 0)
+        soft = max(0, min(usage, item.effective_low or 0) - hard)
+        before = sums.get(owner, Share(owner, 0, 0, 0))
+        sums[owner] = Share(
+            owner, before.used_bytes + usage, before.hard_bytes + hard, before.soft_bytes + soft
+        )
+    order = [*QOSClass, *sums]
+    return tuple(sorted(sums.values(), key=lambda share: order.index(share.owner)))

@@ -1,0 +1,202 @@
+"""Where an ``OOMConfig`` stands in what people hold, and what patches make of it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+
+from memqos._util import nearest
+from memqos.errors import InputError
+from memqos.formats.documents import read_documents
+
+
+KIND = "OOMConfig"
+EXPRESSIONS = ("triggerExpression", "cgroupRankingExpression")
+_POLICY = (*EXPRESSIONS, "strictCgroupClassOrdering", "sampleInterval")
+FIELDS = ("apiVersion", "kind", *_POLICY)
+# Below these keys, tools that make machine configurations keep patches, as data or as text.
+_HOLDERS = frozenset(
+    {"patches", "configPatches", "config_patches", "strategicPatches", "inline", "data"}
+)
+_MEANT = re.compile("oom_?config|triggerExpression|cgroupRanking", re.IGNORECASE)
+_FILE = re.compile(r"@?\S{0,255}oom\S{0,255}\.ya?ml", re.IGNORECASE)
+
+
+def _read(source: str | bytes | Iterable[object]) -> list[object]:
+    """Return the documents of a text, and those that stand inside others.
+
+    ``talosctl get machineconfig -o yaml`` prints a resource for each node, with the configuration
+    as text below ``spec``; talhelper, Omni and Cluster API keep patches as text.
+
+    Raises:
+        InputError: it is not YAML, or several nodes or patches have different OOMConfigs.
+    """
+    found: list[object] = []
+    patches: list[object] = []
+    nodes: dict[tuple[str, str], list[object]] = {}
+    for document in _documents(source):
+        resource = _resource(document)
+        if resource is None:
+            found.append(document)
+            inner = _embedded(document, held=isinstance(document, list))
+            patches += [each for each in inner if each is not document]
+            continue
+        node, identifier, spec = resource
+        nodes[node, identifier] = _documents(spec) if isinstance(spec, str) else [spec]
+    ours = list(filter(_is_ours, patches))
+    if any(patch != ours[0] for patch in ours):
+        raise InputError("the OOMConfigs of its patches differ, so give one of them")
+    patches = [patch for patch in patches if not _is_ours(patch)]
+    patches += [patch for patch in ours[:1] if patch not in found]
+    # Beside the active configuration there may be the one that is saved for the next boot.
+    active = {
+        node: inner
+        for (node, identifier), inner in nodes.items()
+        if identifier != "persistent" or (node, "v1alpha1") not in nodes
+    }
+    policies = [list(filter(_is_ours, inner)) for inner in active.values()]
+    if any(policy != policies[0] for policy in policies):
+        names = ", ".join(node or "unknown" for node in active)
+        raise InputError(f"the OOMConfigs of these nodes differ, so give one node's: {names}")
+    return found + patches + next(iter(active.values()), [])
+
+
+def _documents(source: str | bytes | Iterable[object]) -> list[object]:
+    if isinstance(source, str):
+        source = source.encode("utf-8", "surrogatepass")
+    if isinstance(source, bytes):
+        found = read_documents(source, "", texts=EXPRESSIONS)
+        return [document.data for document in found]
+    return [source] if isinstance(source, Mapping) else list(source)
+
+
+def _resource(document: object) -> tuple[str, str, object] | None:
+    """Return node, ID and spec of a MachineConfig resource; None for anything else."""
+    if not isinstance(document, dict) or not isinstance(document.get("metadata"), dict):
+        return None
+    metadata = document["metadata"]
+    if not str(metadata.get("type")).startswith("MachineConfig"):
+        return None
+    return str(document.get("node") or ""), str(metadata.get("id")), document.get("spec")
+
+
+def _embedded(value: object, *, held: bool = False) -> Iterator[object]:
+    """Yield documents that are kept as patches somewhere below a value, and names of files."""
+    if isinstance(value, str):
+        if held and _FILE.fullmatch(value):
+            yield value
+        elif held and _MEANT.search(value):  # others may be scripts
+            yield from (each for each in _documents(value) if isinstance(each, dict))
+    elif isinstance(value, dict):
+        if _is_ours(value) or (held and "kind" in value):
+            yield value
+        for key, item in value.items():
+            yield from _embedded(item, held=held or key in _HOLDERS)
+    elif isinstance(value, list):
+        for item in value:
+            yield from _embedded(item, held=held)
+
+
+def _is_ours(document: object) -> bool:
+    return isinstance(document, dict) and document.get("kind") == KIND
+
+
+def find_configs(source: str | bytes | Iterable[object]) -> list[Mapping[str, Any]]:
+    """Return the OOMConfigs in a text; a whole machine configuration may have none.
+
+    Raises:
+        InputError: there is neither, or a document that was meant to be an OOMConfig.
+    """
+    found: list[Mapping[str, Any]] = []
+    others: list[str] = []
+    is_whole = False
+    for document in _read(source):
+        if document is None:
+            continue
+        if not isinstance(document, dict):
+            others.append(_describe_other(document))
+            continue
+        kind = document.get("kind")
+        if kind == KIND:
+            found.append(document)
+            continue
+        if _is_meant(kind):
+            raise InputError(f"found kind {kind!r}, expected {KIND}: did you mean that?")
+        if kind is None and (given := [name for name in _POLICY if name in document]):
+            raise InputError(f"{given[0]} is in a document without a kind: add kind: {KIND}")
+        is_whole = is_whole or (kind is None and {"version", "machine"} <= document.keys())
+        others.append(_describe(document))
+    if not found and not is_whole:
+        what = ", ".join(dict.fromkeys(others)) or "nothing"
+        raise InputError(f"no {KIND} in it: found {what}, expected kind: {KIND}")
+    return found
+
+
+def _is_meant(kind: object) -> bool:
+    """Tell a kind that is misspelt; Talos has many that end in Config."""
+    name = str(kind).lower()
+    return "oom" in name or bool(nearest(name, [KIND.lower()], 0.8))
+
+
+def _describe_other(document: object) -> str:
+    if isinstance(document, str) and _FILE.fullmatch(document):
+        return f"the name of the file {document.removeprefix('@')}"
+    return "a list" if isinstance(document, list) else "plain text"
+
+
+def _describe(document: Mapping[Any, Any]) -> str:
+    if document.get("kind"):
+        return f"kind {str(document['kind'])[:40]!r}"
+    metadata = document.get("metadata")
+    if isinstance(metadata, dict) and metadata.get("type"):
+        return f"a resource of type {str(metadata['type'])[:40]!r}"
+    names = ", ".join(str(key)[:40] for key in list(document)[:3])
+    return f"an object with {names}" if names else "an empty object"
+
+
+def _merge(base: Mapping[str, object], patch: Mapping[str, object]) -> dict[str, object]:
+    """Lay a patch over a document: what the patch leaves out, or has as zero, stays.
+
+    Talos replaces the expressions even where the patch has none, which `lay_over` says.
+    """
+    if patch.get("$patch") == "delete":
+        return {}
+
+    def is_set(key: str, value: object) -> bool:
+        zeros = ("", "0", "0s") if key == "sampleInterval" else ("",)
+        return key not in FIELDS or (value is not None and str(value) not in zeros)
+
+    return {**base, **{key: value for key, value in patch.items() if is_set(key, value)}}
+
+
+def set_expressions(document: Mapping[str, object]) -> list[str]:
+    """Name the expressions that a document sets; an empty one is none."""
+    return [name for name in EXPRESSIONS if document.get(name) not in (None, "")]
+
+
+def lay_over(
+    found: Iterable[Mapping[str, Any]], patches: Iterable[str | bytes | Iterable[object]]
+) -> tuple[Mapping[str, object], list[str]]:
+    """Lay patches over an OOMConfig; return the result, and what Talos makes of them.
+
+    Raises:
+        InputError: there is no OOMConfig in a patch.
+    """
+    changes = list(found)
+    for number, patch in enumerate(patches, start=1):
+        try:
+            changes += find_configs(patch)
+        except InputError as error:
+            raise error.locate(source=f"patch {number}") from None
+    document: Mapping[str, object] = {}
+    notes = []
+    for change in changes:
+        kept = set_expressions(change)
+        lost = [name for name in set_expressions(document) if name not in kept]
+        document = _merge(document, change)
+        if change.get("$patch") == "delete":
+            notes.append(f"a patch removes the {KIND}: Talos' defaults apply")
+        else:
+            notes += [f"a patch leaves out {name}: Talos resets it, so repeat it" for name in lost]
+    return document, list(dict.fromkeys(notes))

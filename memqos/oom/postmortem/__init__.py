@@ -1,0 +1,1 @@
+"""Explain past OOM kills from logs and pod statuses."""

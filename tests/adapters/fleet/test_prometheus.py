@@ -1,0 +1,146 @@
+"""Asking a Prometheus: its answers, and what stands in its place."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from urllib.parse import parse_qs
+
+import pytest
+
+from memqos.adapters.fleet import prometheus
+from memqos.adapters.fleet.prometheus import Prometheus
+from memqos.errors import MachineError
+from memqos.memory_manager.fleet.results import Sample
+from tests.support.network import needs_loopback
+
+
+pytestmark = needs_loopback
+
+Reply = tuple[int, dict[str, str], bytes]
+
+
+@contextmanager
+def serving(reply: Reply) -> Iterator[tuple[str, list[tuple[str, dict[str, str], bytes]]]]:
+    """Serve one reply to all, and keep the requests: path, headers, body."""
+    requests: list[tuple[str, dict[str, str], bytes]] = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:  # the library's name
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            requests.append((self.path, dict(self.headers), body))
+            status, headers, text = reply
+            self.send_response(status)
+            for name, value in headers.items():
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(text)
+
+        do_GET = do_POST  # noqa: N815  # the library's name
+
+        def log_message(self, *_arguments: object) -> None:
+            """Say nothing."""
+
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        thread = threading.Thread(target=server.serve_forever)
+        thread.start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}", requests
+        finally:
+            server.shutdown()
+            thread.join()
+
+
+def answer(**more: object) -> bytes:
+    """Write an instant vector of one sample."""
+    result = [{"metric": {"instance": "n1"}, "value": [1767614400, "1.5"]}]
+    data = {"status": "success", "data": {"resultType": "vector", "result": result}}
+    return json.dumps(data | more).encode()
+
+
+def test_a_question(tmp_path: Path) -> None:
+    """Expression and time go into a form, the token into a header, and a path stays in front."""
+    (tmp_path / "token").write_text("hunter2\n")
+    with serving((200, {}, answer())) as (url, requests):
+        server = Prometheus(url=f"{url}/prefix/", token_file=str(tmp_path / "token"), time=7.5)
+
+        assert server.evaluate('up{a="b"}') == [Sample({"instance": "n1"}, 1.5)]
+
+    ((path, headers, body),) = requests
+    assert (path, headers["Authorization"]) == ("/prefix/api/v1/query", "Bearer hunter2")
+    assert parse_qs(body.decode()) == {"query": ['up{a="b"}'], "time": ["7.5"]}
+
+
+def test_a_token_stays_with_its_server(tmp_path: Path) -> None:
+    """A redirect does not take the token along."""
+    (tmp_path / "token").write_text("hunter2")
+    with (
+        serving((200, {}, answer())) as (other, requests),
+        serving((302, {"Location": f"{other}/x"}, b"")) as (url, _),
+    ):
+        Prometheus(url=url, token_file=str(tmp_path / "token")).evaluate("up")
+
+    assert "Authorization" not in requests[0][1]
+
+
+@pytest.mark.parametrize("text", ["", "hunter2\nhunter3", "Bearer hunter2", "hunter\u00e9"])
+def test_what_is_no_token(text: str, tmp_path: Path) -> None:
+    """A wrong file is refused, and no error tells what is in it."""
+    (tmp_path / "token").write_text(text)
+    server = Prometheus(url="http://127.0.0.1:1", token_file=str(tmp_path / "token"))
+
+    with pytest.raises(MachineError) as caught:
+        server.evaluate("up")
+
+    assert str(caught.value) == f"{tmp_path}/token: no token: expected one word of ASCII"
+
+
+FAILURE = b'{"status":"error","errorType":"bad_data","error":"1:3: parse error"}'
+
+
+@pytest.mark.parametrize(
+    ("reply", "words"),
+    [
+        ((400, {}, FAILURE), "bad_data: 1:3: parse error"),
+        ((502, {}, b"<html>"), "HTTP status 502 Bad Gateway"),
+        ((401, {}, b""), "HTTP status 401 Unauthorized"),
+        ((200, {}, b"<html>"), "this is not an answer of Prometheus"),
+        ((200, {}, answer()[:40]), "this is not an answer of Prometheus"),
+        ((200, {}, b"[]"), "this is not an answer of Prometheus"),
+        ((200, {}, answer(data={"result": 7})), "this is not an answer of Prometheus"),
+        ((200, {}, answer(warnings=["store 2 is down"])), "an incomplete answer: store 2 is down"),
+        ((200, {}, answer() + b" " * 5000), "larger than 4000 bytes"),
+    ],
+)
+def test_no_whole_answer(reply: Reply, words: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Whatever answers in its place, or only in part, ends in one line with the URL."""
+    monkeypatch.setattr(prometheus, "_MAX_BYTES", 4000)
+    with serving(reply) as (url, _), pytest.raises(MachineError) as caught:
+        Prometheus(url=url).evaluate("up")
+
+    assert str(caught.value).startswith(f"{url}: ")
+    assert words in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("url", "words"),
+    [
+        ("http://127.0.0.1:1", "Connection refused"),
+        ("file:///etc/passwd", "is not the URL of a Prometheus"),
+        ("localhost:9090", "is not the URL of a Prometheus"),
+        ("http://", "is not the URL of a Prometheus"),
+        ("http://[", "is not the URL of a Prometheus"),
+        ("http://name:password@localhost", "is not the URL of a Prometheus"),
+        ("http://localhost/graph?g0.expr=up", "is not the URL of a Prometheus"),
+    ],
+)
+def test_nobody_to_ask(url: str, words: str) -> None:
+    """A wrong URL, or a server that is not there, is one line."""
+    with pytest.raises(MachineError) as caught:
+        Prometheus(url=url).evaluate("up")
+
+    assert words in str(caught.value)

@@ -1,0 +1,136 @@
+"""memqos.adapters.node.boot_history: this boot of a node, and the file that keeps all of them."""
+
+import shutil
+import stat
+from pathlib import Path
+
+import pytest
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.roots import open_host
+from memqos.adapters.node.boot_history import BOOTS, read_boot, read_boots, record_boot
+from memqos.adapters.node.snapshot import save_snapshot, take_snapshot
+from memqos.errors import MachineError
+from tests.support.boots import running_node
+
+
+@pytest.fixture
+def root(tmp_path: Path) -> Path:
+    """Make the root of a running node, whose kernel image lies on NUMA node 0."""
+    return running_node(tmp_path / "node")
+
+
+def reboot(root: Path, boot_id: str) -> None:
+    """Let the kernel be another boot's."""
+    (root / "proc/sys/kernel/random/boot_id").write_text(f"{boot_id}\n")
+
+
+def test_reads_this_boot(root: Path) -> None:
+    """Each value is the one that its file has."""
+    boot = read_boot(Host(str(root)))
+
+    assert (boot.boot_id, boot.booted, boot.kernel) == ("first", 1797515007, "6.12.117")
+    assert (boot.image_bytes, boot.image_parts_bytes) == (0x3E1FFFFF - 0x3B600000 + 1, 35933312)
+    assert (boot.image_node, boot.image_moves) == (0, True)
+    assert boot.memory_bytes == {0: 993060 * 1024, 1: 1025928 * 1024}
+
+
+def test_nokaslr_and_a_hidden_zone_table_are_seen(root: Path) -> None:
+    """Without /proc/zoneinfo the place is unknown, not node 0."""
+    (root / "proc/cmdline").write_text("quiet nokaslr\n")
+    (root / "proc/zoneinfo").unlink()
+
+    boot = read_boot(Host(str(root)))
+
+    assert (boot.image_node, boot.image_moves) == (None, False)
+
+
+def test_a_copy_made_by_hand_leaves_open_what_it_lacks(root: Path) -> None:
+    """Only the id of the boot and the NUMA nodes are needed."""
+    for name in ("iomem", "cmdline", "stat", "zoneinfo"):
+        (root / "proc" / name).unlink()
+
+    boot = read_boot(Host(str(root)))
+
+    assert (boot.booted, boot.image_bytes, boot.image_node) == (None, None, None)
+    assert (boot.boot_id, boot.image_moves, len(boot.memory_bytes)) == ("first", True, 2)
+
+
+def test_records_each_boot_once(root: Path) -> None:
+    """A second run on the same boot adds nothing; the file is root's alone."""
+    host = Host(str(root))
+    record_boot(host)
+    path, _ = record_boot(host)
+    reboot(root, "second")
+    _, record = record_boot(host)
+
+    assert [boot.boot_id for boot in record.boots] == ["first", "second"]
+    assert read_boots(host) == record
+    assert stat.S_IMODE(Path(path).stat().st_mode) == 0o600
+    assert [file.name for file in (root / BOOTS).parent.iterdir()] == ["boots.jsonl"]
+
+
+def test_this_boot_counts_before_it_is_recorded(root: Path) -> None:
+    """The last boot is always the present one."""
+    host = Host(str(root))
+    record_boot(host)
+    reboot(root, "second")
+
+    assert [boot.boot_id for boot in read_boots(host).boots] == ["first", "second"]
+
+
+def test_writes_through_no_link(root: Path) -> None:
+    """A link in place of the record is refused, and its target stays as it was."""
+    target = root / "target"
+    target.write_text("")
+    (root / BOOTS).parent.mkdir(parents=True)
+    (root / BOOTS).symlink_to(target)
+
+    with pytest.raises(MachineError, match="is a symbolic link"):
+        record_boot(Host(str(root)))
+
+    assert target.read_text() == ""
+
+
+def test_a_torn_line_is_mended(root: Path) -> None:
+    """A power failure tore it: the boots before it count, and the next record is whole again."""
+    host = Host(str(root))
+    path, _ = record_boot(host)
+    whole = Path(path).read_text()
+    Path(path).write_text(whole + whole[:40])
+    reboot(root, "second")
+    warning = f"{path}: line 2 is damaged, and left out: not JSON"
+
+    assert read_boots(host).warning == warning
+    assert record_boot(host)[1].warning == warning
+
+    boots, warning_after = read_boots(host)
+    assert ([boot.boot_id for boot in boots], warning_after) == (["first", "second"], None)
+
+
+def test_a_record_that_cannot_be_read_stops_nothing(root: Path) -> None:
+    """The answers that it would improve are given without it; nothing is written over it."""
+    (root / BOOTS).mkdir(parents=True)
+    host = Host(str(root))
+
+    assert read_boots(host) == ((), f"without the record of boots: {root / BOOTS}: is a directory")
+    with pytest.raises(MachineError, match="is a directory"):
+        record_boot(host)
+
+
+def test_a_snapshot_has_the_record_with_its_own_boot(root: Path, tmp_path: Path) -> None:
+    """Nothing else of the machine is needed to tell where the image lay."""
+    host = Host(str(root))
+    record_boot(host)
+    reboot(root, "second")
+
+    save_snapshot(take_snapshot(host), str(tmp_path / "node.tar"))
+
+    assert read_boots(open_host(str(tmp_path / "node.tar"))) == read_boots(host)
+
+
+def test_a_node_without_a_record_has_no_boots(root: Path) -> None:
+    """An older snapshot has neither a record nor the id of its boot."""
+    shutil.rmtree(root / "proc/sys/kernel/random")
+
+    assert read_boots(Host(str(root))) == ((), None)

@@ -1,0 +1,96 @@
+"""Reading manifests from files, directories and standard input."""
+
+import os
+import sys
+import tracemalloc
+from pathlib import Path
+
+import pytest
+
+from memqos.adapters import manifests as manifest_files
+from memqos.adapters.manifests import read_manifests
+from memqos.errors import MachineError
+from memqos.manifests import ManifestReader
+
+
+POD = "kind: Pod\nmetadata: {{name: {}}}\nspec: {{containers: [{{name: c}}]}}\n"
+
+
+def names(*sources: Path | str) -> list[str]:
+    """Return the pods' names."""
+    reader = ManifestReader()
+    read_manifests(map(str, sources), reader)
+    return [workload.pod.name for workload in reader.workloads()]
+
+
+def test_what_is_no_file(tmp_path: Path) -> None:
+    """Nothing blocks, and each error names the file."""
+    os.mkfifo(tmp_path / "pipe.yaml")
+    (tmp_path / "empty").mkdir()
+    (tmp_path / "broken.yaml").symlink_to("nowhere")
+
+    for name in ("/dev/zero", "/dev/full", tmp_path / "pipe.yaml", tmp_path, "", "a\0b"):
+        with pytest.raises(MachineError):
+            names(name)
+    with pytest.raises(MachineError, match="no manifest in it"):
+        names(tmp_path / "empty")
+    with pytest.raises(MachineError, match=r"broken\.yaml: No such file"):
+        names(tmp_path / "broken.yaml")
+
+
+@pytest.mark.skipif(os.geteuid() == 0, reason="root reads everything")
+def test_unreadable(tmp_path: Path) -> None:
+    """A directory that may not be listed is an error, not an empty one."""
+    (tmp_path / "secret").mkdir(mode=0)
+
+    with pytest.raises(MachineError, match="secret"):
+        names(tmp_path)
+
+
+def test_closed_standard_input(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without standard input there is nothing to read."""
+    monkeypatch.setattr(sys, "stdin", None)
+
+    with pytest.raises(MachineError, match="closed"):
+        names("-")
+
+
+def test_bound(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A stream that does not end is given up."""
+    monkeypatch.setattr(manifest_files, "MAX_STREAM_BYTES", 200_000)
+    (tmp_path / "large.yaml").write_text("# comment\n" * 30_000)
+
+    with pytest.raises(MachineError, match=r"large\.yaml: larger than 200000 bytes"):
+        names(tmp_path / "large.yaml")
+
+
+class Stdin:
+    """Documents that are made as they are read."""
+
+    def __init__(self, count: int) -> None:
+        self.buffer = self
+        self.left = count
+
+    def fileno(self) -> int:
+        """Say that this is no file."""
+        raise OSError
+
+    def read1(self, _size: int) -> bytes:
+        """Give one document at a time."""
+        self.left -= 1
+        text = b"---\nkind: ConfigMap\ndata: {a: '" + b"x" * 4000 + b"'}\n"
+        return text if self.left >= 0 else b""
+
+
+def test_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A stream is not held: 16 MB of ConfigMaps need less than 2 MB."""
+    monkeypatch.setattr(sys, "stdin", Stdin(1))
+    assert names("-") == []  # what is imported on the way does not count
+    monkeypatch.setattr(sys, "stdin", Stdin(4000))
+
+    tracemalloc.start()
+    assert names("-") == []
+    _, peak = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+
+    assert peak < 2_000_000

@@ -1,0 +1,237 @@
+"""Inputs of any size for the benchmarks."""
+
+from __future__ import annotations
+
+import json
+import random
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from memqos.memory_manager import Machine, NUMANode
+from memqos.memory_manager.assignments import Applied, apply_assignments, assignments
+from memqos.memory_manager.checkpoint.encoder import encode_v1
+from memqos.memory_manager.machine import default_state
+from memqos.memory_manager.state import Block, CheckpointContent
+
+
+MIB = 1 << 20
+NODES = Path(__file__).parents[2] / "examples" / "nodes"
+FOLDERS = ("kubepods/besteffort", "kubepods/burstable", "kubepods/burstable", "kubepods")
+NO_EVENTS = "low 0\nhigh 0\nmax 0\noom 0\noom_kill 0\noom_group_kill 0"
+NO_STALL = "avg10=0.00 avg60=0.00 avg300=0.00 total=0"
+
+DEPLOYMENT = """\
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: app-{number}
+  namespace: team-{team}
+  labels:
+    app.kubernetes.io/name: app-{number}
+    app.kubernetes.io/managed-by: Helm
+  annotations:
+    description: "service {number} of team {team}"
+spec:
+  replicas: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: app-{number}
+  strategy:
+    type: RollingUpdate
+    rollingUpdate: {{maxSurge: 1, maxUnavailable: 0}}
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: app-{number}
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "9090"
+    spec:
+      serviceAccountName: app-{number}
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 1000
+      containers:
+      - name: app
+        image: registry.example.com/team-{team}/app-{number}:1.{number}
+        args: ["--listen=:8080", "--log-level=info"]
+        ports:
+        - name: http
+          containerPort: 8080
+        - name: metrics
+          containerPort: 9090
+        env:
+        - name: SETTING_0
+          value: "value 0 of {number}"
+        - name: SETTING_1
+          value: "value 1 of {number}"
+        - name: SETTING_2
+          value: "value 2 of {number}"
+        - name: SETTING_3
+          value: "value 3 of {number}"
+        - name: SETTING_4
+          value: "value 4 of {number}"
+        - name: SETTING_5
+          value: "value 5 of {number}"
+        livenessProbe:
+          httpGet: {{path: /healthz, port: http}}
+          initialDelaySeconds: 10
+          periodSeconds: 10
+        readinessProbe:
+          httpGet: {{path: /ready, port: http}}
+          periodSeconds: 5
+        resources:
+          requests:
+            cpu: 100m
+            memory: {request}Mi
+          limits:
+            memory: {limit}Mi
+        volumeMounts:
+        - name: config
+          mountPath: /etc/app
+          readOnly: true
+        - name: tmp
+          mountPath: /tmp
+      volumes:
+      - name: config
+        configMap:
+          name: app-{number}
+      - name: tmp
+        emptyDir: {{}}
+"""
+
+
+def make_recording(samples: int, cgroups: int) -> Iterator[str]:
+    """Yield the lines of a recording; in each, a tenth of the cgroups has changed."""
+    chance = random.Random(1)
+    services = ("", "init", "system", "podruntime", "kubepods/besteffort", "kubepods/burstable")
+    pods = [f"{FOLDERS[number % 4]}/pod{number:032x}" for number in range(cgroups)]
+    paths = [*services, *pods][:cgroups]
+    totals = dict.fromkeys(paths, 0)
+    for number in range(samples):
+        for path in chance.sample(paths, cgroups // 10):
+            totals[path] += chance.randrange(1000)
+        tree = {
+            path: {
+                "memory.pressure": "".join(
+                    f"{line} avg10=0.{total % 100:02} avg60=0.00 avg300=0.00 total={total}\n"
+                    for line in ("some", "full")
+                ),
+                "memory.current": f"{(total + 9) * 4096}\n",
+                "memory.max": "max\n",
+            }
+            for path, total in totals.items()
+        }
+        yield json.dumps({"t": number / 2, "tree": tree}) + "\n"
+
+
+def make_machine(*sizes_mib: int) -> Machine:
+    """Make a machine of NUMA nodes with these sizes."""
+    nodes = tuple(NUMANode(number, size * MIB, ()) for number, size in enumerate(sizes_mib))
+    return Machine(nodes, sum(sizes_mib) * MIB)
+
+
+def make_checkpoint(machine: Machine, pods: int) -> bytes:
+    """Write what kubelet does after it pinned that many pods, of two containers each."""
+    entries = {
+        f"6f1f3c6e-8f0b-4c5a-9d1e-{number:012x}": {
+            name: (Block((number % 2,), "memory", size * MIB),)
+            for name, size in (("app", 512), ("sidecar", 64))
+        }
+        for number in range(pods)
+    }
+    idle = default_state(machine, {0: {"memory": 100 * MIB}})
+    applied = apply_assignments(idle, assignments(entries, None))
+    assert isinstance(applied, Applied)  # they fit
+    content = CheckpointContent(policy_name="Static", machine_state=applied.state, entries=entries)
+    return encode_v1(content).encode()
+
+
+def make_node(folder: Path, pods: int, containers: int = 3) -> tuple[Path, Path]:
+    """Write a cgroup tree as kubelet does, and its pods; return both places."""
+    root, items = folder / "cgroup", []
+    burstable = root / "kubepods.slice/kubepods-burstable.slice"
+    claim = pods * containers * 64 * MIB
+    _make_cgroup(root / "kubepods.slice", pods * containers, {"memory.min": claim})
+    _make_cgroup(burstable, pods * containers, {})
+    for number in range(pods):
+        uid = f"{number:08x}-0000-4000-8000-{number:012x}"
+        place = burstable / f"kubepods-burstable-pod{uid.replace('-', '_')}.slice"
+        _make_cgroup(place, containers, {"memory.max": containers * 256 * MIB})
+        ids = {f"c{index}": f"{number * containers + index:064x}" for index in range(containers)}
+        # 64 Mi + 0.9 * (256 Mi - 64 Mi), in whole pages: KEP-2570's formula.
+        own = {"memory.high": 248299520, "memory.max": 256 * MIB}
+        own |= {"memory.swap.max": 0, "memory.oom.group": 1}
+        for identity in ids.values():
+            _make_cgroup(place / f"cri-containerd-{identity}.scope", 1, own)
+        items.append(_make_pod(number, uid, ids))
+    file = folder / "pods.json"
+    file.write_text(json.dumps({"apiVersion": "v1", "kind": "PodList", "items": items}))
+    return root, file
+
+
+def _make_pod(number: int, uid: str, ids: Mapping[str, str]) -> dict[str, object]:
+    resources = {"requests": {"memory": "64Mi"}, "limits": {"memory": "256Mi"}}
+    statuses = [
+        {"name": name, "containerID": f"containerd://{identity}"} for name, identity in ids.items()
+    ]
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": f"p{number}", "namespace": "default", "uid": uid},
+        "spec": {"containers": [{"name": name, "resources": resources} for name in ids]},
+        "status": {"phase": "Running", "containerStatuses": statuses},
+    }
+
+
+def _make_cgroup(place: Path, containers: int, own: Mapping[str, int]) -> None:
+    """Write the files of a cgroup that uses and claims as much as so many containers."""
+    place.mkdir(parents=True)
+    texts: dict[str, object] = {
+        "memory.current": containers * 96 * MIB,
+        "memory.min": 0,
+        "memory.low": containers * 64 * MIB,
+        "memory.high": "max",
+        "memory.max": "max",
+        "memory.swap.max": "max",
+        "memory.oom.group": 0,
+        "memory.events": NO_EVENTS,
+        "memory.pressure": f"some {NO_STALL}\nfull {NO_STALL}",
+        **own,
+    }
+    for name, text in texts.items():
+        (place / name).write_text(f"{text}\n")
+    # A cgroup has some 60 files; these are listed, and not read.
+    for name in ("cgroup.procs", "cgroup.events", "cgroup.type", "cpu.stat", "io.stat"):
+        (place / name).touch()
+
+
+def make_manifests(pods: int) -> Iterator[str]:
+    """Yield Deployments."""
+    chance = random.Random(1)
+    for number in range(pods):
+        request = chance.choice([64, 128, 256, 512, 1024])
+        limit = request * chance.choice([1, 2, 4])
+        yield DEPLOYMENT.format(number=number, team=number % 40, request=request, limit=limit)
+
+
+def make_snapshots(folder: Path, count: int) -> None:
+    """Copy the drifted example node, with another drift each time; some moved too far."""
+    chance = random.Random(6232)
+    source = NODES / "drifted"
+    files = [path for path in source.rglob("*") if path.is_file()]
+    texts = {path.relative_to(source): path.read_bytes() for path in files}
+    for number in range(count):
+        moved_kib = chance.choice((0, 0, 4, 12)) + chance.choice((0, 0, 37656, 48524))
+        moved_kib += chance.choice((0,) * 40 + (70_000, 98_304, 131_072))
+        for name, data in texts.items():
+            path = folder / f"node-{number:05}" / name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            if node := re.search(r"node([01])/meminfo", str(name)):
+                recorded_kib, sign = ((1030716, -1), (988272, 1))[int(node[1])]
+                now = recorded_kib + sign * moved_kib
+                path.write_bytes(re.sub(rb"MemTotal: +\d+", b"MemTotal: %d" % now, data))
+            else:
+                path.write_bytes(data)

@@ -1,0 +1,142 @@
+"""Forecast each captured reboot from the boots before it, and compare with what came.
+
+tests/data/boot-records has the boots of virtual machines, one file a machine. Prints the tables of
+docs/forecast.md.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+
+from attrs import define, evolve, field
+
+from memqos.memory_manager import (
+    Boot,
+    Forecast,
+    KernelImage,
+    Machine,
+    NUMANode,
+    Start,
+    forecast_reboot,
+    validate_start,
+)
+from memqos.memory_manager.checkpoint.encoder import machine_state_document
+from memqos.memory_manager.iomem import ImageStatus
+from memqos.memory_manager.reboot.history import parse_boots
+
+
+RECORDS = Path(__file__).parents[2] / "tests" / "data" / "boot-records"
+
+
+@define
+class Score:
+    """How the forecasts for one machine came out.
+
+    Attributes:
+        reboots: how many there were.
+        moved: after how many of them the image lay on another NUMA node.
+        expected: after how many it should have, by the chances of the forecasts.
+        bounded: of the first of these, how many were within the bounds that /proc/iomem gives.
+        first: how many first ones there were: no earlier boot shows what the image occupies.
+        off_bytes: how far the other forecasts were off at most.
+        outcomes: (what was forecast, whether kubelet 1.37 would have started) to a number.
+    """
+
+    reboots: int = 0
+    moved: int = 0
+    expected: float = 0
+    bounded: int = 0
+    first: int = 0
+    off_bytes: int = 0
+    outcomes: Counter[tuple[str, bool]] = field(factory=Counter)
+
+
+def machines() -> Iterator[tuple[str, tuple[Boot, ...]]]:
+    """Yield each captured machine with its boots."""
+    for path in sorted(RECORDS.iterdir()):
+        yield path.stem, parse_boots(path.read_text(encoding="utf-8")).boots
+
+
+def start_on(boot: Boot, *, drift_tolerance: str | None = None) -> Start:
+    """Return the start of a kubelet that wrote its checkpoint on this boot."""
+    nodes = tuple(NUMANode(node, size, ()) for node, size in boot.memory_bytes.items())
+    start = Start(
+        machine=Machine(nodes, sum(boot.memory_bytes.values())),
+        checkpoint=None,
+        kernel_image=KernelImage(
+            status=ImageStatus.OK,
+            size_bytes=boot.image_bytes,
+            segments=(),
+            parts_bytes=boot.image_parts_bytes,
+        ),
+        config=None,
+        drift_tolerance=drift_tolerance,
+    )
+    state = machine_state_document(validate_start(start).state_after)
+    checkpoint = {"policyName": "Static", "machineState": state, "checksum": 0}
+    return evolve(start, checkpoint=json.dumps(checkpoint).encode())
+
+
+def compare(score: Score, forecast: Forecast, before: Boot, after: Boot) -> None:
+    """Add a reboot: look up what was forecast for the node on which the image came to lie."""
+    landing = next(item for item in forecast.landings if item.numa_node == after.image_node)
+    off = 0
+    for node in landing.memory:
+        size = after.memory_bytes[node.numa_node]
+        off = max(off, node.lowest_bytes - size, size - node.highest_bytes)
+    moved = before.image_node != after.image_node
+    score.reboots += 1
+    score.moved += moved
+    score.expected += sum(
+        item.chance for item in forecast.landings if item.numa_node != before.image_node
+    )
+    if moved and forecast.image_source != "measured":
+        score.first += 1
+        score.bounded += off <= 0
+    else:
+        score.off_bytes = max(score.off_bytes, off)
+    score.outcomes[landing.outcome, before.memory_bytes == after.memory_bytes] += 1
+
+
+def row(name: str, score: Score) -> str:
+    """Write a line of the table."""
+    count = score.outcomes
+    down = count["stays-down", False]
+    up = count["uncertain", True]
+    cells = (
+        name,
+        score.reboots,
+        score.moved,
+        f"{score.bounded} of {score.first}" if score.first else "-",
+        f"{score.off_bytes // 1024} KiB",
+        f"{down} of {down + count['stays-down', True]}",
+        f"{up} of {up + count['uncertain', False]}",
+    )
+    return f"| {' | '.join(map(str, cells))} |"
+
+
+def main() -> None:
+    """Print a line for each machine, and the sums."""
+    print(
+        "| machine | reboots | image moved | first move within bounds | others off by at most "
+        '| "stays down" was right | "may stay down" and started |'
+    )
+    print("| --- | --- | --- | --- | --- | --- | --- |")
+    total = Score()
+    for name, boots in machines():
+        score = Score()
+        for number in range(1, len(boots)):
+            before, after = boots[number - 1 : number + 1]
+            forecast = forecast_reboot(start_on(before), boots[:number])
+            for kept in (score, total):
+                compare(kept, forecast, before, after)
+        print(row(f"`{name}`", score))
+    print(row("**all**", total))
+    print(f"\nBy their chances, the forecasts expected {total.expected:.0f} images to move.")
+
+
+if __name__ == "__main__":
+    main()

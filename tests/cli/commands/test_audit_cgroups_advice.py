@@ -1,0 +1,353 @@
+"""What `next` of an audit's finding says is done, and the finding is gone: for every code.
+
+Commands that write files run as they stand. What kubectl, mount and kubelet do is done by hand.
+"""
+
+import json
+import shutil
+import subprocess
+from collections.abc import Callable, Mapping
+from copy import deepcopy
+from pathlib import Path
+from typing import Any
+
+import pytest
+from attrs import define
+
+from memqos.memory_qos import PLAN_CODES, FindingCode
+from tests.cli.commands.test_audit_cgroups import (
+    ID,
+    OFF,
+    TIERED,
+    VECTOR,
+    arrange,
+    audit,
+    host,
+    pod_list,
+    pods_of,
+)
+from tests.support.cgroups import MIB, Tree, captured, changed, scenario, write_tree
+from tests.support.program import memqos
+
+
+pytestmark = pytest.mark.usefixtures("as_root")
+
+#: what a new cgroup has
+DEFAULTS = {"memory.min": "0", "memory.low": "0", "memory.high": "max", "memory.max": "max"}
+
+
+@define
+class Node:
+    """What an audit is given; the next steps change it."""
+
+    root: Path
+    arguments: list[str | Path]
+    pods: list[Any] | None
+    config: dict[str, Any]
+
+    def findings(self) -> list[Any]:
+        """Audit the node."""
+        pods = None if self.pods is None else pod_list(*self.pods)
+        answer = audit(self.root, *self.arguments, pods=pods, config=self.config)
+        found: list[Any] = answer.json["findings"]
+        return found
+
+    def follow(self, finding: Any) -> None:
+        """Do what the next step of a finding says."""
+        step = finding["next"]
+        match step["place"]:
+            case "the KubeletConfiguration":
+                self.config |= step["fields"]
+                self.start_kubelet()
+            case "the kernel's command line":
+                for name in ("memory", "unified"):
+                    shutil.rmtree(self.root / name, ignore_errors=True)
+                (self.root / "memory.min").write_text("0\n")
+            case "the node":
+                self.set_option("--kernel", step["fields"]["kernel"])
+            case None:
+                self.run(step["command"], finding)
+            case _:
+                for path, value in step["fields"].items():
+                    self.change_pod(path, value)
+                self.start_kubelet()
+
+    def set_option(self, name: str, value: str) -> None:
+        """Replace the value of an option."""
+        self.arguments[self.arguments.index(name) + 1] = value
+
+    def change_pod(self, path: str, value: str) -> None:
+        """Set a memory request in the only pod."""
+        assert path == "containers[c].resources.requests.memory"
+        assert self.pods is not None
+        self.pods[0]["spec"]["containers"][0]["resources"]["requests"]["memory"] = value
+        del self.pods[0]["status"]["qosClass"]
+        self.remove_pods()
+
+    def remove_pods(self) -> None:
+        """Delete the cgroups of all pods."""
+        for place in [*self.root.rglob("pod*")]:
+            shutil.rmtree(place)
+
+    def run(self, command: str, finding: Any) -> None:
+        """Run a command as root."""
+        before = self.root.parent / "before"
+        if command.startswith("mount "):
+            assert command == (
+                f"mount -o remount,nsdelegate,memory_recursiveprot none {self.root}"
+            )
+            self.arguments[self.arguments.index("--no-memory-recursiveprot")] = (
+                "--memory-recursiveprot"
+            )
+        elif command == "kubectl get pods -A -o json | memqos audit-cgroups --pods -":
+            self.pods = []  # it has ended meanwhile
+        elif command == "systemctl start kubelet":
+            self.start_kubelet()
+        elif command.startswith("kubectl -n default delete pod "):
+            self.remove_pods()
+            self.start_kubelet()
+        elif command.startswith("memqos measure-events "):
+            assert command.split()[2] == finding["path"]
+        else:
+            assert command.startswith("echo ")
+            subprocess.run(["sh", "-ec", command], check=True)
+            self.round_to_pages()
+        if before.exists():  # nothing happens from here on
+            shutil.rmtree(before)
+            shutil.copytree(self.root, before)
+        for file in self.root.rglob("memory.pressure"):
+            file.write_text("")
+
+    def round_to_pages(self) -> None:
+        """Do as the kernel with what was written."""
+        for name in ("min", "low", "high", "max"):
+            for file in self.root.rglob(f"memory.{name}"):
+                text = file.read_text().strip()
+                if text.isdigit():
+                    file.write_text(f"{int(text) // 4096 * 4096}\n")
+        for file in self.root.rglob("cgroup.subtree_control"):
+            file.unlink()
+            for inner in file.parent.iterdir():
+                for name, text in DEFAULTS.items():
+                    if inner.is_dir() and not (inner / name).exists():
+                        (inner / name).write_text(f"{text}\n")
+
+    def start_kubelet(self) -> None:
+        """Write what kubelet writes at its start, and for new pods."""
+        config = self.root.parent / "coming.json"
+        config.write_text(json.dumps({"kind": "KubeletConfiguration", **self.config}))
+        answer = memqos(
+            *("plan-cgroups", "-f", "-", "--kubelet-config", config, "-o", "json"),
+            *("--cgroup-driver", "cgroupfs"),
+            stdin=pod_list(*(self.pods or ())),
+        )
+        for cgroup in answer.json["cgroups"]:
+            place = self.root / cgroup["path"].replace("?", ID)
+            is_new = not place.is_dir()
+            place.mkdir(parents=True, exist_ok=True)
+            for name, text in ((DEFAULTS if is_new else {}) | cgroup["files"]).items():
+                (place / name).write_text(f"{text}\n")
+        self.round_to_pages()
+
+
+def key(finding: Any) -> tuple[str, str | None, str | None]:
+    """Tell one finding from another."""
+    return finding["code"], finding["path"], finding["file"]
+
+
+def walk(make: Callable[[Path], Node], folder: Path) -> set[str]:
+    """Follow the step of each finding, each on a node of its own; return the codes.
+
+    A cgroup that was raised can show that the one above is too small: that is the next step.
+    """
+    (folder / "first").mkdir()
+    found = make(folder / "first").findings()
+    for number, finding in enumerate(found):
+        (folder / str(number)).mkdir()
+        node = make(folder / str(number))
+        steps = []
+        while left := [item for item in node.findings() if key(item) == key(finding)]:
+            assert left[0]["next"] not in steps
+            steps.append(left[0]["next"])
+            node.follow(left[0])
+        assert steps
+    return {item["code"] for item in found}
+
+
+@VECTOR
+def test_vectors(case: Any, tmp_path: Path) -> None:
+    """Every finding of every vector ends with what it says is next."""
+
+    def make(folder: Path) -> Node:
+        arguments, pods, config = arrange(case, folder)
+        return Node(folder / "now", arguments, deepcopy(pods), dict(config))
+
+    assert walk(make, tmp_path) == {item["code"] for item in case["expect"]["findings"]}
+
+
+def unprotected(name: str) -> Tree:
+    """Return a node whose pods and containers lost their protection."""
+    places = scenario(name)
+    paths = [*places["pods"].values(), *places["containers"].values()]
+    lost = {"memory.min": 0, "memory.low": 0, "memory.oom.group": 0}
+    return changed(captured(name, "t0"), dict.fromkeys(paths, lost))
+
+
+def files(**texts: object) -> dict[str, str]:
+    """Name files of the memory controller."""
+    return {f"memory.{name}": f"{text}\n" for name, text in texts.items()}
+
+
+POD = f"/kubepods/poda/{ID}"
+HIGH = {"/kubepods": {}, "/kubepods/poda": {}, POD: files(current=MIB, high=MIB)}
+TREES: dict[str, tuple[Mapping[str, Any], list[str], list[Any] | None]] = {
+    "stale-high": (HIGH, ["--rollback"], None),
+    "stale-protection-neutral": (
+        {"/kubepods": files(current=MIB), "/kubepods/poda": files(current=MIB, low=MIB)},
+        ["--rollback"],
+        None,
+    ),
+    "stale-protection-effective": (
+        {"/kubepods": files(current=MIB, min=MIB)},
+        ["--rollback"],
+        None,
+    ),
+    "high-below-protection": ({"/kubepods": files(current=MIB, min=2 * MIB, high=MIB)}, [], None),
+    "protection-exceeds-allocatable": (
+        {"/a": files(min=3 * MIB), "/kubepods": files(min=2 * MIB)},
+        ["--capacity", f"memory={4 * MIB}"],
+        None,
+    ),
+    "ineffective-ancestor": (
+        {
+            "/edge": files(current=8192, min=0),
+            "/edge/a": files(current=8192, min=0),
+            "/edge/a/kubepods": files(current=8192, min=8192),
+        },
+        [],
+        None,
+    ),
+    "unexpected": (
+        {"/kubepods": {}, "/kubepods/burstable": {}, "/kubepods/besteffort": files(low=MIB)},
+        [],
+        [],
+    ),
+}
+
+
+@pytest.mark.parametrize("code", TREES)
+def test_trees(code: str, tmp_path: Path) -> None:
+    """What no vector has."""
+    tree, options, pods = TREES[code]
+    config = OFF if "--rollback" in options or pods is not None else TIERED
+
+    def make(folder: Path) -> Node:
+        root = write_tree(folder / "now", tree)
+        return Node(root, ["-o", "json", *options], pods, dict(config))
+
+    assert code in walk(make, tmp_path)
+
+
+def test_one_step_gives_every_ancestor_what_it_lacks(tmp_path: Path) -> None:
+    """The cgroup above is not the only one without protection."""
+    tree, _, _ = TREES["ineffective-ancestor"]
+    node = Node(write_tree(tmp_path / "now", tree), ["-o", "json"], None, dict(TIERED))
+    (finding,) = (item for item in node.findings() if item["code"] == "ineffective-ancestor")
+
+    node.follow(finding)
+
+    assert (node.root / "edge/a/memory.min").read_text() == "8192\n"
+    assert (node.root / "edge/memory.min").read_text() == "8192\n"
+    assert "ineffective-ancestor" not in {item["code"] for item in node.findings()}
+
+
+EVENTS = {
+    "oom": ("oom 1", files(max=4 * MIB), f"echo {5 * MIB} > ROOT/a/memory.max"),
+    "low-breached": ("low 1", files(low=MIB), "echo $(cat ROOT/a/memory.low) > ROOT/a/memory.min"),
+}
+
+
+@pytest.mark.parametrize("code", EVENTS)
+def test_events(code: str, tmp_path: Path) -> None:
+    """A limit that was met is raised by a quarter; memory.low becomes memory.min."""
+    text, more, command = EVENTS[code]
+    for folder, count in (("before", text.split()[0] + " 0"), ("now", text)):
+        counters = files(events=count, **{"events.local": count})
+        write_tree(tmp_path / folder, {"/a": counters | more})
+    node = Node(tmp_path / "now", ["-o", "json", "--before", tmp_path / "before"], None, {})
+
+    (finding,) = node.findings()
+    assert finding["code"] == code
+    assert finding["next"]["command"] == command.replace("ROOT", str(node.root))
+    node.follow(finding)
+    assert node.findings() == []
+
+
+def test_the_limit_of_a_pod_is_raised_with_its_containers(tmp_path: Path) -> None:
+    """Both are the same for a single container, and the pod's is met first. The node's stays."""
+    pod = {"/kubepods": files(max=4 * MIB), "/kubepods/poda": files(max=4 * MIB)}
+    for folder, count in (("before", "oom 0"), ("now", "oom 1")):
+        own = files(events=count, **{"events.local": count}) | files(max=4 * MIB)
+        write_tree(tmp_path / folder, {**pod, POD: own})
+    node = Node(tmp_path / "now", ["-o", "json", "--before", tmp_path / "before"], None, {})
+
+    (step,) = [item["next"] for item in node.findings() if item["code"] == "oom"]
+    assert step["command"] == " && ".join(
+        f"echo {5 * MIB} > {node.root}{path}/memory.max" for path in ("/kubepods/poda", POD)
+    )
+
+
+def test_values_of_a_real_node(tmp_path: Path) -> None:
+    """Protection that pods lost is written as it should be, path by path."""
+    pods = json.loads(pods_of("idle-systemd"))["items"]
+    root = write_tree(tmp_path / "now", unprotected("idle-systemd"))
+    node = Node(root, ["-o", "json"], pods, dict(TIERED))
+
+    missing = [item for item in node.findings() if item["code"] == "value-missing"]
+    for item in missing:
+        node.follow(item)
+    assert missing
+    assert not {key(item) for item in missing} & {key(item) for item in node.findings()}
+
+
+def test_a_pod_that_has_ended(tmp_path: Path) -> None:
+    """Its cgroup is missed with an old list alone."""
+    tree: Tree = {"/kubepods": {}, "/kubepods/burstable": {}, "/kubepods/besteffort": {}}
+    pods = json.loads(pods_of("idle-systemd"))["items"][1:2]
+    node = Node(write_tree(tmp_path / "now", tree), ["-o", "json"], pods, dict(OFF))
+    finding = next(item for item in node.findings() if item["code"] == "cgroup-missing")
+
+    node.follow(finding)
+
+    assert key(finding) not in [key(item) for item in node.findings()]
+
+
+def test_multi_generational_lru(tmp_path: Path) -> None:
+    """The command is for the live node, so its file is written by hand."""
+    root = host(tmp_path)
+    arguments = ("audit-cgroups", "--root", root, "-o", "json")
+    steps = {item["code"]: item["next"] for item in memqos(*arguments).json["findings"]}
+
+    assert steps["low-not-floor"]["command"] == "echo 0 > /sys/kernel/mm/lru_gen/enabled"
+    (root / "sys/kernel/mm/lru_gen/enabled").write_text("0x0000\n")
+    assert "low-not-floor" not in {item["code"] for item in memqos(*arguments).json["findings"]}
+
+
+def test_who_is_not_root(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    """A command that only root can run begins with sudo for others."""
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+    root = write_tree(tmp_path / "now", {"/kubepods": files(high=MIB, max=MIB)})
+
+    (finding,) = audit(root, "-o", "json").json["findings"]
+    command = f"sudo sh -c 'echo max > {root}/kubepods/memory.high'"
+    assert finding["next"]["command"] == command
+
+
+def test_every_code_is_walked() -> None:
+    """Every finding code has a test input, here or in the planner's advice tests."""
+    vectors = {
+        item["code"] for mark in VECTOR.args[1] for item in mark.values[0]["expect"]["findings"]
+    }
+    here = {*TREES, *EVENTS, "cgroup-missing", "low-not-floor"}
+
+    assert set(map(str, FindingCode)) - vectors - here - set(map(str, PLAN_CODES)) == set()

@@ -1,0 +1,296 @@
+"""memqos record-boot and forecast-reboot."""
+
+import json
+import re
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from memqos.adapters.fleet import forecast as forecasts
+from memqos.adapters.node.boot_history import BOOTS
+from tests.support.boots import EXAMPLE, running_node
+from tests.support.examples import EXAMPLES
+from tests.support.program import memqos
+
+
+@pytest.fixture
+def root(tmp_path: Path) -> Path:
+    """Make the root of a running node that tolerates a drift."""
+    return running_node(tmp_path / "node")
+
+
+def compare_exactly(root: Path) -> None:
+    """Take the drift tolerance from kubelet's configuration, and write the checkpoint anew."""
+    path = root / "var/lib/kubelet/config.yaml"
+    lines = path.read_text().splitlines(keepends=True)
+    options = ("featureGates:", "  MemoryM", "memoryManagerPolicyOptions:", "  memory-drift")
+    path.write_text("".join(line for line in lines if not line.startswith(options)))
+    done = memqos("rebaseline-checkpoint", "--root", root, "--write", "--no-backup", "--force")
+    assert done.code == 0, done.err
+
+
+def test_a_tolerant_kubelet_starts_after_any_reboot(root: Path) -> None:
+    """Exit status 0 lets a reboot controller go on."""
+    answer = memqos("forecast-reboot", "--root", root)
+
+    assert (answer.code, answer.err) == (0, "")
+    assert answer.out.startswith("STARTS: kubelet starts, wherever the kernel image lies\n")
+
+
+def test_an_exact_kubelet_holds_the_reboot_back(root: Path) -> None:
+    """The text says which landing is the bad one and what helps; --rebaselined tries it."""
+    compare_exactly(root)
+
+    answer = memqos("forecast-reboot", "--root", root)
+
+    assert answer.code == 1
+    assert "STAYS DOWN: kubelet does not start if the kernel image lies on NUMA node 1" in (
+        answer.out
+    )
+    assert "re-baseline the checkpoint before each start of kubelet" in answer.out
+    assert memqos("forecast-reboot", "--root", root, "--rebaselined").code == 0
+
+
+@pytest.mark.parametrize(
+    "name", ["kubelet.service.wants/memqos-rebaseline.service", "kubelet.service.d/own.conf"]
+)
+def test_an_enabled_rebaseline_is_found(root: Path, tmp_path: Path, name: str) -> None:
+    """On the node and in its snapshot; --not-rebaselined asks what would be without it."""
+    compare_exactly(root)
+    path = root / "etc/systemd/system" / name
+    path.parent.mkdir(parents=True)
+    text = (EXAMPLES / "systemd/kubelet.service.d/10-memqos.conf").read_text()
+    path.write_text(f"{text}Environment=PASSWORD=hunter2\n")
+    assert memqos("snapshot", tmp_path / "saved", "--root", root).code == 0
+
+    for place in (root, tmp_path / "saved"):
+        answer = memqos("forecast-reboot", "--root", place)
+        assert answer.code == 0
+        assert "the checkpoint is re-baselined before each start of kubelet" in answer.out
+        assert memqos("forecast-reboot", "--root", place, "--not-rebaselined").code == 1
+    files = (file for file in (tmp_path / "saved").rglob("*") if file.is_file())
+    assert not any(b"hunter2" in file.read_bytes() for file in files)
+
+
+def test_a_drop_in_without_the_command_is_none(root: Path) -> None:
+    """The example has a line for metrics, too, and says when to drop which."""
+    compare_exactly(root)
+    path = root / "etc/systemd/system/kubelet.service.d/10-memqos.conf"
+    path.parent.mkdir(parents=True)
+    lines = (EXAMPLES / "systemd/kubelet.service.d/10-memqos.conf").read_text().splitlines(True)
+    path.write_text("".join(line for line in lines if "rebaseline-checkpoint" not in line))
+
+    assert memqos("forecast-reboot", "--root", root).code == 1
+
+
+@pytest.mark.parametrize(
+    "unit", ["etc/systemd/system/k3s", "usr/local/lib/systemd/system/rke2-agent"]
+)
+def test_a_rebaseline_counts_only_before_the_unit_that_runs_kubelet(
+    root: Path, tmp_path: Path, unit: str
+) -> None:
+    """k3s and RKE2 have no kubelet.service, so what that one wants never runs."""
+    compare_exactly(root)
+    (root / unit).parent.mkdir(parents=True, exist_ok=True)
+    (root / f"{unit}.service").write_text("[Service]\nExecStart=/usr/local/bin/k3s server\n")
+    for number, (name, code) in enumerate((("kubelet", 1), (Path(unit).name, 0))):
+        wants = root / f"etc/systemd/system/{name}.service.wants"
+        wants.mkdir(parents=True)
+        (wants / "memqos-rebaseline.service").touch()
+        saved = tmp_path / f"saved-{number}"
+        assert memqos("snapshot", saved, "--root", root).code == 0
+
+        assert memqos("forecast-reboot", "--root", root).code == code
+        assert memqos("forecast-reboot", "--root", saved).code == code
+
+
+def test_json_has_every_node_for_every_landing(root: Path) -> None:
+    """The document follows its schema; what the image occupies is bounded by /proc/iomem."""
+    answer = memqos("forecast-reboot", "--root", root, "-o", "json")
+
+    (node,) = answer.json["nodes"]
+    assert node["kernelImage"] == {
+        "numaNode": 0,
+        "lowestBytes": 35933312,
+        "highestBytes": 46137344,
+        "source": "iomem",
+    }
+    assert [landing["numaNode"] for landing in node["landings"]] == [0, 1]
+    assert node["landings"][1]["memory"][0] == {
+        "numaNode": 0,
+        "nowBytes": 993060 * 1024,
+        "lowestBytes": 993060 * 1024 + 35933312,
+        "highestBytes": 993060 * 1024 + 46137344,
+    }
+
+
+def test_pods_without_room_are_called_by_name(root: Path) -> None:
+    """The names come from kubelet's log directories, or from a PodList."""
+    state = json.loads((root / "var/lib/kubelet/memory_manager_state").read_text())
+    uid = next(iter(state["entries"]))
+    (root / f"var/log/pods/shop_db-0_{uid}").mkdir(parents=True)
+
+    size = ("--kernel-image-size", "700Mi")
+    answer = memqos("forecast-reboot", "--root", root, *size)
+    pods = {
+        "kind": "PodList",
+        "apiVersion": "v1",
+        "items": [
+            {
+                "metadata": {"name": "db-1", "namespace": "shop", "uid": uid},
+                "spec": {"containers": [{"name": "c", "image": "i"}]},
+            }
+        ],
+    }
+    listed = memqos(
+        "forecast-reboot", "--root", root, *size, "--pods", "-", stdin=json.dumps(pods).encode()
+    )
+
+    assert answer.code == listed.code == 1
+    assert re.search(
+        r"no room     shop/db-0 \S+: \S+ MiB of memory short with the image on node ", answer.out
+    )
+    assert "no room     shop/db-1 " in listed.out
+
+
+def test_a_fleet_is_one_line_a_node(root: Path, tmp_path: Path) -> None:
+    """Those that may stay down come first, then what could not be read."""
+    folder = tmp_path / "fleet"
+    folder.mkdir()
+    assert memqos("snapshot", folder / "a.tar", "--root", root).code == 0
+    compare_exactly(root)
+    (root / "proc/sys/kernel/random/boot_id").write_text("of another node\n")
+    assert memqos("snapshot", folder / "b.tar", "--root", root).code == 0
+    shutil.copytree(EXAMPLE, folder / "c")
+    (folder / "c/proc/iomem").unlink()
+
+    answer = memqos("forecast-reboot", folder)
+
+    lines = answer.out.splitlines()
+    assert answer.code == 1
+    assert lines[0] == (
+        "1 of 3 kubelets will certainly start after a reboot with the same kernel, and about 1 "
+        "will stay down; of 1 it is not known"
+    )
+    update = memqos("forecast-reboot", folder, "--kernel-image-size", "60Mi")
+    assert (
+        "after a reboot with the other kernel, and at least about 1 will stay down" in update.out
+    )
+    assert lines[3].startswith("1      1       re-baseline the checkpoint before each start of ")
+    assert [line.split()[0].rpartition("/")[2] for line in lines[6:]] == ["b.tar", "c", "a.tar"]
+    assert [re.split(" {3,}", line)[2] for line in lines[6:]] == ["1", "-", "-"]
+    assert "the kernel image of that boot, which is not known" in lines[7]
+
+
+def test_the_image_of_another_kernel() -> None:
+    """One size is given, and the range is explained."""
+    answer = memqos("forecast-reboot", "--root", EXAMPLE, "--kernel-image-size", "44Mi")
+    assert "33.00 MiB to 44.00 MiB, as at least three quarters of the given size" in answer.out
+
+
+def test_a_bug_is_one_failure(root: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A crash over one node does not end the report on the others."""
+    shutil.copytree(root, tmp_path / "odd")
+    monkeypatch.setattr(forecasts, "available_cores", lambda: 1)
+    forecast = forecasts.forecast_node
+
+    def crash(name: str, *rest: Any) -> forecasts.NodeForecast:
+        if name != str(root):
+            raise ZeroDivisionError("what")
+        return forecast(name, *rest)
+
+    monkeypatch.setattr(forecasts, "forecast_node", crash)
+    answer = memqos("forecast-reboot", root, tmp_path / "odd", "-o", "json")
+
+    told = {Path(node["name"]).name: node["message"] for node in answer.json["nodes"]}
+    assert told["node"].startswith("kubelet starts")
+    assert "internal error: ZeroDivisionError: what" in told["odd"]
+
+
+def test_a_fleet_gives_each_warning_once(root: Path, tmp_path: Path) -> None:
+    """With the first node, and how many there are besides."""
+    for number in range(3):
+        copy = shutil.copytree(root, tmp_path / f"fleet/n{number}")
+        (copy / "var/lib/kubelet/memory_manager_state").unlink()
+        (copy / "proc/sys/kernel/random/boot_id").write_text(f"{number}\n")
+
+    answer = memqos("forecast-reboot", tmp_path / "fleet")
+
+    assert answer.err == (
+        f"memqos: {tmp_path}/fleet/n0 and 2 more: var/lib/kubelet/memory_manager_state: no such "
+        "file, so this is judged as kubelet's first start\n"
+    )
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "message"),
+    [
+        (("/nowhere",), 3, "/nowhere: No such file or directory"),
+        (("--root", "/nowhere"), 3, "/nowhere: No such file or directory"),
+        (("--root", EXAMPLE, EXAMPLE), 2, "--root and SNAPSHOT cannot be used together"),
+        (("--kernel-image-size", "0"), 2, "0 is not the size of a kernel image"),
+        (("--root", EXAMPLE, "--kernel-image-size", "44"), 3, "no kernel image has 44 bytes"),
+        (("--kernel-image-size", "44MB"), 2, "44MB"),
+    ],
+)
+def test_wrong_input_is_one_line(arguments: tuple[str, ...], code: int, message: str) -> None:
+    """No traceback and nothing on standard output."""
+    answer = memqos("forecast-reboot", *arguments)
+
+    assert (answer.code, answer.out) == (code, "")
+    assert message in answer.err
+    assert answer.err.count("\n") == 1
+
+
+def test_record_boot_says_what_it_wrote(root: Path) -> None:
+    """The file is below the root that was given."""
+    answer = memqos("record-boot", "--root", root)
+
+    assert (answer.code, answer.err) == (0, "")
+    assert answer.out == (
+        f"recorded in {root / BOOTS}, with 0 earlier boots: kernel 6.12.117, its image on NUMA "
+        "node 0\n"
+    )
+    assert (root / BOOTS).read_text().count("\n") == 1
+
+
+def test_a_healthy_node_is_told_to_ask_before_a_reboot(root: Path) -> None:
+    """An exact match says nothing of the next boot; a tolerance does."""
+    hint = "before a reboot, ask memqos forecast-reboot\n"
+    assert hint not in memqos("validate-checkpoint", "--root", root).out
+    compare_exactly(root)
+    assert hint in memqos("validate-checkpoint", "--root", root).out
+
+
+def test_a_damaged_record_is_a_warning(root: Path) -> None:
+    """No command stops at it, and record-boot mends it."""
+    assert memqos("record-boot", "--root", root).code == 0
+    with (root / BOOTS).open("a") as file:
+        file.write('{"bootID": "4f95')
+    warning = f"memqos: {root / BOOTS}: line 2 is damaged, and left out: not JSON\n"
+
+    for command in ("forecast-reboot", "record-boot"):
+        answer = memqos(command, "--root", root)
+        assert (answer.code, answer.err) == (0, warning)
+    assert memqos("forecast-reboot", "--root", root).err == ""
+
+
+@pytest.mark.parametrize("command", ["record-boot", "watch-oom"])
+def test_a_snapshot_is_no_running_node(command: str, tmp_path: Path) -> None:
+    """What writes to a node, or watches it, refuses an archive as wrong usage."""
+    archive = tmp_path / "node.tar"
+    archive.touch()
+
+    for name in (archive, "-"):
+        answer = memqos(command, "--root", name)
+        assert (answer.code, "expected the root of a running node" in answer.err) == (2, True)
+
+
+def test_a_tolerance_that_the_kubelet_does_not_have(root: Path) -> None:
+    """The answer to "what if" is not taken for that of the node."""
+    ask = ("forecast-reboot", "--root", root, "--drift-tolerance", "auto", "--kubelet-version")
+
+    assert "kubelet 1.37 has no drift tolerance; this forecast is for" in memqos(*ask, "1.37").err
+    assert memqos(*ask, "1.38").err == ""

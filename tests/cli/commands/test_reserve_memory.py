@@ -1,0 +1,164 @@
+"""memqos reserve-memory."""
+
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.support.boots import EXAMPLE
+from tests.support.program import memqos
+
+
+MACHINE = Path(__file__).parents[2] / "data/reports/stories/machine.json"
+
+
+def test_the_lines_can_be_put_into_the_configuration() -> None:
+    """The text names the file, and the lines are YAML; the parts that add up follow."""
+    answer = memqos("reserve-memory", "--root", EXAMPLE)
+
+    head, _, rest = answer.out.partition("\n\n")
+    place, _, lines = head.partition("\n")
+    assert (answer.code, answer.err) == (0, "")
+    assert place == f"set in {EXAMPLE}/var/lib/kubelet/config.yaml:"
+    assert yaml.safe_load(lines) == {
+        "reservedMemory": [
+            {"numaNode": 0, "limits": {"memory": "150Mi"}},
+            {"numaNode": 1, "limits": {"memory": "150Mi"}},
+        ]
+    }
+    assert rest.startswith("reservedMemory must add up to 300Mi: 100Mi systemReserved")
+
+
+def test_flags_are_answered_with_flags(tmp_path: Path) -> None:
+    """A kubelet that is configured by flags gets its own spelling."""
+    flags = tmp_path / "kubeadm-flags.env"
+    flags.write_text(
+        'KUBELET_KUBEADM_ARGS="--memory-manager-policy=Static --kube-reserved=memory=1Gi"'
+    )
+
+    answer = memqos("reserve-memory", "--machine-info", MACHINE, "--kubelet-config", flags)
+
+    assert "\n  reserved-memory=0:memory=562Mi;1:memory=562Mi\n" in answer.out
+
+
+@pytest.mark.parametrize(
+    ("size", "code", "nodes"), [("20Gi", 0, [0]), ("100Gi", 0, [0, 1]), ("200Gi", 1, [])]
+)
+def test_a_described_machine_needs_no_node(size: str, code: int, nodes: list[int]) -> None:
+    """Two NUMA nodes of 64 GiB; the exit status says whether a pod of the size fits."""
+    answer = memqos(
+        "reserve-memory",
+        "--machine-info",
+        MACHINE,
+        "--system-reserved",
+        "memory=2Gi",
+        "--pod-size",
+        size,
+        "-o",
+        "json",
+    )
+
+    assert answer.code == code
+    assert answer.json["pod"]["numaNodes"] == nodes
+    assert "size of the kernel image is not known: 128.00 MiB" in answer.err
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "message"),
+    [
+        (("--numa-node", "7"), 3, "there is no NUMA node 7, only 0, 1"),
+        (("--pod-size", "0"), 2, "0 is not the size of a pod"),
+        (("--system-reserved", "memory=x"), 2, "x"),
+        (("--machine-info", "/nowhere"), 3, "/nowhere: No such file or directory"),
+    ],
+)
+def test_wrong_input_is_one_line(arguments: tuple[str, ...], code: int, message: str) -> None:
+    """No traceback and nothing on standard output."""
+    answer = memqos("reserve-memory", "--root", EXAMPLE, *arguments)
+
+    assert (answer.code, answer.out, answer.err.count("\n")) == (code, "", 1)
+    assert message in answer.err
+
+
+def test_a_machine_that_is_too_small_is_refused() -> None:
+    """Exit status 1, and the figures."""
+    answer = memqos("reserve-memory", "--root", EXAMPLE, "--system-reserved", "memory=20Gi")
+
+    assert answer.code == 1
+    assert answer.out.startswith("refused: 20.20 GiB must be reserved")
+
+
+def test_what_the_options_set_is_printed() -> None:
+    """The sum holds only with them, so kubelet starts with the printed lines on the file's own."""
+    answer = memqos(
+        *("reserve-memory", "--root", EXAMPLE, "-o", "json"),
+        *("--system-reserved", "memory=200Mi", "--eviction-hard", "memory.available=50Mi"),
+    )
+
+    # 100Mi of kubeReserved are in the file
+    assert answer.json["kubeletConfiguration"] == {
+        "systemReserved": {"memory": "200Mi"},
+        "evictionHard": {"memory.available": "50Mi"},
+        "reservedMemory": [
+            {"numaNode": 0, "limits": {"memory": "175Mi"}},
+            {"numaNode": 1, "limits": {"memory": "175Mi"}},
+        ],
+    }
+
+
+def test_a_part_of_a_byte() -> None:
+    """Kubelet takes whole bytes, and compares the sum exactly."""
+    answer = memqos("reserve-memory", "--root", EXAMPLE, "--system-reserved", "memory=0.1")
+    assert answer.code == 1
+    assert "is not a whole number of bytes" in answer.out
+
+
+def test_what_the_options_do_not_set_stays(tmp_path: Path) -> None:
+    """The lines replace whole fields, so they have the other resources and signals as well."""
+    config = tmp_path / "kubelet.yaml"
+    config.write_text("kind: KubeletConfiguration\nkubeReserved: {cpu: 100m, memory: 1Gi}\n")
+    answer = memqos(
+        *("reserve-memory", "--machine-info", MACHINE, "--kubelet-config", config, "-o", "json"),
+        *("--kube-reserved", "memory=2Gi", "--eviction-hard", "memory.available=200Mi"),
+        *("--kube-reserved", "pid=100"),  # kubelet adds up what is repeated, too
+    )
+
+    fields = answer.json["kubeletConfiguration"]
+    assert fields["kubeReserved"] == {"cpu": "100m", "memory": "2Gi", "pid": "100"}
+    # kubelet's defaults, which it drops where evictionHard has any signal
+    assert fields["evictionHard"] == {
+        "memory.available": "200Mi",
+        "nodefs.available": "10%",
+        "nodefs.inodesFree": "5%",
+        "imagefs.available": "15%",
+        "imagefs.inodesFree": "5%",
+    }
+
+
+@pytest.mark.parametrize(
+    ("amount", "message"),
+    [
+        ("memory=-1Gi", 'resource quantity for "memory" cannot be negative'),
+        ("memory=1Gi,hugepages-1Gi=1Gi", 'cannot reserve "hugepages-1Gi" resource'),
+    ],
+)
+def test_what_kubelet_cannot_reserve(amount: str, message: str) -> None:
+    """It is refused in kubelet's words; no lines are given that kubelet would not take."""
+    answer = memqos("reserve-memory", "--machine-info", MACHINE, "--system-reserved", amount)
+
+    assert answer.code == 1
+    assert answer.out.startswith(f"refused: {message}")
+
+
+def test_a_change_needs_a_new_checkpoint(tmp_path: Path) -> None:
+    """The shares are compared with the checkpoint; without the policy it has none."""
+    more = ("--system-reserved", "memory=200Mi")
+    changed = memqos("reserve-memory", "--root", EXAMPLE, *more)
+    unused = tmp_path / "kubelet.yaml"
+    unused.write_text("kind: KubeletConfiguration\nmemoryManagerPolicy: None\n")
+    other = memqos("reserve-memory", "--root", EXAMPLE, "--kubelet-config", unused, *more)
+
+    assert changed.err.startswith(
+        "memqos: kubelet refuses a checkpoint that was written with anoth"
+    )
+    assert other.err.startswith("memqos: memoryManagerPolicy is None: ")

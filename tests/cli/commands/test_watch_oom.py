@@ -1,0 +1,877 @@
+"""watch-oom, on a directory that looks like a cgroup tree; the real kernel is in tests/guest."""
+
+import fcntl
+import json
+import os
+import re
+import shlex
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+import urllib.request
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from memqos.adapters.process import SignalClock
+from memqos.oom.handler import next_tick
+from memqos_cli.commands import watch_oom
+from memqos_cli.commands.watch_oom import watch
+from memqos_cli.output.oom.watch import WatchOutputs
+from tests.support.network import needs_loopback
+from tests.support.program import PROGRAM, memqos, run_program
+
+
+VICTIM = "kubepods/besteffort/pod1234abcd-0a01"
+
+
+@pytest.fixture
+def mount(tmp_path: Path) -> Path:
+    """Return a tree with one best-effort pod and one that is limited."""
+    root = tmp_path / "cgroup"
+    root.mkdir()
+    (root / "memory.pressure").write_text(
+        "some avg10=0.00 avg60=0.00 avg300=0.00 total=0\n"
+        "full avg10=0.00 avg60=0.00 avg300=0.00 total=0\n"
+    )
+    for path, current, limit in ((VICTIM, "5", "max"), ("kubepods/burstable/pod2", "9", "10")):
+        folder = root / path
+        folder.mkdir(parents=True)
+        (folder / "memory.current").write_text(f"{current}\n")
+        (folder / "memory.max").write_text(f"{limit}\n")
+        (folder / "cgroup.procs").write_text("999999999\n")  # no such process any more
+        (folder / "cgroup.events").write_text("populated 0\n")
+    (root / "kubepods/cgroup.kill").write_text("")
+    return root
+
+
+def config_file(folder: Path, trigger: str = "true", interval: str = "20ms") -> Path:
+    """Write an OOMConfig."""
+    path = folder / "oom.yaml"
+    fields = {"triggerExpression": trigger, "sampleInterval": interval}
+    path.write_text(json.dumps({"apiVersion": "v1alpha1", "kind": "OOMConfig", **fields}))
+    return path
+
+
+@contextmanager
+def watching(*arguments: str | Path, stdin: str = "") -> Iterator[subprocess.Popen[str]]:
+    """Run the loop until the block ends, or for a minute: a line that never comes is told."""
+    with subprocess.Popen(
+        [PROGRAM, "watch-oom", *arguments],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+    ) as process:
+        assert process.stdin is not None
+        process.stdin.write(stdin)
+        process.stdin.close()
+        limit = threading.Timer(60, process.kill)
+        limit.start()
+        try:
+            yield process
+        finally:
+            limit.cancel()
+            process.kill()
+
+
+def read_until(process: subprocess.Popen[str], text: str, *, err: bool = False) -> str:
+    """Read lines until one has a text."""
+    stream = process.stderr if err else process.stdout
+    assert stream is not None
+    for line in stream:
+        if text in line:
+            return line
+    raise AssertionError(f"ended without {text!r}")
+
+
+def test_dry_run(mount: Path, tmp_path: Path) -> None:
+    """Nothing is killed unless asked; what would be is told everywhere."""
+    actions, metrics, recording = (tmp_path / name for name in ("a.jsonl", "m.prom", "r.jsonl"))
+    config = config_file(tmp_path)
+    answer = memqos(
+        *("watch-oom", "--cgroup-root", mount, "--once", "--config", config),
+        *("--actions", actions, "--textfile", metrics, "--record", recording),
+    )
+    assert (answer.code, answer.err) == (0, "")
+    line = f"trigger fired: would kill /sys/fs/cgroup/{VICTIM} (score 5)\n"
+    assert answer.out == line * 2
+    records = [json.loads(text) for text in actions.read_text().splitlines()]
+    assert [(r["id"], r["outcome"], r["class"]) for r in records] == [
+        ("0", "dry-run", "Besteffort"),
+        ("1", "dry-run", "Besteffort"),
+    ]
+    assert actions.stat().st_mode & 0o777 == 0o600
+    assert 'memqos_oom_actions_total{outcome="dry-run"} 2\n' in metrics.read_text()
+    replayed = memqos("replay-oom", recording, "--trigger", "true", "-o", "json")
+    assert replayed.json["summary"]["outcomes"] == {"fire": 2}
+
+
+@pytest.mark.parametrize("kind", ["pipe", "text"])
+def test_a_copy_without_processes(mount: Path, tmp_path: Path, kind: str) -> None:
+    """Whatever stands for the victim's processes, the answer comes: --cgroup-root takes any."""
+    place = mount / VICTIM / "cgroup.procs"
+    if kind == "pipe":
+        place.unlink()
+        os.mkfifo(place)
+    else:
+        place.write_text("none\n")
+
+    done = run_program(
+        "watch-oom", "--cgroup-root", mount, "--once", "--config", config_file(tmp_path)
+    )
+
+    assert done.stdout == f"trigger fired: would kill /sys/fs/cgroup/{VICTIM} (score 5)\n" * 2
+
+
+def test_kill(mount: Path, tmp_path: Path) -> None:
+    """With --kill the cgroup's kill file is written, hooks run, and the action says so."""
+    kill_file = mount / VICTIM / "cgroup.kill"
+    kill_file.write_text("")
+    hook = tmp_path / "hook"
+    hook.write_text(f'#!/bin/sh\necho "$1 $MEMQOS_VICTIM $MEMQOS_OUTCOME" >> {tmp_path}/hooks\n')
+    hook.chmod(0o755)
+    actions = tmp_path / "a.jsonl"
+    answer = memqos(
+        *("watch-oom", "--cgroup-root", mount, "--once", "--config", config_file(tmp_path)),
+        *("--kill", "--no-protect-self", "--actions", actions),
+        *("--before-kill", f"{hook} before", "--after-kill", f"{hook} after"),
+    )
+    assert answer.code == 0
+    assert kill_file.read_text() == "1"
+    assert answer.out.startswith(f"trigger fired: killed /sys/fs/cgroup/{VICTIM} (score 5)")
+    path = f"/sys/fs/cgroup/{VICTIM}"
+    hooks = (tmp_path / "hooks").read_text().splitlines()
+    assert hooks[:2] == [f"before {path} ", f"after {path} killed"]
+    assert json.loads(actions.read_text().splitlines()[0])["outcome"] == "killed"
+
+
+def test_hooks_that_fail(mount: Path, tmp_path: Path) -> None:
+    """A hook has a time limit, and no hook keeps the kill from happening."""
+    (mount / VICTIM / "cgroup.kill").write_text("")
+    answer = memqos(
+        *("watch-oom", "--cgroup-root", mount, "--once", "--config", config_file(tmp_path)),
+        *("--kill", "--no-protect-self", "--hook-timeout", "50ms"),
+        *("--before-kill", "sleep 60", "--after-kill", "/nonexistent"),
+    )
+    assert answer.code == 0
+    assert "timed out" in answer.err
+    assert "/nonexistent" in answer.err
+    assert answer.out.startswith("trigger fired: killed")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        (["--protect-uid", "1234abcd"], "no cgroup is eligible"),
+        (["--protect-uid", "1234abcd_0a01"], "no cgroup is eligible"),
+        (["--unless-available", "1"], "held back from"),
+        (["--unless-available", "1Ei"], "would kill"),
+        (["--skip-unpopulated"], "would kill"),
+    ],
+)
+def test_guards(mount: Path, tmp_path: Path, arguments: list[str], expected: str) -> None:
+    """Each holds back what it says."""
+    (mount / VICTIM / "cgroup.events").write_text("populated 1\n")
+    config = config_file(tmp_path)
+    answer = memqos("watch-oom", "--cgroup-root", mount, "--once", "--config", config, *arguments)
+    assert answer.code == 0
+    assert expected in answer.out
+
+
+UID = "5f0c9a1e-0000-4000-8000-00000000000a"
+
+
+@pytest.fixture
+def two(mount: Path) -> Path:
+    """Return a tree with one more best-effort pod, which uses less and has a UID."""
+    folder = mount / f"kubepods/besteffort/pod{UID}"
+    folder.mkdir()
+    (folder / "memory.current").write_text("3\n")
+    (folder / "memory.max").write_text("max\n")
+    return mount
+
+
+def test_preferences(two: Path, tmp_path: Path) -> None:
+    """A pod that is preferred goes first, one that is protected never, whatever the file says."""
+    preferences = tmp_path / "pods"
+    arguments: list[Any] = ["watch-oom", "--cgroup-root", two, "--once"]
+    arguments += ["--config", config_file(tmp_path), "--xattrs", "--preferences", preferences]
+    preferences.write_text(f"{UID} prefer\n")
+    line = f"would kill /sys/fs/cgroup/kubepods/besteffort/pod{UID} (score 3)"
+    assert line in memqos(*arguments).out
+    assert f"would kill /sys/fs/cgroup/{VICTIM}" in memqos(*arguments, "--protect-uid", UID).out
+    assert "so that has no effect" in memqos(*arguments, "--protect-uid", "5f0c9a1f").err
+    preferences.write_text(f"{UID} maybe\n")
+    answer = memqos(*arguments)
+    assert (answer.code, answer.out) == (3, "")
+    assert answer.err.startswith(f"memqos: {preferences}: line 1: expected a pod's UID")
+
+
+def test_preferences_are_read_again(two: Path, tmp_path: Path) -> None:
+    """At SIGHUP; a bad file keeps the old ones, and --protect-uid stays."""
+    preferences = tmp_path / "pods"
+    preferences.write_text(f"{UID} prefer\n")
+    config = config_file(tmp_path)
+    arguments = ("--cgroup-root", two, "--config", config, "--preferences", preferences)
+    with watching(*arguments, "--protect-uid", "1234abcd-0a01") as process:
+        read_until(process, UID)
+        preferences.write_text(f"{UID} prefer\nnonsense\n")
+        process.send_signal(signal.SIGHUP)
+        line = read_until(process, "the preferences stay as they were", err=True)
+        assert f"{preferences}: line 2: " in line
+        read_until(process, UID)
+        preferences.write_text(f"{UID} never\n")
+        process.send_signal(signal.SIGHUP)
+        read_until(process, "the preferences were read again", err=True)
+        read_until(process, "no cgroup is eligible")
+        process.send_signal(signal.SIGTERM)
+        assert process.wait(20) == 0
+
+
+def test_standard_input_is_read_once(mount: Path, tmp_path: Path) -> None:
+    """At SIGHUP it has ended, which must not stand for an empty file."""
+    config = config_file(tmp_path)
+    arguments = ("--cgroup-root", mount, "--config", config, "--preferences", "-")
+    with watching(*arguments, stdin=f"{UID} never\n") as process:
+        read_until(process, "would kill")
+        process.send_signal(signal.SIGHUP)
+        line = read_until(process, "the preferences stay as they were", err=True)
+        assert "standard input cannot be read again" in line
+
+
+def test_swap(two: Path, tmp_path: Path) -> None:
+    """Metrics and ranking see swap, and a recording replays alike; without the option, neither."""
+    for path, size in ((VICTIM, 7), (f"kubepods/besteffort/pod{UID}", 8)):
+        (two / path / "memory.swap.current").write_text(f"{size}\n")
+    (two / "kubepods/besteffort/memory.swap.current").write_text("15\n")
+    (tmp_path / "proc").mkdir()
+    (tmp_path / "proc/meminfo").write_text("SwapTotal:  64 kB\nSwapFree:  4 kB\n")
+    config = tmp_path / "swap.yaml"
+    fields = {
+        "triggerExpression": "qos_memory_swap_current[Besteffort] == 15.0 "
+        "&& swap_free == 4u * KiB && swap_total == 64u * KiB",
+        "cgroupRankingExpression": "double(memory_swap_current.orValue(0u))",
+        "sampleInterval": "500ms",
+    }
+    config.write_text(json.dumps({"apiVersion": "v1alpha1", "kind": "OOMConfig", **fields}))
+    recording = tmp_path / "r.jsonl"
+    arguments: list[Any] = ["--root", tmp_path, "--cgroup-root", two, "--once"]
+    swap: list[Any] = ["--config", config, "--swap-variables"]
+    answer = memqos("watch-oom", *arguments, *swap, "--record", recording)
+    victim = f"/sys/fs/cgroup/kubepods/besteffort/pod{UID}"
+    assert (answer.code, answer.err) == (0, "")
+    assert answer.out == f"trigger fired: would kill {victim} (score 8)\n" * 2
+    replayed = memqos("replay-oom", recording, *swap, "--metrics", "-o", "json").json
+    assert replayed["summary"]["victims"] == [victim, victim]
+    assert replayed["steps"][0]["metrics"]["qos_memory_swap_current"]["Besteffort"] == 15.0
+    assert replayed["steps"][0]["metrics"]["swap_total"] == 65536
+    refused = memqos("watch-oom", *arguments, "--config", config)
+    assert refused.code == 1
+    assert "undeclared reference to 'swap_free'" in refused.err
+    recording.unlink()
+    assert memqos("watch-oom", *arguments, "--record", recording).code == 0
+    assert "swap.current" not in recording.read_text()
+
+
+def test_signals(mount: Path, tmp_path: Path) -> None:
+    """SIGHUP reads the configuration again, a bad one keeps the old; SIGTERM ends it."""
+    config = config_file(tmp_path)
+    with watching("--cgroup-root", mount, "--config", config) as process:
+        read_until(process, "would kill")
+        config_file(tmp_path, trigger="nonsense")
+        process.send_signal(signal.SIGHUP)
+        line = read_until(process, "stays as it was", err=True)
+        assert "undeclared reference to 'nonsense'" in line
+        read_until(process, "would kill")
+        config.unlink()
+        process.send_signal(signal.SIGHUP)
+        assert "No such file" in read_until(process, "stays as it was", err=True)
+        config_file(tmp_path, trigger="false")
+        process.send_signal(signal.SIGHUP)
+        read_until(process, "was read again", err=True)
+        process.send_signal(signal.SIGTERM)
+        assert process.wait(20) == 0
+
+
+@needs_loopback
+def test_listen(mount: Path, tmp_path: Path) -> None:
+    """Metrics over HTTP, on loopback unless told otherwise."""
+    arguments = ("--cgroup-root", mount, "--config", config_file(tmp_path), "--listen", ":0")
+    with watching(*arguments) as process:
+        line = read_until(process, "serving metrics on 127.0.0.1:", err=True)
+        read_until(process, "would kill")
+        read_until(process, "would kill")
+        url = f"http://127.0.0.1:{line.rpartition(':')[2].strip()}/metrics"
+        with urllib.request.urlopen(url) as answer:
+            assert b"memqos_oom_cycles_total" in answer.read()
+
+
+def test_listen_on_ipv6(mount: Path, tmp_path: Path) -> None:
+    """In brackets, as in a URL, and told so."""
+    config = config_file(tmp_path)
+    arguments: list[Any] = ["watch-oom", "--cgroup-root", mount, "--once", "--config", config]
+    answer = memqos(*arguments, "--listen", "[::1]:0")
+    if answer.code == 3:
+        assert re.fullmatch(r"memqos: \[::1\]:0: [^\n]+\n", answer.err)
+        pytest.skip(f"no IPv6 here: {answer.err}")
+    assert answer.code == 0
+    assert re.fullmatch(r"memqos: serving metrics on \[::1\]:[0-9]+\n", answer.err)
+
+
+def test_reload_is_told_to_systemd(
+    mount: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Type=notify-reload waits for RELOADING=1 with the monotonic time in µs: sd_notify(3)."""
+    path = tmp_path / "notify"
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:
+        server.bind(str(path))
+        server.settimeout(20)
+        monkeypatch.setenv("NOTIFY_SOCKET", str(path))
+        with watching("--cgroup-root", mount, "--config", config_file(tmp_path)) as process:
+            assert server.recv(64).decode() == "READY=1"
+            before = time.monotonic_ns() // 1000
+            process.send_signal(signal.SIGHUP)
+            message = server.recv(64).decode()
+            after = time.monotonic_ns() // 1000
+            match = re.fullmatch(r"RELOADING=1\nMONOTONIC_USEC=([0-9]+)", message)
+            assert match
+            assert before <= int(match[1]) <= after
+            assert server.recv(64).decode() == "READY=1"
+            process.send_signal(signal.SIGTERM)
+            assert server.recv(64).decode() == "STOPPING=1"
+            assert process.wait(20) == 0
+
+
+def test_outcomes_that_have_not_come_are_exported(mount: Path, tmp_path: Path) -> None:
+    """With 0, since to increase() a series that begins with 1 has not increased."""
+    metrics = tmp_path / "m.prom"
+    config = config_file(tmp_path)
+    arguments: list[Any] = ["watch-oom", "--cgroup-root", mount, "--once", "--config", config]
+    assert memqos(*arguments, "--textfile", metrics).code == 0
+    found = dict(line.rsplit(" ", 1) for line in metrics.read_text().splitlines() if "{" in line)
+    cycles = ("fire", "no-fire", "eval-error", "collect-error")
+    actions = (
+        "none",
+        "dry-run",
+        "held-back",
+        "killed",
+        "partly-killed",
+        "empty",
+        "gone",
+        "refused",
+    )
+    assert found == {
+        **{f'memqos_oom_cycles_total{{outcome="{name}"}}': "0" for name in cycles},
+        **{f'memqos_oom_actions_total{{outcome="{name}"}}': "0" for name in (*actions, "failed")},
+        'memqos_oom_cycles_total{outcome="fire"}': "2",
+        'memqos_oom_actions_total{outcome="dry-run"}': "2",
+    }
+
+
+def test_no_cgroups(tmp_path: Path) -> None:
+    """A directory that is no cgroup tree is refused: a watch of it would protect no node."""
+    (tmp_path / "sub").mkdir()
+
+    answer = memqos("watch-oom", "--cgroup-root", tmp_path)
+
+    assert (answer.code, answer.out) == (3, "")
+    assert answer.err == (
+        f"memqos: {tmp_path}: no cgroup tree in it: nothing has a memory.current\n"
+    )
+
+
+def test_kubelet_comes_later(tmp_path: Path) -> None:
+    """With --layout auto its pods are found once they are there, and the change is told."""
+    root = tmp_path / "cgroup"
+    (root / "system.slice").mkdir(parents=True)
+    (root / "system.slice/cgroup.events").write_text("populated 1\n")
+    with watching("--cgroup-root", root, "--config", config_file(tmp_path)) as process:
+        read_until(process, "no cgroup is eligible")
+        pod = root / "kubepods.slice/kubepods-besteffort.slice/kubepods-besteffort-pod1.slice"
+        pod.mkdir(parents=True)
+        (pod / "memory.current").write_text("5\n")
+        (pod / "memory.max").write_text("max\n")
+        line = read_until(process, "the layout is", err=True)
+        assert line == "memqos: the layout is systemd now; it was cgroupfs\n"
+        read_until(process, f"would kill /sys/fs/cgroup/{pod.relative_to(root)} (score 5)")
+
+
+def test_collect_errors_are_told(mount: Path, tmp_path: Path) -> None:
+    """The cycle is skipped, the watch goes on; the same error is told once."""
+    (mount / "system").mkdir()
+    (mount / "system/memory.pressure").write_text("some avg10=0.00\n")
+    config = config_file(tmp_path, trigger="qos_memory_full_avg10[System] > 5.0")
+    answer = memqos("watch-oom", "--cgroup-root", mount, "--once", "--config", config)
+    assert answer.code == 0
+    assert answer.err.count("cannot populate PSI context") == 1
+
+
+def test_a_full_disk_does_not_end_the_watch(mount: Path, tmp_path: Path) -> None:
+    """What cannot be written is told once, as long as it is the same."""
+    config = config_file(tmp_path)
+    arguments: list[Any] = ["watch-oom", "--cgroup-root", mount, "--once", "--config", config]
+    answer = memqos(*arguments, "--textfile", tmp_path / "gone/m.prom")
+    assert answer.code == 0
+    assert answer.err.count("cannot write") == 1
+    assert memqos(*arguments, "--record", tmp_path / "gone/r.jsonl").code == 3
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code"),
+    [
+        (["--listen", "8080"], 2),
+        (["--listen", "127.0.0.1:99999"], 2),
+        (["--listen", "::1:9810"], 2),
+        (["--listen", "[::1:9810"], 2),
+        (["--listen", ":²"], 2),
+        (["--listen", "256.0.0.1:0"], 3),
+        (["--record-size", "0"], 2),
+        (["--record-size", "big"], 2),
+        (["--hook-timeout", "5"], 2),
+        (["--hook-timeout", "0"], 2),
+        (["--listen", "\udcff:0"], 2),
+        (["--before-kill", " "], 2),
+        (["--before-kill", "''"], 2),
+        (["--after-kill", "'"], 2),
+        (["--protect-uid", ""], 2),
+        (["--protect-uid", "1234abc"], 2),
+        (["--protect-uid", "kubepods"], 2),
+        (["--protect-uid", "--------"], 2),
+        (["--actions", "x", "--textfile", "x"], 2),
+        (["--cgroup-root", "/nonexistent"], 3),
+        (["--cgroup-root", ""], 3),
+    ],
+)
+def test_wrong_usage(arguments: list[str], code: int) -> None:
+    """One line that says what is wrong."""
+    answer = memqos("watch-oom", "--once", *arguments)
+    assert answer.code == code
+    assert len(answer.err.splitlines()) == 1
+
+
+def test_cgroup_v1(mount: Path) -> None:
+    """Refused, as by the other commands: its files mean something else."""
+    (mount / "memory").mkdir()
+    (mount / "memory/cgroup.procs").write_text("")
+    answer = memqos("watch-oom", "--once", "--cgroup-root", mount)
+    assert (answer.code, answer.out) == (3, "")
+    assert "cgroup v1" in answer.err
+
+
+@pytest.mark.parametrize("output", ["full", "pipe"])
+def test_standard_output_fails(mount: Path, tmp_path: Path, output: str) -> None:
+    """That lines are lost is told once, and the watch goes on; the action log is whole."""
+    actions = tmp_path / "a.jsonl"
+    if output == "full":
+        stdout = os.open("/dev/full", os.O_WRONLY)
+    else:
+        reader, stdout = os.pipe()
+        os.close(reader)
+    try:
+        done = run_program(
+            *("watch-oom", "--cgroup-root", mount, "--once", "--actions", actions),
+            *("--config", config_file(tmp_path)),
+            capture_output=False,
+            stdout=stdout,
+            stderr=subprocess.PIPE,
+        )
+    finally:
+        os.close(stdout)
+    message = "No space left on device" if output == "full" else "Broken pipe"
+    line = f"memqos: cannot write: standard output: {message}\n"
+    assert done.returncode == 0
+    assert done.stderr.count(line) == 1
+    assert len(actions.read_text().splitlines()) == 2
+
+
+@pytest.mark.parametrize("is_socket", [False, True])
+def test_nobody_reads(mount: Path, tmp_path: Path, is_socket: bool) -> None:
+    """What is full, as of a container runtime that starves too, does not stop the watch."""
+    config = config_file(tmp_path, interval="2ms")
+    actions = tmp_path / "a.jsonl"
+    if is_socket:
+        ends = socket.socketpair()
+        ends[1].setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
+        reader, writer = (end.detach() for end in ends)
+    else:
+        reader, writer = os.pipe()
+        fcntl.fcntl(writer, fcntl.F_SETPIPE_SZ, 4096)
+    words: list[str | Path] = [PROGRAM, "watch-oom", "--cgroup-root", mount]
+    words += ["--config", config, "--actions", actions]
+    with subprocess.Popen(words, stdout=writer, stderr=writer) as process:
+        try:
+            deadline = time.monotonic() + 60
+            last = -1
+            # More lines than the pipe or the socket holds.
+            while last < 200 and time.monotonic() < deadline:
+                time.sleep(0.05)
+                if actions.exists():
+                    last = int(json.loads(actions.read_text().splitlines()[-1])["id"])
+            process.terminate()
+            assert process.wait(20) == 0
+            assert time.monotonic() < deadline
+        finally:
+            process.kill()
+            os.close(reader)
+            os.close(writer)
+
+
+def test_a_closed_pipe_ends_a_dry_run(mount: Path, tmp_path: Path) -> None:
+    """As of head(1): if there is no other output it is over, and quiet."""
+    reader, writer = os.pipe()
+    os.close(reader)
+    config = config_file(tmp_path)
+    words = ("watch-oom", "--cgroup-root", mount, "--config", config)
+    try:
+        done = run_program(*words, capture_output=False, stdout=writer, stderr=subprocess.PIPE)
+    finally:
+        os.close(writer)
+    assert (done.returncode, done.stderr) == (141, "")
+
+
+def test_outputs_fail_alone(mount: Path, tmp_path: Path) -> None:
+    """An action log that cannot be written does not suppress the recording."""
+    recording = tmp_path / "r.jsonl"
+    answer = memqos(
+        *("watch-oom", "--cgroup-root", mount, "--once", "--record", recording),
+        *("--config", config_file(tmp_path), "--actions", "/proc/self/a.jsonl"),
+    )
+    assert answer.code == 0
+    assert answer.err.count("cannot write") == 1
+    assert len(recording.read_text().splitlines()) == 2
+
+
+def test_the_action_log_goes_on(mount: Path, tmp_path: Path) -> None:
+    """What an earlier run did is still there after a restart."""
+    actions = tmp_path / "a.jsonl"
+    arguments = ("--cgroup-root", mount, "--config", config_file(tmp_path), "--actions", actions)
+    for times in (1, 2):
+        assert memqos("watch-oom", "--once", *arguments).code == 0
+        ids = [json.loads(line)["id"] for line in actions.read_text().splitlines()]
+        assert ids == ["0", "1"] * times
+
+
+def test_no_directory_for_the_action_log(mount: Path, tmp_path: Path) -> None:
+    """It is told at the start, not at the first kill."""
+    path = tmp_path / "gone/a.jsonl"
+    arguments = ("--cgroup-root", mount, "--config", config_file(tmp_path), "--actions", path)
+    answer = memqos("watch-oom", "--once", *arguments)
+    assert (answer.code, answer.out) == (3, "")
+    assert answer.err == f"memqos: {path}: No such file or directory\n"
+
+
+def test_a_storm_of_reloads(mount: Path, tmp_path: Path) -> None:
+    """Cycles go on all the while."""
+    config = config_file(tmp_path)
+    actions = tmp_path / "a.jsonl"
+    arguments = ("--cgroup-root", mount, "--config", config, "--actions", actions)
+    with watching(*arguments) as process:
+        read_until(process, "would kill")
+        done = threading.Event()
+
+        def storm() -> None:
+            while not done.is_set():
+                process.send_signal(signal.SIGHUP)
+
+        thread = threading.Thread(target=storm)
+        thread.start()
+        try:
+            for _ in range(5):
+                read_until(process, "would kill")
+        finally:
+            done.set()
+            thread.join()
+
+
+@pytest.mark.parametrize("text", ["precious\n", '{"t": 0}\n'])
+def test_another_file_as_the_action_log(mount: Path, tmp_path: Path, text: str) -> None:
+    """It is refused before the watch begins, and not replaced."""
+    path = tmp_path / "precious"
+    path.write_text(text)
+    arguments = ("--cgroup-root", mount, "--config", config_file(tmp_path), "--actions", path)
+    answer = memqos("watch-oom", "--once", *arguments)
+    assert (answer.code, answer.out) == (3, "")
+    assert answer.err == f"memqos: {path}: line 1: not an action, as memqos logs them\n"
+    assert path.read_text() == text
+
+
+UNSEEN = (
+    "memqos: no cgroup that the trigger reads has a memory.pressure: stalls cannot be detected\n"
+)
+STALLED = "memory_full_avg10 > 99.0"
+
+
+def test_a_complaint_is_told_once(mount: Path, tmp_path: Path) -> None:
+    """Not in each of two cycles: that would drown the kills."""
+    (mount / "memory.pressure").unlink()
+    config = config_file(tmp_path, trigger=STALLED)
+    answer = memqos("watch-oom", "--once", "--cgroup-root", mount, "--config", config)
+    assert (answer.code, answer.err) == (0, UNSEEN)
+
+
+def test_another_complaint_is_told(mount: Path, tmp_path: Path) -> None:
+    """And so is the same one after that."""
+    pressure = mount / "memory.pressure"
+    pressure.unlink()
+    config = config_file(tmp_path, trigger=STALLED)
+    with watching("--cgroup-root", mount, "--config", config) as process:
+        read_until(process, UNSEEN, err=True)
+        pressure.write_text("some avg10=0.00\n")
+        read_until(process, "avg60", err=True)
+        pressure.unlink()
+        read_until(process, UNSEEN, err=True)
+
+
+class HandClock(SignalClock):
+    """A clock that waits for nothing: the time is wherever the loop wants it."""
+
+    now = 10**12
+    #: What happens during a wait, by its number.
+    events: Mapping[int, Callable[[], None]] = {}
+    waits = 0
+
+    def now_ns(self) -> int:
+        """Return the time."""
+        return self.now
+
+    def wait(self, until_ns: int) -> bool:
+        """Move on to a time."""
+        self.events.get(self.waits, bool)()
+        self.waits += 1
+        if super().wait(0):
+            return True
+        self.now = max(self.now, until_ns)
+        return False
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch: pytest.MonkeyPatch) -> type[HandClock]:
+    """Let commands in this process run on a clock that waits for nothing."""
+
+    class Clock(HandClock):
+        pass
+
+    monkeypatch.setattr(watch_oom, "SignalClock", Clock)
+    return Clock
+
+
+class Loop:
+    """The loop, with a watcher and outputs that take down what is asked of them."""
+
+    def __init__(self, clock: HandClock, interval_ms: int = 500) -> None:
+        self.clock = clock
+        interval_ns = interval_ms * 10**6
+        self.watcher = Mock(config=Mock(interval_ns=interval_ns))
+        self.watcher.next_tick = lambda tick, now: next_tick(tick, interval_ns, now)
+        self.outputs = WatchOutputs(start_ns=clock.now, is_sole=False)
+        self.start = clock.now
+        self.reloads = 0
+        #: When cycles ran, in ms since the start.
+        self.cycles: list[float] = []
+        #: What a cycle does, by its number; those that are not here take no time.
+        self.cycle: Mapping[int, Callable[[], None]] = {}
+        self.watcher.observe.side_effect = self.observe
+
+    def observe(self) -> Mock:
+        """Run a cycle."""
+        self.cycles.append((self.clock.now - self.start) / 1e6)
+        self.cycle.get(len(self.cycles) - 1, bool)()
+        cycle = Mock(error=None, outcome="no-fire", is_blind=False)
+        times = {"restarts": False, "last_trigger_ns": None, "acted_ns": None}
+        return Mock(fired=False, action=None, time_ns=self.clock.now, cycle=cycle, **times)
+
+    def reload(self) -> None:
+        """Count a reload."""
+        self.reloads += 1
+
+    def take(self, milliseconds: float) -> None:
+        """Let time pass."""
+        self.clock.now += round(milliseconds * 1e6)
+
+    def run(self, cycles: int) -> None:
+        """Run so many cycles."""
+        with self.clock:
+            watch(self.watcher, self.clock, self.outputs, reloads=[self.reload], cycles=cycles)
+
+
+def test_a_cycle_each_interval() -> None:
+    """Cycles keep to the grid, as with Go's time.Ticker: one late tick is made up for at once.
+
+    The others that a long cycle covers are dropped and counted.
+    """
+    loop = Loop(HandClock())
+    loop.cycle = {1: lambda: loop.take(400), 2: lambda: loop.take(1700), 3: lambda: loop.take(500)}
+    loop.run(6)
+    assert loop.cycles == [0, 500, 1000, 2700, 3200, 3500]
+    assert "memqos_oom_missed_ticks_total 2\n" in loop.outputs.counters.render()
+
+
+def test_sighup_is_not_a_cycle() -> None:
+    """Reloads leave the grid as it is, however many there are."""
+    clock = HandClock()
+    hang_up = partial(signal.raise_signal, signal.SIGHUP)
+    clock.events = {1: hang_up, 2: hang_up, 3: hang_up}
+    loop = Loop(clock)
+    loop.run(3)
+    assert loop.reloads == 3
+    assert loop.cycles == [0, 500, 1000]
+
+
+@pytest.mark.parametrize(
+    "error",
+    [RuntimeError("no luck"), MemoryError(), RecursionError("too deep"), OSError(5, "EIO")],
+)
+def test_the_loop_goes_on(error: Exception, capsys: pytest.CaptureFixture[str]) -> None:
+    """Whatever a cycle or a reload raises is reported once, and the next cycle runs."""
+    loop = Loop(HandClock())
+    loop.cycle = dict.fromkeys((1, 2), Mock(side_effect=error))
+    loop.clock.events = {1: partial(signal.raise_signal, signal.SIGHUP)}
+    loop.reload = Mock(side_effect=error)  # type: ignore[method-assign]
+    loop.run(5)
+    assert len(loop.cycles) == 5
+    lines = [line for line in capsys.readouterr().err.splitlines() if type(error).__name__ in line]
+    assert lines == [
+        f"memqos: the {name} failed: {type(error).__name__}: {error}"
+        for name in ("reload", "cycle")
+    ]
+
+
+@pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, 0), (signal.SIGINT, 130)])
+def test_a_signal_interrupts_a_cycle(number: int, code: int) -> None:
+    """SIGTERM does not wait for an expression that takes long."""
+    loop = Loop(HandClock())
+
+    def evaluate() -> None:
+        signal.raise_signal(number)
+        pytest.fail("the evaluation went on")
+
+    loop.cycle = {1: evaluate}
+    with pytest.raises(SystemExit) as ended:
+        loop.run(5)
+    assert ended.value.code == code
+    assert len(loop.cycles) == 2
+
+
+def test_systemd_is_notified(mount: Path, tmp_path: Path) -> None:
+    """When it is ready, after each cycle for WatchdogSec=, and when it stops."""
+    environment = {**os.environ, "NOTIFY_SOCKET": str(tmp_path / "s"), "WATCHDOG_USEC": "1"}
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:
+        server.bind(str(tmp_path / "s"))
+        config = config_file(tmp_path)
+        arguments = ("--cgroup-root", mount, "--config", config)
+        assert run_program("watch-oom", "--once", *arguments, env=environment).returncode == 0
+        server.setblocking(False)
+        told = []
+        with suppress(BlockingIOError):
+            while True:
+                told.append(server.recv(64))
+    assert told == [b"READY=1", b"WATCHDOG=1", b"WATCHDOG=1", b"STOPPING=1"]
+
+
+def test_recordings_rotate(mount: Path, tmp_path: Path) -> None:
+    """Two samples are more than a byte."""
+    recording = tmp_path / "r.jsonl"
+    config = config_file(tmp_path)
+    arguments = ("--cgroup-root", mount, "--config", config, "--record", recording)
+    assert memqos("watch-oom", "--once", *arguments, "--record-size", "1").code == 0
+    first, second = (json.loads(Path(f"{recording}{end}").read_text()) for end in (".1", ""))
+    assert first["t"] < second["t"]
+
+
+@pytest.mark.parametrize("enabled", ["0x0007", "0x0000"])
+@pytest.mark.parametrize("own", [True, False])
+def test_mglru_is_told(enabled: str, own: bool, mount: Path, tmp_path: Path) -> None:
+    """Where the default trigger may stay silent."""
+    switch = tmp_path / "sys/kernel/mm/lru_gen/enabled"
+    switch.parent.mkdir(parents=True)
+    switch.write_text(f"{enabled}\n")
+    config = config_file(tmp_path, trigger="false")
+    arguments = ("--config", config) if own else ()
+    answer = memqos("watch-oom", "--once", "--root", tmp_path, "--cgroup-root", mount, *arguments)
+    assert answer.code == 0
+    assert ("multi-generational LRU is on" in answer.err) is (enabled == "0x0007" and not own)
+
+
+def test_a_shorter_interval_takes_effect_at_once(mount: Path, tmp_path: Path) -> None:
+    """The old one, which may be an hour, is not waited for."""
+    config = config_file(tmp_path, interval="1h")
+    with watching("--cgroup-root", mount, "--config", config) as process:
+        read_until(process, "would kill")
+        config_file(tmp_path, interval="20ms")
+        process.send_signal(signal.SIGHUP)
+        read_until(process, "would kill")
+
+
+def test_a_configuration_without_its_document(mount: Path, tmp_path: Path) -> None:
+    """After SIGHUP the old one stays, as the file may be half of what was meant."""
+    config = config_file(tmp_path)
+    with watching("--cgroup-root", mount, "--config", config) as process:
+        read_until(process, "would kill")
+        config.write_text("")
+        process.send_signal(signal.SIGHUP)
+        line = read_until(process, "stays as it was", err=True)
+        assert "no OOMConfig in it: found nothing" in line
+        config.write_text("{version: v1alpha1, machine: {}}")
+        process.send_signal(signal.SIGHUP)
+        read_until(process, "was read again", err=True)
+        line = read_until(process, "no OOMConfig in", err=True)
+        assert line.endswith("in this machine configuration: Talos' defaults apply\n")
+
+
+@pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 0)])
+def test_exit_status(mount: Path, tmp_path: Path, number: signal.Signals, code: int) -> None:
+    """Ctrl-C is told from the end that a service manager asks for; more signals change nothing."""
+    config = config_file(tmp_path, trigger="false", interval="1h")
+    arguments = ("--cgroup-root", mount, "--config", config, "--listen", ":0")
+    with watching(*arguments) as process:
+        read_until(process, "serving metrics", err=True)
+        process.send_signal(number)
+        while process.poll() is None:
+            process.send_signal(signal.SIGTERM if number is signal.SIGINT else signal.SIGHUP)
+            time.sleep(0.01)
+        assert process.returncode == code
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "name"),
+    [
+        ("--config", "--textfile", "oom.yaml"),
+        ("--actions", "--textfile", "a/../out"),
+        ("--actions", "--record", "out"),
+    ],
+)
+def test_one_file_for_two_things(
+    first: str, second: str, name: str, mount: Path, tmp_path: Path
+) -> None:
+    """One would destroy the other."""
+    config = config_file(tmp_path)
+    other = tmp_path / name
+    (tmp_path / "a").mkdir()
+    arguments = [second, str(other.parent.resolve() / other.name)]
+    answer = memqos("watch-oom", "--once", "--cgroup-root", mount, first, other, *arguments)
+    assert answer.code == 2
+    assert f"{first} and {second} name the same file" in answer.err
+    assert config.read_text().startswith("{")
+
+
+def test_a_signal_during_a_kill_leaves_it_in_the_metrics(mount: Path, tmp_path: Path) -> None:
+    """SIGTERM ends the watch after the cycle is reported on every output."""
+    metrics, actions = tmp_path / "m.prom", tmp_path / "a.jsonl"
+    program = "import os, signal; os.kill(os.getppid(), signal.SIGTERM)"
+    hook = shlex.join([sys.executable, "-c", program])
+    done = run_program(
+        *("watch-oom", "--kill", "--cgroup-root", mount, "--config", config_file(tmp_path)),
+        *("--before-kill", hook, "--textfile", metrics, "--actions", actions),
+    )
+    assert done.returncode == 0
+    (line,) = actions.read_text().splitlines()
+    assert f'outcome="{json.loads(line)["outcome"]}"}} 1\n' in metrics.read_text()

@@ -1,0 +1,369 @@
+"""What `next` says is done, again and again, until kubelet starts: for every reason to refuse.
+
+docs/kubelet-does-not-start.md has the table of reasons and steps.
+"""
+
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from memqos.memory_manager.reasons import Reason
+from memqos_cli.output.memory_manager import next_step
+from tests.cli.commands.test_validate_checkpoint import SEEN, inputs
+from tests.support.program import memqos
+from tests.support.vectors import Case, v3_text, vectors
+
+
+ROOT = Path(__file__).parents[3]
+PAGE = (ROOT / "docs/kubelet-does-not-start.md").read_text(encoding="utf-8")
+#: reason to the steps that may help
+STEPS = {
+    reason: steps.split(", ")
+    for reason, steps in re.findall(r"^\| `(\w+)` \| .* \| ([a-z, ]+) \|$", PAGE, re.MULTILINE)
+}
+
+
+def follow(step: dict[str, Any], config: Path) -> None:
+    """Do what a next step says, as a person would."""
+    if step["kubeletConfiguration"] is not None:
+        document = json.loads(config.read_text()) | step["kubeletConfiguration"]
+        config.write_text(json.dumps(document))
+        return
+    program, *arguments = shlex.split(step["command"])
+    if program == "memqos":
+        done = memqos(*arguments)
+        assert done.code == 0, done
+    else:
+        subprocess.run([program, *arguments], check=True)
+
+
+def walk(command: list[str | Path], config: Path) -> list[str]:
+    """Follow the next steps until kubelet starts; return the reasons on the way."""
+    reasons: list[str] = []
+    for _ in range(5):
+        answer = memqos(*command, "--kubelet-config", config, "-o", "json")
+        if answer.code == 3:
+            assert "/proc/iomem" in answer.err  # it was not copied, and is asked for
+            return reasons
+        document = answer.json
+        if document["kubeletStarts"]:
+            return reasons
+        reasons.append(document["reason"])
+        step = document["next"]
+        assert step["action"] in STEPS[document["reason"]], document
+        if step["action"] == "look":
+            # Nothing would be safe to do: a file of another kind, or an image that is not known.
+            assert document["reason"].startswith("checkpoint_") or not document["kernelImageBytes"]
+            return reasons
+        follow(step, config)
+    pytest.fail(f"kubelet does not start after {reasons}")
+
+
+REFUSED = [
+    param for param in SEEN if param.values[0]["expect"]["verdict"] in ("rejected", "error")
+]
+
+
+@pytest.mark.parametrize("case", REFUSED)
+def test_vectors(case: Case, tmp_path: Path) -> None:
+    """A few steps lead from each refusal to a start."""
+    assert walk(inputs(case, tmp_path), tmp_path / "kubelet.json")
+
+
+GIB = 1 << 30
+DRIFTED = ROOT / "examples/nodes/drifted"
+RESERVED = [{"numaNode": 0, "limits": {"memory": "1Gi"}}]
+CONFIG = {
+    "kind": "KubeletConfiguration",
+    "memoryManagerPolicy": "Static",
+    "systemReserved": {"memory": "924Mi"},
+    "reservedMemory": RESERVED,
+}
+TABLE = {"total": 8 * GIB, "systemReserved": GIB, "allocatable": 7 * GIB, "free": 7 * GIB}
+
+
+def state(**changes: Any) -> dict[str, Any]:
+    """Make the content of a checkpoint of one node of 8 GiB."""
+    node = {"memoryMap": {"memory": TABLE}, "cells": [0]}
+    return {"policyName": "Static", "machineState": {"0": node}} | changes
+
+
+def pinned(node: int) -> dict[str, Any]:
+    """Make the entries of one pod."""
+    return {"p": {"c": [{"numaAffinity": [node], "type": "memory", "size": 4096}]}}
+
+
+TOLERANT = {
+    "memoryManagerPolicyOptions": {"memory-drift-tolerance": "128Mi"},
+    "featureGates": {"MemoryManagerDriftTolerance": True},
+}
+SHRUNK = {"0": {"memoryMap": {"memory": TABLE | {"total": 8 * GIB + 1, "free": 1}}, "cells": [0]}}
+OTHERS: list[tuple[str, dict[str, Any], dict[str, Any]]] = [
+    ("policy_unavailable", {"memoryManagerPolicy": "BestEffort"}, state()),
+    ("unknown_policy", {"memoryManagerPolicy": "static"}, state()),
+    ("reserved_memory_mismatch", {"kubeReserved": {"memory": "1Gi"}}, state()),
+    ("reserved_memory_mismatch", {"evictionHard": {"memory.available": "5%"}}, state()),
+    ("reserved_memory_mismatch", {"reservedMemory": []}, state()),
+    ("config_invalid", {"featureGates": {"MemoryQOS": True}}, state()),
+    ("config_invalid", {"systemReserved": {"memroy": "924Mi"}}, state()),
+    ("config_invalid", {"evictionHard": {"memory.available": "101%"}}, state()),
+    ("config_invalid", {"reservedMemory": RESERVED * 2}, state()),
+    ("assignment_numa_missing", {}, state(entries=pinned(1))),
+    ("machine_state_empty_with_assignments", {}, state(machineState={}, entries=pinned(0))),
+    ("kubelet_would_panic", {}, state(machineState={"0": None})),
+    ("memory_table_inconsistent", TOLERANT, state(machineState=SHRUNK)),
+]
+
+
+def test_every_reason() -> None:
+    """Each reason to refuse stands on the page, and a walk begins with it."""
+    walked = {param.values[0]["expect"]["reason_kind"] for param in REFUSED}
+    walked |= {reason for reason, _, _ in OTHERS}
+    starts = {"equal", "initialized", "policy_none_not_validated", "drift_within_bound"}
+
+    assert set(STEPS) == walked == set(Reason) - starts
+
+
+@pytest.mark.parametrize(("reason", "config", "content"), OTHERS)
+def test_other_reasons(
+    reason: str, config: dict[str, Any], content: dict[str, Any], tmp_path: Path
+) -> None:
+    """What no vector has: a configuration that kubelet refuses, and a state that breaks it."""
+    (tmp_path / "kubelet.json").write_text(json.dumps(CONFIG | config))
+    (tmp_path / "state").write_text(v3_text(content))
+    machine = {"topology": [{"node_id": 0, "memory": 8 * GIB}]}
+    (tmp_path / "machine.json").write_text(json.dumps(machine))
+    command: list[str | Path] = ["validate-checkpoint", tmp_path / "state"]
+    command += ["--machine-info", tmp_path / "machine.json"]
+
+    assert walk(command, tmp_path / "kubelet.json")[0] == reason
+
+
+@pytest.mark.parametrize(
+    ("config", "meant"),
+    [
+        ({"featureGates": {"MemoryQOS": True}}, {"featureGates": {"MemoryQoS": True}}),
+        ({"systemReserved": {"memroy": "924Mi"}}, {"systemReserved": {"memory": "924Mi"}}),
+        ({"memoryManagerPolicy": "static"}, {"memoryManagerPolicy": "Static"}),
+    ],
+)
+def test_what_was_meant(config: dict[str, Any], meant: dict[str, Any], tmp_path: Path) -> None:
+    """A word that is spelt wrongly is corrected, and nothing else changes."""
+    (tmp_path / "kubelet.json").write_text(json.dumps(CONFIG | config))
+    machine = {"topology": [{"node_id": 0, "memory": 8 * GIB}]}
+    (tmp_path / "machine.json").write_text(json.dumps(machine))
+    (tmp_path / "state").write_text(v3_text(state()))
+
+    options: list[str | Path] = ["--kubelet-config", tmp_path / "kubelet.json", "-o", "json"]
+    options += ["--machine-info", tmp_path / "machine.json"]
+    answer = memqos("validate-checkpoint", tmp_path / "state", *options)
+
+    assert answer.json["next"]["kubeletConfiguration"] == meant
+
+
+def test_more_is_set_aside_than_there_is(tmp_path: Path) -> None:
+    """The Memory Manager starts, and kubelet ends right after it, until the fields are set."""
+    config = tmp_path / "kubelet.json"
+    reserved = [{"numaNode": 0, "limits": {"memory": "900Gi"}}]
+    fields = {"systemReserved": {"memory": "921500Mi"}, "reservedMemory": reserved}
+    config.write_text(json.dumps(CONFIG | fields))
+    machine = {"topology": [{"node_id": 0, "memory": 8 * GIB}]}
+    (tmp_path / "machine.json").write_text(json.dumps(machine))
+    options: list[str | Path] = ["--machine-info", tmp_path / "machine.json"]
+    options += ["--kubelet-config", config, "-o", "json"]
+    command = ["validate-checkpoint", tmp_path / "state", "--first-start", *options]
+
+    answer = memqos(*command)
+    assert (answer.code, answer.json["kubeletStarts"]) == (1, False)
+    assert 'starts="false"' in memqos(*command, "-o", "prometheus").out
+    assert "what if" not in memqos(*command, "-o", "text").out
+    (tmp_path / "result.json").write_text(answer.out)
+    assert memqos("report-drift", tmp_path / "result.json", "-o", "json").json["refused"] == 1
+    step = answer.json["next"]
+    assert step["action"] == "configure"
+    follow(step, config)
+
+    repaired = memqos(*command)
+    assert (repaired.code, repaired.json["next"]["action"]) == (0, "nothing")
+
+
+def test_drift_where_more_is_set_aside_than_there_is(tmp_path: Path) -> None:
+    """Both are mended at once; the checkpoint is not to blame."""
+    (case,) = (
+        case
+        for case in vectors("validate")
+        if case["name"] == "derived/drift-crosses-zero-allocatable"
+    )
+    command = inputs(case, tmp_path)
+    config = tmp_path / "kubelet.json"
+    fields = json.loads(config.read_text())
+    fields["memoryManagerPolicyOptions"] = {"memory-drift-tolerance": "4Ki"}
+    config.write_text(json.dumps(fields))
+    iomem = ROOT / "examples/nodes/drifted/proc/iomem"
+    command += ["--kubelet-config", config, "--iomem", iomem, "-o", "json"]
+
+    step = memqos(*command).json["next"]
+
+    assert step["action"] == "configure"
+    assert set(step["kubeletConfiguration"]) > {"memoryManagerPolicyOptions", "systemReserved"}
+
+
+def test_flags_of_a_distribution(tmp_path: Path) -> None:
+    """Where the file has kubelet's flags, the line to change is a flag as well."""
+    config = tmp_path / "config.yaml"
+    config.write_text(
+        "kubelet-arg:\n- memory-manager-policy=Static\n- kube-reserved=cpu=1,memory=2Gi\n"
+        "- reserved-memory=0:memory=1Gi\n"
+    )
+    machine = {"topology": [{"node_id": node, "memory": 8 * GIB} for node in (0, 1)]}
+    (tmp_path / "machine.json").write_text(json.dumps(machine))
+    options = ("--machine-info", tmp_path / "machine.json", "--kubelet-config", config)
+
+    answer = memqos("validate-checkpoint", tmp_path / "state", "--first-start", *options)
+
+    assert f"set in {config}:\n              reserved-memory=0:memory=2Gi\n" in answer.out
+
+
+def test_a_misspelt_amount_is_kept(tmp_path: Path) -> None:
+    """What was to be reserved stays reserved, in kubelet's form."""
+    config = tmp_path / "config.yaml"
+    config.write_text(
+        "kind: KubeletConfiguration\nmemoryManagerPolicy: Static\nkubeReserved: {memory: 2GB}\n"
+        "evictionHard: {memory.available: 1 Gi}\n"
+    )
+    (tmp_path / "machine.json").write_text('{"topology": [{"node_id": 0, "memory": 17179869184}]}')
+    options = ("--machine-info", tmp_path / "machine.json", "--kubelet-config", config)
+
+    command = ("validate-checkpoint", tmp_path / "state", "--first-start", *options, "-o", "json")
+    fields = memqos(*command).json["next"]["kubeletConfiguration"]
+
+    assert fields["kubeReserved"] == {"memory": "2G"}
+    assert fields["evictionHard"] == {"memory.available": "1Gi"}
+
+
+@pytest.mark.parametrize(
+    ("head", "place"),
+    [
+        ("Jan 24 08:07:28 n kubelet[7]: ", "/var/lib/kubelet/config.yaml:"),
+        ("Jan 24 08:07:28 n rke2[7]: E0124 ", "kubelet-arg of /etc/rancher/rke2/config.yaml:"),
+        ('level=fatal msg="kubelet exited: ', "kubelet-arg of /etc/rancher/k3s/config.yaml:"),
+    ],
+)
+def test_where_to_change_it_after_a_log(head: str, place: str, tmp_path: Path) -> None:
+    """The log shows whose kubelet it is; k3s and RKE2 have no file of kubelet."""
+    error = (
+        'the total amount \\"1Gi\\" of type \\"memory\\" is not equal to the value \\"1124Mi\\" '
+        "determined by Node Allocatable feature"
+    )
+    (tmp_path / "log").write_text(f"{head}{error}\n")
+    step = memqos("validate-checkpoint", tmp_path / "log").out.split("\nnext ")[1]
+    assert step.split("\n")[0].endswith(f"set in {place}")
+
+
+@pytest.mark.parametrize("is_root", [True, False])
+@pytest.mark.parametrize("is_found", [True, False])
+def test_the_program_is_found(
+    is_found: bool, is_root: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Who runs it by its path is told that; sudo has a PATH without virtual environments."""
+    program = tmp_path / "bin" / "memqos"
+    program.parent.mkdir()
+    program.touch(0o755)
+    monkeypatch.setattr(sys, "argv", [str(program)])
+    monkeypatch.setattr(os, "geteuid", lambda: 0 if is_root else 1000)
+    monkeypatch.setattr(os, "access", lambda _path, mode: mode != os.W_OK)
+    found, other = str(program.parent), str(tmp_path)
+    monkeypatch.setenv("PATH", found if is_root and is_found else other)
+    monkeypatch.setattr(next_step, "_SYSTEM_PATH", found if is_found else other)
+
+    options = ["--root", str(DRIFTED), "--drift-tolerance", "off", "-o", "json"]
+    command = memqos("validate-checkpoint", *options).json["next"]["command"]
+    sudo = "" if is_root else "sudo "
+    called = "memqos" if is_found else shlex.quote(str(program))
+    assert (
+        command
+        == f"{sudo}{called} rebaseline-checkpoint --root {shlex.quote(str(DRIFTED))} --write"
+    )
+
+
+LOG = (
+    'policy_static.go:7] "Memory states for the NUMA node and resource are different" '
+    'node=0 resource="memory" field="TotalMemSize" TotalMemSize1=8589934592 '
+    "TotalMemSize2=8589930496"
+)
+
+
+@pytest.mark.parametrize("is_root", [True, False])
+@pytest.mark.parametrize("given", ["log", "archive", "hidden"])
+def test_for_another_node(
+    given: str, is_root: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """There kubelet's directory belongs to root, and nothing has the paths of this machine."""
+    monkeypatch.setattr(os, "geteuid", lambda: 0 if is_root else 1000)
+    monkeypatch.setattr(os, "access", lambda _path, mode: mode != os.W_OK)
+    monkeypatch.setattr(sys, "argv", [str(tmp_path / "bin" / "memqos")])
+    monkeypatch.setenv("PATH", str(tmp_path))
+    (tmp_path / "log").write_text(LOG)
+    node = Path(shutil.copytree(DRIFTED, tmp_path / "node"))
+    if given == "hidden":
+        (node / "proc/iomem").write_text("00000000-00000000 : Kernel code\n")
+    archive = shutil.make_archive(str(tmp_path / "node"), "tar", node)
+    options = [tmp_path / "log"] if given == "log" else ["--root", archive]
+
+    answer = memqos("validate-checkpoint", *options, "--drift-tolerance", "off", "-o", "json")
+
+    step = "validate-checkpoint" if given == "hidden" else "rebaseline-checkpoint --write"
+    expected = f"memqos {step}" if is_root else f"sudo memqos {step}"
+    nothing = given == "hidden" and is_root  # who sees as much as anybody
+    assert answer.json["next"]["command"] == (None if nothing else expected)
+
+
+def test_hidden_addresses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Who is not root does not see the kernel image, and is told to ask as root."""
+    root = tmp_path / "node"
+    shutil.copytree(DRIFTED, root)
+    (root / "proc/iomem").write_text("00000000-00000000 : Kernel code\n")
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+
+    options = ["--root", str(root), "--drift-tolerance", "off", "-o", "json"]
+    document = memqos("validate-checkpoint", *options).json
+
+    assert document["next"]["command"] == f"sudo memqos validate-checkpoint --root {root}"
+
+
+def test_a_flag_is_changed_where_it_stands(tmp_path: Path) -> None:
+    """Flags of kubelet count more than its file, where the field would change nothing."""
+    root = tmp_path / "node"
+    shutil.copytree(DRIFTED, root)
+    process = root / "proc/7"
+    process.mkdir()
+    flags = "--config=/var/lib/kubelet/config.yaml\0--reserved-memory=0:memory=1Gi\0"
+    (process / "cmdline").write_text(f"/usr/bin/kubelet\0{flags}")
+
+    answer = memqos("validate-checkpoint", "--root", root)
+
+    step = answer.out.split("\nnext ")[1]
+    assert step.split("\n") == [
+        "       set in kubelet's flags:",
+        "              reserved-memory=0:memory=150Mi;1:memory=150Mi",
+        "",
+    ]
+
+
+def test_of_an_archive_the_node_is_changed(tmp_path: Path) -> None:
+    """Nothing in an archive can be replaced, so the next command is for the node itself."""
+    node = Path("examples/nodes/drifted")
+    archive = shutil.make_archive(str(tmp_path / "node"), "tar", node)
+
+    ask = ("validate-checkpoint", "--drift-tolerance", "off", "--root")
+
+    assert "Run this on the node\nnext" in memqos(*ask, archive).out
+    assert "Run this on" not in memqos(*ask, node).out

@@ -1,0 +1,206 @@
+"""Asks memqos and the released kubelets the same, and prints where they differ.
+
+    make conformance
+
+Each difference comes with the smallest case that shows it. The answers to the vectors and to the
+first random cases are written to tests/data/conformance, where `make test` reads them.
+Expressions are asked of Talos. Exit status: 1 on a difference.
+"""
+
+from __future__ import annotations
+
+import argparse
+import datetime as dt
+import json
+import os
+import subprocess
+import sys
+from collections import Counter
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from random import Random
+from typing import Any
+
+
+sys.path.insert(0, str(Path(__file__).parents[2]))
+
+from memqos.errors import MemqosError
+from tests.conformance.build import (
+    RELEASES,
+    TALOS,
+    UnavailableError,
+    build,
+    build_kubelet,
+    build_talos,
+)
+from tests.conformance.questions import (
+    Question,
+    of_boots,
+    of_vectors,
+    random_cgroups,
+    random_configuration,
+    random_start,
+)
+from tests.support.cel_vectors import cases, expression_question, outcome, talos_outcome
+from tests.support.conformance import kubelet_answer, memqos_answer
+
+
+_RECORDS = Path(__file__).parents[2] / "tests" / "data" / "conformance"
+_RECORDED = 60  # random cases of each kind
+_MOST_SHOWN = 5
+_RANDOM: dict[str, Callable[[Random, int], Question]] = {
+    "start": random_start,
+    "cgroups": random_cgroups,
+    "configuration": random_configuration,
+}
+
+
+class Judge:
+    """A released kubelet that answers; its cgroup mount is v2, whatever this machine has."""
+
+    def __init__(self, minor: int) -> None:
+        program = str(build(minor))
+        mount = 'mount -t cgroup2 none /sys/fs/cgroup && exec "$0"'
+        user = [] if os.geteuid() == 0 else ["--map-root-user"]
+        self.process = subprocess.Popen(
+            ["unshare", "--mount", *user, "sh", "-c", mount, program],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,  # kubelet's log
+            text=True,
+        )
+
+    def ask(self, question: Question) -> dict[str, Any]:
+        """Return kubelet's answer."""
+        assert self.process.stdin
+        assert self.process.stdout
+        self.process.stdin.write(f"{json.dumps(question)}\n")
+        self.process.stdin.flush()
+        answer: dict[str, Any] = json.loads(self.process.stdout.readline())
+        return answer
+
+    def differs(self, question: Question, minor: int) -> bool:
+        """Tell whether memqos says something else."""
+        ours = memqos_answer(question, minor)
+        return ours is not None and ours != kubelet_answer(question, self.ask(question))
+
+
+def smaller(question: Question) -> Iterator[Question]:
+    """Yield copies of a question without one part of its pods or its configuration."""
+    for part in _without_one(question.get("pods", [])):
+        yield {**question, "pods": part}
+    for name, text in question.get("files", {}).items():
+        for part in _without_one(json.loads(text)):
+            yield {**question, "files": {**question["files"], name: json.dumps(part)}}
+
+
+def _without_one(value: Any) -> Iterator[Any]:
+    if isinstance(value, dict):
+        for key in value.keys() - {"metadata", "name", "kind", "apiVersion"}:
+            yield {name: item for name, item in value.items() if name != key}
+            for part in _without_one(value[key]):
+                yield {**value, key: part}
+    elif isinstance(value, list):
+        for index, item in enumerate(value):
+            yield value[:index] + value[index + 1 :]
+            for part in _without_one(item):
+                yield [*value[:index], part, *value[index + 1 :]]
+
+
+def shrink(question: Question, judge: Judge, minor: int) -> Question:
+    """Leave out all parts without which the answers still differ."""
+    for candidate in smaller(question):
+        try:
+            if judge.differs(candidate, minor):
+                return shrink(candidate, judge, minor)
+        except (KeyError, TypeError, ValueError, MemqosError):
+            continue  # a part that a question must have
+    return question
+
+
+def questions(minor: int, seed: int, count: int) -> Iterator[tuple[str, Question]]:
+    """Yield every question to a release, by name."""
+    yield from of_vectors(minor)
+    yield from of_boots(minor)
+    for kind, make in _RANDOM.items():
+        chance = Random(f"{seed} {kind} {minor}")
+        for number in range(count):
+            yield f"{kind}/{number}", make(chance, minor)
+
+
+def compare(minor: int, seed: int, count: int) -> int:
+    """Compare with one release, and record its answers; return how many differ."""
+    release = f"1.{minor}.{RELEASES[minor]}"
+    judge = Judge(minor)
+    agreed: Counter[str] = Counter()
+    different: Counter[str] = Counter()
+    recorded = []
+    for name, question in questions(minor, seed, count):
+        area, _, number = name.partition("/")
+        ours = memqos_answer(question, minor)
+        theirs = kubelet_answer(question, judge.ask(question))
+        if not number.isdecimal() or int(number) < _RECORDED:
+            recorded.append({"name": name, "question": question, "answer": theirs})
+        if ours in (None, theirs):  # None: kubelet's own answer depends on chance
+            agreed[area] += 1
+            continue
+        different[area] += 1
+        if different[area] <= _MOST_SHOWN:
+            small = shrink(question, judge, minor)
+            print(f"kubelet {release} and memqos differ on {name}:")
+            print(f"  question {json.dumps(small)}")
+            print(f"  kubelet  {json.dumps(kubelet_answer(small, judge.ask(small)))}")
+            print(f"  memqos   {json.dumps(memqos_answer(small, minor))}", flush=True)
+    judge.process.kill()
+    for area in agreed.keys() | different.keys():
+        total = agreed[area] + different[area]
+        print(f"kubelet {release}, {area}: {agreed[area]} of {total} cases agree", flush=True)
+    if not different:
+        _RECORDS.mkdir(exist_ok=True)
+        day = dt.datetime.now(dt.UTC).date().isoformat()
+        lines = [json.dumps({"release": release, "date": day}), *map(json.dumps, recorded)]
+        (_RECORDS / f"1.{minor}.jsonl").write_text("\n".join(lines) + "\n", encoding="utf-8")
+    return sum(different.values())
+
+
+def compare_expressions() -> int:
+    """Compare the expressions of the vectors with Talos; return how many differ."""
+    process = subprocess.run(
+        [str(build_talos())],
+        input="".join(f"{json.dumps(expression_question(case))}\n" for case in cases("cel.json")),
+        stdout=subprocess.PIPE,
+        text=True,
+        check=True,
+    )
+    answers = [json.loads(line) for line in process.stdout.splitlines()]
+    different = 0
+    for case, answer in zip(cases("cel.json"), answers, strict=True):
+        ours = outcome(case)
+        if ours != talos_outcome(answer):
+            different += 1
+            print(f"Talos {TALOS} and memqos differ on {case['expression']}: {answer}, {ours}")
+    print(f"Talos {TALOS}, expressions: {len(answers) - different} of {len(answers)} cases agree")
+    return different
+
+
+def main() -> None:
+    """Read the options, and compare with each release."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("releases", nargs="*", type=int, help="minor releases, such as 37")
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--cases", type=int, default=2000, help="random cases of each kind")
+    options = parser.parse_args()
+    try:
+        found = [
+            compare(minor, options.seed, options.cases) for minor in options.releases or RELEASES
+        ]
+        found.append(compare_expressions())
+        build_kubelet()  # for tests/guest/test_real_kubelet.py
+    except UnavailableError as error:
+        print(f"skipped: kubelet cannot be built here: {error}")
+        return
+    sys.exit(1 if any(found) else 0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,327 @@
+"""What kubelet and memqos are asked: every vector, then random cases from a seed."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Iterator
+from itertools import pairwise
+from pathlib import Path
+from random import Random
+from typing import Any, TypeAlias
+
+
+sys.path.insert(0, str(Path(__file__).parents[2]))
+
+from memqos.memory_manager.assignments import Applied, apply_assignments, assignments
+from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v3
+from memqos.memory_manager.config import GATE
+from memqos.memory_manager.machine import Hugepages, Machine, NUMANode, default_state
+from memqos.memory_manager.state import Block, CheckpointContent, MachineState, MemoryTable
+from tests.support import vectors
+from tests.support.boots import boots, configs
+
+
+Question: TypeAlias = dict[str, Any]
+
+_FIRST_MINOR_WITH_POD_LEVEL_GATE = 36
+_GIB, _MIB = 1 << 30, 1 << 20
+_SIZES = ("0", "1", "64Mi", "100M", "128Mi", "200Mi", "1Gi", "1.5Gi", "4095", "1e8", "3Gi")
+
+
+def of_vectors(minor: int) -> Iterator[tuple[str, Question]]:
+    """Yield the name and question of each vector that has a judge."""
+    for number, case in enumerate(vectors.vectors("checksum")):
+        text = case["checkpoint_json_text"]
+        if text is not None:
+            for policy in ("Static", "static"):
+                name = f"checksum/{case.get('name', number)}/{policy}"
+                yield name, {"kind": "load", "policy": policy, "checkpoint": text}
+    for case in vectors.vectors("validate"):
+        if case.get("tolerance_bytes") or case.get("policy_options"):
+            continue  # no released kubelet has a tolerance
+        yield (
+            f"validate/{case['name']}",
+            {
+                "kind": "start",
+                "policy": case["policy_name"],
+                "gates": {
+                    name: on
+                    for name, on in case["gates"].items()
+                    if name != GATE and minor >= _FIRST_MINOR_WITH_POD_LEVEL_GATE
+                },
+                "checkpoint": _file(case, minor),
+                "nodes": case["machine"]["nodes"],
+                "reservation": _texts(vectors.node_reservation(case)),
+                "reserved": [
+                    {"numaNode": node, "limits": _texts(limits)}
+                    for node, limits in vectors.reservations(case)
+                ],
+            },
+        )
+
+
+def of_boots(minor: int) -> Iterator[tuple[str, Question]]:
+    """Yield a start after each captured reboot, with the checkpoint of the boot before."""
+    reserved = {"memory": str(64 * _MIB)}
+    pairs = (pair for config in configs() for pair in pairwise(boots(config)))
+    for number, (before, now) in enumerate(pairs):
+        nodes = [
+            {
+                "id": node,
+                "memory_bytes": size,
+                "hugepages": [
+                    {"page_size_kib": kib, "pages": pages}
+                    for kib, pages in now.hugepages[node].items()
+                ],
+            }
+            for node, size in now.memory.items()
+        ]
+        yield (
+            f"boots/{number}",
+            {
+                "kind": "start",
+                "policy": "Static",
+                "gates": {},
+                "checkpoint": _encode(vectors.content(before.document({0: 64 * _MIB})), minor),
+                "nodes": nodes,
+                "reservation": reserved,
+                "reserved": [{"numaNode": 0, "limits": reserved}],
+            },
+        )
+
+
+def _texts(amounts: dict[str, int]) -> dict[str, str]:
+    return {name: str(value) for name, value in amounts.items()}
+
+
+def _file(case: vectors.Case, minor: int) -> str | None:
+    """Return the checkpoint of a case in a format that this release reads."""
+    checkpoint = case["checkpoint"]
+    if checkpoint is None or "text" in checkpoint:
+        return vectors.file_text(case)
+    return _encode(vectors.content(checkpoint), minor)
+
+
+def _encode(content: CheckpointContent, minor: int) -> str:
+    return encode_v3(content) if minor >= 37 else encode_v1(content)
+
+
+def random_start(chance: Random, minor: int) -> Question:
+    """Make a machine, and a checkpoint of it as it was, or nearly."""
+    nodes = tuple(
+        NUMANode(
+            number,
+            chance.choice((2, 4, 8)) * _GIB - chance.choice((0, 0, 4096, 37656 << 10)),
+            (Hugepages(2048, chance.choice((0, 0, 16))),),
+        )
+        for number in range(chance.choice((1, 2, 2, 4)))
+    )
+    machine = Machine(nodes, sum(node.memory_bytes for node in nodes))
+    reserved = {node.id: {"memory": chance.choice((100, 256, 512)) * _MIB} for node in nodes}
+    entries = {
+        f"pod-{number}": {
+            "c": tuple(
+                Block(
+                    chance.choice(((0,), (0,), (0, len(nodes) - 1), (len(nodes) - 1,))),
+                    chance.choice(("memory", "memory", "memory", "hugepages-2Mi")),
+                    chance.choice((0, 1, 64, 1024, 3000)) * _MIB,
+                )
+                for _ in range(chance.choice((1, 1, 2)))
+            )
+        }
+        for number in range(chance.choice((0, 1, 1, 2, 3)))
+    }
+    applied = apply_assignments(default_state(machine, reserved), assignments(entries, None))
+    assert isinstance(applied, Applied)
+    content = CheckpointContent(
+        policy_name="Static", machine_state=_changed(applied.state, chance), entries=entries
+    )
+    total = sum(limits["memory"] for limits in reserved.values())
+    return {
+        "kind": "start",
+        "policy": chance.choice(("Static",) * 9 + ("None",)),
+        "gates": {},
+        "checkpoint": _encode(content, minor),
+        "nodes": [
+            {
+                "id": node.id,
+                "memory_bytes": node.memory_bytes,
+                "hugepages": [
+                    {"page_size_kib": size.page_size_kib, "pages": size.pages}
+                    for size in node.hugepages or ()
+                ],
+            }
+            for node in nodes
+        ],
+        "reservation": {"memory": str(total + chance.choice((0,) * 9 + (1,)))},
+        "reserved": [
+            {"numaNode": node, "limits": _texts(limits)} for node, limits in reserved.items()
+        ],
+    }
+
+
+def _changed(state: MachineState, chance: Random) -> MachineState:
+    """Change one value of a state, or none."""
+    field = chance.choice((None, None, *MemoryTable._fields, "cells", "count"))
+    if field is None:
+        return state
+    number = chance.choice(sorted(state))
+    node = state[number]
+    assert node is not None
+    if field == "cells":
+        changed = node._replace(cells=tuple(reversed(node.cells or ())) * chance.choice((1, 2)))
+    elif field == "count":
+        changed = node._replace(number_of_assignments=node.number_of_assignments + 1)
+    else:
+        tables = dict(node.memory_map or {})
+        name = chance.choice(sorted(tables))
+        table = tables[name]
+        assert table is not None
+        tables[name] = table._replace(**{field: getattr(table, field) + 4096})
+        changed = node._replace(memory_map=tables)
+    return {**state, number: changed}
+
+
+def random_cgroups(chance: Random, minor: int) -> Question:
+    """Make a node with a configuration and a few pods."""
+    gates: dict[str, bool] = {}
+    for name in ("MemoryQoS", "MemoryQoS", "PodLevelResources", "AllAlpha"):
+        if chance.random() < (0.5 if name == "MemoryQoS" else 0.06):
+            gates[name] = chance.random() < 0.7
+    config: dict[str, Any] = {
+        "apiVersion": "kubelet.config.k8s.io/v1beta1",
+        "kind": "KubeletConfiguration",
+        "cgroupDriver": chance.choice(("systemd", "cgroupfs")),
+        "featureGates": gates,
+    }
+    choices: dict[str, tuple[Any, ...]] = {
+        "memoryThrottlingFactor": (0.9, 0.8, 0.123, 1.0, 0.0, 1.5),
+        "memoryReservationPolicy": ("None", "TieredReservation", "TieredReservation", "Hard"),
+        "systemReserved": ({"memory": "200Mi"}, {"memory": "0.5Gi", "cpu": "100m"}),
+        "kubeReserved": ({"memory": "300M"}, {}),
+        "evictionHard": ({"memory.available": "5%"}, {"memory.available": "500Mi"}, {}),
+        "enforceNodeAllocatable": (
+            [],
+            ["none"],
+            ["pods"],
+            ["pods", "system-reserved"],
+            ["pods", "kube-reserved", "system-reserved"],
+        ),
+        "systemReservedCgroup": ("/system.slice", "/system"),
+        "kubeReservedCgroup": ("/runtime.slice",),
+        "singleProcessOOMKill": (True, False),
+        "memorySwap": ({"swapBehavior": "LimitedSwap"}, {"swapBehavior": "NoSwap"}, {}),
+    }
+    if minor < 36:  # not known yet: kubelet reads such a file again, leniently
+        del choices["memoryReservationPolicy"]
+    for name, values in choices.items():
+        if chance.random() < 0.35:
+            config[name] = chance.choice(values)
+    return {
+        "kind": "cgroups",
+        "files": {"kubelet.json": json.dumps(config)},
+        "args": ["--config=FOLDER/kubelet.json"],
+        "capacity": chance.choice((8 * _GIB, 16 * _GIB - 12345 * 4096)),
+        "swap_controller": chance.random() < 0.5,
+        "swap_capacity": chance.choice((0, 2 * _GIB)),
+        "pods": [_pod(chance, number) for number in range(chance.choice((0, 1, 1, 2, 3)))],
+    }
+
+
+def random_configuration(chance: Random, _minor: int) -> Question:
+    """Make a kubelet's file, drop-ins and flags."""
+
+    def amounts() -> dict[str, str]:
+        return {
+            name: chance.choice(("100Mi", "1Gi", "500m", "2"))
+            for name in chance.sample(("cpu", "memory", "ephemeral-storage"), chance.randint(0, 2))
+        }
+
+    def fields() -> dict[str, Any]:
+        every: dict[str, Any] = {
+            "kubeReserved": amounts(),
+            "systemReserved": amounts(),
+            "evictionHard": {
+                name: chance.choice(("100Mi", "5%", "10%"))
+                for name in chance.sample(("memory.available", "nodefs.available"), 1)
+            },
+            "mergeDefaultEvictionSettings": chance.random() < 0.5,
+            "memoryManagerPolicy": chance.choice(("None", "Static")),
+            "cgroupRoot": chance.choice(("", "/a")),
+            "cgroupDriver": chance.choice(("systemd", "cgroupfs")),
+            "enforceNodeAllocatable": chance.choice((["pods"], [], ["none"])),
+            "singleProcessOOMKill": chance.random() < 0.5,
+            "memoryThrottlingFactor": chance.choice((0.5, 0.9, None)),
+        }
+        return {name: every[name] for name in chance.sample(sorted(every), chance.randint(0, 5))}
+
+    typed = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
+    files = {"kubelet.json": json.dumps({**typed, **fields()})}
+    for number in range(chance.randint(0, 2)):
+        files[f"d/{number}0.conf"] = json.dumps({**typed, **fields()})
+    flags = {
+        "kube-reserved": "memory=2Gi",
+        "eviction-hard": "memory.available<300Mi",
+        "cgroup-driver": "systemd",
+        "system-reserved": "cpu=1,memory=3Gi",
+        "enforce-node-allocatable": "pods",
+    }
+    args = [
+        f"--{name}={flags[name]}" for name in chance.sample(sorted(flags), chance.randint(0, 2))
+    ]
+    folder = ["--config-dir=FOLDER/d"] if len(files) > 1 else []
+    return {
+        "kind": "configuration",
+        "files": files,
+        "args": ["--config=FOLDER/kubelet.json", *folder, *args],
+    }
+
+
+def _pod(chance: Random, number: int) -> dict[str, Any]:
+    uid = f"{chance.getrandbits(32):08x}-1111-4222-8333-{number:012x}"
+    spec: dict[str, Any] = {
+        "containers": [_container(chance, f"c{n}") for n in range(chance.choice((1, 1, 2)))]
+    }
+    if chance.random() < 0.2:
+        spec["initContainers"] = [
+            _container(chance, f"i{n}") for n in range(chance.choice((1, 2)))
+        ]
+        for init in spec["initContainers"]:
+            if chance.random() < 0.5:
+                init["restartPolicy"] = "Always"
+    if chance.random() < 0.15:
+        # Until 1.36, an empty one makes the pod BestEffort whatever its containers request.
+        spec["resources"] = _resources(chance, "3Gi") or {"requests": {"memory": "1Gi"}}
+    if chance.random() < 0.1:
+        spec["priorityClassName"] = "system-node-critical"
+        spec["priority"] = 2000001000
+    return {"metadata": {"name": f"p{number}", "namespace": "default", "uid": uid}, "spec": spec}
+
+
+def _container(chance: Random, name: str) -> dict[str, Any]:
+    return {"name": name, "image": "x", "resources": _resources(chance, None)}
+
+
+def _resources(chance: Random, limit: str | None) -> dict[str, Any]:
+    """Choose requests and limits; a request is never above its limit."""
+    found: dict[str, dict[str, str]] = {"requests": {}, "limits": {}}
+    for name, values in (("memory", _SIZES), ("cpu", ("100m", "1"))):
+        shape = chance.choice(("none", "request", "limit", "both", "equal"))
+        low = chance.randrange(len(values))
+        high = low if shape == "equal" else chance.randrange(low, len(values))
+        if name == "memory" and shape == "both":
+            pair = sorted((values[low], values[high]), key=_bytes)
+        else:
+            pair = [values[low], values[high]]
+        if shape in ("request", "both", "equal"):
+            found["requests"][name] = pair[0]
+        if shape in ("limit", "both", "equal"):
+            found["limits"][name] = limit or pair[1]
+    return {name: amounts for name, amounts in found.items() if amounts}
+
+
+def _bytes(text: str) -> int:
+    from memqos.quantity import parse_quantity
+
+    return parse_quantity(text).value

@@ -1,0 +1,57 @@
+"""memqos answers as the released kubelets did: see judge/ and tests/guest/test_real_kubelet.py."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from memqos.kubelet.config import KubeletConfig
+from memqos.manifests import NodeFacts
+from memqos.manifests.pod_spec import parse_pod
+from memqos.memory_qos import Driver, plan_cgroups
+from tests.support.conformance import memqos_answer
+
+
+RECORDS = sorted((Path(__file__).parents[1] / "data" / "conformance").glob("*.jsonl"))
+
+
+@pytest.mark.parametrize("path", RECORDS, ids=lambda path: path.stem)
+def test_recorded_answers(path: Path) -> None:
+    """Every answer, but those that depend on kubelet's random order."""
+    head, *cases = map(json.loads, path.read_text(encoding="utf-8").splitlines())
+    minor = int(head["release"].split(".")[1])
+    assert len(cases) > 300
+    different: list[dict[str, Any]] = [
+        case
+        for case in cases
+        if memqos_answer(case["question"], minor) not in (None, case["answer"])
+    ]
+    assert different == []
+
+
+def test_each_release_is_recorded() -> None:
+    """Those that judge/ knows."""
+    assert [path.stem for path in RECORDS] == ["1.34", "1.35", "1.36", "1.37"]
+
+
+def test_what_a_running_kubelet_wrote() -> None:
+    """The plan for its pods has the values that its cgroups had."""
+    node = json.loads((RECORDS[0].parent / "node.json").read_text(encoding="utf-8"))
+    pods = [parse_pod("Pod", pod["metadata"], pod["spec"], pod["status"]) for pod in node["pods"]]
+    config = KubeletConfig(
+        memory_throttling_factor=0.9,
+        memory_reservation_policy="TieredReservation",
+        system_reserved={"memory": "100Mi"},
+    )
+    capacity = int(node["tree"]["kubepods"]["memory.max"]) + (100 << 20)
+    found = plan_cgroups(config, NodeFacts(capacity_bytes=capacity), pods, driver=Driver.CGROUPFS)
+    ids = {
+        f"container:Pod/default/{pod['metadata']['name']}/{status['name']}": status["containerID"]
+        for pod in node["pods"]
+        for status in pod["status"]["containerStatuses"]
+    }
+    assert len(found.cgroups) == 10
+    for cgroup in found.cgroups:
+        path = cgroup.path.replace("?", ids.get(cgroup.role, "").rpartition("/")[2])
+        assert dict(cgroup.files).items() <= node["tree"][path].items()

@@ -1,0 +1,316 @@
+"""What is fuzzed: every parser, and the commands of the reported cases."""
+
+from __future__ import annotations
+
+import atexit
+import json
+import re
+import shutil
+import tempfile
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import chdir, suppress
+from functools import cache, partial
+from pathlib import Path
+from random import Random
+from typing import Any, NamedTuple
+from unittest.mock import patch
+
+from memqos import cgroup, manifests, oom, quantity
+from memqos import memory_manager as manager
+from memqos.adapters.fs.archive import Archive, Listing
+from memqos.adapters.oom.reader import read_history
+from memqos.cel import EvaluationError, checker
+from memqos.formats import compression as gzipped
+from memqos.formats import documents, duration, gojson
+from memqos.kubelet import flags as kubelet_flags
+from memqos.kubelet import loader as kubelet
+from memqos.manifests.kubectl_describe import described_objects
+from memqos.manifests.node import parse_node
+from memqos.memory_manager.checkpoint.loader import load
+from memqos.memory_manager.fleet.results import parse_validation
+from memqos.memory_manager.machine import (
+    find_logged_machine,
+    parse_mem_total,
+    parse_numa_node,
+)
+from memqos.memory_manager.reboot.history import Boot, encode_boots, parse_boots
+from memqos.oom.action_log import parse_actions
+from memqos.oom.expression import Checked, check
+from memqos.oom.postmortem.causes import explain_kills
+from memqos.oom.victim import parse_preferences
+from tests.support.expressions import ENVIRONMENT, SCALARS, VALUES, Maker
+from tests.support.oracles import Outcome, cel_cpp_compiled, cel_cpp_outcome
+from tests.support.program import memqos
+
+
+ROOT = Path(__file__).parents[2]
+CASES = ROOT / "tests/data/reports/cases"
+LONGEST_SEED = 32 * 1024
+
+
+class Target(NamedTuple):
+    """What is fuzzed: a name, what takes an input, and inputs that it understands."""
+
+    name: str
+    run: Callable[[bytes], object]
+    seeds: Callable[[], Iterable[bytes]]
+
+
+@cache
+def scratch() -> Path:
+    """Make a folder for files, which goes at the end."""
+    folder = Path(tempfile.mkdtemp(prefix="memqos-fuzz-"))
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    return folder
+
+
+# --- what takes an input -------------------------------------------------------------------------
+
+
+def text(parse: Callable[[str], object]) -> Callable[[bytes], object]:
+    """Give a parser of text what the adapters make of bytes."""
+    return lambda data: parse(data.decode("utf-8", "replace"))
+
+
+def plain(parse: Callable[[Any], object]) -> Callable[[bytes], object]:
+    """Give a parser of plain data the documents of a stream."""
+    return lambda data: [parse(each.data) for each in documents.read_documents(data, "-")]
+
+
+def as_file(read: Callable[[str], object]) -> Callable[[bytes], object]:
+    """Give a reader of files a file."""
+
+    def run(data: bytes) -> None:
+        with tempfile.NamedTemporaryFile(dir=scratch()) as file:
+            file.write(data)
+            file.flush()
+            read(file.name)
+
+    return run
+
+
+def replay(name: str) -> None:
+    """Read a recording and run the default policy over it."""
+    found = read_history(name)
+    if not isinstance(found, tuple):
+        list(oom.replay(oom.parse_config(None), found))
+
+
+def evaluate(source: str) -> None:
+    """Check an expression, and evaluate it."""
+    checked = check(source, ENVIRONMENT, None)
+    if not isinstance(checked, Checked):
+        assert checked.render(source)
+        return
+    for values in VALUES:
+        with suppress(EvaluationError):
+            checked.evaluate(values)
+
+
+def compare(data: bytes) -> None:
+    """Make an expression from the input, and let cel-cpp judge each answer."""
+    chance = Random(data)
+    source = Maker(chance, wrong=0.05).make(chance.choice(SCALARS), chance.randint(1, 4))
+    with patch.object(checker, "MIXES_AFTER_LOOPS", new=False):  # which only cel-go allows
+        checked = check(source, ENVIRONMENT, None)
+        theirs = cel_cpp_compiled(source)
+        assert isinstance(checked, Checked) is (theirs is not None), source
+        if not isinstance(checked, Checked):
+            return
+        for values in VALUES:
+            try:
+                ours = Outcome(False, checked.evaluate(values))
+            except EvaluationError:
+                ours = Outcome(True)
+            assert ours.same(cel_cpp_outcome(theirs, values)), source
+
+
+def command(folder: str, arguments: Sequence[str], name: str, data: bytes) -> None:
+    """Run a command of a reported case with another content of a file: the outputs must agree."""
+    place = scratch() / "case"
+    shutil.copytree(CASES / folder, place)
+    try:
+        (place / name).write_bytes(data)
+        with chdir(place):
+            answers = [memqos(*arguments, "-o", output) for output in ("text", "json", "yaml")]
+    finally:
+        shutil.rmtree(place)
+    for answer in answers:
+        assert "internal error" not in answer.err, answer.err
+        assert answer.code in (0, 1, 2, 3), answer.code
+    assert len({answer.code for answer in answers}) == 1, [answer.code for answer in answers]
+
+
+# --- inputs that are understood ------------------------------------------------------------------
+
+
+def files(*patterns: str) -> Callable[[], Iterable[bytes]]:
+    """Read files of the tests and examples."""
+
+    def read() -> Iterable[bytes]:
+        for pattern in patterns:
+            for path in sorted(ROOT.glob(pattern)):
+                if path.is_file():
+                    yield path.read_bytes()[:LONGEST_SEED]
+
+    return read
+
+
+def words(*texts: str) -> Callable[[], Iterable[bytes]]:
+    """Take short texts."""
+    return lambda: [each.encode() for each in texts]
+
+
+def answer(*arguments: str) -> Callable[[], Iterable[bytes]]:
+    """Take what memqos itself prints."""
+
+    def read() -> Iterable[bytes]:
+        with chdir(ROOT):
+            yield memqos(*arguments).out.encode()
+
+    return read
+
+
+def boots() -> Iterable[bytes]:
+    """Make a record of a boot."""
+    boot = Boot(
+        boot_id="b",
+        booted=1_750_000_000,
+        kernel="6.12",
+        image_bytes=54525952,
+        image_parts_bytes=50331648,
+        image_node=0,
+        image_moves=True,
+        memory_bytes={0: 1 << 30, 1: 1 << 30},
+    )
+    yield encode_boots([boot]).encode()
+
+
+def expressions() -> Iterable[bytes]:
+    """Take the expressions of the vectors."""
+    vectors = (ROOT / "tests/data/vectors/cel.json").read_text(encoding="utf-8")
+    return {
+        json.loads(each).encode() for each in re.findall(r'"expr\w*": *("[^\n]*?[^\\]")', vectors)
+    }
+
+
+def commands() -> Iterable[Target]:
+    """Make a target of each command of the reported cases and each of its files."""
+    for path in sorted(CASES.glob("*/case.json")):
+        for step in json.loads(path.read_text(encoding="utf-8"))["steps"]:
+            run = [word for word in step["run"] if word not in ("-o", "json", "yaml")]
+            for name in run:
+                if (path.parent / name).is_file() and not name.endswith(".gz"):
+                    place = f"{path.parent.name}/{name}"
+                    yield Target(
+                        f"{run[0]}:{place}",
+                        partial(command, path.parent.name, run, name),
+                        files(f"tests/data/reports/cases/{place}"),
+                    )
+
+
+NODES = "examples/nodes/*/"
+TARGETS = (
+    Target("quantity", text(quantity.parse_quantity), words("1Gi", "0.1n", "1E3", "12e6", "-5m")),
+    Target("duration", text(duration.parse_duration), words("1h2m3.5s", "100ms", "-1us", "0")),
+    Target("size", text(cgroup.parse_size), words("max\n", "4096\n")),
+    Target("flat", text(cgroup.parse_flat), words("low 0\nhigh 12\n", "populated 1\n")),
+    Target(
+        "cgroup-table",
+        text(cgroup.list_table),
+        files("tests/data/reports/oom/talosctl-cgroups.txt"),
+    ),
+    Target(
+        "pressure",
+        text(cgroup.parse_pressure),
+        words("some avg10=0.00 avg60=1.50 avg300=0.00 total=7\nfull avg10=0.00 total=1\n"),
+    ),
+    Target("iomem", text(manager.derive_tolerance), files(f"{NODES}proc/iomem")),
+    Target("meminfo", text(parse_mem_total), files(f"{NODES}proc/meminfo")),
+    Target(
+        "node-meminfo",
+        text(lambda source: parse_numa_node(0, source, None)),
+        files(f"{NODES}sys/devices/system/node/node0/meminfo"),
+    ),
+    Target(
+        "logged-machine",
+        text(find_logged_machine),
+        words(
+            "Machine: {MemoryCapacity:9 MachineID:a Topology:[{Id:0 Memory:9 HugePages:[{PageSize:"
+            "2048 NumPages:0}] Cores:[{Id:0}]}]}"
+        ),
+    ),
+    Target("preferences", text(parse_preferences), words("1234 avoid\n# x\nabc prefer\n")),
+    Target(
+        "gzip",
+        lambda data: gzipped.unpack(data, 1 << 20),
+        files("tests/data/reports/cases/*/node.tar.gz"),
+    ),
+    Target("json", gojson.parse, files(f"{NODES}var/lib/kubelet/memory_manager_state")),
+    Target(
+        "checkpoint",
+        lambda data: [load(data, release=release) for release in (35, 36, 37)],
+        files(
+            f"{NODES}var/lib/kubelet/memory_manager_state", "tests/data/reports/drift/*state.json"
+        ),
+    ),
+    Target(
+        "machine-info",
+        plain(manager.parse_machine_info),
+        files("tests/data/reports/drift/*machine.json"),
+    ),
+    Target(
+        "validation",
+        plain(lambda data: parse_validation(data, "x")),
+        answer("validate-checkpoint", "--root", "examples/nodes/drifted", "-o", "json"),
+    ),
+    Target("boots", text(parse_boots), boots),
+    Target(
+        "node",
+        plain(parse_node),
+        files("tests/data/reports/qos/node*", "tests/data/reports/cases/*/node.[jy]*"),
+    ),
+    Target(
+        "described",
+        text(described_objects),
+        files("tests/data/reports/qos/described-nodes.txt", "tests/data/manifests/described.txt"),
+    ),
+    Target(
+        "kubelet-log",
+        text(lambda source: manager.explain_log(source, None)),
+        files("tests/data/reports/stories/*.log", "tests/data/reports/drift/*.txt"),
+    ),
+    Target(
+        "kernel-log",
+        text(explain_kills),
+        files("tests/data/reports/oom/dmesg*"),
+    ),
+    Target(
+        "kubelet-config",
+        lambda data: kubelet.find_configuration(data, "-").parse("-"),
+        files(
+            f"{NODES}var/lib/kubelet/config.yaml",
+            "tests/data/reports/*/kubelet*",
+            "tests/data/reports/*/configz.json",
+            "tests/data/reports/setups/*",
+        ),
+    ),
+    Target(
+        "flags",
+        text(lambda source: kubelet_flags.parse_flags(kubelet_flags.split_flags(source))),
+        words("--system-reserved=memory=1Gi --feature-gates=MemoryQoS=true --v 2 --config /x"),
+    ),
+    Target(
+        "manifests",
+        text(manifests.parse_manifests),
+        files("tests/data/manifests/*", "examples/ci/pods.yaml", "tests/data/reports/qos/pod*"),
+    ),
+    Target("oom-config", oom.parse_config, files("tests/data/reports/oom/config*")),
+    Target("actions", parse_actions, files("tests/data/reports/oom/oomactions.yaml")),
+    Target("recording", as_file(replay), files("tests/data/reports/oom/recording*")),
+    Target("archive", as_file(Archive), files("tests/data/reports/cases/*/node.tar.gz")),
+    Target("listing", text(partial(Listing, "-")), words("./kubepods/memory.max:4096\n")),
+    Target("expression", text(evaluate), expressions),
+    Target("oracle", compare, words("")),
+    *commands(),
+)

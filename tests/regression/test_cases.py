@@ -1,0 +1,47 @@
+"""The cases of tests/data/reports: what people typed, and what any right answer says.
+
+Each folder has its files and a `case.json`: the commands, their exit statuses, patterns that must
+and must not be in the answer, and values of the JSON document.
+"""
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support.program import memqos
+
+
+CASES = Path(__file__).parents[1] / "data" / "reports"
+
+
+def value_at(value: Any, path: str) -> Any:
+    """Return the value at a path such as ``cgroups[0].files``, None where there is none."""
+    for key, index in re.findall(r"([^.\[\]]+)|\[(\d+)\]", path):
+        try:
+            value = value[int(index)] if index else value[key]
+        except (KeyError, IndexError, TypeError):
+            return None
+    return value
+
+
+@pytest.mark.parametrize(
+    "name", sorted(str(case.parent.relative_to(CASES)) for case in CASES.glob("*/*/case.json"))
+)
+def test_case(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Every command of the case, run where its files are."""
+    monkeypatch.chdir(CASES / name)
+    for step in json.loads(Path("case.json").read_text(encoding="utf-8"))["steps"]:
+        stdin = Path(step["stdin"]).read_bytes() if "stdin" in step else b""
+        answer = memqos(*step["run"], stdin=stdin)
+        text = answer.out + answer.err
+
+        assert answer.code in step.get("exit", [0]), (step["run"], answer.err)
+        for pattern in step.get("says", []):
+            assert re.search(pattern, text, re.IGNORECASE | re.DOTALL), (step["run"], pattern)
+        for pattern in step.get("never", []):
+            assert not re.search(pattern, text, re.IGNORECASE | re.DOTALL), (step["run"], pattern)
+        for path, expected in step.get("json", {}).items():
+            assert value_at(json.loads(answer.out), path) == expected, (step["run"], path)

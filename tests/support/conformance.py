@@ -1,0 +1,178 @@
+"""memqos' answers to the questions of judge/, in the words of kubelet's.
+
+A question is what judge/kubelet reads. Both answers are reduced to what they must agree on.
+"""
+
+import json
+from collections.abc import Mapping
+from functools import reduce
+from typing import Any, TypeAlias
+
+from memqos.errors import InputError
+from memqos.kubelet.config import MemoryReservation, parse_kubelet_config
+from memqos.kubelet.loader import find_configuration
+from memqos.kubelet.merge import lay_over
+from memqos.manifests import NodeFacts
+from memqos.manifests.admission import default_requests
+from memqos.manifests.pod_spec import parse_pod
+from memqos.memory_manager.checkpoint.encoder import machine_state_document
+from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
+from memqos.memory_manager.config import Settings, check_reserved_memory
+from memqos.memory_manager.validate import decide
+from memqos.memory_qos import Driver, plan_cgroups
+from memqos.quantity import parse_quantity
+from tests.support.vectors import machine_of
+
+
+Question: TypeAlias = Mapping[str, Any]
+Answer: TypeAlias = dict[str, Any]
+
+_FIRST_WITHOUT_FACTOR = 37
+
+
+def memqos_answer(question: Question, minor: int) -> Answer | None:
+    """Return what memqos says kubelet 1.``minor`` answers; None where kubelet's is random."""
+    match question["kind"]:
+        case "load":
+            return {"loads": _load(question, minor) is not None}
+        case "start":
+            return _start(question, minor)
+        case "cgroups":
+            return _cgroups(question, minor)
+        case "configuration":
+            return _configuration(question, minor)
+    raise ValueError(question["kind"])
+
+
+def kubelet_answer(question: Question, answer: Mapping[str, Any]) -> Answer:
+    """Reduce kubelet's answer."""
+    refused = bool(answer.get("error"))
+    match question["kind"]:
+        case "load":
+            return {"loads": not refused}
+        case "start" if refused:
+            return {"starts": False}
+        case "start":
+            return {"starts": True, "state": _recorded_state(answer.get("after"))}
+        case "cgroups" | "configuration" if refused:
+            return {"refused": True}
+        case "configuration":
+            return _compared(answer["configuration"])
+    return {"cgroups": {path: files for path, files in answer["cgroups"].items() if files}}
+
+
+def _compared(config: Mapping[str, Any]) -> Answer:
+    """Choose what memqos reads of kubelet's own record."""
+    return {
+        "policy": config["MemoryManagerPolicy"],
+        "kube": config["KubeReserved"] or {},
+        "system": config["SystemReserved"] or {},
+        "threshold": (config["EvictionHard"] or {}).get("memory.available"),
+        "root": config["CgroupRoot"] or "/",
+        "driver": config["CgroupDriver"],
+        "enforced": config["EnforceNodeAllocatable"] or [],
+        "single": config["SingleProcessOOMKill"],
+        "factor": config["MemoryThrottlingFactor"],
+    }
+
+
+def _configuration(question: Question, minor: int) -> Answer:
+    files = sorted(question["files"].items(), key=lambda file: (file[0] != "kubelet.json", file))
+    whole, *above = [find_configuration(text.encode(), name) for name, text in files]
+    flags = [text for text in question["args"] if not text.startswith("--config")]
+    if flags:
+        above.append(find_configuration("\n".join(flags).encode(), "flags"))
+    config = reduce(lay_over, above, whole).parse("kubelet.json")
+    return {
+        "policy": config.memory_manager_policy,
+        "kube": dict(config.kube_reserved),
+        "system": dict(config.system_reserved),
+        "threshold": config.memory_available,
+        "root": config.cgroup_root,
+        "driver": config.cgroup_driver or "cgroupfs",
+        "enforced": list(config.enforce_node_allocatable),
+        "single": config.single_process_oom_kill,
+        # Until 1.36 the default stands in the configuration itself.
+        "factor": 0.9
+        if config.memory_throttling_factor is None and minor < _FIRST_WITHOUT_FACTOR
+        else config.memory_throttling_factor,
+    }
+
+
+def _recorded_state(text: str | None) -> object:
+    """Return the machine state of a checkpoint of any version."""
+    document = json.loads(text or "{}")
+    if "data" in document:
+        document = json.loads(document["data"])
+    return document.get("machineState") or {}
+
+
+def _load(question: Question, minor: int) -> LoadedCheckpoint | LoadFailure | None:
+    loaded = load(question["checkpoint"].encode(), release=minor)
+    if isinstance(loaded, LoadFailure) or loaded.content.policy_name != question["policy"]:
+        return None
+    nodes = (loaded.content.machine_state or {}).values()
+    if any(None in ((node and node.memory_map) or {}).values() for node in nodes):
+        return None  # kubelet crashes
+    return loaded
+
+
+def _start(question: Question, minor: int) -> Answer | None:
+    machine = machine_of(question["nodes"])
+    reserved = tuple(
+        MemoryReservation(
+            item["numaNode"], {name: parse_quantity(text) for name, text in item["limits"].items()}
+        )
+        for item in question["reserved"]
+    )
+    wanted = {name: parse_quantity(text) for name, text in question["reservation"].items()}
+    gates = question.get("gates") or {}
+    settings = Settings(
+        policy_name=question["policy"],
+        policy_options={},
+        drift_tolerance_gate=False,
+        pod_level_gate=gates.get("PodLevelResourceManagers", False),
+        system_reserved=check_reserved_memory(reserved, wanted, machine),
+        release=minor,
+    )
+    text = question["checkpoint"]
+    loaded = (
+        None
+        if text is None
+        else load(text.encode(), release=minor, pod_level_gate=settings.pod_level_gate)
+    )
+    decision = decide(settings, machine, loaded, None)
+    if decision.order_dependent:
+        return None
+    if not decision.starts:
+        return {"starts": False}
+    return {"starts": True, "state": machine_state_document(decision.state_after) or {}}
+
+
+def _cgroups(question: Question, minor: int) -> Answer:
+    document = json.loads(question["files"]["kubelet.json"])
+    node = NodeFacts(
+        capacity_bytes=question["capacity"],
+        swap_bytes=question["swap_capacity"] if question["swap_controller"] else None,
+    )
+    pods = [
+        default_requests(parse_pod("Pod", pod["metadata"], pod["spec"], None), release=minor)
+        for pod in question["pods"]
+    ]
+    driver = Driver(document.get("cgroupDriver", "cgroupfs"))
+    try:
+        planned = plan_cgroups(
+            parse_kubelet_config(document), node, pods, release=minor, driver=driver
+        )
+    except InputError:
+        return {"refused": True}
+    if not planned.kubelet_starts:
+        return {"refused": True}
+    found = {}
+    for cgroup in planned.cgroups:
+        name = cgroup.path
+        if cgroup.container is not None:
+            name = f"container:{(cgroup.pod or '').removeprefix('Pod/')}/{cgroup.container}"
+        if cgroup.files:
+            found[name] = dict(cgroup.files)
+    return {"cgroups": found}

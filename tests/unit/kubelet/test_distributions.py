@@ -1,0 +1,118 @@
+"""What objects of cluster tools say of kubelet."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from memqos.errors import InputError
+from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.loader import find_configuration
+from memqos.memory_manager import Machine, NUMANode
+from memqos.memory_manager.config import settings_from_config
+
+
+SETUPS = Path(__file__).parents[2] / "data" / "reports" / "setups"
+CONFIG = {"memoryManagerPolicy": "Static", "kubeReserved": {"memory": "1Gi"}}
+TEXT = json.dumps({"kind": "KubeletConfiguration", **CONFIG})
+FLAGS = {"memory-manager-policy": "Static", "kube-reserved": "memory=1Gi"}
+ARGUMENTS = [f"{name}={value}" for name, value in FLAGS.items()]
+SCRIPT = f"#!/bin/sh\n/etc/eks/bootstrap.sh x --kubelet-extra-args '--{' --'.join(ARGUMENTS)}'\n"
+
+
+def read(data: object) -> KubeletConfig:
+    """Read an object that a tool has in JSON or YAML."""
+    return find_configuration(json.dumps(data).encode(), "f").parse("f")
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"kubeadmConfigPatches": [TEXT]},
+        {"joinConfiguration": {"nodeRegistration": {"kubeletExtraArgs": FLAGS}}},
+        {"files": [{"path": "/etc/k.yaml", "content": TEXT}]},
+        {"agentConfig": {"kubelet": {"extraArgs": [f"--{text}" for text in ARGUMENTS]}}},
+        {"nodeGroups": [{"kubeletExtraConfig": CONFIG}]},
+        {"managedNodeGroups": [{"overrideBootstrapCommand": SCRIPT}]},
+        {"userData": SCRIPT},
+        {"workerProfiles": [{"values": CONFIG}]},
+        {"hosts": [{"installFlags": [f"--kubelet-extra-args='--{' --'.join(ARGUMENTS)}'"]}]},
+        {"kubelet": CONFIG},
+        {"services": {"kubelet": {"extra_args": FLAGS}}},
+        {"rkeConfig": {"machineSelectorConfig": [{"config": {"kubelet-arg": ARGUMENTS}}]}},
+    ],
+    ids=[
+        *("kind", "Cluster API", "its files", "its RKE2", "eksctl", "eksctl's scripts"),
+        *("Karpenter", "k0s", "k0sctl", "kOps", "RKE", "Rancher"),
+    ],
+)
+def test_each_tool(spec: dict[str, Any]) -> None:
+    """The policy and what is reserved are the same in all."""
+    config = read({"kind": "Cluster", "spec": spec})
+    assert config.memory_manager_policy == "Static"
+    assert config.kube_reserved == {"memory": "1Gi"}
+
+
+def test_microshift() -> None:
+    """Its file has other settings of the same names as Butane's."""
+    assert read({"storage": {}, "kubelet": CONFIG}).kube_reserved == {"memory": "1Gi"}
+
+
+def test_minikube() -> None:
+    """It passes flags on to kubelet."""
+    text = "minikube start --cpus=4 \\\n  --extra-config=kubelet.kube-reserved=memory=1Gi\n"
+    config = find_configuration(text.encode(), "f").parse("f")
+    assert (config.kube_reserved, config.memory_available) == ({"memory": "1Gi"}, None)
+
+
+def test_a_cluster_of_kind() -> None:
+    """The flags of kubernetes-sigs/kind#3238 are right by kubelet's documentation, not there."""
+    config = find_configuration((SETUPS / "kind.yaml").read_bytes(), "f").parse("f")
+    (note,) = config.notes
+    assert "no eviction threshold for memory" in note
+    machine = Machine((NUMANode(0, 64 << 30, ()), NUMANode(1, 64 << 30, ())), 128 << 30)
+    refusal = settings_from_config(config, machine, release=27).system_reserved
+    assert '"5220Mi" of type "memory" is not equal to the value "5Gi"' in str(refusal)
+
+
+def test_texts_in_place_of_types() -> None:
+    """So kOps writes them."""
+    kops = {
+        "evictionHard": "memory.available<5%,nodefs.available<10%",
+        "featureGates": {"MemoryQoS": "true"},
+        "enforceNodeAllocatable": "pods",
+        "anonymousAuth": False,
+    }
+    config = read({"spec": {"kubelet": kops}})
+    assert (config.memory_available, config.feature_gates) == ("5%", {"MemoryQoS": True})
+    assert config.enforce_node_allocatable == ("pods",)
+    assert "unknown field" not in " ".join(config.notes)
+
+
+def test_gardener() -> None:
+    """Its thresholds have names of their own, so that they are not taken for none."""
+    kubelet = {"evictionHard": {"memoryAvailable": "5%"}}
+    with pytest.raises(InputError, match="kind 'Shoot'; expected a KubeletConfiguration"):
+        read({"kind": "Shoot", "spec": {"kubernetes": {"kubelet": kubelet}}})
+
+
+def test_thresholds_without_one_for_memory() -> None:
+    """They are all that kubelet gets, as in its own file."""
+    group = {"kubeletExtraConfig": {"evictionHard": {"nodefs.available": "10%"}}}
+    assert read({"nodeGroups": [group]}).memory_available is None
+
+
+def test_pools_of_nodes() -> None:
+    """With one configuration they are as one; with several, none is chosen."""
+    pools = [{"kubeletExtraConfig": CONFIG}, {"kubeletExtraConfig": CONFIG}]
+    assert read({"nodeGroups": pools}).kube_reserved == {"memory": "1Gi"}
+    pools[1] = {"kubeletExtraConfig": {"kubeReserved": {"memory": "2Gi"}}}
+    with pytest.raises(InputError, match=r"2 pools .* such as \$\.nodeGroups\[0\]$"):
+        read({"nodeGroups": pools})
+
+
+def test_long_names() -> None:
+    """They are not written out for each value below them, which would take hours."""
+    with pytest.raises(InputError, match="kind 'X'"):
+        read({"kind": "X", "x" * 1_000_000: [0] * 300_000})

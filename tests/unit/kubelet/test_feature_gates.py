@@ -1,0 +1,19 @@
+"""Feature gates of a kubelet release."""
+
+import pytest
+
+from memqos.kubelet.feature_gates import resolve_gates
+
+
+@pytest.mark.parametrize(
+    ("name", "hint"),
+    [
+        ("MemoryManager", "; 1.35 has it, 1.37 does not"),  # GA since 1.32, and gone later
+        ("CSIMigrationAWS", ""),
+        ("MemoryQOS", "; did you mean MemoryQoS?"),
+    ],
+)
+def test_unknown_gates(name: str, hint: str) -> None:
+    """Old configurations have gates that a new kubelet refuses: the release is named."""
+    (error,) = resolve_gates({name: True}, 37).errors
+    assert error == f"unrecognized feature gate: {name}{hint}"

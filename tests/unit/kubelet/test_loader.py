@@ -1,0 +1,537 @@
+"""A KubeletConfiguration in the forms in which people hold it."""
+
+import json
+import re
+from base64 import b64encode
+from gzip import compress
+from pathlib import Path
+from textwrap import indent
+from typing import Any
+from urllib.parse import quote
+
+import pytest
+
+from memqos.errors import InputError
+from memqos.formats.api_fields import Validation
+from memqos.kubelet.loader import find_configuration
+from memqos.kubelet.merge import lay_over
+from memqos.memory_manager import derive_tolerance
+
+
+REPORTS = Path(__file__).parents[2] / "data" / "reports"
+CONFIG = {"memoryManagerPolicy": "Static", "kubeReserved": {"memory": "1Gi"}}
+TYPED = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration", **CONFIG}
+ARGUMENTS = ["memory-manager-policy=Static", "kube-reserved=memory=1Gi"]
+TEXT = "kind: KubeletConfiguration\nmemoryManagerPolicy: Static\nkubeReserved: {memory: 1Gi}\n"
+MACHINE = {"type": "MachineConfigs.config.talos.dev"}
+TALOS = {"version": "v1alpha1", "machine": {"type": "worker", "kubelet": {"extraConfig": CONFIG}}}
+DATA_URL = f"data:text/plain;base64,{b64encode(json.dumps(TYPED).encode()).decode()}"
+FORMS = {
+    "kubelet": TYPED,
+    "configz": {"kubeletconfig": CONFIG},
+    "configz without its name": {"enableServer": True, **CONFIG},
+    "OpenShift": {"kind": "KubeletConfig", "spec": {"kubeletConfig": CONFIG}},
+    "HyperShift": {
+        "kind": "ConfigMap",
+        "data": {
+            "config": json.dumps({"kind": "KubeletConfig", "spec": {"kubeletConfig": CONFIG}}),
+        },
+    },
+    "ConfigMap": {"kind": "ConfigMap", "data": {"kubelet": json.dumps(TYPED)}},
+    "k0s": {"kind": "ConfigMap", "data": {"a": "{}", "kubeletConfiguration": json.dumps(TYPED)}},
+    "MachineConfig": {
+        "kind": "MachineConfig",
+        "spec": {"config": {"storage": {"files": [{"contents": {"source": DATA_URL}}]}}},
+    },
+    "kubeadm flags": {
+        "kind": "InitConfiguration",
+        "nodeRegistration": {
+            "kubeletExtraArgs": [
+                {"name": "memory-manager-policy", "value": "Static"},
+                {"name": "kube-reserved", "value": "memory=1Gi"},
+            ]
+        },
+    },
+    "EKS": {"kind": "NodeConfig", "spec": {"kubelet": {"config": CONFIG}}},
+    "EKS flags": {
+        "kind": "NodeConfig",
+        "spec": {"kubelet": {"flags": [f"--{text}" for text in ARGUMENTS]}},
+    },
+    "Karpenter": {"kind": "EC2NodeClass", "spec": {"kubelet": CONFIG}},
+    "Talos": TALOS,
+    "Talos patch": {"machine": TALOS["machine"]},
+    "talosctl": {"metadata": MACHINE, "spec": json.dumps(TALOS)},
+    "KubeletSpec": {"metadata": {}, "spec": {"config": TYPED, "args": ["--node-ip=::1"]}},
+    "k3s": {"kubelet-arg": ARGUMENTS, "token": "x"},
+}
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_each_form_is_read(form: str) -> None:
+    """The policy and what is reserved are the same in all."""
+    config = find_configuration(json.dumps(FORMS[form]).encode(), "f").parse("f")
+    assert config.memory_manager_policy == "Static"
+    assert config.kube_reserved == {"memory": "1Gi"}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        'KUBELET_KUBEADM_ARGS="--memory-manager-policy=Static --kube-reserved=memory=1Gi"\n',
+        "/usr/bin/kubelet --memory-manager-policy=Static --kube-reserved=memory=1Gi",
+        "--memory-manager-policy=Static\n--kube-reserved=memory=1Gi\n",
+    ],
+)
+def test_flags_are_read(text: str) -> None:
+    """And it is said that defaults stand for the rest."""
+    found = find_configuration(text.encode(), "f")
+    assert found.parse("f").kube_reserved == {"memory": "1Gi"}
+    assert found.notes == ("kubelet's defaults are assumed for what the flags do not set",)
+
+
+UNIT = """
+# /lib/systemd/system/kubelet.service
+[Service]
+ExecStart=/usr/bin/kubelet
+# /etc/systemd/system/kubelet.service.d/10-kubeadm.conf
+[Service]
+Environment="KUBELET_CONFIG_ARGS=--config=/etc/k.yaml" KUBELET_ROOT=--root-dir=/k
+EnvironmentFile=-/etc/default/kubelet
+Environment=KUBELET_EXTRA_ARGS='--memory-manager-policy=Static --kube-reserved memory=1Gi'
+ExecStart=
+ExecStart=/usr/bin/kubelet $KUBELET_CONFIG_ARGS ${KUBELET_ROOT} \\
+  $KUBELET_UNKNOWN $KUBELET_EXTRA_ARGS
+"""
+K3S = "--kubelet-arg=memory-manager-policy=Static --kubelet-arg kube-reserved=memory=1Gi"
+NODE_CONFIG = f"---\nkind: NodeConfig\nspec: {json.dumps({'kubelet': {'config': CONFIG}})}\n"
+SCRIPT = (
+    "#!/bin/bash\nset -e  # this node's own\n/etc/eks/bootstrap.sh mine --kubelet-extra-args "
+    "'--memory-manager-policy=Static --kube-reserved=memory=1Gi' --use-max-pods false\n"
+)
+MIME = f"""MIME-Version: 1.0
+Content-Type: multipart/mixed; boundary="//"
+
+--//
+Content-Type: text/x-shellscript
+
+echo hello
+--//
+Content-Type: application/node.eks.aws
+
+{NODE_CONFIG}
+--//--
+"""
+PACKED = b64encode(compress(json.dumps(TYPED).encode())).decode()
+FILES = [{"path": "/etc/motd", "content": "hello"}, {"encoding": "gz+b64", "content": PACKED}]
+IGNITION = {
+    "ignition": {"version": "3.4.0"},
+    "storage": {"files": [{"contents": {"source": f"data:,{quote(json.dumps(TYPED))}"}}]},
+    "systemd": {"units": [{"name": "docker.service", "contents": "[Service]\nExecStart=/d"}]},
+}
+
+
+@pytest.mark.parametrize(
+    ("text", "note"),
+    [
+        (UNIT, "kubelet also reads /etc/default/kubelet, which is not given"),
+        (UNIT, "kubelet also reads /etc/k.yaml"),
+        (f"k3s server {K3S}", "no eviction threshold"),
+        (f"curl -sfL https://get.k3s.io | sh -s - server {K3S}", "no eviction threshold"),
+        (f"[Service]\nExecStart=/usr/local/bin/k3s \\\n    server \\\n  {K3S}\n", "no eviction"),
+        (SCRIPT, "EKS sets kubeReserved"),
+        (MIME, "EKS sets kubeReserved"),
+        (f"#cloud-config\nwrite_files: {json.dumps(FILES)}\n", ""),
+        (json.dumps(IGNITION), ""),
+    ],
+)
+def test_what_sets_up_a_node(text: str, note: str) -> None:
+    """Units, scripts and user data are read for the configuration in them."""
+    config = find_configuration(text.encode(), "f").parse("f")
+    assert config.memory_manager_policy == "Static"
+    assert config.kube_reserved == {"memory": "1Gi"}
+    assert note in " ".join(config.notes)
+
+
+STATUS = """\
+\u25cf kubelet.service - kubelet: The Kubernetes Node Agent
+     Loaded: loaded (/lib/systemd/system/kubelet.service; enabled)
+     CGroup: /system.slice/kubelet.service
+             \u2514\u25007 kubelet --memory-manager-policy=Static --kube-reserved=memory=1Gi
+
+May 17 08:00:01 n1 kubelet[7]: Flag --kube-reserved has been deprecated
+"""
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"[root@worker ~]# cat /var/lib/kubelet/config.yaml\n{TEXT}[root@worker ~]# ",
+        STATUS,
+        f"% kubectl get --raw /api/v1/nodes/n/proxy/configz\n{json.dumps(FORMS['configz'])}%\n",
+        re.sub("(Static|1Gi)", "\x1b[0;32m\\1\x1b[0m", TEXT),
+    ],
+    ids=["prompt", "status", "zsh", "colours"],
+)
+def test_what_a_terminal_shows(text: str) -> None:
+    """A configuration is found among what stands around it."""
+    config = find_configuration(text.encode(), "f").parse("f")
+    assert config.memory_manager_policy == "Static"
+    assert config.kube_reserved == {"memory": "1Gi"}
+
+
+BOTTLEROCKET = (REPORTS / "setups" / "bottlerocket.toml").read_text()
+
+
+def test_settings_of_bottlerocket() -> None:
+    """They have kubelet's fields under nearly the same names, in TOML."""
+    config = find_configuration(BOTTLEROCKET.encode(), "f").parse("f")
+    assert (config.memory_manager_policy, config.kube_reserved) == ("Static", {"memory": "1Gi"})
+    (reserved,) = config.reserved_memory
+    assert (reserved.numa_node, str(reserved.limits["memory"])) == (0, "1124Mi")
+    assert config.memory_throttling_factor == 0.8
+    assert config.unstated == ("systemReserved",)
+
+
+def test_settings_beside_an_object() -> None:
+    """Of an object with them as user data, its own fields count."""
+    settings = indent(BOTTLEROCKET, "    ")
+    text = f"kind: EC2NodeClass\nspec:\n  userData: |\n{settings}\n  kubelet: {{maxPods: 9}}\n"
+    assert find_configuration(text.encode(), "f").parse("f").memory_manager_policy == "None"
+
+
+UNIT_OF_OPENSHIFT = """[Service]
+EnvironmentFile=/etc/node-sizing.env
+ExecStart=/usr/bin/kubelet \\
+  --config=/etc/kubernetes/kubelet.conf \\
+  --system-reserved=memory=${SYSTEM_RESERVED_MEMORY}
+"""
+MACHINE_CONFIG = f"""kind: MachineConfig
+spec:
+  config:
+    storage:
+      files:
+      - path: /etc/kubernetes/kubelet.conf
+        contents: {{source: '{DATA_URL}'}}
+    systemd:
+      units:
+      - contents: |
+{indent(UNIT_OF_OPENSHIFT, " " * 10)}"""
+
+
+def test_a_unit_among_files() -> None:
+    """It is not all that a MachineConfig has: the file that the unit names is in it, too."""
+    config = find_configuration(MACHINE_CONFIG.encode(), "f").parse("f")
+    assert config.memory_manager_policy == "Static"
+    assert config.kube_reserved == {"memory": "1Gi"}
+
+
+@pytest.mark.parametrize("name", ["butane.yaml", "configmap.txt", "script.sh"])
+def test_texts_with_a_configuration(name: str) -> None:
+    """As it is whole, nothing is said to be missing."""
+    found = find_configuration((REPORTS / "setups" / name).read_bytes(), "f")
+    assert found.parse("f").memory_manager_policy == "Static"
+    assert found.notes == ()
+
+
+def test_an_object_beside_it() -> None:
+    """What does not configure kubelet is no reason to refuse the rest."""
+    text = f"kind: MachineConfig\nspec: {{}}\n---\nkind: ConfigMap\n---\n{TEXT}"
+    assert find_configuration(text.encode(), "f").parse("f").memory_manager_policy == "Static"
+
+
+def test_variables_of_another_file() -> None:
+    """A flag with them is unknown, and counts more than what a file says of the same field."""
+    config = find_configuration(MACHINE_CONFIG.encode(), "f").parse("f")
+    assert config.unstated == ("systemReserved",)
+    (note,) = config.notes
+    assert note == "--system-reserved left out: /etc/node-sizing.env sets the variables in it"
+
+
+@pytest.mark.parametrize("flags", ["$KUBELET_ARGS", "--system-reserved=memory=${RESERVED}"])
+def test_all_flags_in_another_file(flags: str) -> None:
+    """That file is named, and nothing is known before it is given."""
+    unit = f"[Service]\nEnvironmentFile=/etc/k.env\nExecStart=/usr/bin/kubelet {flags}\n"
+    config = find_configuration(unit.encode(), "f").parse("f")
+    assert "/etc/k.env" in " ".join(config.notes)
+    assert {"memoryManagerPolicy", "systemReserved"} <= {*config.unstated}
+
+
+def test_feature_gates_of_another_file() -> None:
+    """Flags add to the gates of a file, so that those stay where the flags are unknown."""
+    unit = find_configuration(b"[Service]\nExecStart=kubelet --v=2 --feature-gates=${G}\n", "u")
+    file = find_configuration(b"kind: KubeletConfiguration\nfeatureGates: {A: true}\n", "f")
+    assert lay_over(file, unit).parse("f").feature_gates == {"A": True}
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("#cloud-config\nruncmd: [ls]\n", "without a kind .runcmd.; expected a Kubelet"),
+        (MIME.replace("Node", ""), "user data that does not configure kubelet"),
+        ("[Service]\nExecStart=/usr/bin/containerd --x=1\n", "program, '/usr/bin/containerd'"),
+        ("containerd --config /etc/c.toml --v 3\n", "program, 'containerd'; expected"),
+        ("[Service]\nExecStart=/usr/bin/kubelet '--x\n", "no closing quotation"),
+        ("#!/bin/sh\necho 1\n", "no flags of kubelet in it"),
+        ("k3s server --disable traefik", "no flags of kubelet in it"),
+        (
+            "kube-apiserver --secure-port=1 --feature-gates=A=true",
+            "program, 'kube-apiserver'; exp",
+        ),
+        ("/bin/kube-proxy\0--feature-gates=A=true\0", "program, '/bin/kube-proxy'; expected"),
+        ("#!/bin/sh\nminikube start --feature-gates=A=true\n", "program, 'minikube start'; exp"),
+        (
+            "[Service]\nExecStart=/bin/kube-proxy --feature-gates=A=true",
+            "flags of another program",
+        ),
+        ("#cloud-config\nwrite_files: [{encoding: b64, content: a}]\n", "cannot be unpacked"),
+    ],
+)
+def test_what_sets_up_something_else(text: str, message: str) -> None:
+    """It is refused in one line."""
+    with pytest.raises(InputError, match=message):
+        find_configuration(text.encode(), "f")
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("", "f: empty; expected a KubeletConfiguration"),
+        ("# nothing\n", "f: empty; expected"),
+        ("memoryThrottlingFactor: 0.9\n", "(memoryThrottlingFactor) (add kind: KubeletConf"),
+        ("kubelet-arg: {max-pods: 5}\n", "f: line 1: $.kubelet-arg: expected a list of NAME=VAL"),
+        ("kind: KubeletConfigurations\n", "did you mean KubeletConfiguration?"),
+        ("kind: Pod\n", "f: kind 'Pod'; expected a KubeletConfiguration"),
+        ("kubelet: {1: 2, maxPods: 3}\n", "f: line 1: $.kubelet: the key 1 is the number"),
+        ("[1]", "neither an object nor kubelet's flags"),
+        ("kind: KubeletConfig\nspec: {}\n", "f: a KubeletConfig without spec.kubeletConfig; exp"),
+        (
+            "kind: PerformanceProfile\nmetadata: {name: x}\n",
+            "makes kubeletconfig/performance-x of",
+        ),
+        ("kubelet-arg: [resreved-memory=0:memory=1]\n", "did you mean --reserved-memory?"),
+        ("settings = '''\n[settings.kubernetes]'''\n", "where an object is expected"),
+        (f"[settings.kubernetes]\na = {'[' * 9999}", "f: not TOML: maximum recursion depth"),
+        ("--frobnicate --all", "no flags of kubelet in it"),
+        ("kubelet-arg: [frobnicate=1]\n", "f: line 1: kubelet has no flag --frobnicate"),
+        ("kind: KubeletConfiguration\nfoo: 1\n", "no field of a KubeletConfiguration in it"),
+        ("kind: KubeletConfiguration\napiVersion: v1\n", "f: line 2: $.apiVersion: 'v1' where"),
+        ("kind: KubeletConfiguration\n---\nkind: KubeletConfiguration\n", "2 KubeletConfig"),
+    ],
+)
+def test_anything_else_is_refused(text: str, message: str) -> None:
+    """With what was found and what was expected."""
+    with pytest.raises(InputError) as caught:
+        find_configuration(text.encode(), "f").parse("f")
+    assert message in str(caught.value)
+
+
+def test_an_error_has_its_line_in_the_form() -> None:
+    """The line is that of the file, wherever the fields stand."""
+    text = "kind: KubeletConfig\nspec:\n  kubeletConfig:\n    evictionHard: 5\n"
+    with pytest.raises(InputError, match=r"^f: line 4: \$\.evictionHard: "):
+        find_configuration(text.encode(), "f").parse("f")
+
+
+def test_unknown_fields_are_named() -> None:
+    """Kubelet ignores them with a warning."""
+    text = "kind: KubeletConfiguration\nmemoryThrotlingFactor: 0.9\nmaxPods: 5\n"
+    found = find_configuration(text.encode(), "f")
+    (note,) = found.parse("f").notes
+    assert note.endswith(
+        "$.memoryThrotlingFactor: unknown field; did you mean memoryThrottlingFactor?"
+    )
+    assert found.parse("f", Validation.IGNORE).notes == ()
+    with pytest.raises(InputError, match=r"^f: line 2: \$\.memoryThrotlingFactor: unknown"):
+        found.parse("f", Validation.STRICT)
+
+
+def test_what_stands_around_a_configuration() -> None:
+    """A misspelt name there hides all that stands below it."""
+    text = b"version: v1alpha1\nmachine: {kubelet: {image: x, extraconfig: {maxPods: 5}}}"
+    assert "did you mean extraConfig?" in " ".join(find_configuration(text, "f").notes)
+    with pytest.raises(InputError, match="'Pod' where KubeletConfiguration is expected"):
+        find_configuration(b'{"kubeletconfig": {"kind": "Pod", "maxPods": 5}}', "f")
+
+
+@pytest.mark.parametrize(
+    ("user_data", "is_named"),
+    [(NODE_CONFIG, True), ("[settings.kubernetes]\nmax-pods = 5\n", True), ("echo\n", False)],
+)
+def test_user_data_of_karpenter(user_data: str, is_named: bool) -> None:
+    """What it says of kubelet counts as well, and Karpenter merges the two."""
+    node_class = {"kind": "EC2NodeClass", "spec": {"kubelet": CONFIG, "userData": user_data}}
+    notes = find_configuration(json.dumps(node_class).encode(), "f").notes
+    assert ("its userData configures kubelet, too, and is not read" in notes) is is_named
+
+
+def test_drop_ins_are_merged_as_kubelet_does() -> None:
+    """Maps by key, lists as a whole; null removes; the eviction defaults are filled in before."""
+
+    def read(**fields: object) -> bytes:
+        return json.dumps({"kind": "KubeletConfiguration", **fields}).encode()
+
+    base = find_configuration(
+        read(kubeReserved={"memory": "1Gi", "cpu": "1"}, cgroupRoot="/a"), "base"
+    )
+    drop_in = find_configuration(
+        read(kubeReserved={"cpu": None, "pid": "9"}, evictionHard={"nodefs.available": "5%"}), "d"
+    )
+    merged = lay_over(base, drop_in).parse("f")
+    assert merged.kube_reserved == {"memory": "1Gi", "pid": "9"}
+    assert merged.cgroup_root == "/a"
+    assert merged.memory_available == "100Mi"
+    flags = find_configuration(b"--kube-reserved=memory=2Gi", "flags")
+    assert lay_over(base, flags).parse("f").kube_reserved == {"memory": "2Gi"}
+
+
+def test_notes_are_given_once() -> None:
+    """However many parts of user data say the same."""
+    text = MIME.replace("echo hello", SCRIPT)
+    assert len(find_configuration(text.encode(), "f").parse("f").notes) == 1
+
+
+def test_one_kubelet_among_other_processes() -> None:
+    """Flags of an API server are not kubelet's; two kubelets are too many."""
+    server = "root 7 kube-apiserver --kubelet-client-key=x --feature-gates=MemoryQoS=false"
+    kubelet = "root 8 /usr/bin/kubelet --kube-reserved=memory=1Gi"
+    config = find_configuration(f"{server}\n{kubelet}\n".encode(), "f").parse("f")
+    assert (dict(config.kube_reserved), dict(config.feature_gates)) == ({"memory": "1Gi"}, {})
+    with pytest.raises(InputError, match="2 kubelets"):
+        find_configuration(f"{kubelet}\n{kubelet}\n".encode(), "f")
+
+
+def test_a_part_does_not_say_everything() -> None:
+    """Flags alone leave fields open; over a file, or of a kubelet without one, they do not."""
+    flags = find_configuration(b"--kube-reserved=memory=1Gi", "f")
+    unstated = ("memoryManagerPolicy", "reservedMemory", "systemReserved")
+    assert flags.parse("f").unstated == unstated
+    command = find_configuration(b"/usr/bin/kubelet --kube-reserved=memory=1Gi", "f")
+    assert command.parse("f").unstated == ()
+    whole = find_configuration(json.dumps({"kubeletconfig": {"maxPods": 5}}).encode(), "f")
+    assert lay_over(whole, flags).parse("f").unstated == ()
+
+
+def test_both_lists_of_arguments_are_read() -> None:
+    """A plus adds to a list of k3s, in the same file, too."""
+    text = b"kubelet-arg: [kube-reserved=memory=1Gi]\nkubelet-arg+: memory-manager-policy=Static"
+    config = find_configuration(text, "f").parse("f")
+    assert (config.kube_reserved, config.memory_manager_policy) == ({"memory": "1Gi"}, "Static")
+
+
+def test_a_list_is_read() -> None:
+    """What kubectl get prints of several objects is read for the one that configures kubelet."""
+    config = {"kind": "KubeletConfig", "spec": {"kubeletConfig": CONFIG}}
+    text = json.dumps({"kind": "List", "items": [{"kind": "ConfigMap", "data": {}}, config]})
+    found = find_configuration(text.encode(), "f").parse("f")
+    assert found.memory_manager_policy == "Static"
+
+
+STRANGE = {"a": 1, "b": {"c": True}}
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        STRANGE,
+        {"kind": "KubeletConfiguration", **STRANGE},
+        {"kubeletconfig": STRANGE},
+        {"kind": "KubeletConfig", "spec": {"kubeletConfig": STRANGE}},
+        {"kind": "Other", "spec": STRANGE},
+        {"kind": "EC2NodeClass", "spec": {"kubelet": STRANGE}},
+        {"kind": "NodeConfig", "spec": {"kubelet": STRANGE}},
+        {"kind": "NodeConfig", "spec": {"kubelet": {"config": STRANGE}}},
+        {"machine": {"kubelet": STRANGE}},
+        {"version": "v1alpha1", "machine": {"kubelet": {"extraConfig": STRANGE}}},
+        {"kubelet-arg": ["a=1"]},
+        {"kind": "JoinConfiguration", "nodeRegistration": {"kubeletExtraArgs": STRANGE}},
+    ],
+)
+def test_no_known_field(form: dict[str, Any]) -> None:
+    """Whatever the form, at least one known field must be in it."""
+    with pytest.raises(InputError):
+        find_configuration(json.dumps(form).encode(), "f").parse("f")
+
+
+def test_empty_lines_without_end() -> None:
+    """Each is looked at once, or a file of them would keep memqos busy for hours."""
+    assert find_configuration(b" \n" * 500_000 + b"--v=2 --node-ip=::1", "f").is_partial
+    assert derive_tolerance(" \n" * 500_000).size_bytes is None
+
+
+LOG_OF_FLAGS = """\
+I1110 10:00:00.1  1042 flags.go:64] FLAG: --config="{}"
+I1110 10:00:00.1  1042 flags.go:64] FLAG: --memory-manager-policy="Static"
+I1110 10:00:00.1  1042 flags.go:64] FLAG: --system-reserved="memory=1Gi"
+"""
+
+
+def test_flags_that_kubelet_logs() -> None:
+    """They are the defaults for all that stands in a file, so they tell nothing beside one."""
+    config = find_configuration(LOG_OF_FLAGS.format("").encode(), "f").parse("f")
+    assert (config.memory_manager_policy, config.system_reserved) == ("Static", {"memory": "1Gi"})
+    with pytest.raises(InputError, match="in place of what its file /k"):
+        find_configuration(LOG_OF_FLAGS.format("/k.yaml").encode(), "f")
+
+
+def test_flags_before_their_file() -> None:
+    """They are no file that the other would be a drop-in of."""
+    flags = find_configuration(b"--kube-reserved=memory=1Gi", "f")
+    file = find_configuration(
+        b"kind: KubeletConfiguration\nevictionHard: {pid.available: 1%}", "f"
+    )
+    config = lay_over(flags, file).parse("f")
+    assert (config.memory_available, config.kube_reserved) == (None, {"memory": "1Gi"})
+
+
+def test_reservations_by_size() -> None:
+    """OpenShift works them out on the node; that they are not known is said."""
+    text = b"kind: KubeletConfig\nspec: {autoSizingReserved: true, kubeletConfig: {maxPods: 9}}"
+    assert "by the size of the node" in " ".join(find_configuration(text, "f").notes)
+
+
+VARIABLE = "[Service]\nEnvironment=A=" + "a" * 60_000 + "\nExecStart=kubelet "
+
+
+def nested(depth: int) -> str:
+    """Put user data into a file of user data, and so on."""
+    text = "kubelet --v=2"
+    for _ in range(depth):
+        lines = "\n".join(f"   {line}" for line in text.splitlines())
+        text = f"#cloud-config\nwrite_files:\n- content: |\n{lines}"
+    return text
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        (f"#cloud-config\nwrite_files: [{{content: {'KUBELET_' * 200_000}}}]", "without a kind"),
+        (f'--a="{" " * 130_000}"', "no flags of kubelet"),
+        (f"--a={'x' * 10_000_000}", "a command line of 10000004 characters"),
+        (f"a\n{'-' * 1_000_000}", "neither an object"),
+        ("[Service]" + "".join(f"\nEnvironment=A{n}=" for n in range(100_000)), "no flags"),
+        (f"{VARIABLE}{'$A' * 60_000}", "a command line of more than 131072"),
+        (f"{VARIABLE}{'$A ' * 40_000}", "a command line of more than 131072"),
+        (nested(100), "texts in one another"),
+        (
+            "#cloud-config\nwrite_files:\n" + "- {content: kubelet --v=2}\n" * 101,
+            "more than 100 configurations",
+        ),
+        ("kubelet-arg: [v=2]\n---\n" * 101, "more than 100 configurations"),
+    ],
+    ids=[
+        "names",
+        "blanks",
+        "word",
+        "dashes",
+        "variables",
+        "one word",
+        "words",
+        "depth",
+        "files",
+        "documents",
+    ],
+)
+def test_texts_that_grow(text: str, words: str) -> None:
+    """They are refused at once: to follow them would take hours, or all memory."""
+    with pytest.raises(InputError, match=words):
+        find_configuration(text.encode(), "f").parse("f")

@@ -1,0 +1,447 @@
+"""Manifests: which objects are read, and what becomes of them."""
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from memqos.errors import InputError
+from memqos.formats.documents import Document
+from memqos.manifests import ManifestReader, NodeFacts, parse_manifests, parse_node
+from memqos.manifests.pod import QOSClass, pod_limit, to_bytes
+
+
+DESCRIBED_NODES = Path(__file__).parents[2] / "data" / "reports" / "qos" / "described-nodes.txt"
+POD: dict[str, Any] = {
+    "apiVersion": "v1",
+    "kind": "Pod",
+    "metadata": {"name": "p"},
+    "spec": {"containers": [{"name": "c"}]},
+}
+
+
+def read(*objects: Any, **options: Any) -> ManifestReader:
+    """Feed a reader."""
+    reader = ManifestReader(**options)
+    for number, item in enumerate(objects, 1):
+        reader.add(Document(item, number, 10 * number, lambda _path: None), source="f")
+    return reader
+
+
+def workload(kind: str, version: str = "apps/v1", **spec: Any) -> dict[str, Any]:
+    """Make a workload."""
+    return {
+        "apiVersion": version,
+        "kind": kind,
+        "metadata": {"name": "w", "uid": "the workload's"},
+        "spec": {"template": {"spec": POD["spec"]}, **spec},
+    }
+
+
+def paths(reader: ManifestReader) -> list[str]:
+    """Return the workloads' pods."""
+    return [item.pod.path for item in reader.workloads()]
+
+
+@pytest.mark.parametrize(
+    ("kind", "version", "name"),
+    [
+        ("Job", "batch.volcano.sh/v1alpha1", "Job.batch.volcano.sh"),
+        ("Pod", "metrics.k8s.io/v1", "Pod.metrics.k8s.io"),
+        ("Rollout", "argoproj.io/v1alpha1", "Rollout.argoproj.io"),
+    ],
+)
+def test_kinds_of_others(kind: str, version: str, name: str) -> None:
+    """The same kind in another group is another kind, which is counted, or refused if strict."""
+    item = {"apiVersion": version, "kind": kind, "spec": {"anything": 1}}
+
+    reader = read(item, item)
+
+    assert paths(reader) == []
+    assert reader.unknown == {name: 2}
+    with pytest.raises(InputError) as caught:
+        read(item, strict=True)
+    assert caught.value.path == "$.kind"
+
+
+def test_deep_custom_resources() -> None:
+    """Python 3.13 reads JSON that is nested deeper than it calls functions."""
+    spec: Any = {}
+    for _ in range(5000):
+        spec = {"items": [spec]}
+    reader = read({"apiVersion": "ray.io/v1", "kind": "RayJob", "metadata": {}, "spec": spec})
+    assert reader.unknown == {"RayJob.ray.io": 1}
+    assert reader.is_foreign(spec)
+
+
+@pytest.mark.parametrize("version", ["v1", "template.openshift.io/v1"])
+def test_templates_of_openshift(version: str) -> None:
+    """Only `oc` knows the values of their parameters."""
+    reader = read({"kind": "Template", "apiVersion": version, "objects": [POD]})
+
+    assert paths(reader) == []
+    assert any("'oc process' prints" in note for note in reader.notes())
+
+
+def test_templates_of_operators() -> None:
+    """Ray, Kubeflow, Volcano and Kruise make pods as the templates in their objects are."""
+    owner = {"replicas": 2, "template": {"spec": POD["spec"]}}
+    groups = {"headGroupSpec": owner, "workerGroupSpecs": [{"groupName": "gpu", **owner}]}
+    ray = {"apiVersion": "ray.io/v1", "kind": "RayCluster", "spec": groups}
+    clone = {"apiVersion": "apps.kruise.io/v1alpha1", "kind": "CloneSet", "spec": owner}
+    reader = read(*({**item, "metadata": {"name": "a"}} for item in (ray, clone)), replicas=True)
+
+    assert [(item.pod.path, item.replicas) for item in reader.workloads()] == [
+        ("RayCluster.ray.io/default/a-headGroupSpec", 2),
+        ("RayCluster.ray.io/default/a-gpu", 2),
+        ("CloneSet.apps.kruise.io/default/a", 2),
+    ]
+    assert any("what operators add" in note for note in reader.notes())
+    # Whoever lists a cluster's has its pods, too.
+    assert paths(read({**ray, "metadata": {"name": "a", "uid": "u"}})) == []
+    assert paths(read({**ray, "metadata": {"generateName": "b"}})) == [
+        "RayCluster.ray.io/default/b-headGroupSpec*",
+        "RayCluster.ray.io/default/b-gpu*",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("owner", "path"),
+    [
+        ({"template": {"spec": {"containers": [{}]}}}, "template.spec.containers[0].name"),
+        ({"template": {"spec": POD["spec"]}, "replicas": "x"}, "replicas"),
+    ],
+)
+def test_broken_templates_of_operators(owner: Any, path: str) -> None:
+    """The path is that in the custom resource."""
+    spec = {"headGroupSpec": owner}
+    item = {"apiVersion": "ray.io/v1", "kind": "RayCluster", "metadata": {"name": "a"}}
+    with pytest.raises(InputError) as caught:
+        read({**item, "spec": spec})
+    assert caught.value.path == f"$.spec.headGroupSpec.{path}"
+
+
+@pytest.mark.parametrize(
+    ("item", "message"),
+    [
+        ({"kind": "Deploymnet", "apiVersion": "apps/v1"}, "did you mean Deployment?"),
+        ({"kind": "pod", "apiVersion": "v1"}, "did you mean Pod?"),
+        ({"kind": "Pods"}, "did you mean Pod?"),
+        ({"kind": "Deployment", "apiVersion": "v1"}, "did you mean apps/v1 Deployment?"),
+        ({"kind": "Pod", "apiVersion": "apps/v1"}, "did you mean v1 Pod?"),
+        ({"kind": "Status", "apiVersion": "v1", "message": "no such pod"}, "'no such pod'"),
+    ],
+)
+def test_kinds_that_do_not_exist(item: Any, message: str) -> None:
+    """An object that the API server refuses, or its error, is not passed over."""
+    with pytest.raises(InputError) as caught:
+        read(item)
+    assert message in caught.value.message
+
+
+def test_workloads_without_pods() -> None:
+    """Old ReplicaSets stay in a cluster; a manifest that waits for an autoscaler has a pod."""
+    old = workload("ReplicaSet", replicas=0)
+    new = {**workload("Deployment", replicas=0), "metadata": {"name": "new"}}
+    selector, system = {"kubernetes.io/os": "windows"}, {"name": "windows"}
+    windows = [
+        {**POD, "metadata": {"name": str(number)}, "spec": {**POD["spec"], **spec}}
+        for number, spec in enumerate(({"nodeSelector": selector}, {"os": system}))
+    ]
+
+    reader = read(old, new, *windows)
+
+    assert paths(reader) == ["Deployment/default/new"]
+    note = "left out what has finished, has no pods, or is for Windows: 3 objects"
+    assert note in reader.notes()
+
+
+def test_configuration_among_manifests() -> None:
+    """It is no manifest, and whoever keeps it there may expect it to count."""
+    kubelet = {"kind": "KubeletConfiguration", "apiVersion": "kubelet.config.k8s.io/v1beta1"}
+    notes = " ".join(read(kubelet).notes())
+    assert "kubelet's configuration in " in notes
+    assert "counts only with --kubelet-config" in notes
+
+
+def test_named_objects() -> None:
+    """A jsonnet file makes one JSON object of all manifests."""
+    assert paths(read({"web": POD, "b-c": workload("Deployment")})) == [
+        "Pod/default/p",
+        "Deployment/default/w",
+    ]
+    with pytest.raises(InputError) as caught:
+        read({"b-c": {"kind": "Pod", "metadata": 5}})
+    assert caught.value.path == "$['b-c'].metadata"
+
+
+def test_described_pods() -> None:
+    """The init container that still runs beside the others is a sidecar: 512 and 64 MiB."""
+    described = (Path(__file__).parents[2] / "data/manifests/described.txt").read_text()
+    below = "Resources:\n  Limits:\n    memory:  1Gi\nContainers:\n"
+    other = described.replace("web-0", "web-1").replace("Containers:\n  web", f"{below}  web")
+    first, second = parse_manifests(f"{described}\n{other}").pods
+
+    assert (first.path, first.node) == ("Pod/shop/web-0", "node-1")
+    assert (first.runtime_class, first.status_qos) == ("kata", QOSClass.BURSTABLE)
+    assert [to_bytes(pod_limit(item)) >> 20 for item in (first, second)] == [576, 1024]
+    assert [to_bytes(item.requests.memory) >> 20 for item in first.containers] == [256, 512, 64]
+
+
+def test_objects_without_a_kind() -> None:
+    """Go's client leaves it out; kubectl does not, unless its output was cut off."""
+    pod = {"metadata": {"name": "p", "uid": "u"}, "spec": POD["spec"]}
+    node = {"metadata": {"name": "n", "uid": "v"}, "spec": {}, "status": {"nodeInfo": {}}}
+    for item in (pod, {"metadata": {}, "items": [pod]}, {"kind": "List", "items": [pod]}):
+        assert paths(read(item, node)) == ["Pod/default/p"]
+    assert [each.name for each in read(node).nodes] == ["n"]
+    written: Any
+    for written in ({**pod, "metadata": {"name": "p"}}, {"apiVersion": "v1", "items": [POD]}):
+        assert ManifestReader().is_foreign(written)
+        with pytest.raises(InputError, match="missing kind"):
+            read(written)
+
+
+@pytest.mark.parametrize(
+    ("item", "tool"),
+    [
+        ({"version": "3", "services": {"web": {"image": "x"}}}, "kompose convert"),
+        ({"replicaCount": 1, "resources": {}}, "helm template"),
+        ({"Name": "web", "Containers": {}}, "kubectl get -o yaml"),
+    ],
+)
+def test_what_makes_manifests(item: Any, tool: str) -> None:
+    """The tool that prints manifests is named after what was given in their place."""
+    with pytest.raises(InputError, match=f"missing kind; '{tool}"):
+        read(item)
+
+
+def test_items_inherit() -> None:
+    """An item without a kind has its list's kind and group."""
+    item = {key: value for key, value in POD.items() if key not in ("kind", "apiVersion")}
+
+    ours = read({"apiVersion": "v1", "kind": "PodList", "items": [item]})
+    theirs = read({"apiVersion": "example.com/v1", "kind": "PodList", "items": [item]})
+
+    assert paths(ours) == ["Pod/default/p"]
+    assert theirs.unknown == {"Pod.example.com": 1}
+
+
+@pytest.mark.parametrize(
+    ("item", "path"),
+    [
+        (None, "$"),
+        ({}, "$"),
+        ({"kind": 5}, "$.kind"),
+        ({"kind": "List", "items": [POD, 5]}, "$.items[1]"),
+        ({"kind": "List", "items": {}}, "$.items"),
+        (workload("Deployment", replicas="3"), "$.spec.replicas"),
+        (workload("Deployment", replicas=2**31), "$.spec.replicas"),
+        (workload("Deployment", replicas=-1), "$.spec.replicas"),
+        (workload("Deployment", template=5), "$.spec.template"),
+        (workload("Deployment", template={}), "$.spec.template.spec"),
+        ({**workload("Deployment"), "metadata": {}}, "$.metadata.name"),
+        ({"kind": "CronJob", "spec": {"jobTemplate": 5}}, "$.spec.jobTemplate"),
+        ({"kind": "PodTemplate", "template": 5}, "$.template"),
+        ({"kind": "RuntimeClass", "handler": "x"}, "$.metadata.name"),
+        (
+            {"kind": "LimitRange", "spec": {"limits": [{"type": "Container", "max": 5}]}},
+            "$.spec.limits[0].max",
+        ),
+        ({"kind": "LimitRange", "metadata": {"namespace": True}}, "$.metadata.namespace"),
+        (
+            {**POD, "metadata": {"name": "p", "annotations": {"memqos/ignore": 5}}},
+            "$.metadata.annotations['memqos/ignore']",
+        ),
+    ],
+)
+def test_malformed(item: Any, path: str) -> None:
+    """What cannot be understood names the field."""
+    with pytest.raises(InputError) as caught:
+        read(item)
+
+    assert caught.value.path == path
+
+
+@pytest.mark.parametrize(
+    ("item", "expected"),
+    [
+        (workload("Deployment", replicas=3), 3),
+        ({**workload("Deployment", replicas=0), "metadata": {"name": "new"}}, 0),
+        (workload("Deployment"), 1),
+        (workload("DaemonSet", replicas=3), 1),
+        (workload("Job", "batch/v1", parallelism=4), 4),
+        (workload("Job", "batch/v1", replicas=4), 1),
+    ],
+)
+def test_replicas(item: Any, expected: int) -> None:
+    """Replicas count where they are asked for, and where the kind has them."""
+    (every,) = read(item, replicas=True).workloads()
+    (each,) = read(item).workloads()
+
+    assert (every.replicas, each.replicas) == (expected, 1)
+
+
+def test_foreign_documents() -> None:
+    """What has no kind is no object of Kubernetes; a strict reader wants to hear of it."""
+    data: Any
+    for data in (None, 5, [], {}, {"apiVersion": "v2"}, {True: "push"}, {"kind": None}):
+        assert ManifestReader().is_foreign(data)
+        assert not ManifestReader(strict=True).is_foreign(data)
+    assert not ManifestReader().is_foreign(POD)
+
+
+def test_owners() -> None:
+    """An object is left out if its controller is there, in the same namespace."""
+    owned: dict[str, Any] = {
+        **POD,
+        "metadata": {
+            "name": "p",
+            "ownerReferences": [
+                {"kind": "Node", "name": "w"},
+                {"kind": "Deployment", "name": "w", "controller": True},
+            ],
+        },
+    }
+    elsewhere = {**owned, "metadata": {**owned["metadata"], "namespace": "other"}}
+
+    reader = read(owned, elsewhere, workload("Deployment"))
+
+    assert paths(reader) == ["Pod/other/p", "Deployment/default/w"]
+    assert reader.owned == 1
+    assert paths(reader) == ["Pod/other/p", "Deployment/default/w"]
+    assert reader.owned == 1
+
+
+def test_admission_is_for_new_pods() -> None:
+    """A LimitRange shapes the pods of its namespace that have no UID yet."""
+    limits = {
+        "kind": "LimitRange",
+        "metadata": {"namespace": "default"},
+        "spec": {"limits": [{"type": "Container", "default": {"memory": "8"}}]},
+    }
+    live = {**POD, "metadata": {"name": "live", "uid": "u"}}
+    other = {**POD, "metadata": {"name": "p", "namespace": "other"}}
+
+    found = read(POD, live, other, workload("Deployment"), limits).workloads()
+
+    sizes = [to_bytes(item.pod.containers[0].limits.memory) for item in found]
+    assert sizes == [8, 0, 0, 8]
+
+
+def limit_range(**amounts: Any) -> dict[str, Any]:
+    """Make a LimitRange of memory for containers."""
+    item = {name: {"memory": amount} for name, amount in amounts.items()}
+    return {"kind": "LimitRange", "spec": {"limits": [{"type": "Container", **item}]}}
+
+
+def sized(*containers: Any, **spec: Any) -> dict[str, Any]:
+    """Make a pod of containers with these requests and limits of memory, None for none."""
+    items = [{"name": f"c{n}", "resources": _sized(*item)} for n, item in enumerate(containers)]
+    return {**POD, "spec": {"containers": items, **spec}}
+
+
+def _sized(request: str | None, limit: str | None) -> dict[str, Any]:
+    named = {"requests": request, "limits": limit}
+    return {name: {"memory": amount} for name, amount in named.items() if amount}
+
+
+@pytest.mark.parametrize(
+    ("objects", "message"),
+    [
+        (
+            [limit_range(default="512Mi"), sized(("1Gi", None))],
+            "the request of container c0 (1Gi) is more than its limit (512Mi)",
+        ),
+        ([limit_range(default="1Gi"), sized(("1Gi", None))], None),
+        (
+            [limit_range(max="1Gi"), sized(("1Gi", "2Gi"))],
+            "the limit of container c0 (2Gi) is more than a LimitRange's max (1Gi)",
+        ),
+        (
+            [limit_range(min="1Gi"), sized(("512Mi", "2Gi"))],
+            "a LimitRange's min (1Gi) is more than the request of container c0 (512Mi)",
+        ),
+        (
+            [sized(("1Gi", None), ("1Gi", None), resources=_sized("1Gi", "4Gi"))],
+            "the containers' request (2Gi) is more than the pod's own (1Gi)",
+        ),
+        (
+            [sized(("1Gi", "3Gi"), resources=_sized("1Gi", "2Gi"))],
+            "the limit of container c0 (3Gi) is more than the pod's (2Gi)",
+        ),
+        # limits may add up to more than the pod's
+        ([sized(("1Gi", "2Gi"), ("1Gi", "2Gi"), resources=_sized("2Gi", "2Gi"))], None),
+    ],
+)
+def test_what_the_api_server_refuses(objects: Any, message: str | None) -> None:
+    """A pod is judged with its defaults, as only such a pod is ever stored."""
+    reader = read(*objects)
+    if message is None:
+        assert paths(reader) == ["Pod/default/p"]
+        return
+    with pytest.raises(InputError) as caught:
+        paths(reader)
+    assert caught.value.message.endswith(message)
+
+
+def test_two_containers_of_one_name() -> None:
+    """Neither could be told from the other; the API server refuses them."""
+    with pytest.raises(InputError, match="two containers are called c"):
+        read({**POD, "spec": {"containers": [{"name": "c"}], "initContainers": [{"name": "c"}]}})
+
+
+def test_node() -> None:
+    """A Node gives its memory, all hugepages, swap and kernel; what it lacks is not known."""
+    found = parse_node(
+        {
+            "metadata": {"name": "n"},
+            "status": {
+                "capacity": {
+                    "cpu": "4",
+                    "memory": "16Ki",
+                    "hugepages-2Mi": "2Mi",
+                    "hugepages-1Gi": "0",
+                },
+                "nodeInfo": {"kernelVersion": "6.1.0", "swap": {"capacity": 4096}},
+            },
+        }
+    )
+
+    assert found == NodeFacts(
+        name="n", capacity_bytes=16384, hugepage_bytes=2 << 20, swap_bytes=4096, kernel="6.1.0"
+    )
+    assert parse_node({"metadata": {"name": "n"}}) == NodeFacts(name="n")
+
+
+@pytest.mark.parametrize(
+    ("status", "path"),
+    [
+        ({"capacity": {"memory": True}}, "$.status.capacity.memory"),
+        ({"capacity": {"memory": "-1"}}, "$.status.capacity.memory"),
+        ({"capacity": {"hugepages-2Mi": "x"}}, "$.status.capacity['hugepages-2Mi']"),
+        ({"capacity": {"hugepages-2Mi": "-2Mi"}}, "$.status.capacity['hugepages-2Mi']"),
+        ({"nodeInfo": {"swap": {"capacity": "1Gi"}}}, "$.status.nodeInfo.swap.capacity"),
+    ],
+)
+def test_malformed_node(status: Any, path: str) -> None:
+    """A Node's fields are named in errors, too."""
+    with pytest.raises(InputError) as caught:
+        parse_node({"metadata": {"name": "n"}, "status": status})
+
+    assert caught.value.path == path
+
+
+def test_described_nodes() -> None:
+    """What kubectl describe prints says the same as the object."""
+    first, second = parse_manifests(DESCRIBED_NODES.read_text()).nodes
+    assert first == NodeFacts(
+        name="worker-1",
+        capacity_bytes=7910348 * 1024,
+        hugepage_bytes=1 << 30,
+        kernel="5.10.217",
+        kubelet_version="v1.29.3-eks-ae9a62a",
+        runtime="containerd://1.7.11",
+        system="linux",
+    )
+    assert second == NodeFacts(name="worker-2", capacity_bytes=1 << 30)

@@ -1,0 +1,174 @@
+"""The summary of many starts."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from attrs import evolve
+
+from memqos.errors import InputError
+from memqos.memory_manager.fleet.report import DriftReport, report_drift
+from memqos.memory_manager.fleet.results import NodeResult, parse_validation
+from memqos.memory_manager.reasons import Reason, Verdict
+from memqos.memory_manager.result import NodeDrift
+
+
+MIB = 1 << 20
+GRACE = 64 * MIB
+BOUND = 108 * MIB
+
+
+def result(name: str, *drifts: int, **changes: Any) -> NodeResult:
+    """Make a tolerated result whose NUMA nodes 0, 1, … drifted so."""
+    made = NodeResult(
+        name=name,
+        verdict=Verdict.TOLERATED,
+        starts=True,
+        reason=Reason.DRIFT_WITHIN_BOUND,
+        message="",
+        drifts=tuple(NodeDrift(node, drift) for node, drift in enumerate(drifts)),
+        tolerance_bytes=BOUND,
+        auto_bound_bytes=BOUND,
+    )
+    return evolve(made, **changes)
+
+
+def refused(name: str, *drifts: int, **changes: Any) -> NodeResult:
+    """Make a rejected result."""
+    reason = Reason.DRIFT_EXCEEDS_BOUND
+    return result(name, *drifts, verdict=Verdict.REJECTED, starts=False, reason=reason, **changes)
+
+
+def names(summary: DriftReport) -> list[str]:
+    """List the results that a summary names."""
+    return [named.name for named in summary.attention]
+
+
+@pytest.mark.parametrize(
+    ("drift", "bucket"),
+    [
+        (1, 0),
+        (-1, 0),
+        (MIB - 1, 0),
+        (MIB, 1),
+        (-38559744, 36),  # 36.77 MiB
+        (GRACE, 64),
+        (1024 * MIB - 1, 1023),
+        (1024 * MIB, 1024),
+        (-(1 << 40), 1024),
+    ],
+)
+def test_buckets(drift: int, bucket: int) -> None:
+    """A bucket is one MiB, of the absolute drift; from 1 GiB on there is one bucket."""
+    assert report_drift([result("a", drift)], attention=0).histogram == {bucket: 1}
+
+
+@pytest.mark.parametrize(
+    ("drift", "grace_used", "over_bound"),
+    [(-44 * MIB, 0, 0), (44 * MIB + 1, 1, 0), (BOUND, GRACE, 0), (-BOUND - 1, None, 1)],
+)
+def test_limits(drift: int, grace_used: int | None, over_bound: int) -> None:
+    """Beyond the 44 MiB of the image the grace is needed; equality with the bound is inside."""
+    summary = report_drift([result("a", drift)], attention=0)
+
+    assert (summary.grace_used_bytes, summary.over_bound) == (grace_used, over_bound)
+
+
+def test_recorded_reboots_tell_of_the_grace() -> None:
+    """A node that was re-baselined has no drift, and still a record of what it went through."""
+    nodes = [
+        result("a", 0, largest_move_bytes=50 * MIB),
+        result("b", 0, largest_move_bytes=1 << 40),
+    ]
+
+    assert report_drift(nodes, attention=0).grace_used_bytes == 6 * MIB
+
+
+def test_attention() -> None:
+    """Refused comes first, then order-dependent, then nearness to the bound, then the name."""
+    summary = report_drift(
+        [
+            result("near", 54 * MIB),
+            result("nearer", -81 * MIB),
+            result("same-b", 9 * MIB),
+            result("same-a", -9 * MIB),
+            result("wide", 54 * MIB, auto_bound_bytes=540 * MIB),  # a tenth of its bound
+            result("random", 0, order_dependent=True),
+            result("quiet", 0),
+            refused("far", 216 * MIB),
+            refused("hugepages", 0),
+        ],
+        attention=20,
+    )
+
+    assert names(summary) == [
+        "far",
+        "hugepages",
+        "random",
+        "nearer",
+        "near",
+        "wide",
+        "same-a",
+        "same-b",
+    ]
+
+
+def test_attention_without_a_bound() -> None:
+    """Where no bound is known the grace stands in: 48 of 64 MiB is nearer than 75 of 108."""
+    unknown = result("unknown", 48 * MIB, auto_bound_bytes=None)
+
+    assert names(report_drift([result("known", 75 * MIB), unknown], attention=1)) == ["unknown"]
+
+
+# --- from a document -----------------------------------------------------------------------------
+
+
+def document(**changes: Any) -> dict[str, Any]:
+    """Write a CheckpointValidation document, as far as it is read."""
+    return {
+        "apiVersion": "memqos/v1",
+        "kind": "CheckpointValidation",
+        "verdict": "tolerated",
+        "reason": "drift_within_bound",
+        "message": "kubelet starts",
+        "toleranceBytes": 0,
+        "kernelImageBytes": 46137344,
+        "driftPerNode": {"10": 4096, "9": -8192},
+        "orderDependent": False,
+        "assumptions": [],
+    } | changes
+
+
+@pytest.mark.parametrize(
+    ("wrong", "place"),
+    [
+        (None, "$: "),
+        ([], "$: "),
+        ({}, "$: "),
+        (document(kind="DriftTolerance"), "$: "),
+        (document(apiVersion="memqos/v2"), "$: "),
+        (document(verdict="maybe"), "$.verdict"),
+        (document(verdict=None), "$.verdict"),
+        (document(reason="because"), "$.reason"),
+        (document(message=None), "$.message"),
+        (document(name=7), "$.name"),
+        (document(toleranceBytes=-1), "$.toleranceBytes"),
+        (document(toleranceBytes="0"), "$.toleranceBytes"),
+        (document(kernelImageBytes=1.5), "$.kernelImageBytes"),
+        (document(driftPerNode={"0": "1"}), "$.driftPerNode"),
+        (document(driftPerNode={"0": 2**64}), "$.driftPerNode"),
+        (document(driftPerNode={"a": 1}), "$.driftPerNode"),
+        (document(driftPerNode={"\u0663": 1}), "$.driftPerNode"),
+        (document(driftPerNode={"9" * 5000: 1}), "$.driftPerNode"),
+        (document(driftPerNode=[]), "$.driftPerNode"),
+        (document(orderDependent=1), "$.orderDependent"),
+        (document(assumptions="no"), "$.assumptions"),
+    ],
+)
+def test_parse_validation_refuses(wrong: object, place: str) -> None:
+    """What is no result of memqos is refused, with the place."""
+    with pytest.raises(InputError) as caught:
+        parse_validation(wrong, "n")
+
+    assert place in str(caught.value)

@@ -1,0 +1,59 @@
+"""Advice for configurations that nobody thought of."""
+
+from random import Random
+from typing import Any
+
+from attrs import evolve
+
+from memqos.errors import InputError
+from memqos.kubelet.config import parse_kubelet_config
+from memqos.memory_manager import Action, Start, advise, derive_tolerance, validate_start
+from tests.support import vectors as of
+
+
+AMOUNTS = ("1Gi", "0", "-1Mi", "5%", "101%", "x", "", "100Mi", "1e3", "0.5", "993Mi")
+IMAGE = derive_tolerance("1000000-3bfffff : Kernel code")
+
+
+def random_config(chance: Random) -> dict[str, Any]:
+    """Make a KubeletConfiguration with some right and some wrong words."""
+    pick = chance.choice
+    fields = {
+        "memoryManagerPolicy": pick(("Static", "Static", "static", "None", "BestEffort", "x")),
+        "memoryManagerPolicyOptions": {
+            pick(("memory-drift-tolerance", "x")): pick(("auto", "off", "Auto", "128MiB", "0"))
+        },
+        "systemReserved": {pick(("memory", "memroy", "cpu", "gpu")): pick(AMOUNTS)},
+        "kubeReserved": {"memory": pick(AMOUNTS)},
+        "evictionHard": {pick(("memory.available", "nodefs.available")): pick(AMOUNTS)},
+        "featureGates": {pick(("MemoryQOS", "PodLevelResourceManagers", "x")): True},
+        "reservedMemory": [
+            {"numaNode": pick((0, 1, 7)), "limits": {pick(("memory", "cpu")): "1Gi"}}
+        ],
+    }
+    return {name: value for name, value in fields.items() if chance.random() < 0.6}
+
+
+def test_the_advised_configuration_is_taken() -> None:
+    """Kubelet refuses no configuration that has the advised fields, and most get some."""
+    chance = Random(1)
+    advised = 0
+    for _ in range(1000):
+        case, document = chance.choice(of.vectors("validate")), random_config(chance)
+        start = Start(
+            machine=of.machine(case),
+            checkpoint=(of.file_text(case) or "").encode(),
+            kernel_image=IMAGE,
+            config=parse_kubelet_config(document),
+            release=chance.choice((36, 37, 38)),
+        )
+        advice = advise(start, validate_start(start))
+        if advice.action is not Action.CONFIGURE:
+            continue
+        advised += 1
+        fixed = evolve(start, config=parse_kubelet_config({**document, **advice.fields}))
+        try:
+            assert advise(fixed, validate_start(fixed)).action is not Action.CONFIGURE
+        except InputError:
+            continue  # the next thing is an input that is not known
+    assert advised > 300

@@ -1,0 +1,590 @@
+"""Planning: each finding when it should be there, and beside it when it should not."""
+
+from collections.abc import Mapping
+from typing import Any
+
+import pytest
+
+from memqos.errors import InputError
+from memqos.kubelet.config import parse_kubelet_config
+from memqos.manifests import NodeFacts
+from memqos.manifests.pod_spec import parse_pod
+from memqos.memory_qos import (
+    PLAN_CODES,
+    Driver,
+    Finding,
+    Plan,
+    Severity,
+    compare_plans,
+    plan_cgroups,
+)
+
+
+TIERED: dict[str, Any] = {"memoryReservationPolicy": "TieredReservation"}
+FACTOR: dict[str, Any] = {"memoryThrottlingFactor": 0.9}
+ON: dict[str, Any] = {"featureGates": {"MemoryQoS": True}}
+OFF: dict[str, Any] = {"featureGates": {"MemoryQoS": False}}
+SYSTEM: dict[str, Any] = {
+    "enforceNodeAllocatable": ["pods", "system-reserved"],
+    "systemReserved": {"memory": "1Gi"},
+    "systemReservedCgroup": "/system.slice",
+}
+
+
+def planned(settings: Mapping[str, Any], *pods: Any, release: int = 37, **node: Any) -> Plan:
+    """Plan a node of 16Gi."""
+    driver = node.pop("driver", None)
+    facts = NodeFacts(**({"capacity_bytes": 16 << 30} | node))
+    parsed = [parse_pod("Pod", {"name": "p"}, item["spec"], item["status"]) for item in pods]
+    return plan_cgroups(
+        parse_kubelet_config(settings), facts, parsed, release=release, driver=driver
+    )
+
+
+def resources(request: str | None = None, limit: str | None = None) -> dict[str, Any]:
+    """Make resources of a container."""
+    named = {"requests": request, "limits": limit}
+    return {name: {"memory": value} for name, value in named.items() if value is not None}
+
+
+def pod(*containers: Mapping[str, Any], status: Any = None, **spec: Any) -> Any:
+    """Make a pod of containers with these resources."""
+    items = [{"name": f"c{n}", "resources": item} for n, item in enumerate(containers)]
+    return {"spec": {"containers": items, **spec}, "status": status}
+
+
+GUARANTEED = {
+    "requests": {"cpu": "1", "memory": "1Gi"},
+    "limits": {"cpu": "1", "memory": "1Gi"},
+}
+
+
+def findings(settings: Mapping[str, Any], *pods: Any, **node: Any) -> dict[str, Finding]:
+    """Return code to finding."""
+    return {item.code: item for item in planned(settings, *pods, **node).findings}
+
+
+SMALL = pod(resources("64Mi", "256Mi"))
+SLICE = {"cgroupRoot": "/edge.slice"}
+V1 = {"failCgroupV1": False}
+PLAIN = pod({})
+
+
+def with_init(request: str, init: str, **more: Any) -> dict[str, Any]:
+    """Make a pod with an init container."""
+    containers = [{"name": "i", "resources": resources(init), **more}]
+    return {"pods": [pod(resources(request), initContainers=containers)]}
+
+
+# code, severity, arguments with which it is found, and some each with which it is not
+CASES: list[Any] = [
+    (
+        "cgroup-v1",
+        "warning",
+        (V1, {"cgroup_version": 1}),
+        (V1, {}),
+        (V1 | OFF, {"cgroup_version": 1}),
+    ),
+    ("cgroup-v1-refused", "error", ({}, {"cgroup_version": 1}), (V1, {"cgroup_version": 1})),
+    (
+        "cgroup-v1-refused",
+        "error",
+        ({}, {"cgroup_version": 1, "release": 35}),
+        ({}, {"cgroup_version": 1, "release": 34}),
+    ),
+    (
+        "swap-refused",
+        "warning",
+        ({}, {"swap_bytes": 1}),
+        ({"failSwapOn": False}, {"swap_bytes": 1}),
+        ({}, {"swap_bytes": 0}),
+    ),
+    # no finite memory.high: only kubelet's own warning
+    ("kernel-livelock", "info", ({}, {"kernel": "5.8.18"}), ({}, {"kernel": "5.9.0"})),
+    (
+        "kernel-livelock",
+        "warning",
+        (FACTOR, {"kernel": "4.18.0-553.el8", "pods": [SMALL]}),
+        (OFF, {"kernel": "4.18.0"}),
+    ),
+    ("capacity-unknown", "warning", ({}, {"capacity_bytes": None}), ({}, {})),
+    (
+        "reservation-exceeds-capacity",
+        "error",
+        # 1Gi and the default threshold of 100Mi
+        ({"kubeReserved": {"memory": "1Gi"}}, {"capacity_bytes": 1 << 30}),
+        ({"kubeReserved": {"memory": "1Gi"}}, {"capacity_bytes": (1 << 30) + (100 << 20)}),
+    ),
+    ("gate-not-planned", "info", ({"featureGates": {"QOSReserved": True}}, {}), ({}, {})),
+    ("setting-ignored", "info", (FACTOR, {"release": 36}), (FACTOR | ON, {"release": 36})),
+    ("setting-ignored", "info", (TIERED, {"release": 35}), (TIERED | ON, {"release": 36})),
+    ("factor-one", "info", ({"memoryThrottlingFactor": 1.0}, {}), (FACTOR, {})),
+    (
+        "factor-one",
+        "info",
+        ({"memoryThrottlingFactor": 1}, {}),
+        ({"memoryThrottlingFactor": 1} | V1, {"cgroup_version": 1}),
+    ),
+    (
+        "throttled-without-swap",
+        "warning",
+        (FACTOR, {"pods": [SMALL], "swap_bytes": 0}),
+        (FACTOR, {"pods": [SMALL], "swap_bytes": 1}),
+        (FACTOR, {"pods": [SMALL]}),  # nothing is known of swap
+        ({}, {"pods": [SMALL], "swap_bytes": 0}),
+    ),
+    (
+        "cgroup-root-slice",
+        "warning",
+        (SLICE, {}),
+        (SLICE, {"driver": Driver.CGROUPFS}),
+        ({"cgroupRoot": "/edge"}, {}),
+    ),
+    (
+        "cgroup-root-unprotected",
+        "warning",
+        (TIERED | {"cgroupRoot": "/kubelet"}, {}),
+        ({"cgroupRoot": "/kubelet"}, {}),
+        (TIERED, {}),
+    ),
+    (
+        "cgroup-root-underscore",
+        "error",
+        ({"cgroupRoot": "/my_root"}, {}),
+        ({"cgroupRoot": "/my_root"}, {"driver": Driver.CGROUPFS}),
+    ),
+    (
+        "pods-not-enforced",
+        "info",
+        ({"enforceNodeAllocatable": [], "kubeReserved": {"memory": "1Gi"}}, {}),
+        ({"kubeReserved": {"memory": "1Gi"}}, {}),
+        ({"enforceNodeAllocatable": []}, {}),
+    ),
+    ("reserved-limited", "info", (SYSTEM | OFF, {}), (SYSTEM, {})),
+    (
+        "reserved-protected",
+        "warning",
+        (SYSTEM, {}),
+        (SYSTEM | OFF, {}),
+        (SYSTEM, {"release": 36}),
+    ),
+    ("reserved-protected", "warning", (SYSTEM | ON, {"release": 36}), ({}, {})),
+    (
+        "reserved-nested",
+        "warning",
+        (SYSTEM | {"systemReservedCgroup": "/kube-reserved.slice"}, {}),
+        (SYSTEM, {}),
+    ),
+    (
+        "reserved-service",
+        "error",
+        (SYSTEM | {"systemReservedCgroup": "/system.slice/kubelet.service"}, {}),
+        (
+            SYSTEM | {"systemReservedCgroup": "/system.slice/kubelet.service"},
+            {"driver": Driver.CGROUPFS},
+        ),
+    ),
+    (
+        "protection-exceeds-allocatable",
+        "error",
+        (TIERED, {"pods": [pod(resources("17Gi"))]}),
+        ({}, {"pods": [pod(resources("17Gi"))]}),
+    ),
+    (
+        "protection-exceeds-allocatable",
+        "warning",
+        # between what kubectl shows, 100Mi less, and the absolute allocatable
+        (TIERED, {"pods": [pod(resources("16Gi"))]}),
+        (TIERED, {"pods": [pod(resources("16284Mi"))]}),
+    ),
+    (
+        "protection-node-wide",
+        "info",
+        (TIERED, {"pods": [SMALL]}),
+        ({}, {"pods": [SMALL]}),
+        (TIERED, {"pods": [PLAIN]}),
+    ),
+    (
+        "burstable-protection-void",
+        "error",
+        (TIERED | ON, {"pods": [SMALL], "release": 36}),
+        (TIERED | ON, {"pods": [SMALL], "release": 37}),
+        (TIERED | ON, {"pods": [pod(GUARANTEED)], "release": 36}),
+    ),
+    (
+        "min-equals-max",
+        "warning",
+        (TIERED, {"pods": [pod(GUARANTEED)]}),
+        (TIERED, {"pods": [SMALL]}),
+        (TIERED, {"pods": [pod(GUARANTEED, overhead={"memory": "1Mi"})]}),  # room in the pod
+        ({}, {"pods": [pod(GUARANTEED)]}),
+    ),
+    (
+        "min-equals-max",
+        "warning",
+        # an init container as large: each phase reaches the pod's limit
+        (
+            TIERED,
+            {"pods": [pod(GUARANTEED, initContainers=[{"name": "i", "resources": GUARANTEED}])]},
+        ),
+        # together they would, but they never run together
+        (
+            TIERED,
+            {
+                "pods": [
+                    pod(
+                        GUARANTEED,
+                        initContainers=[{"name": "i", "resources": GUARANTEED}],
+                        overhead={"memory": "64Mi"},
+                    )
+                ]
+            },
+        ),
+    ),
+    (
+        "request-above-allocatable",
+        "warning",
+        ({}, {"pods": [pod(resources("17Gi"))]}),
+        ({}, {"pods": [pod(resources("16Gi"))]}),
+    ),
+    (
+        "request-below-page",
+        "warning",
+        (TIERED, {"pods": [pod(resources("4095"))]}),
+        (TIERED, {"pods": [pod(resources("4096"))]}),
+    ),
+    (
+        "request-below-page",
+        "warning",
+        (TIERED, {"pods": [pod(resources("4096"))], "page_size": 65536}),
+        ({}, {"pods": [pod(resources("4095"))]}),
+    ),
+    # 512m are one byte: no container starts, whatever Memory QoS is
+    (
+        "limit-below-page",
+        "error",
+        (OFF, {"pods": [pod(resources("512m", "512m"))]}),
+        (OFF, {"pods": [pod(resources("512m", "4096"))]}),
+    ),
+    (
+        "request-near-limit",
+        "info",
+        (FACTOR, {"pods": [pod(resources("95Mi", "100Mi"))]}),
+        (FACTOR, {"pods": [pod(resources("94Mi", "100Mi"))]}),
+        (FACTOR, {"pods": [pod(resources("100Mi", "100Mi"))]}),
+        ({}, {"pods": [pod(resources("95Mi", "100Mi"))]}),
+    ),
+    (
+        "init-peak",
+        "info",
+        (TIERED, with_init("1Mi", "2Mi")),
+        (TIERED, with_init("2Mi", "2Mi")),
+        (TIERED, with_init("1Mi", "2Mi", restartPolicy="Always")),
+    ),
+    (
+        "pod-level-high",
+        "info",
+        (FACTOR, {"pods": [pod({}, resources=resources("1Gi", "2Gi"))]}),
+        ({}, {"pods": [pod({}, resources=resources("1Gi", "2Gi"))]}),
+    ),
+    (
+        "resize-pending",
+        "info",
+        (
+            {},
+            {
+                "pods": [
+                    pod(
+                        {}, status={"conditions": [{"type": "PodResizePending", "status": "True"}]}
+                    )
+                ]
+            },
+        ),
+        ({}, {"pods": [PLAIN]}),
+    ),
+    (
+        "besteffort-throttled",
+        "info",
+        (FACTOR, {"pods": [PLAIN]}),
+        ({}, {"pods": [PLAIN]}),
+        (FACTOR | ON, {"pods": [PLAIN], "release": 36}),  # fixed since, see 138139
+        (FACTOR, {"pods": [SMALL]}),
+    ),
+    (
+        "besteffort-overhead",
+        "info",
+        (TIERED, {"pods": [pod({}, overhead={"memory": "1Mi"})]}),
+        (TIERED, {"pods": [PLAIN]}),
+    ),
+    (
+        "ephemeral-throttled",
+        "info",
+        (FACTOR, {"pods": [pod(GUARANTEED, ephemeralContainers=[{"name": "e"}])]}),
+        ({}, {"pods": [pod(GUARANTEED, ephemeralContainers=[{"name": "e"}])]}),
+    ),
+]
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_finding(case: Any) -> None:
+    """Each is found where it is, with its severity, and not in the cases next to it."""
+    code, severity, (settings, options), *silent = case
+    found = findings(settings, *options.get("pods", ()), **_without_pods(options))
+    assert found[code].severity is Severity(severity)
+    for settings, options in silent:
+        assert code not in findings(settings, *options.get("pods", ()), **_without_pods(options))
+
+
+def _without_pods(options: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in options.items() if name != "pods"}
+
+
+SWAP: dict[str, Any] = {"memorySwap": {"swapBehavior": "LimitedSwap"}, "failSwapOn": False}
+POD_LEVEL_OFF: dict[str, Any] = {
+    "featureGates": {
+        "PodLevelResources": False,
+        "InPlacePodLevelResourcesVerticalScaling": False,
+        "PodLevelResourcesFixDefaulting": False,
+        "PodLevelResourcesFixKubeletQOSClass": False,
+    }
+}
+SIDECAR = {"restartPolicy": "Always"}
+LATER_LIMITS = pod(
+    resources("1Gi", "1Gi"),
+    initContainers=[
+        {"name": "a", "resources": resources("1Gi", "1Gi"), **SIDECAR},
+        {"name": "b", **SIDECAR},
+        {"name": "c", "resources": resources("1Gi", "1Gi")},
+    ],
+)
+
+# What neither the vectors nor the records of judge/ have; worked out from kubelet's source. Each
+# has the settings, a pod, the node, and what is written where.
+FILES: list[Any] = [
+    # pod-level CPU is enough for a memory.high of the pod: 64Mi + 0.9 * 192Mi, down to a page
+    (
+        FACTOR,
+        pod(resources("64Mi", "256Mi"), resources={"limits": {"cpu": "1"}}),
+        {},
+        ("pod", "memory.high", "248299520"),
+    ),
+    # until 1.36 a sidecar without a limit hid behind one that has one
+    (ON, LATER_LIMITS, {"release": 36}, ("pod", "memory.max", str(2 << 30))),
+    (ON, LATER_LIMITS, {"release": 37}, ("pod", "memory.max", None)),
+    # without the gate, pod-level amounts count neither as a limit nor for the class
+    (
+        POD_LEVEL_OFF,
+        pod(resources("1Gi", "1Gi"), resources("1Gi"), resources=resources("2Gi", "2Gi")),
+        {},
+        ("pod", "memory.max", None),
+    ),
+    (
+        POD_LEVEL_OFF | TIERED,
+        pod(resources("1Gi"), resources=GUARANTEED),
+        {},
+        ("pod", "memory.low", str(1 << 30)),
+    ),
+    # no pod has a cgroup of its own
+    (
+        {"cgroupsPerQOS": False, "enforceNodeAllocatable": []},
+        SMALL,
+        {},
+        ("pod", "memory.max", None),
+    ),
+    # a share of swap, all of it, and none for a request that no node of this size can have
+    (SWAP, pod(resources("4Gi")), {"swap_bytes": 4096}, ("container", "memory.swap.max", "1024")),
+    (SWAP, pod(resources("16Gi")), {"swap_bytes": 4096}, ("container", "memory.swap.max", "4096")),
+    (SWAP, pod(resources("17Gi")), {"swap_bytes": 4096}, ("container", "memory.swap.max", "0")),
+    (
+        SWAP,
+        pod(resources("4Gi"), resources=GUARANTEED),
+        {"swap_bytes": 4096},
+        ("container", "memory.swap.max", "0"),
+    ),
+    (
+        SWAP,
+        pod(resources("4Gi")),
+        {"swap_bytes": 4096, "capacity_bytes": None},
+        ("container", "memory.swap.max", None),
+    ),
+]
+
+
+@pytest.mark.parametrize(("settings", "given", "node", "expected"), FILES)
+def test_file(settings: Any, given: Any, node: Any, expected: tuple[str, str, str | None]) -> None:
+    """The pod's or its container's cgroup gets this value; None: nobody writes the file."""
+    role, name, value = expected
+    (cgroup,) = [
+        item for item in planned(settings, given, **node).cgroups if item.role.startswith(role)
+    ]
+
+    assert cgroup.files.get(name) == value
+
+
+def test_a_node_without_memory() -> None:
+    """It has no shares of swap, and is refused like any that is too small."""
+    found = planned(SWAP, pod(resources("0", "1Gi")), swap_bytes=4096, capacity_bytes=0)
+
+    assert [item.code for item in found.findings] == ["reservation-exceeds-capacity"]
+
+
+def test_hugepages_are_not_allocatable() -> None:
+    """`kubectl get node` shows 16Gi less 1Gi of them and the default threshold of 100Mi."""
+    allocatable = planned({}, hugepage_bytes=1 << 30).allocatable
+
+    assert allocatable.status == (15 << 30) - (100 << 20)
+    assert allocatable.absolute == 16 << 30
+
+
+def test_a_pod_that_has_ended() -> None:
+    """It has no cgroup; those after it have theirs."""
+    found = planned({}, pod(GUARANTEED, status={"phase": "Succeeded"}), SMALL)
+
+    assert [cgroup.role for cgroup in found.cgroups[3:]] == [
+        "pod:Pod/default/p",
+        "container:Pod/default/p/c0",
+    ]
+    assert (found.guaranteed_bytes, found.burstable_bytes) == (0, 64 << 20)
+
+
+def test_cgroup_root() -> None:
+    """All pods lie below it."""
+    found = planned({"cgroupRoot": "/edge"}, SMALL, driver=Driver.CGROUPFS)
+
+    assert [cgroup.path for cgroup in found.cgroups] == [
+        "edge/kubepods",
+        "edge/kubepods/burstable",
+        "edge/kubepods/besteffort",
+        "edge/kubepods/burstable/pod?",
+        "edge/kubepods/burstable/pod?/?",
+    ]
+
+
+CHANGES: list[Any] = [
+    ("throttling-dropped", (36, ON), (37, ON), True),
+    ("throttling-dropped", (36, ON | FACTOR), (37, ON | FACTOR), False),
+    ("throttling-dropped", (36, {}), (37, {}), False),
+    ("throttling-dropped", (37, FACTOR), (37, {}), False),  # somebody took it out
+    ("stale-throttling", (37, FACTOR), (37, {}), True),
+    ("stale-throttling", (37, FACTOR), (37, OFF), True),
+    ("stale-throttling", (37, FACTOR), (37, FACTOR | TIERED), False),
+    ("stale-throttling", (37, {}), (37, FACTOR), False),
+    ("stale-protection", (36, ON | TIERED), (36, {}), True),
+    ("stale-protection", (37, TIERED), (37, OFF), False),
+    ("stale-protection", (37, SYSTEM), (37, SYSTEM | OFF), True),
+    ("stale-protection", (37, SYSTEM), (37, {}), True),
+    ("protection-delayed", (37, {}), (37, TIERED), True),
+    ("protection-delayed", (37, TIERED), (37, {}), False),
+]
+
+
+@pytest.mark.parametrize(("code", "before", "after", "fires"), CHANGES)
+def test_change(code: str, before: Any, after: Any, *, fires: bool) -> None:
+    """What a change of configuration or release leaves behind is reported, and nothing else."""
+    now, then = (
+        planned(settings, SMALL, release=release) for release, settings in (before, after)
+    )
+
+    assert (code in {item.code for item in compare_plans(now, then).findings}) is fires
+
+
+REFUSED: list[Any] = [
+    ({"enforceNodeAllocatable": ["pod"]}, ["enforce-unknown"]),
+    ({"enforceNodeAllocatable": ["pods", "pods"]}, ["enforce-duplicate"]),
+    ({"enforceNodeAllocatable": ["none", "pods"]}, ["enforce-none-exclusive"]),
+    ({"enforceNodeAllocatable": ["none"]}, []),
+    (
+        {
+            "enforceNodeAllocatable": ["kube-reserved", "kube-reserved-compressible"],
+            "kubeReservedCgroup": "/kube.slice",
+        },
+        ["enforce-compressible-conflict"],
+    ),
+    ({"enforceNodeAllocatable": ["kube-reserved"]}, ["kube-reserved-cgroup-missing"]),
+    (
+        {"enforceNodeAllocatable": ["system-reserved-compressible"]},
+        ["system-reserved-cgroup-missing"],
+    ),
+    (
+        {"enforceNodeAllocatable": ["system-reserved"], "systemReservedCgroup": "/system.slice"},
+        ["enforce-nothing-reserved"],
+    ),
+    ({"cgroupsPerQOS": False}, ["enforce-needs-cgroups-per-qos"]),
+    ({"cgroupsPerQOS": False, "enforceNodeAllocatable": []}, []),
+    ({"kubeReserved": {"memory": "-1Gi"}}, ["reservation-invalid"]),
+    ({"systemReserved": {"memory": "1GB"}}, ["reservation-invalid"]),
+    ({"evictionHard": {"memory.available": "101%"}}, ["eviction-invalid"]),
+    ({"evictionHard": {"memory.available": "5%"}}, []),
+    ({"evictionHard": {"memory.avaliable": "100Mi"}}, ["eviction-invalid"]),
+    ({"evictionHard": {"memory.available": "0"}}, ["eviction-invalid"]),
+    ({"evictionHard": {"memory.available": "0%", "nodefs.available": "10%"}}, []),
+    ({"evictionHard": {"nodefs.available": "10GB"}}, ["eviction-invalid"]),
+    ({"systemReserved": {"memroy": "1Gi"}}, ["reservation-invalid"]),
+    ({"kubeReserved": {"hugepages-2Mi": "1Gi", "cpu": "-1"}}, ["reservation-invalid"]),
+    ({"kubeReserved": {"cpu": "100m", "pid": "1000", "ephemeral-storage": "1Gi"}}, []),
+    ({"memorySwap": {"swapBehavior": "UnlimitedSwap"}}, ["swap-behavior-unknown"]),
+    ({"memorySwap": {"swapBehavior": "LimitedSwap"}}, []),
+    # each is reported, not only the first
+    (
+        {"memoryThrottlingFactor": 0, "memoryReservationPolicy": "tiered"},
+        ["factor-range", "policy-unknown"],
+    ),
+    (OFF | {"memoryThrottlingFactor": 0.8}, ["factor-gate-off"]),
+    (OFF | TIERED, ["policy-gate-off"]),
+    # kubelet stops at the gate: nobody can tell which others would be on
+    ({"featureGates": {"MemoryQOS": True}} | TIERED, ["gate-invalid"]),
+    ({"kubeReserved": {"memory": "16Gi"}}, ["reservation-exceeds-capacity"]),
+]
+
+
+@pytest.mark.parametrize(("settings", "codes"), REFUSED)
+def test_what_kubelet_refuses_is_not_planned_on(settings: Any, codes: list[str]) -> None:
+    """Kubelet does not start with these: the reasons are all there is."""
+    found = planned(settings, SMALL)
+
+    if codes:
+        assert [item.code for item in found.findings] == codes
+    assert found.kubelet_starts is not bool(codes)
+    assert bool(found.cgroups) is not bool(codes)
+
+
+def test_every_code_is_tested() -> None:
+    """No finding of a plan is without its test."""
+    refused = {code for _, codes in REFUSED for code in codes}
+    assert {case[0] for case in (*CASES, *CHANGES)} | refused == set(PLAN_CODES)
+
+
+@pytest.mark.parametrize(
+    ("version", "release"), [("v1.36.2", 36), ("v1.35.0-eks-1", 35), (None, 37), ("weird", 37)]
+)
+def test_the_release_is_the_nodes_own(version: str | None, release: int) -> None:
+    """Unless another is asked for; the newest that is released where the node does not say."""
+    node = NodeFacts(kubelet_version=version)
+
+    assert plan_cgroups(parse_kubelet_config({}), node).config.release == release
+    assert plan_cgroups(parse_kubelet_config({}), node, release=34).config.release == 34
+
+
+@pytest.mark.parametrize(("settings", "release"), [(ON, 33), ({}, 39), (OFF, 99)])
+def test_unknown_releases(settings: Any, release: int) -> None:
+    """Rules that memqos does not know are not guessed."""
+    with pytest.raises(InputError, match=rf"kubelet (1\.{release}|up to 1\.38)"):
+        planned(settings, release=release)
+
+
+def test_places_and_figures() -> None:
+    """A finding names its pod and container, and its sentence has the figures."""
+    found = findings(FACTOR, pod(resources("95Mi", "100Mi")))["request-near-limit"]
+
+    assert found.subject == "Pod/default/p/c0"
+    # 100Mi less (95Mi + 0.9 * 5Mi), and down to a page
+    assert "the request is 95% of the limit" in found.message
+    assert "throttling starts 524288 bytes below it" in found.message
+    # a gap of less than a page has no memory.high at all
+    near = findings(FACTOR, pod(resources("1048570", "1Mi")))["request-near-limit"]
+    assert "too near for a memory.high" in near.message
+
+
+def test_pods_of_the_same_name() -> None:
+    """Pods that cannot be told apart are no reason to fail."""
+    assert "besteffort-throttled" in findings(FACTOR, PLAIN, PLAIN, PLAIN)
