@@ -172,7 +172,10 @@ def test_importing_the_library_is_light() -> None:
     [
         (["report-drift", NODE], {"multiprocessing", "ssl", "tarfile"}),
         (["forecast-reboot", "--root", NODE], {"multiprocessing", "tarfile"}),
-        (["validate-checkpoint", "--root", NODE], {"difflib", "tarfile"}),
+        (
+            ["validate-checkpoint", "--root", NODE],
+            {"celpy", "difflib", "prometheus_client", "tarfile"},
+        ),
         (["audit-cgroups", "--cgroup-root", CGROUPS], {"tarfile", "yaml"}),
     ],
 )

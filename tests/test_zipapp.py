@@ -41,7 +41,7 @@ ANSWERED = (
 def build_here(folder: Path) -> Path:
     """Build it of the packages at hand, so without a network."""
     site = folder / "site"
-    for name in ("attr", "attrs", "click", "yaml"):
+    for name in ("attr", "attrs", "click", "prometheus_client", "yaml"):
         spec = find_spec(name)
         assert spec is not None
         assert spec.origin is not None
@@ -100,6 +100,12 @@ def test_every_command_is_in_it(archive: Path) -> None:
     """Each loads, with all that it imports."""
     done = python("-c", ALL_COMMANDS, archive, *cli.list_commands(None))  # type: ignore[arg-type]  # it needs no context
     assert (done.returncode, done.stderr) == (0, "[]\n")
+
+
+def test_zipapp_renders_metrics(archive: Path) -> None:
+    """prometheus-client is bundled."""
+    done = python(archive, "validate-checkpoint", "--root", NODE, "-o", "prometheus")
+    assert "# TYPE memqos_kubelet_starts gauge\n" in done.stdout
 
 
 def test_schemas_are_in_it(archive: Path) -> None:

@@ -125,7 +125,7 @@ def test_no_second_kill(answer: dict[str, Any], layout: str) -> None:
     """Beyond the default trigger's cool-down, too; SIGTERM ends it."""
     found = answer[layout]["kill"]
     assert len(found["actions"]) == 1
-    assert 'memqos_oom_actions_total{outcome="killed"} 1\n' in found["metrics"]
+    assert 'memqos_oom_actions_total{outcome="killed"} 1.0\n' in found["metrics"]
     assert found["code"] == 0
 
 

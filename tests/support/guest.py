@@ -35,7 +35,16 @@ _BOOTS = 3
 NS_PER_INSTRUCTION = 2
 
 #: What an installed memqos consists of.
-_PACKAGES = ("memqos", "memqos_cli", "click", "attr", "attrs", "yaml", "_yaml")
+_PACKAGES = (
+    "memqos",
+    "memqos_cli",
+    "click",
+    "attr",
+    "attrs",
+    "yaml",
+    "_yaml",
+    "prometheus_client",
+)
 
 
 class GuestError(Exception):

@@ -212,9 +212,10 @@ def command(
     require_cgroups(read_tree(host, OOM_FILES, root=mount, unreadable=lambda *_: None), mount)
     for text in watcher.notes():
         note(text)
+    outputs = destinations.open(context, clock.now_ns(), kill=kill)
     if (kill if protect_self is None else protect_self) and (problem := lock_memory()):
         note(f"cannot protect itself: {problem}")
-    outputs = destinations.open(context, clock.now_ns(), kill=kill)
+    outputs.start_ns = clock.now_ns()  # startup time is not a missed tick
     context.call_on_close(partial(notify, "STOPPING=1"))
     reloads = [partial(reload_config, watcher, policy)]
     if guarding.preferences is not None:

@@ -53,12 +53,14 @@ class Destinations:
             actions=None if self.actions is None else ActionLog(self.actions),
             textfile=self.textfile,
         )
+        if self.textfile or self.listen:
+            outputs.counters.render()  # imports prometheus-client before memory is locked
         context.call_on_close(outputs.write_textfile)
         if self.record is not None:
             outputs.recorder = Recorder(self.record, limit=self.record_size)
             context.call_on_close(outputs.recorder.close)
         if self.listen is not None:
-            from memqos.adapters.oom.metrics_server import MetricsServer  # 3 MiB that few need
+            from memqos.adapters.metrics_server import MetricsServer  # 3 MiB that few need
 
             server = MetricsServer(*self.listen, outputs.counters.render)
             context.call_on_close(server.close)

@@ -1,38 +1,57 @@
-"""Prometheus text exposition 0.0.4, as node_exporter's textfile collector takes it."""
+"""Build Prometheus metrics and render them in the text exposition format.
+
+Importing prometheus-client is slow, so it happens on first use.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING
 
 from attrs import frozen
 
 from memqos_cli.output.terminal import escape
 
 
-@frozen
-class Metric:
-    """One metric: name, help text, and (labels, value) samples."""
+if TYPE_CHECKING:
+    from prometheus_client import Metric
 
-    name: str
-    help: str
-    samples: tuple[tuple[Mapping[str, str], int | float], ...]
-    type: str = "gauge"
+#: Pairs of labels and a value.
+Samples = Iterable[tuple[Mapping[str, str], float]]
+
+
+def gauge(name: str, documentation: str, samples: Samples) -> Metric:
+    """Return a gauge with the given samples."""
+    from prometheus_client.core import GaugeMetricFamily
+
+    return _add_samples(GaugeMetricFamily(name, documentation), name, samples)
+
+
+def counter(name: str, documentation: str, samples: Samples) -> Metric:
+    """Return a counter with the given samples. The name must end in ``_total``."""
+    from prometheus_client.core import CounterMetricFamily
+
+    return _add_samples(CounterMetricFamily(name, documentation), name, samples)
 
 
 def render(metrics: Iterable[Metric]) -> str:
-    """Render metrics; integers stay exact, and no time stamps (the collector refuses them)."""
-    lines = []
-    for metric in metrics:
-        if not metric.samples:
-            continue
-        lines.append(f"# HELP {metric.name} {metric.help}\n# TYPE {metric.name} {metric.type}\n")
-        for labels, value in metric.samples:
-            text = ",".join(f'{name}="{_escape(item)}"' for name, item in labels.items())
-            lines.append(
-                f"{metric.name}{{{text}}} {value}\n" if text else f"{metric.name} {value}\n"
-            )
-    return "".join(lines)
+    """Return the text exposition of the metrics that have samples."""
+    from prometheus_client import generate_latest
+
+    collector = _StaticCollector([metric for metric in metrics if metric.samples])
+    return generate_latest(collector).decode()
 
 
-def _escape(value: str) -> str:
-    return escape(value).replace("\\", "\\\\").replace('"', '\\"')
+def _add_samples(metric: Metric, name: str, samples: Samples) -> Metric:
+    for labels, value in samples:
+        # A cgroup name can contain control characters and invalid UTF-8.
+        metric.add_sample(name, {label: escape(text) for label, text in labels.items()}, value)
+    return metric
+
+
+@frozen
+class _StaticCollector:
+    metrics: list[Metric]
+
+    def collect(self) -> list[Metric]:
+        return self.metrics

@@ -16,7 +16,6 @@ import click
 
 #: Where the context of a command keeps whether --quiet was given.
 QUIET = "memqos.quiet"
-_COLOURS = {"green": "32", "yellow": "33", "red": "31"}
 
 
 _LONGEST = 2000
@@ -95,7 +94,7 @@ def colour(text: str, name: str) -> str:
     wanted = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
     if not wanted or os.environ.get("TERM") == "dumb":
         return text
-    return f"\x1b[{_COLOURS[name]}m{text}\x1b[0m"
+    return click.style(text, fg=name)
 
 
 def _columns() -> int:

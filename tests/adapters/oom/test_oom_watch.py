@@ -21,10 +21,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from memqos.adapters import metrics_server
 from memqos.adapters import process as self_protection
-from memqos.adapters.oom import hooks, metrics_server
+from memqos.adapters.metrics_server import MetricsServer
+from memqos.adapters.oom import hooks
 from memqos.adapters.oom import reader as oom_files
-from memqos.adapters.oom.metrics_server import MetricsServer
 from memqos.adapters.oom.reader import (
     list_groups,
     read_attributes,

@@ -737,8 +737,8 @@ def test_prometheus(tmp_path: Path) -> None:
         damaged(tmp_path), "-o", "prometheus", pods=pods_of("idle-systemd"), config=TIERED
     )
 
-    assert 'memqos_cgroup_findings{code="value-differs",severity="error"} 2\n' in answer.out
-    assert "memqos_audited_cgroups 25\n" in answer.out
+    assert 'memqos_cgroup_findings{code="value-differs",severity="error"} 2.0\n' in answer.out
+    assert "memqos_audited_cgroups 25.0\n" in answer.out
     done = run_tool("promtool", "check", "metrics", input=answer.out)
     assert (done.returncode, done.stderr) == (0, "")
 
@@ -752,7 +752,7 @@ def test_prometheus_counts_what_happened_to_pods(tmp_path: Path) -> None:
     answer = audit(now, "-o", "prometheus")
 
     assert int(high) > 0
-    assert f'memqos_pod_memory_events_total{{event="high"}} {high}\n' in answer.out
+    assert f'memqos_pod_memory_events_total{{event="high"}} {high}.0\n' in answer.out
 
 
 @pytest.mark.parametrize(

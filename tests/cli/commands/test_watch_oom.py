@@ -110,7 +110,7 @@ def test_dry_run(mount: Path, tmp_path: Path) -> None:
         ("1", "dry-run", "Besteffort"),
     ]
     assert actions.stat().st_mode & 0o777 == 0o600
-    assert 'memqos_oom_actions_total{outcome="dry-run"} 2\n' in metrics.read_text()
+    assert 'memqos_oom_actions_total{outcome="dry-run"} 2.0\n' in metrics.read_text()
     replayed = memqos("replay-oom", recording, "--trigger", "true", "-o", "json")
     assert replayed.json["summary"]["outcomes"] == {"fire": 2}
 
@@ -712,7 +712,7 @@ def test_a_cycle_each_interval() -> None:
     loop.cycle = {1: lambda: loop.take(400), 2: lambda: loop.take(1700), 3: lambda: loop.take(500)}
     loop.run(6)
     assert loop.cycles == [0, 500, 1000, 2700, 3200, 3500]
-    assert "memqos_oom_missed_ticks_total 2\n" in loop.outputs.counters.render()
+    assert "memqos_oom_missed_ticks_total 2.0\n" in loop.outputs.counters.render()
 
 
 def test_sighup_is_not_a_cycle() -> None:
@@ -874,4 +874,4 @@ def test_a_signal_during_a_kill_leaves_it_in_the_metrics(mount: Path, tmp_path: 
     )
     assert done.returncode == 0
     (line,) = actions.read_text().splitlines()
-    assert f'outcome="{json.loads(line)["outcome"]}"}} 1\n' in metrics.read_text()
+    assert f'outcome="{json.loads(line)["outcome"]}"}} 1.0\n' in metrics.read_text()

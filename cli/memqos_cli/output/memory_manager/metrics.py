@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
 from memqos.adapters.node.checkpoint_reader import StartInputs
 from memqos.memory_manager import NodeResult, StartDecision, Verdict
-from memqos_cli.output.prometheus import Metric, render
+from memqos_cli.output.prometheus import gauge, render
+
+
+if TYPE_CHECKING:
+    from prometheus_client import Metric
 
 
 def validation_metrics(
@@ -25,32 +30,32 @@ def validation_metrics(
     node = results.get("configured")
     move = node.largest_move_bytes if node else None
     gauges += [
-        Metric(
+        gauge(
             "memqos_numa_node_memory_drift_bytes",
             "Current minus recorded memory of a NUMA node, whatever the verdict.",
             tuple(({"numa_node": str(drift.numa_node)}, drift.drift_bytes) for drift in drifts),
         ),
-        Metric(
+        gauge(
             "memqos_kernel_image_bytes",
             "Span of the running kernel's image.",
             () if size is None else (({}, size),),
         ),
-        Metric(
+        gauge(
             "memqos_checkpoint_decision",
             "What kubelet decides and why, as it is configured and with other drift tolerances.",
             tuple((_decision(option, result), 1) for option, result in results.items()),
         ),
-        Metric(
+        gauge(
             "memqos_node_info",
             "The node's kubelet and kernel, and whether a kubelet configuration was found.",
             ((_info(node), 1),) if node else (),
         ),
-        Metric(
+        gauge(
             "memqos_recorded_reboots",
             "Reboots in the record that memqos record-boot keeps.",
             (({}, node.reboots),) if node and node.reboots else (),
         ),
-        Metric(
+        gauge(
             "memqos_largest_reboot_move_bytes",
             "By how much one of them changed the memory of a NUMA node at most.",
             () if move is None else (({}, move),),
@@ -62,24 +67,24 @@ def validation_metrics(
 def _decided(decision: StartDecision) -> list[Metric]:
     tolerance = decision.tolerance
     return [
-        Metric(
+        gauge(
             "kubelet_memory_manager_drift_tolerance_bytes",
             "Tolerated drift of a NUMA node's memory; 0 is exact comparison.",
             () if tolerance is None else (({}, tolerance.bytes),),
         ),
-        Metric(
+        gauge(
             "kubelet_memory_manager_drift_bytes",
             "Absolute drift of a NUMA node's memory at the last start that succeeds.",
             tuple(
                 ({"numa_node": str(node)}, size) for node, size in decision.drift_metric.items()
             ),
         ),
-        Metric(
+        gauge(
             "memqos_checkpoint_verdict",
             "What kubelet decides about its Memory Manager checkpoint: 1 for the verdict.",
             tuple(({"verdict": verdict}, int(verdict is decision.verdict)) for verdict in Verdict),
         ),
-        Metric(
+        gauge(
             "memqos_kubelet_starts",
             "Whether kubelet starts the next time, as far as memory decides it.",
             (({}, int(decision.starts)),),

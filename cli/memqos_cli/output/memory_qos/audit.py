@@ -13,7 +13,7 @@ from memqos_cli.output import document
 from memqos_cli.output.memory_qos.findings import grouped, severity_counts, step_fields, step_text
 from memqos_cli.output.memory_qos.labels import short_name, short_size
 from memqos_cli.output.memory_qos.protection import protection_fields
-from memqos_cli.output.prometheus import Metric
+from memqos_cli.output.prometheus import counter, gauge
 from memqos_cli.output.prometheus import render as render_metrics
 from memqos_cli.output.terminal import table, wrap
 
@@ -132,7 +132,7 @@ def _prometheus(report: Audit, tree: CgroupTree) -> str:
     counts = Counter((str(item.code), str(item.severity)) for item in report.findings)
     return render_metrics(
         [
-            Metric(
+            gauge(
                 "memqos_cgroup_findings",
                 "Findings of the last audit of the cgroup tree.",
                 tuple(
@@ -140,16 +140,15 @@ def _prometheus(report: Audit, tree: CgroupTree) -> str:
                     for (code, severity), count in sorted(counts.items())
                 ),
             ),
-            Metric(
+            gauge(
                 "memqos_audited_cgroups",
                 "Cgroups that the last audit judged.",
                 (({}, len(report.protected)),),
             ),
-            Metric(
+            counter(
                 "memqos_pod_memory_events_total",
                 "Events of memory.events in all pods: high is a throttled allocation.",
                 tuple(({"event": event}, count) for event, count in pod_events(tree).items()),
-                "counter",
             ),
         ]
     )

@@ -11,7 +11,7 @@ from memqos.memory_qos import CgroupState, EventDelta, Finding, event_findings
 from memqos_cli.output import document
 from memqos_cli.output.memory_qos.findings import grouped, step_fields
 from memqos_cli.output.memory_qos.labels import short_path
-from memqos_cli.output.prometheus import Metric
+from memqos_cli.output.prometheus import gauge
 from memqos_cli.output.prometheus import render as render_metrics
 from memqos_cli.output.terminal import table
 
@@ -131,10 +131,8 @@ def _prometheus(deltas: Mapping[str, EventDelta]) -> str:
     )
     return render_metrics(
         [
-            Metric(
-                "memqos_cgroup_events_delta", "Own memory events of the last interval.", events
-            ),
-            Metric(
+            gauge("memqos_cgroup_events_delta", "Own memory events of the last interval.", events),
+            gauge(
                 "memqos_cgroup_stall_full_seconds_delta",
                 "Time in which all tasks stalled for memory in the last interval.",
                 stalls,

@@ -17,7 +17,7 @@ from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos.adapters.oom.watcher import Observation
 from memqos.errors import MachineError, MemqosError
 from memqos.oom import ActionOutcome, ActionRecord, Cycle, Outcome, Sample
-from memqos_cli.output.prometheus import Metric, render
+from memqos_cli.output.prometheus import counter, render
 from memqos_cli.output.terminal import offer, printable
 
 
@@ -53,29 +53,25 @@ class Counters:
         """Write them as Prometheus text."""
         return render(
             (
-                Metric(
+                counter(
                     "memqos_oom_cycles_total",
                     "Cycles of the OOM handler, by outcome.",
                     tuple(({"outcome": name}, n) for name, n in sorted(self._cycles.items())),
-                    "counter",
                 ),
-                Metric(
+                counter(
                     "memqos_oom_actions_total",
                     "Firings of the trigger, by what was done.",
                     tuple(({"outcome": name}, n) for name, n in sorted(self._actions.items())),
-                    "counter",
                 ),
-                Metric(
+                counter(
                     "memqos_oom_killed_processes_total",
                     "Processes that were killed.",
                     (({}, self._processes),),
-                    "counter",
                 ),
-                Metric(
+                counter(
                     "memqos_oom_missed_ticks_total",
                     "Ticks that were missed because a cycle was late.",
                     (({}, self._late),),
-                    "counter",
                 ),
             )
         )
