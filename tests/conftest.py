@@ -14,6 +14,8 @@ from hypothesis import HealthCheck, settings
 # Makes the helpers in tests/support importable from every test folder.
 sys.path.append(str(Path(__file__).parents[1]))
 
+pytest_plugins = ["tests.support.ci_plugin"]
+
 # A shell starts jobs in the background with SIGINT ignored, and programs under test inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 

@@ -11,7 +11,7 @@ from random import Random
 from typing import Any
 
 from attrs import evolve
-from hypothesis import given, settings
+from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
 from memqos.cel import EvaluationError
@@ -70,15 +70,16 @@ def make_start(chance: Random, minor: int = 36) -> Start:
     )
 
 
+@settings(max_examples=20)
 @anything
 def test_a_new_baseline_is_exact(chance: Random) -> None:
     """With the file that `rebaseline` makes, a kubelet without any tolerance starts."""
-    start = evolve(make_start(chance), drift_tolerance="64Mi")
+    starts = (evolve(make_start(chance), drift_tolerance="64Mi") for _ in range(1000))
+    start = next(start for start in starts if rebaseline(start).checkpoint is not None)
     made = rebaseline(start)
-    if made.checkpoint is not None:
-        after = evolve(start, checkpoint=made.checkpoint, drift_tolerance=None)
-        assert validate_start(after).verdict is Verdict.EXACT
-        assert rebaseline(after).checkpoint is None
+    after = evolve(start, checkpoint=made.checkpoint, drift_tolerance=None)
+    assert validate_start(after).verdict is Verdict.EXACT
+    assert rebaseline(after).checkpoint is None
 
 
 @anything
@@ -93,8 +94,8 @@ def test_the_order_in_a_checkpoint_decides_nothing(chance: Random) -> None:
         machine=evolve(start.machine, nodes=nodes),
     )
     one, two = validate_start(start), validate_start(other)
-    if not one.order_dependent:
-        assert (one.verdict, one.reason, one.drifts) == (two.verdict, two.reason, two.drifts)
+    assume(not one.order_dependent)
+    assert (one.verdict, one.reason, one.drifts) == (two.verdict, two.reason, two.drifts)
 
 
 # --- Memory QoS ----------------------------------------------------------------------------------
@@ -153,8 +154,7 @@ def test_what_was_planned_audits_clean(chance: Random) -> None:
     """An audit of what kubelet wrote finds no value that differs or is missing."""
     config, node, pods, driver = make_plan(chance)
     made = plan_cgroups(config, node, pods, driver=driver)
-    if not made.kubelet_starts:
-        return
+    assume(made.kubelet_starts)
     found = audit_cgroups(applied(made, pods), config, node, pods, release=37)
     wrong = {FindingCode.VALUE_DIFFERS, FindingCode.VALUE_MISSING, FindingCode.CGROUP_MISSING}
     assert [item for item in found.findings if item.code in wrong] == []

@@ -6,6 +6,8 @@ import tracemalloc
 from pathlib import Path
 
 import pytest
+from pyfakefs.fake_filesystem import FakeFilesystem
+from pyfakefs.helpers import set_uid
 
 from memqos.adapters import manifests as manifest_files
 from memqos.adapters.manifests import read_manifests
@@ -38,13 +40,14 @@ def test_what_is_no_file(tmp_path: Path) -> None:
         names(tmp_path / "broken.yaml")
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="root reads everything")
-def test_unreadable(tmp_path: Path) -> None:
+def test_unreadable_directory_raises(fs: FakeFilesystem) -> None:
     """A directory that may not be listed is an error, not an empty one."""
-    (tmp_path / "secret").mkdir(mode=0)
+    fs.create_dir("/manifests")
+    fs.create_dir("/manifests/secret", perm_bits=0)
+    set_uid(1000)
 
     with pytest.raises(MachineError, match="secret"):
-        names(tmp_path)
+        names("/manifests")
 
 
 def test_closed_standard_input(monkeypatch: pytest.MonkeyPatch) -> None:

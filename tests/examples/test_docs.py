@@ -62,17 +62,22 @@ def test_output(
     assert is_shown, f"{page}: {command}\n{texts[-1]}"
 
 
+def runs_memqos(command: str) -> bool:
+    """Return whether a command line runs memqos itself, rather than the kubectl plugin."""
+    prefix, program, _ = command.partition("memqos ")
+    return bool(program) and "kubectl" not in prefix.split("|")[-1]
+
+
 @pytest.mark.parametrize(
     "command",
-    {item.command: None for item in FOUND if not item.output and "memqos " in item.command},
+    {item.command: None for item in FOUND if not item.output and runs_memqos(item.command)},
 )
 def test_command_parses(command: str) -> None:
     """A command without output has options that memqos knows."""
     words = shlex.split(command, comments=True)
     words = words[words.index("memqos") + 1 :]
     ends = [words.index(word) for word in ("|", ">") if word in words]
-    if "kubectl" not in command.partition("memqos")[0].split("|")[-1]:
-        check_command(words[: min(ends, default=None)])
+    check_command(words[: min(ends, default=None)])
 
 
 def test_other_commands() -> None:

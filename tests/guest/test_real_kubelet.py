@@ -22,11 +22,12 @@ SCRIPT = Path(__file__).parent / "scripts" / "real_kubelet.py"
 MIB = 1 << 20
 # The kernel image lies where chance has it, so that few boots in a row are alike to the page.
 MOST_BOOTS = 8
+NEWEST = pytest.param("newest", marks=pytest.mark.source_build)
 # memqos knows Memory QoS from 1.34 on.
-with_qos = pytest.mark.parametrize("kubelet", ["newest", "1.34.3"], indirect=True, scope="module")
+with_qos = pytest.mark.parametrize("kubelet", [NEWEST, "1.34.3"], indirect=True, scope="module")
 
 
-@pytest.fixture(scope="module", params=["newest", "1.34.3", "1.31.4"])
+@pytest.fixture(scope="module", params=[NEWEST, "1.34.3", "1.31.4"])
 def kubelet(request: pytest.FixtureRequest) -> bytes:
     """Return the program."""
     if request.param != "newest":

@@ -148,11 +148,9 @@ NOT_ADMITTED = ("pod-level-request-overrides", "unit-qos-pod-level")
 NOT_STARTED = ("allocatable-zero", "pod-level-gate-off")
 
 
-@pytest.mark.parametrize("case", of_kind("plan"))
+@pytest.mark.parametrize("case", [case for case in of_kind("plan") if case.id not in NOT_ADMITTED])
 def test_plan_vectors(case: Any, write: Any) -> None:
     """The document has just the cgroups, files, values, classes and metrics of the vector."""
-    if case["name"] in NOT_ADMITTED:
-        pytest.skip("no API server would give kubelet this pod")
     answer = plan(stream(*manifests_of(case)), *options_of(case["input"], write))
 
     if case["name"] in NOT_STARTED:
@@ -286,14 +284,17 @@ REACHED = {
 }
 
 
-@pytest.mark.parametrize("case", of_kind("transition"))
+def is_config_change(parameter: Any) -> bool:
+    """Return whether --diff can express a vector: it takes no runtime and resizes no pod."""
+    given = parameter.values[0]["input"]
+    resizes = any(event.startswith("resize ") for event in given["events"])
+    return "runtime" not in given and not resizes
+
+
+@pytest.mark.parametrize("case", list(filter(is_config_change, of_kind("transition"))))
 def test_transition_vectors(case: Any, write: Any) -> None:
     """--diff says of each file which of the vector's events has brought the new value."""
     given = case["input"]
-    if "runtime" in given:
-        pytest.skip("the command does not know the runtime")
-    if any(event.startswith("resize ") for event in given["events"]):
-        pytest.skip("the manifests are the same before and after")
     before: dict[str, Any] = {
         "kind": "KubeletConfiguration",
         "memoryReservationPolicy": "None",

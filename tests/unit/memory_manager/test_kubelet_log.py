@@ -399,14 +399,20 @@ def test_a_message_alone(text: str) -> None:
     assert explain_log(text, None).decision.message.endswith(('"static"', "of 8000"))
 
 
-@pytest.mark.parametrize("line", (DATA / "log-lines.txt").read_text().splitlines())
+@pytest.mark.parametrize(
+    "line",
+    [
+        line
+        for line in (DATA / "log-lines.txt").read_text().splitlines()
+        if "[memorymanager] " in line
+    ],
+)
 def test_a_message_without_the_name_of_the_manager(line: str) -> None:
     """People copy what looks like the message, as the documentation quotes it."""
     reason, _, text = line.partition("\t")
-    if "[memorymanager] " in text:
-        bare = text.rpartition("[memorymanager] ")[2]
-        assert is_kubelet_log(bare.encode())
-        assert str(explain_log(bare, None).decision.reason) == reason
+    bare = text.rpartition("[memorymanager] ")[2]
+    assert is_kubelet_log(bare.encode())
+    assert str(explain_log(bare, None).decision.reason) == reason
 
 
 @pytest.mark.parametrize(

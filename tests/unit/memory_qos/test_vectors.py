@@ -10,10 +10,12 @@ import pytest
 from memqos.formats import fields
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.manifests import NodeFacts
+from memqos.manifests.pod import QOSClass
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos import name_cgroups
 from memqos.memory_qos.calculator import page_floor, plan_files
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
+from memqos.memory_qos.paths import Driver, kubepods_path, pod_path, qos_path, reserved_path
 
 
 VECTORS = Path(__file__).parents[2] / "data" / "vectors" / "memoryqos.json"
@@ -67,16 +69,26 @@ def test_plan(given: Any, expect: Any, case: Any) -> None:
 
 
 @pytest.mark.parametrize(("given", "expect", "case"), of_kind("path"))
-def test_path(given: Any, expect: Any, case: Any) -> None:
-    """The cgroup of a container is known as its, whatever the driver and the runtime."""
+def test_paths_match_the_vector(given: Any, expect: Any, case: Any) -> None:
+    """Each expected path is computed or, for a container, recognized."""
+    driver = Driver(given["cgroupDriver"])
+    root = given.get("cgroupRoot", "/")
+    paths = {
+        "kubepods": kubepods_path(driver, root),
+        "qos:burstable": qos_path(QOSClass.BURSTABLE, driver, root),
+    }
+    if "reservedCgroup" in given:
+        paths["reserved"] = reserved_path(given["reservedCgroup"], driver)
     if "containerID" in given:
-        path = f"/{expect['container']}"
-        found = name_cgroups([path]).identities[path]
-        assert (found.container_id, found.uid, found.qos) == (
-            given["containerID"],
-            given["podUID"],
-            given["qosClass"],
-        ), case["source"]
+        paths["pod"] = pod_path(QOSClass(given["qosClass"]), given["podUID"], driver, root)
+        container = f"/{expect['container']}"
+        identity = name_cgroups([container]).identities[container]
+        assert identity.container_id == given["containerID"]
+        assert (identity.uid, identity.qos) == (given["podUID"], given["qosClass"])
+
+    expected = {role: path for role, path in expect.items() if role != "container"}
+    assert expected
+    assert {role: paths[role] for role in expected} == expected, case["source"]
 
 
 @pytest.mark.parametrize(("given", "expect", "case"), of_kind("readback"))
