@@ -1,0 +1,145 @@
+"""Render advice and skipped checks. Only this module quotes commands for a shell."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+from memqos.results import (
+    KERNEL_COMMAND_LINE,
+    NODE,
+    Advice,
+    AdviceType,
+    Command,
+    Edit,
+    MissingInput,
+    SkippedCheck,
+    Step,
+)
+from memqos_cli.output.terminal import escape, wrap
+
+
+#: How to supply each input. A command with different options passes ``HINTS | {...}``.
+HINTS: Final = {
+    MissingInput.CHECKPOINT: "Pass the node's memory_manager_state file.",
+    MissingInput.CPU_CHECKPOINT: "Needs the node's cpu_manager_state file.",
+    MissingInput.CPU_TOPOLOGY: "Needs the node's /sys/devices/system/cpu/online.",
+    MissingInput.IOMEM: "Run as root, or pass the node's /proc/iomem with --iomem.",
+    MissingInput.KUBELET_CONFIG: "Pass --kubelet-config.",
+    MissingInput.KUBELET_VERSION: "Pass --kubelet-version.",
+    MissingInput.NODE_CAPACITY: "Pass --capacity or --node.",
+    MissingInput.NUMA_TOPOLOGY: "Run on the node, or pass a snapshot with --root.",
+    MissingInput.PODS: "Pass --pods.",
+}
+_LABELS: Final = {
+    AdviceType.FIX: "Fix:",
+    AdviceType.WORKAROUND: "Workaround:",
+    AdviceType.NO_ACTION: "No action needed.",
+}
+
+
+def command_line(command: Command) -> str:
+    """Quote a command for a POSIX shell, with sudo if the current user needs it."""
+    line = shlex.join(command.argv)
+    if command.pipe_to:
+        line += f" | {shlex.join(command.pipe_to)}"
+    if command.output_file is not None:
+        line += f" > {shlex.quote(command.output_file)}"
+    if not command.needs_root or os.geteuid() == 0:
+        return line
+    if command.pipe_to or command.output_file is not None:
+        return shlex.join(["sudo", "sh", "-c", line])
+    return f"sudo {line}"
+
+
+def edit_lines(edit: Edit) -> list[str]:
+    """Format the fields of an edit in the syntax of its target."""
+    if edit.target == NODE:
+        return []
+    if edit.target == KERNEL_COMMAND_LINE:
+        return [f"{name}={value}" for name, value in edit.fields.items()]
+    return [f"{name}: {json.dumps(value)}" for name, value in edit.fields.items()]
+
+
+def advice_text(advice: Advice, indent: int = 0) -> str:
+    """Format advice as lines of text. Commands and fields are never wrapped."""
+    lines = [_paragraph(f"{_LABELS[advice.type]} {advice.explanation}", indent)]
+    is_numbered = len(advice.steps) > 1 and all(step.description for step in advice.steps)
+    for number, step in enumerate(advice.steps, start=1):
+        lines += _step_lines(step, f"{number}. " if is_numbered else "", indent + 2)
+    lines += [_paragraph(f"Caution: {effect}", indent) for effect in advice.side_effects]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def advice_fields(advice: Advice) -> dict[str, Any]:
+    """Convert advice to JSON, as ``structuredAdvice`` in the shared schema defines it."""
+    edit = advice.edits[0] if advice.edits else None
+    return {
+        "type": advice.type,
+        "explanation": advice.explanation,
+        "steps": [_step_fields(step) for step in advice.steps],
+        "sideEffects": list(advice.side_effects),
+        "command": " && ".join(map(command_line, advice.commands)) or None,
+        **_edit_fields(edit),
+    }
+
+
+def skipped_text(
+    skipped: Iterable[SkippedCheck], hints: Mapping[MissingInput, str] = HINTS
+) -> str:
+    """Format skipped checks, one paragraph for each missing input."""
+    checks: dict[MissingInput, list[str]] = {}
+    for item in skipped:
+        checks.setdefault(item.needs, []).append(item.check)
+    return "".join(
+        _paragraph(f"Skipped: {', '.join(names)}. {hints[needs]}", 0) + "\n"
+        for needs, names in checks.items()
+    )
+
+
+def skipped_fields(
+    skipped: Iterable[SkippedCheck], hints: Mapping[MissingInput, str] = HINTS
+) -> list[dict[str, str]]:
+    """Convert skipped checks to JSON, as ``skippedChecks`` in the shared schema defines them."""
+    return [
+        {"check": item.check, "needs": item.needs, "hint": hints[item.needs]} for item in skipped
+    ]
+
+
+def _paragraph(text: str, indent: int, hanging: int = 2) -> str:
+    return " " * indent + wrap(text, indent + hanging)
+
+
+def _step_lines(step: Step, marker: str, indent: int) -> list[str]:
+    description = step.description
+    literals = []
+    if step.edit and (literals := edit_lines(step.edit)):
+        description = description or f"Set in {step.edit.target}:"
+    if step.command:
+        literals.append(command_line(step.command))
+    lines = []
+    if description:
+        lines.append(_paragraph(marker + description, indent, len(marker)))
+        indent += len(marker) + 2
+    return lines + [" " * indent + escape(literal) for literal in literals]
+
+
+def _step_fields(step: Step) -> dict[str, Any]:
+    command = step.command
+    # Without its pipe or redirection, the argument list would do something else.
+    is_simple = command is not None and not command.pipe_to and command.output_file is None
+    return {
+        "description": step.description,
+        "command": command_line(command) if command else None,
+        "argv": list(command.argv) if command and is_simple else None,
+        **_edit_fields(step.edit),
+    }
+
+
+def _edit_fields(edit: Edit | None) -> dict[str, Any]:
+    if edit is None:
+        return {"place": None, "fields": None}
+    return {"place": edit.target, "fields": dict(edit.fields) or None}

@@ -1,0 +1,147 @@
+"""Records that every subsystem's results share: advice and skipped checks.
+
+Commands are argument lists. They are quoted only when printed, so a name that a pod controls can
+never become shell syntax.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from attrs import frozen
+
+from memqos._util import StrEnum
+
+
+__all__ = [
+    "KERNEL_COMMAND_LINE",
+    "KUBELET_CONFIGURATION",
+    "NODE",
+    "Advice",
+    "AdviceType",
+    "Command",
+    "Edit",
+    "MissingInput",
+    "SkippedCheck",
+    "Step",
+]
+
+#: Targets of an `Edit`. Any other target is a workload's ``Kind/namespace/name``.
+KUBELET_CONFIGURATION: Final = "the KubeletConfiguration"
+KERNEL_COMMAND_LINE: Final = "the kernel's command line"
+NODE: Final = "the node"
+
+
+class AdviceType(StrEnum):
+    """What following the advice achieves.
+
+    Attributes:
+        FIX: removes the cause.
+        WORKAROUND: relieves the symptom, which can return.
+        NO_ACTION: nothing needs to change.
+    """
+
+    FIX = "fix"
+    WORKAROUND = "workaround"
+    NO_ACTION = "no-action"
+
+
+@frozen
+class Command:
+    """A command to run.
+
+    Attributes:
+        argv: the program and its arguments, unquoted.
+        needs_root: whether only root can run it.
+        pipe_to: a second program, with arguments, that reads the output.
+        output_file: the file that the output is redirected to.
+    """
+
+    argv: tuple[str, ...]
+    needs_root: bool = False
+    pipe_to: tuple[str, ...] = ()
+    output_file: str | None = None
+
+
+@frozen
+class Edit:
+    """A change to a configuration or manifest that a program can apply.
+
+    Attributes:
+        target: `KUBELET_CONFIGURATION`, `KERNEL_COMMAND_LINE`, `NODE`, or a workload.
+        fields: the new value of each field; None removes the field. In a workload, a field is a
+            path such as ``containers[NAME].resources.requests.memory``.
+    """
+
+    target: str
+    fields: Mapping[str, object]
+
+
+@frozen
+class Step:
+    """One step of an `Advice`.
+
+    Attributes:
+        description: an imperative sentence; may be empty if the step has a command or an edit.
+        command: the command to run, if any.
+        edit: the fields to change, if any.
+    """
+
+    description: str = ""
+    command: Command | None = None
+    edit: Edit | None = None
+
+
+@frozen
+class Advice:
+    """What to do about a result.
+
+    Attributes:
+        type: whether this is a fix or a workaround, or no action is needed.
+        explanation: a summary, in complete sentences.
+        steps: what to do, in order. A precondition such as a drain is a step of its own.
+        side_effects: what else changes, one sentence each.
+    """
+
+    type: AdviceType
+    explanation: str
+    steps: tuple[Step, ...] = ()
+    side_effects: tuple[str, ...] = ()
+
+    @property
+    def commands(self) -> tuple[Command, ...]:
+        """The commands of all steps, in order."""
+        return tuple(step.command for step in self.steps if step.command)
+
+    @property
+    def edits(self) -> tuple[Edit, ...]:
+        """The edits of all steps, in order."""
+        return tuple(step.edit for step in self.steps if step.edit)
+
+
+class MissingInput(StrEnum):
+    """An input that a check needs. The CLI maps each to the option that supplies it."""
+
+    CHECKPOINT = "checkpoint"
+    CPU_CHECKPOINT = "cpu-checkpoint"
+    CPU_TOPOLOGY = "cpu-topology"
+    IOMEM = "iomem"
+    KUBELET_CONFIG = "kubelet-config"
+    KUBELET_VERSION = "kubelet-version"
+    NODE_CAPACITY = "node-capacity"
+    NUMA_TOPOLOGY = "numa-topology"
+    PODS = "pods"
+
+
+@frozen
+class SkippedCheck:
+    """A check that did not run.
+
+    Attributes:
+        check: a stable name, such as ``cpu-manager-state``.
+        needs: the input that was missing.
+    """
+
+    check: str
+    needs: MissingInput

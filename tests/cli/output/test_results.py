@@ -1,0 +1,46 @@
+"""Tests for rendering advice and skipped checks."""
+
+import shlex
+
+import pytest
+
+from memqos.results import Advice, AdviceType, Command, Edit, MissingInput, SkippedCheck, Step
+from memqos_cli.output.results import HINTS, advice_text, command_line, skipped_text
+
+
+@pytest.mark.parametrize("name", ["db$(touch marker)", "a; b", "it's", "`id`", ""])
+def test_command_line_keeps_a_hostile_name_as_one_argument(name: str) -> None:
+    line = command_line(Command(("kubectl", "describe", name)))
+    assert line.startswith("kubectl describe '")
+    assert shlex.split(line) == ["kubectl", "describe", name]
+
+
+def test_command_line_redirects_as_root(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+    command = Command(("echo", "max"), needs_root=True, output_file="/memory.high")
+    assert command_line(command) == "sudo sh -c 'echo max > /memory.high'"
+
+
+def test_advice_text_lists_steps_in_order_then_side_effects() -> None:
+    steps = (
+        Step("Drain the node.", Command(("kubectl", "drain", "a"))),
+        Step("Set the policy.", edit=Edit("kubelet.yaml", {"memoryManagerPolicy": "None"})),
+    )
+    advice = Advice(AdviceType.FIX, "Change the policy.", steps, ("Pods lose NUMA pinning.",))
+    assert advice_text(advice).splitlines() == [
+        "Fix: Change the policy.",
+        "  1. Drain the node.",
+        "       kubectl drain a",
+        "  2. Set the policy.",
+        '       memoryManagerPolicy: "None"',
+        "Caution: Pods lose NUMA pinning.",
+    ]
+
+
+def test_skipped_text_groups_checks_by_missing_input() -> None:
+    skipped = [SkippedCheck(name, MissingInput.PODS) for name in ("limits", "requests")]
+    assert skipped_text(skipped) == "Skipped: limits, requests. Pass --pods.\n"
+
+
+def test_every_missing_input_has_a_hint() -> None:
+    assert set(HINTS) == set(MissingInput)
