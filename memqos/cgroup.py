@@ -26,6 +26,8 @@ MOUNT = "/sys/fs/cgroup"
 MGLRU = "sys/kernel/mm/lru_gen/enabled"
 #: What ``max`` stands for; the kernel reads anything from here on back as ``max``.
 MAX = 2**63 - 1
+#: The page size that is assumed if the node's is unknown.
+DEFAULT_PAGE_SIZE = 4096
 
 
 class CgroupFiles(NamedTuple):
@@ -65,6 +67,7 @@ class CgroupTree:
         local_events: mount option memory_localevents: memory.events counts a cgroup alone.
         mglru: whether the multi-generational LRU is on, None if unknown.
         swap_bytes: what the node has, None if unknown.
+        page_size: the node's page size in bytes, None if unknown.
         mount: the directory in which its files can be written.
     """
 
@@ -75,6 +78,7 @@ class CgroupTree:
     local_events: bool = False
     mglru: bool | None = None
     swap_bytes: int | None = None
+    page_size: int | None = None
     mount: str = MOUNT
 
     def ordered(self) -> CgroupTree:

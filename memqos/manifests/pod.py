@@ -52,6 +52,37 @@ class Container(NamedTuple):
     limits: Resources = NOTHING
 
 
+class ResizeState(StrEnum):
+    """Why an in-place resize is unfinished (KEP-1287)."""
+
+    INFEASIBLE = "Infeasible"
+    DEFERRED = "Deferred"
+    IN_PROGRESS = "InProgress"
+
+
+@frozen(kw_only=True)
+class Resize:
+    """An unfinished in-place resize.
+
+    Attributes:
+        states: kubelet's message for each state. A pod has two states if it was resized again
+            while an earlier resize was in progress.
+        containers: The containers, with the resources that the spec requests.
+        requests: The pod-level requests in the spec, or None.
+        limits: The pod-level limits in the spec, or None.
+    """
+
+    states: tuple[tuple[ResizeState, str], ...]
+    containers: tuple[Container, ...]
+    requests: Resources | None = None
+    limits: Resources | None = None
+
+    @property
+    def in_progress(self) -> bool:
+        """Whether kubelet may have written only some of the new values."""
+        return ResizeState.IN_PROGRESS in dict(self.states)
+
+
 @frozen(kw_only=True)
 class Pod:
     """One pod, or the template of a workload.
@@ -71,8 +102,8 @@ class Pod:
         status_qos: ``status.qosClass``, which wins over what is computed.
         active: False for pods that have ended: they have no cgroup.
         critical: static pods and those of system priority, which never swap.
-        resize_pending: the API server has taken a resize that kubelet has not (yet); the amounts
-            are those that the containers have.
+        resize: an unfinished resize; the pod's own amounts are then those of its status.
+        runtime: the prefix of the container IDs, such as ``containerd``; None if unknown.
         container_ids: (container name, id without the runtime's prefix), of the status.
         ended_ids: the same of containers that have ended, which have no cgroup any more.
         ignore: the annotations that name findings to ignore, None without any.
@@ -91,7 +122,8 @@ class Pod:
     status_qos: QOSClass | None = None
     active: bool = True
     critical: bool = False
-    resize_pending: bool = False
+    resize: Resize | None = None
+    runtime: str | None = None
     container_ids: tuple[tuple[str, str], ...] = ()
     ended_ids: tuple[tuple[str, str], ...] = ()
     ignore: str | None = None

@@ -8,7 +8,16 @@ from functools import lru_cache
 from memqos._util import nearest
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.manifests.pod import NOTHING, Container, ContainerRole, Pod, QOSClass, Resources
+from memqos.manifests.pod import (
+    NOTHING,
+    Container,
+    ContainerRole,
+    Pod,
+    QOSClass,
+    Resize,
+    ResizeState,
+    Resources,
+)
 
 
 _MIRROR = "kubernetes.io/config.mirror"
@@ -66,8 +75,11 @@ def parse_pod(
     names = [container.name for container in containers]
     if repeated := [name for name in names if names.count(name) > 1]:
         raise InputError(f"two containers are called {repeated[0]}", path=f"{path}.spec")
-    pending = _is_resize_pending(state, f"{path}.status")
-    if pending:
+    resize = None
+    if states := _resize_states(state, f"{path}.status"):
+        resize = Resize(
+            states=states, containers=tuple(containers), requests=requests, limits=limits
+        )
         containers = _as_they_run(containers, state, f"{path}.status")
         if requests is not None and state.get("resources"):
             requests, limits = _resources(state.get("resources"), f"{path}.status.resources")
@@ -89,7 +101,8 @@ def parse_pod(
         status_qos=QOSClass(str(qos)) if qos in _QOS_CLASSES else None,
         active=state.get("phase") not in ("Succeeded", "Failed") and not _is_for_windows(body),
         critical=_is_critical(body, annotations),
-        resize_pending=pending,
+        resize=resize,
+        runtime=_runtime(state, f"{path}.status"),
         container_ids=tuple(running),
         ended_ids=tuple(ended),
     )
@@ -149,14 +162,31 @@ def _uid(meta: Mapping[str, object], annotations: object, path: str) -> str | No
     return _optional_string(meta.get("uid"), f"{path}.metadata.uid")
 
 
-def _is_resize_pending(state: Mapping[str, object], path: str) -> bool:
-    found = fields.items(state.get("conditions"), f"{path}.conditions")
-    return bool(state.get("resize")) or any(  # up to 1.32 there was no condition
-        isinstance(condition, dict)
-        and condition.get("type") in ("PodResizePending", "PodResizeInProgress")
-        and condition.get("status") == "True"
-        for condition in found
-    )
+def _resize_states(status: Mapping[str, object], path: str) -> tuple[tuple[ResizeState, str], ...]:
+    states = {}
+    for condition in fields.items(status.get("conditions"), f"{path}.conditions"):
+        if not isinstance(condition, dict) or condition.get("status") != "True":
+            continue
+        message = str(condition.get("message") or "")
+        if condition.get("type") == "PodResizeInProgress":
+            states[ResizeState.IN_PROGRESS] = message
+        elif condition.get("type") == "PodResizePending":
+            states[_resize_state(condition.get("reason"))] = message
+    if not states and status.get("resize"):  # The conditions replaced this field in 1.33.
+        states[_resize_state(status["resize"])] = ""
+    return tuple(states.items())
+
+
+def _resize_state(reason: object) -> ResizeState:
+    return next((state for state in ResizeState if state == reason), ResizeState.DEFERRED)
+
+
+def _runtime(status: Mapping[str, object], path: str) -> str | None:
+    for container in fields.items(status.get("containerStatuses"), f"{path}.containerStatuses"):
+        container_id = container.get("containerID") if isinstance(container, dict) else None
+        if isinstance(container_id, str) and "://" in container_id:
+            return container_id.partition("://")[0]
+    return None
 
 
 def _as_they_run(

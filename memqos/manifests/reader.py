@@ -366,9 +366,8 @@ class ManifestReader:
             if workload.pod.node is not None and node.name not in (None, workload.pod.node):
                 self.elsewhere += 1
                 continue
-            if workload.pod.path in placed or (
-                workload.owner in self._workloads and workload.owner not in placed
-            ):
+            owner = self._owner(workload)
+            if workload.pod.path in placed or (owner in self._workloads and owner not in placed):
                 self.owned += 1
                 continue
             pod = default_requests(workload.pod, release=release)
@@ -380,11 +379,15 @@ class ManifestReader:
             else:
                 yield evolve(workload, pod=pod, replicas=replicas)
 
+    def _owner(self, workload: Workload) -> str | None:
+        """Return the controller, or its controller if the manifests omit the one in between."""
+        return workload.owner if workload.owner in self._workloads else workload.indirect_owner
+
     def _owners_of_placed(self) -> set[str]:
         """Return what controls pods that have a node, and what controls that."""
         found: set[str] = set()
         for workload in self._workloads.values():
-            owner = workload.owner if workload.pod.node is not None else None
+            owner = self._owner(workload) if workload.pod.node is not None else None
             while owner in self._workloads and owner not in found:
                 found.add(owner)
                 owner = self._workloads[owner].owner

@@ -32,6 +32,7 @@ class Workload:
         document: 1-based number in the stream.
         line: 1-based line of the document.
         owner: ``Kind/namespace/name`` of the object that controls it, None without one.
+        indirect_owner: the controller of `owner`, inferred from its generated name, or None.
         lines: the line of each container's resources, if the reader has `lines`.
         origin: the file that Helm or kustomize made it of, None if they do not say.
     """
@@ -42,6 +43,7 @@ class Workload:
     document: int
     line: int
     owner: str | None = None
+    indirect_owner: str | None = None
     lines: Mapping[str, int] = Factory(dict)
     origin: str | None = None
 
@@ -159,13 +161,15 @@ def parse_workload(
         ignores.append(_annotation(template, inner_path, _IGNORE_ANNOTATION))
     if ignore := "\n".join(filter(None, ignores)):
         pod = evolve(pod, ignore=ignore)
+    owner = _owner(body.get("metadata"), pod.namespace, f"{path}.metadata")
     return Workload(
         pod=pod,
         replicas=_replicas(kind, spec, spec_path),
         source=source,
         document=document.number,
         line=(document.locate(path) if lines else None) or document.line,
-        owner=_owner(body.get("metadata"), pod.namespace, f"{path}.metadata"),
+        owner=owner,
+        indirect_owner=owner and _indirect_owner(owner, body.get("metadata"), f"{path}.metadata"),
         lines=_lines(template.get("spec"), f"{inner_path}.spec", document) if lines else {},
         origin=_origin(_annotation(body, path, _ORIGIN_ANNOTATION)) or document.template,
     )
@@ -219,6 +223,21 @@ def _owner(metadata: object, namespace: str, path: str) -> str | None:
     for item in fields.items(meta.get("ownerReferences"), f"{path}.ownerReferences"):
         if isinstance(item, dict) and item.get("controller") is True:
             return f"{item.get('kind')}/{namespace}/{item.get('name')}"
+    return None
+
+
+def _indirect_owner(owner: str, metadata: object, path: str) -> str | None:
+    """Infer the Deployment, Rollout or CronJob that generated the name of a pod's owner."""
+    kind, _, name = owner.partition("/")
+    stem, _, suffix = name.rpartition("-")
+    if kind == "Job" and re.fullmatch(r"[0-9]{8}", suffix):  # the scheduled time, in minutes
+        return f"CronJob/{stem}"
+    if kind == "ReplicaSet":
+        labels = fields.mapping(fields.mapping(metadata, path).get("labels"), f"{path}.labels")
+        if labels.get("pod-template-hash") == suffix:
+            return f"Deployment/{stem}"
+        if labels.get("rollouts-pod-template-hash") == suffix:
+            return f"Rollout/{stem}"
     return None
 
 

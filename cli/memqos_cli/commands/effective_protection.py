@@ -9,7 +9,7 @@ from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cgroups import PROTECTION_FILES, check_v2, read_cgroups
-from memqos.cgroup import is_below
+from memqos.cgroup import DEFAULT_PAGE_SIZE, is_below
 from memqos.memory_qos import effective_protection
 from memqos_cli.exit_codes import YES
 from memqos_cli.options.cgroup import PartOptions, part_options, recursiveprot_option
@@ -52,7 +52,7 @@ def command(
     cgroup_root: str | None,
     reclaim_root: str,
     asked: PartOptions,
-    page_size: int,
+    page_size: int | None,
     recursive: bool | None,
     output: str,
     plot: str | None,
@@ -76,6 +76,7 @@ def command(
     tree = read_cgroups(host, PROTECTION_FILES, root=cgroup_root)
     if recursive is not None:
         tree = evolve(tree, recursive=recursive)
+    page_size = page_size or tree.page_size or DEFAULT_PAGE_SIZE
     reclaim_root = tree.locate(reclaim_root)
     found = effective_protection(tree, page_size=page_size, reclaim_root=reclaim_root)
     names = part.names(cgroup.path for cgroup in tree.cgroups)

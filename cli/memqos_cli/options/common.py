@@ -167,7 +167,9 @@ validate_option = click.option(
 )
 
 
-def _page_size(_ctx: Any, _param: Any, value: str) -> int:
+def _page_size(_ctx: Any, _param: Any, value: str | None) -> int | None:
+    if value is None:
+        return None
     try:
         size = parse_quantity(value).value
     except InputError as error:
@@ -179,11 +181,9 @@ def _page_size(_ctx: Any, _param: Any, value: str) -> int:
 
 page_size_option = click.option(
     "--page-size",
-    default="4096",
     callback=_page_size,
     metavar="BYTES",
-    show_default=True,
-    help="The node's base page size.",
+    help="The node's base page size.  [default: detected, else 4096]",
 )
 
 cgroup_root_option = click.option(

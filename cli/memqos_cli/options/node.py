@@ -31,14 +31,14 @@ class GivenNode:
     Attributes:
         file: of --node, None without one.
         capacity: of --capacity, None without one.
-        page_size: bytes.
+        page_size: bytes, None where it is not given.
         kernel: the release, None where it is not given.
         kubelet_version: NN of kubelet 1.NN, None where it is not given.
     """
 
     file: str | None
     capacity: NodeFacts | None
-    page_size: int
+    page_size: int | None
     kernel: str | None
     kubelet_version: int | None
 
@@ -74,6 +74,7 @@ class GivenNode:
             called = nodes[0].name or "one without a name"
             note(f"{len(nodes)} nodes given; using the first: {called}")
         facts = own or NodeFacts()
+        page_size = self.page_size or facts.page_size
         for other in (*nodes[:1], self.capacity):
             if other is not None:
                 told = {name: value for name, value in asdict(other).items() if value is not None}
@@ -82,7 +83,7 @@ class GivenNode:
             raise InputError(f"node {facts.name} runs Windows, which has no cgroups")
         if self.kubelet_version is not None:
             facts = evolve(facts, kubelet_version=f"v1.{self.kubelet_version}")
-        return evolve(facts, page_size=self.page_size, kernel=self.kernel or facts.kernel)
+        return evolve(facts, page_size=page_size, kernel=self.kernel or facts.kernel)
 
 
 def _capacity(_ctx: Any, _param: Any, value: str | None) -> NodeFacts | None:

@@ -10,7 +10,9 @@ from memqos._util import parse_int
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
+from memqos.adapters.node.cgroups import read_page_size
 from memqos.adapters.node.memory import read_kernel, read_machine
+from memqos.cgroup import DEFAULT_PAGE_SIZE
 from memqos.errors import MachineError, MemqosError
 from memqos.memory_manager import derive_tolerance
 from memqos.memory_manager.reboot.history import (
@@ -60,17 +62,10 @@ def read_boot(host: Host) -> Boot:
         kernel=read_kernel(host) or "unknown",
         image_bytes=image.size_bytes,
         image_parts_bytes=image.parts_bytes,
-        image_node=find_image_node(image, zoneinfo, _page_size(host)),
+        image_node=find_image_node(image, zoneinfo, read_page_size(host) or DEFAULT_PAGE_SIZE),
         image_moves="nokaslr" not in cmdline.split(),
         memory_bytes={node.id: node.memory_bytes for node in machine.nodes},
     )
-
-
-def _page_size(host: Host) -> int:
-    """Return the size of a page there; a copy may be read on another machine."""
-    maps = host.find_text("proc/self/smaps")
-    found = re.search(r"^KernelPageSize: +(\d+) kB$", maps, re.MULTILINE)
-    return parse_int(found[1]) * 1024 if found else os.sysconf("SC_PAGE_SIZE")
 
 
 def read_boots(host: Root = "/") -> BootRecord:

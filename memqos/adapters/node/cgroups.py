@@ -13,6 +13,7 @@ from memqos.adapters.fs.files import machine_error
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.cgroup import (
+    DEFAULT_PAGE_SIZE,
     MGLRU,
     MOUNT,
     CgroupFiles,
@@ -33,6 +34,8 @@ CGROUP_MOUNT = "sys/fs/cgroup"
 CGROUP_MARKERS = ("cgroup.controllers", "memory/cgroup.procs", "unified/cgroup.controllers")
 #: Process 1 sees the host's mounts, if it may be seen.
 MOUNT_TABLES = ("proc/1/mounts", "proc/mounts")
+#: Its first KernelPageSize line has the page size. Snapshots store only that line.
+SMAPS = "proc/self/smaps"
 #: Of pods and of containers, named after them.
 LOG_DIRECTORIES = ("var/log/pods", "var/log/containers")
 
@@ -272,6 +275,7 @@ def read_cgroups(
         local_events=mount.is_local,
         mglru=None if root is not None else read_mglru(host),
         swap_bytes=None if root is not None else read_meminfo(host, "SwapTotal"),
+        page_size=None if root is not None else read_page_size(host),
         mount=_mount_point(host) if root is None else root,
     )
 
@@ -428,6 +432,7 @@ def read_facts(host: Host) -> NodeFacts:
     return NodeFacts(
         capacity_bytes=read_meminfo(host, "MemTotal"),
         swap_bytes=read_meminfo(host, "SwapTotal"),
+        page_size=read_page_size(host) or DEFAULT_PAGE_SIZE,
         hugepage_bytes=read_meminfo(host, "Hugetlb"),
         kernel=host.find_text("proc/sys/kernel/osrelease").strip() or None,
         kubelet_version=None if kubelet is None else f"v1.{kubelet[0]}",
@@ -437,6 +442,13 @@ def read_facts(host: Host) -> NodeFacts:
 def read_meminfo(host: Host, name: str) -> int | None:
     """Read a line of ``/proc/meminfo``, such as SwapTotal, in bytes; None where there is none."""
     return meminfo_bytes(host.find_text("proc/meminfo"), name)
+
+
+def read_page_size(host: Host) -> int | None:
+    """Read the node's page size in bytes; return None if a copy does not record it."""
+    if not host.is_packed and os.path.ismount(host.resolve("proc")):
+        return os.sysconf("SC_PAGE_SIZE")
+    return meminfo_bytes(host.find_text(SMAPS), "KernelPageSize") or None
 
 
 def read_mglru(host: Host) -> bool | None:

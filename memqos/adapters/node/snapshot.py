@@ -31,9 +31,11 @@ from memqos.adapters.node.cgroups import (
     CGROUP_MOUNT,
     LOG_DIRECTORIES,
     MOUNT_TABLES,
+    SMAPS,
     TREE_FILES,
     read_mglru,
     read_mount,
+    read_page_size,
     read_tree,
 )
 from memqos.adapters.node.kubelet_config import find_node_config
@@ -122,6 +124,8 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
     _add_iomem(recorder, snapshot, iomem)
     _add_kubelet(host, recorder, snapshot)
     read_kernel(recorder)  # None is an answer, here and below
+    if page_size := read_page_size(host):
+        snapshot.files[SMAPS] = f"KernelPageSize: {page_size // 1024} kB\n".encode()
     if cgroups:
         for read in (read_capacity, read_mglru):
             read(recorder)

@@ -134,7 +134,7 @@ def _notes(plan: Plan, pod: Pod, own: PlannedCgroup, request: int) -> Iterator[F
                 **config.unthrottled(),
             ),
         )
-    if pod.resize_pending:
+    if pod.resize:
         yield info(
             FindingCode.RESIZE_PENDING,
             "kubelet has not applied the resize in the pod's spec; the plan has the values of its "

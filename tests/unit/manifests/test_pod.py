@@ -137,7 +137,7 @@ def test_pending_resize(condition: str, expected: int) -> None:
 
     found = parse_pod("Pod", {"name": "p"}, given, status)
 
-    assert found.resize_pending is (condition == "True")
+    assert bool(found.resize) is (condition == "True")
     assert to_bytes(pod_request(found)) == expected
 
 
