@@ -34,9 +34,9 @@ _KERNEL = "linux-image-6.12-cloud-amd64"  # of the security updates; 6.1 is the 
 _GUEST = (
     *("python3", "bash", "coreutils", "busybox-static", "libstdc++6"),
     *("nohang", "earlyoom", "systemd-oomd"),
-    *("containerd", "runc"),
+    *("containerd", "runc", "containernetworking-plugins"),
 )
-_MODULES = ("virtio_pci", "virtio_blk", "ext4")
+_MODULES = ("virtio_pci", "virtio_blk", "ext4", "virtio_net", "overlay", "veth")
 _SOFT_DEPENDENCIES = {"ext4": ("crc32c_generic", "crc32c"), "libcrc32c": ("crc32c_generic",)}
 _UNUSED = ("usr/share/doc", "usr/share/locale", "usr/share/man", "usr/share/info")
 _UNUSED_PYTHON = r"/(test|idlelib|lib2to3|tkinter|turtledemo|ensurepip|pydoc_data|distutils)/"
