@@ -14,20 +14,23 @@ PIP := $(BIN)/python -m pip --disable-pip-version-check -qq
 export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
 
 .DEFAULT_GOAL := help
-.PHONY: docs help demo test test-tools test-guest conformance coverage fuzz mutants lint format bench
+.PHONY: docs help demo test test-tools test-cluster test-guest conformance coverage fuzz mutants lint format bench
 .PHONY: zipapp binary release clean
 
 help: ## Show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 demo: $(STAMP) ## Run the examples, from validating a checkpoint onwards
 	@PATH="$(CURDIR)/$(BIN):$$PATH" bash examples/demo.sh
 
-test: lint ## Run the linters and all tests but those of the next two
-	$(BIN)/python -m pytest -m "not tools and not guest" $(PYTEST_ARGS)
+test: lint ## Run the linters and all tests but those of the next three
+	$(BIN)/python -m pytest -m "not tools and not guest and not cluster" $(PYTEST_ARGS)
 
 test-tools: $(STAMP) ## Run the tests that need promtool and other programs of Debian's packages
 	$(BIN)/python -m pytest -m tools $(PYTEST_ARGS)
+
+test-cluster: $(STAMP) ## Run the tests against a real API server; needs micromamba
+	$(BIN)/python -m pytest -m cluster
 
 test-guest: $(STAMP) ## Run the tests on real kernels under QEMU
 	$(BIN)/python -m pytest -m guest
@@ -37,7 +40,7 @@ conformance: $(STAMP) ## Compare memqos with the released kubelets; the first bu
 	$(BIN)/python tests/conformance/compare.py
 
 coverage: $(STAMP) ## Show which lines no test of `make test` runs
-	$(BIN)/python -m pytest -m "not tools and not guest" --cov $(PYTEST_ARGS)
+	$(BIN)/python -m pytest -m "not tools and not guest and not cluster" --cov $(PYTEST_ARGS)
 
 fuzz: $(STAMP) ## Feed parsers and commands with damaged input for SECONDS=60, from SEED=0
 	@$(PIP) install --only-binary atheris --group fuzz || echo "No wheel of atheris for this Python"
