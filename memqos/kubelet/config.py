@@ -19,6 +19,11 @@ FIELDS = (
     "memoryManagerPolicy",
     "memoryManagerPolicyOptions",
     "reservedMemory",
+    "cpuManagerPolicy",
+    "cpuManagerPolicyOptions",
+    "reservedSystemCPUs",
+    "topologyManagerPolicy",
+    "topologyManagerPolicyOptions",
     "systemReserved",
     "kubeReserved",
     "evictionHard",
@@ -75,6 +80,11 @@ class KubeletConfig(NamedTuple):
         memory_manager_policy: ``None``, ``Static`` or ``BestEffort``; not checked here.
         memory_manager_policy_options: option name to value.
         reserved_memory: per NUMA node.
+        cpu_manager_policy: ``none`` or ``static``; not checked here.
+        cpu_manager_policy_options: option name to value.
+        reserved_system_cpus: a CPU list such as ``0-1,8``; empty if unset.
+        topology_manager_policy: such as ``single-numa-node``; not checked here.
+        topology_manager_policy_options: option name to value.
         system_reserved: resource name to quantity text.
         kube_reserved: the same.
         eviction_hard: signal to threshold text, None when the map is missing.
@@ -100,6 +110,11 @@ class KubeletConfig(NamedTuple):
     memory_manager_policy: str = "None"
     memory_manager_policy_options: Mapping[str, str] = {}
     reserved_memory: tuple[MemoryReservation, ...] = ()
+    cpu_manager_policy: str = "none"
+    cpu_manager_policy_options: Mapping[str, str] = {}
+    reserved_system_cpus: str = ""
+    topology_manager_policy: str = "none"
+    topology_manager_policy_options: Mapping[str, str] = {}
     system_reserved: Mapping[str, str] = {}
     kube_reserved: Mapping[str, str] = {}
     eviction_hard: Mapping[str, str] | None = None
@@ -147,6 +162,8 @@ def _attribute(name: str) -> str:
     """Return the attribute of `KubeletConfig` for a field."""
     if name == "memorySwap":
         return "swap_behavior"
+    if name == "reservedSystemCPUs":
+        return "reserved_system_cpus"
     return re.sub("(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_", name).lower()
 
 
@@ -190,6 +207,15 @@ def parse_kubelet_config(
             for index, item in enumerate(
                 fields.items(config.get("reservedMemory"), "$.reservedMemory")
             )
+        ),
+        cpu_manager_policy=_text(config, "cpuManagerPolicy") or "none",
+        cpu_manager_policy_options=fields.string_map(
+            config.get("cpuManagerPolicyOptions"), "$.cpuManagerPolicyOptions"
+        ),
+        reserved_system_cpus=_text(config, "reservedSystemCPUs"),
+        topology_manager_policy=_text(config, "topologyManagerPolicy") or "none",
+        topology_manager_policy_options=fields.string_map(
+            config.get("topologyManagerPolicyOptions"), "$.topologyManagerPolicyOptions"
         ),
         system_reserved=fields.string_map(config.get("systemReserved"), "$.systemReserved"),
         kube_reserved=fields.string_map(config.get("kubeReserved"), "$.kubeReserved"),

@@ -42,6 +42,10 @@ def _pairs(text: str, form: str, sign: str = "=") -> dict[str, str]:
     return pairs
 
 
+def _options(text: str) -> dict[str, str]:
+    return _pairs(text, "OPTION=VALUE")
+
+
 def _resources(text: str) -> dict[str, str]:
     amounts = _pairs(text, "RESOURCE=QUANTITY")
     for amount in amounts.values():
@@ -90,6 +94,8 @@ FLAGS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "cgroup-driver": ("cgroupDriver", str),
     "cgroup-root": ("cgroupRoot", str),
     "cgroups-per-qos": ("cgroupsPerQOS", _boolean),
+    "cpu-manager-policy": ("cpuManagerPolicy", str),
+    "cpu-manager-policy-options": ("cpuManagerPolicyOptions", _options),
     "enforce-node-allocatable": ("enforceNodeAllocatable", lambda text: text.split(",")),
     "eviction-hard": ("evictionHard", _thresholds),
     "fail-cgroupv1": ("failCgroupV1", _boolean),
@@ -98,9 +104,12 @@ FLAGS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "kube-reserved": ("kubeReserved", _resources),
     "kube-reserved-cgroup": ("kubeReservedCgroup", str),
     "memory-manager-policy": ("memoryManagerPolicy", str),
+    "reserved-cpus": ("reservedSystemCPUs", str),
     "reserved-memory": ("reservedMemory", _reservations),
     "system-reserved": ("systemReserved", _resources),
     "system-reserved-cgroup": ("systemReservedCgroup", str),
+    "topology-manager-policy": ("topologyManagerPolicy", str),
+    "topology-manager-policy-options": ("topologyManagerPolicyOptions", _options),
 }
 
 #: fields that people take for flags: kubelet has none for them, and stops at an unknown flag
