@@ -4,10 +4,9 @@ import os
 import sys
 import tracemalloc
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
-from pyfakefs.fake_filesystem import FakeFilesystem
-from pyfakefs.helpers import set_uid
 
 from memqos.adapters import manifests as manifest_files
 from memqos.adapters.manifests import read_manifests
@@ -40,14 +39,17 @@ def test_what_is_no_file(tmp_path: Path) -> None:
         names(tmp_path / "broken.yaml")
 
 
-def test_unreadable_directory_raises(fs: FakeFilesystem) -> None:
+def test_unreadable_directory_raises() -> None:
     """A directory that may not be listed is an error, not an empty one."""
-    fs.create_dir("/manifests")
-    fs.create_dir("/manifests/secret", perm_bits=0)
-    set_uid(1000)
-
-    with pytest.raises(MachineError, match="secret"):
-        names("/manifests")
+    user = os.geteuid()
+    os.seteuid(user or 65534)  # root can list any directory
+    try:
+        with TemporaryDirectory() as directory:
+            Path(directory, "secret").mkdir(mode=0)
+            with pytest.raises(MachineError, match="secret"):
+                names(directory)
+    finally:
+        os.seteuid(user)
 
 
 def test_closed_standard_input(monkeypatch: pytest.MonkeyPatch) -> None:

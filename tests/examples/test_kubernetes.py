@@ -136,8 +136,9 @@ print(*sorted(seen), sep="\\n", file=sys.stderr)
 # Kubelet's flags, its own or a unit's, which the manifest's comment asks for; names of pods, which
 # metrics do not have; and what only a snapshot has.
 NOT_MOUNTED = re.compile(
-    r"/host/(proc(/1/cmdline)?|(etc|run|lib|usr/lib)/systemd/system/.*|etc/default/kubelet"
-    r"|etc/sysconfig/kubelet|var/log/(pods|containers)|memqos/kubelet-release)"
+    r"/host/(proc(/1/\w+)?|(etc|run|lib|usr/(local/)?lib)/systemd/system/.*|etc/default/kubelet"
+    r"|etc/sysconfig/kubelet|var/log/(pods|containers)|memqos/kubelet-(release|root-dir)"
+    r"|etc/rancher/.*|var/snap/microk8s/.*)"
 )
 
 

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Any
 
 import click
 
-from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import StartInputs
 from memqos.adapters.node.checkpoint_writer import (
+    KubeletRunningError,
     StateFileError,
     beside,
     remove_leftovers,
     replace_checkpoint,
-    running_kubelet,
 )
 from memqos.errors import InputError, MachineError
 from memqos.memory_manager import Advice, Rebaselined, advise, rebaseline, validate_start
@@ -84,15 +82,17 @@ def command(
         _tidy(path, backup_dir)
     elif do_write and path is not None and made.checkpoint is not None:
         try:
-            if not force:
-                _check_no_kubelet(options["host"], path, given=options["checkpoint"] is not None)
             backup = replace_checkpoint(
                 path,
                 expected=start.checkpoint or b"",
                 new=made.checkpoint,
                 backup_dir=None if no_backup else backup_dir or beside(path),
+                host=options["host"],
+                force=force,
             )
             outcome = Outcome(written=True, backup=backup)
+        except KubeletRunningError as error:
+            outcome = Outcome(refusal=f"{error}; stop kubelet, or use --force to write anyway")
         except StateFileError as error:
             outcome = Outcome(refusal=str(error))
     _report(inputs, made, advise(start, made.decision), outcome, output)
@@ -131,24 +131,3 @@ def _tidy(path: str, backup_dir: str | None) -> None:
         remove_leftovers(path, backup_dir=backup_dir)
     except MachineError as error:
         note(f"cannot remove a temporary file of an earlier run: {error}")
-
-
-def _check_no_kubelet(host: Host, path: str, *, given: bool) -> None:
-    """Make sure that no kubelet overwrites the file; a copy of one concerns none."""
-    is_copy = not Path(path).with_name("pods").is_dir()
-    if is_copy and given:
-        return
-    try:
-        pid = running_kubelet(host)
-    except MachineError as error:
-        if is_copy and host.root != "/":
-            return
-        raise StateFileError(
-            host.display("proc"),
-            f"cannot see whether a kubelet is running ({error}); use --force to write anyway",
-        ) from None
-    if pid is not None:
-        raise StateFileError(
-            host.display(f"proc/{pid}"),
-            "a kubelet is running and would overwrite the file; stop it first, or --force",
-        )

@@ -17,15 +17,22 @@ from memqos.adapters.fs.files import (
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_flags import (
+    DEFAULT_ROOT_DIR,
+    find_root_dir,
+    read_recorded_root_dir,
+)
 from memqos.adapters.node.kubelet_version import read_release
 from memqos.adapters.node.memory import (
     CHECKPOINT,
     IOMEM,
+    locate_checkpoint,
     read_checkpoint,
     read_image,
     read_image_file,
     read_machine,
 )
+from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import InputError, MachineError
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager import (
@@ -53,6 +60,7 @@ class StartInputs(NamedTuple):
         image: the kernel image, None when it is not known.
         checkpoint_path: as the user would type it.
         checkpoint_file: the file to replace, None when it came from standard input.
+        node_checkpoint: the absolute path of the checkpoint on its node.
         unit: the systemd unit of kubelet where that runs on this machine, else None.
         release_source: how the release of kubelet is known, in words.
         warnings: what looked odd on the way.
@@ -63,6 +71,7 @@ class StartInputs(NamedTuple):
     image: KernelImage | None
     checkpoint_path: str
     checkpoint_file: str | None
+    node_checkpoint: str
     unit: str | None
     release_source: str
     warnings: tuple[str, ...]
@@ -115,7 +124,10 @@ def read_start_inputs(
     if not kubelet_config and flags.keys() == {"featureGates"}:
         flags = {}  # gates alone do not describe a kubelet
     described = bool(kubelet_config or flags)
-    data, path, file = _read_checkpoint(host, checkpoint, directory_required=not described)
+    root_dir = find_root_dir(host) if checkpoint is None else DEFAULT_ROOT_DIR
+    data, path, file = _read_checkpoint(
+        host, checkpoint, root_dir, directory_required=not described
+    )
     is_log = data is not None and checkpoint is not None and _is_log(data)
     # A log, or a machine that is described, is hardly of the machine that memqos runs on.
     elsewhere = host.root == "/" and (is_log or machine_info is not None)
@@ -126,6 +138,7 @@ def read_start_inputs(
         image=image,
         checkpoint_path=path,
         checkpoint_file=file,
+        node_checkpoint="/" + locate_checkpoint(read_recorded_root_dir(host) or root_dir),
         unit=find_unit(host) if host.root == "/" and not elsewhere else None,
         release_source="",
         warnings=(image_warning,) if image_warning and (iomem or not is_log) else (),
@@ -279,13 +292,8 @@ def find_unit(host: Host) -> str | None:
     """Find the unit that runs kubelet, ``kubelet`` while it is down; None without systemd."""
     if not host.exists("run/systemd/system"):
         return None
-    from memqos.adapters.node.checkpoint_writer import running_kubelet
-
-    try:
-        pid = running_kubelet(host)
-        cgroup = host.read_text(f"proc/{pid}/cgroup") if pid else ""
-    except MachineError:
-        cgroup = ""
+    processes = find_kubelet(host).verified
+    cgroup = processes[0].cgroup if processes else ""
     match = re.search(r"/([\w@.-]+)\.service", cgroup)
     return match[1] if match else "kubelet"
 
@@ -306,7 +314,7 @@ def _release(
 
 
 def _read_checkpoint(
-    host: Host, name: str | None, *, directory_required: bool
+    host: Host, name: str | None, root_dir: str, *, directory_required: bool
 ) -> tuple[bytes | None, str, str | None]:
     """Return the bytes, the path as the user would type it, and the file to replace."""
     if name == "-":
@@ -320,8 +328,9 @@ def _read_checkpoint(
         # A log that was packed, or a copy that went through Windows.
         copy = plain(data, name, limit=MAX_LOG_BYTES)
         return copy, name, name if copy == data else None
-    data = read_checkpoint(host, directory_required=directory_required)
-    return data, host.display(CHECKPOINT), host.place(CHECKPOINT)
+    location = locate_checkpoint(root_dir)
+    data = read_checkpoint(host, location=location, directory_required=directory_required)
+    return data, host.display(location), host.place(location)
 
 
 def _read_machine(host: Host, machine_info: str | None) -> tuple[Machine, tuple[str, ...]]:

@@ -9,14 +9,16 @@ import errno
 import fcntl
 import hashlib
 import os
+import re
 import stat
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from typing import NamedTuple
 
-from memqos._util import parse_int
 from memqos.adapters.fs.host import Host
-from memqos.errors import MachineError
+from memqos.adapters.node.kubelet_flags import find_root_dir
+from memqos.adapters.node.processes import find_kubelet
+from memqos.errors import MachineError, MemqosError
 
 
 # What a mode does not hold: the SELinux context, access control lists, and what others have noted.
@@ -26,19 +28,21 @@ _NOTES = ("user.", "trusted.")
 _ABSENT = (errno.ENODATA, errno.EOPNOTSUPP)
 
 _LONGEST_NAME = 255
+_DIGEST_LENGTH = 12
 
 # Clearer words than the system's.
 _SAID = {errno.EBUSY: "is a mount of its own; give the file that is mounted there"}
 
-# Programs that are kubelet or contain it.
-_KUBELETS = frozenset({"kubelet", "k3s", "k3s-server", "k3s-agent", "kubelite", "microshift"})
-
-# The first process of a machine or of a container that works like one.
-_INITS = frozenset({"systemd", "init"})
+#: The number of backups that are kept in the checkpoint's directory.
+MAX_BACKUPS = 10
 
 
 class StateFileError(MachineError):
     """The file is not in a state in which it may be replaced; nothing was written."""
+
+
+class KubeletRunningError(StateFileError):
+    """kubelet is running, or may be, and would overwrite the file; nothing was written."""
 
 
 class _Likeness(NamedTuple):
@@ -48,76 +52,135 @@ class _Likeness(NamedTuple):
     attributes: dict[str, bytes | None]
 
 
-def running_kubelet(host: Host) -> int | None:
-    """Look for a kubelet among the host's processes; return its pid.
-
-    Raises:
-        MachineError: the processes in sight are none, or not all of the host, so nothing is known.
-    """
-    proc = host.display("proc")
-    pids = sorted(
-        parse_int(name) for name in host.list("proc") if name.isascii() and name.isdigit()
-    )
-    if not pids:
-        raise MachineError(proc, "shows no processes")
-    names: dict[int, str] = {}
-    for pid in pids:
-        try:
-            command = host.read_text(f"proc/{pid}/cmdline").split("\0")
-            name = names[pid] = host.read_text(f"proc/{pid}/comm").strip()
-        except MachineError:
-            continue  # it ended meanwhile
-        program = os.path.basename(command[0])
-        hyperkube = program == "hyperkube" and command[1:2] == ["kubelet"]
-        if name in _KUBELETS or program in _KUBELETS or hyperkube:
-            return pid
-    if names.get(1) not in _INITS and names.get(2) != "kthreadd":
-        raise MachineError(proc, "shows a part of the processes, those of a container or a user")
-    return None
-
-
 def replace_checkpoint(
-    path: str, *, expected: bytes, new: bytes, backup_dir: str | None
+    path: str,
+    *,
+    expected: bytes,
+    new: bytes,
+    backup_dir: str | None,
+    host: Host | None = None,
+    force: bool = False,
 ) -> str | None:
-    """Replace a checkpoint by a new one.
+    """Replace a checkpoint, unless a running kubelet could overwrite it.
 
-    Keeps owner, mode, access control list, SELinux context, and the attributes ``user.*`` and
-    ``trusted.*``. The backup is named after the old content, so that it is made once. A temporary
-    file of an earlier run that was killed is removed.
+    Preserves the owner, mode, access control list, SELinux context, and the ``user.*`` and
+    ``trusted.*`` attributes. The backup is named after a hash of its content. The checkpoint's
+    directory keeps the newest `MAX_BACKUPS`. Other directories are never pruned, because several
+    nodes may share them.
 
     Args:
-        path: the checkpoint.
-        expected: its content when it was read; anything else there now is refused.
-        new: the new content.
-        backup_dir: where the backup goes, None for no backup.
+        path: The checkpoint.
+        expected: Its content when it was read. The write is rejected if that has changed.
+        new: The new content.
+        backup_dir: The directory for the backup, or None for no backup.
+        host: The node whose processes are checked; this machine by default.
+        force: Whether to write even if kubelet is running or processes are hidden.
 
     Returns:
-        The backup's path.
+        The path of the backup.
 
     Raises:
-        StateFileError: a symbolic link, changed since it was read, or another run is writing.
-        MachineError: the system refused; the old file is in place unless the message says so.
+        KubeletRunningError: kubelet is running, or that cannot be ruled out.
+        StateFileError: The file is a symbolic link, has changed, or is locked by another run.
+        MachineError: A system call failed. The file is unchanged unless stated otherwise.
     """
+    if not force:
+        _require_stopped_kubelet(host or Host(), path)
     directory, name = beside(path), os.path.basename(path)
     temporary = _temporary(name)
+    backup = None
+    if backup_dir is not None:
+        backup = os.path.join(backup_dir, _backup_prefix(name) + _digest(expected))
     with _locked(directory, path) as folder:
         with _naming(path):
             _remove(temporary, folder)
             like = _check_unchanged(path, name, folder, expected)
-        saved = None
-        if backup_dir is not None:
-            saved = _back_up(path, folder, expected, like, backup_dir)
-        with _naming(path):
-            _write(temporary, folder, new, like)
-            try:
-                _check_unchanged(path, name, folder, expected)
-            except BaseException:
-                _remove(temporary, folder)
-                raise
-            _rename(temporary, name, folder)
+        with ExitStack() as rollback:
+            if backup is not None:
+                if not os.path.lexists(backup):
+                    rollback.callback(_discard_backup, backup, path, folder, expected)
+                _back_up(path, folder, expected, like, backup)
+            with _naming(path):
+                _write(temporary, folder, new, like)
+                try:
+                    _check_unchanged(path, name, folder, expected)
+                except BaseException:
+                    _remove(temporary, folder)
+                    raise
+                _rename(temporary, name, folder)
+            rollback.pop_all()
         with _naming(path, "was replaced, but it may not last through a power failure: "):
             os.fsync(folder)
-        return saved
+        if backup is not None and _is_same_directory(beside(backup), directory):
+            _prune_backups(path, keep=os.path.basename(backup))
+    return backup
+
+
+def list_backups(path: str) -> list[str]:
+    """Return the backups in a checkpoint's directory, oldest first; none if it is unreadable."""
+    prefix = _backup_prefix(os.path.basename(path))
+    pattern = re.compile(f"{re.escape(prefix)}[0-9a-f]{{{_DIGEST_LENGTH}}}")
+    directory = beside(path)
+    try:
+        names = filter(pattern.fullmatch, os.listdir(directory))
+        backups = [os.path.join(directory, name) for name in names]
+        return sorted(backups, key=lambda backup: os.lstat(backup).st_mtime_ns)
+    except OSError:
+        return []
+
+
+def _require_stopped_kubelet(host: Host, path: str) -> None:
+    directory = beside(path)
+    # kubelet creates this directory next to its checkpoints. Copies do not have it.
+    has_pods = os.path.lexists(os.path.join(directory, "pods"))
+    if not has_pods and not _may_be_root_dir(host, directory):
+        return
+    kubelet = find_kubelet(host)
+    if kubelet.candidates:
+        raise KubeletRunningError(
+            host.display(f"proc/{kubelet.candidates[0].pid}"),
+            "a kubelet is running and would overwrite the file",
+        )
+    is_live = has_pods or _is_same_directory(host.root, "/") or host.is_link("proc/self")
+    if is_live and not kubelet.is_complete:
+        raise KubeletRunningError(
+            host.display("proc"),
+            "cannot see whether a kubelet is running, because processes are hidden",
+        )
+
+
+def _may_be_root_dir(host: Host, directory: str) -> bool:
+    try:
+        return _is_same_directory(directory, host.resolve(find_root_dir(host).lstrip("/")))
+    except MemqosError:
+        return True
+
+
+def _is_same_directory(first: str, second: str) -> bool:
+    try:
+        return os.path.samefile(first, second)
+    except OSError:
+        return False
+
+
+def _backup_prefix(name: str) -> str:
+    infix = ".backup-"
+    return _fit(name, len(infix) + _DIGEST_LENGTH) + infix
+
+
+def _discard_backup(backup: str, path: str, folder: int, expected: bytes) -> None:
+    """Remove the backup after a failed write, unless it is the only copy of the old content."""
+    with suppress(OSError, StateFileError):
+        _check_unchanged(path, os.path.basename(path), folder, expected)
+        os.unlink(backup)
+
+
+def _prune_backups(path: str, *, keep: str) -> None:
+    # The clock can be wrong at boot, so the new backup is kept regardless of its timestamp.
+    older = [backup for backup in list_backups(path) if os.path.basename(backup) != keep]
+    for backup in older[: -(MAX_BACKUPS - 1)]:
+        with suppress(OSError):  # the checkpoint is written, and the next run tries again
+            os.unlink(backup)
 
 
 def beside(path: str) -> str:
@@ -166,7 +229,7 @@ def _key(path: str) -> str:
 
 
 def _digest(data: bytes) -> str:
-    return hashlib.sha256(data).hexdigest()[:12]
+    return hashlib.sha256(data).hexdigest()[:_DIGEST_LENGTH]
 
 
 def _fit(name: str, more: int) -> str:
@@ -178,11 +241,9 @@ def _fit(name: str, more: int) -> str:
     return f"{data[: _LONGEST_NAME - more - len(digest) - 1].decode(errors='ignore')}~{digest}"
 
 
-def _back_up(path: str, folder: int, data: bytes, like: _Likeness, directory: str) -> str:
+def _back_up(path: str, folder: int, data: bytes, like: _Likeness, saved: str) -> None:
     name = os.path.basename(path)
-    ending = f".backup-{_digest(data)}"
-    backup = _fit(name, len(ending)) + ending
-    saved = os.path.join(directory, backup)
+    directory, backup = os.path.split(saved)
     with ExitStack() as stack:
         with _naming(directory):
             target = stack.enter_context(_opened(directory))
@@ -194,7 +255,6 @@ def _back_up(path: str, folder: int, data: bytes, like: _Likeness, directory: st
             _write(temporary, target, data, like)
             _rename(temporary, backup, target)
             os.fsync(target)
-    return saved
 
 
 @contextmanager

@@ -6,20 +6,24 @@ import errno
 import json
 import os
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
 from functools import reduce
 from typing import Any, Union
 
 from memqos.adapters.fs.files import files_below, read_input
 from memqos.adapters.fs.host import Host
-from memqos.errors import InputError, MachineError
+from memqos.adapters.node.kubelet_flags import (
+    read_k0s_flags,
+    read_process_flags,
+    read_rancher_file_arguments,
+    read_rancher_unit_arguments,
+    read_unit_flags,
+)
+from memqos.errors import MachineError
 from memqos.formats.api_fields import Validation
-from memqos.formats.documents import read_documents
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.flags import has_flag, parse_flags, split_flags
 from memqos.kubelet.loader import find_configuration
 from memqos.kubelet.merge import Configuration, lay_over
-from memqos.kubelet.provisioning import read_unit
 
 
 StrPath = Union[str, "os.PathLike[str]"]
@@ -37,22 +41,11 @@ KUBELET_CONFIGS = (
     ("var/lib/k0s/kubelet-config.yaml", ""),
 )
 _DROP_IN = ".conf"
-#: where systemd looks for units, the one that counts most first
-_UNITS = (
-    "etc/systemd/system",
-    "run/systemd/system",
-    "usr/lib/systemd/system",
-    "lib/systemd/system",
-)
 #: the drop-ins of k3s and of RKE2, which have them since 1.32
 _RANCHER_DROP_INS = (
     "var/lib/rancher/k3s/agent/etc/kubelet.conf.d",
     "var/lib/rancher/rke2/agent/etc/kubelet.conf.d",
 )
-#: k3s hides its arguments from other programs
-_RANCHER_UNITS = ("k3s", "k3s-agent", "rke2-server", "rke2-agent")
-#: programs that are kubelet, or have it in them
-_PROGRAMS = ("kubelet", "k3s", "rke2")
 
 
 def read_kubelet_config(
@@ -126,21 +119,26 @@ def find_node_config(host: Host) -> tuple[str, Configuration] | None:
         MachineError: it cannot be read.
         InputError: it cannot be understood.
     """
-    running = _command_lines(host)
-    if "kubelet" in running:
-        return _read_command(host, split_flags(running["kubelet"]))
-    for place, text in (running | _units(host, _RANCHER_UNITS)).items():
-        if "--kubelet-arg" in text:  # in place of those in the files of k3s and RKE2
-            unit = read_unit(text)
-            flags = split_flags(unit.text if unit else text)
-            if "kubelet-arg" in flags:  # not only in a comment
-                return place, _read_arguments(host, flags["kubelet-arg"], place)
-    flags = split_flags(_unit_command(host))
+    flags = read_process_flags(host)
+    if "kubelet-arg" in flags:
+        return "k3s", _read_arguments(host, flags["kubelet-arg"], "k3s")
+    if flags:
+        return _read_command(host, flags)
+    unit, arguments = read_rancher_unit_arguments(host)
+    if arguments:  # they replace the arguments in the configuration file
+        return unit, _read_arguments(host, arguments, unit)
+    flags = read_unit_flags(host, "kubelet")
     if "config" in flags and host.exists(flags["config"][-1].lstrip("/")):
         return _read_command(host, flags)
+    if "config" not in flags and "memory-manager-policy" in flags:
+        return _read_command(host, flags)
+    return _read_known_paths(host)
+
+
+def _read_known_paths(host: Host) -> tuple[str, Configuration] | None:
+    """Read the first configuration file that exists in a distribution's default location."""
     for file, folder in KUBELET_CONFIGS:
-        read = _read_rancher if "rancher" in file else _read_place
-        whole = read(host, file, folder)
+        whole = _read_rancher(host, file) if "rancher" in file else _read_place(host, file, folder)
         if whole is not None:
             if "k0s" in file:
                 whole = lay_over(whole, _k0s_arguments(host))
@@ -169,47 +167,12 @@ def _read_command(host: Host, flags: Mapping[str, list[str]]) -> tuple[str, Conf
     return host.display(places[-1]), lay_over(whole, own)  # the last file counts most
 
 
-def _unit_command(host: Host) -> str:
-    """Return the command line by which systemd starts kubelet, empty where there is none."""
-    texts: dict[str, str] = {}
-    for folder in reversed(_UNITS):
-        with suppress(MachineError):
-            texts[""] = host.read_text(f"{folder}/kubelet.service")
-        with suppress(MachineError):
-            for name in host.list(f"{folder}/kubelet.service.d"):
-                with suppress(MachineError):
-                    texts[name] = host.read_text(f"{folder}/kubelet.service.d/{name}")
-    text = "\n".join(texts[name] for name in sorted(texts) if name.endswith(_DROP_IN) or not name)
-    try:
-        unit = read_unit(text)
-        environment = []
-        for file in unit.environment_files if unit else ():
-            with suppress(MachineError):
-                environment.append(host.read_text(file.lstrip("/")))
-        unit = read_unit(text, "\n".join(environment))
-    except InputError as error:
-        raise error.locate(source=host.display(f"{_UNITS[0]}/kubelet.service")) from None
-    return unit.text if unit else ""
-
-
 def _k0s_arguments(host: Host) -> Configuration:
-    """Return the flags that k0s gives its kubelet beside the file."""
-    for text in _units(host, ("k0sworker", "k0scontroller")).values():
-        unit = read_unit(text)
-        flags = split_flags(unit.text if unit else text)
-        if "kubelet-extra-args" in flags and has_flag(flags):
-            return Configuration(flags=parse_flags(flags))
+    """Return the flags that k0s passes to kubelet in addition to the file."""
+    flags = read_k0s_flags(host)
+    if "kubelet-extra-args" in flags and has_flag(flags):
+        return Configuration(flags=parse_flags(flags))
     return Configuration()
-
-
-def _units(host: Host, names: Iterable[str]) -> dict[str, str]:
-    """Return the units of distributions by path."""
-    texts = {}
-    for name in names:
-        path = f"etc/systemd/system/{name}.service"
-        with suppress(MachineError):
-            texts[host.display(path)] = host.read_text(path)
-    return texts
 
 
 def _read_arguments(host: Host, arguments: Iterable[object], place: str) -> Configuration:
@@ -227,22 +190,12 @@ def _read_arguments(host: Host, arguments: Iterable[object], place: str) -> Conf
     return own._replace(is_partial=False)
 
 
-def _read_rancher(host: Host, file: str, folder: str) -> Configuration | None:
-    """Read the configuration of k3s or RKE2: the last value of a key counts, ``key+`` adds."""
-    is_there = host.has_file(file)
-    if not is_there and not host.exists(_RANCHER_DROP_INS[1 if "rke2" in file else 0]):
+def _read_rancher(host: Host, file: str) -> Configuration | None:
+    """Read the kubelet settings of k3s or RKE2; return None if it is not installed."""
+    arguments = read_rancher_file_arguments(host, file)
+    drop_ins = _RANCHER_DROP_INS[1 if "rke2" in file else 0]
+    if not (arguments or host.has_file(file) or host.exists(drop_ins)):
         return None
-    places = [file] if is_there else []
-    with suppress(MachineError):
-        places += [f"{folder}/{name}" for name in host.list(folder) if name.endswith(".yaml")]
-    arguments: list[Any] = []
-    for place in places:
-        for document in read_documents(host.read(place), host.display(place)):
-            data = document.data if isinstance(document.data, dict) else {}
-            for key in ("kubelet-arg", "kubelet-arg+"):
-                if key in data:
-                    value = data[key] if isinstance(data[key], list) else [data[key]]
-                    arguments = [*arguments, *value] if key.endswith("+") else value
     return _read_arguments(host, arguments, host.display(file))
 
 
@@ -259,18 +212,3 @@ def _with_drop_ins(host: Host, files: Iterable[str], folder: str) -> list[str]:
 
 def _read_places(host: Host, places: Iterable[str]) -> Configuration | None:
     return _merge(find_configuration(host.read(place), host.display(place)) for place in places)
-
-
-def _command_lines(host: Host) -> dict[str, str]:
-    """Return the command lines, by program, of what runs kubelet, as far as they have flags."""
-    found: dict[str, str] = {}
-    with suppress(MachineError):
-        for name in host.list("proc"):
-            if not name.isdecimal():
-                continue
-            with suppress(MachineError, InputError):
-                text = host.read_text(f"proc/{name}/cmdline")
-                program = os.path.basename(text.partition("\0")[0])
-                if program in _PROGRAMS and split_flags(text):
-                    found.setdefault(program, text)
-    return found

@@ -35,10 +35,16 @@ CHECKPOINT_LIMIT = 4 * 1024 * 1024
 _GONE = (errno.ENOENT, errno.ENODEV, errno.ENOTDIR)
 
 
+def locate_checkpoint(root_dir: str) -> str:
+    """Return the checkpoint's path, relative to the node's root, for kubelet's ``--root-dir``."""
+    return os.path.join(root_dir, os.path.basename(CHECKPOINT)).lstrip("/")
+
+
 def read_checkpoint(
     host: Host,
     path: str | None = None,
     *,
+    location: str = CHECKPOINT,
     directory_required: bool = True,
     limit: int = CHECKPOINT_LIMIT,
 ) -> bytes | None:
@@ -47,6 +53,7 @@ def read_checkpoint(
     Args:
         host: whose kubelet it is.
         path: a file as given by the user, outside the root; kubelet's own by default.
+        location: kubelet's own checkpoint, relative to the root; see `locate_checkpoint`.
         directory_required: a missing directory is an error: a wrong path, or a wrong mount.
         limit: the most bytes to read.
 
@@ -55,13 +62,18 @@ def read_checkpoint(
     """
     try:
         if path is None:
-            return host.read(CHECKPOINT, limit=limit)
+            return host.read(location, limit=limit)
         return read_file(path, limit=limit)
     except MachineError as error:
         if error.errno != errno.ENOENT or path == "":
             raise
-        directory = os.path.dirname(CHECKPOINT if path is None else path)
+        directory = os.path.dirname(location if path is None else path)
         known = host.exists(directory) if path is None else os.path.isdir(directory or ".")
+        if location != CHECKPOINT and not known:
+            message = (
+                "kubelet's --root-dir does not exist; mount it, or pass the checkpoint's path"
+            )
+            raise MachineError(host.display(directory), message) from None
         if directory_required and not known:
             if path is not None:
                 raise MachineError(directory, "no such directory") from None

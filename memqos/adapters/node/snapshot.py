@@ -39,11 +39,18 @@ from memqos.adapters.node.cgroups import (
     read_tree,
 )
 from memqos.adapters.node.kubelet_config import find_node_config
+from memqos.adapters.node.kubelet_flags import (
+    DEFAULT_ROOT_DIR,
+    ROOT_DIR_RECORD,
+    find_root_dir,
+    read_recorded_root_dir,
+)
 from memqos.adapters.node.kubelet_version import RELEASE, read_release
 from memqos.adapters.node.memory import (
     CHECKPOINT,
     IOMEM,
     KUBELET_CONFIG,
+    locate_checkpoint,
     read_capacity,
     read_checkpoint,
     read_image,
@@ -122,7 +129,8 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
     except InputError as error:
         snapshot.missing.append(f"{error}; it is saved as it is")
     _add_iomem(recorder, snapshot, iomem)
-    _add_kubelet(host, recorder, snapshot)
+    _add_checkpoint(host, snapshot)
+    _add_kubelet(host, snapshot)
     read_kernel(recorder)  # None is an answer, here and below
     if page_size := read_page_size(host):
         snapshot.files[SMAPS] = f"KernelPageSize: {page_size // 1024} kB\n".encode()
@@ -150,14 +158,28 @@ def _add_iomem(recorder: _Recorder, snapshot: Snapshot, iomem: bytes | None) -> 
         snapshot.needed.append(f"{place}: {image.warning}")
 
 
-def _add_kubelet(host: Host, recorder: _Recorder, snapshot: Snapshot) -> None:
-    """Add the checkpoint, the configuration and the release."""
+def _add_checkpoint(host: Host, snapshot: Snapshot) -> None:
+    """Add the checkpoint at the default path, and record the node's ``--root-dir``."""
+    root_dir = None
     try:
-        read_checkpoint(recorder)
-    except MachineError as error:
+        root_dir = find_root_dir(host)
+        checkpoint = read_checkpoint(host, location=locate_checkpoint(root_dir))
+    except MemqosError as error:
         snapshot.needed.append(str(error))
-        if host.has_file(CHECKPOINT):
+        if root_dir != DEFAULT_ROOT_DIR or host.has_file(CHECKPOINT):
             snapshot.directories.add(CHECKPOINT)
+        return
+    if checkpoint is None:
+        snapshot.directories.add(os.path.dirname(CHECKPOINT))
+    else:
+        snapshot.files[CHECKPOINT] = checkpoint
+    root_dir = read_recorded_root_dir(host) or root_dir
+    if root_dir != DEFAULT_ROOT_DIR:
+        snapshot.files[ROOT_DIR_RECORD] = f"{root_dir}\n".encode()
+
+
+def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
+    """Add kubelet's configuration and version, and the boot history."""
     try:
         config = _reduced_config(host)
         if config is None:

@@ -17,6 +17,7 @@ from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.errors import InputError, MachineError
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager import Machine, validate_start
+from tests.support.processes import add_process
 
 
 DRIFTED = Path(__file__).parents[3] / "examples/nodes/drifted"
@@ -32,10 +33,7 @@ DRIFTED = Path(__file__).parents[3] / "examples/nodes/drifted"
 )
 def test_unit(cgroup: str, unit: str, tmp_path: Path) -> None:
     """The unit to stop is that of the running kubelet, and none without systemd."""
-    process = tmp_path / "proc/4711"
-    process.mkdir(parents=True)
-    for name, text in (("comm", "kubelet\n"), ("cmdline", "kubelet\0"), ("cgroup", cgroup)):
-        (process / name).write_text(text)
+    add_process(tmp_path, 4711, "kubelet", cgroup=cgroup)
     assert find_unit(Host(str(tmp_path))) is None
     (tmp_path / "run/systemd/system").mkdir(parents=True)
 
@@ -61,6 +59,8 @@ DROP_IN = (
 
 def read_config(root: Path, files: dict[str, str]) -> KubeletConfig:
     """Read the configuration of a node with these files."""
+    if "proc/7/cmdline" in files:
+        add_process(root, 7, *files["proc/7/cmdline"].split("\0"))
     for name, text in files.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(text)

@@ -7,22 +7,25 @@ import os
 import signal
 import stat
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
+from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node import checkpoint_writer as state_file
 from memqos.adapters.node.checkpoint_writer import (
+    KubeletRunningError,
     StateFileError,
+    list_backups,
     remove_leftovers,
     replace_checkpoint,
-    running_kubelet,
 )
 from memqos.errors import MachineError
+from tests.support.processes import POD_CGROUP, add_process
 
 
 OLD = b'{"policyName":"old"}' * 1000
@@ -422,74 +425,94 @@ def test_keeps_the_selinux_context_or_fails(
     assert checkpoint.read_bytes() == NEW
 
 
-def processes(root: Path, *commands: tuple[str, str]) -> Iterator[Path]:
-    """Make a proc with processes of (comm, NUL-separated command line)."""
-    for pid, (comm, line) in enumerate(commands, 1):
-        folder = root / "proc" / str(pid)
-        folder.mkdir(parents=True)
-        (folder / "comm").write_text(f"{comm}\n", encoding="utf-8")
-        (folder / "cmdline").write_text(line, encoding="utf-8")
-        yield folder
-
-
 @pytest.mark.parametrize(
-    ("comm", "line", "found"),
+    ("commands", "message"),
     [
-        ("kubelet", "/usr/bin/kubelet\0--config=x\0", True),
-        ("hyperkube", "/hyperkube\0kubelet\0", True),
-        ("k3s-server", "/usr/local/bin/k3s server\0", True),
-        ("kubelite", "/snap/kubelite\0", True),
-        ("bash", "bash\0-c\0kubelet\0", False),
-        ("grep", "grep\0kubelet\0", False),
-        ("kubelet-exporte", "/bin/kubelet-exporter\0", False),
+        (["systemd", "kubelet"], "a kubelet is running"),
+        (["systemd", "k3s agent"], "a kubelet is running"),
+        (["sh"], "processes are hidden"),
+        ([], "processes are hidden"),
     ],
 )
-def test_finds_a_running_kubelet(tmp_path: Path, comm: str, line: str, found: bool) -> None:
-    """Kubelet and the programs that contain it are found by name, others are not."""
-    list(processes(tmp_path, ("init", "/sbin/init\0"), (comm, line)))
-    assert running_kubelet(Host(str(tmp_path))) == (2 if found else None)
-
-
-def test_a_process_that_ends_meanwhile(tmp_path: Path) -> None:
-    """A process without files any more is skipped."""
-    list(processes(tmp_path, ("systemd", "/sbin/init\0")))
-    (tmp_path / "proc" / "99").mkdir(parents=True)
-    assert running_kubelet(Host(str(tmp_path))) is None
-
-
-@pytest.mark.parametrize(
-    ("commands", "known"),
-    [
-        ([("systemd", "/sbin/init\0")], True),
-        ([("init", "/sbin/init\0")], True),
-        ([("runit", "runit\0"), ("kthreadd", "")], True),
-        ([("sh", "sh\0"), ("memqos", "memqos\0")], False),
-    ],
-)
-def test_a_container_does_not_show_the_host(
-    tmp_path: Path, commands: list[tuple[str, str]], known: bool
+def test_write_on_a_live_node_is_guarded_by_default(
+    commands: list[str], message: str, fs: FakeFilesystem
 ) -> None:
-    """Among a container's own processes there is no kubelet, and that tells nothing."""
-    list(processes(tmp_path, *commands))
-    if known:
-        assert running_kubelet(Host(str(tmp_path))) is None
-    else:
-        with pytest.raises(MachineError, match="shows a part of the processes"):
-            running_kubelet(Host(str(tmp_path)))
+    """Library callers get the guard too, even before kubelet has created its pods directory."""
+    path = Path("/var/lib/kubelet", NAME)
+    fs.create_file(path, contents=OLD)
+    for pid, command in enumerate(commands, 1):
+        add_process(Path("/"), pid, *command.split())
+
+    with pytest.raises(KubeletRunningError, match=message):
+        replace(path)
 
 
-def test_hidden_processes(tmp_path: Path) -> None:
-    """Where the first process is hidden (hidepid=2), kubelet may be too."""
-    folder = tmp_path / "proc" / "4711"
-    folder.mkdir(parents=True)
-    (folder / "comm").write_text("sh\n", encoding="utf-8")
-    (folder / "cmdline").write_text("sh\0", encoding="utf-8")
-    with pytest.raises(MachineError, match="shows a part of the processes"):
-        running_kubelet(Host(str(tmp_path)))
+def test_unreadable_process_blocks_the_write(fs: FakeFilesystem) -> None:
+    """A process that cannot be inspected may be kubelet."""
+    fs.create_dir("/data/pods")
+    add_process(Path("/"), 1, "systemd")
+    fs.create_dir("/proc/7/cmdline")
+
+    with pytest.raises(KubeletRunningError, match="processes are hidden"):
+        replace(Path("/data", NAME))
 
 
-def test_no_processes_is_no_answer(tmp_path: Path) -> None:
-    """A proc without processes tells nothing about kubelet."""
-    (tmp_path / "proc").mkdir()
-    with pytest.raises(MachineError, match="no processes"):
-        running_kubelet(Host(str(tmp_path)))
+@pytest.mark.parametrize("uid", [0, 65534])
+def test_pod_named_kubelet_does_not_block_the_write(
+    uid: int, checkpoint: Path, tmp_path: Path
+) -> None:
+    """Neither does a process that exits while /proc is read."""
+    checkpoint.with_name("pods").mkdir()
+    add_process(tmp_path, 1, "systemd")
+    add_process(tmp_path, 7, "kubelet", uid=uid, cgroup=POD_CGROUP)
+    (tmp_path / "proc/8").mkdir()
+
+    replace_checkpoint(
+        str(checkpoint), expected=OLD, new=NEW, backup_dir=None, host=Host(tmp_path)
+    )
+
+    assert checkpoint.read_bytes() == NEW
+
+
+@pytest.mark.parametrize(
+    ("had_backup", "content_after", "backups"),
+    [(False, OLD, 0), (True, OLD, 1), (False, b"changed", 1)],
+    ids=["redundant", "from-an-earlier-run", "only-copy"],
+)
+def test_failed_write_removes_only_its_own_redundant_backup(
+    had_backup: bool,
+    content_after: bytes,
+    backups: int,
+    checkpoint: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A backup stays if it existed before, or if the checkpoint has changed."""
+    if had_backup:
+        replace(checkpoint)
+        checkpoint.write_bytes(OLD)
+    rename = os.rename
+
+    def fail_for_checkpoint(source: str, target: str, **options: Any) -> None:
+        if target == NAME:
+            checkpoint.write_bytes(content_after)
+            raise OSError(errno.EIO, "I/O error")
+        rename(source, target, **options)
+
+    monkeypatch.setattr(os, "rename", fail_for_checkpoint)
+    with pytest.raises(MachineError, match="I/O error"):
+        replace(checkpoint)
+
+    assert len(list_backups(str(checkpoint))) == backups
+
+
+def test_write_keeps_the_ten_newest_backups(checkpoint: Path) -> None:
+    """The new backup survives a clock that is behind, and the operator's copies stay."""
+    earlier = [Path(f"{checkpoint}.backup-{number:012x}") for number in range(12)]
+    manual = Path(f"{checkpoint}.backup-manual")
+    for timestamp, path in enumerate([manual, *earlier], 2**32):
+        path.touch()
+        os.utime(path, (timestamp, timestamp))
+
+    backup = Path(replace(checkpoint) or "")
+
+    assert set(checkpoint.parent.iterdir()) == {checkpoint, manual, backup, *earlier[3:]}

@@ -346,6 +346,8 @@ def test_a_flag_is_changed_where_it_stands(tmp_path: Path) -> None:
     process = root / "proc/7"
     process.mkdir()
     flags = "--config=/var/lib/kubelet/config.yaml\0--reserved-memory=0:memory=1Gi\0"
+    (process / "status").write_text("Uid:\t0\t0\t0\t0\nNSpid:\t7\n")
+    (process / "cgroup").write_text("0::/system.slice/kubelet.service\n")
     (process / "cmdline").write_text(f"/usr/bin/kubelet\0{flags}")
 
     answer = memqos("validate-checkpoint", "--root", root)

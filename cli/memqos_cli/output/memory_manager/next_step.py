@@ -106,7 +106,7 @@ def _pairs(items: Iterable[tuple[str, object]], sign: str) -> str:
 def next_command(inputs: StartInputs, advice: Advice) -> str | None:
     """Write a command that works as it stands, for the same user, with the same inputs."""
     path = None if inputs.log is not None else inputs.checkpoint_file
-    file = path or "/var/lib/kubelet/memory_manager_state"
+    file = path or inputs.node_checkpoint
     is_root = os.geteuid() == 0
     is_hidden = inputs.image is not None and inputs.image.status == "hidden" and not is_root
     as_root = is_hidden or (not is_root and not os.access(os.path.dirname(file) or ".", os.W_OK))

@@ -1,0 +1,188 @@
+"""Find the flags that a node's kubelet runs with, or will be started with."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.processes import find_kubelet
+from memqos.errors import InputError, MachineError
+from memqos.formats.documents import read_documents
+from memqos.kubelet.flags import FLAGS, list_flags, split_flags
+from memqos.kubelet.provisioning import read_unit
+
+
+#: The values of each flag, by its name without the dashes.
+Flags = Mapping[str, list[str]]
+
+DEFAULT_ROOT_DIR = "/var/lib/kubelet"
+#: Snapshots store checkpoints in the default directory, and the node's ``--root-dir`` here.
+ROOT_DIR_RECORD = "memqos/kubelet-root-dir"
+
+#: In order of increasing precedence, as in systemd.unit(5).
+_UNIT_DIRECTORIES = (
+    "lib/systemd/system",
+    "usr/lib/systemd/system",
+    "usr/local/lib/systemd/system",
+    "run/systemd/system",
+    "etc/systemd/system",
+)
+_RANCHER_UNITS = ("k3s", "k3s-agent", "rke2-server", "rke2-agent")
+#: Files with kubelet's flags, in order of increasing precedence.
+_FLAG_FILES = (
+    "var/snap/microk8s/current/args/kubelet",
+    "var/lib/kubelet/kubeadm-flags.env",
+    "etc/default/kubelet",
+    "etc/sysconfig/kubelet",
+)
+_CONFIG_FLAGS = frozenset({"config", "config-dir", "kubelet-arg", *FLAGS})
+
+
+def read_process_flags(host: Host) -> Flags:
+    """Return the flags of the running kubelet; empty if none runs or it hides them.
+
+    Raises:
+        InputError: Several kubelets run with different configurations.
+    """
+    processes = find_kubelet(host).verified
+    if not processes:
+        return {}
+    flag_sets = [_split_argv(process.argv) for process in processes]
+    settings = [{name: flags.get(name) for name in _CONFIG_FLAGS} for flags in flag_sets]
+    if any(other != settings[0] for other in settings):
+        pids = ", ".join(str(process.pid) for process in processes)
+        raise InputError(
+            f"kubelet processes {pids} have different configurations; pass --kubelet-config"
+        )
+    return flag_sets[0]
+
+
+def read_unit_flags(host: Host, name: str) -> Flags:
+    """Return the flags in a systemd service, after applying drop-ins and environment files.
+
+    Raises:
+        InputError: The unit cannot be parsed.
+    """
+    main_file = ""
+    drop_ins: dict[str, str] = {}
+    for directory in _UNIT_DIRECTORIES:
+        path = f"{directory}/{name}.service"
+        main_file = host.find_text(path) or main_file
+        with suppress(MachineError):
+            for file in host.list(f"{path}.d"):
+                if file.endswith(".conf"):
+                    drop_ins[file] = host.find_text(f"{path}.d/{file}")
+    text = "\n".join([main_file, *(drop_ins[file] for file in sorted(drop_ins))])
+    try:
+        unit = read_unit(text, "")
+        files = unit.environment_files if unit else ()
+        environment = "\n".join(host.find_text(file.lstrip("/")) for file in files)
+        unit = read_unit(text, environment)
+    except InputError as error:
+        raise error.locate(source=_display_unit(host, name)) from None
+    return split_flags(unit.text) if unit else {}
+
+
+def read_rancher_unit_arguments(host: Host) -> tuple[str, list[str]]:
+    """Return the path of the k3s or RKE2 unit that has ``--kubelet-arg``, and those values."""
+    for name in _RANCHER_UNITS:
+        if arguments := read_unit_flags(host, name).get("kubelet-arg"):
+            return _display_unit(host, name), arguments
+    return "", []
+
+
+def read_rancher_file_arguments(host: Host, config_file: str) -> list[str]:
+    """Return ``kubelet-arg`` from a k3s or RKE2 configuration file and its drop-ins."""
+    paths = [config_file] if host.has_file(config_file) else []
+    with suppress(MachineError):
+        names = host.list(f"{config_file}.d")
+        paths += [f"{config_file}.d/{name}" for name in names if name.endswith((".yaml", ".yml"))]
+    arguments: list[str] = []
+    for path in paths:
+        for document in read_documents(host.read(path), host.display(path)):
+            data = document.data if isinstance(document.data, dict) else {}
+            if "kubelet-arg" in data:
+                arguments = _as_strings(data["kubelet-arg"])
+            arguments += _as_strings(data.get("kubelet-arg+"))
+    return arguments
+
+
+def read_k0s_flags(host: Host) -> Flags:
+    """Return the flags in the k0s unit, including those in ``--kubelet-extra-args``."""
+    return read_unit_flags(host, "k0sworker") or read_unit_flags(host, "k0scontroller")
+
+
+def find_root_dir(host: Host) -> str:
+    """Return kubelet's ``--root-dir``, the absolute path of the directory with its checkpoints.
+
+    Raises:
+        InputError: The directory is ambiguous, or is not a literal absolute path.
+        MachineError: A k3s or RKE2 configuration file cannot be read.
+    """
+    flag_sets = [_split_argv(process.argv) for process in find_kubelet(host).verified]
+    directories = {_resolve_root_dir(host, flags) for flags in flag_sets or [{}]}
+    if len(directories) > 1:
+        raise InputError(
+            "kubelet processes have different values of --root-dir; "
+            "pass the checkpoint's path and --kubelet-config"
+        )
+    return directories.pop()
+
+
+def read_recorded_root_dir(host: Host) -> str | None:
+    """Return the ``--root-dir`` of the node that a snapshot came from, if it was recorded."""
+    if host.root == "/":
+        return None
+    directory = host.find_text(ROOT_DIR_RECORD).removesuffix("\n")
+    return directory if directory.startswith("/") else None
+
+
+def _read_start_flags(host: Host) -> Flags:
+    """Return the flags that kubelet is started with, according to units and known files."""
+    _, arguments = read_rancher_unit_arguments(host)
+    if arguments:
+        return list_flags(arguments)
+    if flags := read_unit_flags(host, "kubelet"):
+        return flags
+    for name in ("rke2", "k3s"):
+        if arguments := read_rancher_file_arguments(host, f"etc/rancher/{name}/config.yaml"):
+            return list_flags(arguments)
+    if flags := read_k0s_flags(host):
+        data_dir = flags.get("data-dir", ["/var/lib/k0s"])[-1]
+        return {"root-dir": flags.get("kubelet-root-dir", [f"{data_dir}/kubelet"]), **flags}
+    file_flags: dict[str, list[str]] = {}
+    for path in _FLAG_FILES:
+        file_flags |= split_flags(host.find_text(path))
+    return file_flags
+
+
+def _resolve_root_dir(host: Host, process_flags: Flags) -> str:
+    flags = process_flags or _read_start_flags(host)
+    if "kubelet-arg" in flags:
+        flags = list_flags(flags["kubelet-arg"])
+    directory = flags.get("root-dir", [DEFAULT_ROOT_DIR])[-1]
+    directory = directory.replace("${SNAP_COMMON}", "/var/snap/microk8s/common")
+    if not directory.startswith("/") or "$" in directory:
+        raise InputError(
+            "kubelet's --root-dir is not a literal absolute path; pass the checkpoint's path"
+        )
+    return posixpath.normpath(directory)
+
+
+def _split_argv(argv: Sequence[str]) -> Flags:
+    """Return the flags that are meant for kubelet: k3s, for example, has its own --config."""
+    flags = split_flags("".join(f"{word}\0" for word in argv))
+    if posixpath.basename(argv[0]).startswith(("k3s", "kubelite", "microshift")):
+        return {name: values for name, values in flags.items() if name == "kubelet-arg"}
+    return flags
+
+
+def _as_strings(value: object) -> list[str]:
+    items = value if isinstance(value, list) else [value]
+    return [str(item) for item in items if item is not None]
+
+
+def _display_unit(host: Host, name: str) -> str:
+    return host.display(f"{_UNIT_DIRECTORIES[-1]}/{name}.service")

@@ -1,0 +1,124 @@
+"""Identify kubelet among the processes of a node.
+
+A pod chooses the name and the arguments of its processes. It may also run as root and share the
+host's PID namespace, but without privileges it cannot leave its cgroup. The mount namespace is
+not checked, because Talos and RKE run kubelet in a container.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Sequence
+
+from attrs import frozen
+
+
+#: Programs that embed kubelet, and the subcommands that start it.
+_SUBCOMMANDS = {"k3s": ("server", "agent"), "hyperkube": ("kubelet",), "microshift": ("run", "")}
+_PROGRAMS = ("kubelet", "kubelite", "k3s-server", "k3s-agent")
+_FLAGS_WITHOUT_KUBELET = frozenset(
+    {"--version", "--version=raw", "--help", "-h", "--disable-agent", "--disable-agent=true"}
+)
+_POD_CGROUP = re.compile(
+    r"""
+    [/-]kubepods\b                           # either driver, under any cgroupRoot
+    | /pod[0-9a-f]{8}                        # cgroupfs, seen from another pod's cgroup namespace
+    | /k8s\.io/                              # this and the next: cgroupsPerQOS is off
+    | \b(cri-containerd|crio)[-:][0-9a-f]{12}
+    """,
+    re.VERBOSE,
+)
+
+
+@frozen(kw_only=True)
+class Process:
+    """A process, as described by the files in ``/proc/PID``.
+
+    Attributes:
+        pid: The process ID.
+        status: The content of ``status``; empty if unavailable.
+        cgroup: The content of ``cgroup``; empty if unavailable.
+        name: The content of ``comm``, without the newline.
+        argv: The words in ``cmdline``; empty for a kernel thread or a zombie.
+        is_readable: False if one of the files exists but could not be read.
+    """
+
+    pid: int
+    status: str = ""
+    cgroup: str = ""
+    name: str = ""
+    argv: tuple[str, ...] = ()
+    is_readable: bool = True
+
+
+@frozen(kw_only=True)
+class KubeletProcesses:
+    """The result of looking for kubelet among processes.
+
+    Attributes:
+        candidates: Processes that may be kubelet. Each one blocks writing the checkpoint.
+        verified: The candidates that passed every check. Only their arguments can be trusted.
+        is_complete: Whether all of the node's processes were visible.
+    """
+
+    candidates: tuple[Process, ...]
+    verified: tuple[Process, ...]
+    is_complete: bool
+
+
+def identify_kubelet(processes: Sequence[Process]) -> KubeletProcesses:
+    """Select the processes that run kubelet: as root, in the host's PID namespace, outside pods.
+
+    A process whose owner, namespace or cgroup is unknown is a candidate, but is not verified.
+    """
+    system = [process for process in processes if not is_untrusted(process)]
+    candidates = tuple(filter(_runs_kubelet, system))
+    names = {process.pid: process.name for process in system}
+    shows_host = names.get(1) in ("systemd", "init") or names.get(2) == "kthreadd"
+    return KubeletProcesses(
+        candidates=candidates,
+        verified=tuple(filter(_has_known_identity, candidates)),
+        is_complete=shows_host and all(process.is_readable for process in system),
+    )
+
+
+def is_untrusted(process: Process) -> bool:
+    """Return whether the owner, the PID namespace or the cgroup of a process rules out kubelet."""
+    return (
+        any(uid != "0" for uid in _status_field(process, "Uid"))
+        or len(_status_field(process, "NSpid")) > 1
+        or _POD_CGROUP.search(process.cgroup) is not None
+    )
+
+
+def _has_known_identity(process: Process) -> bool:
+    return all((_status_field(process, "Uid"), _status_field(process, "NSpid"), process.cgroup))
+
+
+def _status_field(process: Process, name: str) -> list[str]:
+    # Not splitlines(): the kernel escapes "\n" in a process name, but no other line separator.
+    for line in process.status.split("\n"):
+        key, _, values = line.partition(":")
+        if key == name:
+            return values.split()
+    return []
+
+
+def _runs_kubelet(process: Process) -> bool:
+    # k3s overwrites its arguments with a single title, such as "/usr/local/bin/k3s server".
+    words = process.argv[0].split() if len(process.argv) == 1 else process.argv
+    if not words or not _FLAGS_WITHOUT_KUBELET.isdisjoint(words):
+        return False
+    program = posixpath.basename(words[0])
+    if program in _SUBCOMMANDS:
+        return _subcommand(words) in _SUBCOMMANDS[program]
+    return program in _PROGRAMS or process.name == "kubelet"
+
+
+def _subcommand(words: Sequence[str]) -> str:
+    for previous, word in zip(words, words[1:]):
+        is_flag_value = previous in ("-d", "--data-dir")  # k3s accepts it before the subcommand
+        if not word.startswith("-") and not is_flag_value:
+            return word
+    return ""

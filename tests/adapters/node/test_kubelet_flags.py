@@ -1,0 +1,96 @@
+"""Tests for finding kubelet's flags and root directory on a node."""
+
+from pathlib import Path
+
+import pytest
+from pyfakefs.fake_filesystem import FakeFilesystem
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.kubelet_flags import find_root_dir, read_process_flags
+from memqos.errors import InputError
+from tests.support.processes import POD_CGROUP, add_process
+
+
+pytestmark = pytest.mark.usefixtures("fs")
+
+UNITS = "/etc/systemd/system"
+START = "[Service]\nExecStart="
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {f"{UNITS}/kubelet.service": f"{START}/bin/kubelet --root-dir /data/kubelet/"},
+        {
+            "/lib/systemd/system/kubelet.service": f"{START}/bin/kubelet --root-dir=/old $ARGS",
+            f"{UNITS}/kubelet.service.d/1.conf": "[Service]\nEnvironmentFile=/etc/flags",
+            "/etc/flags": "ARGS=--root-dir=/data/kubelet",
+        },
+        {f"{UNITS}/k3s.service": f"{START}/bin/k3s server --kubelet-arg=root-dir=/data/kubelet"},
+        {"/etc/rancher/rke2/config.yaml.d/1.yaml": "kubelet-arg+: root-dir=/data/kubelet"},
+        {f"{UNITS}/k0sworker.service": f"{START}/bin/k0s worker --data-dir=/data"},
+        {"/var/lib/kubelet/kubeadm-flags.env": 'KUBELET_KUBEADM_ARGS="--root-dir=/data/kubelet"'},
+    ],
+    ids=["unit", "drop-in", "k3s", "rke2", "k0s", "kubeadm"],
+)
+def test_root_dir_of_stopped_kubelet_comes_from_files(
+    files: dict[str, str], fs: FakeFilesystem
+) -> None:
+    """Units and known files are used, and a pod's process is not."""
+    add_process(Path("/"), 7, "kubelet", "--root-dir=/evil", cgroup=POD_CGROUP)
+    for path, text in files.items():
+        fs.create_file(path, contents=text)
+
+    assert find_root_dir(Host()) == "/data/kubelet"
+
+
+def test_root_dir_of_microk8s_is_expanded(fs: FakeFilesystem) -> None:
+    """MicroK8s refers to its snap's directory by a variable."""
+    flag = "--root-dir=${SNAP_COMMON}/var/lib/kubelet\n"
+    fs.create_file("/var/snap/microk8s/current/args/kubelet", contents=flag)
+
+    assert find_root_dir(Host()) == "/var/snap/microk8s/common/var/lib/kubelet"
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "kubelet --root-dir=/data",
+        "hyperkube kubelet --root-dir /data",
+        "k3s agent --kubelet-arg root-dir=/data",
+    ],
+)
+def test_root_dir_of_running_kubelet_overrides_the_unit(command: str, fs: FakeFilesystem) -> None:
+    """The unit may have changed since kubelet started."""
+    fs.create_file(f"{UNITS}/kubelet.service", contents=f"{START}/bin/kubelet --root-dir=/new")
+    add_process(Path("/"), 7, *command.split())
+
+    assert find_root_dir(Host()) == "/data"
+
+
+@pytest.mark.parametrize("directories", [["data"], [""], ["/$DISK"], ["/a", "/b"]])
+def test_ambiguous_root_dir_raises(directories: list[str]) -> None:
+    """The default directory is not a safe guess."""
+    for pid, directory in enumerate(directories, 7):
+        add_process(Path("/"), pid, "kubelet", f"--root-dir={directory}")
+
+    with pytest.raises(InputError, match="--root-dir"):
+        find_root_dir(Host())
+
+
+def test_several_kubelets_must_agree_on_the_configuration() -> None:
+    """Flags that do not affect memory may differ."""
+    add_process(Path("/"), 7, "kubelet", "--config=/a")
+    add_process(Path("/"), 8, "kubelet", "--config", "/a", "--v=2")
+    assert read_process_flags(Host()) == {"config": ["/a"]}
+
+    add_process(Path("/"), 9, "kubelet", "--config=/b")
+    with pytest.raises(InputError, match="7, 8, 9 have different configurations"):
+        read_process_flags(Host())
+
+
+def test_config_flag_of_k3s_is_not_a_kubelet_flag() -> None:
+    """That file holds the join token, not a KubeletConfiguration."""
+    add_process(Path("/"), 7, "k3s", "server", "--config=/etc/k3s.yaml")
+
+    assert read_process_flags(Host()) == {}
