@@ -9,7 +9,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
-from tests.conformance.build import RELEASES
+from memqos.versions import VERIFIED_KUBELETS
 from tests.conformance.compare import Judge
 
 
@@ -52,7 +52,7 @@ def main() -> None:
     """Ask each release, and write the file."""
     text = _HEAD
     before: set[str] = set()
-    for minor in RELEASES:
+    for minor in VERIFIED_KUBELETS:
         gates = Judge(minor).ask({"kind": "gates"})["configuration"]
         text += f'    {minor}: """\n{changes(before, gates)}\n""",\n'
         before = {word(name, gate) for name, gate in gates.items()}

@@ -221,4 +221,62 @@ StructuredAuthenticationConfigurationJWKSMetrics:b+ VolumeBindMountOptions:a Vol
 WatchCacheInitializationPostStartHook:g+! WatchListCompression:b+ WebhookRoundTripLoadBalancing:b+
 WorkloadAwarePreemption:-
 """,
+    38: """
+AggregatedDiscoveryRemoveBetaType:- AllocatorPoolBufferCap:b+
+AllowOverwriteTerminationGracePeriodSeconds:- AtomicWriteVolumeUserFields:b+
+AuthorizePodWebsocketUpgradeCreatePermission:g+! CRDValidationRatcheting:- CRIListStreaming:b+
+CSIControllerGetNodeInfo:a CSIGlobalMountReconstruction:a CertificateSigningRequestMLDSA:b
+CgroupNamespacesSupport:a CgroupOptions:a ClientsAllowConnectionPool:b+
+ClientsAllowConnectionPoolFailureAvoidance:b+
+CloudControllerManagerWatchBasedRoutesReconciliation:b CloudNodeAdditionalLabelsReconciliation:a
+CompositePodGroup:b<GenericWorkload,TopologyAwareWorkloadScheduling ConditionalAuthorization:a
+ConsistentGetFromCache:b+ ContainerScopedProbes:a ContainerStopSignals:b+
+ControllerManagerReleaseLeaderElectionLockOnExit:- CustomResourceFieldSelectors:-
+DRAAdminAccess:g+! DRAConsumableCapacity:g+ DRADerivedAttributes:a
+DRADeviceBindingConditions:g+!<DRAResourceClaimDeviceStatus
+DRADeviceCompatibilityGroups:a<DRAPartitionableDevices DRADeviceTaintRules:g+!<DRADeviceTaints
+DRADeviceTaints:g+! DRAExtendedResource:g+! DRAExtendedResourceCapacity:a<DRAConsumableCapacity
+DRAFractionalCapacityRange:g+<DRAConsumableCapacity DRAListTypeAttributes:b+
+DRANodeAllocatableResources:b DRAOptionalNodeOperations:b+<NodeDeclaredFeatures
+DRAPartitionableDevices:g+!
+DRAPartitionableDevicesType:a<DRAPartitionableDevices,DRAResourcePoolStatus DRAPreemption:a
+DRAPrioritizedList:g+! DRAResourceClaimGranularStatusAuthorization:b+<DRAResourceClaimDeviceStatus
+DRAResourcePoolStatus:a DRASchedulerFilterTimeout:b+
+DRASharedConsumableCapacity:a<DRAConsumableCapacity,DRAPartitionableDevices
+DRAWorkloadResourceClaims:b<GenericWorkload DefaultPodSysctls:b+ DisableAllocatorDualWrite:-
+DynamicContainers:a<InPlacePodLevelResourcesVerticalScaling,NodeDeclaredFeatures
+DynamicNodeLocalEphemeralVolumes:a<NodeDeclaredFeatures DynamicResourceAllocation:-
+EmptyDirVolumeMode:b+ ExecProbeTimeout:- ExtendWebSocketsToKubelet:g+!<NodeDeclaredFeatures
+GRPCContainerProbeTLS:b+ H2CContainerProbe:b+<NodeDeclaredFeatures HPAGeneration:g+!
+InPlaceNodeResourceResize:a
+InPlacePodLevelResourcesVerticalScaling:g+!<NodeDeclaredFeatures,PodLevelResources
+InPlacePodVerticalScaling:- InPlacePodVerticalScalingExclusiveCPUs:a
+InPlacePodVerticalScalingExclusiveMemory:a
+InPlacePodVerticalScalingInitContainers:g+!<NodeDeclaredFeatures
+InPlacePodVerticalScalingMemoryBackedVolumes:b+<NodeDeclaredFeatures
+InPlacePodVerticalScalingSchedulerPreemption:b+ JobManagedBy:-
+KubeAPIServerWorkloadsTrust:a<ClusterTrustBundle,ClusterTrustBundleProjection
+KubeProxyNFTablesLocalhostNodePorts:b+
+KubeServingCertificatesSigner:a<ClusterTrustBundle,PodCertificateRequest
+KubeletAllocatedPodsEndpoint:a KubeletTracing:- ManagedFieldsOptOut:a ManagedFieldsOptOutClient:a
+MatchLabelKeysInPodAffinity:- MultiCIDRServiceAllocator:- NFTablesProxyMode:-
+NetworkIsolatedPods:a<NodeDeclaredFeatures NodeMemoryReservationPolicy:a<MemoryQoS NodeSwap:-
+OpenAPIV2LazyBuild:b+ PerPodPIDLimit:a<PodLevelResources PodCertificateMLDSA:b
+PodCertificateRequest:g+! PodFailurePolicyName:a PodGroupPreemptionPolicy:- PodLevelResources:g+!
+PodLevelResourcesFixDefaulting:g+!<PodLevelResources
+PodLevelResourcesFixInitContainerLimits:b+<PodLevelResources
+PodLevelResourcesFixKubeletQOSClass:g+!<PodLevelResources PodSchedulingReadiness:-
+PortForwardWebsockets:g+! PreferSameTrafficDistribution:- RecoverVolumeExpansionFailure:-
+RecursiveReadOnlyMounts:- RelaxedEnvironmentVariableValidation:- RequestCostAggregation:a
+ResourceHealthStatus:b+ SchedulerPreQueueingHints:b+ SecurityProfileOCI:a
+SeparateTaintEvictionController:- ServiceAccountTokenJTI:- ServiceAccountTokenMLDSA:b
+ServiceAccountTokenNodeBinding:- ServiceAccountTokenNodeBindingValidation:-
+ServiceAccountTokenPodNodeInfo:- ShardedListAndWatch:b+ StatefulSetRecreateStrategy:b+
+StrictIPCIDRValidation:g+! SupplementalGroupsPolicy:- SystemdWatchdog:-
+TopologyAwareWorkloadScheduling:b<GenericWorkload TranslateStreamCloseWebsocketRequests:g+!
+WatchCacheStallResume:b+ WatchFromStorageWithoutPrevKV:b+ WatchList:g+! WatchListClient:g+!
+WatchListClientConcurrentDecoding:b+ WinDSR:- WinOverlay:- WindowsCPUAndMemoryAffinity:b+
+WindowsHostNetwork:- WorkloadControlledSwap:a WorkloadWithDeployment:a<GenericWorkload
+WorkloadWithJob:b<GenericWorkload
+""",
 }

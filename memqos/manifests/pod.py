@@ -13,6 +13,11 @@ from attrs import frozen
 
 from memqos._util import StrEnum
 from memqos.quantity import MAX_INT64, NANO
+from memqos.versions import (
+    DEFAULT_KUBELET,
+    Feature,
+    kubelet_has,
+)
 
 
 class QOSClass(StrEnum):
@@ -160,7 +165,7 @@ def pod_limit(pod: Pod, *, pod_level: bool = True) -> int:
     return total + (pod.overhead.memory or 0) if total else 0
 
 
-def limits_declared(pod: Pod, *, release: int = 37, pod_level: bool = True) -> bool:
+def limits_declared(pod: Pod, *, release: int = DEFAULT_KUBELET, pod_level: bool = True) -> bool:
     """Tell whether every container has a memory limit, so that the pod cgroup gets one.
 
     Until 1.36, what counts for an init container is its phase: with a limited sidecar before it,
@@ -168,7 +173,7 @@ def limits_declared(pod: Pod, *, release: int = 37, pod_level: bool = True) -> b
     """
     if pod_level and pod.limits is not None and pod.limits.memory:
         return True
-    if release >= 37:
+    if kubelet_has(release, Feature.INIT_LIMITS_REQUIRED):
         counted = [item for item in pod.containers if item.role is not ContainerRole.EPHEMERAL]
         return all(container.limits.memory for container in counted)
     sidecars = 0

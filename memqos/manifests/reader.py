@@ -14,7 +14,6 @@ from memqos.formats import fields
 from memqos.formats.api_fields import Validation, has_type, knows_any, unknown_fields
 from memqos.formats.documents import Document, read_documents
 from memqos.manifests.admission import (
-    NEWEST_RELEASE,
     LimitRangeItem,
     apply_limit_ranges,
     apply_overhead,
@@ -35,6 +34,9 @@ from memqos.manifests.node import NodeFacts, parse_node
 from memqos.manifests.pod import Pod, Resources
 from memqos.manifests.pod_spec import namespace_of
 from memqos.manifests.workload import Workload, owners_of_templates, parse_workload
+from memqos.versions import (
+    DEFAULT_KUBELET,
+)
 
 
 #: of which nothing is known
@@ -357,7 +359,7 @@ class ManifestReader:
         """
         self.node = node
         self.owned = self.finished = self.elsewhere = 0
-        release = node.release or NEWEST_RELEASE
+        release = node.release or DEFAULT_KUBELET
         placed = self._owners_of_placed() if node.name is not None else set()
         for workload in self._workloads.values():
             if not workload.pod.active:

@@ -26,6 +26,9 @@ from memqos.quantity import (
     mebibytes,
     parse_quantity,
 )
+from memqos.versions import (
+    DEFAULT_KUBELET,
+)
 
 
 DRIFT_TOLERANCE = "memory-drift-tolerance"
@@ -55,7 +58,7 @@ class Settings(NamedTuple):
     pod_level_gate: bool
     system_reserved: SystemReserved | Refusal
     config_refusal: Refusal | None = None
-    release: int = 38
+    release: int = DEFAULT_KUBELET
 
 
 def settings_from_config(

@@ -42,10 +42,11 @@ from memqos.memory_manager.machine import Machine, default_state
 from memqos.memory_manager.reasons import Reason, Refusal, Unknown, Verdict
 from memqos.memory_manager.result import CORRUPT, STARTING, NodeDrift, StartDecision
 from memqos.memory_manager.state import MEMORY, CheckpointContent, MachineState, is_hugepages
-
-
-# Up to 1.31 nodes were compared one by one; kubernetes/kubernetes#127074 made it group sums.
-_FIRST_MINOR_WITH_GROUP_SUMS = 32
+from memqos.versions import (
+    DEFAULT_KUBELET,
+    Feature,
+    kubelet_has,
+)
 
 
 def decide(
@@ -181,7 +182,7 @@ def _validate_state(
     items = assignments(
         content.entries or {}, content.pod_entries if settings.pod_level_gate else None
     )
-    per_node = settings.release < _FIRST_MINOR_WITH_GROUP_SUMS
+    per_node = not kubelet_has(settings.release, Feature.NUMA_GROUP_SUMS)
 
     def decide(order: tuple[Assignment, ...]) -> StartDecision:
         return _decide(stored, idle, order, tolerance.bytes, per_node=per_node)
@@ -296,7 +297,7 @@ class Start:
     kernel_image: KernelImage | None = field(validator=optional(instance_of(KernelImage)))
     config: KubeletConfig | None = field(validator=optional(instance_of(KubeletConfig)))
     feature_gates: Mapping[str, bool] = field(factory=dict)
-    release: int = field(default=37, validator=instance_of(int))
+    release: int = field(default=DEFAULT_KUBELET, validator=instance_of(int))
     drift_tolerance: str | None = None
 
     @property

@@ -36,10 +36,13 @@ from memqos.memory_qos.model import (
     PlannedCgroup,
 )
 from memqos.memory_qos.paths import Driver, kubepods_path, pod_path, qos_path, reserved_path
+from memqos.versions import (
+    Feature,
+    kubelet_has,
+)
 
 
 _UNKNOWN = "?"
-_FIRST_WITH_OOM_GROUP = 28  # kubernetes/kubernetes#117793
 
 
 def node_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
@@ -206,7 +209,10 @@ def _container_files(
     files = {"memory.max": str(limit)} if limit else {}
     if node.cgroup_version != 2:
         return files
-    if config.release >= _FIRST_WITH_OOM_GROUP and not config.kubelet.single_process_oom_kill:
+    if (
+        kubelet_has(config.release, Feature.OOM_GROUP)
+        and not config.kubelet.single_process_oom_kill
+    ):
         files["memory.oom.group"] = "1"
     swap = _swap_max(config, node, pod, container, qos)
     if swap is not None:

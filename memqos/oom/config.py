@@ -6,19 +6,19 @@ Source: the Talos documentation of the OOM handler; where it is silent, its code
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from attrs import evolve, frozen
 
-from memqos._util import nearest, parse_int
+from memqos._util import nearest
 from memqos.cel import Problems
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.duration import parse_duration
 from memqos.oom.config_loader import FIELDS, KIND, find_configs, lay_over, set_expressions
 from memqos.oom.expression import Checked, check_ranking, check_trigger
+from memqos.versions import TalosFeature, parse_talos_version, talos_has, talos_warning
 
 
 DEFAULT_TRIGGER = """\
@@ -101,27 +101,21 @@ class OOMConfig:
     notes: tuple[str, ...] = ()
 
 
-def _parse_release(text: str) -> tuple[int, int, int]:
-    """Read a version of Talos, the last patch release where it names none."""
-    match = re.fullmatch(r"v?1\.(1[234])(?:\.([0-9]{1,3}))?(?:-.+)?", text)
-    if match is None:
-        raise InputError(f"{text[:40]!r} is not a release of Talos from 1.12 to 1.14")
-    return 1, parse_int(match[1]), parse_int(match[2] or "999")
-
-
 def _traps(release: tuple[int, int, int]) -> Iterator[str]:
     """Say what a release does otherwise than this policy."""
-    if not _has_order(release):
+    if warning := talos_warning(release):
+        yield warning
+    if not talos_has(release, TalosFeature.CLASS_ORDERING):
         yield "this release of Talos has no strictCgroupClassOrdering: it ignores the class"
-    if release < (1, 13, 4):
-        when = " and strictCgroupClassOrdering is false" if _has_order(release) else ""
+    if not talos_has(release, TalosFeature.SKIPS_ZERO_SCORE):
+        when = (
+            " and strictCgroupClassOrdering is false"
+            if talos_has(release, TalosFeature.CLASS_ORDERING)
+            else ""
+        )
         yield f"this release of Talos may kill a cgroup with the score 0, if none has more{when}"
-    if release < (1, 14, 0):
+    if not talos_has(release, TalosFeature.GUARANTEED_PODS):
         yield "this release of Talos ignores Guaranteed pods: it neither counts nor kills them"
-
-
-def _has_order(release: tuple[int, int, int]) -> bool:
-    return release >= (1, 13, 4) or (1, 12, 9) <= release < (1, 13, 0)
 
 
 # What earlier releases make of an expression that is set without the other.
@@ -129,11 +123,6 @@ _MIXED_UP = {
     "triggerExpression": "ignores triggerExpression unless cgroupRankingExpression is set, too",
     "cgroupRankingExpression": "fails and kills nothing unless triggerExpression is set, too",
 }
-
-
-def _mixes_up(release: tuple[int, int, int]) -> bool:
-    """Tell whether a release looks at the ranking to find out whether there is a trigger."""
-    return release < (1, 12, 10) or (1, 13, 0) <= release < (1, 13, 6)
 
 
 def parse_config(
@@ -161,14 +150,14 @@ def parse_config(
         strict: in place of ``strictCgroupClassOrdering``.
         interval_ns: in place of ``sampleInterval``.
         swap: whether the expressions may use the variables of swap, which Talos does not have.
-        talos: the release whose defaults apply, such as ``1.12.3``; None for 1.14.
+        talos: the release whose defaults apply, such as ``1.12.3``; None for the newest.
 
     Raises:
         InputError: there is no OOMConfig in the text, and it is no whole machine
             configuration, in which Talos' defaults apply; or memqos does not know the release.
         ConfigError: Talos would refuse it.
     """
-    release = None if talos is None else _parse_release(talos)
+    release = None if talos is None else parse_talos_version(talos)
     found = [] if source is None else find_configs(source)
     document, notes = lay_over(found[:1], patches)
     problems = []
@@ -181,7 +170,7 @@ def parse_config(
     if release is not None:
         default = next(text for since, text in reversed(_TRIGGERS.items()) if since <= release)
         notes += _traps(release)
-        if not _has_order(release):
+        if not talos_has(release, TalosFeature.CLASS_ORDERING):
             strict = False
             if "strictCgroupClassOrdering" in document:
                 message = "unknown field in this release: Talos has it since 1.12.9 and 1.13.4"
@@ -193,7 +182,11 @@ def parse_config(
         or DEFAULT_RANKING,
     }
     checked_trigger = _expression("triggerExpression", texts, problems, swap=swap)
-    if release is not None and release < (1, 12, 2) and checked_trigger is not None:
+    if (
+        release is not None
+        and not talos_has(release, TalosFeature.QOS_VARIABLES)
+        and checked_trigger is not None
+    ):
         problems += [
             ConfigProblem("triggerExpression", f"this release has no {name}: 1.12.2 brought it")
             for name in sorted(checked_trigger.names)
@@ -205,7 +198,7 @@ def parse_config(
         if release is None:
             which = "Talos 1.12 before 1.12.10, and 1.13 before 1.13.6,"
             notes.append(f"{which} {fault} (siderolabs/talos#12526)")
-        elif _mixes_up(release):
+        elif not talos_has(release, TalosFeature.INDEPENDENT_EXPRESSIONS):
             texts["triggerExpression"] = default if given == ["triggerExpression"] else "false"
             checked_trigger = _expression("triggerExpression", texts, problems, swap=swap)
             notes.insert(0, f"this release of Talos {fault}")

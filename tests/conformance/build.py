@@ -7,20 +7,27 @@ these releases alone.
 
 from __future__ import annotations
 
+import fcntl
 import hashlib
 import json
 import os
 import re
 import shutil
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+
+from memqos.versions import NEWEST_KUBELET, VERIFIED_KUBELETS
 
 
 HERE = Path(__file__).parent
 CACHE = HERE.parents[1] / ".cache" / "judge"
 
-#: Minor release to patch release of kubelet.
-RELEASES = {34: 4, 35: 4, 36: 3, 37: 2}
+#: kubelet 1.38 needs Go 1.27. Go downloads the toolchain if it is not installed.
+_TOOLCHAIN = "go1.27.3"
+# Optimization and debug information only slow down the build.
+_BUILD = ("build", "-trimpath", "-gcflags=all=-N -l -dwarf=false")
 
 #: Release of Talos whose expressions are compared.
 TALOS = "1.13.0"
@@ -46,14 +53,29 @@ def build(minor: int) -> Path:
     Raises:
         UnavailableError: it cannot be built here.
     """
-    release = f"1.{minor}.{RELEASES[minor]}"
+    release = VERIFIED_KUBELETS[minor]
     sources = [*sorted(HERE.glob("inside/*.go")), *sorted(HERE.glob("kubelet/*.go"))]
     texts = {source: _of_release(source.read_text(encoding="utf-8"), minor) for source in sources}
     digest = hashlib.sha256("".join(texts.values()).encode()).hexdigest()[:12]
     folder = CACHE / release
     program = folder / f"judge-{digest}"
-    if program.exists():
-        return program
+    if not program.exists():
+        with _locked(folder):
+            _compile(release, texts, program)
+    return program
+
+
+@contextmanager
+def _locked(directory: Path) -> Iterator[None]:
+    """Serialize builds, because each one rewrites the sources in the directory."""
+    directory.mkdir(parents=True, exist_ok=True)
+    with (directory / "build.lock").open("wb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+def _compile(release: str, texts: dict[Path, str], program: Path) -> None:
+    folder = program.parent
     print(f"building the judge of kubelet {release}: up to 15 minutes the first time", flush=True)
     module = make_module(release, folder)
     copy = folder / "kubernetes"
@@ -62,13 +84,14 @@ def build(minor: int) -> Path:
         subprocess.run(["chmod", "-R", "u+w", str(copy)], check=True)
     with (folder / "go.mod").open("a", encoding="utf-8") as file:
         file.write("replace k8s.io/kubernetes => ./kubernetes\n")
+    for stale in [*folder.glob("kubelet/*.go"), *copy.rglob("judge.go")]:
+        stale.unlink()
     for source, text in texts.items():
         package = _INSIDE.get(source.name) if source.parent.name == "inside" else None
         target = copy / package / "judge.go" if package else folder / "kubelet" / source.name
         target.parent.mkdir(exist_ok=True)
         target.write_text(text, encoding="utf-8")
-    _go(folder, "build", "-o", str(program), "./kubelet")
-    return program
+    _go(folder, *_BUILD, "-o", str(program), "./kubelet")
 
 
 def build_talos() -> Path:
@@ -91,14 +114,13 @@ def build_talos() -> Path:
             encoding="utf-8",
         )
         (folder / "main.go").write_text(text, encoding="utf-8")
-        _go(folder, "build", "-o", str(program), ".")
+        _go(folder, *_BUILD, "-o", str(program), ".")
     return program
 
 
 def kubelet_program() -> Path:
     """Return where the newest released kubelet is, or would be: see `build_kubelet`."""
-    newest = max(RELEASES)
-    return CACHE / f"1.{newest}.{RELEASES[newest]}" / "kubelet-program"
+    return CACHE / VERIFIED_KUBELETS[NEWEST_KUBELET] / "kubelet-program"
 
 
 def build_kubelet() -> None:
@@ -110,8 +132,9 @@ def build_kubelet() -> None:
     program = kubelet_program()
     if not program.exists():
         print(f"building kubelet {program.parent.name}", flush=True)
-        make_module(program.parent.name, program.parent)
-        _go(program.parent, "build", "-o", str(program), "k8s.io/kubernetes/cmd/kubelet")
+        with _locked(program.parent):
+            make_module(program.parent.name, program.parent)
+            _go(program.parent, *_BUILD, "-o", str(program), "k8s.io/kubernetes/cmd/kubelet")
 
 
 def make_module(release: str, folder: Path) -> Path:
@@ -152,7 +175,7 @@ def _go(folder: Path, *arguments: str) -> str:
             ["nice", "go", *arguments],
             check=False,
             cwd=folder,
-            env={**os.environ, "GOFLAGS": "-mod=mod -buildvcs=false"},
+            env={**os.environ, "GOFLAGS": "-mod=mod -buildvcs=false", "GOTOOLCHAIN": _TOOLCHAIN},
             stdout=subprocess.PIPE,
             text=True,
         )

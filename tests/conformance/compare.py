@@ -25,8 +25,8 @@ from typing import Any
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
 from memqos.errors import MemqosError
+from memqos.versions import VERIFIED_KUBELETS
 from tests.conformance.build import (
-    RELEASES,
     TALOS,
     UnavailableError,
     build,
@@ -130,7 +130,7 @@ def questions(minor: int, seed: int, count: int) -> Iterator[tuple[str, Question
 
 def compare(minor: int, seed: int, count: int) -> int:
     """Compare with one release, and record its answers; return how many differ."""
-    release = f"1.{minor}.{RELEASES[minor]}"
+    release = VERIFIED_KUBELETS[minor]
     judge = Judge(minor)
     agreed: Counter[str] = Counter()
     different: Counter[str] = Counter()
@@ -192,7 +192,8 @@ def main() -> None:
     options = parser.parse_args()
     try:
         found = [
-            compare(minor, options.seed, options.cases) for minor in options.releases or RELEASES
+            compare(minor, options.seed, options.cases)
+            for minor in options.releases or VERIFIED_KUBELETS
         ]
         found.append(compare_expressions())
         build_kubelet()  # for tests/guest/test_real_kubelet.py

@@ -12,6 +12,7 @@ from attrs import evolve
 from memqos.adapters.oom.reader import Limits, read_history
 from memqos.errors import InputError
 from memqos.oom import Outcome, judge_action, replay
+from memqos.versions import DEFAULT_TALOS
 from memqos_cli.exit_codes import YES
 from memqos_cli.options.common import (
     debug_option,
@@ -127,7 +128,10 @@ def command(
             if policy == Policy() and any(
                 each[0].outcome is not Outcome.FIRE for _, each in judged
             ):
-                note("the node has other rules than Talos 1.14: see --config and --talos-version")
+                note(
+                    f"the node has other rules than Talos {DEFAULT_TALOS}: "
+                    "see --config and --talos-version"
+                )
             return
         shown = output != "text" or plot is not None
         try:

@@ -23,6 +23,7 @@ from memqos.adapters.oom.watcher import PATHS, Watcher
 from memqos.adapters.process import SignalClock, has_watchdog, lock_memory, notify
 from memqos.errors import InputError, MachineError, MemqosError
 from memqos.oom import ConfigError
+from memqos.versions import DEFAULT_TALOS
 from memqos_cli.options.common import (
     cgroup_root_option,
     debug_option,
@@ -187,7 +188,7 @@ def command(
     require_distinct_files(*inputs, *destinations.files())
     context = click.get_current_context()
     clock = context.with_resource(SignalClock())
-    policy = evolve(policy, talos="1.14")  # this handler has no faults of an earlier one
+    policy = evolve(policy, talos=DEFAULT_TALOS)  # this handler has no faults of an earlier one
     config = policy.require()
     mount = host.resolve(CGROUP_MOUNT) if cgroup_root is None else cgroup_root
     check_v2(host, root=cgroup_root)

@@ -17,10 +17,11 @@ from memqos.errors import InputError
 from memqos.formats.api_fields import Validation
 from memqos.formats.duration import parse_duration
 from memqos.quantity import parse_quantity
+from memqos.versions import (
+    DEFAULT_KUBELET,
+)
 from memqos_cli.output.terminal import QUIET, note
 
-
-_LAST_RELEASE = 38
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
@@ -83,15 +84,13 @@ class KubeletVersion(click.ParamType):  # type: ignore[type-arg]  # click 8.1 ta
         ]
         if not 2 <= len(parts) <= 3 or numbers[0] != 1 or min(numbers) < 0:
             self.fail(f"{value!r} is not a kubelet version such as 1.38 or v1.36.2", param, ctx)
-        if numbers[1] > _LAST_RELEASE:
-            self.fail(f"{value} is too new: memqos knows 1.{_LAST_RELEASE} and older", param, ctx)
         return numbers[1]
 
 
 kubelet_version_option = click.option(
     "--kubelet-version",
     type=KubeletVersion(),
-    help="The release whose rules apply.  [default: the node's own, else 1.37]",
+    help=f"The release whose rules apply.  [default: the node's own, else 1.{DEFAULT_KUBELET}]",
 )
 
 

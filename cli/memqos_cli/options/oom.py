@@ -14,6 +14,7 @@ from memqos.adapters.fs.files import read_input
 from memqos.adapters.oom.reader import read_preferences
 from memqos.errors import InputError
 from memqos.oom import LAYOUTS, ConfigError, Guards, OOMConfig, detect_layout, parse_config
+from memqos.versions import DEFAULT_TALOS
 from memqos_cli.exit_codes import NO
 from memqos_cli.options.common import (
     Command,
@@ -248,7 +249,7 @@ _OPTIONS: dict[str, Callable[[Any], Any]] = {
         "talos",
         metavar="1.NN",
         callback=_talos,
-        help="The Talos release whose defaults apply, 1.12 or later.  [default: 1.14]",
+        help=f"The Talos release whose defaults apply, 1.12 or later.  [default: {DEFAULT_TALOS}]",
     ),
     "trigger": click.option(
         "--trigger", metavar="EXPR", help="Use this instead of triggerExpression."

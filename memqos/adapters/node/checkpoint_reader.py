@@ -45,9 +45,11 @@ from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.config import FIRST_MINOR_WITH_DRIFT_TOLERANCE, GATE
 from memqos.memory_manager.machine import find_logged_machine
 from memqos.memory_manager.reasons import Reason, Refusal
+from memqos.versions import (
+    DEFAULT_KUBELET,
+)
 
 
-_NEWEST_RELEASE = 37
 _RESERVATION = (Reason.RESERVED_MEMORY_MISMATCH, Reason.NO_SYSTEM_RESERVED_MEMORY)
 
 
@@ -310,7 +312,7 @@ def _release(
     ):
         return FIRST_MINOR_WITH_DRIFT_TOLERANCE, "as its configuration has the drift tolerance"
     found = read_release(host)
-    return found or (_NEWEST_RELEASE, "the newest released, as that of the node is not known")
+    return found or (DEFAULT_KUBELET, "the newest released, as that of the node is not known")
 
 
 def _read_checkpoint(

@@ -10,6 +10,9 @@ from memqos.errors import JSONSyntaxError
 from memqos.formats.gojson import Object, fold, parse
 from memqos.formats.terminal import uncoloured
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
+from memqos.versions import (
+    NEWEST_KUBELET,
+)
 
 
 _FIELDS = {"policyname", "machinestate", "podentries"}
@@ -65,7 +68,7 @@ def _object(text: str, start: int) -> bytes:
 
 
 def _is_whole(data: bytes) -> bool:
-    loaded = load(data, release=37)
+    loaded = load(data, release=NEWEST_KUBELET)
     return isinstance(loaded, LoadedCheckpoint) and loaded.checksum_status == "valid"
 
 

@@ -17,6 +17,10 @@ from memqos.memory_manager.checkpoint.checksum import (
 )
 from memqos.memory_manager.checkpoint.decoder import Decoded, decode
 from memqos.memory_manager.state import CheckpointContent
+from memqos.versions import (
+    Feature,
+    kubelet_has,
+)
 
 
 class Format(StrEnum):
@@ -115,10 +119,13 @@ def load(
     except JSONSyntaxError as error:
         return LoadFailure(kind=LoadFailureKind.JSON_SYNTAX, message=str(error))
     decoded = decode(document)
-    if release >= 37 and (decoded.data or decoded.data_checksum):
+    has_v2 = kubelet_has(release, Feature.CHECKPOINT_V2)
+    has_v3 = kubelet_has(release, Feature.CHECKPOINT_V3)
+    v2_is_gated = has_v2 and not has_v3
+    if has_v3 and (decoded.data or decoded.data_checksum):
         return _load_v3(decoded)
     computed = content_checksums(decoded.content)
-    reads_v2 = release >= 37 or (release == 36 and pod_level_gate)
+    reads_v2 = has_v3 or (v2_is_gated and pod_level_gate)
     if reads_v2 and decoded.type_error(_V2_FIELDS) is None and decoded.checksum == computed.v2:
         return LoadedCheckpoint(
             format=Format.V2, content=decoded.content, checksum_status=ChecksumStatus.VALID
@@ -127,10 +134,10 @@ def load(
         decoded,
         computed.v1,
         has_pod_entries=_has_field(document, "podentries"),
-        zero_is_accepted=release >= 36,
-        v1_name_is_accepted=release == 36 and not pod_level_gate,
+        zero_is_accepted=has_v2,
+        v1_name_is_accepted=v2_is_gated and not pod_level_gate,
     )
-    if release == 36 and pod_level_gate and isinstance(loaded, LoadedCheckpoint):
+    if v2_is_gated and pod_level_gate and isinstance(loaded, LoadedCheckpoint):
         # 1.36 keeps what its attempt at v2 has read; 1.37 drops it.
         kept = loaded.content._replace(pod_entries=decoded.content.pod_entries)
         return loaded._replace(content=kept, dropped_pod_entries=False)

@@ -21,10 +21,14 @@ from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.result import STARTING, StartDecision
 from memqos.memory_manager.state import MachineState
 from memqos.memory_manager.validate import Start, decide, decide_with
+from memqos.versions import (
+    NEWEST_KUBELET,
+    Feature,
+    kubelet_has,
+)
 
 
 _ENCODERS = {Format.V1: encode_v1, Format.V2: encode_v2, Format.V3: encode_v3}
-_FIRST_MINOR_WITH_V3 = 37
 
 
 class Change(NamedTuple):
@@ -103,9 +107,9 @@ def _as_in_file(start: Start, checkpoint: LoadedCheckpoint) -> LoadedCheckpoint 
 
     1.36 and earlier read a v3 file through its v1 copy.
     """
-    if start.release >= _FIRST_MINOR_WITH_V3:
+    if kubelet_has(start.release, Feature.CHECKPOINT_V3):
         return checkpoint
-    newest = load(start.checkpoint or b"", release=_FIRST_MINOR_WITH_V3)
+    newest = load(start.checkpoint or b"", release=NEWEST_KUBELET)
     if checkpoint.format is Format.V3 or (
         isinstance(newest, LoadedCheckpoint) and newest.format is not Format.V3
     ):

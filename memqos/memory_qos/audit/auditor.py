@@ -28,7 +28,7 @@ from memqos.memory_qos.audit.expected import (
 from memqos.memory_qos.audit.node_checks import cgroup_v1, environment_findings
 from memqos.memory_qos.audit.protection_checks import protection_findings
 from memqos.memory_qos.audit.value_checks import value_findings
-from memqos.memory_qos.config import DEFAULT_RELEASE, MemoryQOSConfig, resolve_config
+from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 from memqos.memory_qos.findings import Finding, FindingCode, NextStep, Severity
 from memqos.memory_qos.hierarchy import Identity, identify, is_kubepods, pods_of_node
 from memqos.memory_qos.model import (
@@ -37,6 +37,9 @@ from memqos.memory_qos.model import (
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import UNKNOWN_NODE, draft
 from memqos.memory_qos.protection import Protected
+from memqos.versions import (
+    DEFAULT_KUBELET,
+)
 
 
 _GATE_OFF = KubeletConfig(feature_gates={"MemoryQoS": False})
@@ -127,7 +130,7 @@ def audit_cgroups(
         return _uncompared(found, "no kubelet configuration was found or given")
     kubelet = kubelet or (_GATE_OFF if rollback else KubeletConfig())
     require_type(kubelet, KubeletConfig, "kubelet")
-    config = resolve_config(kubelet, release=release or node.release or DEFAULT_RELEASE)
+    config = resolve_config(kubelet, release=release or node.release or DEFAULT_KUBELET)
     if tree.version != 2:
         return Audit(config=config, findings=(cgroup_v1(tree),), protected={})
     if (

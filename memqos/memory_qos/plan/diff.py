@@ -19,10 +19,13 @@ from memqos.memory_qos.findings import (
     write,
 )
 from memqos.memory_qos.model import KERNEL_DEFAULTS, Plan, PlanChange, PlannedCgroup, When
+from memqos.versions import (
+    Feature,
+    kubelet_has,
+)
 
 
 # Up to here, a resize of requests alone does not reach the pod's cgroup (kubernetes#140262).
-_FIRST_RELEASE_WITH_REQUEST_RESIZE = 38
 
 
 def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
@@ -60,9 +63,8 @@ def _when(
         return When.KUBELET_START if is_written else When.NEVER
     # Only what kubelet looks at makes it write a pod's cgroup; 1.36 then writes the limit alone.
     before = written.get("memory.max", KERNEL_DEFAULTS["memory.max"])
-    follows = (
-        planned.files.get("memory.max", before) != before
-        or config.release >= _FIRST_RELEASE_WITH_REQUEST_RESIZE
+    follows = planned.files.get("memory.max", before) != before or kubelet_has(
+        config.release, Feature.REQUEST_RESIZE
     )
     if is_written and follows and (config.is_beta or file == "memory.max"):
         return When.RESIZE

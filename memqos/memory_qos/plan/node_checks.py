@@ -21,11 +21,14 @@ from memqos.memory_qos.findings import (
 )
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver, kubepods_path
+from memqos.versions import (
+    Feature,
+    kubelet_has,
+)
 
 
 # Gates that add cgroups or amounts which memqos does not plan; alpha and off.
 _NOT_PLANNED = ("QOSReserved", "DRANodeAllocatableResources", "NodeSystemPartition")
-_FIRST_WITHOUT_CGROUP_V1 = 35  # failCgroupV1 is true by default
 _FIRST_KERNEL = (5, 9)  # memory.high can livelock before it (kernel commit b3ff92916af3)
 
 
@@ -62,7 +65,7 @@ def refusals(plan: Plan) -> Iterator[Finding]:
     release = plan.config.release
     fails = plan.config.kubelet.fail_cgroup_v1
     if plan.node.cgroup_version == 1 and (
-        release >= _FIRST_WITHOUT_CGROUP_V1 if fails is None else fails
+        kubelet_has(release, Feature.FAIL_CGROUP_V1) if fails is None else fails
     ):
         yield _finding(
             FindingCode.CGROUP_V1_REFUSED,

@@ -11,12 +11,15 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.calculator import plan_files
-from memqos.memory_qos.config import DEFAULT_RELEASE, MemoryQOSConfig, resolve_config
+from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 from memqos.memory_qos.model import Plan
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.diff import change_findings, changes_between
 from memqos.memory_qos.plan.node_checks import node_findings, refusals
 from memqos.memory_qos.plan.pod_checks import pod_findings
+from memqos.versions import (
+    DEFAULT_KUBELET,
+)
 
 
 UNKNOWN_NODE = NodeFacts()
@@ -53,7 +56,7 @@ def plan_cgroups(
         '8589934592'
     """
     require_type(kubelet, KubeletConfig, "kubelet")
-    config = resolve_config(kubelet, release=release or node.release or DEFAULT_RELEASE)
+    config = resolve_config(kubelet, release=release or node.release or DEFAULT_KUBELET)
     pods = tuple(pods)
     found = draft(config, node, pods, driver or Driver(kubelet.cgroup_driver or Driver.SYSTEMD))
     if not found.kubelet_starts:

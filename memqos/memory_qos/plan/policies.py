@@ -13,11 +13,17 @@ from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod, QOSClass
-from memqos.memory_qos.config import DEFAULT_RELEASE, FIRST_RELEASE_WITH_POLICY, Policy
+from memqos.memory_qos.config import Policy
 from memqos.memory_qos.findings import Finding, FindingCode
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, Plan, PlannedCgroup
 from memqos.memory_qos.plan.planner import plan_cgroups
 from memqos.memory_qos.protection import CgroupMemory, protect
+from memqos.versions import (
+    DEFAULT_KUBELET,
+    Feature,
+    first_kubelet,
+    kubelet_has,
+)
 
 
 #: Policies that no kubelet has yet: kubernetes/enhancements#6362 proposes them for 1.38. The
@@ -115,11 +121,11 @@ def compare_policies(
     Raises:
         InputError: this kubelet has no such policies.
     """
-    release = release or node.release or DEFAULT_RELEASE
-    if release < FIRST_RELEASE_WITH_POLICY:
+    release = release or node.release or DEFAULT_KUBELET
+    if not kubelet_has(release, Feature.RESERVATION_POLICY):
+        first = first_kubelet(Feature.RESERVATION_POLICY)
         raise InputError(
-            f"kubelet 1.{release} has no memoryReservationPolicy; 1.{FIRST_RELEASE_WITH_POLICY} "
-            "and later have one"
+            f"kubelet 1.{release} has no memoryReservationPolicy; 1.{first} and later have one"
         )
     pods = tuple(pod for pod in pods if pod.active)
     gates = {**kubelet.feature_gates, "MemoryQoS": True}

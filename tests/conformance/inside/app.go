@@ -12,6 +12,7 @@ import (
 	"k8s.io/kubernetes/pkg/kubelet/apis/config/validation"
 	"k8s.io/kubernetes/pkg/kubelet/cm"
 	"k8s.io/kubernetes/pkg/kubelet/eviction"
+	kubelettypes "k8s.io/kubernetes/pkg/kubelet/types" // from 1.38
 )
 
 // JudgeConfiguration returns the configuration that a command line and its files come to. It takes
@@ -70,6 +71,7 @@ func JudgeNodeConfig(config *kubeletconfig.KubeletConfiguration) (node cm.NodeCo
 		CgroupDriver:            config.CgroupDriver,
 		MemoryReservationPolicy: config.MemoryReservationPolicy, // from 1.36
 		MemoryThrottlingFactor:  config.MemoryThrottlingFactor, // from 1.37
+		MemorySwapBehavior:      kubelettypes.SwapBehavior(config.MemorySwap.SwapBehavior), // from 1.38
 		EnforceCPULimits:        config.CPUCFSQuota,
 		CPUCFSQuotaPeriod:       config.CPUCFSQuotaPeriod.Duration,
 	}

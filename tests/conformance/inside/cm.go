@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource" // from 1.38
 	"k8s.io/client-go/tools/record"
 	"k8s.io/klog/v2"
 	"k8s.io/kubernetes/pkg/kubelet/cm/cpumanager"
@@ -49,7 +50,7 @@ func (l *ledger) Create(_ klog.Logger, config *CgroupConfig) error { return l.ta
 func (l *ledger) Update(_ klog.Logger, config *CgroupConfig) error { return l.take(config) } // from 1.35
 
 // Judge returns what kubelet writes at its start and for pods, and node allocatable.
-func Judge(config NodeConfig, capacity v1.ResourceList, pods []*v1.Pod) (Written, v1.ResourceList, error) {
+func Judge(config NodeConfig, capacity v1.ResourceList, swap int64, hasSwapController bool, pods []*v1.Pod) (Written, v1.ResourceList, error) {
 	ctx := context.Background()
 	logger := klog.FromContext(ctx)
 	_ = logger
@@ -77,6 +78,9 @@ func Judge(config NodeConfig, capacity v1.ResourceList, pods []*v1.Pod) (Written
 		cpuManager:          cpumanager.NewFakeManager(), // until 1.34
 		cpuManager:          cpumanager.NewFakeManager(logger), // from 1.35
 	}
+	manager.internalCapacity = capacity.DeepCopy() // from 1.38
+	manager.internalCapacity[internalSwapResourceName] = *resource.NewQuantity(swap, resource.BinarySI) // from 1.38
+	manager.getSwapControllerAvailable = func() bool { return hasSwapController } // from 1.38
 	if err := manager.validateNodeAllocatable(); err != nil {
 		return nil, nil, err
 	}

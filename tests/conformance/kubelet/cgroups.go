@@ -46,7 +46,7 @@ func (q Question) cgroups(folder string) Answer {
 	if q.HugePages != 0 {
 		capacity["hugepages-2Mi"] = *resource.NewQuantity(q.HugePages, resource.BinarySI)
 	}
-	written, allocatable, err := cm.Judge(node, capacity, q.Pods)
+	written, allocatable, err := cm.Judge(node, capacity, int64(q.SwapCapacity), q.HasSwapController, q.Pods)
 	if err != nil {
 		return Answer{Stage: "node", Error: err.Error()}
 	}

@@ -1,0 +1,171 @@
+"""Supported kubelet and Talos versions, and the behavior that each one introduced.
+
+A kubelet version is its minor number: 37 means 1.37. Feature gates are listed separately, in the
+generated `memqos.kubelet._gate_table`. A version newer than these tables gets the newest rules.
+"""
+
+from __future__ import annotations
+
+import re
+from enum import Enum
+from typing import NamedTuple
+
+from memqos._util import parse_int
+from memqos.errors import InputError
+
+
+class Feature(Enum):
+    """A kubelet behavior that depends on the version, not on a feature gate."""
+
+    OOM_GROUP = "containers get memory.oom.group"
+    NO_UNLIMITED_SWAP = "swapBehavior UnlimitedSwap is rejected"
+    NUMA_GROUP_SUMS = "free and reserved memory are compared per NUMA group, not per node"
+    MEMORY_QOS = "Memory QoS follows the rules that memqos models"
+    FAIL_CGROUP_V1 = "failCgroupV1 defaults to true"
+    RESERVATION_POLICY = "memoryReservationPolicy selects how requests are protected"
+    CHECKPOINT_V2 = "checkpoints can have pod entries, and a zero checksum is accepted"
+    CHECKPOINT_V3 = "checkpoints embed their data as a string with its own checksum"
+    MEMORY_QOS_BETA = "memoryThrottlingFactor has no default, and stale values are reset"
+    POD_LIMIT_DEFAULTS = "pod-level limits default to the sum of the container limits"
+    INIT_LIMITS_REQUIRED = "a pod cgroup is limited only if every init container is"
+    QOS_CGROUP_RESET = "both protection files of the QoS class cgroups are reset"
+    REQUEST_RESIZE = "a resize of only the requests updates the pod cgroup"
+    RESERVED_HUGEPAGES = "systemReserved and kubeReserved accept hugepages"
+    POD_LEVEL_SWAP = "a pod with pod-level resources gets memory.swap.max"
+    ZERO_LIMIT_IS_UNSET = "a container limit of 0 prevents a default pod-level limit"
+    INIT_LIMIT_WITHIN_POD = "an init container limit cannot exceed the pod-level limit"
+
+
+class _Row(NamedTuple):
+    verified_release: str | None
+    introduces: tuple[Feature, ...]
+
+
+_KUBELET_VERSIONS = {
+    28: _Row(None, (Feature.OOM_GROUP,)),  # kubernetes/kubernetes#117793
+    30: _Row(None, (Feature.NO_UNLIMITED_SWAP,)),
+    32: _Row(None, (Feature.NUMA_GROUP_SUMS,)),  # kubernetes/kubernetes#127074
+    34: _Row("1.34.4", (Feature.MEMORY_QOS,)),
+    35: _Row("1.35.4", (Feature.FAIL_CGROUP_V1,)),
+    36: _Row("1.36.3", (Feature.RESERVATION_POLICY, Feature.CHECKPOINT_V2)),
+    37: _Row(
+        "1.37.2",
+        (
+            Feature.CHECKPOINT_V3,
+            Feature.MEMORY_QOS_BETA,
+            Feature.POD_LIMIT_DEFAULTS,
+            Feature.INIT_LIMITS_REQUIRED,
+        ),
+    ),
+    38: _Row(
+        "1.38.0-rc.0",
+        (
+            Feature.QOS_CGROUP_RESET,
+            Feature.REQUEST_RESIZE,
+            Feature.RESERVED_HUGEPAGES,
+            Feature.POD_LEVEL_SWAP,
+            Feature.ZERO_LIMIT_IS_UNSET,
+            Feature.INIT_LIMIT_WITHIN_POD,
+        ),
+    ),
+}
+
+#: The version that is assumed when the real one is unknown.
+DEFAULT_KUBELET = 37
+NEWEST_KUBELET = max(_KUBELET_VERSIONS)
+#: The release that the conformance tests run, by minor version.
+VERIFIED_KUBELETS = {
+    minor: row.verified_release for minor, row in _KUBELET_VERSIONS.items() if row.verified_release
+}
+_INTRODUCED_IN = {
+    feature: minor for minor, row in _KUBELET_VERSIONS.items() for feature in row.introduces
+}
+
+
+def first_kubelet(feature: Feature) -> int:
+    """Return the minor version that introduced a feature."""
+    return _INTRODUCED_IN[feature]
+
+
+def kubelet_has(minor: int, feature: Feature) -> bool:
+    """Return whether kubelet 1.`minor` has a feature."""
+    return minor >= _INTRODUCED_IN[feature]
+
+
+def may_have_kep_6232(minor: int | None) -> bool:
+    """Return whether a kubelet could implement drift tolerance. None is an unknown version.
+
+    No version in the table implements it.
+    """
+    return minor is None or minor > NEWEST_KUBELET
+
+
+def kubelet_warning(minor: int) -> str | None:
+    """Return a warning if the version is newer than any verified one."""
+    if minor <= NEWEST_KUBELET:
+        return None
+    return (
+        f"kubelet 1.{minor} is newer than any verified version; using the rules of "
+        f"1.{NEWEST_KUBELET} and accepting unknown feature gates"
+    )
+
+
+#: Major, minor and patch number.
+TalosVersion = tuple[int, int, int]
+
+OLDEST_TALOS = 12
+NEWEST_TALOS = 14
+DEFAULT_TALOS = f"1.{NEWEST_TALOS}"
+_LATEST_PATCH = "999"
+
+
+class TalosFeature(Enum):
+    """A behavior of the Talos OOM handler that depends on the version."""
+
+    QOS_VARIABLES = "trigger expressions can use the qos_* variables"
+    CLASS_ORDERING = "strictCgroupClassOrdering exists"
+    SKIPS_ZERO_SCORE = "a cgroup with a score of 0 is never killed"
+    INDEPENDENT_EXPRESSIONS = "either expression can be set without the other"
+    GUARANTEED_PODS = "Guaranteed pods are counted and ranked"
+
+
+# The release that introduced each feature, followed by its backports.
+_TALOS_VERSIONS: dict[TalosFeature, tuple[TalosVersion, ...]] = {
+    TalosFeature.QOS_VARIABLES: ((1, 12, 2),),
+    TalosFeature.CLASS_ORDERING: ((1, 13, 4), (1, 12, 9)),
+    TalosFeature.SKIPS_ZERO_SCORE: ((1, 13, 4),),
+    TalosFeature.INDEPENDENT_EXPRESSIONS: ((1, 13, 6), (1, 12, 10)),
+    TalosFeature.GUARANTEED_PODS: ((1, 14, 0),),
+}
+
+
+def parse_talos_version(text: str) -> TalosVersion:
+    """Parse a version such as ``v1.13.4``. ``1.13`` means its latest patch release.
+
+    Raises:
+        InputError: the text is not a version, or the version has no OOM handler.
+    """
+    match = re.fullmatch(r"v?1\.([0-9]{1,3})(?:\.([0-9]{1,3}))?(?:-.+)?", text)
+    if match is None or parse_int(match[1]) < OLDEST_TALOS:
+        raise InputError(
+            f"{text[:40]!r} is not a supported Talos version; expected 1.{OLDEST_TALOS} or later"
+        )
+    return 1, parse_int(match[1]), parse_int(match[2] or _LATEST_PATCH)
+
+
+def talos_has(version: TalosVersion, feature: TalosFeature) -> bool:
+    """Return whether a Talos version has a feature."""
+    introduced, *backports = _TALOS_VERSIONS[feature]
+    return version >= introduced or any(
+        version[:2] == backport[:2] and version >= backport for backport in backports
+    )
+
+
+def talos_warning(version: TalosVersion) -> str | None:
+    """Return a warning if the version is newer than any known one."""
+    if version[1] <= NEWEST_TALOS:
+        return None
+    return (
+        f"Talos 1.{version[1]} is newer than any verified version; using the rules of "
+        f"1.{NEWEST_TALOS}"
+    )
