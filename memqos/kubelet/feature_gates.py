@@ -5,17 +5,18 @@ Source: component-base/featuregate, asked in each release by hack/generate_gate_
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import cache
 from typing import NamedTuple
 
 from memqos._util import nearest
 from memqos.kubelet._gate_table import KNOWN_GATES
+from memqos.versions import may_have_kep_6232
 
 
 _NEWEST = max(KNOWN_GATES)
-#: KEP-6232, alpha in 1.38, which is not released yet.
-_COMING = {38: "MemoryManagerDriftTolerance:a"}
+#: The gate of KEP-6232. No verified release has it.
+DRIFT_TOLERANCE_GATE = "MemoryManagerDriftTolerance"
 _ALL = {"AllAlpha": "a", "AllBeta": "b"}
 
 
@@ -25,65 +26,114 @@ class FeatureGates(NamedTuple):
     Attributes:
         on: every gate that is on.
         errors: why kubelet refuses the configuration, in its words.
+        rejected: the configured gates that are unknown, or locked to the other value.
     """
 
     on: frozenset[str]
     errors: tuple[str, ...] = ()
+    rejected: tuple[str, ...] = ()
 
 
-def resolve_gates(configured: Mapping[str, bool], release: int) -> FeatureGates:
-    """Apply ``featureGates`` to the defaults of kubelet 1.``release``.
+def resolve_gates(
+    configured: Mapping[str, bool], release: int, *, kep_6232: bool = False
+) -> FeatureGates:
+    """Apply ``featureGates`` to the defaults of kubelet 1.`release`.
 
-    Releases that memqos does not know have the gates of the nearest one, and refuse none.
+    A version without a gate table uses the nearest table and accepts gates that it may have.
+    With `kep_6232`, the kubelet is assumed to have `DRIFT_TOLERANCE_GATE`.
     """
     known = _gates(release)
-    is_known = release in KNOWN_GATES
-    errors = []
     values = {name: "+" in marks for name, marks in known.items()}
     for name, stage in _ALL.items():
         if name in configured:
             values |= {other: configured[name] for other in known if known[other][0] == stage}
+    errors = {}
     for name, value in configured.items():
-        marks = known.get(name)
-        if marks is None and is_known:
-            return FeatureGates(
-                frozenset(), (f"unrecognized feature gate: {name}{_hint(name, release)}",)
-            )
-        if marks and "!" in marks and ("+" in marks) is not value:
-            errors.append(
-                f"cannot set feature gate {name} to {str(value).lower()}, feature is locked to "
-                f"{str('+' in marks).lower()}"
-            )
-        values[name] = value
+        is_assumed = kep_6232 and name == DRIFT_TOLERANCE_GATE
+        if not is_assumed and (error := _gate_error(name, release, value=value)):
+            errors[name] = error
+        else:
+            values[name] = value
     on = frozenset(name for name, value in values.items() if value)
-    if is_known and not errors:
-        for name in sorted(on & known.keys()):
-            needs = known[name].partition("<")[2]
-            missing = [other for other in needs.split(",") if other and other not in on]
-            if missing:
-                errors.append(
-                    f"{name} is enabled, but depends on features that are disabled: "
-                    f"[{' '.join(missing)}]"
-                )
-    return FeatureGates(on, tuple(errors))
+    if errors:
+        return FeatureGates(on, tuple(errors.values()), tuple(errors))
+    return FeatureGates(on, tuple(_dependency_errors(on, known)))
+
+
+def _gate_error(name: str, release: int, *, value: bool) -> str | None:
+    marks = _gates(release).get(name)
+    if marks is None:
+        if _may_exist(name, release):
+            return None
+        return f"unrecognized feature gate: {name}{_hint(name, release)}"
+    if "!" in marks and ("+" in marks) is not value:
+        return (
+            f"cannot set feature gate {name} to {str(value).lower()}, feature is locked to "
+            f"{str(not value).lower()}"
+        )
+    return None
+
+
+def _may_exist(name: str, release: int) -> bool:
+    """Return whether a version could have a gate that is missing from the nearest table."""
+    if name == DRIFT_TOLERANCE_GATE:
+        return may_have_kep_6232(release)
+    if release > _NEWEST:
+        return not _versions_with(name)  # Removed gates do not come back.
+    return release not in KNOWN_GATES
+
+
+def _dependency_errors(on: frozenset[str], known: Mapping[str, str]) -> Iterator[str]:
+    for name in sorted(on & known.keys()):
+        dependencies = known[name].partition("<")[2].split(",")
+        missing = " ".join(other for other in dependencies if other and other not in on)
+        if missing:
+            yield f"{name} is enabled, but depends on features that are disabled: [{missing}]"
 
 
 def repair_gates(configured: Mapping[str, bool], release: int) -> dict[str, bool]:
-    """Spell the gates as kubelet does, and leave out those that 1.``release`` refuses."""
+    """Correct misspelled gates, and drop those that kubelet 1.`release` rejects.
+
+    In a conflict, a disabled gate wins over the gates that depend on it, so that the repair does
+    not undo a rollback.
+    """
+    candidates = {}
+    for name, value in configured.items():
+        spelling = (_nearest(name) or name) if _gate_error(name, release, value=value) else name
+        if not _gate_error(spelling, release, value=value):
+            candidates[spelling] = configured.get(spelling, value)
+    if not resolve_gates(candidates, release).errors:
+        return candidates
     gates: dict[str, bool] = {}
-    for name, value in [*configured.items()] * 2:  # a gate may need one that comes later
-        known = name if name in _gates(release) else _nearest(name) or name
-        if not resolve_gates({**gates, known: value}, release).errors:
-            gates[known] = value
+    disabled_first = sorted(candidates, key=candidates.__getitem__)
+    for name in disabled_first * 2:  # A gate may depend on a later one.
+        if not resolve_gates({**gates, name: candidates[name]}, release).errors:
+            gates[name] = candidates[name]
     return gates
 
 
+def describe_gate_repair(configured: Mapping[str, bool], release: int) -> str:
+    """Name the lines to remove from ``featureGates``. A drop-in cannot remove them."""
+    repaired = repair_gates(configured, release)
+    lines = [
+        f'"{name}: {str(value).lower()}"'
+        for name, value in configured.items()
+        if name not in repaired
+    ]
+    return f"Remove {', '.join(lines)} from featureGates"
+
+
+def _versions_with(name: str) -> list[int]:
+    return [release for release in KNOWN_GATES if name in _gates(release)]
+
+
 def _hint(name: str, release: int) -> str:
-    near = _nearest(name)
-    if near and near != name:
-        return f"; did you mean {near}?"
-    others = [other for other in KNOWN_GATES if name in _gates(other)]
-    return f"; 1.{others[-1]} has it, 1.{release} does not" if others else ""
+    if name == DRIFT_TOLERANCE_GATE:
+        return f"; KEP-6232 is not in any release up to 1.{_NEWEST}"
+    if versions := _versions_with(name):
+        return f"; 1.{versions[-1]} has it, 1.{release} does not"
+    similar = _nearest(name)
+    return f"; did you mean {similar}?" if similar else ""
 
 
 def _nearest(name: str) -> str | None:
@@ -98,5 +148,5 @@ def _gates(release: int) -> Mapping[str, str]:
     """Return the marks of each gate, as `memqos.kubelet._gate_table` explains them."""
     nearest = min(max(release, min(KNOWN_GATES)), _NEWEST)
     words = [words for minor, words in KNOWN_GATES.items() if minor <= nearest]
-    pairs = (word.split(":") for word in " ".join([*words, _COMING.get(release, "")]).split())
+    pairs = (word.split(":") for word in " ".join(words).split())
     return {name: marks for name, marks in dict(pairs).items() if marks[0] != "-"}

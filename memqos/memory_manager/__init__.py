@@ -28,6 +28,7 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
+    from memqos.memory_manager.config import DriftAssumption
     from memqos.memory_manager.fleet.report import DriftReport, report_drift
     from memqos.memory_manager.fleet.results import NodeFailure, NodeResult, node_result, what_if
     from memqos.memory_manager.iomem import KernelImage, derive_tolerance
@@ -53,6 +54,7 @@ __all__ = [
     "Action",
     "Advice",
     "Boot",
+    "DriftAssumption",
     "DriftReport",
     "Forecast",
     "Hugepages",
@@ -87,6 +89,7 @@ if not TYPE_CHECKING:  # or every name would pass
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
+            "config": "DriftAssumption",
             "fleet.report": "DriftReport report_drift",
             "fleet.results": "NodeFailure NodeResult node_result what_if",
             "iomem": "KernelImage derive_tolerance",

@@ -8,12 +8,12 @@ from typing import NamedTuple
 from memqos._util import StrEnum
 from memqos.errors import InputError, QuantityError
 from memqos.kubelet.config import (
-    RESERVABLE,
     KubeletConfig,
     MemoryReservation,
     eviction_threshold_bytes,
 )
-from memqos.kubelet.feature_gates import FeatureGates, resolve_gates
+from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, FeatureGates, resolve_gates
+from memqos.kubelet.reservations import reservation_error, reserved_hugepages
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Machine, SystemReserved
@@ -28,15 +28,44 @@ from memqos.quantity import (
 )
 from memqos.versions import (
     DEFAULT_KUBELET,
+    NEWEST_KUBELET,
+    may_have_kep_6232,
 )
 
 
 DRIFT_TOLERANCE = "memory-drift-tolerance"
-GATE = "MemoryManagerDriftTolerance"
+GATE = DRIFT_TOLERANCE_GATE
 POD_LEVEL_GATE = "PodLevelResourceManagers"
 
-#: KEP-6232 is alpha in 1.38; earlier kubelets know neither the gate nor the option.
-FIRST_MINOR_WITH_DRIFT_TOLERANCE = 38
+
+class DriftAssumption(StrEnum):
+    """Why a verdict follows KEP-6232, which no verified kubelet release implements."""
+
+    WHAT_IF = "what-if"
+    UNKNOWN_VERSION = "unknown-version"
+    NEWER_VERSION = "newer-version"
+
+    @property
+    def message(self) -> str:
+        """The assumption, as a sentence without a final period."""
+        subject = "This what-if" if self is DriftAssumption.WHAT_IF else "This verdict"
+        return (
+            f"{subject} assumes a kubelet with KEP-6232; releases up to 1.{NEWEST_KUBELET} "
+            "reject its feature gate and compare exactly"
+        )
+
+
+def configured_assumption(
+    gates: Mapping[str, bool], options: Mapping[str, str], release: int | None
+) -> DriftAssumption | None:
+    """Return why the rules of KEP-6232 apply to a configuration, or None if they do not.
+
+    They apply if the configuration uses the KEP and the version, None if unknown, could have it.
+    """
+    uses_kep = GATE in gates or bool(options)
+    if not uses_kep or not may_have_kep_6232(release):
+        return None
+    return DriftAssumption.UNKNOWN_VERSION if release is None else DriftAssumption.NEWER_VERSION
 
 
 class Settings(NamedTuple):
@@ -67,6 +96,7 @@ def settings_from_config(
     *,
     release: int,
     drift_tolerance: str | None = None,
+    kep_6232: bool = False,
 ) -> Settings:
     """Read kubelet's configuration as its Memory Manager does.
 
@@ -76,16 +106,15 @@ def settings_from_config(
         release: NN of kubelet 1.NN.
         drift_tolerance: sets the ``memory-drift-tolerance`` option and its gate, whatever the
             release, for the question "what if".
+        kep_6232: assume that this kubelet implements KEP-6232.
     """
-    gates = resolve_gates(config.feature_gates, release)
-    options: dict[str, str] = {}
-    if release >= FIRST_MINOR_WITH_DRIFT_TOLERANCE:
-        options |= config.memory_manager_policy_options
+    gates = resolve_gates(config.feature_gates, release, kep_6232=kep_6232)
+    options = dict(config.memory_manager_policy_options) if kep_6232 else {}
     if drift_tolerance is not None:
         options[DRIFT_TOLERANCE] = drift_tolerance
     reserved: SystemReserved | Refusal
     try:
-        refusal = _config_refusal(config, gates)
+        refusal = _config_refusal(config, gates, release)
         reservation = node_reservation(config, machine)
         reserved = check_reserved_memory(config.reserved_memory, reservation, machine)
     except (InputError, QuantityError) as error:
@@ -107,6 +136,7 @@ def assume_settings(
     *,
     release: int,
     drift_tolerance: str | None = None,
+    kep_6232: bool = False,
     feature_gates: Mapping[str, bool] | None = None,
 ) -> Settings:
     """Take policy and reservations from the checkpoint, where no configuration is known.
@@ -115,19 +145,19 @@ def assume_settings(
     """
     content = checkpoint.content if isinstance(checkpoint, LoadedCheckpoint) else None
     config = KubeletConfig(feature_gates=feature_gates or {})
-    gates = resolve_gates(config.feature_gates, release)
+    gates = resolve_gates(config.feature_gates, release, kep_6232=kep_6232)
     return Settings(
         policy_name=content.policy_name if content else "Static",
         policy_options={} if drift_tolerance is None else {DRIFT_TOLERANCE: drift_tolerance},
         drift_tolerance_gate=drift_tolerance is not None or GATE in gates.on,
         pod_level_gate=POD_LEVEL_GATE in gates.on,
         system_reserved=recorded_reservations(checkpoint),
-        config_refusal=_config_refusal(config, gates),
+        config_refusal=_config_refusal(config, gates, release),
         release=release,
     )
 
 
-def config_warnings(config: KubeletConfig, *, release: int) -> list[str]:
+def config_warnings(config: KubeletConfig) -> list[str]:
     """Say what kubelet reads otherwise than one may think."""
     found = []
     threshold = config.memory_available or ""
@@ -141,8 +171,6 @@ def config_warnings(config: KubeletConfig, *, release: int) -> list[str]:
             f"kubelet itself refuses an evictionHard memory.available of {threshold}; memqos "
             "treats it as no threshold; use 0%"
         )
-    if config.memory_manager_policy_options and release < FIRST_MINOR_WITH_DRIFT_TOLERANCE:
-        found.append(f"kubelet 1.{release} ignores memoryManagerPolicyOptions")
     return found
 
 
@@ -167,7 +195,7 @@ def recorded_reservations(checkpoint: LoadedCheckpoint | LoadFailure | None) -> 
     }
 
 
-def _config_refusal(config: KubeletConfig, gates: FeatureGates) -> Refusal | None:
+def _config_refusal(config: KubeletConfig, gates: FeatureGates, release: int) -> Refusal | None:
     """Give the first thing that kubelet refuses while it reads its configuration."""
     if gates.errors:
         return Refusal(Reason.CONFIG_INVALID, gates.errors[0])
@@ -184,27 +212,16 @@ def _config_refusal(config: KubeletConfig, gates: FeatureGates) -> Refusal | Non
             if (item.numa_node, resource) in seen:
                 return Refusal(Reason.CONFIG_INVALID, f"{place} is given twice")
             seen.add((item.numa_node, resource))
-    return reservation_refusal(config)
+    return reservation_refusal(config, release)
 
 
-def reservation_refusal(config: KubeletConfig) -> Refusal | None:
-    """Give the first amount of ``systemReserved`` and ``kubeReserved`` that kubelet refuses.
-
-    Raises:
-        InputError: an amount is not a quantity.
-    """
-    for name in ("systemReserved", "kubeReserved"):
-        amounts = config.system_reserved if name == "systemReserved" else config.kube_reserved
-        for resource, text in amounts.items():
-            if resource not in RESERVABLE:
-                return Refusal(
-                    Reason.CONFIG_INVALID, f'cannot reserve "{resource}" resource ({name})'
-                )
-            if _quantity(f"{name}.{resource}", text).nanos < 0:
-                return Refusal(
-                    Reason.CONFIG_INVALID,
-                    f'resource quantity for "{resource}" cannot be negative: {text} ({name})',
-                )
+def reservation_refusal(config: KubeletConfig, release: int) -> Refusal | None:
+    """Return kubelet's first error in ``systemReserved`` and ``kubeReserved``."""
+    fields = {"systemReserved": config.system_reserved, "kubeReserved": config.kube_reserved}
+    for name, amounts in fields.items():
+        for resource, amount in amounts.items():
+            if error := reservation_error(resource, amount, release):
+                return Refusal(Reason.CONFIG_INVALID, f"{error} ({name})")
     return None
 
 
@@ -226,7 +243,12 @@ def node_reservation(config: KubeletConfig, machine: Machine) -> Mapping[str, Qu
             format_ = quantity.format
     threshold = eviction_threshold_bytes(config.memory_available, machine.capacity_bytes)
     nanos += bytes_quantity(threshold).nanos
-    return {MEMORY: Quantity(nanos, format_)} if nanos else {}
+    reservation = {MEMORY: Quantity(nanos, format_)} if nanos else {}
+    capacity = machine.hugepages_bytes
+    for resource, amount in reserved_hugepages(config).items():
+        if capacity is None or resource in capacity:  # kubelet skips sizes that the node lacks.
+            reservation[resource] = bytes_quantity(amount)
+    return reservation
 
 
 def excess_reservation(config: KubeletConfig, machine: Machine) -> str | None:
@@ -235,9 +257,16 @@ def excess_reservation(config: KubeletConfig, machine: Machine) -> str | None:
     kubelet checks this right after its Memory Manager has started, and ends.
     """
     try:
-        wanted = node_reservation(config, machine).get(MEMORY)
+        reservation = node_reservation(config, machine)
     except InputError:  # kubelet refuses it before that
         return None
+    for resource, capacity in (machine.hugepages_bytes or {}).items():
+        if resource in reservation and reservation[resource].value > capacity:
+            return (
+                f"systemReserved and kubeReserved reserve {reservation[resource]} of {resource}, "
+                f"and the node has {bytes_quantity(capacity)}"
+            )
+    wanted = reservation.get(MEMORY)
     if wanted is None or wanted.value <= machine.capacity_bytes:
         return None
     return (

@@ -23,6 +23,7 @@ from memqos.memory_manager.remediation.advice import Action, Advice, explain_lar
 from memqos.memory_manager.result import NodeDrift, StartDecision
 from memqos.memory_manager.state import MEMORY
 from memqos.quantity import mebibytes
+from memqos.versions import Feature, first_kubelet
 
 
 _HEADER = re.compile(
@@ -90,6 +91,10 @@ _STRUCTURE = (
     (r"Memory state (does not|didn't) have resource", Reason.RESOURCE_SET_DIFFERS, ""),
 )
 _TOO_MUCH = r'Resource "([\w-]+)" has a reservation of (\d{1,20}) but capacity of (\d{1,20})'
+_BAD_GATE = (
+    r"unrecognized feature gate: \w+"
+    r"|cannot set feature gate \w+ to \w+, feature is locked to \w+"
+)
 _QUANTITY = re.compile(
     r"\{\{(\d{1,20}) 0\}[^{}]{0,9}(?:\{<nil>\}[^{}]{0,20})?\}"
 )  # as Go prints it
@@ -100,6 +105,10 @@ _ERRORS = (
     # The last line does not name the manager; the CPU Manager knows these two.
     (r'(?:^\W*|run [Kk]ubelet: )(unknown policy: "(?:static|none)")', Reason.UNKNOWN_POLICY),
     (_TOO_MUCH, Reason.CONFIG_INVALID),
+    (
+        rf"(?:panic: failed to merge|failed to set feature gates) .{{0,200}}?({_BAD_GATE})",
+        Reason.CONFIG_INVALID,
+    ),
     (
         r"failed to validate kubelet configuration, error: \[?(.{1,400}?)(?:\]?, path: |\"*$)",
         Reason.CONFIG_INVALID,
@@ -491,6 +500,9 @@ def _config_advice(cause: Refusal, node: str) -> Advice:
             "and kubelet restarts until then"
         )
         return Advice(action=Action.CONFIGURE, explanation=text)
+    if gate := re.match(r"(?:unrecognized|cannot set) feature gate:? (\w+)", cause.message):
+        text = f"remove {gate[1]} from featureGates and --feature-gates on {node}"
+        return Advice(action=Action.CONFIGURE, explanation=text)
     if cause.reason is Reason.CONFIG_INVALID:
         text = f"kubelet names the field itself: correct it in the configuration of {node}"
         return Advice(action=Action.CONFIGURE, explanation=text)
@@ -504,8 +516,9 @@ def _config_advice(cause: Refusal, node: str) -> Advice:
     if resource != MEMORY:
         return Advice(
             action=Action.LOOK,
-            explanation=f"remove {resource} from reservedMemory: no other field reserves any, "
-            "so it must be 0",
+            explanation=f"{resource} in reservedMemory must add up to {wanted}, the amount in "
+            "systemReserved and kubeReserved. Before kubelet "
+            f"1.{first_kubelet(Feature.RESERVED_HUGEPAGES)}, remove {resource} from reservedMemory",
         )
     return Advice(
         action=Action.CONFIGURE,

@@ -67,6 +67,17 @@ class Machine:
     nodes: tuple[NUMANode, ...]
     capacity_bytes: int
 
+    @property
+    def hugepages_bytes(self) -> dict[str, int] | None:
+        """Hugepage capacity by resource name, or None if it is unknown for a NUMA node."""
+        capacity: dict[str, int] = {}
+        for node in self.nodes:
+            if node.hugepages is None:
+                return None
+            for size in node.hugepages:
+                capacity[size.resource] = capacity.get(size.resource, 0) + size.total_bytes
+        return capacity
+
 
 def parse_mem_total(text: str) -> int:
     """Read MemTotal in bytes from ``nodeN/meminfo`` or ``/proc/meminfo``.

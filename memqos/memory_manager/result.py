@@ -8,7 +8,7 @@ from memqos._util import counted
 from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadFailure, LoadFailureKind
-from memqos.memory_manager.config import Tolerance
+from memqos.memory_manager.config import DriftAssumption, Tolerance
 from memqos.memory_manager.drift import Difference
 from memqos.memory_manager.reasons import Reason, Refusal, Verdict
 from memqos.memory_manager.state import MachineState
@@ -55,6 +55,7 @@ class StartDecision(NamedTuple):
             order is random, and of many pods in joint NUMA groups not all orders were tried.
         other_order: a (verdict, reason) that another order gives, None if none was found.
         excess: why kubelet ends right after its Memory Manager has started, None if it does not.
+        assumption: why the verdict follows KEP-6232; None if it describes a released kubelet.
     """
 
     verdict: Verdict
@@ -68,6 +69,7 @@ class StartDecision(NamedTuple):
     order_dependent: bool = False
     other_order: tuple[Verdict, Reason] | None = None
     excess: str | None = None
+    assumption: DriftAssumption | None = None
 
     @property
     def starts(self) -> bool:
@@ -82,7 +84,8 @@ class StartDecision(NamedTuple):
     @property
     def message(self) -> str:
         """What kubelet does and why, in a sentence with the figures."""
-        return _message(self)
+        message = _message(self)
+        return f"{message}. {self.assumption.message}" if self.assumption else message
 
     @property
     def where(self) -> dict[str, int | str] | None:

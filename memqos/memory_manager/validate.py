@@ -6,7 +6,7 @@ early revisions of its code.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import cached_property
 
 from attrs import evolve, field, frozen
@@ -26,12 +26,15 @@ from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.config import (
     DRIFT_TOLERANCE,
+    GATE,
     POD_LEVEL_GATE,
+    DriftAssumption,
     Settings,
     Tolerance,
     ToleranceSource,
     assume_settings,
     config_warnings,
+    configured_assumption,
     excess_reservation,
     resolve_tolerance,
     settings_from_config,
@@ -46,6 +49,7 @@ from memqos.versions import (
     DEFAULT_KUBELET,
     Feature,
     kubelet_has,
+    kubelet_warning,
 )
 
 
@@ -287,7 +291,7 @@ class Start:
         config: kubelet's configuration. None when it is not known: policy and reservations are
             taken to be those that the checkpoint was written with.
         feature_gates: override those of the configuration.
-        release: NN of kubelet 1.NN.
+        release: NN of kubelet 1.NN. Pass None if it is unknown; the default is then assumed.
         drift_tolerance: sets ``memory-drift-tolerance`` and its gate, whatever the release, for
             the question "what if".
     """
@@ -297,8 +301,31 @@ class Start:
     kernel_image: KernelImage | None = field(validator=optional(instance_of(KernelImage)))
     config: KubeletConfig | None = field(validator=optional(instance_of(KubeletConfig)))
     feature_gates: Mapping[str, bool] = field(factory=dict)
-    release: int = field(default=DEFAULT_KUBELET, validator=instance_of(int))
+    _release: int | None = field(default=None, validator=optional(instance_of(int)))
     drift_tolerance: str | None = None
+
+    @property
+    def release(self) -> int:
+        """The minor version whose rules apply."""
+        return DEFAULT_KUBELET if self._release is None else self._release
+
+    @property
+    def version_assumed(self) -> bool:
+        """Whether the kubelet version is unknown."""
+        return self._release is None
+
+    @property
+    def drift_assumption(self) -> DriftAssumption | None:
+        """Why the rules of KEP-6232 apply, or None if they do not."""
+        if self.drift_tolerance is not None:
+            return DriftAssumption.WHAT_IF
+        return self.configured_assumption
+
+    @property
+    def configured_assumption(self) -> DriftAssumption | None:
+        """Like `drift_assumption`, but without regard to `drift_tolerance`."""
+        options = self.config.memory_manager_policy_options if self.config else {}
+        return configured_assumption(self.gates, options, self._release)
 
     @property
     def assumptions(self) -> tuple[str, ...]:
@@ -318,8 +345,18 @@ class Start:
         if isinstance(self.loaded, LoadedCheckpoint) and self.loaded.dropped_pod_entries:
             found.append("kubelet drops the podEntries of the checkpoint, it loads as v1")
         if self.config is not None:
-            found += config_warnings(self.config, release=self.release)
-        return tuple(found)
+            found += config_warnings(self.config)
+        return (*found, *self._version_warnings())
+
+    def _version_warnings(self) -> Iterator[str]:
+        if warning := kubelet_warning(self.release):
+            yield warning
+        if self.configured_assumption is not None:
+            return
+        if self.config is not None and self.config.memory_manager_policy_options:
+            yield f"kubelet 1.{self.release} ignores memoryManagerPolicyOptions"
+        if GATE in self.gates and self.drift_tolerance is not None:
+            yield f"kubelet 1.{self.release} does not start with the gate {GATE}; remove it"
 
     @property
     def gates(self) -> Mapping[str, bool]:
@@ -346,6 +383,7 @@ class Start:
                 self.loaded,
                 release=self.release,
                 drift_tolerance=self.drift_tolerance,
+                kep_6232=self.drift_assumption is not None,
                 feature_gates=self.gates,
             )
         return settings_from_config(
@@ -353,6 +391,7 @@ class Start:
             self.machine,
             release=self.release,
             drift_tolerance=self.drift_tolerance,
+            kep_6232=self.drift_assumption is not None,
         )
 
     def with_new_checkpoint(self) -> Start:
@@ -373,7 +412,7 @@ class Start:
     @cached_property
     def decision(self) -> StartDecision:
         """What kubelet decides, as far as that is known: see `validate_start`."""
-        return decide_with(self, self.settings)
+        return decide_with(self, self.settings)._replace(assumption=self.drift_assumption)
 
 
 def validate_start(start: Start) -> StartDecision:

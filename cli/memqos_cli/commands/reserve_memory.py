@@ -6,11 +6,13 @@ from typing import Any
 
 import click
 
+from memqos.adapters.node.kubelet_version import read_release
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager import reserve_memory
 from memqos.quantity import mebibytes
+from memqos.versions import DEFAULT_KUBELET, kubelet_warning
 from memqos_cli.exit_codes import NO, YES
-from memqos_cli.options.common import output_option, size_option
+from memqos_cli.options.common import kubelet_version_option, output_option, size_option
 from memqos_cli.options.kubelet import read_reservations, reservation_options
 from memqos_cli.output import document
 from memqos_cli.output.memory_manager.next_step import config_step
@@ -47,6 +49,7 @@ _CHANGED = (
     what="the size of a pod, such as 20Gi",
     help_text="Also show how many NUMA nodes a Guaranteed pod of this size needs.",
 )
+@kubelet_version_option
 @output_option()
 def command(
     *,
@@ -55,6 +58,7 @@ def command(
     eviction_hard: dict[str, Any],
     numa_nodes: tuple[int, ...],
     pod_size: int | None,
+    kubelet_version: int | None,
     output: str,
     **options: Any,
 ) -> None:
@@ -73,18 +77,24 @@ def command(
     """
     found, machine, image = read_reservations(**options)
     size = image.size_bytes if image else None
+    if kubelet_version is None:
+        detected = read_release(options["host"])
+        kubelet_version = detected[0] if detected else DEFAULT_KUBELET
     made = reserve_memory(
         found or KubeletConfig(),
         machine,
         reservations=system_reserved | kube_reserved | eviction_hard,
         image_bytes=size,
         numa_nodes=numa_nodes,
+        release=kubelet_version,
     )
     warnings = found.notes if found else (_NO_CONFIG,)
     if found and found.memory_manager_policy != "Static":
         warnings += (_NOT_STATIC.format(found.memory_manager_policy),)
     elif found and found.reserved_memory and made.changes(found):
         warnings += (_CHANGED,)
+    if warning := kubelet_warning(kubelet_version):
+        warnings += (warning,)
     if size is None:
         room = mebibytes(made.image_bytes)
         warnings += (f"the size of the kernel image is not known: {room} is kept for it",)

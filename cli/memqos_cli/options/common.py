@@ -109,7 +109,8 @@ def _check_tolerance(_ctx: Any, _param: Any, value: str | None) -> str | None:
 
 _DRIFT_TOLERANCE: dict[str, Any] = {
     "metavar": "auto|off|QUANTITY",
-    "help": "Assume this memory-drift-tolerance, with its feature gate on.",
+    "help": "What-if: assume a kubelet with KEP-6232 and this memory-drift-tolerance. "
+    "For a re-baseline, the largest drift to accept.",
 }
 #: What kubelet refuses is an answer here.
 drift_tolerance_option = click.option("--drift-tolerance", **_DRIFT_TOLERANCE)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterable, Iterator, Mapping
+from collections.abc import Generator, Iterable, Mapping
 from functools import partial
 
 from attrs import field, frozen
@@ -24,11 +24,9 @@ from memqos.memory_manager import (
     Advice,
     Forecast,
     NodeFailure,
-    Start,
     forecast_reboot,
     prepare_reboot,
 )
-from memqos.memory_manager.config import FIRST_MINOR_WITH_DRIFT_TOLERANCE
 from memqos.memory_qos import name_cgroups
 
 
@@ -133,20 +131,9 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         rebaselined=rebaselined,
         pods=name_cgroups((), logs=read_log_names(host)).pods,
         warnings=(
-            *_what_if(start),
             *start.assumptions,
             *inputs.warnings,
             *filter(None, [warning]),
         ),
         boot_ids=tuple(boot.boot_id for boot in boots) or (name,),
     )
-
-
-def _what_if(start: Start) -> Iterator[str]:
-    """Say that a forecast is for another kubelet: nobody is to reboot the node because of it."""
-    given = start.drift_tolerance not in (None, "off")
-    if given and start.release < FIRST_MINOR_WITH_DRIFT_TOLERANCE:
-        yield (
-            f"kubelet 1.{start.release} has no drift tolerance; this forecast is for "
-            f"kubelet 1.{FIRST_MINOR_WITH_DRIFT_TOLERANCE} and later, which have one"
-        )

@@ -42,12 +42,8 @@ from memqos.memory_manager import (
     parse_machine_info,
 )
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
-from memqos.memory_manager.config import FIRST_MINOR_WITH_DRIFT_TOLERANCE, GATE
 from memqos.memory_manager.machine import find_logged_machine
 from memqos.memory_manager.reasons import Reason, Refusal
-from memqos.versions import (
-    DEFAULT_KUBELET,
-)
 
 
 _RESERVATION = (Reason.RESERVED_MEMORY_MISMATCH, Reason.NO_SYSTEM_RESERVED_MEMORY)
@@ -156,7 +152,7 @@ def read_start_inputs(
         inputs = inputs._replace(checkpoint_file=None)
     config = read_kubelet_config(kubelet_config, flags, host=host)
     machine, machine_warnings = _read_machine(host, machine_info)
-    release, source = _release(host, kubelet_version, config, gates)
+    release, source = _release(host, kubelet_version)
     start = Start(
         machine=machine,
         checkpoint=found,
@@ -300,19 +296,11 @@ def find_unit(host: Host) -> str | None:
     return match[1] if match else "kubelet"
 
 
-def _release(
-    host: Host, asked: int | None, config: KubeletConfig | None, gates: Mapping[str, bool]
-) -> tuple[int, str]:
-    """Find out which kubelet starts, and say how it is known."""
-    if asked is not None:
-        return asked, "as asked for"
-    if GATE in gates or (
-        config is not None
-        and (config.memory_manager_policy_options or GATE in config.feature_gates)
-    ):
-        return FIRST_MINOR_WITH_DRIFT_TOLERANCE, "as its configuration has the drift tolerance"
-    found = read_release(host)
-    return found or (DEFAULT_KUBELET, "the newest released, as that of the node is not known")
+def _release(host: Host, requested: int | None) -> tuple[int | None, str]:
+    """Return kubelet's minor version, or None if it is unknown, and the source of that value."""
+    if requested is not None:
+        return requested, "as asked for"
+    return read_release(host) or (None, "assumed")
 
 
 def _read_checkpoint(

@@ -10,6 +10,7 @@ from typing import Any, ClassVar, Generic, TypeVar
 
 from attrs import asdict, define, field, frozen
 
+from memqos.memory_manager.config import DriftAssumption
 from memqos.memory_manager.fleet.results import NodeFailure, NodeResult, Outcome
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.reasons import Reason, Unknown, Verdict
@@ -35,6 +36,8 @@ class DriftReport:
         first_failures: the first of them by name.
         order_dependent: results with another verdict in another order of the pods.
         assumed: results with an assumed configuration.
+        drift_assumptions: the number of results that assume KEP-6232, by reason.
+        newest_kubelet: the highest minor version among the results, or 0.
         histogram: bucket number to NUMA nodes whose absolute drift is in it. Bucket n starts at
             n times `BUCKET_BYTES`, the last one at `OVERFLOW_BYTES`; nodes without any drift are
             in none.
@@ -64,6 +67,8 @@ class DriftReport:
     first_failures: tuple[NodeFailure, ...] = ()
     order_dependent: int = 0
     assumed: int = 0
+    drift_assumptions: Mapping[DriftAssumption, int] = field(factory=dict)
+    newest_kubelet: int = 0
     histogram: Mapping[int, int] = field(factory=dict)
     histogram_over_bound: Mapping[int, int] = field(factory=dict)
     unchanged: int = 0
@@ -125,6 +130,9 @@ def report_drift(outcomes: Iterable[Outcome], *, attention: int = 20) -> DriftRe
         totals["refused"] += outcome.is_refused
         totals["order_dependent"] += outcome.order_dependent
         totals["assumed"] += outcome.assumed
+        if outcome.drift_assumption is not None:
+            totals[outcome.drift_assumption] += 1
+        totals["kubelet"] = max(totals["kubelet"], outcome.kubelet_release or 0)
         totals["reboots"] += outcome.reboots
         if outcome.largest_move_bytes is not None:
             move = max(move or 0, outcome.largest_move_bytes)
@@ -143,6 +151,8 @@ def report_drift(outcomes: Iterable[Outcome], *, attention: int = 20) -> DriftRe
         failures=totals["failures"],
         order_dependent=totals["order_dependent"],
         assumed=totals["assumed"],
+        drift_assumptions={reason: totals[reason] for reason in DriftAssumption if totals[reason]},
+        newest_kubelet=totals["kubelet"],
         reboots=totals["reboots"],
         **asdict(drifts, recurse=False),
     )

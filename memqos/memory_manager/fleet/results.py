@@ -12,7 +12,7 @@ from attrs import evolve, frozen
 from memqos._util import parse_int
 from memqos.errors import InputError
 from memqos.formats.fields import boolean, integer, items, mapping, member, string
-from memqos.memory_manager.config import ToleranceSource
+from memqos.memory_manager.config import DriftAssumption, ToleranceSource
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.reasons import Reason, Unknown, Verdict
 from memqos.memory_manager.reboot.history import Boot, largest_move
@@ -42,6 +42,7 @@ class NodeResult:
         auto_bound_bytes: the bound that ``auto`` gives, None where it cannot be derived.
         order_dependent: another order of the pods gives another verdict.
         assumed: the configuration is not known, and was assumed.
+        drift_assumption: why the verdict follows KEP-6232, if that is known to be so.
         kubelet_release: NN of kubelet 1.NN, None when it is not known.
         kernel_release: as ``uname -r`` says it, None when it is not known.
         reboots: how many the record of its boots has.
@@ -60,6 +61,7 @@ class NodeResult:
     auto_bound_bytes: int | None = None
     order_dependent: bool = False
     assumed: bool = False
+    drift_assumption: DriftAssumption | None = None
     kubelet_release: int | None = None
     kernel_release: str | None = None
     reboots: int = 0
@@ -160,6 +162,7 @@ def node_result(
         auto_bound_bytes=image.tolerance_bytes if image else None,
         order_dependent=decision.other_order is not None,
         assumed=bool(start.assumptions),
+        drift_assumption=decision.assumption,
         kubelet_release=start.release,
         kernel_release=kernel_release,
         reboots=max(0, len(boots) - 1),

@@ -23,8 +23,6 @@ from memqos.memory_manager.assignments import (
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.config import (
     DRIFT_TOLERANCE,
-    FIRST_MINOR_WITH_DRIFT_TOLERANCE,
-    GATE,
     Settings,
 )
 from memqos.memory_manager.iomem import ImageStatus, KernelImage
@@ -203,14 +201,7 @@ def _advise(
     """Say what to do before the reboot."""
     if helps:
         text = "re-baseline the checkpoint before each start of kubelet"
-        if start.release < FIRST_MINOR_WITH_DRIFT_TOLERANCE:
-            return Advice(action=Action.REBASELINE, explanation=text)
-        text = f"let kubelet tolerate the drift, or {text}"
-        config = {
-            "featureGates": {**start.gates, GATE: True},
-            "memoryManagerPolicyOptions": {DRIFT_TOLERANCE: "auto"},
-        }
-        return Advice(action=Action.REBASELINE, explanation=text, fields=config)
+        return Advice(action=Action.REBASELINE, explanation=text)
     if misfits:
         text = (
             "too little memory is left for pinned pods: drain them from the node before the "
@@ -284,6 +275,10 @@ class Forecast:
         """What becomes of kubelet, in a sentence."""
         if not self.landings:
             return f"with or without a reboot, {self.decision.message}"
+        assumption = self.decision.assumption
+        return f"{self._summary()}. {assumption.message}" if assumption else self._summary()
+
+    def _summary(self) -> str:
         down, uncertain = (
             [item.numa_node for item in self.landings if item.outcome is outcome]
             for outcome in (Outcome.STAYS_DOWN, Outcome.UNCERTAIN)

@@ -10,6 +10,7 @@ from attrs import evolve
 
 from memqos._util import StrEnum
 from memqos.errors import require_type
+from memqos.kubelet.feature_gates import describe_gate_repair
 from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.config import DRIFT_TOLERANCE, POD_LEVEL_GATE
@@ -141,11 +142,12 @@ def _next(start: Start, decision: StartDecision) -> Advice:
         return Advice(
             action=Action.REBASELINE,
             explanation="a moved kernel image explains the drift; kubelet fails at each restart "
-            "until the checkpoint is re-baselined to this boot. kubelet 1.38 and later can "
-            "tolerate the drift: memory-drift-tolerance: auto",
+            "until the checkpoint is re-baselined to this boot. To prevent this, enable "
+            "memqos-rebaseline.service",
         )
     auto = _with_tolerance(start, "auto")
-    if start.config is not None and auto.verdict in STARTING:
+    has_gate = untold.settings.drift_tolerance_gate
+    if start.config is not None and has_gate and auto.verdict in STARTING:
         options = {**start.config.memory_manager_policy_options, DRIFT_TOLERANCE: "auto"}
         return Advice(
             action=Action.CONFIGURE,
@@ -186,6 +188,8 @@ def _configure(start: Start, decision: StartDecision) -> Advice:
         explanation = explain_reservation(start.config, start.machine)
     elif decision.reason is Reason.UNKNOWN_POLICY and policy:
         explanation += f' (did you mean "{policy}"?)'
+    if "featureGates" in fields:
+        explanation += f". {describe_gate_repair(start.gates, start.release)}"
     if not fields:
         return Advice(action=Action.LOOK, explanation=explanation)
     return Advice(

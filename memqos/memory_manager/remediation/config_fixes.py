@@ -12,17 +12,16 @@ from memqos._util import nearest, parse_int
 from memqos.errors import InputError
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
-    RESERVABLE,
     KubeletConfig,
     MemoryReservation,
     eviction_threshold_bytes,
     smaller_reservations,
 )
-from memqos.kubelet.feature_gates import repair_gates
+from memqos.kubelet.feature_gates import repair_gates, resolve_gates
+from memqos.kubelet.reservations import repair_reservation, reserved_hugepages, without_reservation
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.config import (
     DRIFT_TOLERANCE,
-    FIRST_MINOR_WITH_DRIFT_TOLERANCE,
     GATE,
     excess_reservation,
     node_reservation,
@@ -30,11 +29,12 @@ from memqos.memory_manager.config import (
     resolve_tolerance,
     settings_from_config,
 )
-from memqos.memory_manager.machine import Machine
+from memqos.memory_manager.machine import Machine, SystemReserved
 from memqos.memory_manager.reasons import Reason, Refusal
 from memqos.memory_manager.state import MEMORY
 from memqos.memory_manager.validate import Start
-from memqos.quantity import bytes_quantity, nearest_quantity, parse_quantity
+from memqos.quantity import bytes_quantity, nearest_quantity
+from memqos.versions import Feature, kubelet_has
 
 
 # What kubelet itself sets aside by default.
@@ -47,7 +47,7 @@ def repair_config(start: Start) -> dict[str, object]:
     if config is None:
         return {}
     fixed = config._replace(feature_gates=start.gates)
-    for repair in (_gates, _policy, _options, _reservations, _reserved_memory):
+    for repair in (_gates, _policy, _options, _reservations, _hugepages, _reserved_memory):
         fixed = repair(start, fixed)
     again = evolve(start, config=fixed, feature_gates={}, drift_tolerance=None)
     cause = again.decision.cause
@@ -73,6 +73,9 @@ def _fields(config: KubeletConfig) -> dict[str, object]:
 
 
 def _gates(start: Start, config: KubeletConfig) -> KubeletConfig:
+    has_kep = start.configured_assumption is not None
+    if not resolve_gates(config.feature_gates, start.release, kep_6232=has_kep).errors:
+        return config
     return config._replace(feature_gates=repair_gates(config.feature_gates, start.release))
 
 
@@ -89,15 +92,16 @@ def _options(start: Start, config: KubeletConfig) -> KubeletConfig:
     given = config.memory_manager_policy_options
     near = nearest(DRIFT_TOLERANCE, given)  # it may be misspelt
     value = given[near] if near else None
-    if start.release < FIRST_MINOR_WITH_DRIFT_TOLERANCE:
+    if start.configured_assumption is None:
         return config
-    if value is None or config.memory_manager_policy != "Static":
+    # Never enable the gate: it would stop every released kubelet.
+    has_gate = config.feature_gates.get(GATE, False)
+    if value is None or not has_gate or config.memory_manager_policy != "Static":
         return config._replace(memory_manager_policy_options={})
     options = {DRIFT_TOLERANCE: value}
     if isinstance(resolve_tolerance(options, gate=True, image=None), Refusal):
         options = {DRIFT_TOLERANCE: _nearest_tolerance(value)}
-    gates = {**config.feature_gates, GATE: True}
-    return config._replace(memory_manager_policy_options=options, feature_gates=gates)
+    return config._replace(memory_manager_policy_options=options)
 
 
 def _nearest_tolerance(value: str) -> str:
@@ -111,15 +115,8 @@ def _nearest_tolerance(value: str) -> str:
 
 def _reservations(start: Start, config: KubeletConfig) -> KubeletConfig:
     """Correct names, leave out what cannot be reserved; set something aside where nothing is."""
-    system, kube = (
-        {
-            near: amount
-            for name, text in amounts.items()
-            if (near := nearest(name, RESERVABLE))
-            and (amount := text if _is_amount(text) else nearest_quantity(text))
-        }
-        for amounts in (config.system_reserved, config.kube_reserved)
-    )
+    system = repair_reservation(config.system_reserved, start.release)
+    kube = repair_reservation(config.kube_reserved, start.release)
     eviction = config.eviction_hard
     try:
         eviction_threshold_bytes(config.memory_available, start.machine.capacity_bytes)
@@ -127,6 +124,10 @@ def _reservations(start: Start, config: KubeletConfig) -> KubeletConfig:
         near = nearest_quantity(config.memory_available or "") or _SMALLEST_RESERVATION
         eviction = {**(eviction or {}), MEMORY_AVAILABLE: near}
     config = config._replace(system_reserved=system, kube_reserved=kube, eviction_hard=eviction)
+    hugepages = reserved_hugepages(config)
+    for resource, capacity in (start.machine.hugepages_bytes or {}).items():
+        if hugepages.get(resource, 0) > capacity:
+            config = without_reservation(config, resource)
     if excess_reservation(config, start.machine):
         fields = smaller_reservations(config, start.machine.capacity_bytes)
         config = config._replace(
@@ -134,16 +135,78 @@ def _reservations(start: Start, config: KubeletConfig) -> KubeletConfig:
             kube_reserved=fields.get("kubeReserved", config.kube_reserved),
             eviction_hard=fields.get("evictionHard", config.eviction_hard),
         )
-    if config.memory_manager_policy == "Static" and not node_reservation(config, start.machine):
-        config = config._replace(system_reserved={**system, MEMORY: _SMALLEST_RESERVATION})
+    reserves_memory = MEMORY in node_reservation(config, start.machine)
+    if config.memory_manager_policy == "Static" and not reserves_memory:
+        config = config._replace(
+            system_reserved={**config.system_reserved, MEMORY: _SMALLEST_RESERVATION}
+        )
     return config
 
 
-def _is_amount(text: str) -> bool:
-    try:
-        return parse_quantity(text).nanos >= 0
-    except InputError:
-        return False
+def _hugepages(start: Start, config: KubeletConfig) -> KubeletConfig:
+    """Reserve the hugepages that the checkpoint records, because kubelet rejects it otherwise."""
+    is_static = config.memory_manager_policy == "Static"
+    if not is_static or not kubelet_has(start.release, Feature.RESERVED_HUGEPAGES):
+        return config
+    recorded = recorded_reservations(start.loaded).values()
+    for resource, capacity in (start.machine.hugepages_bytes or {}).items():
+        total = sum(amounts.get(resource, 0) for amounts in recorded)
+        if 0 < total <= capacity and total != reserved_hugepages(config).get(resource):
+            config = without_reservation(config, resource)
+            system = {**config.system_reserved, resource: str(bytes_quantity(total))}
+            config = config._replace(system_reserved=system)
+    return config
+
+
+def build_reserved_memory(
+    config: KubeletConfig, machine: Machine, memory: Mapping[int, int], recorded: SystemReserved
+) -> tuple[MemoryReservation, ...]:
+    """Build ``reservedMemory`` from the bytes of `memory` per NUMA node, and add hugepages.
+
+    Hugepages keep their `recorded` or configured NUMA nodes if those amounts add up.
+    """
+    configured = configured_reservations(config)
+    shares = {MEMORY: memory}
+    for resource, total in node_reservation(config, machine).items():
+        if resource != MEMORY:
+            shares[resource] = _place_hugepages(
+                resource, total.value, machine, recorded, configured
+            )
+    reservations = []
+    for node in machine.nodes:
+        amounts = {resource: share.get(node.id, 0) for resource, share in shares.items()}
+        limits = {resource: bytes_quantity(size) for resource, size in amounts.items() if size}
+        if limits:
+            reservations.append(MemoryReservation(node.id, limits))
+    return tuple(reservations)
+
+
+def configured_reservations(config: KubeletConfig) -> SystemReserved:
+    """Return ``reservedMemory`` in bytes, by NUMA node and resource."""
+    reserved: dict[int, dict[str, int]] = {}
+    for item in config.reserved_memory:
+        for resource, quantity in item.limits.items():
+            reserved.setdefault(item.numa_node, {})[resource] = quantity.value
+    return reserved
+
+
+def _place_hugepages(
+    resource: str, total: int, machine: Machine, *preferred: SystemReserved
+) -> dict[int, int]:
+    """Return the first preferred placement that adds up, or else fill the nodes in order."""
+    for reserved in preferred:
+        shares = {node.id: reserved.get(node.id, {}).get(resource, 0) for node in machine.nodes}
+        if sum(shares.values()) == total:
+            return shares
+    shares = {}
+    for node in machine.nodes:
+        remaining = total - sum(shares.values())
+        if node.hugepages is None:
+            shares[node.id] = remaining
+        else:
+            sizes = {size.resource: size.total_bytes for size in node.hugepages}
+            shares[node.id] = min(remaining, sizes.get(resource, 0))
+    return shares
 
 
 def _reserved_memory(start: Start, config: KubeletConfig) -> KubeletConfig:
@@ -153,7 +216,7 @@ def _reserved_memory(start: Start, config: KubeletConfig) -> KubeletConfig:
     amounts stay as they are, but for one NUMA node, which takes the difference.
     """
     if config.memory_manager_policy != "Static" or not start.machine.nodes:
-        read = settings_from_config(config, start.machine, release=start.release)
+        read = settings_from_config(config, start.machine, release=start.release, kep_6232=True)
         return config if read.config_refusal is None else config._replace(reserved_memory=())
     nodes = [node.id for node in start.machine.nodes]
     wanted = node_reservation(config, start.machine)[MEMORY].value
@@ -182,10 +245,8 @@ def _reserved_memory(start: Start, config: KubeletConfig) -> KubeletConfig:
             given = dict.fromkeys(nodes, 0)
             taker, difference = nodes[0], wanted
         given[taker] += difference
-    reserved = tuple(
-        MemoryReservation(node, {MEMORY: bytes_quantity(amount)})
-        for node, amount in given.items()
-        if amount
+    reserved = build_reserved_memory(
+        config, start.machine, given, recorded_reservations(start.loaded)
     )
     return config._replace(reserved_memory=reserved)
 
@@ -208,8 +269,13 @@ def explain_reservation(config: KubeletConfig, machine: Machine) -> str:
             f"; {threshold} is a share of MemTotal, which moves at each boot, and no drift "
             "tolerance covers that: use an absolute threshold"
         )
-    if any(name != MEMORY for item in config.reserved_memory for name in item.limits):
-        text += "; hugepages cannot be reserved, because no other field reserves any"
+    reservation = node_reservation(config, machine)
+    listed = {resource for item in config.reserved_memory for resource in item.limits}
+    for resource in sorted({*listed, *reservation} - {MEMORY}):
+        text += (
+            f"; its {resource} must add up to {reservation.get(resource, 0)}, the amount in "
+            "systemReserved and kubeReserved"
+        )
     return text
 
 

@@ -64,7 +64,8 @@ def rebaseline(start: Start) -> Rebaselined:
     """
     require_type(start, Start, "start")
     settings = start.settings
-    decision = start.decision
+    # Here `drift_tolerance` is the bound of the re-baseline, not a what-if.
+    decision = start.decision._replace(assumption=start.configured_assumption)
     is_exact = decision.tolerance is not None and not decision.tolerance.bytes
     if decision.verdict not in STARTING and is_exact:
         options = {DRIFT_TOLERANCE: "auto"}

@@ -11,11 +11,16 @@ from attrs import frozen
 from memqos.errors import InputError
 from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, eviction_threshold_bytes
 from memqos.kubelet.merge import DEFAULT_EVICTION_HARD
-from memqos.memory_manager.config import node_reservation, reservation_refusal
+from memqos.memory_manager.config import excess_reservation, node_reservation, reservation_refusal
 from memqos.memory_manager.machine import Machine
-from memqos.memory_manager.remediation.config_fixes import explain_reservation
+from memqos.memory_manager.remediation.config_fixes import (
+    build_reserved_memory,
+    configured_reservations,
+    explain_reservation,
+)
 from memqos.memory_manager.state import MEMORY
 from memqos.quantity import bytes_quantity, mebibytes
+from memqos.versions import DEFAULT_KUBELET
 
 
 # Room for a kernel image whose size is not known: few are larger.
@@ -61,11 +66,7 @@ class Reservation:
 
     def changes(self, config: KubeletConfig) -> bool:
         """Tell whether a NUMA node had another share with this configuration."""
-        given = dict.fromkeys((node.numa_node for node in self.nodes), 0)
-        for item in config.reserved_memory:
-            if MEMORY in item.limits:
-                given[item.numa_node] = item.limits[MEMORY].value
-        return given != {node.numa_node: node.reserved_bytes for node in self.nodes}
+        return configured_reservations(config) != configured_reservations(self.config)
 
     def fit_pod(self, size_bytes: int) -> tuple[int, ...]:
         """Return the fewest NUMA nodes that hold a Guaranteed pod on an idle machine.
@@ -89,6 +90,7 @@ def reserve_memory(
     reservations: Mapping[str, Mapping[str, str]] = MappingProxyType({}),
     image_bytes: int | None = None,
     numa_nodes: Collection[int] = (),
+    release: int = DEFAULT_KUBELET,
 ) -> Reservation:
     """Share out among the NUMA nodes what Node Allocatable sets aside.
 
@@ -103,6 +105,7 @@ def reserve_memory(
         image_bytes: the size of the kernel image, for which each node keeps room; None when it is
             not known, for 128 MiB.
         numa_nodes: reserve on these nodes only; none for all that have CPUs.
+        release: kubelet's minor version, which decides whether hugepages can be reserved.
 
     Raises:
         InputError: an amount is no quantity, or there is no such NUMA node.
@@ -143,12 +146,11 @@ def reserve_memory(
     room = {node: max(0, size - image_bytes) for node, size in available.items() if node in chosen}
     shares = _share_out(wanted, room)
     fields["reservedMemory"] = [
-        {"numaNode": node, "limits": {MEMORY: str(bytes_quantity(shares[node]))}}
-        for node in known
-        if shares.get(node)
+        {"numaNode": node, "limits": {resource: str(size) for resource, size in limits.items()}}
+        for node, limits in build_reserved_memory(config, machine, shares, {})
     ]
     refusal = None
-    invalid = reservation_refusal(config)
+    invalid = reservation_refusal(config, release)
     if invalid is not None:
         refusal = invalid.message
     elif not wanted:
@@ -160,6 +162,8 @@ def reserve_memory(
             f"{mebibytes(wanted)} must be reserved, and the NUMA nodes have "
             f"{mebibytes(sum(room.values()))} beside the kernel image and hugepages"
         )
+    else:
+        refusal = excess_reservation(config, machine)
     return Reservation(
         nodes=tuple(
             NodeShare(

@@ -25,9 +25,6 @@ from memqos.versions import (
 )
 
 
-# Up to here, a resize of requests alone does not reach the pod's cgroup (kubernetes#140262).
-
-
 def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
     """Compare a node whose pods were all started under one plan with the kubelet of another."""
     now, then = ({cgroup.role: cgroup for cgroup in plan.cgroups} for plan in (old, new))

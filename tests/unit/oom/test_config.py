@@ -289,8 +289,8 @@ def test_a_field_that_came_later() -> None:
         parse_config(text, talos="1.13.3")
 
 
-@pytest.mark.parametrize("version", ["1.11", "1.15.0", "2.12", "", "1.12.x", "1.1²"])
+@pytest.mark.parametrize("version", ["1.11", "2.12", "", "1.12.x", "1.1²"])
 def test_unknown_releases(version: str) -> None:
     """They are refused, not assumed."""
-    with pytest.raises(InputError, match=r"is not a release of Talos from 1\.12 to 1\.14"):
+    with pytest.raises(InputError, match=r"is not a supported Talos version"):
         parse_config(talos=version)

@@ -16,6 +16,7 @@ from memqos.memory_manager import (
 )
 from memqos.quantity import mebibytes
 from memqos_cli.output import document
+from memqos_cli.output.memory_manager.assumptions import verdict_message
 from memqos_cli.output.terminal import colour, printable, table, wrap
 
 
@@ -30,7 +31,7 @@ def validation_fields(
     return {
         "verdict": decision.verdict,
         "reason": decision.reason,
-        "message": decision.message,
+        "message": verdict_message(decision.message, decision.assumption),
         "kubeletStarts": decision.starts,
         "toleranceBytes": None if tolerance is None else tolerance.bytes,
         "toleranceSource": None if tolerance is None else tolerance.source,
@@ -72,7 +73,8 @@ def validation_text(
 ) -> str:
     """Write a decision for a person; `step` is what to do next, a line or more."""
     verdict = decision.verdict.upper()
-    sentence = wrap(f"{verdict}: {decision.message}").removeprefix(verdict)
+    message = verdict_message(decision.message, decision.assumption)
+    sentence = wrap(f"{verdict}: {message}").removeprefix(verdict)
     hue = {Verdict.EXACT: "green", Verdict.TOLERATED: "yellow"}.get(decision.verdict, "red")
     parts = [f"{colour(verdict, hue)}{sentence}\n"]
     if decision.drifts:
@@ -110,7 +112,10 @@ def _what_if(decision: StartDecision, advice: Advice) -> list[tuple[str, str]]:
     if not helping:
         return [("what if", "no sensible memory-drift-tolerance helps")]
     return [
-        ("" if index else "what if", f"memory-drift-tolerance {item.option}: {item.verdict}")
+        (
+            "" if index else "what if",
+            f"with KEP-6232, memory-drift-tolerance {item.option}: {item.verdict}",
+        )
         for index, item in enumerate(helping)
     ]
 

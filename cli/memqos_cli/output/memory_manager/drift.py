@@ -15,6 +15,8 @@ from memqos.memory_manager import (
     Verdict,
 )
 from memqos.quantity import mebibytes
+from memqos.versions import kubelet_warning
+from memqos_cli.output.memory_manager.assumptions import verdict_message
 from memqos_cli.output.terminal import printable, table
 
 
@@ -171,6 +173,11 @@ def report_notes(summary: DriftReport) -> list[str]:
             f"{summary.assumed:,} of {summary.results:,} without a kubelet configuration: policy "
             "and reservations are taken from the checkpoint, or assumed"
         )
+    for assumption, count in summary.drift_assumptions.items():
+        message = verdict_message(assumption.message, assumption)
+        notes.append(f"{count:,} of {counted(summary.results, 'node')}: {message}")
+    if warning := kubelet_warning(summary.newest_kubelet):
+        notes.append(warning)
     return notes
 
 

@@ -11,6 +11,7 @@ from memqos.adapters.fleet.forecast import NodeForecast
 from memqos.memory_manager import Action, Advice, Forecast, Landing, Outcome
 from memqos.quantity import mebibytes
 from memqos_cli.output import document
+from memqos_cli.output.memory_manager.assumptions import verdict_message
 from memqos_cli.output.terminal import colour, printable, table, wrap
 
 
@@ -32,13 +33,17 @@ def fields(reports: Sequence[NodeForecast]) -> dict[str, Any]:
     return {"nodes": [_node_fields(report) for report in reports]}
 
 
+def _message(forecast: Forecast) -> str:
+    return verdict_message(forecast.message, forecast.decision.assumption)
+
+
 def _node_fields(report: NodeForecast) -> dict[str, Any]:
     forecast = report.forecast
     image = forecast.image_bytes if forecast else None
     return {
         "name": report.name,
         "outcome": forecast.outcome if forecast else None,
-        "message": forecast.message if forecast else report.error,
+        "message": _message(forecast) if forecast else report.error,
         "kubeletVersion": report.kubelet_version and f"1.{report.kubelet_version}",
         "rebaselined": report.rebaselined,
         "kernelImage": forecast
@@ -101,7 +106,7 @@ def fleet_text(reports: Sequence[NodeForecast]) -> str:
             report.name,
             _WORDS[report.forecast.outcome][0] if report.forecast else "unknown",
             ", ".join(numbers[_sentence(step)] for step in report.steps) or "-",
-            report.forecast.message if report.forecast else report.error or "",
+            _message(report.forecast) if report.forecast else report.error or "",
         )
         for report in sorted(reports, key=rank)
     ]
@@ -148,7 +153,7 @@ def node_text(report: NodeForecast, config_step: Callable[[Mapping[str, object]]
     forecast = report.forecast
     assert forecast is not None  # noqa: S101  # the caller has raised the error
     word, shade = _WORDS[forecast.outcome]
-    text = wrap(f"{word.upper()}: {forecast.message}") + "\n"
+    text = wrap(f"{word.upper()}: {_message(forecast)}") + "\n"
     text = text.replace(word.upper(), colour(word.upper(), shade), 1)
     steps = "".join(_step(step, forecast.message, config_step) for step in report.steps)
     if not forecast.landings:

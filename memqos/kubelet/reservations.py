@@ -1,0 +1,94 @@
+"""Validate and repair ``systemReserved`` and ``kubeReserved``.
+
+Source: parseResourceList in kubelet's server.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from memqos._util import nearest
+from memqos.errors import InputError
+from memqos.kubelet.config import RESERVABLE, KubeletConfig
+from memqos.quantity import bytes_quantity, nearest_quantity, parse_quantity
+from memqos.versions import Feature, first_kubelet, kubelet_has
+
+
+_HUGEPAGES = "hugepages-"
+
+
+def reservation_error(resource: str, amount: str, release: int) -> str | None:
+    """Return why kubelet 1.`release` rejects one reserved amount, or None if it is valid."""
+    is_hugepages = resource.startswith(_HUGEPAGES)
+    if is_hugepages and not kubelet_has(release, Feature.RESERVED_HUGEPAGES):
+        first = first_kubelet(Feature.RESERVED_HUGEPAGES)
+        return f'cannot reserve "{resource}" resource before kubelet 1.{first}'
+    if not is_hugepages and resource not in RESERVABLE:
+        similar = nearest(resource, RESERVABLE)
+        hint = f"; did you mean {similar}?" if similar else ""
+        return f'cannot reserve "{resource}" resource{hint}'
+    try:
+        quantity = parse_quantity(amount)
+    except InputError as error:
+        return f"{resource}: {error.message}"
+    if quantity.nanos < 0:
+        return f'resource quantity for "{resource}" cannot be negative: {amount}'
+    if not is_hugepages:
+        return None
+    page_size = _page_size(resource)
+    if not page_size:
+        return f'invalid hugepage resource name "{resource}"'
+    if quantity.value % page_size:
+        return (
+            f'resource quantity for "{resource}" must be a positive integer multiple of page '
+            f"size {bytes_quantity(page_size)}"
+        )
+    return None
+
+
+def repair_reservation(amounts: Mapping[str, str], release: int) -> dict[str, str]:
+    """Correct misspellings, round hugepages down to whole pages and drop invalid entries."""
+    repaired = {}
+    for name, text in amounts.items():
+        if reservation_error(name, text, release) is None:
+            repaired[name] = text
+            continue
+        resource = name if name.startswith(_HUGEPAGES) else nearest(name, RESERVABLE)
+        amount = nearest_quantity(text) if reservation_error("memory", text, release) else text
+        if not resource or not amount:
+            continue
+        if page_size := _page_size(resource):
+            pages = parse_quantity(amount).value // page_size
+            amount = str(bytes_quantity(pages * page_size))
+        if reservation_error(resource, amount, release) is None:
+            repaired.setdefault(resource, amount)
+    return repaired
+
+
+def reserved_hugepages(config: KubeletConfig) -> dict[str, int]:
+    """Return the bytes that both fields reserve, by resource name such as ``hugepages-2Mi``.
+
+    Raises:
+        InputError: an amount is not a quantity.
+    """
+    totals: dict[str, int] = {}
+    for resource, amount in (*config.system_reserved.items(), *config.kube_reserved.items()):
+        if resource.startswith(_HUGEPAGES):
+            totals[resource] = totals.get(resource, 0) + parse_quantity(amount).value
+    return {resource: total for resource, total in totals.items() if total}
+
+
+def without_reservation(config: KubeletConfig, resource: str) -> KubeletConfig:
+    """Remove a resource from both fields."""
+    system, kube = dict(config.system_reserved), dict(config.kube_reserved)
+    system.pop(resource, None)
+    kube.pop(resource, None)
+    return config._replace(system_reserved=system, kube_reserved=kube)
+
+
+def _page_size(resource: str) -> int:
+    """Return the page size in a resource name, or 0 if it has no valid one."""
+    try:
+        return max(0, parse_quantity(resource.partition(_HUGEPAGES)[2]).value)
+    except InputError:
+        return 0
