@@ -5,7 +5,7 @@ groups:
     interval: 1m
     rules:
       # The drift that a start of kubelet met, without a sign: as memqos saw it, or else as kubelet
-      # (1.38 and newer) tells about its own last start.
+      # with KEP-6232 tells about its own last start.
       - record: memqos:memory_drift_bytes
         expr: abs(memqos_numa_node_memory_drift_bytes) or kubelet_memory_manager_drift_bytes
 

@@ -518,7 +518,7 @@ def _config_advice(cause: Refusal, node: str) -> Advice:
             action=Action.LOOK,
             explanation=f"{resource} in reservedMemory must add up to {wanted}, the amount in "
             "systemReserved and kubeReserved. Before kubelet "
-            f"1.{first_kubelet(Feature.RESERVED_HUGEPAGES)}, remove {resource} from reservedMemory",
+            f"1.{first_kubelet(Feature.RESERVED_HUGEPAGES)}, remove {resource} instead",
         )
     return Advice(
         action=Action.CONFIGURE,
