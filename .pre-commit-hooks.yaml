@@ -1,7 +1,7 @@
 - id: memqos-plan-cgroups
   name: memqos plan-cgroups
   description: plan the memory cgroups of these manifests; fails on what kubelet would refuse
-  entry: memqos plan-cgroups
+  entry: memqos plan-cgroups --allow-empty
   args: [-f, .]
   language: python
   files: \.(ya?ml|json)$

@@ -124,6 +124,19 @@ def nearest_quantity(text: str) -> str | None:
         return None
 
 
+def format_bytes(size: int) -> str:
+    """Format a size in the largest binary unit, rounded to one decimal.
+
+    >>> format_bytes(57_500_000), format_bytes(4 << 30), format_bytes(512)
+    ('54.8Mi', '4Gi', '512')
+    """
+    for power, unit in ((50, "Pi"), (40, "Ti"), (30, "Gi"), (20, "Mi"), (10, "Ki")):
+        if abs(size) >= 1 << power:
+            decimals = 1 if size % (1 << power) else 0
+            return f"{size / (1 << power):.{decimals}f}{unit}"
+    return str(size)
+
+
 def mebibytes(value: int, *, sign: bool = False) -> str:
     """Write a byte count for a person, with an explicit sign where it is a difference."""
     prefix = "+" if sign and value > 0 else ""

@@ -132,6 +132,13 @@ class MissingInput(StrEnum):
     NODE_CAPACITY = "node-capacity"
     NUMA_TOPOLOGY = "numa-topology"
     PODS = "pods"
+    POD_PLACEMENT = "pod-placement"
+    POD_CGROUPS = "pod-cgroups"
+    EARLIER_SNAPSHOT = "earlier-snapshot"
+    FINISHED_RESIZE = "finished-resize"
+    KERNEL_VERSION = "kernel-version"
+    SWAP_CAPACITY = "swap-capacity"
+    VALID_KUBELET_CONFIG = "valid-kubelet-config"
 
 
 @frozen

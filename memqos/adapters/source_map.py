@@ -42,10 +42,11 @@ class Sources:
 
     def place(self, finding: Finding) -> Place | None:
         """Return where a finding belongs, None where that is not known."""
+        fields = [name for edit in finding.advice.edits for name in edit.fields]
         if finding.pod is None and self.config is not None:
-            return _in_config(self.config, " ".join((finding.message, *finding.next.fields)))
+            return _in_config(self.config, " ".join((finding.message, *fields)))
         # The line to change is that of the container which the next step names.
-        named = re.match(r"containers\[(.+?)\]", next(iter(finding.next.fields), ""))
+        named = re.match(r"containers\[(.+?)\]", next(iter(fields), ""))
         return self.of_pod(finding.pod, finding.container or (named[1] if named else None))
 
     def of_pod(self, pod: str | None, container: str | None = None) -> Place | None:

@@ -26,13 +26,15 @@ if TYPE_CHECKING:
     from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
     from memqos.memory_qos.audit.event_checks import event_findings
     from memqos.memory_qos.audit.events import CgroupState, EventDelta, measure_events, pod_events
-    from memqos.memory_qos.findings import PLAN_CODES, Finding, FindingCode, NextStep, Severity
+    from memqos.memory_qos.config import MemoryQOSConfig
+    from memqos.memory_qos.findings import PLAN_CODES, Finding, FindingCode, Severity
     from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
-    from memqos.memory_qos.model import Plan, PlanChange, PlannedCgroup, When
+    from memqos.memory_qos.model import Plan, PlanChange, PlannedCgroup
     from memqos.memory_qos.paths import Driver
     from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
     from memqos.memory_qos.plan.policies import PolicyComparison, compare_policies
     from memqos.memory_qos.protection import Protected, effective_protection
+    from memqos.memory_qos.updates import When, describe_event
 
 
 __all__ = [
@@ -44,7 +46,7 @@ __all__ = [
     "EventDelta",
     "Finding",
     "FindingCode",
-    "NextStep",
+    "MemoryQOSConfig",
     "Plan",
     "PlanChange",
     "PlannedCgroup",
@@ -55,6 +57,7 @@ __all__ = [
     "audit_cgroups",
     "compare_plans",
     "compare_policies",
+    "describe_event",
     "effective_protection",
     "event_findings",
     "measure_events",
@@ -70,9 +73,11 @@ if not TYPE_CHECKING:  # or every name would pass
             "audit.auditor": "Audit audit_cgroups",
             "audit.event_checks": "event_findings",
             "audit.events": "CgroupState EventDelta measure_events pod_events",
-            "findings": "PLAN_CODES Finding FindingCode NextStep Severity",
+            "findings": "PLAN_CODES Finding FindingCode Severity",
             "hierarchy": "CgroupNames name_cgroups",
-            "model": "Plan PlanChange PlannedCgroup When",
+            "model": "Plan PlanChange PlannedCgroup",
+            "config": "MemoryQOSConfig",
+            "updates": "When describe_event",
             "paths": "Driver",
             "plan.planner": "compare_plans plan_cgroups",
             "plan.policies": "PolicyComparison compare_policies",

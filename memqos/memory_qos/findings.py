@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Collection, Mapping
-from shlex import quote
+from collections.abc import Collection
 
-from attrs import field, frozen
+from attrs import frozen
 
 from memqos._util import StrEnum
-from memqos.cgroup import MOUNT
-from memqos.quantity import bytes_quantity
+from memqos.memory_qos.updates import When
+from memqos.results import Advice, AdviceType
 
 
 class Severity(StrEnum):
@@ -21,16 +19,6 @@ class Severity(StrEnum):
     ERROR = "error"
 
 
-_MIB = 1 << 20
-_DELEGATED = (".scope", ".service")  # what is below them is not the host's systemd's
-_UNITS = (".slice", *_DELEGATED)
-_PROPERTIES = {
-    "memory.min": "MemoryMin",
-    "memory.low": "MemoryLow",
-    "memory.high": "MemoryHigh",
-    "memory.max": "MemoryMax",
-    "memory.swap.max": "MemorySwapMax",
-}
 _SEVERITIES = [str(severity) for severity in Severity]
 
 
@@ -43,7 +31,6 @@ class FindingCode(StrEnum):
     PROTECTION_EXCEEDS_ALLOCATABLE = "protection-exceeds-allocatable"
     MIN_EQUALS_MAX = "min-equals-max"
     # of a plan: the node
-    CAPACITY_UNKNOWN = "capacity-unknown"
     RESERVATION_EXCEEDS_CAPACITY = "reservation-exceeds-capacity"
     GATE_NOT_PLANNED = "gate-not-planned"
     SETTING_IGNORED = "setting-ignored"
@@ -72,6 +59,9 @@ class FindingCode(StrEnum):
     REQUEST_NEAR_LIMIT = "request-near-limit"
     INIT_PEAK = "init-peak"
     POD_LEVEL_HIGH = "pod-level-high"
+    NO_SWAP = "no-swap"
+    RESIZE_INFEASIBLE = "resize-infeasible"
+    RESIZE_IN_PROGRESS = "resize-in-progress"
     RESIZE_PENDING = "resize-pending"
     BESTEFFORT_THROTTLED = "besteffort-throttled"
     BESTEFFORT_OVERHEAD = "besteffort-overhead"
@@ -122,84 +112,6 @@ class FindingCode(StrEnum):
     LIVELOCK_SUSPECTED = "livelock-suspected"
 
 
-#: Places of the fields that a next step sets; another is a workload's ``Kind/namespace/name``.
-KUBELET = "the KubeletConfiguration"
-KERNEL = "the kernel's command line"
-NODE = "the node"
-
-
-@frozen(kw_only=True)
-class NextStep:
-    """What ends a finding: a command to run, or fields to set.
-
-    Attributes:
-        explanation: what that does, what it costs, and what else would do.
-        command: works as it stands where memqos ran; None where fields are to be set.
-        needs_root: whether only root can run it.
-        place: what the fields are of, such as `KUBELET`; None with a command.
-        fields: their names with the new values, None for a field to leave out. A container is
-            called ``containers[NAME]`` in whichever list it stands.
-    """
-
-    explanation: str
-    command: str | None = None
-    needs_root: bool = False
-    place: str | None = None
-    fields: Mapping[str, object] = field(factory=dict)
-
-    @property
-    def lines(self) -> tuple[str, ...]:
-        """The fields as they are written in their place; none for the node itself."""
-        if self.place == NODE:
-            return ()
-        if self.place == KERNEL:
-            return tuple(f"{name}={value}" for name, value in self.fields.items())
-        return tuple(f"{name}: {json.dumps(value)}" for name, value in self.fields.items())
-
-
-def configure(explanation: str, **fields: object) -> NextStep:
-    """Set fields of the KubeletConfiguration."""
-    return NextStep(explanation=explanation, place=KUBELET, fields=fields)
-
-
-def write(explanation: str, *files: tuple[str, object]) -> NextStep:
-    """Write files of cgroups, each given with its whole path and the text."""
-    command = " && ".join(_write(path, value) for path, value in files)
-    return NextStep(explanation=explanation, command=command, needs_root=True)
-
-
-def _write(path: str, value: object) -> str:
-    """Tell systemd, where the cgroup is a unit of the host's.
-
-    It writes all values that it knows of a unit again at each daemon-reload, and whenever kubelet
-    sets one of them (kubernetes/kubernetes#104289, #138431).
-    """
-    folder, _, name = path.rpartition("/")
-    *above, unit = folder.split("/")
-    is_unit = unit.endswith(_UNITS) and not any(part.endswith(_DELEGATED) for part in above)
-    if name not in _PROPERTIES or not is_unit or not path.startswith(f"{MOUNT}/"):
-        return f"echo {value} > {quote(path)}"
-    text = "infinity" if value == "max" else value
-    return f"systemctl set-property --runtime {quote(unit)} {_PROPERTIES[name]}={text}"
-
-
-def set_memory(pod: str, explanation: str, amounts: Mapping[str, int]) -> NextStep:
-    """Set memory requests of a pod's containers, in bytes, by their names."""
-    return NextStep(
-        explanation=explanation,
-        place=pod,
-        fields={
-            f"containers[{name}].resources.requests.memory": amount_text(size)
-            for name, size in amounts.items()
-        },
-    )
-
-
-def amount_text(size: int) -> str:
-    """Write an amount for a manifest: whole MiB where it has any."""
-    return str(bytes_quantity(size // _MIB * _MIB or size))
-
-
 @frozen(kw_only=True)
 class Finding:
     """One finding.
@@ -207,7 +119,7 @@ class Finding:
     Attributes:
         code: what kind.
         severity: how bad.
-        message: a sentence with the figures; sizes are bytes.
+        message: the problem, for people.
         pod: ``Kind/namespace/name``, None for the node and where only the cgroup is known.
         container: its name, None for a pod or the node.
         path: the cgroup of an audit, None for the node and in a plan.
@@ -215,13 +127,14 @@ class Finding:
         expected: what should be there, None if unknown; of protection, what the file claims.
         actual: what is there, None if nothing is; of protection, what it is worth.
         ancestor: the cgroup that voids a protection, None where it is not about that.
-        next: what ends it.
+        advice: what to do. A finding that needs no action must be informational.
+        cleared_by: the event that clears a stale value, None for other findings.
     """
 
     code: FindingCode
     severity: Severity
     message: str
-    next: NextStep
+    advice: Advice
     pod: str | None = None
     container: str | None = None
     path: str | None = None
@@ -229,6 +142,12 @@ class Finding:
     expected: str | None = None
     actual: str | None = None
     ancestor: str | None = None
+    cleared_by: When | None = None
+
+    def __attrs_post_init__(self) -> None:
+        """Reject a warning or error that needs no action."""
+        if self.advice.type is AdviceType.NO_ACTION and self.severity is not Severity.INFO:
+            raise ValueError(f"{self.code} needs no action, so its severity must be info")
 
     @property
     def subject(self) -> str:

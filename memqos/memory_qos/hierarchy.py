@@ -67,7 +67,7 @@ def identify(paths: Iterable[str]) -> Mapping[str, Identity]:
 
 def is_kubepods(paths: Iterable[str]) -> bool:
     """Tell the tree of kubepods alone, whose own name is not in it."""
-    return any(_QOS.fullmatch(path[1:]) for path in paths)
+    return any(_QOS.fullmatch(path[1:]) for path in paths if parent_of(path) == "/")
 
 
 @lru_cache(maxsize=1)  # names, counters and an audit ask for the same tree

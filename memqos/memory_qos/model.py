@@ -7,12 +7,13 @@ from typing import NamedTuple
 
 from attrs import frozen
 
-from memqos._util import StrEnum
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import QOSClass
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.findings import Finding
 from memqos.memory_qos.paths import Driver
+from memqos.memory_qos.updates import When
+from memqos.results import SkippedCheck
 
 
 KUBEPODS = "kubepods"
@@ -62,16 +63,6 @@ _CLASS_OF_ROLE = {
     BURSTABLE: QOSClass.BURSTABLE,
     BESTEFFORT: QOSClass.BEST_EFFORT,
 }
-
-
-class When(StrEnum):
-    """The first event after which a file has its new value."""
-
-    KUBELET_START = "kubelet-start"
-    RESIZE = "resize"
-    CONTAINER_RESTART = "container-restart"
-    POD_RECREATE = "pod-recreate"
-    NEVER = "never"
 
 
 class PlanChange(NamedTuple):
@@ -130,6 +121,8 @@ class Plan:
         burstable_bytes: requests of all Burstable pods.
         findings: the node's, then each pod's; why kubelet does not start, where it does not.
         changes: what differs from the plan that it was compared with, None without one.
+        skipped: the checks that lacked their input.
+        version_assumed: whether the kubelet version is the default instead of the node's.
     """
 
     config: MemoryQOSConfig
@@ -141,6 +134,8 @@ class Plan:
     burstable_bytes: int
     findings: tuple[Finding, ...] = ()
     changes: tuple[PlanChange, ...] | None = None
+    skipped: tuple[SkippedCheck, ...] = ()
+    version_assumed: bool = False
 
     @property
     def kubelet_starts(self) -> bool:

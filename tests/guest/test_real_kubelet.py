@@ -96,13 +96,25 @@ def test_the_audit_finds_no_difference(first: dict[str, Any]) -> None:
     assert codes <= {"low-not-floor", "protection-leak", "min-equals-max"}
 
 
+@with_qos
+def test_healthy_node_has_no_errors(first: dict[str, Any]) -> None:
+    findings = [
+        *first["plan"]["warnings"],
+        *first["audit"]["findings"],
+        *first["plain_audit"]["findings"],
+    ]
+
+    assert [finding for finding in findings if finding["severity"] == "error"] == []
+    assert first["validation"]["code"] == 0
+    assert len(first["audit"]["containers"]) == 4
+
+
 def stale(document: dict[str, Any]) -> set[tuple[str, str]]:
     """Return cgroup and file of what an audit says will stay."""
     return {
         (finding["path"].strip("/"), finding["file"])
         for finding in document["findings"]
-        if finding["code"].startswith("stale-")
-        and not finding["next"]["explanation"].startswith("kubelet")
+        if finding["code"].startswith("stale-") and finding["clearedBy"] != "kubelet-start"
     }
 
 
@@ -116,7 +128,9 @@ def test_what_a_rollback_leaves(first: dict[str, Any]) -> None:
         if (name in ("memory.min", "memory.low") and value != "0")
         or (name == "memory.high" and value != "max")
     }
-    assert left == stale(first["predicted"]) == stale(first["rollback"])
+    assert (
+        left == stale(first["predicted"]) == stale(first["rollback"]) == stale(first["inferred"])
+    )
 
 
 def test_kubelet_refuses_as_memqos_said(later: dict[str, Any]) -> None:

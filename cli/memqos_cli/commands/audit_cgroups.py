@@ -118,6 +118,9 @@ def command(
         rollback=rollback,
         reread=read,
     )
+    if part.pods is not None and not (node.page_size or tree.page_size):
+        assumption = "the page size is unknown, so 4Ki is assumed; override it with --page-size"
+        found = evolve(found, notes=(*found.notes, assumption))
     tops = part.tops(host, names)
     if tops is not None:
         found = found.below(tops)
@@ -132,7 +135,7 @@ def command(
     for text in (*(kubelet.notes if kubelet else ()), *found.notes):
         note(text)
     is_copy = cgroup_root is not None or host.root != "/"
-    if output == "text" and is_copy and any(finding.next.command for finding in found.findings):
+    if output == "text" and is_copy and any(finding.advice.commands for finding in found.findings):
         note("run the commands on the node that these files came from")
     is_bad = any(finding.matches((severity,)) for finding in found.findings)
     click.get_current_context().exit(NO if is_bad else YES)

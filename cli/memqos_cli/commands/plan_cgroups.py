@@ -10,6 +10,7 @@ from attrs import evolve
 from memqos.adapters.manifests import read_manifests
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.adapters.source_map import Sources
+from memqos.errors import InputError
 from memqos.formats.api_fields import Validation
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import ManifestReader, replicate
@@ -20,7 +21,6 @@ from memqos_cli.options.common import (
     debug_option,
     file_option,
     kubelet_config_option,
-    manifests_option,
     output_option,
     require_one_stdin,
     validate_option,
@@ -28,15 +28,26 @@ from memqos_cli.options.common import (
 from memqos_cli.options.node import GivenNode, node_options
 from memqos_cli.options.suppressions import Judged, judged_option
 from memqos_cli.output.memory_qos import plan as plan_report
-from memqos_cli.output.memory_qos.plan import CI_FORMATS
+from memqos_cli.output.memory_qos.plan import CI_FORMATS, PLAN_HINTS
+from memqos_cli.output.results import skipped_text
 from memqos_cli.output.terminal import note, write
 
 
 _DEFAULTS = KubeletConfig(notes=("no --kubelet-config: kubelet's defaults are assumed",))
+_NO_PODS = (
+    "the manifests yield no pod to check; render them with 'helm template' or 'kustomize build' "
+    "and pipe the result into '-f -', or pass --allow-empty"
+)
 
 
 @click.command()
-@manifests_option
+@file_option(
+    *("-f", "--filename", "filenames"),
+    multiple=True,
+    metavar="FILE|DIR|-",
+    help="Manifests or a PodList; repeatable. Omit it to check only the kubelet configuration.",
+)
+@click.option("--allow-empty", is_flag=True, help="Accept manifests that yield no pod.")
 @kubelet_config_option
 @node_options
 @click.option(
@@ -78,6 +89,7 @@ _DEFAULTS = KubeletConfig(notes=("no --kubelet-config: kubelet's defaults are as
 @debug_option
 def command(
     filenames: tuple[str, ...],
+    allow_empty: bool,
     kubelet_config: tuple[str, ...],
     node: GivenNode,
     cgroup_driver: str | None,
@@ -108,6 +120,10 @@ def command(
       memqos plan-cgroups -f pods.yaml --kubelet-version 1.36 --diff-version 1.37
     """
     began = now()
+    if not filenames and not kubelet_config:
+        raise click.UsageError(
+            "pass manifests with -f, a configuration with --kubelet-config, or both"
+        )
     require_one_stdin(*filenames, *kubelet_config, node.file, diff)
     lines = output in CI_FORMATS
     reader = ManifestReader(replicas=replicas, strict=strict, validate=validate, lines=lines)
@@ -121,17 +137,27 @@ def command(
     kubelet = read_kubelet_config(kubelet_config, validate=validate) or _DEFAULTS
     coming = None if diff is None else read_kubelet_config([diff], validate=validate)
     coming = coming or kubelet
-    found = plan_cgroups(kubelet, facts, pods, driver=driver)
+    found = plan_cgroups(kubelet, facts, pods, driver=driver, colocated=replicas)
     if diff is not None or diff_version is not None:
         found = compare_plans(
-            found, plan_cgroups(coming, facts, pods, release=diff_version, driver=driver)
+            found,
+            plan_cgroups(
+                coming, facts, pods, release=diff_version, driver=driver, colocated=replicas
+            ),
         )
+    if filenames and not pods and not allow_empty and found.kubelet_starts:
+        for text in reader.notes():
+            note(text)
+        raise InputError(_NO_PODS)
     notes = {name: workload.pod.ignore for name, workload in workloads.items()}
     judged = Judged.read(baseline, no_ignores=no_ignores, annotations=notes)
     found = evolve(found, findings=judged.leave_out(found.findings))
     config = next((name for name in (diff, *kubelet_config) if name not in (None, "-")), None)
     sources = Sources(workloads=workloads, config=config, root=source_dir)
     write(plan_report.render(found, sources, output, (began, now())))
+    if lines or output == "table":  # These formats have no place for skipped checks.
+        for text in skipped_text(found.skipped, PLAN_HINTS).splitlines():
+            note(text)
     if node.kubelet_version is None and facts.kubelet_version is not None:
         odd = "" if facts.release else "; that is not a release, so the newest is assumed"
         note(f"kubelet {facts.kubelet_version}, as the node reports{odd}")
@@ -145,7 +171,9 @@ def command(
             "findings name no file, as the manifests come from standard input; with kustomize, "
             "set buildMetadata: [originAnnotations]"
         )
-    for text in dict.fromkeys((*kubelet.notes, *coming.notes, *reader.notes())):
+    for text in dict.fromkeys(
+        (*kubelet.notes, *coming.notes, *(reader.notes() if filenames else ()))
+    ):
         note(text)
     fails = any(finding.is_refusal or finding.matches(fail_on) for finding in found.findings)
     click.get_current_context().exit(NO if fails else YES)

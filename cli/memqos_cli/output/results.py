@@ -33,6 +33,13 @@ HINTS: Final = {
     MissingInput.NODE_CAPACITY: "Pass --capacity or --node.",
     MissingInput.NUMA_TOPOLOGY: "Run on the node, or pass a snapshot with --root.",
     MissingInput.PODS: "Pass --pods.",
+    MissingInput.POD_PLACEMENT: "Pass --replicas to place all pods on one node.",
+    MissingInput.POD_CGROUPS: "Needs the node's kubepods cgroup, which is not in this tree.",
+    MissingInput.EARLIER_SNAPSHOT: "Pass an earlier snapshot with --before.",
+    MissingInput.FINISHED_RESIZE: "Run again after the resize has finished.",
+    MissingInput.KERNEL_VERSION: "Pass --kernel or --node.",
+    MissingInput.SWAP_CAPACITY: "Add swap=QUANTITY to --capacity.",
+    MissingInput.VALID_KUBELET_CONFIG: "Correct the kubelet configuration, and run again.",
 }
 _LABELS: Final = {
     AdviceType.FIX: "Fix:",

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from attrs import evolve, frozen
 
 from memqos._util import counted
-from memqos.cgroup import CgroupTree, is_below, parse_pressure
+from memqos.cgroup import MAX, CgroupTree, is_below, parse_pressure
 from memqos.errors import InputError, require_type
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
@@ -20,29 +20,50 @@ from memqos.memory_qos.audit.events import Reading, event_delta, measure_events
 from memqos.memory_qos.audit.expected import (
     AuditedNode,
     audited_node,
+    expect_config,
     expect_nothing,
     expect_plan,
-    expect_rollback,
     is_sandboxed,
 )
 from memqos.memory_qos.audit.node_checks import cgroup_v1, environment_findings
 from memqos.memory_qos.audit.protection_checks import protection_findings
 from memqos.memory_qos.audit.value_checks import value_findings
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
-from memqos.memory_qos.findings import Finding, FindingCode, NextStep, Severity
+from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.hierarchy import Identity, identify, is_kubepods, pods_of_node
 from memqos.memory_qos.model import (
     KUBEPODS,
 )
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import UNKNOWN_NODE, draft
+from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import Protected
-from memqos.versions import (
-    DEFAULT_KUBELET,
-)
+from memqos.results import MissingInput, SkippedCheck
+from memqos.versions import DEFAULT_KUBELET
 
 
 _GATE_OFF = KubeletConfig(feature_gates={"MemoryQoS": False})
+
+
+@frozen(kw_only=True)
+class ContainerMemory:
+    """A container's memory usage and settings, in bytes.
+
+    Attributes:
+        path: The container's cgroup.
+        usage: memory.current, or None if it is unknown.
+        min: memory.min.
+        low: memory.low.
+        high: memory.high, or None if there is no limit.
+        max: memory.max, or None if there is no limit.
+    """
+
+    path: str
+    usage: int | None
+    min: int
+    low: int
+    high: int | None
+    max: int | None
 
 
 @frozen(kw_only=True)
@@ -53,13 +74,21 @@ class Audit:
         config: Memory QoS of the kubelet that the values were compared with.
         findings: the node's first, then in the order of the tree.
         protected: what the protection of each cgroup is worth under global pressure, by path.
-        notes: what was not judged, and why.
+        notes: assumptions, and details about the skipped checks.
+        containers: the usage and settings of each container.
+        skipped: the checks that lacked their input.
+        has_config: whether `config` is the node's, and not assumed.
+        version_assumed: whether the kubelet version is the default instead of the node's.
     """
 
     config: MemoryQOSConfig
     findings: tuple[Finding, ...]
     protected: Mapping[str, Protected]
     notes: tuple[str, ...] = ()
+    containers: tuple[ContainerMemory, ...] = ()
+    skipped: tuple[SkippedCheck, ...] = ()
+    has_config: bool = False
+    version_assumed: bool = False
 
     def below(self, tops: Collection[str]) -> Audit:
         """Return the part about some cgroups, what is below them, and the node."""
@@ -68,19 +97,11 @@ class Audit:
             findings=tuple(
                 item for item in self.findings if item.path is None or is_below(item.path, tops)
             ),
+            containers=tuple(item for item in self.containers if is_below(item.path, tops)),
             protected={
                 path: item for path, item in self.protected.items() if is_below(path, tops)
             },
         )
-
-
-_NO_PODS = "no pods given: only what the tree itself shows is judged"
-
-
-def _uncompared(found: Audit, why: str) -> Audit:
-    """Say why the values of an audit without pods are not compared with a plan."""
-    others = [note for note in found.notes if note != _NO_PODS]
-    return evolve(found, notes=(f"{why}: values are not compared with a plan", *others))
 
 
 def audit_cgroups(
@@ -98,7 +119,8 @@ def audit_cgroups(
 
     With pods, every value is compared with the plan for those of them that are this node's.
     Without, the tree speaks for itself: protection that an ancestor voids, over-commitment, values
-    that contradict one another, pressure.
+    that contradict one another, pressure. Values of a feature that the configuration disables are
+    reported as stale in either case.
 
     Args:
         tree: as it was read.
@@ -125,40 +147,24 @@ def audit_cgroups(
     """
     require_type(tree, CgroupTree, "tree")
     tree = tree.ordered()
-    if kubelet is None and pods is not None and not rollback:
-        found = audit_cgroups(tree, None, node, release=release, before=before, reread=reread)
-        return _uncompared(found, "no kubelet configuration was found or given")
+    has_config = kubelet is not None
     kubelet = kubelet or (_GATE_OFF if rollback else KubeletConfig())
     require_type(kubelet, KubeletConfig, "kubelet")
     config = resolve_config(kubelet, release=release or node.release or DEFAULT_KUBELET)
-    if tree.version != 2:
-        return Audit(config=config, findings=(cgroup_v1(tree),), protected={})
-    if (
-        pods is not None
-        and not pods
-        and any(
-            identity.uid for identity in identify(cgroup.path for cgroup in tree.cgroups).values()
+    audit = _audit(tree, config, node, pods, before, has_config=has_config, rollback=rollback)
+    ineffective = _ineffective(audit)
+    if reread is not None and ineffective:
+        audit = _audit(
+            reread(), config, node, pods, before, has_config=has_config, rollback=rollback
         )
-    ):
-        found = audit_cgroups(
-            tree, kubelet, node, release=release, before=before, rollback=rollback
-        )
-        return _uncompared(found, "the list has no pods, and the tree has some")
-    found = _audit(tree, config, node, pods, before, rollback=rollback)
-    doubtful = _ineffective(found)
-    if reread is None or not doubtful:
-        return found
-    again = _audit(reread(), config, node, pods, before, rollback=rollback)
-    passing = _ineffective(again) - doubtful
-    return evolve(
-        again,
-        findings=tuple(
+        confirmed = tuple(
             item
-            for item in again.findings
+            for item in audit.findings
             if item.code is not FindingCode.INEFFECTIVE_ANCESTOR
-            or (item.path, item.file) not in passing
-        ),
-    )
+            or (item.path, item.file) in ineffective
+        )
+        audit = evolve(audit, findings=confirmed)
+    return evolve(audit, has_config=has_config, version_assumed=not (release or node.release))
 
 
 def _ineffective(found: Audit) -> set[tuple[str | None, str | None]]:
@@ -176,47 +182,96 @@ def _audit(
     pods: Sequence[Pod] | None,
     before: CgroupTree | None,
     *,
+    has_config: bool,
     rollback: bool,
 ) -> Audit:
+    if tree.version != 2:
+        return Audit(config=config, findings=(cgroup_v1(tree, node.name),), protected={})
     identities = identify(cgroup.path for cgroup in tree.cgroups)
     if is_kubepods(identities):
         raise InputError("this is kubepods alone: give the cgroup tree that it is in")
-    listed = [pod for pod in pods or () if pod.uid is not None]
-    own = pods_of_node(listed, identities, node.name)
-    is_systemd = any(path.endswith("kubepods.slice") for path in identities)
+    notes = []
+    if pods is not None and not pods and any(item.uid for item in identities.values()):
+        notes.append("the list has no pods, and the tree has some")
+        pods = None
+    own = pods_of_node([pod for pod in pods or () if pod.uid is not None], identities, node.name)
+    is_systemd = any(
+        path.endswith(".slice") and item.role == KUBEPODS for path, item in identities.items()
+    )
     driver = Driver.SYSTEMD if is_systemd else Driver.CGROUPFS
-    plan = draft(_turned_off(config) if rollback else config, node, own, driver)
-    sandboxed = [pod for pod in own if is_sandboxed(pod, identities)]
-    if rollback:
-        cgroups = expect_rollback(tree, identities, plan)
-    elif pods is None or not plan.kubelet_starts:
+    is_preview = rollback and (config.tiered or config.throttles)
+    if is_preview:
+        notes.append("the kubelet configuration still has Memory QoS on: no rollback yet")
+    plan = draft(_turned_off(config) if is_preview else config, node, own, driver)
+    # A kubelet cannot be running with a configuration that it rejects.
+    is_comparable = (has_config or rollback) and plan.kubelet_starts
+    if not is_comparable:
         cgroups = expect_nothing(tree, identities, plan)
+    elif pods is None or rollback:
+        cgroups = expect_config(tree, identities, plan, rollback=rollback)
     else:
+        sandboxed = [pod for pod in own if is_sandboxed(pod, identities)]
         cgroups = expect_plan(tree, identities, plan, own, sandboxed)
-    audited = audited_node(tree, plan, cgroups)
+        notes += _pod_notes(pods, own, sandboxed, identities, node)
+    audited = audited_node(tree, plan, cgroups, own, has_config=is_comparable)
     findings = list(_judge(audited, before))
+    skipped = list(plan.skipped)
     if rollback:
-        notes = _rollback_notes(config)
-        findings = [_after_rollback(item) for item in findings if _is_left(item)]
-    elif pods is None:
-        notes = [_NO_PODS]
+        findings = [item for item in findings if _is_left(item)]
     else:
-        notes = list(_pod_notes(pods, own, sandboxed, identities, node))
-        if node.capacity_bytes is None:
-            high = " and memory.high of containers without a limit" if config.factor else ""
-            notes.append(f"not compared: memory.max of kubepods{high}: no capacity is known")
-        # This node's kubelet cannot run with what it refuses, so nothing was compared.
-        findings = [*plan.findings, *findings]
-    if rollback or pods is None:
-        notes += [item.message for item in plan.findings]
+        skipped += _skipped_checks(
+            audited,
+            has_config=has_config,
+            has_pods=pods is not None,
+            has_before=before is not None,
+        )
     if not any(item.role == KUBEPODS for item in identities.values()):
         notes.append("there is no kubepods cgroup: no kubelet manages pods in this tree")
+        skipped.append(SkippedCheck("pod-cgroups", MissingInput.POD_CGROUPS))
     return Audit(
         config=config,
-        findings=tuple(findings),
+        findings=(*plan.findings, *findings),
         protected=audited.protected,
         notes=(*notes, *tree.notes),
+        containers=tuple(_containers(audited)),
+        skipped=tuple(skipped),
     )
+
+
+def _containers(node: AuditedNode) -> Iterator[ContainerMemory]:
+    for cgroup in node.cgroups:
+        if cgroup.kind == "container" and cgroup.actual is not None:
+            high, limit = cgroup.sizes["memory.high"], cgroup.sizes["memory.max"]
+            yield ContainerMemory(
+                path=cgroup.path,
+                usage=cgroup.usage,
+                min=cgroup.sizes["memory.min"],
+                low=cgroup.sizes["memory.low"],
+                high=high if high < MAX else None,
+                max=limit if limit < MAX else None,
+            )
+
+
+def _skipped_checks(
+    node: AuditedNode, *, has_config: bool, has_pods: bool, has_before: bool
+) -> Iterator[SkippedCheck]:
+    if not has_config:
+        yield SkippedCheck("stale-values", MissingInput.KUBELET_CONFIG)
+        yield SkippedCheck("pod-values", MissingInput.KUBELET_CONFIG)
+    if not has_pods:
+        yield SkippedCheck("pod-values", MissingInput.PODS)
+    elif node.has_config and any(item.kind == "pod" and not item.pod for item in node.cgroups):
+        yield SkippedCheck("unlisted-pod-values", MissingInput.PODS)
+    if any(pod.resize and pod.resize.in_progress for pod in node.pods.values()):
+        yield SkippedCheck("resizing-pod-values", MissingInput.FINISHED_RESIZE)
+    if node.plan.node.capacity_bytes is None:
+        yield SkippedCheck("node-allocatable", MissingInput.NODE_CAPACITY)
+        if node.plan.config.throttles:
+            yield SkippedCheck("memory-high-without-limit", MissingInput.NODE_CAPACITY)
+    if node.plan.node.kernel_version is None:
+        yield SkippedCheck("kernel-livelock", MissingInput.KERNEL_VERSION)
+    if not has_before:
+        yield SkippedCheck("memory-events", MissingInput.EARLIER_SNAPSHOT)
 
 
 def _turned_off(config: MemoryQOSConfig) -> MemoryQOSConfig:
@@ -231,6 +286,9 @@ def _judge(node: AuditedNode, before: CgroupTree | None) -> Iterator[Finding]:
         found += value_findings(cgroup, node)
         if cgroup.actual is not None:
             found += protection_findings(cgroup, node)
+        if cgroup.kind == "pod" and cgroup.pod is not None:
+            resizes = resize_findings(node.pods[cgroup.pod])
+            found += (evolve(item, path=cgroup.path) for item in resizes)
     found += _event_findings(node.tree, before)
     yield from environment_findings(node, found)
     yield from found
@@ -259,20 +317,6 @@ def _is_left(finding: Finding) -> bool:
     return finding.code.startswith("stale-") or (
         finding.code is FindingCode.MIN_EQUALS_MAX and finding.severity is Severity.WARNING
     )
-
-
-def _after_rollback(finding: Finding) -> Finding:
-    """Let nothing but what clears a value be run: no room is to be left below a limit."""
-    if finding.code is not FindingCode.MIN_EQUALS_MAX:
-        return finding
-    return evolve(
-        finding, next=NextStep(explanation="clear memory.min, which Memory QoS has left")
-    )
-
-
-def _rollback_notes(config: MemoryQOSConfig) -> list[str]:
-    is_on = config.tiered or (config.enabled and config.factor is not None)
-    return ["the kubelet configuration still has Memory QoS on: no rollback yet"] if is_on else []
 
 
 def _pod_notes(

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from shlex import quote
 from typing import NamedTuple
 
 from memqos._util import counted
 from memqos.cgroup import MAX, MOUNT, PressureLine, parent_of
+from memqos.memory_qos.advice import fix, workaround, write_file
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
-from memqos.memory_qos.findings import Finding, FindingCode, NextStep, Severity, write
+from memqos.memory_qos.findings import Finding, FindingCode, Severity
+from memqos.results import Advice, Command, Step
 
 
 #: KEP-2570: "significant throttling", and what it suspects a livelock from.
@@ -49,7 +50,7 @@ class _Cgroup(NamedTuple):
         return None if self.delta.pressure is None else self.delta.pressure.full
 
     def finding(
-        self, code: FindingCode, severity: Severity, message: str, value: object, step: NextStep
+        self, code: FindingCode, severity: Severity, message: str, value: object, step: Advice
     ) -> Finding:
         """Make a finding about it."""
         return Finding(
@@ -58,7 +59,7 @@ class _Cgroup(NamedTuple):
             path=self.path,
             message=message,
             actual=str(value),
-            next=step,
+            advice=step,
         )
 
 
@@ -130,17 +131,23 @@ def _findings(cgroup: _Cgroup) -> Iterator[Finding]:
     yield from _throttled(cgroup)
     yield from _limited(cgroup)
     if cgroup.grown("low"):
-        folder = quote(f"{cgroup.mount}{cgroup.path}")
+        folder = f"{cgroup.mount}{cgroup.path}"
         yield cgroup.finding(
             FindingCode.LOW_BREACHED,
             Severity.WARNING,
             f"reclaimed below memory.low {_times(cgroup.grown('low'))}: it is not a hard limit, "
             "least of all with the multi-generational LRU, or more is promised than there is",
             cgroup.grown("low"),
-            write(
+            workaround(
                 "protect what must stay with memory.min; for good, make it a Guaranteed pod under "
                 "TieredReservation",
-                (f"{cgroup.mount}{cgroup.path}/memory.min", f"$(cat {folder}/memory.low)"),
+                Step(
+                    command=Command(
+                        ("cat", f"{folder}/memory.low"),
+                        needs_root=True,
+                        output_file=f"{folder}/memory.min",
+                    )
+                ),
             ),
         )
     full, stall = cgroup.full, cgroup.delta.stall_full_us
@@ -204,9 +211,11 @@ def _limited(cgroup: _Cgroup) -> Iterator[Finding]:
             killed,
             _raise_limit(cgroup)
             if failed or cgroup.above
-            else NextStep(
-                explanation="the kernel's log has who used what, and what would have helped",
-                command="journalctl -k | memqos explain-oom -",
+            else fix(
+                "Find the cause in the kernel log.",
+                Step(
+                    command=Command(("journalctl", "-k"), pipe_to=("memqos", "explain-oom", "-"))
+                ),
             ),
         )
     elif failed:
@@ -227,11 +236,11 @@ def _limited(cgroup: _Cgroup) -> Iterator[Finding]:
 # --- what to do -------------------------------------------------------------------------------
 
 
-def _lift(cgroup: _Cgroup, why: str) -> NextStep:
-    return write(why, (f"{cgroup.mount}{cgroup.path}/memory.high", "max"))
+def _lift(cgroup: _Cgroup, why: str) -> Advice:
+    return workaround(why, write_file(f"{cgroup.mount}{cgroup.path}/memory.high", "max"))
 
 
-def _raise_limit(cgroup: _Cgroup, more: str = "") -> NextStep:
+def _raise_limit(cgroup: _Cgroup, more: str = "") -> Advice:
     """Raise the limit that was met by a quarter, if it was read; a pod's with its container's."""
     is_own = cgroup.grown("max") or cgroup.grown("oom")
     path = cgroup.path if is_own else cgroup.above or cgroup.path
@@ -244,13 +253,13 @@ def _raise_limit(cgroup: _Cgroup, more: str = "") -> NextStep:
         if (cgroup.limits.get(above) or MAX) < size:
             raised.insert(0, above)
         above = parent_of(above)
-    return write(
+    return workaround(
         f"{more}or find what fills it; for good, raise the limit in the manifest",
-        *((f"{cgroup.mount}{item}/memory.max", size) for item in raised),
+        *(write_file(f"{cgroup.mount}{item}/memory.max", size) for item in raised),
     )
 
 
-def _relieve(cgroup: _Cgroup) -> NextStep:
+def _relieve(cgroup: _Cgroup) -> Advice:
     """End pressure, as far as the counters say where it comes from."""
     if cgroup.grown("high"):
         return _lift(cgroup, "memory.high throttles it: raise the limit or the factor")
@@ -259,8 +268,8 @@ def _relieve(cgroup: _Cgroup) -> NextStep:
     return _measure(cgroup, "see what throttles or limits it, and give it memory")
 
 
-def _measure(cgroup: _Cgroup, why: str) -> NextStep:
-    return NextStep(explanation=why, command=f"memqos measure-events {quote(cgroup.path)}")
+def _measure(cgroup: _Cgroup, why: str) -> Advice:
+    return fix(why, Step(command=Command(("memqos", "measure-events", cgroup.path))))
 
 
 # --- sentences --------------------------------------------------------------------------------

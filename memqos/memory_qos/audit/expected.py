@@ -9,7 +9,8 @@ from collections.abc import Collection, Iterable, Mapping
 from attrs import evolve, frozen
 
 from memqos.cgroup import MAX, CgroupFiles, CgroupTree, parent_of, parse_size
-from memqos.manifests.pod import Pod
+from memqos.manifests.pod import Container, ContainerRole, Pod
+from memqos.memory_qos.calculator import plan_files
 from memqos.memory_qos.hierarchy import PARTITION, Identity, stray_containers
 from memqos.memory_qos.model import (
     BESTEFFORT,
@@ -61,6 +62,15 @@ class AuditedCgroup:
         """The path of the cgroup above."""
         return parent_of(self.path)
 
+    def is_stale(self, file: str) -> bool:
+        """Return whether a file has a value although the configuration gives it none."""
+        if self.desired is None or file in self.unjudged:
+            return False
+        default = KERNEL_DEFAULTS[file]
+        return self.desired.get(file, default) == default and self.sizes[file] != parse_size(
+            default
+        )
+
     @property
     def kind(self) -> str:
         """``pod``, ``container``, or the whole role of another cgroup."""
@@ -83,6 +93,8 @@ class AuditedNode:
         children: the same by their parent's path.
         claims: the sum of a file over the children of a path, by both; bytes.
         protected: effective protection under global pressure, by path.
+        pods: the known pods, by ``Kind/namespace/name``.
+        has_config: whether the plan's configuration is the node's, and not assumed.
     """
 
     tree: CgroupTree
@@ -92,13 +104,31 @@ class AuditedNode:
     children: Children
     claims: Counter[tuple[str, str]]
     protected: Mapping[str, Protected]
+    pods: Mapping[str, Pod]
+    has_config: bool
+
+    def runtime(self, cgroup: AuditedCgroup) -> str | None:
+        """Return the name of a cgroup's container runtime, or None if it is unknown."""
+        pod = self.pods.get(cgroup.pod or "")
+        if pod is not None and pod.runtime:
+            return pod.runtime
+        if cgroup.path.rpartition("/")[2].startswith("crio-"):
+            return "cri-o"
+        return (self.plan.node.runtime or "").partition("://")[0] or None
 
     def file(self, path: str, name: str) -> str:
         """Return where a cgroup's file can be written."""
         return f"{self.tree.mount}{path}/{name}"
 
 
-def audited_node(tree: CgroupTree, plan: Plan, cgroups: Iterable[AuditedCgroup]) -> AuditedNode:
+def audited_node(
+    tree: CgroupTree,
+    plan: Plan,
+    cgroups: Iterable[AuditedCgroup],
+    pods: Iterable[Pod],
+    *,
+    has_config: bool,
+) -> AuditedNode:
     """Put the cgroups in order, and work out what their protection is worth."""
     every = tuple(cgroups)
     children: dict[str, list[AuditedCgroup]] = {}
@@ -126,6 +156,8 @@ def audited_node(tree: CgroupTree, plan: Plan, cgroups: Iterable[AuditedCgroup])
         tree=tree,
         plan=plan,
         cgroups=every,
+        pods={pod.path: pod for pod in pods},
+        has_config=has_config,
         known={cgroup.path: cgroup for cgroup in every},
         children=children,
         claims=claims,
@@ -175,6 +207,8 @@ def expect_plan(
 ) -> list[AuditedCgroup]:
     """Lay a plan over a tree: what it names, what else is there, and what is missing."""
     pods = tuple(pods)
+    listed = {pod.uid for pod in pods}
+    resets = _files_by_kind(plan)
     roles = {f"pod:{pod.uid}": f"pod:{pod.path}" for pod in pods}
     # Other containers of a pod, its sandbox among them, are left alone.
     strays = stray_containers(identities)
@@ -197,7 +231,9 @@ def expect_plan(
         role = reserved.get(item.path) or roles.get(identity.role, identity.role)
         if identity.container_id is not None:
             role = containers.get(identity.container_id, "") if identity.role else ""
-        if item.path != "/":
+        if identity.uid and identity.uid not in listed:
+            found.append(_expect_disabled(item, identity.role, resets, plan))
+        elif item.path != "/":
             found.append(_audited(item, role, planned.get(role), plan))
     if plan.config.kubelet.cgroups_per_qos:
         # A pod whose containers do not run yet may have no cgroup yet, either.
@@ -219,22 +255,25 @@ def expect_plan(
             for role, cgroup in planned.items()
             if role not in present and (cgroup.pod is None or role in running)
         ]
-    listed = {pod.uid for pod in pods}
+    resizing = {pod.path for pod in pods if pod.resize and pod.resize.in_progress}
+    found = _unjudge(found, {item.role for item in found if item.pod in resizing}, SIZES)
     if plan.config.tiered and (
-        any(item.uid and item.uid not in listed for item in identities.values())
+        resizing
+        or any(item.uid and item.uid not in listed for item in identities.values())
         or [cgroup.role for cgroup in found].count(KUBEPODS) > 1
     ):
-        # kubelet sums up the requests of all its pods: some are not known, or another's.
+        # kubelet sums up the requests of all its pods: some are unknown or changing.
         found = _unjudge(found, (KUBEPODS, BURSTABLE), {"memory.min", "memory.low"})
     return _beside_partition(found, identities)
 
 
-def expect_rollback(
-    tree: CgroupTree, identities: Mapping[str, Identity], plan: Plan
+def expect_config(
+    tree: CgroupTree, identities: Mapping[str, Identity], plan: Plan, *, rollback: bool
 ) -> list[AuditedCgroup]:
-    """Expect what a node without Memory QoS has, whatever its pods are.
+    """Expect no value from a feature that the configuration disables, whatever the pods are.
 
-    Limits are none of Memory QoS' business, so they are expected as they are.
+    An administrator may protect a reserved cgroup that kubelet does not enforce, so such a cgroup
+    is checked only for an explicit `rollback`.
     """
     kubelet = plan.config.kubelet
     reserved = {
@@ -243,24 +282,43 @@ def expect_rollback(
             (SYSTEM_RESERVED, kubelet.system_reserved_cgroup),
             (KUBE_RESERVED, kubelet.kube_reserved_cgroup),
         )
-        if cgroup
+        if cgroup and (rollback or role in kubelet.enforce_node_allocatable)
     }
-    found = []
-    for item in tree.cgroups:
-        role = reserved.get(item.path, identities[item.path].role)
-        # Of a reserved cgroup, kubelet writes memory.min alone.
-        kept = {"memory.max", "memory.swap.max"}
-        if item.path in reserved:
-            kept |= {"memory.low", "memory.high"}
-        files = {
-            name: text.strip() if name in kept else KERNEL_DEFAULTS[name]
-            for name, text in item.files.items()
-            if name in SIZES
-        }
-        if item.path != "/":
-            cgroup = PlannedCgroup(role, item.path, files) if role else None
-            found.append(_audited(item, role, cgroup, plan))
-    return _beside_partition(found, identities)
+    resets = _files_by_kind(plan)
+    cgroups = [
+        _expect_disabled(item, reserved.get(item.path, identities[item.path].role), resets, plan)
+        for item in tree.cgroups
+        if item.path != "/"
+    ]
+    return _beside_partition(cgroups, identities)
+
+
+def _files_by_kind(plan: Plan) -> Mapping[str, Mapping[str, str]]:
+    """Return the files that kubelet writes even for a pod without requests or limits."""
+    pod = Pod(kind="Pod", namespace="", name="", containers=(Container("", ContainerRole.APP),))
+    *node_cgroups, pod_cgroup, container_cgroup = plan_files(plan.config, plan.node, [pod]).cgroups
+    files = {cgroup.role: cgroup.files for cgroup in node_cgroups}
+    return {**files, "pod": pod_cgroup.files, "container": container_cgroup.files}
+
+
+def _expect_disabled(
+    item: CgroupFiles, role: str, files_by_kind: Mapping[str, Mapping[str, str]], plan: Plan
+) -> AuditedCgroup:
+    """Check only the files of a cgroup that belong to a disabled feature."""
+    cgroup = _audited(item, role, None, plan)
+    written = files_by_kind.get(cgroup.kind, {})
+    disabled: set[str] = set()
+    if role in (SYSTEM_RESERVED, KUBE_RESERVED):
+        disabled = {"memory.min"} - written.keys()
+    elif role and not plan.config.tiered:
+        disabled = set(PROTECTION)
+    if cgroup.kind in ("pod", "container") and not plan.config.throttles:
+        disabled.add("memory.high")
+    disabled &= item.files.keys()
+    if not disabled:
+        return cgroup
+    desired = {file: value for file, value in written.items() if file in disabled}
+    return evolve(cgroup, desired=desired, unjudged=set(SIZES) - disabled)
 
 
 def _beside_partition(
@@ -319,7 +377,7 @@ def _unjudged(role: str, files: Mapping[str, str], plan: Plan) -> Collection[str
         if role == KUBEPODS:
             found.add("memory.max")
         # Without a limit memory.high comes from what the node can allocate.
-        if plan.config.factor is not None and "memory.high" not in files:
+        if plan.config.throttles and "memory.high" not in files:
             found.add("memory.high")
     # Without swap it does not matter whether the runtime wrote memory.swap.max.
     if not role.startswith("container:") or not plan.node.swap_bytes:

@@ -3,23 +3,33 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from shlex import quote
 
 from memqos._util import counted
 from memqos.cgroup import MAX, CgroupTree
+from memqos.memory_qos.advice import (
+    enable_cgroup_v2,
+    no_action,
+    while_drained,
+    workaround,
+    write_file,
+)
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
-from memqos.memory_qos.findings import Finding, FindingCode, NextStep, Severity, write
+from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.hierarchy import stray_containers
-from memqos.memory_qos.plan.node_checks import BOOT_V2, kernel_livelock
+from memqos.memory_qos.plan.node_checks import kernel_livelock
+from memqos.results import Command, Step
 
 
-def cgroup_v1(tree: CgroupTree) -> Finding:
+_REMOUNT = ("mount", "-o", "remount,nsdelegate,memory_recursiveprot", "none")
+
+
+def cgroup_v1(tree: CgroupTree, node_name: str | None) -> Finding:
     """Return the one finding of a node on cgroup v1."""
     return Finding(
         code=FindingCode.CGROUP_HYBRID if tree.hybrid else FindingCode.CGROUP_V1,
         severity=Severity.ERROR,
         message="the memory controller is on cgroup v1, where Memory QoS has no effect",
-        next=BOOT_V2,
+        advice=enable_cgroup_v2(node_name),
     )
 
 
@@ -39,9 +49,11 @@ def environment_findings(node: AuditedNode, found: Iterable[Finding]) -> Iterato
             message="containerd does not use kubelet's cgroup driver, systemd: the limits and "
             f"protection of their pods do not reach {counted(len(strays), 'container')}, such as "
             f"{next(iter(strays.values()))}",
-            next=NextStep(
-                explanation="set SystemdCgroup = true for runtimes in containerd's config.toml, "
-                "and drain the node before you restart containerd and kubelet"
+            advice=while_drained(
+                "Use the systemd driver in containerd.",
+                node.plan.node.name,
+                Step("Set SystemdCgroup = true for each runtime in containerd's config.toml."),
+                Step("Restart containerd and kubelet."),
             ),
         )
     codes = {finding.code for finding in found}
@@ -65,11 +77,9 @@ def environment_findings(node: AuditedNode, found: Iterable[Finding]) -> Iterato
             message="cgroup2 is mounted without memory_recursiveprot: a cgroup without a value "
             "of its own gets no protection from its parent"
             + (f", as below {relying[0]} and {len(relying) - 1} more" if relying else ""),
-            next=NextStep(
-                explanation="set the mount option",
-                command="mount -o remount,nsdelegate,memory_recursiveprot none "
-                + quote(node.tree.mount),
-                needs_root=True,
+            advice=workaround(
+                "Set the mount option until the next reboot.",
+                Step(command=Command((*_REMOUNT, node.tree.mount), needs_root=True)),
             ),
         )
     if node.tree.mglru and any(item.effective_low for item in node.protected.values()):
@@ -78,10 +88,7 @@ def environment_findings(node: AuditedNode, found: Iterable[Finding]) -> Iterato
             severity=Severity.INFO,
             message="the multi-generational LRU is on: it respects memory.min, but can reclaim "
             "below memory.low",
-            next=write(
-                "count on memory.min only, or turn that LRU off",
-                ("/sys/kernel/mm/lru_gen/enabled", 0),
-            ),
+            advice=no_action("Rely only on memory.min for memory that must stay resident."),
         )
     yield from _promised(node)
 
@@ -102,9 +109,9 @@ def _promised(node: AuditedNode) -> Iterator[Finding]:
             actual=str(promised),
             message=f"the top-level cgroups' memory.min is {promised} bytes together, more than "
             f"the {capacity} the machine has",
-            next=write(
-                "lower what is reserved, or move pods away",
-                (node.file(largest.path, "memory.min"), fits),
+            advice=workaround(
+                "Lower the largest value until you can reduce reservations or move pods.",
+                write_file(node.file(largest.path, "memory.min"), fits),
             ),
         )
 

@@ -2,28 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
 from memqos._util import counted
 from memqos.cgroup import MAX
+from memqos.memory_qos.advice import fix, no_action, workaround, write_file
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
-from memqos.memory_qos.findings import (
-    Finding,
-    FindingCode,
-    NextStep,
-    Severity,
-    configure,
-    set_memory,
-    write,
-)
+from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
+from memqos.memory_qos.plan.pod_checks import lower_requests
+from memqos.memory_qos.plan.side_effects import guaranteed_losses, with_side_effects
+from memqos.quantity import format_bytes
+from memqos.results import Advice
 
 
 def protection_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     """Judge the values that a cgroup has, whoever wrote them."""
     yield from _ineffective(cgroup, node)
     yield from _order(cgroup, node)
-    yield from _full_of_min(cgroup, node)
+    yield from _min_equals_max(cgroup, node)
     yield from _overcommit(cgroup, node)
     yield from _leak(cgroup, node)
 
@@ -33,7 +30,7 @@ def _ineffective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     page_size = node.plan.node.page_size
     for file in PROTECTION:
         # Where nothing is known to be desired, only a value that is worth nothing is reported.
-        unplanned = cgroup.desired is None and cgroup.role != ""
+        unplanned = (cgroup.desired is None or file in cgroup.unjudged) and cgroup.role != ""
         wanted = "?" if unplanned else (cgroup.desired or {}).get(file, "0")
         setting = cgroup.sizes[file] // page_size * page_size
         if wanted in ("0", "max") or not setting:
@@ -58,27 +55,32 @@ def _ineffective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
             expected=str(claim),
             actual=str(effective),
             ancestor=ancestor,
-            message=f"{file} {setting} is worth {effective} of the {claim} bytes it claims: "
-            f"{ancestor} has {above.sizes[file] if above else 0}",
-            next=_give(ancestor, file, node),
+            message=f"{file} ({format_bytes(setting)}) protects {format_bytes(effective)} "
+            f"instead of {format_bytes(claim)}, because {ancestor} has "
+            f"{format_bytes(above.sizes[file] if above else 0)}.",
+            advice=_protect_parent(ancestor, file, node),
         )
 
 
-def _give(path: str, file: str, node: AuditedNode) -> NextStep:
-    """Give a cgroup what its children claim of it."""
-    cgroup, config = node.known.get(path), node.plan.config
+def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
+    """Advise raising a cgroup's protection to the sum of its children's."""
+    cgroup = node.known.get(path)
     role = "" if cgroup is None else cgroup.role
-    if role in (KUBEPODS, BURSTABLE) and not config.tiered:
-        return configure("kubelet writes it with this", **config.protecting())
-    if role == KUBEPODS and file == "memory.low" and not config.is_beta:
-        why = "kubelet writes it from 1.37 on (kubernetes/kubernetes#140267)"
+    if role in (KUBEPODS, BURSTABLE) and not node.has_config:
+        return fix(
+            "Audit again with the kubelet configuration. After a rollback, these values are "
+            "only stale; otherwise kubelet has failed to protect the parent."
+        )
+    if role == KUBEPODS and file == "memory.low" and not node.plan.config.is_beta:
+        cause = "kubelet does so from 1.37 on (kubernetes/kubernetes#140267)."
     elif role in (KUBEPODS, BURSTABLE):
-        why = "kubelet should write it itself each minute: see its log if it stays wrong"
+        cause = "kubelet should do so every minute, so check its log."
     elif role.startswith("pod:"):
-        why = "kubelet writes a pod's cgroup only when it creates it"
+        cause = "kubelet does so when the pod is recreated."
     else:
-        why = "kubelet writes nothing there"
-    return write(why, *_missing(path, file, node))
+        cause = "kubelet does not manage it."
+    steps = (write_file(target, size) for target, size in _missing(path, file, node))
+    return workaround(f"Protect the parent cgroup. {cause}", *steps)
 
 
 def _missing(path: str, file: str, node: AuditedNode) -> Iterator[tuple[str, int]]:
@@ -95,6 +97,8 @@ def _missing(path: str, file: str, node: AuditedNode) -> Iterator[tuple[str, int
 
 def _order(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     """Compare a cgroup's memory.high with its protection and its limit."""
+    if cgroup.is_stale("memory.high"):
+        return
     high_file = node.file(cgroup.path, "memory.high")
     protected = max(cgroup.sizes[file] for file in PROTECTION)
     high, limit = cgroup.sizes["memory.high"], cgroup.sizes["memory.max"]
@@ -107,10 +111,7 @@ def _order(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
             actual=str(high),
             message=f"memory.high {high} is not below memory.max {limit}: nothing is throttled "
             "before the limit",
-            next=write(
-                "it does nothing; to throttle, set a memoryThrottlingFactor below 1",
-                (high_file, "max"),
-            ),
+            advice=no_action("Throttling requires a memoryThrottlingFactor below 1."),
         )
     if high < protected:
         yield Finding(
@@ -120,78 +121,85 @@ def _order(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
             file="memory.high",
             actual=str(high),
             message=f"memory.high {high} throttles inside the protected {protected} bytes",
-            next=write("or restart what holds the old value", (high_file, "max")),
+            advice=workaround("Remove memory.high.", write_file(high_file, "max")),
         )
 
 
-def _full_of_min(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
-    """Judge whether reclaim for a limit finds everything protected, page cache included.
+def _min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
+    """Check whether reclaim at a limit finds all memory protected, including page cache.
 
-    What counts is not the cgroup's own memory.min, which does not protect it from its own limit,
-    but its children's. Where they are not known, equal values count as that.
+    A cgroup's own memory.min does not apply at its own limit; its children's does. Without known
+    children, equal values are assumed to have that effect.
     """
     minimum, limit = cgroup.sizes["memory.min"], cgroup.sizes["memory.max"]
-    if limit >= MAX:
+    is_filled = _is_filled_by_children(cgroup, node)
+    if not is_filled and not 0 < minimum == limit < MAX:
         return
-    inner = node.children.get(cgroup.path, [])
-    claims = node.claims[cgroup.path, "memory.min"]
-    in_pod = cgroup.kind in ("pod", "container")
-    if inner and claims >= limit and (in_pod or minimum == limit):
-        yield Finding(
-            code=FindingCode.MIN_EQUALS_MAX,
-            severity=Severity.WARNING,
-            path=cgroup.path,
-            file="memory.min",
-            expected=str(limit),
-            actual=str(claims),
-            message=f"the children's memory.min ({claims}) reaches memory.max ({limit}): page "
-            "cache cannot be reclaimed for this limit, and filling it ends in an OOM kill",
-            next=_leave_room(cgroup, inner, node),
+    parent = node.known.get(cgroup.parent)
+    if (
+        parent is not None
+        and parent.kind in ("pod", "container")
+        and _is_filled_by_children(parent, node)
+    ):
+        return  # Already reported for the pod.
+    severity = Severity.INFO
+    message = f"memory.min equals the {format_bytes(limit)} limit."
+    advice = no_action("Page cache can still be reclaimed at this limit.")
+    if is_filled or (cgroup.kind != "container" and cgroup.path not in node.children):
+        severity = Severity.WARNING
+        message += " Page cache cannot be reclaimed and can cause an OOM kill."
+        advice = _lower_min(cgroup, node)
+    yield Finding(
+        code=FindingCode.MIN_EQUALS_MAX,
+        severity=severity,
+        path=cgroup.path,
+        file="memory.min",
+        expected=str(limit),
+        actual=str(node.claims[cgroup.path, "memory.min"] if is_filled else minimum),
+        message=message,
+        advice=advice,
+    )
+
+
+def _is_filled_by_children(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
+    limit = cgroup.sizes["memory.max"]
+    applies = cgroup.kind in ("pod", "container") or cgroup.sizes["memory.min"] == limit
+    return applies and 0 < limit < MAX and node.claims[cgroup.path, "memory.min"] >= limit
+
+
+def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
+    children = [item for item in node.children.get(cgroup.path, ()) if item.sizes["memory.min"]]
+    if stale := [item for item in (cgroup, *children) if item.is_stale("memory.min")]:
+        resets = (write_file(node.file(item.path, "memory.min"), 0) for item in stale)
+        return fix("Reset the stale memory.min.", *resets)
+    if cgroup.pod is not None:
+        pod = node.pods[cgroup.pod]
+        return with_side_effects(lower_requests(pod), node.plan, pod)
+    if cgroup.kind in ("pod", "container"):
+        return fix(
+            "Set the pod's memory request below its limit.", side_effects=_burstable_effects(node)
         )
-    elif minimum == limit and minimum:
-        above = node.known.get(cgroup.parent)
-        claimed = node.claims[cgroup.parent, "memory.min"]
-        room = above is not None and above.sizes["memory.max"] > claimed
-        harmless = bool(inner) or (cgroup.kind == "container" and room)
-        yield Finding(
-            code=FindingCode.MIN_EQUALS_MAX,
-            severity=Severity.INFO if harmless else Severity.WARNING,
-            path=cgroup.path,
-            file="memory.min",
-            expected=str(limit),
-            actual=str(minimum),
-            message=f"memory.min equals memory.max ({minimum}): "
-            + (
-                "reclaim for an ancestor takes nothing from it, reclaim at its own limit does"
-                if harmless
-                else "page cache cannot be reclaimed where the pod meets its limit first, and "
-                "filling it ends in an OOM kill"
-            ),
-            next=_leave_room(cgroup, inner if cgroup.kind == "pod" and cgroup.pod else (), node),
-        )
+    steps = (
+        write_file(node.file(item.path, "memory.min"), item.sizes["memory.min"] * 9 // 10)
+        for item in children or [cgroup]
+    )
+    return workaround("Lower memory.min by 10%.", *steps)
 
 
-def _leave_room(
-    cgroup: AuditedCgroup, inner: Iterable[AuditedCgroup], node: AuditedNode
-) -> NextStep:
-    """Lower memory.min by a tenth, in the cgroup or in those below that have one.
-
-    Where the pod is known that is its request; else kubelet's values would be wrong.
-    """
-    why = "a request below the limit leaves room (Burstable), and so does RuntimeClass overhead"
-    holders = [item for item in inner if item.sizes["memory.min"]] or [cgroup]
-    sizes = [item.sizes["memory.min"] * 9 // 10 // 4096 * 4096 for item in holders]
-    requests = {item.container: size for item, size in zip(holders, sizes) if item.container}
-    if cgroup.pod is not None and requests:
-        return set_memory(cgroup.pod, why, requests)
-    files = [node.file(item.path, "memory.min") for item in holders]
-    return write(why, *zip(files, sizes))
+def _burstable_effects(node: AuditedNode) -> Iterator[str]:
+    yield "A Guaranteed pod becomes Burstable."
+    if not node.has_config:
+        yield "Depending on the configuration, it is throttled and loses CPU and NUMA pinning."
+        return
+    yield from guaranteed_losses(node.plan.config.kubelet)
+    if node.plan.config.throttles:
+        yield "The pod gets a memory.high and can be throttled."
 
 
 def _overcommit(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     for file in PROTECTION:
         own, children = cgroup.sizes[file], node.claims[cgroup.path, file]
-        if own and children > own:
+        if own and children > own and not cgroup.is_stale(file):
             yield Finding(
                 code=FindingCode.PROTECTION_OVERCOMMIT,
                 severity=Severity.WARNING,
@@ -202,7 +210,7 @@ def _overcommit(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
                 message=f"it has {own} bytes of {file}, and "
                 f"{counted(len(node.children[cgroup.path]), 'cgroup')} directly below it "
                 f"{children} together: each gets only its share",
-                next=_give(cgroup.path, file, node),
+                advice=_protect_parent(cgroup.path, file, node),
             )
     allocatable = node.plan.allocatable
     if cgroup.role != KUBEPODS or allocatable.absolute is None or allocatable.status is None:
@@ -219,10 +227,7 @@ def _overcommit(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
             expected=str(limit),
             actual=str(own),
             message=f"memory.min {own} is more than the {limit} bytes allocatable",
-            next=configure(
-                "move pods away, as what they request cannot all be kept; or protect nothing",
-                **node.plan.config.unprotected(),
-            ),
+            advice=fix("Move pods to other nodes, or lower their requests."),
         )
 
 
@@ -234,16 +239,12 @@ def _leak(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     if effective > item.claimed_min:
         yield Finding(
             code=FindingCode.PROTECTION_LEAK,
-            severity=Severity.WARNING if cgroup.role == BESTEFFORT else Severity.INFO,
+            severity=Severity.INFO,
             path=cgroup.path,
             file="memory.min",
             expected=str(item.claimed_min),
             actual=str(effective),
-            message=f"memory_recursiveprot gives it {effective} bytes of hard protection that its "
-            "siblings do not use",
-            next=configure(
-                "leave it as it is, unless other pods starve: kubelet does so by design; only "
-                "without any protection is there nothing to share",
-                **node.plan.config.unprotected(),
-            ),
+            message=f"memory_recursiveprot gives this cgroup {format_bytes(effective)} of hard "
+            "protection that its siblings do not use.",
+            advice=no_action("The kernel shares unused protection with sibling cgroups."),
         )

@@ -3,23 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 
 from memqos.cgroup import parse_size
+from memqos.memory_qos.advice import fix, pod_command, while_drained, workaround, write_file
 from memqos.memory_qos.audit.expected import PROTECTION, SIZES, AuditedCgroup, AuditedNode
 from memqos.memory_qos.calculator import page_floor
-from memqos.memory_qos.config import MemoryQOSConfig
-from memqos.memory_qos.findings import Finding, FindingCode, NextStep, Severity, write
+from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import (
     BESTEFFORT,
-    BURSTABLE,
     KERNEL_DEFAULTS,
     KUBE_RESERVED,
-    KUBEPODS,
     SYSTEM_RESERVED,
 )
+from memqos.memory_qos.updates import describe_event, update_event
+from memqos.quantity import format_bytes
+from memqos.results import Advice, Command, Step
 
 
-_QOS = (*PROTECTION, "memory.high")
 _OOM_GROUP = "memory.oom.group"
 # Writing these can throttle or kill.
 _LIMITS = ("memory.high", "memory.max")
@@ -27,210 +28,171 @@ _RESERVED = (SYSTEM_RESERVED, KUBE_RESERVED)
 
 
 def value_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
-    """Compare a cgroup's files with what kubelet writes there."""
-    desired, actual = cgroup.desired, cgroup.actual
-    if desired is None:
+    """Compare a cgroup's files with the values that kubelet writes."""
+    if cgroup.desired is None:
         return
-    if actual is None:
-        yield Finding(
-            code=FindingCode.CGROUP_MISSING,
-            severity=Severity.ERROR,
-            path=cgroup.path,
-            pod=cgroup.pod,
-            container=cgroup.container,
-            message="the cgroup does not exist",
-            next=_missing(cgroup),
-        )
+    if cgroup.actual is None:
+        yield _missing_cgroup(cgroup)
         return
-    page_size = node.plan.node.page_size
-    floors = {
-        file: KERNEL_DEFAULTS[file]
-        if desired.get(file) is None
-        else page_floor(desired[file], page_size)
-        for file in SIZES
-    }
-    written = [file for file in _QOS if floors[file] != KERNEL_DEFAULTS[file]]
-    none_written = all(actual.get(file) == KERNEL_DEFAULTS[file] for file in written)
     for file in SIZES:
         if file in cgroup.unjudged:
             continue
-        wanted, got = desired.get(file), actual.get(file)
-        if got is None:
-            if wanted is not None:
-                yield Finding(
-                    code=FindingCode.FILE_MISSING,
-                    severity=Severity.ERROR,
-                    path=cgroup.path,
-                    file=file,
-                    expected=wanted,
-                    message=f"there is no {file}",
-                    next=write(
-                        "enable the memory controller in the parents",
-                        (node.file(cgroup.parent, "cgroup.subtree_control"), "+memory"),
-                    ),
-                )
-        elif got == floors[file]:
-            continue
-        elif floors[file] == KERNEL_DEFAULTS[file]:
-            yield _stale(cgroup, file, wanted, got, node)
-        elif got == KERNEL_DEFAULTS[file]:
-            why = _when_missing(cgroup, none_written=none_written and len(written) > 1)
-            yield _wrong(cgroup, file, wanted or "", got, why, node)
-        else:
-            yield _wrong(cgroup, file, wanted or "", got, _when_different(cgroup), node)
-    wanted, got = desired.get(_OOM_GROUP), actual.get(_OOM_GROUP)
-    if wanted is not None and got is not None and got != wanted:
-        why = "see singleProcessOOMKill in kubelet's configuration; restart the container"
-        yield _wrong(cgroup, _OOM_GROUP, wanted, got, why, node)
+        expected = cgroup.desired.get(file, KERNEL_DEFAULTS[file])
+        rounded = page_floor(expected, node.plan.node.page_size)
+        actual = cgroup.actual.get(file)
+        if actual is None:
+            if file in cgroup.desired:
+                yield _missing_file(cgroup, file, expected, node)
+        elif actual != rounded and rounded == KERNEL_DEFAULTS[file]:
+            yield _stale_value(cgroup, file, actual, node)
+        elif actual != rounded:
+            yield _wrong_value(cgroup, file, expected, actual, node)
+    expected_group, actual_group = cgroup.desired.get(_OOM_GROUP), cgroup.actual.get(_OOM_GROUP)
+    if expected_group and actual_group and actual_group != expected_group:
+        yield _wrong_value(cgroup, _OOM_GROUP, expected_group, actual_group, node)
 
 
-def _missing(cgroup: AuditedCgroup) -> NextStep:
-    if cgroup.pod is None:
-        return NextStep(
-            explanation="kubelet makes it at its start",
-            command="systemctl start kubelet",
-            needs_root=True,
+def _missing_cgroup(cgroup: AuditedCgroup) -> Finding:
+    advice = fix("Start kubelet, which creates the cgroup.")
+    if cgroup.pod is not None:
+        command = Command(
+            ("kubectl", "get", "pods", "-A", "-o", "json"),
+            pipe_to=("memqos", "audit-cgroups", "--pods", "-"),
         )
-    return NextStep(
-        explanation="the list may be older than the tree: read both again; if it stays missing, "
-        "see kubelet's log",
-        command="kubectl get pods -A -o json | memqos audit-cgroups --pods -",
+        advice = fix(
+            "Audit again with a current pod list. If the cgroup is still missing, check the "
+            "kubelet log.",
+            Step(command=command),
+        )
+    return Finding(
+        code=FindingCode.CGROUP_MISSING,
+        severity=Severity.ERROR,
+        path=cgroup.path,
+        pod=cgroup.pod,
+        container=cgroup.container,
+        message="The cgroup does not exist.",
+        advice=advice,
     )
 
 
-def _wrong(
-    cgroup: AuditedCgroup, file: str, wanted: str, got: str, why: str, node: AuditedNode
+def _missing_file(cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode) -> Finding:
+    return Finding(
+        code=FindingCode.FILE_MISSING,
+        severity=Severity.ERROR,
+        path=cgroup.path,
+        file=file,
+        expected=expected,
+        message=f"{file} does not exist.",
+        advice=fix(
+            "Enable the memory controller in the parent cgroup.",
+            write_file(node.file(cgroup.parent, "cgroup.subtree_control"), "+memory"),
+        ),
+    )
+
+
+def _wrong_value(
+    cgroup: AuditedCgroup, file: str, expected: str, actual: str, node: AuditedNode
 ) -> Finding:
-    is_default = got == KERNEL_DEFAULTS[file]
-    shown = f"the kernel's default, {got}" if is_default else got
-    step = write(f"{why}; or write it now", (node.file(cgroup.path, file), wanted))
-    if file in _LIMITS and not _has_room(cgroup, file, wanted):
-        step = _start_anew(
-            cgroup, node, f"{why}; it uses more than {wanted}, so a write would hurt"
-        )
+    is_default = actual == KERNEL_DEFAULTS[file]
+    shown = f"the kernel's default, {actual}" if is_default else actual
     return Finding(
         code=FindingCode.VALUE_MISSING if is_default else FindingCode.VALUE_DIFFERS,
         severity=Severity.ERROR,
         path=cgroup.path,
         file=file,
-        expected=wanted,
-        actual=got,
-        message=f"{file} should be {wanted} and is {shown}",
-        next=step,
+        expected=expected,
+        actual=actual,
+        message=f"{file} should be {expected} and is {shown}.",
+        advice=_correct_value(cgroup, file, expected, node),
     )
 
 
-def _has_room(cgroup: AuditedCgroup, file: str, wanted: str) -> bool:
+def _correct_value(cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode) -> Advice:
+    runtime = node.runtime(cgroup)
+    if cgroup.kind == "container" and runtime == "docker" and file != "memory.max":
+        return while_drained(
+            "Change the runtime. cri-dockerd drops kubelet's cgroup v2 values, even for new "
+            "containers (Mirantis/cri-dockerd#343).",
+            node.plan.node.name,
+            Step("Switch kubelet to containerd."),
+        )
+    if file in _LIMITS and not _is_safe_limit(cgroup, file, parse_size(expected)):
+        return _recreate(cgroup, node)
+    if cgroup.kind == "container":
+        lasting_fix = "To have kubelet apply it, restart the container."
+        if runtime == "cri-o":
+            lasting_fix += " CRI-O before March 2026 does not apply it on a resize."
+    elif cgroup.kind == "pod":
+        lasting_fix = "To have kubelet apply it, recreate the pod."
+    else:
+        lasting_fix = "If it reverts, check the kubelet log, and look for another writer."
+    return workaround(
+        f"Write the value directly. {lasting_fix}",
+        write_file(node.file(cgroup.path, file), expected),
+    )
+
+
+def _is_safe_limit(cgroup: AuditedCgroup, file: str, limit: int) -> bool:
     """Return whether a limit can be written without throttling or killing anything."""
-    limit = parse_size(wanted)
     return cgroup.sizes[file] < limit or (cgroup.usage is not None and cgroup.usage < limit)
 
 
-def _start_anew(cgroup: AuditedCgroup, node: AuditedNode, why: str) -> NextStep:
+def _recreate(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
+    reason = "Writing the value now could throttle or kill running processes."
     if cgroup.pod is None:
-        name = node.plan.node.name or "NODE"
-        return NextStep(explanation=why, command=f"kubectl drain {name} --ignore-daemonsets")
-    _, namespace, pod = cgroup.pod.split("/")
-    return NextStep(explanation=why, command=f"kubectl -n {namespace} delete pod {pod}")
-
-
-def _when_missing(cgroup: AuditedCgroup, *, none_written: bool) -> str:
-    if cgroup.kind == "container":
-        if none_written:
-            return (
-                "restart the container if it is older than the setting; containerd before 1.6 and "
-                "CRI-O before 1.22 write none of them"
-            )
-        return "restart the container; CRI-O before March 2026 writes nothing on a resize"
-    if cgroup.kind == "pod":
-        return (
-            "recreate the pod: kubelet writes a pod's cgroup only when it creates it "
-            "(kubernetes/kubernetes#137674)"
-        )
-    return "kubelet writes it at its start and each minute: see its log"
-
-
-def _when_different(cgroup: AuditedCgroup) -> str:
-    if cgroup.kind == "container":
-        return "the configuration or the resources changed since: restart the container"
-    if cgroup.kind == "pod":
-        return (
-            "recreate the pod: a resize of requests alone does not reach its cgroup "
-            "(kubernetes/kubernetes#140262)"
-        )
-    return (
-        "if this is kubelet's configuration, something else writes there: systemd restores its "
-        "own values (systemctl show -p MemoryMin -p MemoryLow -p MemoryMax)"
+        explanation = f"Restart kubelet on an empty node. {reason}"
+        return while_drained(explanation, node.plan.node.name, Step("Restart kubelet."))
+    pod = node.pods[cgroup.pod]
+    return fix(
+        f"Recreate the pod. {reason}",
+        Step("Delete the pod.", pod_command("delete", pod.namespace, pod.name)),
+        side_effects=["The pod stops, and is replaced only if it has a controller."],
     )
 
 
-def _stale(
-    cgroup: AuditedCgroup, file: str, wanted: str | None, got: str, node: AuditedNode
-) -> Finding:
-    """Judge a value that is there although none is wanted."""
-
-    def finding(code: FindingCode, severity: Severity, message: str, why: str) -> Finding:
-        return Finding(
-            code=code,
-            severity=severity,
-            path=cgroup.path,
-            file=file,
-            expected=wanted,
-            actual=got,
-            message=f"{file} {message}",
-            next=write(why, (node.file(cgroup.path, file), KERNEL_DEFAULTS[file])),
-        )
-
-    cleared = _cleared_by(cgroup, file, node.plan.config)
+def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNode) -> Finding:
+    """Report a value in a file that should have the kernel's default."""
+    reset = write_file(node.file(cgroup.path, file), KERNEL_DEFAULTS[file])
+    size = actual if actual == "max" else format_bytes(cgroup.sizes[file])
+    finding = partial(
+        Finding, path=cgroup.path, file=file, expected=KERNEL_DEFAULTS[file], actual=actual
+    )
     if file == "memory.high" and cgroup.kind in ("container", "pod"):
+        code, severity, effect = FindingCode.STALE_HIGH, Severity.WARNING, "still throttles"
+    elif file in PROTECTION and cgroup.role != BESTEFFORT:
+        code, severity, effect = _stale_protection(cgroup, file, node)
+    else:
         return finding(
-            FindingCode.STALE_HIGH,
-            Severity.WARNING,
-            f"{got} is left from an earlier configuration and still throttles",
-            cleared,
+            code=FindingCode.UNEXPECTED,
+            severity=Severity.WARNING,
+            message=f"{file} is {size}, but kubelet sets no value here.",
+            advice=workaround("Reset the value. If it returns, find what writes it.", reset),
         )
-    if file not in PROTECTION or cgroup.role == BESTEFFORT:
-        return finding(
-            FindingCode.UNEXPECTED,
-            Severity.WARNING,
-            f"is {got}, and kubelet writes none here: something else did",
-            "if it comes back, find what writes it",
-        )
-    protected = node.protected[cgroup.path]
-    is_min = file == "memory.min"
-    effective = protected.effective_min if is_min else protected.effective_low
-    if effective:
-        return finding(
-            FindingCode.STALE_PROTECTION_EFFECTIVE,
-            Severity.WARNING if cgroup.role in _RESERVED else Severity.ERROR,
-            f"{got} is left from an earlier configuration and still protects {effective} bytes",
-            cleared,
-        )
+    is_written = file in (cgroup.desired or {})
+    event = update_event(cgroup.kind, is_written=is_written, release=node.plan.config.release)
+    when = describe_event(event, node.runtime(cgroup))
     return finding(
-        FindingCode.STALE_PROTECTION_NEUTRAL,
-        Severity.INFO,
-        f"{got} is left from an earlier configuration and protects nothing, "
-        + ("as nothing is in use" if effective is None else "as an ancestor has none")
-        + ("; it still counts at its pod's own limit" if cgroup.kind == "container" else ""),
-        cleared,
+        code=code,
+        severity=severity,
+        message=f"{file} ({size}) is left from an earlier configuration and {effect}.",
+        advice=fix(f"Reset the value now. Otherwise it is cleared {when}.", reset),
+        cleared_by=event,
     )
 
 
-def _cleared_by(cgroup: AuditedCgroup, file: str, config: MemoryQOSConfig) -> str:
-    """Say what clears a value that an earlier configuration left, under the one that runs now."""
-    if cgroup.kind == "container":
-        # With the gate off a resize carries memory.high=max and neither of the others.
-        if (file == "memory.high" and config.is_beta) or (
-            file != "memory.high" and config.enabled
-        ):
-            return "restart, or resize (not on old CRI-O)"
-        return "restart"
-    if cgroup.kind == "pod":
-        return "a new pod"
-    if cgroup.role in (KUBEPODS, BURSTABLE):
-        if config.enabled and (config.is_beta or (cgroup.role, file) != (KUBEPODS, "memory.low")):
-            return "kubelet, within a minute"
-        if config.is_beta:
-            return "kubelet's start"
-        return f"nothing (kubelet 1.{config.release}): write 0 there"
-    return "nothing: write 0 there"
+def _stale_protection(
+    cgroup: AuditedCgroup, file: str, node: AuditedNode
+) -> tuple[FindingCode, Severity, str]:
+    protected = node.protected[cgroup.path]
+    effective = protected.effective_min if file == "memory.min" else protected.effective_low
+    if effective:
+        severity = Severity.WARNING if cgroup.role in _RESERVED else Severity.ERROR
+        return (
+            FindingCode.STALE_PROTECTION_EFFECTIVE,
+            severity,
+            f"still protects {format_bytes(effective)}",
+        )
+    effect = (
+        "applies only at its pod's own limit" if cgroup.kind == "container" else "has no effect"
+    )
+    return FindingCode.STALE_PROTECTION_NEUTRAL, Severity.INFO, effect

@@ -6,23 +6,16 @@ where kubelet or the runtime writes them again.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections import Counter
+from collections.abc import Iterator, Sequence
 
+from memqos._util import counted
 from memqos.cgroup import MOUNT
-from memqos.memory_qos.config import MemoryQOSConfig
-from memqos.memory_qos.findings import (
-    Finding,
-    FindingCode,
-    NextStep,
-    Severity,
-    configure,
-    write,
-)
-from memqos.memory_qos.model import KERNEL_DEFAULTS, Plan, PlanChange, PlannedCgroup, When
-from memqos.versions import (
-    Feature,
-    kubelet_has,
-)
+from memqos.memory_qos.advice import configure, fix, while_drained, write_file
+from memqos.memory_qos.findings import Finding, FindingCode, Severity
+from memqos.memory_qos.model import KERNEL_DEFAULTS, Plan, PlanChange
+from memqos.memory_qos.updates import When, describe_event, update_event
+from memqos.results import Advice, Step
 
 
 def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
@@ -39,98 +32,73 @@ def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
             after = planned.get(file, default) if role in then else None
             if before == after:
                 continue
-            when = _when(cgroup, file, written, new.config)
+            when = update_event(
+                role.partition(":")[0], is_written=file in planned, release=new.config.release
+            )
             if before is None or after is None:
                 when = When.KUBELET_START if before is None else When.NEVER
             changes.append(PlanChange(role, cgroup.path, file, before, after, when))
     return tuple(changes)
 
 
-def _when(
-    planned: PlannedCgroup, file: str, written: Mapping[str, str], config: MemoryQOSConfig
-) -> When:
-    """Return the first event after which a file has its new value.
-
-    What the new kubelet leaves out stays as it is until the cgroup is made again.
-    """
-    is_written = file in planned.files
-    if planned.container is not None:
-        return When.RESIZE if is_written else When.CONTAINER_RESTART
-    if planned.pod is None:
-        return When.KUBELET_START if is_written else When.NEVER
-    # Only what kubelet looks at makes it write a pod's cgroup; 1.36 then writes the limit alone.
-    before = written.get("memory.max", KERNEL_DEFAULTS["memory.max"])
-    follows = planned.files.get("memory.max", before) != before or kubelet_has(
-        config.release, Feature.REQUEST_RESIZE
-    )
-    if is_written and follows and (config.is_beta or file == "memory.max"):
-        return When.RESIZE
-    return When.POD_RECREATE
-
-
-def change_findings(
-    old: MemoryQOSConfig,
-    new: MemoryQOSConfig,
-    changes: Iterable[PlanChange],
-    *,
-    node: str | None = None,
-) -> Iterator[Finding]:
-    """Yield what a change of configuration or release leaves behind on a running node.
-
-    Args:
-        old: what runs now.
-        new: what kubelet will start with.
-        changes: of the plans, from `compare_plans`.
-        node: its name, None if unknown.
-    """
-    dropped = old.enabled and old.factor is not None and new.enabled and new.factor is None
-    if dropped and old.kubelet.memory_throttling_factor is None:
+def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding]:
+    """Yield what a change of configuration or version leaves behind on a running node."""
+    was_default = old.config.throttles and old.config.kubelet.memory_throttling_factor is None
+    if was_default and new.config.enabled and not new.config.throttles:
         yield _warning(
             FindingCode.THROTTLING_DROPPED,
-            f"memoryThrottlingFactor is not set: its default is {old.factor} in 1.{old.release}, "
-            f"and null in 1.{new.release}, which then writes no memory.high",
-            configure("this keeps the throttling", memoryThrottlingFactor=old.factor),
+            f"Throttling ends: memoryThrottlingFactor defaults to {old.config.factor} in "
+            f"1.{old.config.release}, but has no default in 1.{new.config.release}.",
+            configure(
+                "To keep throttling, set the factor explicitly.",
+                "Containers without swap may stall (throttled-without-swap).",
+                "BestEffort containers are throttled too (besteffort-throttled).",
+                memoryThrottlingFactor=old.config.factor,
+            ),
         )
-    throttled, unprotected = 0, 0
+    throttled: Counter[When] = Counter()
+    unprotected = set()
     for change in changes:
         kind = change.role.partition(":")[0]
-        if change.when is When.KUBELET_START:
-            continue
-        if kind == "container" and change.file == "memory.high":
-            throttled += change.before != "max"
+        if kind == "container" and change.file == "memory.high" and change.before != "max":
+            throttled[change.when] += 1
         elif change.file in ("memory.min", "memory.low"):
-            if kind == "pod":
-                unprotected += change.before == "0"
+            if kind == "pod" and change.before == "0":
+                unprotected.add(change.role)
             elif change.when is When.NEVER and change.before != "0":
-                yield _warning(
-                    FindingCode.STALE_PROTECTION,
-                    f"{change.path} keeps {change.file}={change.before}, and it stays effective: "
-                    "kubelet does not reset it (kubernetes/kubernetes#138436, #138471)",
-                    write(
-                        "run it on the node once kubelet has started",
-                        (f"{MOUNT}/{change.path}/{change.file}", change.after or 0),
-                    ),
-                )
-    drain = NextStep(
-        explanation="drain the node before kubelet starts with this: new pods have the new values",
-        command=f"kubectl drain {node or 'NODE'} --ignore-daemonsets",
+                yield _stale_protection(change)
+    recreate = while_drained(
+        "Recreate the pods under the new configuration.",
+        new.node.name,
+        Step("Restart kubelet with the new configuration."),
+        Step("Recreate the remaining DaemonSet and static pods."),
     )
     if throttled:
-        yield _warning(
-            FindingCode.STALE_THROTTLING,
-            "running containers stay throttled at their old memory.high until they are "
-            f"resized or restart: {throttled} (kubernetes/kubernetes#139377); CRI-O before March "
-            "2026 resizes none (cri-o/cri-o#9816)",
-            drain,
-        )
+        sentences = [
+            f"The old memory.high remains in {counted(count, 'running container')}. It is "
+            f"replaced {describe_event(event, new.node.runtime)}."
+            for event, count in throttled.items()
+        ]
+        yield _warning(FindingCode.STALE_THROTTLING, " ".join(sentences), recreate)
     if unprotected:
         yield _warning(
             FindingCode.PROTECTION_DELAYED,
-            "running pods get no protection until they are recreated, as kubelet "
-            f"writes the cgroups of new pods only: {unprotected} (kubernetes/kubernetes#137674)",
-            drain,
+            f"{counted(len(unprotected), 'running pod')} will lack the new protection until "
+            "recreated. kubelet does not update existing pod cgroups when it starts.",
+            recreate,
         )
 
 
-def _warning(code: FindingCode, message: str, step: NextStep) -> Finding:
-    return Finding(code=code, severity=Severity.WARNING, message=message, next=step)
+def _stale_protection(change: PlanChange) -> Finding:
+    return _warning(
+        FindingCode.STALE_PROTECTION,
+        f"{change.path} keeps {change.file}={change.before}, because kubelet does not reset it.",
+        fix(
+            "Reset the value after kubelet has restarted.",
+            write_file(f"{MOUNT}/{change.path}/{change.file}", change.after or 0),
+        ),
+    )
+
+
+def _warning(code: FindingCode, message: str, advice: Advice) -> Finding:
+    return Finding(code=code, severity=Severity.WARNING, message=message, advice=advice)

@@ -1,30 +1,28 @@
-"""What goes wrong on a node although kubelet writes just what it should.
-
-Each comes from a public report or from kubelet's source.
-"""
+"""Checks of the planned node: its kernel, its configuration and its totals."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterator, Sequence
 
-from memqos._util import counted
 from memqos.kubelet.config import smaller_reservations
 from memqos.manifests import NodeFacts
-from memqos.memory_qos.findings import (
-    KERNEL,
-    NODE,
-    Finding,
-    FindingCode,
-    NextStep,
-    Severity,
+from memqos.manifests.pod import Pod, pod_request, to_bytes
+from memqos.memory_qos.advice import (
     configure,
+    disable_throttling,
+    enable_cgroup_v2,
+    fix,
+    no_action,
+    while_drained,
 )
+from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver, kubepods_path
-from memqos.versions import (
-    Feature,
-    kubelet_has,
-)
+from memqos.memory_qos.plan.swap_checks import stall_findings, unused_swap_findings
+from memqos.quantity import format_bytes
+from memqos.results import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step
+from memqos.versions import Feature, kubelet_has
 
 
 # Gates that add cgroups or amounts which memqos does not plan; alpha and off.
@@ -33,34 +31,25 @@ _FIRST_KERNEL = (5, 9)  # memory.high can livelock before it (kernel commit b3ff
 
 
 def kernel_livelock(node: NodeFacts, severity: Severity) -> Finding | None:
-    """Return kubelet's own warning of an old kernel; None for a newer or an unknown one."""
+    """Return kubelet's warning about an old kernel, or None for a newer or unknown one."""
     if node.kernel_version is None or node.kernel_version >= _FIRST_KERNEL:
         return None
+    advice = no_action("Upgrade the kernel before any container is throttled.")
+    if severity is not Severity.INFO:
+        upgrade = Step("Reboot into kernel 5.9 or later.", edit=Edit(NODE, {"kernel": "5.9"}))
+        advice = while_drained("Upgrade the kernel.", node.name, upgrade)
     return Finding(
         code=FindingCode.KERNEL_LIVELOCK,
         severity=severity,
-        message=f"memory.high can livelock processes on kernel {node.kernel}; 5.9 is the first "
-        "without it (back-ports are not recognised)",
+        message=f"memory.high can livelock processes on kernel {node.kernel}, unless the fix from "
+        "5.9 was backported.",
         actual=node.kernel,
-        next=NextStep(
-            explanation="install kernel 5.9 or later; until then, leave "
-            "memoryThrottlingFactor unset",
-            place=NODE,
-            fields={"kernel": "5.9"},
-        ),
+        advice=advice,
     )
 
 
-#: What ends the findings about cgroup v1.
-BOOT_V2 = NextStep(
-    explanation="boot the node with cgroup v2",
-    place=KERNEL,
-    fields={"systemd.unified_cgroup_hierarchy": 1},
-)
-
-
 def refusals(plan: Plan) -> Iterator[Finding]:
-    """Yield why kubelet does not start: its configuration first, then the node."""
+    """Yield the reasons why kubelet does not start on this node."""
     yield from plan.config.errors
     release = plan.config.release
     fails = plan.config.kubelet.fail_cgroup_v1
@@ -70,9 +59,8 @@ def refusals(plan: Plan) -> Iterator[Finding]:
         yield _finding(
             FindingCode.CGROUP_V1_REFUSED,
             Severity.ERROR,
-            f"kubelet 1.{release} does not start on a node with cgroup v1 unless failCgroupV1 is "
-            "false",
-            BOOT_V2,
+            f"kubelet 1.{release} does not start on cgroup v1 unless failCgroupV1 is false.",
+            enable_cgroup_v2(plan.node.name),
         )
     reservation, capacity = plan.allocatable.reservation, plan.node.capacity_bytes
     if reservation is not None and capacity is not None and reservation > capacity:
@@ -80,10 +68,7 @@ def refusals(plan: Plan) -> Iterator[Finding]:
             FindingCode.RESERVATION_EXCEEDS_CAPACITY,
             Severity.ERROR,
             f"{reservation} bytes are reserved of {capacity}; kubelet refuses to start",
-            configure(
-                "reserve what the system needs, not more",
-                **smaller_reservations(plan.config.kubelet, capacity),
-            ),
+            configure("Reserve less.", **smaller_reservations(plan.config.kubelet, capacity)),
         )
     if plan.driver is not Driver.SYSTEMD:
         return
@@ -92,121 +77,121 @@ def refusals(plan: Plan) -> Iterator[Finding]:
         yield _finding(
             FindingCode.CGROUP_ROOT_UNDERSCORE,
             Severity.ERROR,
-            f"cgroupRoot {root} has an underscore, which kubelet's systemd names cannot have; "
-            "kubelet panics",
+            f"kubelet panics with the systemd driver because cgroupRoot {root} has an underscore.",
             configure(
-                "kubelet writes '-' as '_' in the names of slices, so this is the same cgroup",
+                "Use a hyphen. kubelet turns it into an underscore in the slice name.",
                 cgroupRoot=root.replace("_", "-"),
             ),
         )
-    for cgroup in _reserved(plan):
+    for cgroup in _reserved_cgroups(plan):
         if cgroup.path.endswith(".service.slice"):
             yield _finding(
                 FindingCode.RESERVED_SERVICE,
                 Severity.ERROR,
-                f"the {cgroup.role} cgroup would be {cgroup.path}, which does not exist: a "
-                "service cannot be used with the systemd driver, and kubelet refuses to start",
+                f"kubelet refuses to start: the {cgroup.role} cgroup {cgroup.path} does not "
+                "exist. The systemd driver requires a slice, not a service.",
                 configure(
-                    "enforce nothing there, or name a slice that exists",
+                    "Stop enforcing this reservation, or name an existing slice.",
                     enforceNodeAllocatable=_enforced_without(plan, cgroup.role),
                 ),
             )
 
 
+def node_findings(
+    plan: Plan, pods: Sequence[Pod], *, colocated: bool = False
+) -> Iterator[Finding]:
+    """Check the node and its own cgroups; `colocated` places all pods on this node."""
+    yield from _check_platform(plan)
+    yield from _check_ignored_settings(plan)
+    yield from _check_cgroup_root(plan)
+    yield from _check_pods_enforced(plan)
+    for cgroup in _reserved_cgroups(plan):
+        yield from _check_reserved_cgroup(plan, cgroup)
+    if plan.node.cgroup_version != 2:
+        return
+    yield from unused_swap_findings(plan)
+    yield from stall_findings(plan, pods)
+    if plan.config.throttles and plan.config.factor == 1.0:
+        yield _finding(
+            FindingCode.FACTOR_ONE,
+            Severity.INFO,
+            "memoryThrottlingFactor 1.0 does not disable throttling. kubelet still sets "
+            "memory.high, to the limit rounded down to a page.",
+            disable_throttling("Disable throttling, if that was the intent.", plan.config),
+        )
+    if plan.config.tiered:
+        yield from _check_total(plan, _requests_on_one_node(pods, colocated=colocated))
+        yield from _check_protection(plan)
+
+
+def _finding(code: FindingCode, severity: Severity, message: str, advice: Advice) -> Finding:
+    return Finding(code=code, severity=severity, message=message, advice=advice)
+
+
 def _enforced_without(plan: Plan, role: str, instead: str | None = None) -> list[str]:
-    """Return ``enforceNodeAllocatable`` without a key, or with another in its place."""
+    """Return ``enforceNodeAllocatable`` with one key removed or replaced."""
     keys = [
         instead if key == role else key for key in plan.config.kubelet.enforce_node_allocatable
     ]
     return [key for key in keys if key is not None] or ["none"]
 
 
-def _finding(code: FindingCode, severity: Severity, message: str, step: NextStep) -> Finding:
-    return Finding(code=code, severity=severity, message=message, next=step)
-
-
 def _cgroup_root(plan: Plan) -> str:
     return plan.config.kubelet.cgroup_root.rstrip("/")
 
 
-def _reserved(plan: Plan) -> list[PlannedCgroup]:
+def _reserved_cgroups(plan: Plan) -> list[PlannedCgroup]:
     return [cgroup for cgroup in plan.cgroups if cgroup.role in (SYSTEM_RESERVED, KUBE_RESERVED)]
 
 
-def node_findings(plan: Plan) -> Iterator[Finding]:
-    """Yield the findings about the node and its own cgroups."""
+def _check_platform(plan: Plan) -> Iterator[Finding]:
     config, node = plan.config, plan.node
-    is_v2 = node.cgroup_version == 2
-    if config.enabled and not is_v2:
-        text = "Memory QoS has no effect with cgroup v1"
-        yield _finding(FindingCode.CGROUP_V1, Severity.WARNING, text, BOOT_V2)
-    elif config.enabled:
-        finite = any(item.files.get("memory.high", "max") != "max" for item in plan.cgroups)
-        found = kernel_livelock(node, Severity.WARNING if finite else Severity.INFO)
-        if found is not None:
-            yield found
-    if node.capacity_bytes is None:
+    if config.enabled and node.cgroup_version != 2:
+        message = "Memory QoS has no effect with cgroup v1."
         yield _finding(
-            FindingCode.CAPACITY_UNKNOWN,
-            Severity.WARNING,
-            "the node's capacity is not known, so kubepods memory.max, the memory.high of "
-            "containers without a limit, and shares of swap are not planned; give --capacity or "
-            "--node",
-            NextStep(
-                explanation="save the nodes, then plan again with --node nodes.yaml",
-                command="kubectl get nodes -o yaml > nodes.yaml",
-            ),
+            FindingCode.CGROUP_V1, Severity.WARNING, message, enable_cgroup_v2(node.name)
         )
+    elif config.enabled:
+        livelock = kernel_livelock(node, Severity.WARNING if config.throttles else Severity.INFO)
+        if livelock is not None:
+            yield livelock
     if node.swap_bytes and config.kubelet.fail_swap_on:
         yield _finding(
             FindingCode.SWAP_REFUSED,
             Severity.WARNING,
-            "the node has swap, and kubelet does not start there unless failSwapOn is false, in "
-            "its configuration or as a flag",
-            configure("kubelet then starts with swap on", failSwapOn=False),
+            "The node has swap, so kubelet starts only if failSwapOn is false in its "
+            "configuration or flags.",
+            configure("Allow kubelet to start with swap.", failSwapOn=False),
         )
-    yield from _ignored(plan)
-    for gate in _NOT_PLANNED:
-        if gate in config.gates.on:
-            yield _finding(
-                FindingCode.GATE_NOT_PLANNED,
-                Severity.INFO,
-                f"the feature gate {gate} is on; what it adds is not in this plan",
-                configure(
-                    "without this gate the plan is whole",
-                    featureGates={**config.kubelet.feature_gates, gate: False},
-                ),
-            )
-    if config.enabled and is_v2:
-        yield from _throttling(plan)
-    yield from _root(plan)
-    yield from _pods_not_enforced(plan)
-    for cgroup in _reserved(plan):
-        yield from _reserved_findings(plan, cgroup)
-    if is_v2 and config.tiered:
-        yield from _protection(plan)
 
 
-def _ignored(plan: Plan) -> Iterator[Finding]:
+def _check_ignored_settings(plan: Plan) -> Iterator[Finding]:
     config, kubelet = plan.config, plan.config.kubelet
     if kubelet.memory_throttling_factor is not None and not config.enabled:
         yield _finding(
             FindingCode.SETTING_IGNORED,
             Severity.INFO,
-            "memoryThrottlingFactor does nothing: the feature gate MemoryQoS is off in this "
-            f"kubelet 1.{config.release}",
-            configure("remove it, or turn the gate on", memoryThrottlingFactor=None),
+            "memoryThrottlingFactor has no effect because the feature gate MemoryQoS is off.",
+            configure("Remove the field, or enable the gate.", memoryThrottlingFactor=None),
         )
     if kubelet.memory_reservation_policy not in ("", "None") and not config.has_policy:
         yield _finding(
             FindingCode.SETTING_IGNORED,
             Severity.INFO,
-            f"kubelet 1.{config.release} does not know memoryReservationPolicy, and ignores it",
-            configure("remove it until kubelet is 1.36 or later", memoryReservationPolicy=None),
+            f"kubelet 1.{config.release} ignores memoryReservationPolicy.",
+            configure("Remove the field until you upgrade to 1.36.", memoryReservationPolicy=None),
         )
+    for gate in _NOT_PLANNED:
+        if gate in config.gates.on:
+            yield _finding(
+                FindingCode.GATE_NOT_PLANNED,
+                Severity.INFO,
+                f"The plan omits the effects of the feature gate {gate}.",
+                no_action("Values on the node can differ from the plan."),
+            )
 
 
-def _pods_not_enforced(plan: Plan) -> Iterator[Finding]:
+def _check_pods_enforced(plan: Plan) -> Iterator[Finding]:
     allocatable, kubelet = plan.allocatable, plan.config.kubelet
     if not kubelet.cgroups_per_qos or allocatable.kubepods_max == allocatable.absolute:
         return
@@ -214,139 +199,122 @@ def _pods_not_enforced(plan: Plan) -> Iterator[Finding]:
     yield _finding(
         FindingCode.PODS_NOT_ENFORCED,
         Severity.INFO,
-        'enforceNodeAllocatable lacks "pods": memory.max of kubepods is the whole capacity, '
-        f"{allocatable.kubepods_max} bytes, not the {allocatable.absolute} allocatable "
-        "(kubernetes/kubernetes#88197)",
+        'enforceNodeAllocatable lacks "pods", so memory.max of kubepods is the whole capacity '
+        "and pods can use the reserved memory.",
         configure(
-            "pods are then killed before they take what is reserved for the system",
+            "Enforce node allocatable on pods.",
+            "Pods are evicted or OOM-killed when together they exceed node allocatable.",
             enforceNodeAllocatable=["pods", *keys],
         ),
     )
 
 
-def _throttling(plan: Plan) -> Iterator[Finding]:
-    config = plan.config
-    if config.factor == 1.0:
-        yield _finding(
-            FindingCode.FACTOR_ONE,
-            Severity.INFO,
-            "memoryThrottlingFactor 1.0 is not null: memory.high is still written, at the limit "
-            "rounded down to a page",
-            configure("kubelet writes no memory.high then", **config.unthrottled()),
-        )
-    throttled = sum(
-        1
-        for cgroup in plan.cgroups
-        if cgroup.container is not None and cgroup.files.get("memory.high", "max") != "max"
-    )
-    if throttled and plan.node.swap_bytes == 0:
-        yield _finding(
-            FindingCode.THROTTLED_WITHOUT_SWAP,
-            Severity.WARNING,
-            f"the node has no swap, and memory.high is set for {counted(throttled, 'container')}: "
-            "one with more anonymous memory than that is throttled without end, and never killed "
-            "(FootprintAI/Containarium#1454)",
-            configure(
-                "without throttling, such a container is killed at its limit",
-                **config.unthrottled(),
-            ),
-        )
-
-
-def _root(plan: Plan) -> Iterator[Finding]:
+def _check_cgroup_root(plan: Plan) -> Iterator[Finding]:
     root = _cgroup_root(plan)
     if plan.driver is Driver.SYSTEMD and root.endswith(".slice"):
-        name = root.removesuffix(".slice")
         yield _finding(
             FindingCode.CGROUP_ROOT_SLICE,
             Severity.WARNING,
-            f"cgroupRoot {root} becomes {root.lstrip('/')}.slice with the systemd driver",
-            configure("kubelet adds .slice itself", cgroupRoot=name),
+            f"cgroupRoot {root} becomes {root.lstrip('/')}.slice with the systemd driver.",
+            _move_root(
+                plan, "Remove the suffix, which kubelet adds.", root.removesuffix(".slice")
+            ),
         )
     if root and plan.config.tiered and plan.node.cgroup_version == 2:
-        above = kubepods_path(plan.driver, root).rpartition("/")[0]
+        parent = kubepods_path(plan.driver, root).rpartition("/")[0]
         yield _finding(
             FindingCode.CGROUP_ROOT_UNPROTECTED,
             Severity.WARNING,
-            f"kubepods is below {above}, whose memory.min and memory.low kubelet leaves at 0: "
-            "the protection of all pods is worth nothing until they are set there",
-            configure(
-                f"pods are at the top then; to keep cgroupRoot, give {above} what kubepods has",
-                cgroupRoot="/",
-            ),
+            f"Pod protection has no effect because kubepods is below {parent}, whose memory.min "
+            "and memory.low kubelet leaves at 0.",
+            _move_root(plan, f"Use the default cgroupRoot, or protect {parent} yourself.", "/"),
         )
 
 
-def _reserved_findings(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Finding]:
-    step = configure(
-        "kubelet then enforces the CPU reservation alone, and leaves the memory files",
+def _move_root(plan: Plan, explanation: str, root: str) -> Advice:
+    edit = Edit(KUBELET_CONFIGURATION, {"cgroupRoot": root})
+    return while_drained(explanation, plan.node.name, Step("Restart kubelet with:", edit=edit))
+
+
+def _check_reserved_cgroup(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Finding]:
+    advice = configure(
+        "Enforce only the CPU reservation.",
+        f"kubelet stops managing the memory of {cgroup.path}, and does not reset its values.",
         enforceNodeAllocatable=_enforced_without(plan, cgroup.role, f"{cgroup.role}-compressible"),
     )
+    limit = cgroup.files["memory.max"]
     if "memory.min" not in cgroup.files:
         yield _finding(
             FindingCode.RESERVED_LIMITED,
             Severity.INFO,
-            f"{cgroup.path} gets memory.max={cgroup.files['memory.max']}: what the system uses "
-            "beyond its reservation is killed (kubernetes/kubernetes#128284)",
-            step,
+            f"{cgroup.path} gets memory.max={limit}. System processes are OOM-killed if they "
+            "exceed the reservation.",
+            advice,
         )
         return
     yield _finding(
         FindingCode.RESERVED_PROTECTED,
         Severity.WARNING,
-        f"{cgroup.path} gets memory.min={cgroup.files['memory.min']}, equal to its memory.max, as "
-        f"soon as the MemoryQoS gate is on"
-        f"{' (the default since 1.37)' if plan.config.is_beta else ''}; turning it off never "
-        "resets the value (see kubernetes/kubernetes#128284)",
-        step,
+        f"{cgroup.path} gets memory.min={limit}, equal to its memory.max, whenever the MemoryQoS "
+        "gate is on (the default since 1.37). Turning the gate off does not reset the value.",
+        advice,
     )
     if "/" in cgroup.path:
         yield _finding(
             FindingCode.RESERVED_NESTED,
             Severity.WARNING,
-            f"memory.min of {cgroup.path} is void unless its ancestors have it, too; "
-            "kubelet does not set it there",
-            step,
+            f"memory.min of {cgroup.path} has no effect, because kubelet sets none on its parent.",
+            advice,
         )
 
 
-def _protection(plan: Plan) -> Iterator[Finding]:
-    protected = plan.guaranteed_bytes + plan.burstable_bytes
-    absolute, status = plan.allocatable.absolute, plan.allocatable.status
-    fields = plan.config.unprotected()
-    if absolute is not None and status is not None and protected > status:
-        over = protected > absolute
+def _requests_on_one_node(pods: Sequence[Pod], *, colocated: bool) -> int:
+    """Return the largest total of memory requests that must share a node, in bytes.
+
+    The scheduler spreads unbound pods, so each of them only has to fit by itself.
+    """
+    on_every_node = largest_pod = 0
+    by_node: Counter[str] = Counter()
+    for pod in pods:
+        request = to_bytes(pod_request(pod))
+        largest_pod = max(largest_pod, request)
+        if colocated or pod.kind == "DaemonSet":
+            on_every_node += request
+        elif pod.node:
+            by_node[pod.node] += request
+    return max(largest_pod, on_every_node + max(by_node.values(), default=0))
+
+
+def _check_total(plan: Plan, protected: int) -> Iterator[Finding]:
+    absolute, schedulable = plan.allocatable.absolute, plan.allocatable.status
+    if absolute is not None and schedulable is not None and protected > schedulable:
         yield _finding(
             FindingCode.PROTECTION_EXCEEDS_ALLOCATABLE,
-            Severity.ERROR if over else Severity.WARNING,
-            f"requests protect {protected} bytes, more than the "
-            f"{absolute if over else status} allocatable: under pressure the kernel can reclaim "
-            "only the unprotected rest, and OOM kills follow",
-            configure("put fewer pods on the node, or protect nothing", **fields),
+            Severity.ERROR if protected > absolute else Severity.WARNING,
+            f"The pods on one node would protect {format_bytes(protected)}, but only "
+            f"{format_bytes(schedulable)} is allocatable.",
+            fix("Lower the requests, run fewer pods on the node, or use a larger node."),
         )
-    if protected:
-        pods = sum(
-            1
-            for cgroup in plan.cgroups
-            if cgroup.role.startswith("pod:") and {"memory.min", "memory.low"} & set(cgroup.files)
-        )
+
+
+def _check_protection(plan: Plan) -> Iterator[Finding]:
+    if plan.guaranteed_bytes or plan.burstable_bytes:
         yield _finding(
             FindingCode.PROTECTION_NODE_WIDE,
             Severity.INFO,
-            f"requests protect {counted(pods, 'pod')}, page cache included; no pod can opt out "
-            "(kubernetes/kubernetes#140246)",
-            configure("fine if you want that; else protect nothing", **fields),
+            "Every pod's memory request is protected, including page cache. No pod can opt out "
+            "of memoryReservationPolicy.",
+            no_action("Protection is a node-wide setting."),
         )
     if plan.config.has_policy and not plan.config.is_beta and plan.burstable_bytes:
         yield _finding(
             FindingCode.BURSTABLE_PROTECTION_VOID,
             Severity.ERROR,
             f"kubelet 1.{plan.config.release} leaves memory.low of kubepods at 0, so the "
-            "memory.low of every Burstable pod has no effect (kubernetes/kubernetes#140267)",
-            NextStep(
-                explanation="upgrade to kubelet 1.37, which writes it; until then, write it to "
-                "kubepods yourself",
-                place=NODE,
-                fields={"kubelet": "1.37"},
+            "memory.low of every Burstable pod has no effect (kubernetes/kubernetes#140267).",
+            fix(
+                "Upgrade to kubelet 1.37, which sets it.",
+                Step(edit=Edit(NODE, {"kubelet": "1.37"})),
+                side_effects=["In 1.37, throttling is off unless memoryThrottlingFactor is set."],
             ),
         )

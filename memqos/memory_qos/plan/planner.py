@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
@@ -12,14 +12,16 @@ from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.calculator import plan_files
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
-from memqos.memory_qos.model import Plan
+from memqos.memory_qos.findings import Finding
+from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.diff import change_findings, changes_between
 from memqos.memory_qos.plan.node_checks import node_findings, refusals
 from memqos.memory_qos.plan.pod_checks import pod_findings
-from memqos.versions import (
-    DEFAULT_KUBELET,
-)
+from memqos.memory_qos.plan.side_effects import with_side_effects
+from memqos.memory_qos.plan.swap_checks import allows_swap
+from memqos.results import MissingInput, SkippedCheck
+from memqos.versions import DEFAULT_KUBELET
 
 
 UNKNOWN_NODE = NodeFacts()
@@ -32,6 +34,7 @@ def plan_cgroups(
     *,
     release: int | None = None,
     driver: Driver | None = None,
+    colocated: bool = False,
 ) -> Plan:
     """Plan what kubelet writes into every memory cgroup of a node, and say what is wrong with it.
 
@@ -44,6 +47,8 @@ def plan_cgroups(
         pods: the node's pods, as the API server stores them.
         release: NN of kubelet 1.NN; by default the node's own, else the newest that is released.
         driver: by default that of the configuration, else systemd.
+        colocated: whether all pods run on this one node. By default, only bound pods and
+            DaemonSets count toward findings about node totals.
 
     Raises:
         InputError: memqos does not know this release.
@@ -57,20 +62,59 @@ def plan_cgroups(
     """
     require_type(kubelet, KubeletConfig, "kubelet")
     config = resolve_config(kubelet, release=release or node.release or DEFAULT_KUBELET)
-    pods = tuple(pods)
-    found = draft(config, node, pods, driver or Driver(kubelet.cgroup_driver or Driver.SYSTEMD))
-    if not found.kubelet_starts:
-        return found
-    return evolve(found, findings=(*node_findings(found), *pod_findings(found, pods)))
+    pods = tuple(pod for pod in pods if pod.active)
+    plan = draft(config, node, pods, driver or Driver(kubelet.cgroup_driver or Driver.SYSTEMD))
+    plan = evolve(plan, version_assumed=not (release or node.release))
+    if not plan.kubelet_starts:
+        return plan
+    return evolve(
+        plan,
+        findings=(*node_findings(plan, pods, colocated=colocated), *_check_pods(plan, pods)),
+        skipped=tuple(_skipped_checks(plan, pods, colocated=colocated)),
+    )
 
 
 def draft(config: MemoryQOSConfig, node: NodeFacts, pods: Iterable[Pod], driver: Driver) -> Plan:
-    """Plan the files alone; none, and the reasons, where kubelet does not start."""
-    found = plan_files(config, node, pods, driver)
-    reasons = tuple(refusals(found))
-    if not reasons:
-        return found
-    return evolve(found, cgroups=(), guaranteed_bytes=0, burstable_bytes=0, findings=reasons)
+    """Plan the files without checking them, or report why kubelet does not start."""
+    # A rejected value, such as an infinite factor, must not reach the formulas for pods.
+    empty = plan_files(config, node, (), driver)
+    if reasons := tuple(refusals(empty)):
+        skipped = SkippedCheck("cgroup-values", MissingInput.VALID_KUBELET_CONFIG)
+        return evolve(empty, cgroups=(), findings=reasons, skipped=(skipped,))
+    return plan_files(config, node, pods, driver)
+
+
+def _check_pods(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
+    """Check each pod, but only the first replica of a workload."""
+    cgroups: dict[str | None, list[PlannedCgroup]] = {}
+    for cgroup in plan.cgroups:
+        cgroups.setdefault(cgroup.pod, []).append(cgroup)
+    templates = set()
+    for pod in pods:
+        name, _, replica = pod.name.partition("#")
+        template = (pod.kind, pod.namespace, name, pod.containers)
+        if replica and template in templates:
+            continue
+        templates.add(template)
+        for finding in pod_findings(plan, pod, cgroups[pod.path]):
+            yield evolve(finding, advice=with_side_effects(finding.advice, plan, pod))
+
+
+def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iterator[SkippedCheck]:
+    config, node = plan.config, plan.node
+    if not pods:
+        yield SkippedCheck("pod-values", MissingInput.PODS)
+    if node.capacity_bytes is None:
+        yield SkippedCheck("node-allocatable", MissingInput.NODE_CAPACITY)
+        if config.throttles:
+            yield SkippedCheck("memory-high-without-limit", MissingInput.NODE_CAPACITY)
+    if config.throttles and node.kernel_version is None:
+        yield SkippedCheck("kernel-livelock", MissingInput.KERNEL_VERSION)
+    if allows_swap(plan) and not config.kubelet.fail_swap_on and node.swap_bytes is None:
+        yield SkippedCheck("swap-limits", MissingInput.SWAP_CAPACITY)
+    has_unbound_pods = any(not pod.node and pod.kind != "DaemonSet" for pod in pods)
+    if config.tiered and has_unbound_pods and not colocated:
+        yield SkippedCheck("node-totals", MissingInput.POD_PLACEMENT)
 
 
 def compare_plans(now: Plan, then: Plan) -> Plan:
@@ -93,5 +137,5 @@ def compare_plans(now: Plan, then: Plan) -> Plan:
     if not then.kubelet_starts:
         return then
     changes = changes_between(now, then)
-    found = change_findings(now.config, then.config, changes, node=then.node.name)
+    found = change_findings(now, then, changes)
     return evolve(then, changes=changes, findings=(*found, *then.findings))

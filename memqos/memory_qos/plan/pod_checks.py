@@ -1,12 +1,9 @@
-"""What goes wrong with a pod although kubelet writes just what it should."""
+"""Checks of a single planned pod."""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterable, Iterator
-from shlex import join
-
-from attrs import evolve
+from collections.abc import Iterator, Sequence
+from functools import partial
 
 from memqos._util import counted, parse_int
 from memqos.manifests.pod import (
@@ -14,274 +11,197 @@ from memqos.manifests.pod import (
     ContainerRole,
     Pod,
     QOSClass,
-    Resources,
     largest_phase,
     pod_request,
     to_bytes,
 )
-from memqos.memory_qos.findings import (
-    Finding,
-    FindingCode,
-    NextStep,
-    Severity,
-    amount_text,
-    configure,
-    set_memory,
-)
+from memqos.memory_qos.advice import fix, no_action
+from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import Plan, PlannedCgroup
-from memqos.quantity import NANO, Quantity, QuantityFormat
+from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field, scale_requests
+from memqos.memory_qos.plan.resize_checks import resize_findings
+from memqos.memory_qos.plan.swap_checks import container_swap_findings
+from memqos.quantity import NANO, format_bytes
+from memqos.results import Advice
 
 
-# A request this near its limit leaves memory.high next to no room to throttle in.
+# Ratios of request to limit: one that leaves almost no range for throttling, and the advised one.
 _NEAR_LIMIT = 0.95
-_ROOMY = 0.9
+_ADVISED_RATIO = 0.9
 _MIB = 1 << 20
 
 
-def pod_findings(plan: Plan, pods: Iterable[Pod]) -> Iterator[Finding]:
-    """Yield each pod's findings; of a workload's replicas, those of the first."""
-    has_effect = plan.node.cgroup_version == 2 and plan.config.enabled
-    cgroups: dict[str, list[PlannedCgroup]] = {}
-    for cgroup in plan.cgroups:
-        if cgroup.pod is not None:
-            cgroups.setdefault(cgroup.pod, []).append(cgroup)
-    seen = set()
-    for pod in pods:
-        name, mark, _ = pod.name.partition("#")
-        template = (pod.kind, pod.namespace, name, pod.containers)
-        if pod.path in cgroups and not (mark and template in seen):
-            own = cgroups[pod.path][: 1 + len(pod.containers)]
-            for container, cgroup in zip(pod.containers, own[1:]):
-                yield from _limit_below_page(plan, container, cgroup)
-            if has_effect:
-                yield from _pod(plan, pod, own)
-        seen.add(template)
+def pod_findings(plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]) -> Iterator[Finding]:
+    """Check a pod, given its planned cgroup followed by those of its containers."""
+    has_qos = plan.node.cgroup_version == 2 and plan.config.enabled
+    yield from _check_schedulable(plan, pod)
+    yield from resize_findings(pod)
+    if has_qos:
+        yield from _check_pod_cgroup(plan, pod, cgroups[0])
+        yield from _check_init_peak(plan, pod)
+    for container, cgroup in zip(pod.containers, cgroups[1:]):
+        yield from _check_units(plan, pod, container, cgroup)
+        yield from container_swap_findings(plan, pod, container, cgroup)
+        if has_qos and plan.config.throttles:
+            yield from _check_throttling(plan, pod, container, cgroup)
 
 
-def _scaled(pod: Pod, share: float, explanation: str) -> NextStep:
-    """Set all memory requests of a pod to a share of what they are."""
-    amounts = {
-        item.name: int(to_bytes(item.requests.memory) * share)
-        for item in pod.containers
-        if item.requests.memory
-    }
-    step = set_memory(pod.path, explanation, amounts)
-    if pod.requests is None or not pod.requests.memory:
-        return step
-    own = amount_text(int(to_bytes(pod.requests.memory) * share))
-    return evolve(step, fields={"resources.requests.memory": own, **step.fields})
+def lower_requests(pod: Pod) -> Advice:
+    """Build the fix for a pod whose memory.min reaches its limit."""
+    return scale_requests(pod, "Set the memory request below the limit.", _ADVISED_RATIO)
 
 
-def _pod(plan: Plan, pod: Pod, cgroups: list[PlannedCgroup]) -> Iterator[Finding]:
-    own = cgroups[0]
+def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
     request = to_bytes(pod_request(pod, pod_level=plan.config.pod_level_resources))
-    absolute = plan.allocatable.absolute
-    if absolute is not None and request > absolute:
-        overhead = to_bytes(pod.overhead.memory)
-        share = max(0, absolute - overhead) / (request - overhead)
-        yield Finding(
-            code=FindingCode.REQUEST_ABOVE_ALLOCATABLE,
-            severity=Severity.WARNING,
-            message=f"requests {request} bytes, more than the node's {absolute} allocatable",
-            pod=pod.path,
-            next=_scaled(pod, share, "it needs a larger node, or requests that fit"),
-        )
-    limit = parse_int(own.files.get("memory.max", "0"))
-    # Init containers have ended when the others run: what counts is the largest phase.
-    claimed = to_bytes(largest_phase(pod.containers, requests=True))
-    if "memory.min" in own.files and plan.node.page_size <= limit <= claimed:
+    schedulable = plan.allocatable.status
+    if schedulable is None or request <= schedulable:
+        return
+    overhead = to_bytes(pod.overhead.memory)
+    advice = fix("Use a larger node.")
+    if overhead < schedulable:
+        factor = (schedulable - overhead) / (request - overhead)
+        advice = scale_requests(pod, "Lower the request, or use a larger node.", factor)
+    yield Finding(
+        code=FindingCode.REQUEST_ABOVE_ALLOCATABLE,
+        severity=Severity.WARNING,
+        message=f"The pod requests {format_bytes(request)}, but only {format_bytes(schedulable)} "
+        "is schedulable after reservations, the eviction threshold and hugepages.",
+        pod=pod.path,
+        advice=advice,
+    )
+
+
+def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[Finding]:
+    limit = _size(cgroup, "memory.max")
+    # Init containers exit before the others start, so only the largest phase counts.
+    protected = to_bytes(largest_phase(pod.containers, requests=True))
+    if "memory.min" in cgroup.files and plan.node.page_size <= limit <= protected:
         yield Finding(
             code=FindingCode.MIN_EQUALS_MAX,
             severity=Severity.WARNING,
-            message=f"its containers' memory.min ({claimed}) reaches the pod's memory.max "
-            f"({limit}): page cache cannot be reclaimed there, and filling it ends in an OOM kill "
-            "(kubernetes/kubernetes#126485)",
+            message=f"memory.min equals the {format_bytes(limit)} limit, so page cache cannot be "
+            "reclaimed and can cause an OOM kill.",
             pod=pod.path,
-            next=_scaled(
-                pod,
-                _ROOMY,
-                "requests below the limits leave room, and make the pod Burstable; "
-                "RuntimeClass overhead leaves room, too",
-            ),
+            advice=lower_requests(pod),
         )
-    yield from _notes(plan, pod, own, request)
-    for container, cgroup in zip(pod.containers, cgroups[1:]):
-        yield from _container(plan, container, cgroup)
-
-
-def _notes(plan: Plan, pod: Pod, own: PlannedCgroup, request: int) -> Iterator[Finding]:
-    def info(code: FindingCode, message: str, step: NextStep) -> Finding:
-        return Finding(code=code, severity=Severity.INFO, message=message, pod=pod.path, next=step)
-
-    config = plan.config
-    pod_level = config.pod_level_resources and pod.requests is not None
-    later = (item for item in pod.containers if item.role is not ContainerRole.INIT)
-    running = to_bytes(largest_phase(later, requests=True) + (pod.overhead.memory or 0))
-    if config.tiered and not pod_level and running < request:
-        yield info(
-            FindingCode.INIT_PEAK,
-            f"{request} bytes stay protected for as long as the pod lives, for an init container; "
-            f"the containers after it request {running}",
-            _without_peak(pod, running - to_bytes(pod.overhead.memory)),
+    if high := _size(cgroup, "memory.high"):
+        yield Finding(
+            code=FindingCode.POD_LEVEL_HIGH,
+            severity=Severity.INFO,
+            message=f"Pod-level resources set the pod's memory.high to {format_bytes(high)}.",
+            pod=pod.path,
+            advice=no_action("The containers are throttled on their combined usage."),
         )
-    if "memory.high" in own.files:
-        yield info(
-            FindingCode.POD_LEVEL_HIGH,
-            f"memory.high={own.files['memory.high']} comes from pod-level resources; its formula "
-            "is an assumption (kubernetes/kubernetes#140262, not in KEP-2570)",
-            configure(
-                "compare it with the node's file; without throttling there is none",
-                **config.unthrottled(),
-            ),
-        )
-    if pod.resize:
-        yield info(
-            FindingCode.RESIZE_PENDING,
-            "kubelet has not applied the resize in the pod's spec; the plan has the values of its "
-            "status",
-            _take_back_resize(pod),
-        )
-    if own.qos is QOSClass.BEST_EFFORT and own.files.get("memory.low"):
-        yield info(
-            FindingCode.BESTEFFORT_OVERHEAD,
-            "a BestEffort pod gets memory.low from its overhead; it has no effect, as the "
-            "besteffort cgroup has none",
-            NextStep(
-                explanation="any request makes the pod Burstable, where its memory.low counts",
-                place=pod.path,
-                fields={f"containers[{pod.containers[0].name}].resources.requests.cpu": "1m"},
-            ),
+    if cgroup.qos is QOSClass.BEST_EFFORT and _size(cgroup, "memory.low"):
+        yield Finding(
+            code=FindingCode.BESTEFFORT_OVERHEAD,
+            severity=Severity.INFO,
+            message="The pod's overhead sets memory.low, which has no effect because the "
+            "besteffort cgroup has none.",
+            pod=pod.path,
+            advice=no_action("BestEffort pods are not meant to be protected."),
         )
 
 
-def _without_peak(pod: Pod, running: int) -> NextStep:
-    """Lower the requests of the init containers to what the others request together."""
-    sidecars, amounts = 0, {}
-    for item in pod.containers:
-        request = to_bytes(item.requests.memory)
-        if item.role is ContainerRole.SIDECAR:
+def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
+    if not plan.config.tiered or (plan.config.pod_level_resources and pod.requests is not None):
+        return
+    long_running = (item for item in pod.containers if item.role is not ContainerRole.INIT)
+    steady = to_bytes(largest_phase(long_running, requests=True))
+    peak = to_bytes(largest_phase(pod.containers, requests=True))
+    if peak <= steady:
+        return
+    sidecars = 0
+    sizes = {}
+    for container in pod.containers:
+        request = to_bytes(container.requests.memory)
+        if container.role is ContainerRole.SIDECAR:
             sidecars += request
-        elif item.role is ContainerRole.INIT and request + sidecars > running:
-            amounts[item.name] = running - sidecars
-    return set_memory(pod.path, "its limit can stay as it is", amounts)
-
-
-def _take_back_resize(pod: Pod) -> NextStep:
-    """Write the resources that the containers have into the pod's spec."""
-    containers = [
-        {
-            "name": item.name,
-            "resources": {
-                name: _amounts(amounts)
-                for name, amounts in (("requests", item.requests), ("limits", item.limits))
-                if any(amounts)
-            },
-        }
-        for item in pod.containers
-        if item.role in (ContainerRole.APP, ContainerRole.SIDECAR)
-    ]
-    patch = json.dumps({"spec": {"containers": containers}}, separators=(",", ":"))
-    words = ["kubectl", "-n", pod.namespace, "patch", "pod", pod.name, "--subresource", "resize"]
-    return NextStep(
-        explanation="kubelet applies it when the node has room; this undoes it",
-        command=join([*words, "--patch", patch]),
+        elif container.role is ContainerRole.INIT and request + sidecars > steady:
+            sizes[memory_field(container.name)] = steady - sidecars
+    yield Finding(
+        code=FindingCode.INIT_PEAK,
+        severity=Severity.INFO,
+        message=f"An init container keeps {format_bytes(peak)} protected for the pod's lifetime. "
+        f"The other containers request {format_bytes(steady)}.",
+        pod=pod.path,
+        advice=edit_memory(pod, "Lower the init container's request.", sizes),
     )
 
 
-def _amounts(amounts: Resources) -> dict[str, str]:
-    found = {}
-    if amounts.cpu is not None:
-        found["cpu"] = str(Quantity(amounts.cpu, QuantityFormat.DECIMAL))
-    if amounts.memory is not None:
-        found["memory"] = str(Quantity(amounts.memory, QuantityFormat.BINARY))
-    return found
-
-
-def _limit_below_page(
-    plan: Plan, container: Container, cgroup: PlannedCgroup
+def _check_units(
+    plan: Plan, pod: Pod, container: Container, cgroup: PlannedCgroup
 ) -> Iterator[Finding]:
     limit = to_bytes(container.limits.memory)
+    protected = _size(cgroup, "memory.min") or _size(cgroup, "memory.low")
     if 0 < limit < plan.node.page_size:
-        yield Finding(
-            code=FindingCode.LIMIT_BELOW_PAGE,
-            severity=Severity.ERROR,
-            message=f"a memory limit of {counted(limit, 'byte')} is less than a page: "
-            "the container cannot start",
-            pod=cgroup.pod,
-            container=cgroup.container,
-            next=_in_mebibytes(cgroup, container),
+        code, severity = FindingCode.LIMIT_BELOW_PAGE, Severity.ERROR
+        message = (
+            f"A memory limit of {counted(limit, 'byte')} is less than a page, so the container "
+            "cannot start."
         )
-
-
-def _container(plan: Plan, container: Container, cgroup: PlannedCgroup) -> Iterator[Finding]:
-    def finding(code: FindingCode, severity: Severity, message: str, step: NextStep) -> Finding:
-        return Finding(
-            code=code,
-            severity=severity,
-            message=message,
-            pod=cgroup.pod,
-            container=cgroup.container,
-            next=step,
+    elif 0 < protected < plan.node.page_size:
+        code, severity = FindingCode.REQUEST_BELOW_PAGE, Severity.WARNING
+        message = (
+            f"A request of {counted(protected, 'byte')} is less than a page, too small to protect."
         )
-
-    config, files = plan.config, cgroup.files
-    high, limit = parse_int(files.get("memory.high", "0")), parse_int(files.get("memory.max", "0"))
-    protected = parse_int(files.get("memory.min", "0")) or parse_int(files.get("memory.low", "0"))
-    unthrottled = configure(
-        "harmless unless it fills the node; without throttling there is no memory.high",
-        **config.unthrottled(),
+    else:
+        return
+    yield Finding(
+        code=code,
+        severity=severity,
+        message=message,
+        pod=pod.path,
+        container=container.name,
+        advice=_use_mebibytes(pod, container),
     )
-    if high and container.role is ContainerRole.EPHEMERAL:
-        yield finding(
-            FindingCode.EPHEMERAL_THROTTLED,
-            Severity.INFO,
-            f"an ephemeral container is throttled at {high} bytes, whatever its pod's class",
-            unthrottled,
-        )
-    elif high and cgroup.qos is QOSClass.BEST_EFFORT:
-        yield finding(
-            FindingCode.BESTEFFORT_THROTTLED,
-            Severity.INFO,
-            f"throttled at {high} bytes, {config.factor:g} of what the whole node can allocate",
-            unthrottled,
-        )
-    page_size = plan.node.page_size
-    if config.tiered and 0 < protected < page_size and not 0 < limit < page_size:
-        yield finding(
-            FindingCode.REQUEST_BELOW_PAGE,
-            Severity.WARNING,
-            f"a request of {counted(protected, 'byte')} is less than a page and protects nothing",
-            _in_mebibytes(cgroup, container),
+
+
+def _use_mebibytes(pod: Pod, container: Container) -> Advice:
+    request, limit = container.requests.memory, container.limits.memory
+    sizes = {}
+    if request:
+        size = min(_intended_bytes(request), _intended_bytes(limit or request))
+        sizes[memory_field(container.name)] = size
+    if limit and to_bytes(limit) < _MIB:
+        sizes[memory_field(container.name, "limits")] = _intended_bytes(limit)
+    return edit_memory(pod, "Use Mi. A plain number means bytes, and m means millibytes.", sizes)
+
+
+def _intended_bytes(nanos: int) -> int:
+    """Read both ``128`` and ``128m`` as 128Mi."""
+    if to_bytes(nanos) >= _MIB:
+        return to_bytes(nanos)
+    return to_bytes(nanos * 1000 if nanos % NANO else nanos) * _MIB
+
+
+def _check_throttling(
+    plan: Plan, pod: Pod, container: Container, cgroup: PlannedCgroup
+) -> Iterator[Finding]:
+    info = partial(Finding, severity=Severity.INFO, pod=pod.path, container=container.name)
+    high, limit = _size(cgroup, "memory.high"), _size(cgroup, "memory.max")
+    is_ephemeral = container.role is ContainerRole.EPHEMERAL
+    if high and (is_ephemeral or cgroup.qos is QOSClass.BEST_EFFORT):
+        yield info(
+            code=FindingCode.EPHEMERAL_THROTTLED
+            if is_ephemeral
+            else FindingCode.BESTEFFORT_THROTTLED,
+            message=f"The container has no limit and is throttled at {format_bytes(high)}, "
+            f"{plan.config.factor:.0%} of node allocatable memory.",
+            advice=no_action("Throttling starts only if the container uses that much."),
         )
     request = to_bytes(container.requests.memory)
-    if config.factor is not None and limit and _NEAR_LIMIT * limit <= request < limit:
-        yield finding(
-            FindingCode.REQUEST_NEAR_LIMIT,
-            Severity.INFO,
-            f"the request is {request / limit:.0%} of the limit: "
-            + (
-                f"throttling starts {limit - high} bytes below it"
-                if high
-                else "too near for a memory.high"
-            ),
-            set_memory(
-                cgroup.pod or "",
-                "a lower request or a higher limit gives throttling room",
-                {container.name: int(limit * _ROOMY)},
-            ),
+    if _NEAR_LIMIT * limit <= request < limit:
+        effect = "kubelet sets no memory.high"
+        if high:
+            effect = f"throttling starts only {format_bytes(limit - high)} below it"
+        sizes = {memory_field(container.name): int(limit * _ADVISED_RATIO)}
+        yield info(
+            code=FindingCode.REQUEST_NEAR_LIMIT,
+            message=f"The request is {request / limit:.0%} of the limit, so {effect}.",
+            advice=edit_memory(pod, "Lower the request, or raise the limit.", sizes),
         )
 
 
-def _in_mebibytes(cgroup: PlannedCgroup, container: Container) -> NextStep:
-    """Take the number for MiB: ``128m`` is an eighth of a byte, and ``128`` are bytes."""
-    fields = {}
-    for name, amounts in (("requests", container.requests), ("limits", container.limits)):
-        nanos = amounts.memory
-        if nanos and to_bytes(nanos) < _MIB:
-            count = nanos // NANO or -(-nanos * 1000 // NANO)
-            fields[f"containers[{container.name}].resources.{name}.memory"] = f"{count}Mi"
-    return NextStep(
-        explanation="a number without Mi is bytes, and m is a thousandth",
-        place=cgroup.pod,
-        fields=fields,
-    )
+def _size(cgroup: PlannedCgroup, file: str) -> int:
+    return parse_int(cgroup.files.get(file, "0"))

@@ -225,7 +225,12 @@ def test_vectors(case: Any, tmp_path: Path) -> None:
     pods = None if items is None else pod_list(*items)
     answer = audit(tmp_path / "now", *arguments, pods=pods, config=config)
     roles = {path: role for role, path in PATHS.items()}
-    wanted = case["expect"]["findings"]
+    # Unlike in the vectors, a leak needs no action, and a pod's problem is reported once.
+    wanted = [
+        item | {"severity": "info"} if item["code"] == "protection-leak" else item
+        for item in case["expect"]["findings"]
+        if (item["code"], item.get("role")) != ("min-equals-max", "container:g/c")
+    ]
 
     assert {
         (item["code"], item["severity"], roles.get(item["path"], ""))
@@ -285,20 +290,16 @@ def test_idle_is_as_planned(name: str, tmp_path: Path) -> None:
         # The machine had Guaranteed requests alone there; 1.37 adds the Burstable ones.
         ("value-differs", "error", kubepods, "memory.min"),
         ("min-equals-max", "warning", names["pods"]["g1"], "memory.min"),
-        ("min-equals-max", "warning", names["containers"]["g1"], "memory.min"),
     }
 
     assert {item for item in told(answer) if item[0] != "protection-leak"} == expected
-    assert {item[1] for item in told(answer) if item[0] == "protection-leak"} == {
-        "info",
-        "warning",
-    }
+    assert {item[1] for item in told(answer) if item[0] == "protection-leak"} == {"info"}
 
 
 @pytest.mark.parametrize(
     ("time", "expected"),
     [
-        ("t-equal", {("warning", "pods"), ("warning", "containers")}),
+        ("t-equal", {("warning", "pods")}),
         ("t-half", set()),
         ("t-none", set()),
         ("t-podmin", {("info", "pods")}),
@@ -370,13 +371,13 @@ def test_rollback_of_1_36(tmp_path: Path) -> None:
         tmp_path / "t", "--rollback", "--kubelet-version", "1.36", "-o", "json", config=OFF
     )
     top = {
-        item["file"]: (item["code"], item["next"]["explanation"])
+        item["file"]: (item["code"], item["clearedBy"])
         for item in answer.json["findings"]
         if item["path"] == "/kubepods.slice"
     }
 
     assert top["memory.min"][0] == "stale-protection-effective"
-    assert top["memory.min"][1].startswith("nothing")
+    assert top["memory.min"][1] == "never"
 
 
 def test_rollback_table(tmp_path: Path) -> None:
@@ -391,12 +392,12 @@ def test_rollback_table(tmp_path: Path) -> None:
     }
     b1, g1 = "-pod5f0c9a1e…0002", "-pod5f0c9a1e…0001"
 
-    assert lines[0].split() == ["CGROUP", "FILE", "VALUE", "IN", "FORCE", "CLEARED", "BY"]
+    assert lines[3].split() == ["CGROUP", "FILE", "VALUE", "IN", "FORCE", "CLEARED", "BY"]
     assert max(map(len, lines)) <= 120
     assert cells[f"{b1}/02010201…0201", "memory.high"] == [
         "243.2Mi",
         "throttles",
-        "restart, or resize (not on old CRI-O)",
+        "restart or resize",
     ]
     assert cells[f"-burstable/{b1}", "memory.low"] == ["128Mi", "no", "a new pod"]
     assert cells[f"{b1}/02010201…0201", "memory.low"] == [
@@ -409,7 +410,7 @@ def test_rollback_table(tmp_path: Path) -> None:
         "at the pod's limit",
         "restart",
     ]
-    assert "2 cgroups still have memory.min up to memory.max" in answer.out
+    assert "In 1 pod, memory.min still equals the limit" in answer.out
     assert lines[-1] == "12 values left of Memory QoS in 25 cgroups, 5 in force"
 
 
@@ -433,7 +434,7 @@ def test_rollback_of_a_reserved_cgroup(tmp_path: Path) -> None:
     assert told(answer) == {
         ("stale-protection-effective", "warning", "/system.slice", "memory.min")
     }
-    assert answer.json["findings"][0]["next"]["explanation"] == "nothing: write 0 there"
+    assert answer.json["findings"][0]["clearedBy"] == "never"
 
 
 def test_nothing_left(tmp_path: Path) -> None:
@@ -441,7 +442,10 @@ def test_nothing_left(tmp_path: Path) -> None:
     write_tree(tmp_path / "t", {"/kubepods": {"memory.min": "0", "memory.max": "4096"}})
     answer = audit(tmp_path / "t", "--rollback")
 
-    assert (answer.code, answer.out) == (0, "nothing is left of Memory QoS in 1 cgroup\n")
+    assert (answer.code, answer.out.splitlines()[-1]) == (
+        0,
+        "nothing is left of Memory QoS in 1 cgroup",
+    )
 
 
 # --- pods ----------------------------------------------------------------------------------------
@@ -639,8 +643,8 @@ def test_a_configuration_that_is_not_known(tmp_path: Path) -> None:
     root = write_tree(tmp_path / "t", captured("idle-systemd", "t0"))
     answer = audit(root, "-o", "json", pods=pods_of("idle-systemd"))
 
-    assert "no kubelet configuration was found or given: values are not" in answer.err
-    assert "no pods given" not in answer.err
+    needs = {item["needs"] for item in answer.json["skippedChecks"]}
+    assert needs & {"kubelet-config", "pods"} == {"kubelet-config"}
     assert not [code for code, *_ in told(answer) if code.startswith(("stale-", "value-"))]
 
 
@@ -678,20 +682,16 @@ def damaged(folder: Path) -> Path:
     return write_tree(folder / "t", changed(captured("idle-systemd", "t0"), changes))
 
 
-def test_text_is_by_cgroup_the_worst_first(tmp_path: Path) -> None:
-    """Errors come first, pods by name, and each cgroup has one remedy."""
+def test_text_lists_errors_first_and_each_cause_once(tmp_path: Path) -> None:
     answer = audit(damaged(tmp_path), pods=pods_of("idle-systemd"), config=TIERED)
-    groups = answer.out.split("\n\n")
-    severities = [
-        group.splitlines()[1].split()[0] for group in groups[:-1] if group.startswith(("/", "d"))
-    ]
+    severities = re.findall(r"^(error|warning|info) ", answer.out, re.MULTILINE)
 
     assert answer.code == 1
     assert severities == sorted(severities, key=["error", "warning", "info"].index)
-    assert all(group.count("\n  -> ") <= 1 for group in groups)
-    assert any(group.startswith("default/b1 b1 (/kubepods.slice/") for group in groups)
-    assert "value-differs: memory.high should be 255012864 and is 241590272" in answer.out
-    assert groups[-1].startswith("25 cgroups: ")
+    assert answer.out.count("error ineffective-ancestor") == 1
+    assert "error value-differs default/b1 b1 (/kubepods.slice/" in answer.out
+    assert "memory.high should be 255012864 and is 241590272" in answer.out
+    assert answer.out.splitlines()[-1].startswith("25 cgroups: ")
 
 
 def test_many_alike_are_told_once(tmp_path: Path) -> None:

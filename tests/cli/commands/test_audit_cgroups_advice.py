@@ -101,15 +101,13 @@ class Node:
             )
         elif command == "kubectl get pods -A -o json | memqos audit-cgroups --pods -":
             self.pods = []  # it has ended meanwhile
-        elif command == "systemctl start kubelet":
-            self.start_kubelet()
         elif command.startswith("kubectl -n default delete pod "):
             self.remove_pods()
             self.start_kubelet()
         elif command.startswith("memqos measure-events "):
             assert command.split()[2] == finding["path"]
         else:
-            assert command.startswith("echo ")
+            assert command.startswith(("echo ", "cat "))
             subprocess.run(["sh", "-ec", command], check=True)
             self.round_to_pages()
         if before.exists():  # nothing happens from here on
@@ -138,7 +136,7 @@ class Node:
         config.write_text(json.dumps({"kind": "KubeletConfiguration", **self.config}))
         answer = memqos(
             *("plan-cgroups", "-f", "-", "--kubelet-config", config, "-o", "json"),
-            *("--cgroup-driver", "cgroupfs"),
+            *("--cgroup-driver", "cgroupfs", "--allow-empty"),
             stdin=pod_list(*(self.pods or ())),
         )
         for cgroup in answer.json["cgroups"]:
@@ -163,6 +161,8 @@ def walk(make: Callable[[Path], Node], folder: Path) -> set[str]:
     (folder / "first").mkdir()
     found = make(folder / "first").findings()
     for number, finding in enumerate(found):
+        if not finding["next"]["steps"]:
+            continue
         (folder / str(number)).mkdir()
         node = make(folder / str(number))
         steps = []
@@ -263,7 +263,7 @@ def test_one_step_gives_every_ancestor_what_it_lacks(tmp_path: Path) -> None:
 
 EVENTS = {
     "oom": ("oom 1", files(max=4 * MIB), f"echo {5 * MIB} > ROOT/a/memory.max"),
-    "low-breached": ("low 1", files(low=MIB), "echo $(cat ROOT/a/memory.low) > ROOT/a/memory.min"),
+    "low-breached": ("low 1", files(low=MIB), "cat ROOT/a/memory.low > ROOT/a/memory.min"),
 }
 
 
@@ -323,12 +323,12 @@ def test_a_pod_that_has_ended(tmp_path: Path) -> None:
 
 
 def test_multi_generational_lru(tmp_path: Path) -> None:
-    """The command is for the live node, so its file is written by hand."""
+    """The note needs no action, and appears only while that LRU is on."""
     root = host(tmp_path)
     arguments = ("audit-cgroups", "--root", root, "-o", "json")
     steps = {item["code"]: item["next"] for item in memqos(*arguments).json["findings"]}
 
-    assert steps["low-not-floor"]["command"] == "echo 0 > /sys/kernel/mm/lru_gen/enabled"
+    assert steps["low-not-floor"]["type"] == "no-action"
     (root / "sys/kernel/mm/lru_gen/enabled").write_text("0x0000\n")
     assert "low-not-floor" not in {item["code"] for item in memqos(*arguments).json["findings"]}
 
@@ -336,7 +336,7 @@ def test_multi_generational_lru(tmp_path: Path) -> None:
 def test_who_is_not_root(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """A command that only root can run begins with sudo for others."""
     monkeypatch.setattr("os.geteuid", lambda: 1000)
-    root = write_tree(tmp_path / "now", {"/kubepods": files(high=MIB, max=MIB)})
+    root = write_tree(tmp_path / "now", {"/kubepods": files(high=MIB, min=2 * MIB)})
 
     (finding,) = audit(root, "-o", "json").json["findings"]
     command = f"sudo sh -c 'echo max > {root}/kubepods/memory.high'"

@@ -10,7 +10,8 @@ from memqos.adapters.package_data import CodeText, code_texts
 from memqos.memory_manager.reasons import Reason, Unknown, Verdict
 from memqos.memory_manager.reboot.forecast import Outcome as RebootOutcome
 from memqos.memory_manager.remediation.advice import Action
-from memqos.memory_qos.findings import PLAN_CODES, Finding, FindingCode, NextStep, Severity
+from memqos.memory_qos.advice import fix
+from memqos.memory_qos.findings import PLAN_CODES, Finding, FindingCode, Severity
 from memqos.oom.action_log import ActionOutcome
 from memqos.oom.config import parse_config
 from memqos.oom.handler import Outcome
@@ -24,8 +25,8 @@ from tests.support.program import memqos
 
 def is_refusal(code: FindingCode) -> bool:
     """Return whether kubelet does not start because of it."""
-    step = NextStep(explanation="")
-    return Finding(code=code, severity=Severity.ERROR, message="", next=step).is_refusal
+    step = fix(explanation="")
+    return Finding(code=code, severity=Severity.ERROR, message="", advice=step).is_refusal
 
 
 TEXTS = code_texts()

@@ -151,7 +151,7 @@ NOT_STARTED = ("allocatable-zero", "pod-level-gate-off")
 @pytest.mark.parametrize("case", [case for case in of_kind("plan") if case.id not in NOT_ADMITTED])
 def test_plan_vectors(case: Any, write: Any) -> None:
     """The document has just the cgroups, files, values, classes and metrics of the vector."""
-    answer = plan(stream(*manifests_of(case)), *options_of(case["input"], write))
+    answer = plan(stream(*manifests_of(case)), "--allow-empty", *options_of(case["input"], write))
 
     if case["name"] in NOT_STARTED:
         assert (answer.code, answer.json["cgroups"]) == (1, [])
@@ -352,7 +352,7 @@ def test_tree(write: Any) -> None:
     )
     options = ("--kubelet-config", write("k.json", TIERED), "--capacity", "memory=32Gi")
 
-    lines = plan(manifests, *options, output="tree").out.splitlines()
+    lines = plan(manifests, *options, output="tree").out.splitlines()[2:]
 
     # 1Gi + 128Mi = 1207959552; 0.9 of 32Gi in pages is 30923763712.
     assert lines[:9] == [
@@ -398,12 +398,12 @@ def test_text(write: Any) -> None:
         line.split()[:3] for line in answer.out.splitlines() if re.match("error|warn|info", line)
     ]
     assert warnings == [
-        ["warning", "capacity-unknown", "node:"],
-        ["info", "kernel-livelock", "node:"],
+        ["warning", "kernel-livelock", "node:"],
+        ["warning", "throttled-without-swap", "node:"],
     ]
     # burstable and kubepods: low, min + low; the container: min, low, oom.group
     assert answer.out.splitlines()[-1] == (
-        "1 pod, 1 container: 6 values planned; 0 errors, 1 warning, 1 info"
+        "1 pod, 1 container: 6 values planned; 0 errors, 2 warnings, 0 info"
     )
 
 
@@ -415,7 +415,7 @@ def test_many_alike_are_told_once(write: Any) -> None:
     out = plan(stream(*(pod(f"p{number}") for number in range(9))), *options, output="text").out
 
     assert out.count("info besteffort-throttled Pod/default/p") == 5
-    assert out.count("     memoryThrottlingFactor: null\n") == 5
+    assert out.count("No action needed.") == 5
     assert "... and 4 more with besteffort-throttled (-o json has them all)\n" in out
 
 
@@ -427,7 +427,7 @@ def test_text_of_a_refusal(write: Any) -> None:
         answer = plan(stream(pod()), *options, output=output)
 
         assert answer.code == 1
-        assert answer.out.startswith("error factor-range node: kubelet refuses to start: ")
+        assert answer.out.startswith("error factor-range node:\n  kubelet refuses to start: ")
         assert answer.out.endswith("\nkubelet does not start, so nothing is planned\n")
 
 
@@ -439,12 +439,12 @@ def test_text_of_a_comparison(write: Any) -> None:
     changed = plan(manifests, *now, "--diff", write("then.json", {}), output="text").out
     same = plan(manifests, *now, "--diff", write("same.json", TIERED), output="text").out
 
-    titles = [line for line in changed.splitlines() if line.endswith(":") and "->" not in line]
+    titles = [line for line in changed.splitlines() if line.startswith("Applied")]
     assert titles == [
-        "changes when kubelet starts:",
-        "stale until the container restarts or, unless on an old CRI-O, is resized:",
-        "stale until the container restarts:",
-        "stale until the pod is recreated:",
+        "Applied when kubelet starts:",
+        "Applied on container restart or resize:",
+        "Applied on container restart:",
+        "Applied when the pod is recreated:",
     ]
     assert "nothing changes" in same
 
@@ -584,7 +584,7 @@ def test_what_a_change_leaves_behind(
         for item in answer.json["changes"]
     }
     assert found == changes
-    assert set(codes(answer)) - {"protection-node-wide"} == warnings
+    assert set(codes(answer)) - {"protection-node-wide", "throttled-without-swap"} == warnings
     assert answer.json["kubeletVersion"] == next_version
     assert answer.code == 0
 
@@ -816,7 +816,7 @@ def test_lists() -> None:
     for _ in range(20):
         deep = {"kind": "List", "items": [deep]}
     assert "nested too deeply" in plan(stream(deep)).err
-    assert plan(stream({"kind": "List", "items": None})).code == 0
+    assert plan(stream({"kind": "List", "items": None}), "--allow-empty").code == 0
 
 
 def test_kubelets_pods() -> None:
@@ -1047,11 +1047,12 @@ def test_sums_beyond_int64(write: Any) -> None:
 
 
 def test_empty_stream() -> None:
-    """Nothing at all is a mistake, as of a pipe that broke; an empty list is an answer."""
+    """Nothing at all is a mistake, as of a pipe that broke; an empty list needs the opt-out."""
     for text in (b"", b"# nothing\n---\n"):
         answer = plan(text)
         assert (answer.code, answer.out) == (3, "")
-    answer = plan(stream())
+    assert plan(stream()).code == 3
+    answer = plan(stream(), "--allow-empty")
     assert (answer.code, roles(answer)) == (0, [])
     assert "no pods and no workloads" in answer.err
 

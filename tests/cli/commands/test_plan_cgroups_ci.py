@@ -67,7 +67,7 @@ def run(output: str, *options: str, manifests: str = "./my pods/100%.yaml") -> A
     """Run the command as a job does; 1900Mi are less than the 2Gi and more that are requested."""
     return memqos(
         *("plan-cgroups", "-f", manifests, "--kubelet-config", "kubelet.yaml", "-o", output),
-        *("--capacity", "memory=1900Mi", *options),
+        *("--capacity", "memory=1900Mi", "--replicas", *options),
         stdin=(GUARANTEED + DEPLOYMENT).encode(),
     )
 
@@ -288,7 +288,8 @@ def test_sarif() -> None:
         for result in results
     }
     assert found == {
-        "protection-exceeds-allocatable": ("error", "kubelet.yaml", 3),
+        "protection-exceeds-allocatable": ("error", "kubelet.yaml", 1),
+        "throttled-without-swap": ("warning", "kubelet.yaml", 2),
         "protection-node-wide": ("note", "kubelet.yaml", 3),
         "min-equals-max": ("warning", "my%20pods/100%25.yaml", 7),
         "request-near-limit": ("note", "my%20pods/100%25.yaml", 17),
@@ -336,7 +337,8 @@ def test_github() -> None:
         properties = dict(item.split("=", 1) for item in match[2].split(","))
         found[properties["title"]] = (match[1], properties["file"], properties["line"])
     assert found == {
-        "memqos protection-exceeds-allocatable": ("error", "kubelet.yaml", "3"),
+        "memqos protection-exceeds-allocatable": ("error", "kubelet.yaml", "1"),
+        "memqos throttled-without-swap": ("warning", "kubelet.yaml", "2"),
         "memqos protection-node-wide": ("notice", "kubelet.yaml", "3"),
         "memqos min-equals-max": ("warning", "./my pods/100%25.yaml", "7"),
         "memqos request-near-limit": ("notice", "./my pods/100%25.yaml", "17"),
@@ -370,7 +372,7 @@ def test_nasty_names(output: str, tmp_path: Path) -> None:
         names = [case.get("name") for case in ET.fromstring(answer.out).iter("testcase")]  # noqa: S314
         assert len(names) == 2
     elif output == "github":
-        assert len(answer.out.splitlines()) == 3
+        assert len(answer.out.splitlines()) == 2
         assert not any(line.startswith("::error") for line in answer.out.splitlines())
     elif output == "json":
         assert answer.json["cgroups"][3]["pod"] == f"Pod/default/{NASTY}"

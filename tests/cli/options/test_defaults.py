@@ -188,7 +188,7 @@ def test_audit_ignores_by_the_name_of_the_pod(folder: Path, place: str) -> None:
 
     assert found[0] == set()
     assert all(uid.replace("-", "_") in path for path in found[1])
-    assert len(found[1]) == 2
+    assert len(found[1]) == 1
 
 
 def test_an_audit_goes_on_with_a_bad_annotation(folder: Path) -> None:

@@ -8,14 +8,25 @@ from typing import Any
 
 from memqos._util import counted, parse_int
 from memqos.cgroup import CgroupTree, parent_of
-from memqos.memory_qos import Audit, Finding, FindingCode, Protected, pod_events
+from memqos.memory_qos import Audit, Finding, FindingCode, Protected, When, pod_events
 from memqos_cli.output import document
-from memqos_cli.output.memory_qos.findings import grouped, severity_counts, step_fields, step_text
+from memqos_cli.output.memory_qos.findings import grouped, severity_counts
 from memqos_cli.output.memory_qos.labels import short_name, short_size
 from memqos_cli.output.memory_qos.protection import protection_fields
+from memqos_cli.output.memory_qos.state import state_fields, state_text, version_text
 from memqos_cli.output.prometheus import counter, gauge
 from memqos_cli.output.prometheus import render as render_metrics
-from memqos_cli.output.terminal import table, wrap
+from memqos_cli.output.results import advice_fields, skipped_fields, skipped_text
+from memqos_cli.output.terminal import table
+
+
+_CLEARED_BY = {
+    When.KUBELET_START: "kubelet start",
+    When.RESIZE: "restart or resize",
+    When.CONTAINER_RESTART: "restart",
+    When.POD_RECREATE: "a new pod",
+    When.NEVER: "a manual write",
+}
 
 
 def render(
@@ -31,11 +42,16 @@ def render(
         rollback: whether only what is left over was asked for.
     """
     if output == "text":
-        return _rollback(found, labels) if rollback else _text(found, labels)
+        body = _rollback(found, labels) if rollback else _text(found, labels)
+        return f"{_state(found, tree)}\n{body}"
     if output == "prometheus":
         return _prometheus(found, tree)
     fields: dict[str, Any] = {
         "kubeletVersion": f"1.{found.config.release}",
+        "kubeletVersionAssumed": found.version_assumed,
+        "state": state_fields(found.config, tree.version) if found.has_config else None,
+        "skippedChecks": skipped_fields(found.skipped),
+        "assumptions": list(found.notes),
         "cgroupVersion": tree.version,
         "memoryRecursiveprot": tree.recursive,
         "findings": [
@@ -43,9 +59,14 @@ def render(
                 **document.pick(
                     finding, "code severity path file expected actual ancestor message"
                 ),
-                "next": step_fields(finding.next),
+                "clearedBy": finding.cleared_by,
+                "next": advice_fields(finding.advice),
             }
             for finding in found.findings
+        ],
+        "containers": [
+            {"name": labels.get(item.path), **document.pick(item, "path usage min low high max")}
+            for item in found.containers
         ],
         "effective": [
             {key: value for key, value in protection_fields(item).items() if key != "limitedBy"}
@@ -58,24 +79,51 @@ def render(
 # --- text --------------------------------------------------------------------------------------
 
 
-def _text(report: Audit, labels: Mapping[str, str]) -> str:
-    return grouped(report.findings, labels) + (
-        f"{counted(len(report.protected), 'cgroup')}: {severity_counts(report.findings)} "
-        f"(kubelet 1.{report.config.release})\n"
+def _state(audit: Audit, tree: CgroupTree) -> str:
+    if audit.has_config:
+        return state_text(audit.config, tree.version, version_assumed=audit.version_assumed)
+    return f"{version_text(audit.config, assumed=audit.version_assumed)}: configuration unknown\n"
+
+
+def _text(audit: Audit, labels: Mapping[str, str]) -> str:
+    summary = f"{counted(len(audit.protected), 'cgroup')}: {severity_counts(audit.findings)}\n"
+    return (
+        _containers(audit, labels)
+        + grouped(audit.findings, labels)
+        + skipped_text(audit.skipped)
+        + summary
     )
+
+
+def _containers(audit: Audit, labels: Mapping[str, str]) -> str:
+    if not audit.containers:
+        return ""
+    stale = {(finding.path, finding.file) for finding in audit.findings if finding.cleared_by}
+    rows = []
+    for container in audit.containers:
+        row = [labels.get(container.path) or _last(container.path), short_size(container.usage)]
+        for file, size in (
+            ("memory.min", container.min or None),
+            ("memory.low", container.low or None),
+            ("memory.high", container.high),
+            ("memory.max", container.max),
+        ):
+            marker = "*" if (container.path, file) in stale else ""
+            row.append("-" if size is None else short_size(size) + marker)
+        rows.append(row)
+    text = table(("CONTAINER", "USAGE", "MIN", "LOW", "HIGH", "MAX"), rows, figures=range(1, 6))
+    return text + ("* Left from an earlier configuration.\n\n" if stale else "\n")
 
 
 def _rollback(report: Audit, labels: Mapping[str, str]) -> str:
     """Answer what is still in force, in which cgroup, and what clears it."""
-    lines = [
-        f"{wrap(f'{finding.severity} {finding.code}: {finding.message}')}\n"
-        + step_text(finding.next, indent=2)
-        for finding in report.findings
-        if finding.path is None
-    ]
+    node_findings = [finding for finding in report.findings if finding.path is None]
+    lines = [grouped(node_findings, labels), skipped_text(report.skipped)]
     full = sum(item.code is FindingCode.MIN_EQUALS_MAX for item in report.findings)
     left = [item for item in report.findings if item.code.startswith("stale-")]
     count = counted(len(report.protected), "cgroup")
+    if not left and report.skipped:
+        return "".join(lines) + "The rollback could not be verified.\n"
     if not left:
         return "".join(lines) + f"nothing is left of Memory QoS in {count}\n"
     left.sort(key=lambda finding: finding.code is FindingCode.STALE_PROTECTION_NEUTRAL)
@@ -90,7 +138,7 @@ def _rollback(report: Audit, labels: Mapping[str, str]) -> str:
                 if (finding.actual or "").isdigit()
                 else "",
                 _in_force(finding, report.protected.get(path)),
-                finding.next.explanation,
+                _CLEARED_BY[finding.cleared_by or When.NEVER],
             )
         )
     acts = sum(finding.code is not FindingCode.STALE_PROTECTION_NEUTRAL for finding in left)
@@ -98,8 +146,8 @@ def _rollback(report: Audit, labels: Mapping[str, str]) -> str:
     lines.append(table(header, rows))
     if full:
         lines.append(
-            f"\n{full} cgroups still have memory.min up to memory.max: page cache that fills them "
-            "ends\nin an OOM kill, whatever their ancestors have\n"
+            f"\nIn {counted(full, 'pod')}, memory.min still equals the limit, so page cache can "
+            "cause an OOM kill.\n"
         )
     lines.append(
         "\n-o json has the command that clears each\n"

@@ -12,7 +12,7 @@ from memqos import __version__
 from memqos.adapters.package_data import CodeText, code_texts
 from memqos.adapters.source_map import Place, Sources
 from memqos.memory_qos import Finding, Plan, Severity
-from memqos_cli.output.memory_qos.findings import step_text
+from memqos_cli.output.results import advice_text
 from memqos_cli.output.terminal import printable, utc
 
 
@@ -50,7 +50,12 @@ def _junit(plan: Plan, sources: Sources, times: tuple[float, float]) -> str:
     for finding in plan.findings:
         cases.setdefault(finding.pod or "node", []).append(finding)
     bad = {
-        name: [finding for finding in found if finding.severity is not Severity.INFO]
+        name: [
+            item
+            for severity in (Severity.ERROR, Severity.WARNING)
+            for item in found
+            if item.severity is severity
+        ]
         for name, found in cases.items()
     }
     failures = str(sum(1 for found in bad.values() if found))
@@ -95,13 +100,13 @@ def _lines(findings: list[Finding], sources: Sources) -> str:
         place = sources.place(finding)
         where = "" if place is None else f"{_name(place)}:{place.line}: "
         lines.append(f"{where}{finding.severity} {finding.code}: {finding.message}")
-        lines += step_text(finding.next, indent=2).splitlines()
+        lines += advice_text(finding.advice, indent=2).splitlines()
     return "\n".join(map(printable, lines))
 
 
 def _message(finding: Finding) -> str:
     """Say what is wrong with what, and what ends it."""
-    step = step_text(finding.next, indent=0).rstrip("\n")
+    step = advice_text(finding.advice, indent=0).rstrip("\n")
     return f"{finding.subject or 'node'}: {finding.message}\n{step}"
 
 

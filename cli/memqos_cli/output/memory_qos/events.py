@@ -9,10 +9,11 @@ from memqos._util import counted
 from memqos.cgroup import Pressure
 from memqos.memory_qos import CgroupState, EventDelta, Finding, event_findings
 from memqos_cli.output import document
-from memqos_cli.output.memory_qos.findings import grouped, step_fields
+from memqos_cli.output.memory_qos.findings import grouped
 from memqos_cli.output.memory_qos.labels import short_path
 from memqos_cli.output.prometheus import gauge
 from memqos_cli.output.prometheus import render as render_metrics
+from memqos_cli.output.results import advice_fields
 from memqos_cli.output.terminal import table
 
 
@@ -63,7 +64,7 @@ def _fields(path: str, delta: EventDelta, found: list[Finding]) -> dict[str, Any
         "pressure": _pressure(delta.pressure),
         **document.pick(delta, "usage usage_change"),
         "findings": [
-            {**document.pick(item, "code severity message"), "next": step_fields(item.next)}
+            {**document.pick(item, "code severity message"), "next": advice_fields(item.advice)}
             for item in found
         ],
     }

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable
 from typing import Any
 
@@ -10,25 +9,25 @@ from memqos._util import counted
 from memqos.adapters.source_map import Sources
 from memqos.manifests.pod import QOSClass
 from memqos.memory_qos import (
-    Finding,
-    FindingCode,
     Plan,
     PlanChange,
     PlannedCgroup,
-    Severity,
     When,
+    describe_event,
 )
+from memqos.results import MissingInput
 from memqos_cli.output import document
 from memqos_cli.output.memory_qos.findings import (
-    MOST_ALIKE,
+    grouped,
     severity_counts,
-    step_fields,
-    step_text,
 )
-from memqos_cli.output.terminal import printable, table, wrap
+from memqos_cli.output.memory_qos.state import state_fields, state_text
+from memqos_cli.output.results import HINTS, advice_fields, skipped_fields, skipped_text
+from memqos_cli.output.terminal import printable, table
 
 
 CI_FORMATS = ("junit", "sarif", "github")
+PLAN_HINTS = HINTS | {MissingInput.PODS: "Pass manifests with -f."}
 
 _FILES = (
     "memory.min",
@@ -45,6 +44,9 @@ def _fields(plan: Plan) -> dict[str, Any]:
     config = plan.config
     found: dict[str, Any] = {
         "kubeletVersion": f"1.{config.release}",
+        "kubeletVersionAssumed": plan.version_assumed,
+        "state": state_fields(config, plan.node.cgroup_version) if plan.kubelet_starts else None,
+        "skippedChecks": skipped_fields(plan.skipped, PLAN_HINTS),
         "memoryQoS": config.enabled,
         "memoryThrottlingFactor": config.factor,
         "memoryReservationPolicy": config.policy,
@@ -64,7 +66,7 @@ def _fields(plan: Plan) -> dict[str, Any]:
         "warnings": [
             {
                 **document.pick(finding, "code severity message pod container"),
-                "next": step_fields(finding.next),
+                "next": advice_fields(finding.advice),
             }
             for finding in plan.findings
         ],
@@ -91,12 +93,14 @@ def render(plan: Plan, sources: Sources, output: str, times: tuple[float, float]
         from memqos_cli.output.memory_qos import ci
 
         return ci.render(plan, sources, output, times)
+    findings = grouped(plan.findings, {}) + skipped_text(plan.skipped, PLAN_HINTS)
     if not plan.kubelet_starts:
-        return _findings(plan.findings) + "kubelet does not start, so nothing is planned\n"
+        return findings + "kubelet does not start, so nothing is planned\n"
     body = _tree(plan) if output == "tree" else _table(plan.cgroups)
     if output == "table":
         return body
-    parts = [body, _changes(plan.changes), _findings(plan.findings), _summary(plan)]
+    state = state_text(plan.config, plan.node.cgroup_version, version_assumed=plan.version_assumed)
+    parts = [state, body, _changes(plan.changes, plan.node.runtime), findings + _summary(plan)]
     return "\n".join(part for part in parts if part)
 
 
@@ -142,20 +146,13 @@ def _branch(cgroup: PlannedCgroup, depth: int) -> str:
     return f"{'  ' * depth}{printable(name)}  {values}".rstrip()
 
 
-def _changes(changes: tuple[PlanChange, ...] | None) -> str:
+def _changes(changes: tuple[PlanChange, ...] | None, runtime: str | None) -> str:
     if changes is None:
         return ""
     if not changes:
         return "nothing changes\n"
-    titles = {
-        When.KUBELET_START: "changes when kubelet starts",
-        When.RESIZE: "stale until the container restarts or, unless on an old CRI-O, is resized",
-        When.CONTAINER_RESTART: "stale until the container restarts",
-        When.POD_RECREATE: "stale until the pod is recreated",
-        When.NEVER: "stays for good: nothing resets it",
-    }
     parts = []
-    for when, title in titles.items():
+    for when in When:
         rows = [
             (
                 change.role,
@@ -167,29 +164,9 @@ def _changes(changes: tuple[PlanChange, ...] | None) -> str:
             if change.when is when
         ]
         if rows:
+            title = f"Applied {describe_event(when, runtime)}"
             parts.append(f"{title}:\n" + table(("CGROUP", "FILE", "NOW", "THEN"), rows))
     return "\n".join(parts)
-
-
-def _findings(findings: tuple[Finding, ...]) -> str:
-    """Write findings, the worst first; of many alike a few."""
-    lines = []
-    alike = Counter[FindingCode]()
-    for finding in sorted(findings, key=lambda finding: -list(Severity).index(finding.severity)):
-        alike[finding.code] += 1
-        if alike[finding.code] > MOST_ALIKE:
-            continue
-        place = finding.pod or "node"
-        if finding.container is not None:
-            place += f"/{finding.container}"
-        lines.append(wrap(f"{finding.severity} {finding.code} {place}: {finding.message}") + "\n")
-        lines.append(step_text(finding.next, indent=2))
-    lines += [
-        f"... and {count - MOST_ALIKE} more with {code} (-o json has them all)\n"
-        for code, count in alike.items()
-        if count > MOST_ALIKE
-    ]
-    return "".join(lines)
 
 
 def _summary(plan: Plan) -> str:

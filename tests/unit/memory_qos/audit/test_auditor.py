@@ -106,7 +106,7 @@ def test_top_level_memory_min_beyond_the_machine() -> None:
 def test_kubepods_beyond_allocatable(own: int, expected: list[str]) -> None:
     """From what kubectl shows on a warning, from the absolute allocatable on an error."""
     # Of 1024 MiB 24 are reserved, and 100 are the eviction threshold.
-    kubelet = KubeletConfig(system_reserved={"memory": "24Mi"})
+    kubelet = TIERED._replace(system_reserved={"memory": "24Mi"})
     found = audit_cgroups(
         tree({"/kubepods": {"min": own * MIB}}), kubelet, NodeFacts(capacity_bytes=1024 * MIB)
     )
@@ -133,17 +133,19 @@ ON = KubeletConfig(feature_gates={"MemoryQoS": True})
 @pytest.mark.parametrize(
     ("release", "kubelet", "role", "file", "expected"),
     [
-        (37, OFF, "container", "high", "restart, or resize"),
-        (37, OFF, "container", "low", "restart"),
-        (37, TIERED, "container", "high", "restart, or resize"),
-        (36, OFF, "container", "high", "restart"),
-        (37, OFF, "pod", "low", "a new pod"),
-        (37, OFF, "kubepods", "min", "kubelet's start"),
-        (36, OFF, "kubepods", "min", "nothing (kubelet 1.36): write 0 there"),
-        (37, OFF, "system", "min", "nothing: write 0 there"),
+        (37, OFF, "container", "high", "resize"),
+        (37, OFF, "container", "low", "container-restart"),
+        (37, TIERED, "container", "high", "resize"),
+        (37, ON, "container", "high", "container-restart"),
+        (37, ON, "container", "low", "resize"),
+        (36, OFF, "container", "high", "container-restart"),
+        (37, OFF, "pod", "low", "pod-recreate"),
+        (37, OFF, "kubepods", "min", "kubelet-start"),
+        (36, OFF, "kubepods", "min", "never"),
+        (37, OFF, "system", "min", "never"),
         # Asked before the rollback, it is what clears the value afterwards.
-        (37, TIERED, "kubepods", "min", "kubelet's start"),
-        (34, ON, "kubepods", "min", "nothing (kubelet 1.34): write 0 there"),
+        (37, TIERED, "kubepods", "min", "kubelet-start"),
+        (34, ON, "kubepods", "min", "never"),
     ],
 )
 def test_what_clears_it(
@@ -169,7 +171,7 @@ def test_what_clears_it(
     found = audit_cgroups(tree(cgroups), reserved, release=release, rollback=True)
 
     (item,) = (item for item in found.findings if item.code.startswith("stale-"))
-    assert item.next.explanation.removesuffix(" (not on old CRI-O)") == expected
+    assert item.cleared_by == expected
 
 
 # --- what is not kubelet's and runc's ------------------------------------------------------------
@@ -220,7 +222,7 @@ def test_containers_outside_their_pods() -> None:
         (found,) = (item for item in findings if item.code is FindingCode.CGROUP_MISSING)
         assert found.path is None  # or it would be left out where one pod is asked for
         assert f"1 container, such as {paths[2]}" in found.message
-        assert "SystemdCgroup = true" in found.next.explanation
+        assert "SystemdCgroup = true" in found.advice.steps[1].description
 
     left = tree({f"/{name}:cri-containerd:{ID}": {"current": 0}})
     assert audit_cgroups(left).findings == ()
@@ -260,8 +262,8 @@ def test_a_node_of_unknown_capacity() -> None:
     files = tree({"/kubepods": {}, "/kubepods/burstable": {}, "/kubepods/burstable/poda": {}})
     for capacity, is_noted in ((None, True), (64 << 30, False)):
         node = NodeFacts(capacity_bytes=capacity)
-        notes = audit_cgroups(files, TIERED, node, [pod("a", MIB)]).notes
-        assert any("memory.max of kubepods" in note for note in notes) is is_noted
+        skipped = audit_cgroups(files, TIERED, node, [pod("a", MIB)]).skipped
+        assert any(item.needs == "node-capacity" for item in skipped) is is_noted
 
 
 def test_a_pod_that_does_not_run_yet() -> None:

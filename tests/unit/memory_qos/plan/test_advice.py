@@ -1,17 +1,27 @@
-"""What `next` of a plan's finding says is done, and the finding is gone: for every code."""
+"""Apply the fix of every plan finding, and check the result against its side effects."""
 
 import json
-import shlex
+from collections import Counter
 from collections.abc import Mapping
-from copy import deepcopy
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from memqos.memory_qos import NextStep, compare_plans
-from memqos.memory_qos.findings import write
-from tests.unit.memory_qos.plan.test_planner import CASES, CHANGES, REFUSED, SMALL, planned
+from memqos.memory_qos import Plan, compare_plans
+from memqos.memory_qos.advice import write_file
+from memqos.results import Advice, AdviceType
+from memqos_cli.output.results import command_line
+from tests.unit.memory_qos.plan.test_planner import (
+    CASES,
+    CHANGES,
+    FACTOR,
+    REFUSED,
+    SMALL,
+    SYSTEM,
+    TIERED,
+    planned,
+)
 
 
 SET = "systemctl set-property --runtime "
@@ -26,35 +36,44 @@ SET = "systemctl set-property --runtime "
         ("kubepods/burstable/memory.low", 0, None),
         ("kubepods.slice/memory.oom.group", 1, None),
         ("system.slice/docker-1.scope/kubepods.slice/memory.low", 0, None),
+        ("kubepods/poda/0123/system.slice/memory.low", 0, None),
+        ("kubepods.slice/a.scope/container/sshd.service/memory.high", "max", None),
     ],
 )
+@pytest.mark.usefixtures("as_root")
 def test_systemd_is_told(path: str, value: object, command: str | None) -> None:
     """What is written past it comes back with the next daemon-reload."""
     file = f"/sys/fs/cgroup/{path}"
 
-    assert write("", (file, value)).command == (command or f"echo {value} > {file}")
-    assert write("", (f"/host{file}", value)).command == f"echo {value} > /host{file}"
+    on_host, in_copy = write_file(file, value).command, write_file(f"/host{file}", value).command
+
+    assert on_host is not None
+    assert in_copy is not None
+    assert command_line(on_host) == (command or f"echo {value} > {file}")
+    assert command_line(in_copy) == f"echo {value} > /host{file}"
 
 
-def follow(step: NextStep, old: Mapping[str, Any], pods_and_node: Mapping[str, Any]) -> Any:
-    """Do what a next step says; return the KubeletConfiguration, and pods and node."""
-    settings, given = dict(old), deepcopy(dict(pods_and_node))
-    match step.place:
-        case "the KubeletConfiguration":
-            settings |= step.fields
-        case "the kernel's command line":
-            assert step.fields == {"systemd.unified_cgroup_hierarchy": 1}
-            given["cgroup_version"] = 2
-        case "the node" if "kubelet" in step.fields:
-            given["release"] = int(str(step.fields["kubelet"]).removeprefix("1."))
-        case "the node":
-            given |= step.fields
-        case None:
-            run(shlex.split(step.command or ""), given)
-        case place:
-            assert place == "Pod/default/p"
-            for path, value in step.fields.items():
-                set_field(given["pods"][0]["spec"], path, value)
+def follow(advice: Advice, old: Mapping[str, Any], pods_and_node: Mapping[str, Any]) -> Any:
+    """Apply advice; return the KubeletConfiguration, and the pods and node."""
+    settings, given = dict(old), json.loads(json.dumps(pods_and_node))
+    for edit in advice.edits:
+        match edit.target:
+            case "the KubeletConfiguration":
+                settings |= edit.fields
+            case "the kernel's command line":
+                assert edit.fields == {"systemd.unified_cgroup_hierarchy": 1}
+                given["cgroup_version"] = 2
+            case "the node" if "kubelet" in edit.fields:
+                given["release"] = int(str(edit.fields["kubelet"]).removeprefix("1."))
+            case "the node":
+                given |= edit.fields
+            case target:
+                assert target == "Pod/default/p"
+                for path, value in edit.fields.items():
+                    set_field(given["pods"][0]["spec"], path, value)
+    for command in advice.commands:
+        if command.argv[1] != "drain":
+            run(list(command.argv), given)
     return settings, given
 
 
@@ -76,9 +95,6 @@ def set_field(spec: Any, path: str, value: object) -> None:
 
 def run(words: list[str], given: dict[str, Any]) -> None:
     """Do what a command does to a node."""
-    if words[:3] == ["kubectl", "get", "nodes"]:
-        given["capacity_bytes"] = 16 << 30
-        return
     assert words[:6] == ["kubectl", "-n", "default", "patch", "pod", "p"]
     patch = json.loads(words[words.index("--patch") + 1])
     containers = given["pods"][0]["spec"]["containers"]
@@ -87,25 +103,40 @@ def run(words: list[str], given: dict[str, Any]) -> None:
     given["pods"][0]["status"] = {}  # as kubelet has nothing to do any more
 
 
+def plan_of(settings: Any, given: Mapping[str, Any]) -> Plan:
+    """Plan the pods and node of a case."""
+    options = {name: value for name, value in given.items() if name != "pods"}
+    return planned(settings, *given.get("pods", ()), **options)
+
+
 def codes(settings: Any, given: Mapping[str, Any]) -> list[str]:
     """Return the codes of a plan."""
-    options = {name: value for name, value in given.items() if name != "pods"}
-    found = planned(settings, *given.get("pods", ()), **options)
-    return [str(item.code) for item in found.findings]
+    return [str(item.code) for item in plan_of(settings, given).findings]
 
 
-@pytest.mark.parametrize(("code", "settings", "given"), [(case[0], *case[2]) for case in CASES])
-def test_the_finding_is_gone(code: str, settings: Any, given: Any) -> None:
-    """One step is enough, and it brings no worse finding in its place."""
-    options = {name: value for name, value in given.items() if name != "pods"}
-    found = planned(settings, *given.get("pods", ()), **options).findings
-    step = next(item.next for item in found if item.code == code)
-
-    after = codes(*follow(step, settings, given))
-
-    assert code not in after
-    new = {*after} - {str(item.code) for item in found}
-    assert new <= {"protection-node-wide", "reserved-limited"}
+@pytest.mark.parametrize("case", CASES)
+def test_fix_removes_its_finding_and_announces_every_change(case: Any) -> None:
+    """Each case also runs with other features on, where a fix has more to disturb."""
+    base, given = case[2]
+    for extra in ({}, FACTOR, TIERED | FACTOR, TIERED | FACTOR | SYSTEM):
+        settings = extra | base
+        before = plan_of(settings, given)
+        for finding in before.findings:
+            if not finding.advice.steps:
+                is_manual = finding.code == "protection-exceeds-allocatable"
+                assert is_manual or finding.advice.type is AdviceType.NO_ACTION
+                continue
+            after = plan_of(*follow(finding.advice, settings, given))
+            old_codes = Counter(item.code for item in before.findings)
+            new_codes = Counter(item.code for item in after.findings)
+            assert new_codes[finding.code] < old_codes[finding.code]
+            # A rejected configuration lists all other checks as skipped instead.
+            if before.kubelet_starts and finding.code != "cgroup-v1":
+                classes = {item.qos for item in after.cgroups} - {
+                    item.qos for item in before.cgroups
+                }
+                for change in (*(new_codes - old_codes), *classes):
+                    assert str(change) in " ".join(finding.advice.side_effects), finding.code
 
 
 @pytest.mark.parametrize("settings", [settings for settings, codes in REFUSED if codes])
@@ -116,7 +147,7 @@ def test_kubelet_starts(settings: Any) -> None:
         found = planned(settings, SMALL)
         if found.kubelet_starts:
             break
-        settings, given = follow(found.findings[0].next, settings, given)
+        settings, given = follow(found.findings[0].advice, settings, given)
         assert found.findings[0].code not in codes(settings, given)
     assert planned(settings, SMALL).kubelet_starts
 
@@ -135,17 +166,17 @@ def test_nothing_is_left_behind(code: str, before: Any, after: Any) -> None:
 
     assert found
     for item in found:
-        if item.next.command is None:
-            settings, _ = follow(item.next, after[1], {})
+        if item.advice.edits:
+            settings, _ = follow(item.advice, after[1], {})
             assert code not in {
                 item.code
                 for item in compare_plans(now, planned(settings, SMALL, release=after[0])).findings
             }
-        elif item.next.command.startswith("kubectl drain"):
+        elif item.advice.commands[0].argv[:2] == ("kubectl", "drain"):
             drained = [planned(settings, release=release) for release, settings in (before, after)]
             assert code not in {item.code for item in compare_plans(*drained).findings}
         else:
-            unit, setting = item.next.command.removeprefix(SET).split()
+            unit, setting = item.advice.commands[0].argv[-2:]
             name = setting.replace("Memory", "memory.").lower().partition("=")[0]
             change = files[f"{unit}/{name}"]
             assert (change.when, setting[9:]) == ("never", f"={change.after or 0}")

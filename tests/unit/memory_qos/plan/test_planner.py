@@ -24,6 +24,7 @@ TIERED: dict[str, Any] = {"memoryReservationPolicy": "TieredReservation"}
 FACTOR: dict[str, Any] = {"memoryThrottlingFactor": 0.9}
 ON: dict[str, Any] = {"featureGates": {"MemoryQoS": True}}
 OFF: dict[str, Any] = {"featureGates": {"MemoryQoS": False}}
+SWAP: dict[str, Any] = {"memorySwap": {"swapBehavior": "LimitedSwap"}, "failSwapOn": False}
 SYSTEM: dict[str, Any] = {
     "enforceNodeAllocatable": ["pods", "system-reserved"],
     "systemReserved": {"memory": "1Gi"},
@@ -107,7 +108,25 @@ CASES: list[Any] = [
         (FACTOR, {"kernel": "4.18.0-553.el8", "pods": [SMALL]}),
         (OFF, {"kernel": "4.18.0"}),
     ),
-    ("capacity-unknown", "warning", ({}, {"capacity_bytes": None}), ({}, {})),
+    (
+        "no-swap",
+        "info",
+        (SWAP, {"pods": [PLAIN], "swap_bytes": 1 << 30}),
+        (SWAP, {"pods": [SMALL], "swap_bytes": 1 << 30}),
+        (SWAP, {"pods": [PLAIN], "swap_bytes": 0}),
+    ),
+    (
+        "resize-infeasible",
+        "warning",
+        (OFF, {"pods": [pod({}, status={"resize": "Infeasible"})]}),
+        (OFF, {"pods": [pod({}, status={"resize": "Deferred"})]}),
+    ),
+    (
+        "resize-in-progress",
+        "info",
+        (OFF, {"pods": [pod({}, status={"resize": "InProgress"})]}),
+        (OFF, {"pods": [pod({}, status={"resize": "Deferred"})]}),
+    ),
     (
         "reservation-exceeds-capacity",
         "error",
@@ -129,8 +148,8 @@ CASES: list[Any] = [
         "throttled-without-swap",
         "warning",
         (FACTOR, {"pods": [SMALL], "swap_bytes": 0}),
-        (FACTOR, {"pods": [SMALL], "swap_bytes": 1}),
-        (FACTOR, {"pods": [SMALL]}),  # nothing is known of swap
+        (FACTOR | SWAP, {"pods": [SMALL], "swap_bytes": 1 << 30}),
+        (FACTOR | SWAP, {"pods": [SMALL]}),  # skipped: the node may have swap
         ({}, {"pods": [SMALL], "swap_bytes": 0}),
     ),
     (
@@ -245,7 +264,7 @@ CASES: list[Any] = [
         "request-above-allocatable",
         "warning",
         ({}, {"pods": [pod(resources("17Gi"))]}),
-        ({}, {"pods": [pod(resources("16Gi"))]}),
+        ({}, {"pods": [pod(resources("16284Mi"))]}),
     ),
     (
         "request-below-page",
@@ -339,7 +358,6 @@ def _without_pods(options: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in options.items() if name != "pods"}
 
 
-SWAP: dict[str, Any] = {"memorySwap": {"swapBehavior": "LimitedSwap"}, "failSwapOn": False}
 POD_LEVEL_OFF: dict[str, Any] = {
     "featureGates": {
         "PodLevelResources": False,
@@ -578,11 +596,11 @@ def test_places_and_figures() -> None:
 
     assert found.subject == "Pod/default/p/c0"
     # 100Mi less (95Mi + 0.9 * 5Mi), and down to a page
-    assert "the request is 95% of the limit" in found.message
-    assert "throttling starts 524288 bytes below it" in found.message
+    assert "The request is 95% of the limit" in found.message
+    assert "throttling starts only 512Ki below it" in found.message
     # a gap of less than a page has no memory.high at all
     near = findings(FACTOR, pod(resources("1048570", "1Mi")))["request-near-limit"]
-    assert "too near for a memory.high" in near.message
+    assert "sets no memory.high" in near.message
 
 
 def test_pods_of_the_same_name() -> None:

@@ -1,0 +1,102 @@
+"""Builders for the advice that Memory QoS findings carry."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+from memqos.cgroup import MOUNT
+from memqos.memory_qos.config import MemoryQOSConfig
+from memqos.results import (
+    KERNEL_COMMAND_LINE,
+    KUBELET_CONFIGURATION,
+    Advice,
+    AdviceType,
+    Command,
+    Edit,
+    Step,
+)
+
+
+EVICTS_PODS = "Draining evicts the node's pods, except DaemonSet and static pods."
+
+_UNIT = re.compile(rf"{MOUNT}/(?:[^/]+\.slice/)*(\w[^/]*\.(?:slice|scope|service))")
+_UNIT_PROPERTIES = {
+    "memory.min": "MemoryMin",
+    "memory.low": "MemoryLow",
+    "memory.high": "MemoryHigh",
+    "memory.max": "MemoryMax",
+    "memory.swap.max": "MemorySwapMax",
+}
+_OBJECT_NAME = re.compile(r"[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?")
+
+
+def fix(explanation: str, *steps: Step, side_effects: Iterable[str] = ()) -> Advice:
+    """Build advice that removes the cause of a finding."""
+    return Advice(AdviceType.FIX, explanation, steps, tuple(side_effects))
+
+
+def workaround(explanation: str, *steps: Step, side_effects: Iterable[str] = ()) -> Advice:
+    """Build advice that relieves a symptom."""
+    return Advice(AdviceType.WORKAROUND, explanation, steps, tuple(side_effects))
+
+
+def no_action(explanation: str) -> Advice:
+    """Build the advice for a finding that needs no action."""
+    return Advice(AdviceType.NO_ACTION, explanation)
+
+
+def configure(explanation: str, /, *side_effects: str, **fields: object) -> Advice:
+    """Build a fix that sets KubeletConfiguration fields; None removes a field."""
+    step = Step(edit=Edit(KUBELET_CONFIGURATION, fields))
+    return fix(explanation, step, side_effects=side_effects)
+
+
+def disable_throttling(explanation: str, config: MemoryQOSConfig) -> Advice:
+    """Build a fix that stops kubelet from setting memory.high."""
+    fields = config.unthrottled()
+    side_effects = ["Running containers keep their memory.high until they restart."]
+    if "featureGates" in fields:
+        side_effects.append(
+            f"kubelet 1.{config.release} can only disable all of Memory QoS, so protection ends "
+            "too, and an enforced reserved cgroup keeps only its limit (reserved-limited)."
+        )
+    return configure(explanation, *side_effects, **fields)
+
+
+def enable_cgroup_v2(node: str | None) -> Advice:
+    """Build the fix for a node that uses cgroup v1."""
+    edit = Edit(KERNEL_COMMAND_LINE, {"systemd.unified_cgroup_hierarchy": 1})
+    reboot = Step("Reboot with this kernel parameter:", edit=edit)
+    return while_drained("Switch the node to cgroup v2.", node, reboot)
+
+
+def while_drained(explanation: str, node: str | None, *steps: Step) -> Advice:
+    """Build a fix that drains the node before `steps`, and uncordons it afterward."""
+    name = node if node and _OBJECT_NAME.fullmatch(node) else "NODE"
+    drain = Step("Drain the node.", Command(("kubectl", "drain", name, "--ignore-daemonsets")))
+    # No command: a script that chains the commands would uncordon before the manual steps.
+    uncordon = Step("Uncordon the node.")
+    return fix(explanation, drain, *steps, uncordon, side_effects=[EVICTS_PODS])
+
+
+def pod_command(verb: str, namespace: str, name: str, *options: str) -> Command | None:
+    """Build a kubectl command for a pod; return None if a name is not a valid object name."""
+    if not (_OBJECT_NAME.fullmatch(namespace) and _OBJECT_NAME.fullmatch(name)):
+        return None
+    return Command(("kubectl", "-n", namespace, verb, "pod", name, *options))
+
+
+def write_file(path: str, value: object) -> Step:
+    """Build a step that writes a kernel file, through systemd if it manages the cgroup.
+
+    systemd restores its own values on every daemon-reload (kubernetes/kubernetes#104289). Only a
+    cgroup whose ancestors are all slices is a unit of the host: any other belongs to a container.
+    """
+    directory, _, file = path.rpartition("/")
+    unit = _UNIT.fullmatch(directory)
+    if unit is None or file not in _UNIT_PROPERTIES:
+        return Step(command=Command(("echo", str(value)), needs_root=True, output_file=path))
+    setting = f"{_UNIT_PROPERTIES[file]}={'infinity' if value == 'max' else value}"
+    argv = ("systemctl", "set-property", "--runtime", unit[1], setting)
+    return Step(command=Command(argv, needs_root=True))

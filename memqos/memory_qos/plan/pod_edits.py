@@ -1,0 +1,60 @@
+"""Build and apply edits to a pod's memory requests and limits."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from attrs import evolve
+
+from memqos.manifests.pod import Pod, Resources, to_bytes
+from memqos.memory_qos.advice import fix
+from memqos.quantity import bytes_quantity, parse_quantity
+from memqos.results import Advice, Edit, Step
+
+
+_MIB = 1 << 20
+
+
+def memory_field(container: str | None, section: str = "requests") -> str:
+    """Return the path of a container's memory request or limit; None means the pod level."""
+    prefix = "" if container is None else f"containers[{container}]."
+    return f"{prefix}resources.{section}.memory"
+
+
+def edit_memory(pod: Pod, explanation: str, sizes: Mapping[str, int]) -> Advice:
+    """Build a fix that sets each `memory_field` to a size in bytes, rounded down to MiB."""
+    fields = {
+        path: str(bytes_quantity(size // _MIB * _MIB or size)) for path, size in sizes.items()
+    }
+    return fix(explanation, Step(edit=Edit(pod.path, fields)))
+
+
+def scale_requests(pod: Pod, explanation: str, factor: float) -> Advice:
+    """Build a fix that multiplies all memory requests of a pod by a factor."""
+    requests = [(None, pod.requests), *((item.name, item.requests) for item in pod.containers)]
+    sizes = {
+        memory_field(name): int(to_bytes(resources.memory) * factor)
+        for name, resources in requests
+        if resources and resources.memory
+    }
+    return edit_memory(pod, explanation, sizes)
+
+
+def apply_edit(pod: Pod, edit: Edit) -> Pod:
+    """Return the pod that results from recreating it with an edit made by `edit_memory`."""
+
+    def edited(resources: Resources, container: str | None, section: str) -> Resources:
+        quantity = edit.fields.get(memory_field(container, section))
+        if quantity is None:
+            return resources
+        return resources._replace(memory=parse_quantity(str(quantity)).nanos)
+
+    containers = tuple(
+        item._replace(
+            requests=edited(item.requests, item.name, "requests"),
+            limits=edited(item.limits, item.name, "limits"),
+        )
+        for item in pod.containers
+    )
+    requests = pod.requests and edited(pod.requests, None, "requests")
+    return evolve(pod, containers=containers, requests=requests, status_qos=None, resize=None)

@@ -1,0 +1,97 @@
+"""Findings about unfinished in-place resizes (KEP-1287)."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+from memqos.manifests.pod import (
+    NOTHING,
+    ContainerRole,
+    Pod,
+    Resize,
+    ResizeState,
+    Resources,
+    to_bytes,
+)
+from memqos.memory_qos.advice import fix, no_action, pod_command
+from memqos.memory_qos.findings import Finding, FindingCode, Severity
+from memqos.quantity import Quantity, QuantityFormat, bytes_quantity
+from memqos.results import Advice, Step
+
+
+def resize_findings(pod: Pod) -> Iterator[Finding]:
+    """Yield a finding for each resize condition of a pod."""
+    if pod.resize is None:
+        return
+    changes = ", ".join(_memory_changes(pod, pod.resize)) or "no memory change"
+    for state, kubelet_message in pod.resize.states:
+        severity = Severity.INFO
+        if state is ResizeState.INFEASIBLE:
+            code, status = FindingCode.RESIZE_INFEASIBLE, "Infeasible, and will not be applied"
+            severity = Severity.WARNING
+            advice = _revert(pod)
+        elif state is ResizeState.DEFERRED:
+            code, status = FindingCode.RESIZE_PENDING, "Deferred"
+            advice = no_action("kubelet retries when the node has room.")
+        else:
+            code, status = FindingCode.RESIZE_IN_PROGRESS, "in progress"
+            advice = no_action(
+                "kubelet keeps trying. A lower limit applies once usage is below it."
+            )
+        message = f"A resize is {status} ({changes}). The current values are shown."
+        if kubelet_message:
+            message += f" kubelet reports: {kubelet_message}"
+        yield Finding(code=code, severity=severity, message=message, pod=pod.path, advice=advice)
+
+
+def _memory_changes(pod: Pod, resize: Resize) -> Iterator[str]:
+    pairs = [
+        ("pod request", pod.requests or NOTHING, resize.requests or NOTHING),
+        ("pod limit", pod.limits or NOTHING, resize.limits or NOTHING),
+    ]
+    for current, desired in zip(pod.containers, resize.containers):
+        pairs.append((f"{current.name} request", current.requests, desired.requests))
+        pairs.append((f"{current.name} limit", current.limits, desired.limits))
+    for name, old, new in pairs:
+        if old.memory != new.memory:
+            yield f"{name} from {_memory_text(old)} to {_memory_text(new)}"
+
+
+def _memory_text(resources: Resources) -> str:
+    return str(bytes_quantity(to_bytes(resources.memory))) if resources.memory else "none"
+
+
+def _revert(pod: Pod) -> Advice:
+    spec: dict[str, object] = {}
+    for field, role in (
+        ("containers", ContainerRole.APP),
+        ("initContainers", ContainerRole.SIDECAR),
+    ):
+        containers = [
+            {"name": item.name, "resources": _resource_fields(item.requests, item.limits)}
+            for item in pod.containers
+            if item.role is role
+        ]
+        if containers:
+            spec[field] = containers
+    if pod.requests is not None:
+        spec["resources"] = _resource_fields(pod.requests, pod.limits or NOTHING)
+    patch = json.dumps({"spec": spec}, separators=(",", ":"))
+    command = pod_command(
+        "patch", pod.namespace, pod.name, "--subresource", "resize", "--patch", patch
+    )
+    return fix(
+        "Revert the resize. To get the new size, recreate the pod instead.",
+        Step("Restore the current resources in the spec.", command),
+    )
+
+
+def _resource_fields(requests: Resources, limits: Resources) -> dict[str, dict[str, str]]:
+    fields: dict[str, dict[str, str]] = {}
+    for name, (cpu, memory) in (("requests", requests), ("limits", limits)):
+        if cpu is not None:
+            fields.setdefault(name, {})["cpu"] = str(Quantity(cpu, QuantityFormat.DECIMAL))
+        if memory is not None:
+            fields.setdefault(name, {})["memory"] = str(Quantity(memory, QuantityFormat.BINARY))
+    return fields

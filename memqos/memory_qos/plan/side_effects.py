@@ -1,0 +1,63 @@
+"""Find the side effects of a manifest edit by planning the edited pod."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from attrs import evolve
+
+from memqos.kubelet.config import KubeletConfig
+from memqos.manifests.pod import Pod, QOSClass, qos_class
+from memqos.memory_qos.calculator import plan_files
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.plan.node_checks import node_findings
+from memqos.memory_qos.plan.pod_checks import pod_findings
+from memqos.memory_qos.plan.pod_edits import apply_edit
+from memqos.results import Advice
+
+
+def with_side_effects(advice: Advice, plan: Plan, pod: Pod) -> Advice:
+    """Add to the advice what else changes when its edit is applied to the pod."""
+    if not advice.edits or advice.edits[0].target != pod.path:
+        return advice
+    edited = apply_edit(pod, advice.edits[0])
+    return evolve(advice, side_effects=(*advice.side_effects, *_side_effects(plan, pod, edited)))
+
+
+def guaranteed_losses(kubelet: KubeletConfig) -> Iterator[str]:
+    """Describe what a pod loses with its Guaranteed class: the static policies skip it."""
+    if kubelet.memory_manager_policy == "Static":
+        yield "The pod loses its NUMA memory pinning (memoryManagerPolicy: Static)."
+    if kubelet.cpu_manager_policy == "static":
+        yield "The pod loses any exclusive, pinned CPUs (cpuManagerPolicy: static)."
+
+
+def _side_effects(plan: Plan, pod: Pod, edited: Pod) -> Iterator[str]:
+    pod_level = plan.config.pod_level_resources
+    old_class = qos_class(pod, pod_level=pod_level)
+    new_class = qos_class(edited, pod_level=pod_level)
+    if new_class is not old_class:
+        yield f"The QoS class changes from {old_class} to {new_class}."
+        if old_class is QOSClass.GUARANTEED:
+            yield from guaranteed_losses(plan.config.kubelet)
+    before, after = _plan_alone(plan, pod), _plan_alone(plan, edited)
+    if _roles_with(after, "memory.high", "max") - _roles_with(before, "memory.high", "max"):
+        yield "The pod gets a memory.high and can be throttled."
+    if _roles_with(after, "memory.swap.max", "0") - _roles_with(before, "memory.swap.max", "0"):
+        yield "The pod can be swapped out."
+    known = {(finding.code, finding.container) for finding in before.findings}
+    new_codes = {item.code for item in after.findings if (item.code, item.container) not in known}
+    if new_codes:
+        yield f"The edit causes new findings: {', '.join(sorted(new_codes))}."
+
+
+def _plan_alone(plan: Plan, pod: Pod) -> Plan:
+    alone = plan_files(plan.config, plan.node, [pod], plan.driver)
+    cgroups = [cgroup for cgroup in alone.cgroups if cgroup.pod is not None]
+    return evolve(
+        alone, findings=(*node_findings(alone, [pod]), *pod_findings(alone, pod, cgroups))
+    )
+
+
+def _roles_with(plan: Plan, file: str, unset: str) -> set[str]:
+    return {cgroup.role for cgroup in plan.cgroups if cgroup.files.get(file, unset) != unset}

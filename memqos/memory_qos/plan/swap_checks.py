@@ -1,0 +1,97 @@
+"""Checks that depend on each container's swap limit."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from attrs import evolve
+
+from memqos._util import counted
+from memqos.manifests.pod import Container, Pod, QOSClass
+from memqos.memory_qos.advice import disable_throttling, no_action
+from memqos.memory_qos.calculator import plan_files
+from memqos.memory_qos.findings import Finding, FindingCode, Severity
+from memqos.memory_qos.model import Plan, PlannedCgroup
+
+
+# Stands in for an unknown size where only the presence of a value matters.
+_AMPLE_BYTES = 1 << 50
+
+
+def allows_swap(plan: Plan) -> bool:
+    """Return whether the configuration gives swap to any container."""
+    return plan.config.kubelet.swap_behavior == "LimitedSwap"
+
+
+def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
+    """Yield one warning for all containers that are throttled and cannot swap."""
+    config, node = plan.config, plan.node
+    if not config.throttles:
+        return
+    swap_bytes = node.swap_bytes
+    if swap_bytes is None and allows_swap(plan) and not config.kubelet.fail_swap_on:
+        swap_bytes = _AMPLE_BYTES
+    assumed = evolve(
+        node, swap_bytes=swap_bytes, capacity_bytes=node.capacity_bytes or _AMPLE_BYTES
+    )
+    cgroups = plan.cgroups if assumed == node else plan_files(config, assumed, pods).cgroups
+    throttled = {(item.pod, item.container) for item in cgroups if "memory.high" in item.files}
+    count = sum(
+        (item.pod, item.container) in throttled or (item.pod, None) in throttled
+        for item in cgroups
+        if item.container is not None and item.files.get("memory.swap.max", "0") == "0"
+    )
+    if not count:
+        return
+    if not allows_swap(plan):
+        reason = "swapBehavior is NoSwap"
+    elif swap_bytes is None:
+        reason = "assuming no swap, because failSwapOn is true"
+    else:
+        reason = "the swap limit is 0" if swap_bytes else "the node has no swap"
+    yield Finding(
+        code=FindingCode.THROTTLED_WITHOUT_SWAP,
+        severity=Severity.WARNING,
+        message=f"{counted(count, 'container')} may stall above memory.high instead of being "
+        f"OOM-killed promptly. Anonymous memory cannot be reclaimed without swap ({reason}).",
+        advice=disable_throttling("Disable throttling.", config),
+    )
+
+
+def unused_swap_findings(plan: Plan) -> Iterator[Finding]:
+    """Explain why no container gets any of the node's swap."""
+    if plan.node.swap_bytes and not allows_swap(plan):
+        yield Finding(
+            code=FindingCode.NO_SWAP,
+            severity=Severity.INFO,
+            message="Containers get no swap because memorySwap.swapBehavior is NoSwap.",
+            advice=no_action("With LimitedSwap, Burstable pods can use the node's swap."),
+        )
+
+
+def container_swap_findings(
+    plan: Plan, pod: Pod, container: Container, cgroup: PlannedCgroup
+) -> Iterator[Finding]:
+    """Explain why LimitedSwap excludes a container (GetContainerSwapBehavior in kubelet)."""
+    if not (plan.node.swap_bytes and allows_swap(plan)):
+        return
+    if cgroup.files.get("memory.swap.max") != "0":
+        return
+    if pod.critical:
+        reason = "the pod is static or has a system-critical priority"
+    elif cgroup.qos is not QOSClass.BURSTABLE:
+        reason = f"the pod is {cgroup.qos}, and only Burstable pods can swap"
+    elif not container.requests.memory:
+        reason = "it has no memory request"
+    elif container.requests.memory == container.limits.memory:
+        reason = "its memory request equals its limit"
+    else:
+        reason = "its requests and limits yield a swap limit of 0 on this node"
+    yield Finding(
+        code=FindingCode.NO_SWAP,
+        severity=Severity.INFO,
+        message=f"The container gets no swap because {reason}.",
+        pod=pod.path,
+        container=container.name,
+        advice=no_action("LimitedSwap divides swap in proportion to memory requests."),
+    )

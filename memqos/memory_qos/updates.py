@@ -1,0 +1,53 @@
+"""When a running node picks up a changed value. Plans and audits share this model.
+
+A resize sends the runtime exactly the files that a new container would get, and leaves the others
+unchanged (generateLinuxContainerResources in kuberuntime_container_linux.go). So in 1.37:
+
+- With the gate on, but no factor or policy, it clears memory.min and memory.low only.
+- With the gate off, it clears memory.high only.
+"""
+
+from __future__ import annotations
+
+from memqos._util import StrEnum
+from memqos.versions import Feature, kubelet_has
+
+
+class When(StrEnum):
+    """The first event after which a file has its new value."""
+
+    KUBELET_START = "kubelet-start"
+    RESIZE = "resize"
+    CONTAINER_RESTART = "container-restart"
+    POD_RECREATE = "pod-recreate"
+    NEVER = "never"
+
+
+def update_event(kind: str, *, is_written: bool, release: int) -> When:
+    """Return the first event that gives a file the value of a changed configuration.
+
+    Args:
+        kind: ``container``, ``pod``, or the role of a node-level cgroup.
+        is_written: Whether kubelet writes the file under the new configuration.
+        release: The kubelet minor version.
+    """
+    if kind == "container":
+        return When.RESIZE if is_written else When.CONTAINER_RESTART
+    if kind == "pod":
+        is_resized = is_written and kubelet_has(release, Feature.REQUEST_RESIZE)
+        return When.RESIZE if is_resized else When.POD_RECREATE
+    return When.KUBELET_START if is_written else When.NEVER
+
+
+def describe_event(event: When, runtime: str | None) -> str:
+    """Complete the sentence "The value changes ..." for a runtime, which may be unknown."""
+    if event is When.RESIZE and (runtime or "").startswith("cri-o"):
+        # cri-o/cri-o#9816
+        return "on container restart or resize (CRI-O before March 2026: restart only)"
+    return {
+        When.KUBELET_START: "when kubelet starts",
+        When.RESIZE: "on container restart or resize",
+        When.CONTAINER_RESTART: "on container restart",
+        When.POD_RECREATE: "when the pod is recreated",
+        When.NEVER: "only by a manual write or a reboot",
+    }[event]
