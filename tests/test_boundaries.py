@@ -13,7 +13,7 @@ import pytest
 
 ROOT = Path(__file__).parents[1]
 LIBRARY = ROOT / "memqos"
-NODE = str(ROOT / "examples/nodes/drifted")
+NODE = str(ROOT / "examples/kep-6232")
 CGROUPS = str(ROOT / "tests/data/reports/oom/tree-below-container-slice")
 
 # Only these talk to the machine.

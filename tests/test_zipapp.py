@@ -19,7 +19,7 @@ from tests.support.program import memqos
 
 
 ROOT = Path(__file__).parents[1]
-NODE = ROOT / "examples" / "nodes" / "drifted"
+NODE = ROOT / "examples" / "kep-6232"
 #: Runs each command in one process, which is faster than one each.
 ALL_COMMANDS = """
 import sys
@@ -30,7 +30,7 @@ print([name for name in sys.argv[2:] if run([name, "--help"]) != 0], file=sys.st
 """
 #: A command of each kind.
 ANSWERED = (
-    "validate-checkpoint --root examples/nodes/drifted",
+    "validate-checkpoint --root examples/kep-6232",
     "forecast-reboot --root examples/before-reboot",
     "plan-cgroups -f examples/ci/pods.yaml --capacity memory=64Gi",
     "audit-cgroups --root examples/memory-qos.tar.gz -o yaml",

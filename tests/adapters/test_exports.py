@@ -19,7 +19,7 @@ def test_paths(tmp_path: Path) -> None:
     """A path is a text or a Path, wherever one is taken."""
     config = tmp_path / "config.yaml"
     config.write_text("kind: KubeletConfiguration\nmaxPods: 5\n")
-    root = ROOT / "examples/nodes/drifted"
+    root = ROOT / "examples/kep-6232"
     (tmp_path / "recording").write_text("")
 
     for kind in (str, Path):

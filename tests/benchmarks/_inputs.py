@@ -220,7 +220,7 @@ def make_manifests(pods: int) -> Iterator[str]:
 def make_snapshots(folder: Path, count: int) -> None:
     """Copy the drifted example node, with another drift each time; some moved too far."""
     chance = random.Random(6232)
-    source = NODES / "drifted"
+    source = NODES.parent / "kep-6232"
     files = [path for path in source.rglob("*") if path.is_file()]
     texts = {path.relative_to(source): path.read_bytes() for path in files}
     for number in range(count):

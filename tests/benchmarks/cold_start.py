@@ -15,7 +15,7 @@ from statistics import median, quantiles
 
 
 ROOT = Path(__file__).parents[2]
-NODE = ROOT / "examples" / "nodes" / "drifted"
+NODE = ROOT / "examples" / "kep-6232"
 INSTALLED = (sys.executable, "-m", "memqos_cli")
 FILES = {
     ROOT / "dist" / "memqos.pyz": (sys.executable, ROOT / "dist" / "memqos.pyz"),

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 
-NODE = Path(__file__).parents[2] / "examples" / "nodes" / "drifted"
+NODE = Path(__file__).parents[2] / "examples" / "kep-6232"
 FLEET = 100_000
 STORED, SCRAPES, SECONDS = 20, 1440, 60
 MIDNIGHT = 1767571200  # 2026-01-05

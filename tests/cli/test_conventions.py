@@ -10,7 +10,7 @@ from tests.support.program import memqos, run_program
 
 
 ROOT = Path(__file__).parents[2]
-DRIFTED = ROOT / "examples" / "nodes" / "drifted"
+DRIFTED = ROOT / "examples" / "kep-6232"
 OPTIONS = {
     name: [param for param in command.params if isinstance(param, click.Option)]
     for name in COMMANDS

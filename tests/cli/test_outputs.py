@@ -16,7 +16,7 @@ from tests.support.program import memqos
 
 
 ROUNDS = 5
-NODE = ROOT / "examples/nodes/drifted"
+NODE = ROOT / "examples/kep-6232"
 IOMEM = (NODE / "proc/iomem").read_text(encoding="utf-8")
 FILES = {
     "state": (NODE / "var/lib/kubelet/memory_manager_state").read_text(encoding="utf-8"),

@@ -47,7 +47,7 @@ FILES = {
 def node(tmp_path: Path) -> Path:
     """Make a root with all that a node has, and secrets beside it."""
     root = tmp_path / "node"
-    shutil.copytree(EXAMPLES / "nodes" / "drifted", root)
+    shutil.copytree(EXAMPLES / "kep-6232", root)
     for name, text in FILES.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(text)

@@ -51,7 +51,7 @@ def folder(tmp_path: Path) -> Path:
     )
     (tmp_path / "dmesg.txt").symlink_to(DATA / "reports/oom/dmesg-node")
     (tmp_path / "oomactions.yaml").symlink_to(DATA / "reports/oom/oomactions.yaml")
-    (tmp_path / "node").symlink_to(ROOT / "examples" / "nodes" / "drifted")
+    (tmp_path / "node").symlink_to(ROOT / "examples" / "kep-6232")
     for name in ("node-1.tar", "node-2.tar"):
         (tmp_path / name).symlink_to(ROOT / "examples" / "nodes" / "lost-dimm")
     (tmp_path / "memory_manager_state").symlink_to(

@@ -104,7 +104,7 @@ def test_other_descriptions_of_a_machine(text: str, tmp_path: Path) -> None:
 
 def test_an_archive_of_a_folder(tmp_path: Path) -> None:
     """All files of a sosreport are in a folder named after the node; hard links stay links."""
-    node = ROOT / "examples" / "nodes" / "drifted"
+    node = ROOT / "examples" / "kep-6232"
     with tarfile.open(tmp_path / "sos.tar.xz", "w:xz") as tar:
         tar.add(node, "sosreport-w7")
         link = tarfile.TarInfo("sosreport-w7/proc/iomem")
@@ -123,7 +123,7 @@ def test_an_archive_of_a_folder(tmp_path: Path) -> None:
 
 def test_an_archive_of_proc_alone(tmp_path: Path) -> None:
     """It has a folder sys, as a root has, and is none."""
-    node = ROOT / "examples" / "nodes" / "drifted"
+    node = ROOT / "examples" / "kep-6232"
     with tarfile.open(tmp_path / "proc.tar", "w") as tar:
         tar.add(node / "proc", "proc")
         tar.add(node / "sys", "proc/sys")
@@ -134,7 +134,7 @@ def test_an_archive_of_proc_alone(tmp_path: Path) -> None:
 def test_an_archive_without_a_configuration(tmp_path: Path) -> None:
     """The fields are for the file on the node: there is none in the archive to change."""
     with tarfile.open(tmp_path / "sysinfo.tgz", "w:gz") as tar:
-        tar.add(ROOT / "examples" / "nodes" / "drifted" / "sys", "sys")
+        tar.add(ROOT / "examples" / "kep-6232" / "sys", "sys")
 
     answer = memqos("reserve-memory", "--root", tmp_path / "sysinfo.tgz")
 

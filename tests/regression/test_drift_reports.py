@@ -10,7 +10,7 @@ from tests.support.program import memqos
 
 
 ROOT = Path(__file__).parents[2]
-DRIFTED = ROOT / "examples/nodes/drifted"
+DRIFTED = ROOT / "examples/kep-6232"
 DATA = ROOT / "tests/data/reports/drift"
 
 

@@ -14,7 +14,7 @@ from attrs import frozen
 
 
 FOLDER = Path(__file__).parents[1] / "data" / "boots"
-EXAMPLE = Path(__file__).parents[2] / "examples" / "nodes" / "drifted"
+EXAMPLE = Path(__file__).parents[2] / "examples" / "kep-6232"
 GRACE_BYTES = 64 << 20
 
 _SIZES = {64: "64Ki", 2048: "2Mi", 32768: "32Mi", 1048576: "1Gi"}

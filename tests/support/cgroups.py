@@ -19,7 +19,7 @@ Tree: TypeAlias = Mapping[str, Mapping[str, str]]
 
 MIB = 1 << 20
 
-DRIFTED = Path(__file__).parents[2] / "examples/nodes/drifted"
+DRIFTED = Path(__file__).parents[2] / "examples/kep-6232"
 
 # What a node has in /proc/1/mounts.
 MOUNTS = (

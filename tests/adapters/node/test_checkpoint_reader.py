@@ -20,7 +20,7 @@ from memqos.memory_manager import Machine, validate_start
 from tests.support.processes import add_process
 
 
-DRIFTED = Path(__file__).parents[3] / "examples/nodes/drifted"
+DRIFTED = Path(__file__).parents[3] / "examples/kep-6232"
 
 
 @pytest.mark.parametrize(
@@ -218,7 +218,7 @@ def test_a_root_in_place_of_a_checkpoint(tmp_path: Path) -> None:
     with pytest.raises(MachineError, match="is a directory; --root reads"):
         read_start_inputs(Host("/"), checkpoint=str(tmp_path))
     for kind in ("tar", "gztar"):
-        archive = shutil.make_archive(str(tmp_path / "node"), kind, "examples/nodes/drifted")
+        archive = shutil.make_archive(str(tmp_path / "node"), kind, "examples/kep-6232")
         with pytest.raises(InputError, match="a snapshot; --root reads"):
             read_start_inputs(Host("/"), checkpoint=archive)
 

@@ -121,7 +121,7 @@ def test_pods_beside_what_controls_them(tmp_path: Path) -> None:
 
 def test_a_snapshot_through_a_pipe() -> None:
     """`memqos snapshot - | memqos … --root -`, as over ssh."""
-    node = Path(__file__).parents[3] / "examples" / "nodes" / "drifted"
+    node = Path(__file__).parents[3] / "examples" / "kep-6232"
     packed = subprocess.run(
         [PROGRAM, "snapshot", "-", "--root", node], capture_output=True, check=False
     ).stdout

@@ -292,5 +292,6 @@ def test_a_tolerance_that_the_kubelet_does_not_have(root: Path) -> None:
     """The answer to "what if" is not taken for that of the node."""
     ask = ("forecast-reboot", "--root", root, "--drift-tolerance", "auto", "--kubelet-version")
 
-    assert "kubelet 1.37 has no drift tolerance; this forecast is for" in memqos(*ask, "1.37").err
-    assert memqos(*ask, "1.38").err == ""
+    for version in ("1.37", "1.38", "1.39"):
+        (node,) = memqos(*ask, version, "-o", "json").json["nodes"]
+        assert "what-if assumes a kubelet with KEP-6232" in node["message"]

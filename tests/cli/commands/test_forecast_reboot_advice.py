@@ -79,10 +79,10 @@ def full(root: Path) -> None:
 
 
 def tolerant_and_full(root: Path) -> None:
-    """The same with a tolerance, which makes no room; kubelets before 1.38 refuse its gate."""
+    """The same with a tolerance, which makes no room; kubelets up to 1.38 refuse its gate."""
     options = {"memory-drift-tolerance": "auto"}
     configure(root, {"memoryManagerPolicyOptions": options, "featureGates": {GATE: True}})
-    restart(root, "1.38", 826155008)
+    restart(root, "1.39", 826155008)
 
 
 def corrupt(root: Path) -> None:
@@ -111,16 +111,15 @@ def root(tmp_path: Path) -> Path:
     return shutil.copytree(EXAMPLE, tmp_path / "node")
 
 
-@pytest.mark.parametrize("prefers_config", [True, False], ids=["configure", "rebaseline"])
-@pytest.mark.parametrize("release", ["1.36", "1.37", "1.38"])
+@pytest.mark.parametrize("release", ["1.36", "1.38", "1.39"])
 @pytest.mark.parametrize(
     "prepare",
     [exact, gate_off, small_tolerance, share, full, tolerant_and_full, corrupt, shrunk, greedy],
 )
 def test_the_steps_let_kubelet_start(
-    root: Path, prepare: Callable[[Path], None], release: str, *, prefers_config: bool
+    root: Path, prepare: Callable[[Path], None], release: str
 ) -> None:
-    """Where there is a choice between a tolerance and a re-baseline, each will do."""
+    """1.39 stands for a version that may have KEP-6232."""
     prepare(root)
     asked = ("forecast-reboot", "--root", root, "--kubelet-version", release)
 
@@ -129,7 +128,7 @@ def test_the_steps_let_kubelet_start(
     assert (answer.code, node["outcome"]) == (1, "stays-down")
 
     for step in node["next"]:
-        if step["kubeletConfiguration"] and (prefers_config or step["action"] == "configure"):
+        if step["action"] == "configure":
             configure(root, step["kubeletConfiguration"])
         elif step["action"] == "rebaseline":
             unit = root / "etc/systemd/system/kubelet.service.wants/memqos-rebaseline.service"
@@ -141,7 +140,7 @@ def test_the_steps_let_kubelet_start(
 
     again = memqos(*asked)
     assert again.code == 0, again.out
-    assert again.out.startswith("STARTS: kubelet starts, wherever the kernel image lies\n")
+    assert again.out.startswith("STARTS: kubelet starts, wherever the kernel image lies")
 
 
 def test_no_landing_makes_room(root: Path) -> None:

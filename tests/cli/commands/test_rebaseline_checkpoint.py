@@ -48,7 +48,7 @@ def inputs(case: Case, folder: Path, *, tolerance: bool) -> list[str]:
     if not tolerance:
         config["featureGates"] = dict(case["gates"]) | {GATE: False}
         del config["memoryManagerPolicyOptions"]
-    options = ["--kubelet-version", "1.38"]
+    options = ["--kubelet-version", "1.39"]
     for option, text in (
         ("--kubelet-config", json.dumps(config)),
         ("--machine-info", json.dumps(machine_info(case))),

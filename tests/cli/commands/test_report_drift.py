@@ -24,7 +24,7 @@ from tests.support.program import PROGRAM, memqos, run_program, validator
 
 
 COMMAND = "report-drift"
-NODES = Path(__file__).parents[3] / "examples" / "nodes"
+NODES = Path(__file__).parents[2] / "data" / "kep-6232-nodes"
 # From the files of the examples: recorded totals against MemTotal, and the span of /proc/iomem.
 DRIFTED, LOST = 38559744, -547006464
 BOUND = 113246208
@@ -179,12 +179,12 @@ def test_csv(tmp_path: Path) -> None:
         ["name", "verdict", "reason", "numaNode", "recordedBytes", "driftBytes",
          "toleranceBytes", "autoBoundBytes", "kubeletVersion", "kernelRelease"],
         [lost, "rejected", "drift_exceeds_bound", "0", "1055453184", str(LOST), bound, bound,
-         "1.38", ""],
+         "1.37", ""],
         [lost, "rejected", "drift_exceeds_bound", "1", "1011990528", str(DRIFTED), bound, bound,
-         "1.38", ""],
+         "1.37", ""],
         [str(tmp_path / "no"), *[""] * 9],
         [str(NODES / "corrupt"), "error", "checkpoint_corrupt", "", "", "", bound, bound,
-         "1.38", ""],
+         "1.37", ""],
         ["n00000", "tolerated", "drift_within_bound", "0", "", "-4096", "", bound, "", ""],
         ["n00000", "tolerated", "drift_within_bound", "1", "", "4096", "", bound, "", ""],
     ]  # fmt: skip

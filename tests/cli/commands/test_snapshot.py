@@ -20,7 +20,7 @@ from tests.support.cgroups import MOUNTS, make_cgroup_host, write_tree
 from tests.support.program import Answer, memqos
 
 
-DRIFTED = Path(__file__).parents[3] / "examples" / "nodes" / "drifted"
+DRIFTED = Path(__file__).parents[3] / "examples" / "kep-6232"
 KUBELET = "var/lib/kubelet"
 STATE = f"{KUBELET}/memory_manager_state"
 CONFIG = f"{KUBELET}/config.yaml"
@@ -458,7 +458,7 @@ def test_a_copy_of_iomem(tmp_path: Path) -> None:
 def test_a_wrong_copy_of_iomem(content: bytes, tmp_path: Path) -> None:
     """What is wrong is the file that was given, not that of the node."""
     (tmp_path / "copy").write_bytes(content)
-    root = Path(__file__).parents[3] / "examples" / "nodes" / "drifted"
+    root = Path(__file__).parents[3] / "examples" / "kep-6232"
 
     answer = memqos("snapshot", "--root", root, "--iomem", tmp_path / "copy", tmp_path / "n")
 
@@ -510,5 +510,5 @@ def test_what_is_no_snapshot_on_standard_input() -> None:
 def test_a_directory_is_called_one(tmp_path: Path) -> None:
     """A name that ends in .zip makes no zip file."""
     target = tmp_path / "node.zip"
-    answer = memqos("snapshot", "--root", "examples/nodes/drifted", target)
+    answer = memqos("snapshot", "--root", "examples/kep-6232", target)
     assert answer.out.endswith(f" files to {target}/\n")

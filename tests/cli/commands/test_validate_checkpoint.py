@@ -180,7 +180,7 @@ def test_a_kernel_image_that_was_not_copied(name: str, tmp_path: Path) -> None:
 def test_metrics_say_that_it_is_not_known(tmp_path: Path) -> None:
     """Without the addresses of the kernel image, what is not known is told, and nothing else."""
     (tmp_path / "iomem").write_text("00000000-00000000 : Kernel code\n")
-    root, file = Path(__file__).parents[3] / "examples/nodes/drifted", tmp_path / "memqos.prom"
+    root, file = Path(__file__).parents[3] / "examples/kep-6232", tmp_path / "memqos.prom"
 
     answer = memqos(COMMAND, "--root", root, "--iomem", tmp_path / "iomem", "--textfile", file)
 

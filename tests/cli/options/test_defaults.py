@@ -121,7 +121,7 @@ def test_commands_that_decide_about_a_node_take_no_settings(
     (folder / ".memqos.yaml").write_text("output: json\nkubelet-version: '1.30'\n")
     for name, value in {"WRITE": "1", "KILL": "1", "OUTPUT": "json"}.items():
         monkeypatch.setenv(f"MEMQOS_{name}", value)
-    node = Path(__file__).parents[3] / "examples" / "nodes" / "drifted"
+    node = Path(__file__).parents[3] / "examples" / "kep-6232"
 
     answer = memqos(command, *([] if command == "report-drift" else ["--root"]), node)
 

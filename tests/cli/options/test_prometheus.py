@@ -22,7 +22,7 @@ from tests.support.prometheus import fill, labelled, prometheus, record
 
 pytestmark = pytest.mark.tools
 
-NODES = Path(__file__).parents[3] / "examples" / "nodes"
+NODES = Path(__file__).parents[2] / "data" / "kep-6232-nodes"
 NOON, AT = 1767614400, "2026-01-05T12:00:00Z"
 SCRAPES = (NOON - 60, NOON, NOON + 300)
 COPIES = 100

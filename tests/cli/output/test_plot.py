@@ -266,9 +266,7 @@ def test_a_matplotlib_that_cannot_be_loaded(
     """An installation can be broken: that is said, and no report of a bug."""
     monkeypatch.setitem(sys.modules, "matplotlib.figure", None)
 
-    answer = memqos(
-        "report-drift", ROOT / "examples/nodes/drifted", "--plot", tmp_path / "drift.svg"
-    )
+    answer = memqos("report-drift", ROOT / "examples/kep-6232", "--plot", tmp_path / "drift.svg")
 
     assert (answer.code, list(tmp_path.iterdir())) == (3, [])
     assert answer.err.startswith("memqos: matplotlib is installed, and cannot be loaded: ")
