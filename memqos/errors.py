@@ -5,6 +5,8 @@ A decision ("kubelet would refuse") is a value, never an exception.
 
 from __future__ import annotations
 
+import re
+
 
 __all__ = [
     "InputError",
@@ -12,8 +14,19 @@ __all__ = [
     "MachineError",
     "MemqosError",
     "QuantityError",
+    "redact_urls",
     "require_type",
 ]
+
+
+def redact_urls(text: str) -> str:
+    """Hide the credentials and the query string of every URL in a message.
+
+    >>> redact_urls("https://admin:secret@example.com/api?token=secret")
+    'https://***@example.com/api?***'
+    """
+    text = re.sub(r"://\S{1,4096}@", "://***@", text)
+    return re.sub(r"(://[^\s?]{1,2048}\?)\S*[^\s:'\"]", r"\1***", text)
 
 
 class MemqosError(Exception):
@@ -55,7 +68,7 @@ class InputError(MemqosError):
             None if self.line is None else f"line {self.line}",
             self.path,
         ]
-        return ": ".join([part for part in place if part] + [self.message])
+        return redact_urls(": ".join([part for part in place if part] + [self.message]))
 
     def locate(
         self, *, source: str | None = None, document: int | None = None, line: int | None = None
@@ -95,6 +108,6 @@ class MachineError(MemqosError):
     """
 
     def __init__(self, path: str, message: str, errno: int | None = None) -> None:
-        super().__init__(f"{path or repr(path)}: {message}")
+        super().__init__(redact_urls(f"{path or repr(path)}: {message}"))
         self.path = path
         self.errno = errno

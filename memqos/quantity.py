@@ -85,8 +85,11 @@ def parse_quantity(text: str) -> Quantity:
     """
     match = re.fullmatch(_FORM, text)
     if match is None or not text:
+        # Text that is far from a quantity could be a secret in the wrong field.
+        is_near = re.fullmatch(r"[-+ .,_\d]{0,30}[\w %.+-]{0,5}", text)
+        shown = repr(text) if is_near else "the value"
         raise QuantityError(
-            f"{text!r} does not match the quantity form, such as 128Mi, 1.5Gi, 1e9{_hint(text)}"
+            f"{shown} does not match the quantity form, such as 128Mi, 1.5Gi, 1e9{_hint(text)}"
         )
     sign, whole, fraction, suffix = match.groups(default="")
     scale = _scale(suffix)

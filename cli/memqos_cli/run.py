@@ -12,7 +12,7 @@ import click
 from click.exceptions import Exit
 
 from memqos._util import did_you_mean
-from memqos.errors import MemqosError
+from memqos.errors import MemqosError, redact_urls
 from memqos_cli.exit_codes import BROKEN_PIPE, INTERRUPTED, NO_ANSWER, USAGE, YES
 from memqos_cli.output.terminal import printable
 
@@ -92,7 +92,7 @@ def _nearest(message: str) -> str:
 
 def _fail(line: str, code: int) -> int:
     with suppress(OSError):
-        sys.stderr.write(printable(line) + "\n")
+        sys.stderr.write(printable(redact_urls(line)) + "\n")
         sys.stderr.flush()
     return code
 

@@ -20,6 +20,8 @@ from memqos.adapters.fs.files import (
 from memqos.errors import InputError, MachineError
 from memqos.formats.documents import Stream, iterate_documents
 from memqos.manifests import ManifestReader
+from memqos.manifests.kinds import resembles_manifest
+from memqos.manifests.reader import FORMAT_HINT
 
 
 #: Ten thousand pods are some 20 MiB of YAML.
@@ -56,13 +58,31 @@ def read_manifests(
                     )
                 reader.kustomizations.append(source)
                 continue
+            if found:
+                _scan(source, reader)
+                continue
             with _opened(source) as stream:
-                _read(stream, source, reader, lenient=found)
+                _read(stream, source, reader, lenient=False)
+
+
+def _scan(source: str, reader: ManifestReader) -> None:
+    """Read a file in a directory. Skip other formats, but never a broken manifest."""
+    if not source.endswith(_ENDINGS):
+        reader.skipped_files.append(source)
+        return
+    with _opened(source) as stream:
+        content = b"".join(iter(partial(stream.read, 1 << 20), b""))
+    try:
+        _read(BytesIO(content), source, reader, lenient=True)
+    except InputError:
+        if reader.strict or resembles_manifest(content):
+            raise
+        reader.skipped_files.append(source)
 
 
 def _read(stream: Stream, source: str, reader: ManifestReader, *, lenient: bool) -> None:
     found = lenient
-    for document in iterate_documents(stream, source):
+    for document in iterate_documents(stream, source, hint=FORMAT_HINT):
         found = True
         if lenient and reader.is_foreign(document.data):
             reader.foreign.append(source)
@@ -125,8 +145,8 @@ def _files(name: str) -> Iterator[tuple[str, bool]]:
         yield name, False
         return
     found = False
-    for file in files_below(name, _ENDINGS):
-        found = True
+    for file in files_below(name, ("",)):
+        found = found or file.endswith(_ENDINGS)
         yield file, True
     if not found:
         raise MachineError(name, f"no manifest in it ({', '.join(_ENDINGS)})")

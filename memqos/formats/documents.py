@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import re
 from codecs import getincrementaldecoder
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Container, Iterator, Mapping
 from functools import cache
 from io import BytesIO
 from math import inf
@@ -17,17 +17,14 @@ from typing import Any, NamedTuple, Protocol
 
 from memqos._util import parse_int
 from memqos.errors import InputError
-from memqos.formats.terminal import is_release, manifests_of_release, unwrap, without_logs
+from memqos.formats.fields import HELM_HINT, is_field_name
 
 
-#: a PyYAML node; its stubs know too little of it
-Node = Any
-
-# An alias bomb passes this at once.
-_MAX_EXPANDED_NODES = 1_000_000
+#: What all aliases of a stream may expand to. Each value counts as its text plus `_NODE_BYTES`.
+_MAX_ALIAS_BYTES = 32 * 1024 * 1024
+_NODE_BYTES = 32
 _MAX_DEPTH = 200
-_MAX_LOADED_DEPTH = 1000  # libyaml's loader exhausts the stack at some ten thousand
-# Some 400 bytes each while a document is read.
+# Some 200 bytes each while a document is read.
 _MAX_NODES = 5_000_000
 # Of JSON, whose values take some 80 bytes each. All pods of a large cluster have half as many.
 _MAX_VALUES = 20_000_000
@@ -55,18 +52,44 @@ class Document(NamedTuple):
     template: str | None = None
 
 
-def read_documents(data: bytes, source: str, *, texts: Container[str] = ()) -> list[Document]:
+def wrap_mapping(mapping: Mapping[str, Any]) -> Document:
+    """Copy a decoded object into a document of plain dicts and lists.
+
+    Raises:
+        TypeError: the argument is not a mapping.
+        InputError: it is nested too deeply, or contains itself.
+    """
+    data = _plain_data(mapping, 0)
+    if not isinstance(data, dict):
+        raise TypeError(f"text is of type {type(mapping).__name__}; expected str or a mapping")
+    return Document(data, 1, 1, lambda _path: None)
+
+
+def _plain_data(value: object, depth: int) -> object:
+    if depth > _MAX_DEPTH:
+        raise InputError(f"nested more than {_MAX_DEPTH} levels deep")
+    if isinstance(value, Mapping):
+        return {key: _plain_data(item, depth + 1) for key, item in value.items()}
+    if isinstance(value, (list, tuple)):
+        return [_plain_data(item, depth + 1) for item in value]
+    return value
+
+
+def read_documents(
+    data: bytes, source: str, *, texts: Container[str] = (), hint: str = ""
+) -> list[Document]:
     """Read all documents of a YAML or JSON stream; empty ones are left out.
 
     Args:
         data: the stream.
         source: its name, for errors.
         texts: keys whose values YAML leaves as they are written, even ``false`` and numbers.
+        hint: how to get valid input; appended to syntax errors.
 
     Raises:
         InputError: not UTF-8, not YAML, a repeated key, an alias bomb, or nested too deeply.
     """
-    return list(iterate_documents(BytesIO(data), source, texts=texts))
+    return list(iterate_documents(BytesIO(data), source, texts=texts, hint=hint))
 
 
 class Stream(Protocol):
@@ -77,24 +100,21 @@ class Stream(Protocol):
 
 
 def iterate_documents(
-    stream: Stream, source: str, *, texts: Container[str] = ()
+    stream: Stream, source: str, *, texts: Container[str] = (), hint: str = ""
 ) -> Iterator[Document]:
     """Yield the documents of a YAML or JSON stream, as `read_documents` does.
 
-    A YAML stream is not held as a whole, only its largest document is, unless other text stands
-    around it.
+    A YAML stream is not held as a whole, only its largest document is.
 
     Args:
         stream: the bytes.
         source: its name, for errors.
         texts: as for `read_documents`.
+        hint: as for `read_documents`.
     """
     text = _Text(stream, source)
-    start = text.peek()
-    if start[:1] in ("{", "["):
-        whole = without_logs(text.read_all())
-        if whole[-99:].rstrip()[-1:] not in ("]", "}"):
-            whole = unwrap(whole)  # of a prompt below it, `peek` saw nothing
+    if text.peek()[:1] in ("{", "["):
+        whole = text.read_all()
         if sum(map(whole.count, "[{,")) > _MAX_VALUES:
             raise InputError(f"more than {_MAX_VALUES} values", source=source)
         documents = _read_json(whole)
@@ -102,13 +122,7 @@ def iterate_documents(
             yield from documents
             return
         text.push(whole)
-    elif is_release(start):
-        text.push(manifests_of_release(text.read_all()))
-    elif start.startswith("Name:") and re.search(r"(?m)^(?:Capacity|Containers):\s*?$", start):
-        # kubectl describe, which is no YAML
-        yield Document(text.read_all(), 1, 1, lambda _path: None)
-        return
-    yield from _read_yaml(text, source, texts)
+    yield from _read_yaml(text, source, texts, hint)
 
 
 class _Text:
@@ -146,7 +160,7 @@ class _Text:
         return text
 
     def peek(self) -> str:
-        """Drop what stands above the first document, and return what follows."""
+        """Return the start of the text, without leading whitespace and without consuming it."""
         chunks, size = [self._next()], 0
         while chunks[-1] and (size < _CHUNK or not chunks[-1].strip()):
             size += len(chunks[-1])
@@ -154,8 +168,6 @@ class _Text:
                 raise InputError("begins with megabytes of blanks", source=self.source)
             chunks.append(self._next())
         self.ahead = "".join(chunks)
-        if unwrap(self.ahead) != self.ahead:
-            self.ahead = unwrap(self.read_all())
         return self.ahead.lstrip()
 
     def read_all(self) -> str:
@@ -233,8 +245,8 @@ def _json_locator(text: str, first: int) -> Callable[[str], int | None]:
         import yaml
 
         try:
-            return _locator(yaml.compose(text, Loader=_loader_class()))
-        except (yaml.YAMLError, RecursionError):
+            return _locator(next(_Composer().documents(text)))
+        except (yaml.YAMLError, InputError):
             return lambda _path: None
 
     def locate(path: str) -> int | None:
@@ -244,63 +256,114 @@ def _json_locator(text: str, first: int) -> Callable[[str], int | None]:
     return locate
 
 
-def _read_yaml(text: _Text, source: str, texts: Container[str]) -> Iterator[Document]:
+def _read_yaml(text: _Text, source: str, texts: Container[str], hint: str) -> Iterator[Document]:
     import yaml
 
+    composer = _Composer()
     try:
-        loader = _loader_class()(text)
-    except yaml.YAMLError as error:
-        raise _yaml_error(error, source, None) from None
-    number = 0
-    try:
-        while True:
-            try:
-                if not loader.check_node():
-                    return
-                number += 1
-                loader.nodes = 0
-                node: Node = loader.get_node()
-            except (yaml.YAMLError, RecursionError) as error:
-                raise _yaml_error(error, source, number, template=text.template) from None
-            except InputError as error:
-                raise error.locate(source=source, document=number or None) from None
-            builder = _Builder(source, number, texts)
-            data = builder.build(node, 0)
-            line = node.start_mark.line + 1
-            template = text.templates.before(line)
+        for node in composer.documents(text):
+            data = _Builder(texts).build(node, 0)
+            template = text.templates.before(node.line)
             if data is not None:
-                yield Document(data, number, line, _locator(node), template)
-    finally:
-        loader.dispose()
+                yield Document(data, composer.number, node.line, _locator(node), template)
+    except yaml.YAMLError as error:
+        failure = _yaml_error(error, hint, template=text.template)
+        raise failure.locate(source=source, document=composer.number or None) from None
+    except InputError as error:
+        raise error.locate(source=source, document=composer.number or None) from None
 
 
-@cache
-def _loader_class() -> type[Any]:
-    """Make the loader: libyaml's where there is one, with tags left to us.
+class _Node(NamedTuple):
+    """A YAML node: a scalar with its text, a sequence of nodes, or a mapping of node pairs."""
 
-    PyYAML would guess a tag for every node, by rules that are not Kubernetes'.
+    id: str
+    value: Any
+    line: int
+    is_string: bool = False
+
+
+class _Composer:
+    """Build node graphs from PyYAML's events.
+
+    PyYAML's own composer rejects a redefined anchor, which YAML and kubectl allow, and does not
+    limit alias expansion.
     """
-    import yaml
 
-    class Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]
-        nodes = 0
-        depth = 0
+    def __init__(self) -> None:
+        self.number = 0
+        self._nodes = 0
+        self._total_bytes = 0
+        self._alias_bytes = 0
+        #: Each anchored node with its expanded size, which is None until the node ends.
+        self._anchors: dict[str, tuple[_Node, int | None]] = {}
 
-        def resolve(self, *_: Any) -> str:
-            self.nodes += 1
-            if self.nodes > _MAX_NODES:
+    def documents(self, text: Any) -> Iterator[_Node]:
+        """Yield the root node of each document in a string or a text stream."""
+        import yaml
+
+        events = yaml.parse(text, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader))
+        for event in events:
+            if isinstance(event, yaml.DocumentStartEvent):
+                self.number += 1
+                self._nodes = 0
+                self._anchors = {}
+                yield from self._children(events, 0)
+
+    def _children(self, events: Iterator[Any], depth: int) -> list[_Node]:
+        """Compose nodes up to the end of the enclosing collection or document."""
+        if depth > _MAX_DEPTH + 1:
+            raise InputError(f"nested more than {_MAX_DEPTH} levels deep")
+        nodes = []
+        for event in events:
+            event_type = type(event).__name__
+            if event_type == "ScalarEvent":
+                nodes.append(self._scalar(event))
+            elif event_type == "AliasEvent":
+                nodes.append(self._alias(event))
+            elif event_type == "MappingStartEvent":
+                nodes.append(self._collection("mapping", event, events, depth))
+            elif event_type == "SequenceStartEvent":
+                nodes.append(self._collection("sequence", event, events, depth))
+            else:
+                break
+            self._nodes += 1
+            if self._nodes > _MAX_NODES:
                 raise InputError(f"more than {_MAX_NODES} nodes in one document")
-            return ""
+        return nodes
 
-        def descend_resolver(self, *_: Any) -> None:
-            self.depth += 1
-            if self.depth > _MAX_LOADED_DEPTH:
-                raise InputError(f"nested more than {_MAX_LOADED_DEPTH} levels deep")
+    def _scalar(self, event: Any) -> _Node:
+        is_string = bool(event.style) or event.tag == "tag:yaml.org,2002:str"
+        node = _Node("scalar", event.value, event.start_mark.line + 1, is_string)
+        size = _NODE_BYTES + len(event.value.encode("utf-8", "replace"))
+        self._total_bytes += size
+        if event.anchor:
+            self._anchors[event.anchor] = node, size
+        return node
 
-        def ascend_resolver(self) -> None:
-            self.depth -= 1
+    def _collection(self, kind: str, event: Any, events: Iterator[Any], depth: int) -> _Node:
+        node = _Node(kind, [], event.start_mark.line + 1)
+        start = self._total_bytes
+        self._total_bytes += _NODE_BYTES
+        if event.anchor:
+            self._anchors[event.anchor] = node, None
+        children = self._children(events, depth + 1)
+        node.value.extend(children if kind == "sequence" else zip(children[::2], children[1::2]))
+        if event.anchor and self._anchors[event.anchor][0] is node:  # a child can redefine it
+            self._anchors[event.anchor] = node, self._total_bytes - start
+        return node
 
-    return Loader
+    def _alias(self, event: Any) -> _Node:
+        line = event.start_mark.line + 1
+        if event.anchor not in self._anchors:
+            raise InputError("not YAML: found undefined alias", line=line)
+        node, size = self._anchors[event.anchor]
+        if size is None:
+            raise InputError("an alias is inside its own anchor", line=line)
+        self._total_bytes += size
+        self._alias_bytes += size
+        if self._alias_bytes > _MAX_ALIAS_BYTES:
+            raise InputError(f"aliases expand to more than {_MAX_ALIAS_BYTES} bytes", line=line)
+        return node
 
 
 _HINTS = {
@@ -313,79 +376,58 @@ _HINTS = {
 }
 
 
-def _yaml_error(
-    error: Exception, source: str, number: int | None, *, template: bool = False
-) -> InputError:
-    mark = getattr(error, "problem_mark", None)
+def _yaml_error(error: Exception, format_hint: str, *, template: bool) -> InputError:
+    # Not the whole message of the error, which quotes the line.
     problem = getattr(error, "problem", None) or str(error).split("\n", 1)[0]
-    hint = _HINTS.get(problem, "")
+    message = f"not YAML: {problem}"
     if template:
-        hint = " ({{ }} looks like a template; render it first, as helm template does)"
-    return InputError(
-        f"not YAML: {problem}{hint}",
-        source=source,
-        document=number or None,
-        line=None if mark is None else mark.line + 1,
-    )
+        message += " ({{ }} looks like a template; render it first, as helm template does)"
+    else:
+        message += _HINTS.get(problem, "")
+    if format_hint:
+        message += f"; {format_hint}"
+    mark = getattr(error, "problem_mark", None)
+    return InputError(message, line=None if mark is None else mark.line + 1)
 
 
 class _Builder:
-    """Makes plain data of a node graph."""
+    """Convert a node graph to plain data."""
 
-    def __init__(self, source: str, number: int, texts: Container[str]) -> None:
-        self.source = source
-        self.number = number
+    def __init__(self, texts: Container[str]) -> None:
         self.texts = texts
-        self.nodes = 0
-        self.open: set[int] = set()
 
-    def error(self, message: str, node: Node) -> InputError:
-        return InputError(
-            message, source=self.source, document=self.number, line=node.start_mark.line + 1
-        )
-
-    def build(self, node: Node, depth: int) -> Any:
+    def build(self, node: _Node, depth: int) -> Any:
         if node.id == "scalar":
             return _scalar(node)
-        # Entries are counted, not nodes: a scalar costs little.
-        self.nodes += len(node.value)
-        if self.nodes > _MAX_EXPANDED_NODES:
-            raise self.error(f"more than {_MAX_EXPANDED_NODES} nodes", node)
-        if id(node) in self.open:
-            raise self.error("an alias stands inside its own anchor", node)
-        if depth > _MAX_DEPTH:
-            raise self.error(f"nested more than {_MAX_DEPTH} levels deep", node)
-        self.open.add(id(node))
-        result = (
-            [self.build(item, depth + 1) for item in node.value]
-            if node.id == "sequence"
-            else self._mapping(node, depth)
-        )
-        self.open.discard(id(node))
-        return result
+        if depth > _MAX_DEPTH:  # aliases add to the depth
+            raise InputError(f"nested more than {_MAX_DEPTH} levels deep", line=node.line)
+        if node.id == "sequence":
+            return [self.build(item, depth + 1) for item in node.value]
+        return self._mapping(node, depth)
 
-    def _mapping(self, node: Node, depth: int) -> dict[Any, Any]:
+    def _mapping(self, node: _Node, depth: int) -> dict[Any, Any]:
         result: dict[Any, Any] = {}
         merged: dict[Any, Any] = {}
         for key_node, value_node in node.value:
             if key_node.id != "scalar":
-                raise self.error("a key is not a scalar; render templates first", key_node)
-            if key_node.value == "<<" and not key_node.style:
+                raise InputError(f"a key is not a scalar; {HELM_HINT}", line=key_node.line)
+            if key_node.value == "<<" and not key_node.is_string:
                 self._merge(merged, value_node, depth)
                 continue
             key = _scalar(key_node)
             if key in result:
-                raise self.error(f"the key {key_node.value!r} is given twice", key_node)
+                name = f"the key {key_node.value!r}" if is_field_name(key_node.value) else "a key"
+                raise InputError(f"{name} is given twice", line=key_node.line)
             value = self.build(value_node, depth + 1)
             is_text = key in self.texts and isinstance(value, (int, float))
             result[key] = value_node.value if is_text else value
         return {**merged, **result} if merged else result
 
-    def _merge(self, merged: dict[Any, Any], value_node: Node, depth: int) -> None:
+    def _merge(self, merged: dict[Any, Any], value_node: _Node, depth: int) -> None:
         sources = value_node.value if value_node.id == "sequence" else [value_node]
         for item in sources:
             if item.id != "mapping":
-                raise self.error("'<<' needs a mapping", value_node)
+                raise InputError("'<<' needs a mapping", line=value_node.line)
             for name, value in self.build(item, depth + 1).items():
                 merged.setdefault(name, value)
 
@@ -402,9 +444,9 @@ _INTEGER = r"[-+]?(?:0[xX][0-9a-fA-F]+|0[bB][01]+|0[oO]?[0-7]+|0|[1-9][0-9]*)"
 _FLOAT = r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?"
 
 
-def _scalar(node: Node) -> Any:
+def _scalar(node: _Node) -> Any:
     text: str = node.value
-    if node.style or node.tag == "tag:yaml.org,2002:str":  # quoted, a block, or !!str
+    if node.is_string:  # quoted, a block, or !!str
         return text
     if text[:1] not in _FIRST_OF_NUMBERS:
         return _WORDS.get(text, text)
@@ -431,22 +473,22 @@ def _go_integer(text: str) -> int:
 _STEP = r"\.([^.\[\]]+)|\[([0-9]+)\]|\['((?:[^'\\]|\\.)*)'\]"
 
 
-def _locator(root: Node) -> Callable[[str], int | None]:
+def _locator(root: _Node) -> Callable[[str], int | None]:
     def locate(path: str) -> int | None:
         node = root
-        line: int = root.start_mark.line + 1
+        line: int = root.line
         for match in re.finditer(_STEP, path):
             name, index = match[1] or match[3], match[2]
             if node.id == "mapping" and name is not None:
                 found = [(k, v) for k, v in node.value if k.value == name]
                 if not found:
                     break
-                line, node = found[0][0].start_mark.line + 1, found[0][1]
+                line, node = found[0][0].line, found[0][1]
             elif (
                 node.id == "sequence" and index is not None and parse_int(index) < len(node.value)
             ):
                 node = node.value[parse_int(index)]
-                line = node.start_mark.line + 1
+                line = node.line
             else:
                 break
         return line

@@ -6,10 +6,40 @@ Nothing is coerced: a boolean is no number, a number is no string.
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Mapping, Sequence
 
 from memqos.errors import InputError, QuantityError
 from memqos.quantity import Quantity, parse_quantity
+
+
+#: The start of a variable or an action in shell, Go template, Jinja, Terraform or ERB syntax.
+_TEMPLATE = r"\$[{(\w]|\{[{%]|%\{|<%|`"
+HELM_HINT = "render it first, for example with 'helm template' or envsubst"
+
+
+def is_template(text: str) -> bool:
+    """Return whether text contains an unexpanded variable or template action."""
+    return re.search(_TEMPLATE, text) is not None
+
+
+def require_literal(value: object, path: str | None = None, *, hint: str = "") -> None:
+    """Raise InputError if any string in plain data contains a variable or template action."""
+    pending = [value]
+    while pending:
+        item = pending.pop()
+        if isinstance(item, dict):
+            pending += [*item, *item.values()]
+        elif isinstance(item, list):
+            pending += item
+        elif isinstance(item, str) and is_template(item):
+            problem = "contains an unexpanded variable or template"
+            raise InputError(f"{problem}; {hint}" if hint else problem, path=path)
+
+
+def is_field_name(key: object) -> bool:
+    """Return whether a key is safe to show. In a script, YAML takes whole commands for keys."""
+    return isinstance(key, str) and re.fullmatch(r"[\w.+/$-]{1,64}", key) is not None
 
 
 def member(path: str, key: str) -> str:
@@ -96,6 +126,7 @@ def quantity(value: object, path: str) -> Quantity:
     try:
         found = parse_quantity(text)
     except QuantityError as error:
+        require_literal(text, path, hint=HELM_HINT)
         raise QuantityError(error.message, path=path) from None
     if found.nanos == 0 and not any(char.isdigit() for char in text):
         raise QuantityError(f"{text!r} is a quantity without digits", path=path)
@@ -110,6 +141,8 @@ def number_text(value: float) -> str:
 
 
 def _mismatch(value: object, expected: str, path: str, hint: str = "") -> InputError:
+    if isinstance(value, str) and is_template(value):
+        hint = f"; {HELM_HINT}"
     return InputError(f"{_name(value)} where {expected} is expected{hint}", path=path)
 
 
@@ -121,5 +154,5 @@ def _name(value: object) -> str:
     if isinstance(value, (int, float)):
         return f"the number {str(value)[:40]}"
     if isinstance(value, str):
-        return f"the string {value[:40]!r}"
+        return "a string"  # its content could be a secret
     return "an array" if isinstance(value, list) else "an object"

@@ -185,7 +185,7 @@ def parse_kubelet_config(
         raise InputError("expected a KubeletConfiguration object", path="$")
     config = fields.mapping(document, "$")
     if config.get("kind", _KIND) != _KIND:
-        raise InputError(f"expected {_KIND}, found {config['kind']!r}", path="$.kind")
+        raise InputError(f"expected {_KIND}", path="$.kind")
     require_known(_KIND, config)
     unknown = list(unknown_fields(_KIND, config))
     if validate is Validation.STRICT and unknown:
@@ -194,7 +194,7 @@ def parse_kubelet_config(
         unknown = []
     driver = _text(config, "cgroupDriver")
     if driver not in ("", "systemd", "cgroupfs"):
-        raise InputError(f"{driver!r} is neither systemd nor cgroupfs", path="$.cgroupDriver")
+        raise InputError("the value is neither systemd nor cgroupfs", path="$.cgroupDriver")
     eviction = config.get("evictionHard")
     gates = fields.mapping(config.get("featureGates"), "$.featureGates")
     return KubeletConfig(

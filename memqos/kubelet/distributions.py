@@ -1,31 +1,39 @@
-"""What cluster tools say of kubelet: kind, kOps, eksctl, k0s, Cluster API, Rancher and others.
+"""Extract kubelet settings from the objects of Kubernetes distributions and cluster tools.
 
-Each has kubelet's fields or flags under a name of its own, or in texts such as user data.
+Each format keeps its settings at a fixed path. To add one, write an extractor and list it in
+`_BY_KIND`, or in `_BY_KEY` if its documents have no ``kind``.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, Final
+import re
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, Optional
 
+from attrs import evolve, frozen
+
+from memqos._util import parse_int
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.formats.api_fields import knows_any
-from memqos.kubelet.flags import list_flags, parse_flags, split_flags, typed_fields
-from memqos.kubelet.merge import KIND, Configuration, join_parts
-from memqos.kubelet.provisioning import written_texts
-
-
-#: where a value stands in an object: names, and indices of lists
-Path = tuple[object, ...]
-#: finds what texts say of kubelet: one configuration, or none
-ReadTexts = Callable[[Iterable[str]], list[Configuration]]
-
-_NO_THRESHOLD: Final = (
-    "{} kubelet no eviction threshold for memory: none is assumed unless eviction-hard is set"
+from memqos.formats.api_fields import knows_any, require_known, unknown_fields
+from memqos.formats.documents import read_documents
+from memqos.kubelet.flags import (
+    config_paths,
+    group_literal_flags,
+    list_flags,
+    parse_flags,
+    split_words,
+    typed_fields,
 )
-#: what minikube and kind write into the configuration that their users change
-_MINIKUBE_SETS: Final = {
+from memqos.kubelet.merge import API_VERSION, KIND, Configuration, join_parts
+
+
+EKS_NOTE: Final = "EKS sets kubeReserved by instance type; assuming none unless it is specified"
+_NO_THRESHOLD_NOTE: Final = "assuming no eviction threshold for memory, the default of {}"
+_BOTTLEROCKET_NOTE: Final = (
+    "Bottlerocket sets reservedMemory with memory-manager-reserved-memory.NODE and enabled = true"
+)
+_MINIKUBE_FIELDS: Final = {
     "evictionHard": {
         "imagefs.available": "0%",
         "nodefs.available": "0%",
@@ -33,90 +41,479 @@ _MINIKUBE_SETS: Final = {
     },
     "failSwapOn": False,
 }
-_KIND_SETS: Final = {**_MINIKUBE_SETS, "cgroupDriver": "systemd", "cgroupRoot": "/kubelet"}
-_RANCHER_ARGUMENTS: Final = ("kubelet-arg", "kubelet-arg+", "kubeletArgs")
-_TEXTS: Final = ("files", "kubeadmConfigPatches", "overrideBootstrapCommand", "userData")
+_KIND_FIELDS: Final = {**_MINIKUBE_FIELDS, "cgroupDriver": "systemd", "cgroupRoot": "/kubelet"}
+#: A blank line, a comment or a plain echo. Any other line of user data could change kubelet.
+_INERT_LINE: Final = r"(?:#.*|echo(?: [\w .,!'\"-]*)?)?"
+#: Files and units that can change the configuration of kubelet.
+_KUBELET_PATH: Final = r"kubelet|kubeadm|rancher|node-sizing"
 
 
-def read_cluster(data: Mapping[str, Any], read_texts: ReadTexts) -> Iterator[Configuration]:
-    """Join what an object says of the kubelets of its nodes; yield nothing if it does not.
+@frozen
+class Field:
+    """A value in a document, with its position for error messages.
+
+    Attributes:
+        value: plain data; None if the field is absent.
+        path: its JSON path.
+        locate: returns the line number of a JSON path.
+        is_embedded: the document is a string inside another document.
+    """
+
+    value: Any
+    path: str = "$"
+    locate: Callable[[str], int | None] = lambda _path: None
+    is_embedded: bool = False
+
+    def get(self, *keys: str) -> Field:
+        """Return a nested field, which may be absent."""
+        value, path = self.value, self.path
+        for key in keys:
+            if isinstance(value, str):
+                fields.require_literal(value, path)
+            value = value.get(key) if isinstance(value, dict) else None
+            path = fields.member(path, key)
+        return evolve(self, value=value, path=path)
+
+    def elements(self) -> list[Field]:
+        """Return the elements of a list; an absent list is empty."""
+        return [
+            evolve(self, value=value, path=f"{self.path}[{index}]")
+            for index, value in enumerate(fields.items(self.value, self.path))
+        ]
+
+    def documents(self) -> list[Field]:
+        """Parse a string that holds YAML or JSON documents."""
+        if self.is_embedded:
+            raise InputError("an embedded document embeds another one", path=self.path)
+        data = fields.string(self.value, self.path).encode("utf-8", "replace")
+        try:
+            documents = read_documents(data, "")
+        except InputError as error:
+            raise InputError(error.message, path=self.path) from None
+        return [evolve(self, value=document.data, is_embedded=True) for document in documents]
+
+
+Extractor = Callable[[Field], Optional[Configuration]]
+
+
+def extract(document: Field) -> Configuration | None:
+    """Return the kubelet settings in a document, or None if it is unrelated to kubelet.
 
     Raises:
-        InputError: it has pools of nodes with different kubelets.
+        InputError: the settings are invalid, differ between node pools, or may be overridden.
     """
-    pools: dict[Path, list[Configuration]] = {}
-    for path, found in _find(data, (), read_texts):
-        pool = path
-        while pool and not isinstance(pool[-1], int):
-            pool = pool[:-1]
-        pools.setdefault(pool, []).append(found)
-    if not pools:
-        return
-    common = pools.pop((), [])
-    note = f"kubelet's defaults are assumed for what the {data.get('kind', 'file')} does not set"
-    if "kind.x-k8s.io" in str(data.get("apiVersion")):
-        common.insert(0, Configuration(fields=_KIND_SETS))
-        note = _NO_THRESHOLD.format("kind gives")
-    whole, *others = [join_parts([*common, *own]) for own in pools.values() or [[]]]
-    if any(other.document() != whole.document() for other in others):
-        first = "".join(
-            f"[{step}]" if isinstance(step, int) else f".{step}" for step in next(iter(pools))
-        )
-        raise InputError(
-            f"{len(pools)} pools of nodes with different kubelets; give one, such as ${first}"
-        )
-    yield whole._replace(
-        fields=whole.fields or {}, notes=(*whole.notes, note), locate=None, is_partial=True
-    )
-
-
-def _find(value: Any, path: Path, read_texts: ReadTexts) -> Iterator[tuple[Path, Configuration]]:
-    """Yield each place in a value that says something of kubelet."""
-    name = path[-1] if path else None
-    if name in _RANCHER_ARGUMENTS or path[-2:] == ("kubelet", "extraArgs"):
-        yield path, read_rancher(value)
-    elif name == "kubeletExtraArgs" or path[-2:] == ("kubelet", "extra_args"):  # RKE's
-        yield path, Configuration(flags=parse_flags(list_flags(value)))
-    elif name == "installFlags" and "--kubelet-extra-args" in str(value):  # k0sctl's
-        text = " ".join(map(str, value)) if isinstance(value, list) else str(value)
-        yield path, Configuration(flags=parse_flags(split_flags(text)))
-    elif name in _TEXTS:
-        listed = value if isinstance(value, list) else [value]
-        texts = [text for text in listed if isinstance(text, str)]
-        for found in read_texts(texts or written_texts(value)):
-            yield path, found
-    elif (
-        name in ("kubeletExtraConfig", "extraConfig")  # eksctl, a part of a patch for Talos
-        or (name == "values" and "workerProfiles" in path)  # k0s
-        or (name == "kubelet" and "kubernetes" not in path)  # not Gardener's, whose fields differ
-    ) and (isinstance(value, dict) and knows_any(KIND, value)):
-        yield path, Configuration(fields=typed_fields(fields.mapping(value, f"$.{name}")))
+    if not isinstance(document.value, dict):
+        return None
+    kind = document.value.get("kind")
+    if isinstance(kind, str):
+        extractor = _BY_KIND.get(kind)
     else:
-        inner = value.items() if isinstance(value, dict) else ()
-        for step, item in enumerate(value) if isinstance(value, list) else inner:
-            yield from _find(item, (*path, step), read_texts)
+        extractor = next((_BY_KEY[key] for key in _BY_KEY if key in document.value), None)
+    return None if extractor is None else extractor(document)
 
 
-def read_rancher(arguments: object) -> Configuration:
-    """Read the ``kubelet-arg`` of k3s and RKE2."""
-    texts = list_flags(arguments)
-    flags = parse_flags(texts)
-    files = [value for name in ("config", "config-dir") for value in texts.get(name, ())]
+def require_one_pool(pools: Sequence[Configuration]) -> Configuration:
+    """Return the configuration that all node pools share; raise InputError if they differ."""
+    if any(pool.document() != pools[0].document() for pool in pools):
+        raise InputError(f"{len(pools)} node pools have different kubelet settings; pass one pool")
+    return pools[0]
+
+
+def parse_rancher_arguments(arguments: object) -> Configuration:
+    """Parse the ``kubelet-arg`` list of k3s and RKE2."""
+    values = list_flags(arguments)
+    flags = parse_flags(values)
+    files = config_paths(values)
     return Configuration(
         flags=flags,
         defaults={"evictionHard": {"imagefs.available": "5%", "nodefs.available": "5%"}},
-        notes=(_NO_THRESHOLD.format("k3s and RKE2 give"),),
-        also_reads=tuple(files),
-        # Who sets reserved-memory there has set the rest beside it.
+        notes=(_NO_THRESHOLD_NOTE.format("k3s and RKE2"),),
+        also_reads=files,
+        # A list with reserved-memory is taken to hold the other reservations too.
         is_partial=bool(files) or "reservedMemory" not in flags,
     )
 
 
-def read_minikube(arguments: Iterable[str]) -> Configuration:
-    """Read the flags that ``--extra-config=kubelet.NAME=VALUE`` gives."""
+def parse_minikube_arguments(arguments: list[str]) -> Configuration:
+    """Parse the ``NAME=VALUE`` parts of minikube's ``--extra-config=kubelet.NAME=VALUE``."""
     return Configuration(
-        fields=_MINIKUBE_SETS,
-        flags=parse_flags(list_flags([*arguments])),
-        notes=(_NO_THRESHOLD.format("minikube gives"),),
+        fields=_MINIKUBE_FIELDS,
+        flags=parse_flags(list_flags(arguments)),
+        notes=(_NO_THRESHOLD_NOTE.format("minikube"),),
         is_partial=True,
     )
+
+
+def extract_bottlerocket(document: Mapping[str, object]) -> Configuration:
+    """Convert Bottlerocket's ``settings.kubernetes`` table to KubeletConfiguration fields."""
+    table = Field(document).get("settings", "kubernetes")
+    if not table.value:
+        raise InputError("missing table", path=table.path)
+    settings = {
+        re.sub("-([a-z])", lambda match: match[1].upper(), key): value
+        for key, value in fields.mapping(table.value, table.path).items()
+    }
+    nodes = table.get("memory-manager-reserved-memory")
+    reservations = []
+    for node, amounts in fields.mapping(nodes.value, nodes.path).items():
+        limits = dict(fields.mapping(amounts, nodes.get(node).path))
+        if limits.pop("enabled", True):
+            node_id = parse_int(node) if re.fullmatch("[0-9]{1,9}", node) else node
+            reservations.append({"numaNode": node_id, "limits": limits})
+    if nodes.value:
+        settings["reservedMemory"] = reservations
+    if "memorySwapBehavior" in settings:
+        settings["memorySwap"] = {"swapBehavior": settings["memorySwapBehavior"]}
+    return Configuration(
+        fields={name: value for name, value in settings.items() if knows_any(KIND, {name: value})},
+        notes=(EKS_NOTE, _BOTTLEROCKET_NOTE) if "memoryManagerPolicy" in settings else (EKS_NOTE,),
+        is_partial=True,
+    )
+
+
+def _config(field: Field, **attributes: Any) -> Configuration:
+    """Wrap an object that holds KubeletConfiguration fields."""
+    body = fields.mapping(field.value, field.path)
+    if body.get("kind", KIND) != KIND:
+        raise InputError(f"expected {KIND}", path=f"{field.path}.kind")
+    require_known(KIND, body, field.path)
+    return Configuration(
+        fields=body,
+        locate=lambda path: field.locate(field.path + path.removeprefix("$")),
+        **attributes,
+    )
+
+
+def _loose_config(field: Field) -> Configuration:
+    """Wrap KubeletConfiguration fields whose values may be written in flag syntax."""
+    return _config(evolve(field, value=typed_fields(fields.mapping(field.value, field.path))))
+
+
+def _flags(field: Field) -> Configuration:
+    values = list_flags(field.value)
+    return Configuration(
+        flags=parse_flags(values), also_reads=config_paths(values), is_partial=True
+    )
+
+
+def _node_pool(tool: str, *pools: Configuration) -> Configuration:
+    """Return the settings of a tool that configures only part of kubelet."""
+    pool = require_one_pool(pools)
+    note = f"assuming kubelet's defaults for fields that the {tool} does not set"
+    return pool._replace(fields=pool.fields or {}, notes=(*pool.notes, note), is_partial=True)
+
+
+def _embedded_configs(*texts: Field) -> list[Configuration]:
+    configs = (extract(document) for text in texts for document in text.documents())
+    return [config for config in configs if config is not None]
+
+
+def _unknown_field_notes(type_name: str, field: Field) -> list[str]:
+    """Report unknown fields around a configuration, since a typo hides everything below it."""
+    require_known(type_name, fields.mapping(field.value, field.path), field.path)
+    return [str(error) for error in unknown_fields(type_name, field.value, field.path)]
+
+
+def _user_data_error(field: Field) -> InputError:
+    message = "user data is not supported, and may override the kubelet settings"
+    return InputError(message, path=field.path)
+
+
+def _reject_user_data(owner: Field, *keys: str) -> None:
+    for field in map(owner.get, keys):
+        scripts = field.value if isinstance(field.value, list) else [field.value or ""]
+        lines = (line.strip() for script in scripts for line in str(script).split("\n"))
+        if not all(re.fullmatch(_INERT_LINE, line) and "#include" not in line for line in lines):
+            raise _user_data_error(field)
+
+
+def _reject_kubelet_files(files: Field, key: str = "path") -> None:
+    for file in files.elements():
+        if re.search(_KUBELET_PATH, str(file.get(key).value)):
+            raise _user_data_error(file)
+
+
+def _kubelet_configuration(document: Field) -> Configuration:
+    version = document.get("apiVersion")
+    if version.value not in (None, API_VERSION):
+        raise InputError(f"expected {API_VERSION}", path=version.path)
+    return _config(document)
+
+
+def _configz(document: Field) -> Configuration | None:
+    config = document.get("kubeletconfig")
+    return _config(config) if config.value else None
+
+
+def _kubeadm(document: Field) -> Configuration | None:
+    arguments = document.get("nodeRegistration", "kubeletExtraArgs")
+    return None if arguments.value is None else _flags(arguments)
+
+
+def _openshift(document: Field) -> Configuration | None:
+    config = document.get("spec", "kubeletConfig")
+    if not config.value:
+        return None
+    notes = []
+    if document.get("spec", "autoSizingReserved").value is True:
+        notes.append("OpenShift sets systemReserved by the size of the node; assuming none")
+    return _node_pool("KubeletConfig", _config(config, notes=tuple(notes)))
+
+
+def _openshift_machine_config(document: Field) -> None:
+    """Reject an Ignition payload that touches kubelet. Other payloads are unrelated."""
+    ignition = document.get("spec", "config")
+    _reject_kubelet_files(ignition.get("storage", "files"))
+    _reject_kubelet_files(ignition.get("systemd", "units"), "name")
+
+
+def _microshift(document: Field) -> Configuration | None:
+    kubelet = document.get("kubelet")
+    if not isinstance(kubelet.value, dict) or not knows_any(KIND, kubelet.value):
+        return None
+    return _node_pool("file", _loose_config(kubelet))
+
+
+def _eks_node_config(document: Field) -> Configuration | None:
+    kubelet = document.get("spec", "kubelet")
+    if not kubelet.value:
+        return None
+    notes = (EKS_NOTE, *_unknown_field_notes("NodeConfig.spec.kubelet", kubelet))
+    # nodeadm joins the flags with spaces, so one element can hold several.
+    flags = parse_flags(_joined_flags(kubelet.get("flags")))
+    return _config(kubelet.get("config"), flags=flags, notes=notes, is_partial=True)
+
+
+def _joined_flags(field: Field) -> dict[str, list[str]]:
+    return group_literal_flags(split_words(" ".join(fields.strings(field.value, field.path))))
+
+
+def _karpenter_node_class(document: Field) -> Configuration:
+    _reject_user_data(document.get("spec"), "userData")
+    return _node_pool("EC2NodeClass", _config(document.get("spec", "kubelet")))
+
+
+def _karpenter_node_pool(document: Field) -> Configuration | None:
+    kubelet = document.get("spec", "template", "spec", "kubelet")
+    return _node_pool("NodePool", _config(kubelet)) if kubelet.value else None
+
+
+def _eksctl(document: Field) -> Configuration | None:
+    pools = []
+    for key in ("nodeGroups", "managedNodeGroups"):
+        for group in document.get(key).elements():
+            _reject_user_data(
+                group, "overrideBootstrapCommand", "preBootstrapCommands", "launchTemplate"
+            )
+            pools.append(_loose_config(group.get("kubeletExtraConfig")))
+    return _node_pool("node group", *pools) if pools else None
+
+
+def _k0s(document: Field) -> Configuration | None:
+    profiles = document.get("spec", "workerProfiles").elements()
+    pools = [_loose_config(profile.get("values")) for profile in profiles]
+    return _node_pool("worker profile", *pools) if pools else None
+
+
+def _k0sctl(document: Field) -> Configuration | None:
+    profile = _k0s(document.get("spec", "k0s", "config"))
+    pools = []
+    for host in document.get("spec", "hosts").elements():
+        if host.get("role").value != "controller":  # controllers run no kubelet
+            install_flags = _joined_flags(host.get("installFlags"))
+            extra_args = install_flags.get("kubelet-extra-args", [""])[-1]
+            pool = Configuration(flags=parse_flags(group_literal_flags(split_words(extra_args))))
+            if profile is not None and "profile" in install_flags:
+                pool = join_parts([profile, pool])
+            pools.append(pool)
+    return _node_pool("Cluster", *pools) if pools else profile
+
+
+def _kind(document: Field) -> Configuration | None:
+    if not str(document.get("apiVersion").value).startswith("kind.x-k8s.io/"):
+        return None
+    base = Configuration(fields=_KIND_FIELDS, notes=(_NO_THRESHOLD_NOTE.format("kind"),))
+    shared = join_parts([base, *_kind_patches(document)])
+    nodes = document.get("nodes").elements()
+    pools = [join_parts([shared, *_kind_patches(node)]) for node in nodes]
+    return require_one_pool(pools or [shared])._replace(is_partial=True)
+
+
+def _kind_patches(owner: Field) -> list[Configuration]:
+    patches = _embedded_configs(*owner.get("kubeadmConfigPatches").elements())
+    # InitConfiguration and JoinConfiguration apply to different nodes.
+    if flag_patches := [patch for patch in patches if patch.fields is None]:
+        require_one_pool(flag_patches)
+    for patch in owner.get("kubeadmConfigPatchesJSON6902").elements():
+        if patch.get("kind").value != "ClusterConfiguration":
+            raise InputError("JSON patches are not supported", path=patch.path)
+    return patches
+
+
+def _kops(document: Field) -> Configuration | None:
+    spec = document.get("spec")
+    if not spec.get("kubelet").value:
+        return None
+    _reject_user_data(spec, "additionalUserData", "hooks")
+    _reject_kubelet_files(spec.get("fileAssets"))
+    sections = map(spec.get, ("kubelet", "masterKubelet", "controlPlaneKubelet"))
+    return _node_pool("kOps object", *(_loose_config(item) for item in sections if item.value))
+
+
+def _kops_instance_group(document: Field) -> Configuration:
+    # A group without settings is still a node pool.
+    return _kops(document) or _node_pool("kOps object", Configuration())
+
+
+def _k3s(document: Field) -> Configuration | None:
+    arguments: list[object] = []
+    lists = [document.get("kubelet-arg"), document.get("kubelet-arg+")]
+    if all(field.value is None for field in lists):
+        return None
+    for field in lists:
+        if isinstance(field.value, dict):
+            raise InputError("expected a list of NAME=VALUE, not an object", path=field.path)
+        if field.value:
+            arguments += field.value if isinstance(field.value, list) else [field.value]
+    return parse_rancher_arguments(arguments)
+
+
+def _rancher(document: Field) -> Configuration | None:
+    rke_config = document.get("spec", "rkeConfig")
+    shared = _k3s(rke_config.get("machineGlobalConfig"))
+    selected = []
+    for entry in rke_config.get("machineSelectorConfig").elements():
+        config = _k3s(entry.get("config"))
+        if config is not None and entry.get("machineLabelSelector").value:
+            selected.append(config)
+        elif config is not None:
+            shared = config
+    if shared is None and not selected:
+        return None
+    return _node_pool("Cluster", shared or Configuration(), *selected)
+
+
+def _rke(document: Field) -> Configuration | None:
+    arguments = document.get("services", "kubelet", "extra_args")
+    return _node_pool("file", _flags(arguments)) if arguments.value else None
+
+
+def _cluster(document: Field) -> Configuration | None:
+    """Try each tool that uses the kind ``Cluster``."""
+    return _kind(document) or _kops(document) or _rancher(document) or _k0sctl(document)
+
+
+def _cluster_config(document: Field) -> Configuration | None:
+    """Try each tool that uses the kind ``ClusterConfig``."""
+    return _eksctl(document) or _k0s(document)
+
+
+def _cluster_api_spec(document: Field, *user_data_keys: str) -> Field:
+    """Return the bootstrap settings of a Cluster API config, control plane or template."""
+    spec = document.get("spec")
+    if document.value["kind"].endswith("Template"):
+        spec = spec.get("template", "spec")
+    for key in ("kubeadmConfigSpec", "kthreesConfigSpec"):
+        if spec.get(key).value:
+            spec = spec.get(key)
+    _reject_user_data(spec, *user_data_keys)
+    _reject_kubelet_files(spec.get("files"))
+    return spec
+
+
+def _cluster_api_kubeadm(document: Field) -> Configuration:
+    spec = _cluster_api_spec(
+        document, "bootCommands", "preKubeadmCommands", "postKubeadmCommands", "ignition"
+    )
+    pools = []
+    for phase in (spec.get("initConfiguration"), spec.get("joinConfiguration")):
+        _reject_user_data(phase, "patches")
+        if phase.value:
+            pools.append(_kubeadm(phase) or Configuration())
+    return _node_pool("bootstrap config", *(pools or [Configuration()]))
+
+
+def _cluster_api_rke2(document: Field) -> Configuration:
+    agent = _cluster_api_spec(document, "preRKE2Commands", "postRKE2Commands").get("agentConfig")
+    _reject_user_data(agent, "additionalUserData")
+    arguments = agent.get("kubelet", "extraArgs").value
+    return _node_pool("bootstrap config", parse_rancher_arguments(arguments))
+
+
+def _cluster_api_k3s(document: Field) -> Configuration:
+    agent = _cluster_api_spec(document, "preK3sCommands", "postK3sCommands").get("agentConfig")
+    return _node_pool("bootstrap config", parse_rancher_arguments(agent.get("kubeletArgs").value))
+
+
+def _cluster_api_eks(document: Field) -> Configuration:
+    spec = _cluster_api_spec(document, "preBootstrapCommands", "postBootstrapCommands")
+    return _node_pool("bootstrap config", _flags(spec.get("kubeletExtraArgs")))
+
+
+def _talos_machine_config(document: Field) -> Configuration | None:
+    kubelet = document.get("machine", "kubelet")
+    is_complete = document.get("version").value == "v1alpha1"
+    if not is_complete and kubelet.value is None:
+        return None
+    reserved = "512Mi" if document.get("machine", "type").value == "controlplane" else "384Mi"
+    note = f"Talos' default systemReserved of {reserved} is assumed if none is set"
+    return _config(
+        kubelet.get("extraConfig"),
+        flags=_flags(kubelet.get("extraArgs")).flags,
+        defaults={"systemReserved": {"memory": reserved}},
+        notes=(note, *_unknown_field_notes("machine.kubelet", kubelet)),
+        is_partial=not is_complete,
+    )
+
+
+def _talos_resource(document: Field) -> Configuration | None:
+    """Extract from ``talosctl get machineconfig`` or ``talosctl get kubeletspec``."""
+    spec = document.get("spec")
+    if str(document.get("metadata", "type").value).startswith("MachineConfig"):
+        if not isinstance(spec.value, str):
+            return _talos_machine_config(spec)
+        configs = _embedded_configs(spec)
+        return require_one_pool(configs) if configs else None
+    if isinstance(spec.value, dict) and spec.get("config", "kind").value == KIND:
+        return _config(spec.get("config"), flags=_flags(spec.get("args")).flags)
+    return None
+
+
+_CLUSTER_API: Final[Mapping[str, Extractor]] = {
+    "KubeadmConfig": _cluster_api_kubeadm,
+    "KubeadmControlPlane": _cluster_api_kubeadm,
+    "RKE2Config": _cluster_api_rke2,
+    "RKE2ControlPlane": _cluster_api_rke2,
+    "KThreesConfig": _cluster_api_k3s,
+    "KThreesControlPlane": _cluster_api_k3s,
+    "EKSConfig": _cluster_api_eks,
+}
+
+_BY_KIND: Final[Mapping[str, Extractor]] = {
+    KIND: _kubelet_configuration,
+    "InitConfiguration": _kubeadm,
+    "JoinConfiguration": _kubeadm,
+    "KubeletConfig": _openshift,
+    "MachineConfig": _openshift_machine_config,
+    "NodeConfig": _eks_node_config,
+    "EC2NodeClass": _karpenter_node_class,
+    "NodePool": _karpenter_node_pool,
+    "Cluster": _cluster,
+    "ClusterConfig": _cluster_config,
+    "InstanceGroup": _kops_instance_group,
+    **_CLUSTER_API,
+    **{f"{kind}Template": extractor for kind, extractor in _CLUSTER_API.items()},
+}
+
+#: The first key in this table that a document has selects its extractor.
+_BY_KEY: Final[Mapping[str, Extractor]] = {
+    "kubeletconfig": _configz,
+    "enableServer": _config,  # configz after `jq .kubeletconfig`
+    "machine": _talos_machine_config,
+    "kubelet-arg": _k3s,
+    "kubelet-arg+": _k3s,
+    "kubelet": _microshift,
+    "services": _rke,
+    "nodeGroups": _eksctl,
+    "metadata": _talos_resource,
+}

@@ -6,13 +6,13 @@ Source: ``kubelet --help`` and AddKubeletConfigFlags in cmd/kubelet/app/options/
 from __future__ import annotations
 
 import re
-import shlex
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from memqos._util import nearest, parse_int
 from memqos.errors import InputError
 from memqos.formats.api_fields import knows_any
+from memqos.formats.fields import is_field_name, is_template, require_literal
 from memqos.kubelet.config import eviction_threshold_bytes
 from memqos.quantity import parse_quantity
 
@@ -23,12 +23,25 @@ _BOOLEANS: Final = {
 }
 _MAX_INT32: Final = 2**31 - 1
 #: characters; Linux takes no longer argument, and kubelet's have a few kilobytes in all
-LONGEST_COMMAND: Final = 128 * 1024
+MAX_COMMAND_LENGTH: Final = 128 * 1024
+#: A piece of a word. Substitutions stay in one piece, even if they contain spaces.
+_PIECE: Final = r"""(?x:
+    '(?P<single>[^']*)' | "(?P<double>(?:[^"\\]|\\[\s\S])*)" | \\(?P<escaped>[\s\S])
+    | \{\{[^{}\n]*\}\} | \$\([^()\n]*\) | [^\s'"\\]
+)"""
+#: Flags that never take the next word as their value.
+_BOOLEAN_FLAG: Final = (
+    r"(?:enable|fail|rotate)-.*|anonymous-auth|authentication-token-webhook|cgroups-per-qos"
+    r"|contention-profiling|cpu-cfs-quota|exit-on-lock-contention|kernel-memcg-notification"
+    r"|experimental-allocatable-ignore-eviction|local-storage-capacity-isolation|runonce"
+    r"|make-iptables-util-chains|protect-kernel-defaults|register-node|register-schedulable"
+    r"|seccomp-default|serialize-image-pulls|(?:also)?logtostderr"
+)
 
 
 def _boolean(text: str) -> bool:
     if text not in _BOOLEANS:
-        raise InputError(f"{text!r} is neither true nor false")
+        raise InputError("the value is neither true nor false")
     return _BOOLEANS[text]
 
 
@@ -37,7 +50,7 @@ def _pairs(text: str, form: str, sign: str = "=") -> dict[str, str]:
     for item in text.split(",") if text else ():
         name, found, value = item.partition(sign)
         if not found or not name.strip():
-            raise InputError(f"{item!r} is not of the form {form}")
+            raise InputError(f"an item is not of the form {form}")
         pairs[name.strip()] = value.strip()
     return pairs
 
@@ -64,7 +77,7 @@ def _gates(text: str) -> dict[str, bool]:
     gates = _pairs(text, "GATE=true|false")
     for name, value in gates.items():
         if value not in _BOOLEANS:
-            raise InputError(f"{name}={value} is neither true nor false")
+            raise InputError(f"{name} is neither true nor false")
     return {name: _BOOLEANS[value] for name, value in gates.items()}
 
 
@@ -75,14 +88,14 @@ def _reservations(text: str) -> list[dict[str, Any]]:
         node, colon, limits = part.partition(":")
         form = "NODE:RESOURCE=QUANTITY[,…]"
         if not colon or not re.fullmatch("[0-9]{1,10}", node) or parse_int(node) > _MAX_INT32:
-            raise InputError(f"{part!r} is not of the form {form}")
+            raise InputError(f"an item is not of the form {form}")
         if re.search(r",[0-9]+:", limits):
-            raise InputError(f"{part!r}: separate NUMA nodes with ';', not ','")
+            raise InputError("separate NUMA nodes with ';', not ','")
         amounts: dict[str, str] = {}
         for limit in limits.split(","):
             name, equals, amount = limit.partition("=")
             if not equals or not name or name in amounts:
-                raise InputError(f"{part!r} is not of the form {form}")
+                raise InputError(f"an item is not of the form {form}")
             parse_quantity(amount)
             amounts[name] = amount
         found.append({"numaNode": parse_int(node), "limits": amounts})
@@ -122,54 +135,115 @@ _NO_FLAGS: Final[Mapping[str, str]] = {
 }
 
 
-def split_words(text: str, *, comments: bool = False) -> list[str]:
-    """Split a command line into words, as a shell and systemd do; `comments` leaves those out.
+def split_words(text: str) -> list[str]:
+    """Split text at unquoted whitespace and remove the quotes. Nothing is expanded.
 
     Raises:
-        InputError: it is too long for one.
-        ValueError: a quotation mark has no partner.
+        InputError: the text is too long for a command line, or a quote is not closed.
     """
-    if len(text.strip()) > LONGEST_COMMAND:  # shlex would take hours for megabytes
-        raise InputError(f"a command line of {len(text)} characters")
-    return shlex.split(text, comments=comments)
+    return [_unquote(token) for token in _tokens(text) if token not in ("\n", "\\\n")]
+
+
+def split_command(text: str) -> list[str]:
+    """Split one shell command into words. Further lines may only hold comments or more flags.
+
+    Raises:
+        InputError: there are several commands, or `split_words` would fail.
+    """
+    words: list[str] = []
+    previous = ""
+    for token in _tokens(text, comments=True):
+        if token.startswith("#"):
+            if previous == "\\\n":
+                raise InputError("a comment interrupts the command line")
+        elif token not in ("\n", "\\\n"):
+            word = _unquote(token)
+            if words and previous == "\n" and not word.startswith("-"):
+                raise InputError("several commands; shell scripts are not supported")
+            words.append(word)
+        previous = token
+    return words
+
+
+def _tokens(text: str, *, comments: bool = False) -> Iterator[str]:
+    """Yield words with their quotes, line breaks, line continuations and comments."""
+    text = text.strip()
+    if len(text) > MAX_COMMAND_LENGTH:
+        raise InputError(f"the command line exceeds {MAX_COMMAND_LENGTH} characters")
+    comment = "#.*|" if comments else ""
+    for match in re.finditer(rf"{comment}\\?\n|{_PIECE}+|['\"]", text):
+        if match[0] in ("'", '"'):
+            raise InputError("no closing quotation mark")
+        yield match[0]
+
+
+def _unquote(word: str) -> str:
+    def content(piece: re.Match[str]) -> str:
+        if piece["single"] is not None:
+            return piece["single"]
+        if piece["double"] is not None:
+            return re.sub(r'\\(?:\n|(["\\$`]))', r"\1", piece["double"])
+        return piece["escaped"].strip("\n") if piece["escaped"] else piece[0]
+
+    return re.sub(_PIECE, content, word)
 
 
 def split_flags(text: str) -> dict[str, list[str]]:
-    """Take a command line apart: the values of each flag, by its name without dashes.
+    """Return the values of each flag of a process, by name without dashes.
+
+    The flags inside ``--kubelet-extra-args`` are included. Other arguments are skipped.
 
     Args:
-        text: what ``ps`` prints, ``/proc/PID/cmdline``, a file with a flag a line, or one that
-            sets variables such as ``KUBELET_EXTRA_ARGS``.
+        text: the content of ``/proc/PID/cmdline``, or a quoted command line.
 
     Raises:
-        InputError: it is too long for a command line.
+        InputError: see `split_words`.
     """
-    if "\0" in text:
-        words = text.split("\0")
-    else:
-        try:
-            words = split_words(text, comments=True)
-        except ValueError:  # a quotation mark without its partner
-            words = text.split()
-        words = [part for word in words for part in _inner_words(word)]
-    flags: dict[str, list[str]] = {}
-    for word, following in zip(words, [*words[1:], ""]):
-        if re.match("--[A-Za-z]", word):
-            name, equals, value = word[2:].partition("=")
-            if not equals and not following.startswith("-"):
-                value = following
-            flags.setdefault(name.replace("_", "-"), []).append(value)
+    flags, _ = _group_flags(text.split("\0") if "\0" in text else split_words(text))
+    extra_flags, _ = _group_flags(split_words(flags.get("kubelet-extra-args", [""])[-1]))
+    return flags | extra_flags
+
+
+def group_literal_flags(words: Sequence[str]) -> dict[str, list[str]]:
+    """Return the values of each flag, by name without dashes.
+
+    Raises:
+        InputError: a word is neither a flag nor its value, so it could stand for any flags.
+    """
+    flags, operands = _group_flags(words)
+    require_literal([*operands, *flags])
+    if any(operands) or any(re.search(r"\{%|%\{|&&|\|\||;$", word) for word in words):
+        raise InputError("expected only flags; shell and template syntax is not supported")
     return flags
 
 
-def _inner_words(word: str) -> list[str]:
-    """Take a quoted word apart that has flags in it: ``ARGS="--a=1 --b 2"``."""
-    word = re.sub(r"^\w+=([\"']?)(--.*)\1$", r"\2", word, flags=re.DOTALL)
-    word = re.sub("^(--kubelet-extra-args)=(?=--)", r"\1 ", word)
-    flags = re.split(r"(?<!\s)\s+(?=--)", word)
-    return [
-        part for flag in flags for part in re.sub(r"^(--[\w-]+)\s+", "\\1\0", flag).split("\0")
-    ]
+def _group_flags(words: Sequence[str]) -> tuple[dict[str, list[str]], list[str]]:
+    """Separate flags with their values from the other words."""
+    flags: dict[str, list[str]] = {}
+    operands = []
+    pending = ""  # the flag that the next word can be the value of
+    for word in words:
+        if word.startswith("-") and pending not in ("kubelet-arg", "kubelet-extra-args"):
+            name, equals, value = word.lstrip("-").partition("=")
+            name = name.replace("_", "-")
+            is_switch = not equals and has_flag({name: ""}) and re.fullmatch(_BOOLEAN_FLAG, name)
+            flags.setdefault(name, []).append("true" if is_switch else value)
+            pending = "" if equals or is_switch else name
+            continue
+        # An unknown flag could be a switch, followed by a variable that holds more flags.
+        takes_value = has_flag({pending: ""}) or pending in ("token", "server", "node-name")
+        if takes_value or (pending and not is_template(word)):
+            flags[pending][-1] = word
+        else:
+            operands.append(word)
+        pending = ""
+    return flags, operands
+
+
+def config_paths(flags: Mapping[str, Sequence[str]]) -> tuple[str, ...]:
+    """Return the paths in ``--config`` and ``--config-dir``."""
+    paths = (path for name in ("config", "config-dir") for path in flags.get(name, ())[-1:])
+    return tuple(filter(None, paths))
 
 
 def list_flags(value: object) -> dict[str, list[str]]:
@@ -186,7 +260,7 @@ def list_flags(value: object) -> dict[str, list[str]]:
             name, text = str(item.get("name")), str(item.get("value"))
         else:
             name, _, text = str(item).partition("=")
-        flags.setdefault(name.removeprefix("--"), []).append(text)
+        flags.setdefault(name.removeprefix("--").replace("_", "-"), []).append(text)
     return flags
 
 
@@ -205,6 +279,9 @@ def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
     """
     fields: dict[str, Any] = {}
     for name, texts in flags.items():
+        require_literal(name)
+        if name and not is_field_name(name):
+            raise InputError("invalid flag name; expected NAME=VALUE")
         if name in _NO_FLAGS:
             raise InputError(
                 f"kubelet has no flag --{name} and does not start with it; set {_NO_FLAGS[name]} "
@@ -219,6 +296,7 @@ def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
         target, read = FLAGS[name]
         for text in texts:
             try:
+                require_literal(text)
                 value = read(text)
             except InputError as error:
                 raise InputError(f"--{name}: {error.message}") from None

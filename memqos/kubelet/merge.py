@@ -11,11 +11,16 @@ from typing import Any, Final, NamedTuple
 
 from memqos.errors import InputError
 from memqos.formats.api_fields import Validation
-from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
+from memqos.formats.fields import require_literal
+from memqos.kubelet.config import FIELDS, KubeletConfig, parse_kubelet_config
 
 
 API_VERSION: Final = "kubelet.config.k8s.io/v1beta1"
 KIND: Final = "KubeletConfiguration"
+CONFIGZ_HINT: Final = (
+    "expected a KubeletConfiguration, as printed by "
+    "'kubectl get --raw /api/v1/nodes/NODE/proxy/configz'"
+)
 #: configurations in one file, of which kubelet would merge a handful
 MOST_PARTS: Final = 100
 #: fields that decide whether the Memory Manager starts
@@ -35,8 +40,7 @@ class Configuration(NamedTuple):
 
     Attributes:
         fields: of a KubeletConfiguration, None if it has none.
-        flags: the fields that flags set, which take the place of whole maps and lists; None for a
-            field that is set to something unknown.
+        flags: the fields that flags set, which take the place of whole maps and lists.
         defaults: what the distribution sets where the others do not.
         notes: what was assumed.
         also_reads: files that kubelet reads beside what is given.
@@ -66,7 +70,7 @@ class Configuration(NamedTuple):
             document["mergeDefaultEvictionSettings"] = False  # done before, or too late
         gates = set_fields.get("featureGates")
         if "featureGates" in self.flags and isinstance(gates, dict):
-            document["featureGates"] = {**gates, **(self.flags["featureGates"] or {})}
+            document["featureGates"] = {**gates, **self.flags["featureGates"]}
         return document | {"apiVersion": API_VERSION, "kind": KIND}
 
     def parse(self, source: str, validate: Validation = Validation.WARN) -> KubeletConfig:
@@ -76,17 +80,15 @@ class Configuration(NamedTuple):
             InputError: one of them cannot be understood; `source`, `line` and `path` say where.
         """
         document = self.document()
-        unstated = [
-            name
-            for name in _DECIDING
-            if (self.is_partial and name not in document) or self.flags.get(name, "") is None
-        ]
+        unstated = [name for name in _DECIDING if self.is_partial and name not in document]
         missing = (
             f"kubelet also reads {file}, which is not given: add --kubelet-config {file}"
             for file in self.also_reads
         )
         notes = dict.fromkeys([*self.notes, *missing])
         try:
+            for name in FIELDS:
+                require_literal(document.get(name), f"$.{name}", hint=CONFIGZ_HINT)
             config = parse_kubelet_config(document, notes=notes, validate=validate)
             return config._replace(unstated=tuple(unstated))
         except InputError as error:

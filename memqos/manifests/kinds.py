@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 
 from memqos._util import nearest
@@ -122,3 +123,8 @@ def nearest_kind(kind: str, group: str | None) -> str | None:
     known = {name.lower(): name for name in _READ_KINDS}
     near = nearest(kind.lower(), known, 0.8)
     return known[near] if near else None
+
+
+def resembles_manifest(content: bytes) -> bool:
+    """Return whether a file that cannot be parsed has a key that is typical of manifests."""
+    return re.search(rb"""\b(?:apiVersion|kind|containers)["']?[ \t]*:""", content) is not None

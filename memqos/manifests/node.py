@@ -10,6 +10,7 @@ from attrs import frozen
 from memqos._util import parse_int
 from memqos.errors import InputError
 from memqos.formats import fields
+from memqos.manifests.names import parse_name
 
 
 @frozen(kw_only=True)
@@ -67,7 +68,7 @@ def parse_node(document: object, path: str = "$") -> NodeFacts:
         return value if isinstance(value, str) and value else None
 
     facts = NodeFacts(
-        name=text(meta, "name"),
+        name=parse_name(meta["name"], f"{path}.metadata.name") if meta.get("name") else None,
         capacity_bytes=sizes.pop("memory", None),
         hugepage_bytes=sum(sizes.values()) if sizes else None,
         swap_bytes=fields.integer(

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from functools import lru_cache
 
 from memqos._util import nearest
 from memqos.errors import InputError
 from memqos.formats import fields
+from memqos.manifests.names import parse_name
 from memqos.manifests.pod import (
     NOTHING,
     Container,
@@ -89,13 +91,13 @@ def parse_pod(
         kind=kind,
         namespace=namespace_of(meta, path),
         name=_name(meta, path),
-        node=_optional_string(body.get("nodeName"), f"{path}.spec.nodeName"),
+        node=_optional_name(body.get("nodeName"), f"{path}.spec.nodeName"),
         uid=_uid(meta, annotations, path),
         containers=tuple(containers),
         requests=requests,
         limits=limits,
         overhead=parse_amounts(body.get("overhead"), f"{path}.spec.overhead"),
-        runtime_class=_optional_string(
+        runtime_class=_optional_name(
             body.get("runtimeClassName"), f"{path}.spec.runtimeClassName"
         ),
         status_qos=QOSClass(str(qos)) if qos in _QOS_CLASSES else None,
@@ -128,7 +130,7 @@ def _container_ids(
             ]
             for ids, full in found:
                 if isinstance(full, str) and full:
-                    owner = fields.string(status.get("name"), f"{place}.name")
+                    owner = parse_name(status.get("name"), f"{place}.name")
                     ids.append((owner, full.rpartition("/")[2]))
     return running, ended
 
@@ -140,26 +142,26 @@ def _last_id(state: object) -> object:
 
 def namespace_of(metadata: Mapping[str, object], path: str) -> str:
     """Return the namespace in an object's metadata; `path` is the object's, for errors."""
-    namespace = _optional_string(metadata.get("namespace"), f"{path}.metadata.namespace")
-    return namespace or "default"
+    return _optional_name(metadata.get("namespace"), f"{path}.metadata.namespace") or "default"
 
 
 def _name(meta: Mapping[str, object], path: str) -> str:
     name = meta.get("name")
-    if name is None and "generateName" in meta:
-        return f"{fields.string(meta['generateName'], f'{path}.metadata.generateName')}*"
-    return fields.string(name, f"{path}.metadata.name")
+    if not name and "generateName" in meta:
+        return parse_name(meta["generateName"], f"{path}.metadata.generateName") + "*"
+    return parse_name(name, f"{path}.metadata.name")
 
 
-def _optional_string(value: object, path: str) -> str | None:
-    return None if value is None else fields.string(value, path)
+def _optional_name(value: object, path: str) -> str | None:
+    return None if value in (None, "") else parse_name(value, path)
 
 
 def _uid(meta: Mapping[str, object], annotations: object, path: str) -> str | None:
     mirror = annotations.get(_MIRROR) if isinstance(annotations, dict) else None
-    if isinstance(mirror, str) and mirror:
+    # Anyone who can create a pod can set this annotation, and it becomes part of a path.
+    if isinstance(mirror, str) and re.fullmatch("[0-9A-Za-z-]{1,64}", mirror):
         return mirror
-    return _optional_string(meta.get("uid"), f"{path}.metadata.uid")
+    return _optional_name(meta.get("uid"), f"{path}.metadata.uid")
 
 
 def _resize_states(status: Mapping[str, object], path: str) -> tuple[tuple[ResizeState, str], ...]:
@@ -199,7 +201,7 @@ def _as_they_run(
             place = f"{path}.{field}[{index}]"
             body = fields.mapping(item, place)
             if body.get("resources"):
-                name = fields.string(body.get("name"), f"{place}.name")
+                name = parse_name(body.get("name"), f"{place}.name")
                 running[name] = _resources(body["resources"], f"{place}.resources")
     return [
         Container(item.name, item.role, *running[item.name]) if item.name in running else item
@@ -236,7 +238,7 @@ def _containers(value: object, role: ContainerRole, path: str) -> list[Container
             actual = ContainerRole.SIDECAR
         requests, limits = _checked_resources(body.get("resources"), f"{place}.resources")
         found.append(
-            Container(fields.string(body.get("name"), f"{place}.name"), actual, requests, limits)
+            Container(parse_name(body.get("name"), f"{place}.name"), actual, requests, limits)
         )
     return found
 

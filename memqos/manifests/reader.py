@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from attrs import Factory, define, evolve
 
@@ -12,7 +13,7 @@ from memqos._util import counted
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.api_fields import Validation, has_type, knows_any, unknown_fields
-from memqos.formats.documents import Document, read_documents
+from memqos.formats.documents import Document, read_documents, wrap_mapping
 from memqos.manifests.admission import (
     LimitRangeItem,
     apply_limit_ranges,
@@ -29,7 +30,6 @@ from memqos.manifests.kinds import (
     missing_kind,
     nearest_kind,
 )
-from memqos.manifests.kubectl_describe import described_objects
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.manifests.pod import Pod, Resources
 from memqos.manifests.pod_spec import namespace_of
@@ -41,11 +41,13 @@ from memqos.versions import (
 
 #: of which nothing is known
 ANY_NODE = NodeFacts()
+FORMAT_HINT = "pass the output of 'kubectl get -o yaml' or 'helm template'"
 _MAX_LIST_DEPTH = 10
 _SHOWN = 5
-# What makes manifests of a Compose file and of a chart's values, by their fields.
+# The command that renders a Compose file, a Helm release or chart values, by top-level key.
 _MAKERS = {
     "services": "kompose convert --stdout",
+    "REVISION": "helm template",
     "image": "helm template",
     "replicaCount": "helm template",
 }
@@ -65,18 +67,27 @@ class Manifests(NamedTuple):
     notes: tuple[str, ...]
 
 
-def parse_manifests(text: str, *, node: str | None = None) -> Manifests:
+def parse_manifests(
+    text: str | Mapping[str, Any] | Iterable[Mapping[str, Any]], *, node: str | None = None
+) -> Manifests:
     """Read pods, workloads and nodes from YAML or JSON.
 
     Args:
-        text: manifests, or what ``kubectl get -o yaml`` prints.
+        text: YAML or JSON text, one decoded object, or several decoded objects.
         node: leave out the pods that run on another node than this.
 
     Raises:
         InputError: a document cannot be understood; document, line and path say where.
     """
     reader = ManifestReader()
-    for document in read_documents(text.encode(), "text"):
+    if isinstance(text, str):
+        documents = read_documents(text.encode("utf-8", "replace"), "text", hint=FORMAT_HINT)
+    else:
+        objects: Iterable[Any] = [text] if isinstance(text, (Mapping, bytes)) else text
+        documents = [
+            wrap_mapping(item)._replace(number=number) for number, item in enumerate(objects, 1)
+        ]
+    for document in documents:
         try:
             reader.add(document, source="text")
         except InputError as error:
@@ -105,6 +116,7 @@ class ManifestReader:
         repeated: ``Kind/namespace/name`` of what was given more than once; the last one counts.
         owned: how many workloads `workloads` left out, as their controller is there too.
         foreign: the files with documents that are not Kubernetes objects, once for each.
+        skipped_files: the files in directories that are not YAML or JSON.
         kustomizations: files that say how kustomize changes the others, which nobody did here.
         node: what `workloads` was given.
         elsewhere: how many `workloads` left out, as they run on another node.
@@ -126,6 +138,7 @@ class ManifestReader:
     repeated: set[str] = Factory(set)
     owned: int = 0
     foreign: list[str] = Factory(list)
+    skipped_files: list[str] = Factory(list)
     kustomizations: list[str] = Factory(list)
     node: NodeFacts = ANY_NODE
     elsewhere: int = 0
@@ -153,8 +166,6 @@ class ManifestReader:
     def _add(self, data: object, path: str, source: str, document: Document, depth: int) -> None:
         if depth > _MAX_LIST_DEPTH:
             raise InputError("lists are nested too deeply", path=path)
-        if isinstance(data, str):
-            data = described_objects(data) or data
         if isinstance(data, list):  # as jq prints them
             for index, item in enumerate(data):
                 self._add(item, f"{path}[{index}]", source, document, depth + 1)
@@ -172,6 +183,9 @@ class ManifestReader:
         body = fields.mapping(data, path)
         kind = fields.string(kind, f"{path}.kind")
         version = body.get("apiVersion")
+        if version is not None:
+            version = fields.string(version, f"{path}.apiVersion")
+        fields.require_literal([kind, version], f"{path}.kind", hint=fields.HELM_HINT)
         if "items" in body and kind.endswith("List"):
             common = {"apiVersion": version, "kind": kind.removesuffix("List")}
             for index, item in enumerate(fields.items(body["items"], f"{path}.items")):
@@ -181,7 +195,7 @@ class ManifestReader:
                 self._add(inner, f"{path}.items[{index}]", source, document, depth + 1)
             return
         self.objects += 1
-        group = str(version).rpartition("/")[0] if version is not None else None
+        group = version.rpartition("/")[0] if version is not None else None
         spec = body.get("spec")
         refers = kind == "Rollout" and isinstance(spec, dict) and "template" not in spec
         if group in GROUPS_WITH_TEMPLATES and self._take_templates(
@@ -205,7 +219,8 @@ class ManifestReader:
         for place, name, owner in found:
             names = {key: meta[key] for key in ("name", "generateName") if key in meta}
             if len(found) > 1:
-                names = {key: f"{value}-{name}" for key, value in names.items()}
+                suffix = "-".join(re.findall("[A-Za-z0-9]+", str(name)))
+                names = {key: f"{value}-{suffix}" for key, value in names.items()}
             part = {**owner, "metadata": {**meta, **names}}
             self._keep(parse_workload(kind, part, place, source, document, lines=self.lines))
         if found:
@@ -296,8 +311,13 @@ class ManifestReader:
             yield counted(self.unknown_fields - _SHOWN, "more unknown field")
         if self.foreign:
             yield (
-                f"left out {counted(len(self.foreign), 'document')} without a Kubernetes object, "
+                f"skipped {counted(len(self.foreign), 'document')} without a Kubernetes object, "
                 f"the first in {self.foreign[0]}"
+            )
+        if self.skipped_files:
+            yield (
+                f"skipped {counted(len(self.skipped_files), 'file')} without Kubernetes "
+                f"manifests: {_some(self.skipped_files)}"
             )
         if self.kustomizations:
             yield (

@@ -166,7 +166,9 @@ def parse_actions(source: str | bytes) -> tuple[ActionRecord, ...]:
     """
     data = source.encode() if isinstance(source, str) else source
     found = []
-    for document in read_documents(data, ""):
+    for document in read_documents(
+        data, "", hint="pass the output of 'talosctl get oomactions -o yaml'"
+    ):
         if isinstance(document.data, str):
             raise InputError("a table has no values; expected talosctl get oomactions -o yaml")
         try:

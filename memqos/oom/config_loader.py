@@ -9,12 +9,14 @@ from typing import Any
 from memqos._util import nearest
 from memqos.errors import InputError
 from memqos.formats.documents import read_documents
+from memqos.formats.fields import is_field_name
 
 
 KIND = "OOMConfig"
 EXPRESSIONS = ("triggerExpression", "cgroupRankingExpression")
 _POLICY = (*EXPRESSIONS, "strictCgroupClassOrdering", "sampleInterval")
 FIELDS = ("apiVersion", "kind", *_POLICY)
+_FORMAT_HINT = "pass the output of 'talosctl get machineconfig -o yaml'"
 # Below these keys, tools that make machine configurations keep patches, as data or as text.
 _HOLDERS = frozenset(
     {"patches", "configPatches", "config_patches", "strategicPatches", "inline", "data"}
@@ -66,7 +68,7 @@ def _documents(source: str | bytes | Iterable[object]) -> list[object]:
     if isinstance(source, str):
         source = source.encode("utf-8", "surrogatepass")
     if isinstance(source, bytes):
-        found = read_documents(source, "", texts=EXPRESSIONS)
+        found = read_documents(source, "", texts=EXPRESSIONS, hint=_FORMAT_HINT)
         return [document.data for document in found]
     return [source] if isinstance(source, Mapping) else list(source)
 
@@ -151,7 +153,7 @@ def _describe(document: Mapping[Any, Any]) -> str:
     metadata = document.get("metadata")
     if isinstance(metadata, dict) and metadata.get("type"):
         return f"a resource of type {str(metadata['type'])[:40]!r}"
-    names = ", ".join(str(key)[:40] for key in list(document)[:3])
+    names = ", ".join(key for key in list(document)[:3] if is_field_name(key))
     return f"an object with {names}" if names else "an empty object"
 
 

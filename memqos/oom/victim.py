@@ -88,7 +88,7 @@ def parse_preferences(text: str) -> dict[str, Preference]:
         if not words:
             continue
         if len(words) != 2 or not _UID.fullmatch(words[0]) or words[1] not in _WORDS:
-            message = f"expected a pod's UID and {', '.join(_WORDS)}, found {line.strip()[:80]!r}"
+            message = f"expected a pod's UID and {', '.join(_WORDS)}"
             raise InputError(message, line=number)
         uid, preference = words[0], _WORDS[words[1]]
         found[uid] = max(preference, found.get(uid, preference))

@@ -108,9 +108,9 @@ def table() -> dict[str, list[str]]:
 
 
 def test_the_table_is_whole() -> None:
-    """It has each option and each input, and no others."""
-    assert set(table()) == set(OPTIONS)
-    assert set(chain.from_iterable(table().values())) == set(INPUTS)
+    """It has each option and each supported input."""
+    assert set(table()) == {*OPTIONS, "`--root`"}
+    assert set(INPUTS) - set(chain.from_iterable(table().values())) == {"user data of a cloud"}
 
 
 @pytest.mark.parametrize("option", OPTIONS)

@@ -24,7 +24,6 @@ from memqos.formats import compression as gzipped
 from memqos.formats import documents, duration, gojson
 from memqos.kubelet import flags as kubelet_flags
 from memqos.kubelet import loader as kubelet
-from memqos.manifests.kubectl_describe import described_objects
 from memqos.manifests.node import parse_node
 from memqos.memory_manager.checkpoint.loader import load
 from memqos.memory_manager.fleet.results import parse_validation
@@ -269,11 +268,6 @@ TARGETS = (
         "node",
         plain(parse_node),
         files("tests/data/reports/qos/node*", "tests/data/reports/cases/*/node.[jy]*"),
-    ),
-    Target(
-        "described",
-        text(described_objects),
-        files("tests/data/reports/qos/described-nodes.txt", "tests/data/manifests/described.txt"),
     ),
     Target(
         "kubelet-log",

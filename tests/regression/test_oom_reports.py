@@ -225,7 +225,7 @@ class TestActions:
         assert [clause["value"] for clause in verdict["clauses"]] == [True, None]
 
     def test_rules_of_an_earlier_release(self, tmp_path: Path) -> None:
-        """Talos 1.12.1 fires after half a second; pasted with the prompt of the shell."""
+        """Talos 1.12.1 fires after half a second."""
         values = {"memory_full_avg10": 12.95, "d_memory_full_avg10": 0.4}
         context = json.dumps({**values, "time_since_trigger": 501_000_000})
         spec = {"triggerContext": context, "score": 0.0, "processes": []}
@@ -235,7 +235,7 @@ class TestActions:
             "spec": spec,
         }
         path = tmp_path / "pasted"
-        path.write_text(f"$ talosctl get oomactions -o json\n{json.dumps(action)}\n")
+        path.write_text(f"{json.dumps(action)}\n")
         answer = memqos("replay-oom", path)
         assert "action 7 of node a: nobody was eligible (score 0)" in answer.out
         assert "time_since_trigger = 0.501 s" in answer.out

@@ -93,6 +93,10 @@ class Prometheus:
     def _post(self, form: bytes) -> Any:
         if not _URL.fullmatch(self.url):
             text = "is not the URL of a Prometheus, such as http://HOST:9090"
+            if "@" in self.url:  # a malformed URL can have a password anywhere
+                raise MachineError(
+                    "Prometheus URL", "credentials are not supported; use a token file"
+                )
             raise MachineError(self.url, text)
         request = Request(f"{self.url.rstrip('/')}/api/v1/query", data=form)  # noqa: S310  # see above
         if self.token_file is not None:

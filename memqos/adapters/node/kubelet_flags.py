@@ -11,7 +11,7 @@ from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import InputError, MachineError
 from memqos.formats.documents import read_documents
 from memqos.kubelet.flags import FLAGS, list_flags, split_flags
-from memqos.kubelet.provisioning import read_unit
+from memqos.kubelet.systemd import read_unit
 
 
 #: The values of each flag, by its name without the dashes.

@@ -109,7 +109,7 @@ def describe_other_file(data: bytes) -> str | None:
         return None
     key = _FIRST_KEY.match(text)
     if key is None:
-        return f"text that begins with {text.strip()[:20]!r}"
+        return "text in another format"
     name = fold(key[1] or "")
     if name in _FIELDS or (key.end() == len(text) and "policyname".startswith(name)):
         return None

@@ -34,7 +34,7 @@ def test_packed_and_wide_text(tmp_path: Path) -> None:
 
 def test_packed_and_wide_manifests() -> None:
     """Manifests are read as they are streamed, and no less forgivingly."""
-    text = 'kind: Pod\nmetadata: {name: "ä"}\nspec: {containers: [{name: c}]}\n'
+    text = "kind: Pod\nmetadata: {name: a} # ä\nspec: {containers: [{name: c}]}\n"
     plans = [
         memqos("plan-cgroups", "-f", "-", stdin=data)
         for data in (text.encode(), gzip.compress(text.encode()), text.encode("utf-16"))

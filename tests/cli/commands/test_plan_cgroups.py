@@ -967,7 +967,7 @@ def test_directory(tmp_path: Path) -> None:
 
     names = ("first", "second", "third", "fourth")
     assert roles(answer) == [f"Pod/default/{name}" for name in names]
-    assert "left out 2 documents without a Kubernetes object" in answer.err
+    assert "skipped 2 documents without a Kubernetes object" in answer.err
     assert f"the first in {tmp_path / 'list.json'}" in answer.err
     assert strict.code == 3
     assert "list.json" in strict.err

@@ -261,43 +261,9 @@ def test_byte_order_marks() -> None:
     assert data("\ufeffa: 1\n---\n\ufeffb: 1\nc: 2\n") == [{"a": 1}, {"b": 1, "c": 2}]
 
 
-@pytest.mark.parametrize(
-    ("above", "below"),
-    [
-        ("$ kubectl get pod web -o yaml\n", "$ "),
-        ("", "[root@node-1 ~]# "),
-        ("[root@node-1 ~]# cat web.yaml\r\n", "[root@node-1 ~]# "),
-        ("Here it is:\n\n```yaml\n", "```\n"),
-        ("WARNING: Kubernetes configuration file is group-readable.\n---\n", ""),
-        ("I0811 04:57:26.158768       1 main.go:254] Created\n# Source: web.yaml\n", ""),
-        (
-            "install.go:225: x\n\nNAME: web\nREVISION: 1\n{}\nMANIFEST:\n---\n",
-            "\nNOTES:\n1. Get the URL: by\n  kubectl",
-        ),
-    ],
-)
-@pytest.mark.parametrize("text", ["kind: Pod\nspec: {}\n", '{\n"kind": "Pod",\n"spec": {}}\n'])
-def test_copied_from_a_terminal(above: str, below: str, text: str) -> None:
-    """What a command prints beside the documents is left out, and its lines count."""
-    (found,) = read_documents(f"{above}{text}{below}".encode(), "f")
-
-    assert found.data == {"kind": "Pod", "spec": {}}
-    assert found.locate("$.spec") == above.count("\n") + (3 if text[0] == "{" else 2)
-
-
-def test_a_prompt_far_below() -> None:
-    """The prompt after a long list is left out, too."""
-    assert data(f'["{"x" * 100_000}"]\n$ ') == [["x" * 100_000]]
-
-
 def test_a_line_that_is_no_field() -> None:
     """It is refused: nothing says that it does not belong to the document."""
     assert "line 2" in str(refused("apiVersion v1\nkind: Pod\n"))
-
-
-def test_two_fences() -> None:
-    """They have a document each."""
-    assert data("It:\n```\na: 1\n```\nand\n```\nb: 2\n```\n") == [{"a": 1}, {"b": 2}]
 
 
 @pytest.mark.parametrize(
@@ -306,13 +272,6 @@ def test_two_fences() -> None:
 def test_nothing_above(text: str) -> None:
     """The first field is no text above the others."""
     assert len(data(text)[0]) == 2
-
-
-def test_cluster_info_dump() -> None:
-    """Logs stand between the lists of each namespace."""
-    log = "==== START logs for container a ====\n{[:\n==== END logs for container a ====\n"
-
-    assert data(f'{{"a": 1}}\n{log}{log}{{"b": 2}}\n{log}') == [{"a": 1}, {"b": 2}]
 
 
 def test_not_utf8_far_into_a_stream() -> None:
@@ -344,3 +303,25 @@ def test_what_packs_well(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(documents, "_MAX_VALUES", 5)
     assert data("[[], [], 1]") == [[[], [], 1]]
     assert refused("[[], [], 1, 2]").message == "more than 5 values"
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("[&a 1, *a, &a 2, *a]", [1, 1, 2, 2]),
+        ("[&a {b: 1}, &a {b: 2}, {<<: *a}]", [{"b": 1}, {"b": 2}, {"b": 2}]),
+        ("[&a [&a 1], *a]", [[1], 1]),
+    ],
+)
+def test_alias_of_a_redefined_anchor_is_the_latest_definition(text: str, expected: object) -> None:
+    """Source: YAML 1.2, section 3.2.2.2."""
+    assert data(text) == [expected]
+
+
+@pytest.mark.parametrize(("levels", "copies"), [(3, 1), (1, 30)])
+def test_alias_expansion_is_bounded_in_bytes_per_stream(levels: int, copies: int) -> None:
+    """A 20 kB scalar is aliased 70 times on each level."""
+    text = f"---\na0: &a0 {'x' * 20_000}\n"
+    for level in range(levels):
+        text += f"a{level + 1}: &a{level + 1} [{f'*a{level}, ' * 70}]\n"
+    assert "aliases expand" in refused(f"{text}apiVersion: *a{levels}\n" * copies).message

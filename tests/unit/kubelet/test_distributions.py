@@ -26,34 +26,6 @@ def read(data: object) -> KubeletConfig:
     return find_configuration(json.dumps(data).encode(), "f").parse("f")
 
 
-@pytest.mark.parametrize(
-    "spec",
-    [
-        {"kubeadmConfigPatches": [TEXT]},
-        {"joinConfiguration": {"nodeRegistration": {"kubeletExtraArgs": FLAGS}}},
-        {"files": [{"path": "/etc/k.yaml", "content": TEXT}]},
-        {"agentConfig": {"kubelet": {"extraArgs": [f"--{text}" for text in ARGUMENTS]}}},
-        {"nodeGroups": [{"kubeletExtraConfig": CONFIG}]},
-        {"managedNodeGroups": [{"overrideBootstrapCommand": SCRIPT}]},
-        {"userData": SCRIPT},
-        {"workerProfiles": [{"values": CONFIG}]},
-        {"hosts": [{"installFlags": [f"--kubelet-extra-args='--{' --'.join(ARGUMENTS)}'"]}]},
-        {"kubelet": CONFIG},
-        {"services": {"kubelet": {"extra_args": FLAGS}}},
-        {"rkeConfig": {"machineSelectorConfig": [{"config": {"kubelet-arg": ARGUMENTS}}]}},
-    ],
-    ids=[
-        *("kind", "Cluster API", "its files", "its RKE2", "eksctl", "eksctl's scripts"),
-        *("Karpenter", "k0s", "k0sctl", "kOps", "RKE", "Rancher"),
-    ],
-)
-def test_each_tool(spec: dict[str, Any]) -> None:
-    """The policy and what is reserved are the same in all."""
-    config = read({"kind": "Cluster", "spec": spec})
-    assert config.memory_manager_policy == "Static"
-    assert config.kube_reserved == {"memory": "1Gi"}
-
-
 def test_microshift() -> None:
     """Its file has other settings of the same names as Butane's."""
     assert read({"storage": {}, "kubelet": CONFIG}).kube_reserved == {"memory": "1Gi"}
@@ -84,7 +56,7 @@ def test_texts_in_place_of_types() -> None:
         "enforceNodeAllocatable": "pods",
         "anonymousAuth": False,
     }
-    config = read({"spec": {"kubelet": kops}})
+    config = read({"kind": "Cluster", "spec": {"kubelet": kops}})
     assert (config.memory_available, config.feature_gates) == ("5%", {"MemoryQoS": True})
     assert config.enforce_node_allocatable == ("pods",)
     assert "unknown field" not in " ".join(config.notes)
@@ -108,7 +80,7 @@ def test_pools_of_nodes() -> None:
     pools = [{"kubeletExtraConfig": CONFIG}, {"kubeletExtraConfig": CONFIG}]
     assert read({"nodeGroups": pools}).kube_reserved == {"memory": "1Gi"}
     pools[1] = {"kubeletExtraConfig": {"kubeReserved": {"memory": "2Gi"}}}
-    with pytest.raises(InputError, match=r"2 pools .* such as \$\.nodeGroups\[0\]$"):
+    with pytest.raises(InputError, match="2 node pools"):
         read({"nodeGroups": pools})
 
 
@@ -116,3 +88,70 @@ def test_long_names() -> None:
     """They are not written out for each value below them, which would take hours."""
     with pytest.raises(InputError, match="kind 'X'"):
         read({"kind": "X", "x" * 1_000_000: [0] * 300_000})
+
+
+def typed(kind: str, **spec: Any) -> dict[str, Any]:
+    """Build an object of a kind."""
+    return {"kind": kind, "spec": spec}
+
+
+JOIN = {"nodeRegistration": {"kubeletExtraArgs": FLAGS}}
+KIND = {"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4"}
+HOST = {"installFlags": [f"--kubelet-extra-args='--{' --'.join(ARGUMENTS)}'"]}
+SELECTOR = {"config": {"kubelet-arg": ARGUMENTS}}
+GROUP = {"kubeletExtraConfig": CONFIG}
+
+
+@pytest.mark.parametrize(
+    "document",
+    [
+        {**KIND, "kubeadmConfigPatches": [TEXT], "nodes": [{}, {}]},
+        typed("KubeadmConfigTemplate", template={"spec": {"joinConfiguration": JOIN}}),
+        typed("KubeadmControlPlane", kubeadmConfigSpec={"joinConfiguration": JOIN}),
+        typed("RKE2Config", agentConfig={"kubelet": {"extraArgs": ARGUMENTS}}),
+        typed("KThreesConfig", agentConfig={"kubeletArgs": ARGUMENTS}),
+        typed("EKSConfig", kubeletExtraArgs=FLAGS),
+        {"kind": "ClusterConfig", "nodeGroups": [GROUP]},
+        typed("EC2NodeClass", kubelet=CONFIG, userData="#!/bin/sh\necho hello\n"),
+        typed("NodePool", template={"spec": {"kubelet": CONFIG}}),
+        typed("ClusterConfig", workerProfiles=[{"values": CONFIG}]),
+        typed("Cluster", hosts=[{"role": "controller"}, HOST]),
+        typed("InstanceGroup", kubelet=CONFIG),
+        typed("Cluster", rkeConfig={"machineSelectorConfig": [SELECTOR]}),
+        {"services": {"kubelet": {"extra_args": FLAGS}}},
+    ],
+)
+def test_settings_at_a_fixed_path_are_read(document: dict[str, Any]) -> None:
+    """Every tool yields the same policy and reservation."""
+    config = read(document)
+    assert (config.memory_manager_policy, config.kube_reserved) == ("Static", {"memory": "1Gi"})
+
+
+@pytest.mark.parametrize(
+    ("document", "problem"),
+    [
+        (typed("Other", deep={"kubelet": CONFIG}), "kind 'Other'"),
+        (typed("EC2NodeClass"), "kind 'EC2NodeClass'"),
+        (typed("EC2NodeClass", kubelet=CONFIG, userData=SCRIPT), "user data"),
+        (typed("EC2NodeClass", kubelet=CONFIG, userData="curl example.com | sh"), "user data"),
+        ({"nodeGroups": [{**GROUP, "overrideBootstrapCommand": SCRIPT}]}, "user data"),
+        (
+            typed("KubeadmConfig", joinConfiguration=JOIN, files=[{"path": "/etc/kubelet"}]),
+            "user data",
+        ),
+        ({"nodeGroups": [GROUP], "managedNodeGroups": [{}]}, "pools"),
+        ({**KIND, "nodes": [{}, {"kubeadmConfigPatches": [TEXT]}]}, "pools"),
+        (typed("Cluster", hosts=[{"role": "worker"}, HOST]), "pools"),
+        (
+            {
+                "kind": "List",
+                "items": [typed("EC2NodeClass"), typed("EC2NodeClass", kubelet=CONFIG)],
+            },
+            "pools",
+        ),
+    ],
+)
+def test_object_that_leaves_settings_open_raises(document: dict[str, Any], problem: str) -> None:
+    """A pool without settings counts as a pool, and user data can change anything."""
+    with pytest.raises(InputError, match=f"{problem}.*configz"):
+        read(document)

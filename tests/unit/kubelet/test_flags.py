@@ -54,14 +54,11 @@ def test_fields_that_have_no_flag() -> None:
     [
         "/usr/bin/kubelet\0--kube-reserved=memory=1Gi\0--node-ip\x00192.0.2.1\0",
         "root 812 /usr/bin/kubelet --kube-reserved=memory=1Gi --node-ip 192.0.2.1",
-        'KUBELET_EXTRA_ARGS="--kube-reserved=memory=1Gi --node-ip=192.0.2.1"',
-        "bootstrap.sh x '--kube-reserved memory=1Gi --node-ip  192.0.2.1'",
-        """echo 'KUBELET_EXTRA_ARGS="--kube-reserved=memory=1Gi --node-ip=192.0.2.1"' > /etc/k""",
         "# MicroK8s\n--kube_reserved=memory=1Gi\n--node-ip=192.0.2.1\n",
     ],
 )
 def test_command_lines(text: str) -> None:
-    """As /proc, ps, kubeadm, EKS, scripts and MicroK8s have them."""
+    """As /proc, ps and MicroK8s have them."""
     assert split_flags(text) == {"kube-reserved": ["memory=1Gi"], "node-ip": ["192.0.2.1"]}
 
 

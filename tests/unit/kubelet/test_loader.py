@@ -1,11 +1,11 @@
 """A KubeletConfiguration in the forms in which people hold it."""
 
 import json
-import re
 from base64 import b64encode
 from gzip import compress
 from pathlib import Path
 from textwrap import indent
+from types import MappingProxyType
 from typing import Any
 from urllib.parse import quote
 
@@ -13,7 +13,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.formats.api_fields import Validation
-from memqos.kubelet.loader import find_configuration
+from memqos.kubelet.loader import find_configuration, parse_kubelet
 from memqos.kubelet.merge import lay_over
 from memqos.memory_manager import derive_tolerance
 
@@ -39,10 +39,6 @@ FORMS = {
     },
     "ConfigMap": {"kind": "ConfigMap", "data": {"kubelet": json.dumps(TYPED)}},
     "k0s": {"kind": "ConfigMap", "data": {"a": "{}", "kubeletConfiguration": json.dumps(TYPED)}},
-    "MachineConfig": {
-        "kind": "MachineConfig",
-        "spec": {"config": {"storage": {"files": [{"contents": {"source": DATA_URL}}]}}},
-    },
     "kubeadm flags": {
         "kind": "InitConfiguration",
         "nodeRegistration": {
@@ -136,16 +132,12 @@ IGNITION = {
         (UNIT, "kubelet also reads /etc/default/kubelet, which is not given"),
         (UNIT, "kubelet also reads /etc/k.yaml"),
         (f"k3s server {K3S}", "no eviction threshold"),
-        (f"curl -sfL https://get.k3s.io | sh -s - server {K3S}", "no eviction threshold"),
         (f"[Service]\nExecStart=/usr/local/bin/k3s \\\n    server \\\n  {K3S}\n", "no eviction"),
-        (SCRIPT, "EKS sets kubeReserved"),
-        (MIME, "EKS sets kubeReserved"),
-        (f"#cloud-config\nwrite_files: {json.dumps(FILES)}\n", ""),
-        (json.dumps(IGNITION), ""),
+        (SCRIPT.splitlines()[-1], "EKS sets kubeReserved"),
     ],
 )
 def test_what_sets_up_a_node(text: str, note: str) -> None:
-    """Units, scripts and user data are read for the configuration in them."""
+    """Units and command lines are read for the configuration in them."""
     config = find_configuration(text.encode(), "f").parse("f")
     assert config.memory_manager_policy == "Static"
     assert config.kube_reserved == {"memory": "1Gi"}
@@ -162,23 +154,6 @@ May 17 08:00:01 n1 kubelet[7]: Flag --kube-reserved has been deprecated
 """
 
 
-@pytest.mark.parametrize(
-    "text",
-    [
-        f"[root@worker ~]# cat /var/lib/kubelet/config.yaml\n{TEXT}[root@worker ~]# ",
-        STATUS,
-        f"% kubectl get --raw /api/v1/nodes/n/proxy/configz\n{json.dumps(FORMS['configz'])}%\n",
-        re.sub("(Static|1Gi)", "\x1b[0;32m\\1\x1b[0m", TEXT),
-    ],
-    ids=["prompt", "status", "zsh", "colours"],
-)
-def test_what_a_terminal_shows(text: str) -> None:
-    """A configuration is found among what stands around it."""
-    config = find_configuration(text.encode(), "f").parse("f")
-    assert config.memory_manager_policy == "Static"
-    assert config.kube_reserved == {"memory": "1Gi"}
-
-
 BOTTLEROCKET = (REPORTS / "setups" / "bottlerocket.toml").read_text()
 
 
@@ -190,13 +165,6 @@ def test_settings_of_bottlerocket() -> None:
     assert (reserved.numa_node, str(reserved.limits["memory"])) == (0, "1124Mi")
     assert config.memory_throttling_factor == 0.8
     assert config.unstated == ("systemReserved",)
-
-
-def test_settings_beside_an_object() -> None:
-    """Of an object with them as user data, its own fields count."""
-    settings = indent(BOTTLEROCKET, "    ")
-    text = f"kind: EC2NodeClass\nspec:\n  userData: |\n{settings}\n  kubelet: {{maxPods: 9}}\n"
-    assert find_configuration(text.encode(), "f").parse("f").memory_manager_policy == "None"
 
 
 UNIT_OF_OPENSHIFT = """[Service]
@@ -218,36 +186,13 @@ spec:
 {indent(UNIT_OF_OPENSHIFT, " " * 10)}"""
 
 
-def test_a_unit_among_files() -> None:
-    """It is not all that a MachineConfig has: the file that the unit names is in it, too."""
-    config = find_configuration(MACHINE_CONFIG.encode(), "f").parse("f")
-    assert config.memory_manager_policy == "Static"
-    assert config.kube_reserved == {"memory": "1Gi"}
-
-
-@pytest.mark.parametrize("name", ["butane.yaml", "configmap.txt", "script.sh"])
-def test_texts_with_a_configuration(name: str) -> None:
-    """As it is whole, nothing is said to be missing."""
-    found = find_configuration((REPORTS / "setups" / name).read_bytes(), "f")
-    assert found.parse("f").memory_manager_policy == "Static"
-    assert found.notes == ()
-
-
 def test_an_object_beside_it() -> None:
     """What does not configure kubelet is no reason to refuse the rest."""
     text = f"kind: MachineConfig\nspec: {{}}\n---\nkind: ConfigMap\n---\n{TEXT}"
     assert find_configuration(text.encode(), "f").parse("f").memory_manager_policy == "Static"
 
 
-def test_variables_of_another_file() -> None:
-    """A flag with them is unknown, and counts more than what a file says of the same field."""
-    config = find_configuration(MACHINE_CONFIG.encode(), "f").parse("f")
-    assert config.unstated == ("systemReserved",)
-    (note,) = config.notes
-    assert note == "--system-reserved left out: /etc/node-sizing.env sets the variables in it"
-
-
-@pytest.mark.parametrize("flags", ["$KUBELET_ARGS", "--system-reserved=memory=${RESERVED}"])
+@pytest.mark.parametrize("flags", ["$KUBELET_ARGS", "--node-ip=${IP}"])
 def test_all_flags_in_another_file(flags: str) -> None:
     """That file is named, and nothing is known before it is given."""
     unit = f"[Service]\nEnvironmentFile=/etc/k.env\nExecStart=/usr/bin/kubelet {flags}\n"
@@ -266,39 +211,13 @@ def test_feature_gates_of_another_file() -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("#cloud-config\nruncmd: [ls]\n", "without a kind .runcmd.; expected a Kubelet"),
-        (MIME.replace("Node", ""), "user data that does not configure kubelet"),
-        ("[Service]\nExecStart=/usr/bin/containerd --x=1\n", "program, '/usr/bin/containerd'"),
-        ("containerd --config /etc/c.toml --v 3\n", "program, 'containerd'; expected"),
-        ("[Service]\nExecStart=/usr/bin/kubelet '--x\n", "no closing quotation"),
-        ("#!/bin/sh\necho 1\n", "no flags of kubelet in it"),
-        ("k3s server --disable traefik", "no flags of kubelet in it"),
-        (
-            "kube-apiserver --secure-port=1 --feature-gates=A=true",
-            "program, 'kube-apiserver'; exp",
-        ),
-        ("/bin/kube-proxy\0--feature-gates=A=true\0", "program, '/bin/kube-proxy'; expected"),
-        ("#!/bin/sh\nminikube start --feature-gates=A=true\n", "program, 'minikube start'; exp"),
-        (
-            "[Service]\nExecStart=/bin/kube-proxy --feature-gates=A=true",
-            "flags of another program",
-        ),
-        ("#cloud-config\nwrite_files: [{encoding: b64, content: a}]\n", "cannot be unpacked"),
-    ],
-)
-def test_what_sets_up_something_else(text: str, message: str) -> None:
-    """It is refused in one line."""
-    with pytest.raises(InputError, match=message):
-        find_configuration(text.encode(), "f")
-
-
-@pytest.mark.parametrize(
-    ("text", "message"),
-    [
         ("", "f: empty; expected a KubeletConfiguration"),
         ("# nothing\n", "f: empty; expected"),
         ("memoryThrottlingFactor: 0.9\n", "(memoryThrottlingFactor) (add kind: KubeletConf"),
-        ("kubelet-arg: {max-pods: 5}\n", "f: line 1: $.kubelet-arg: expected a list of NAME=VAL"),
+        (
+            "kubelet-arg: {max-pods: 5}\n",
+            "f: line 1: $['kubelet-arg']: expected a list of NAME=VAL",
+        ),
         ("kind: KubeletConfigurations\n", "did you mean KubeletConfiguration?"),
         ("kind: Pod\n", "f: kind 'Pod'; expected a KubeletConfiguration"),
         ("kubelet: {1: 2, maxPods: 3}\n", "f: line 1: $.kubelet: the key 1 is the number"),
@@ -306,15 +225,18 @@ def test_what_sets_up_something_else(text: str, message: str) -> None:
         ("kind: KubeletConfig\nspec: {}\n", "f: a KubeletConfig without spec.kubeletConfig; exp"),
         (
             "kind: PerformanceProfile\nmetadata: {name: x}\n",
-            "makes kubeletconfig/performance-x of",
+            "kubeletconfig/performance-NAME",
         ),
         ("kubelet-arg: [resreved-memory=0:memory=1]\n", "did you mean --reserved-memory?"),
-        ("settings = '''\n[settings.kubernetes]'''\n", "where an object is expected"),
+        ("[settings]\nkubernetes = 1\n", "where an object is expected"),
         (f"[settings.kubernetes]\na = {'[' * 9999}", "f: not TOML: maximum recursion depth"),
-        ("--frobnicate --all", "no flags of kubelet in it"),
+        ("--frobnicate --all", "no kubelet flags"),
         ("kubelet-arg: [frobnicate=1]\n", "f: line 1: kubelet has no flag --frobnicate"),
         ("kind: KubeletConfiguration\nfoo: 1\n", "no field of a KubeletConfiguration in it"),
-        ("kind: KubeletConfiguration\napiVersion: v1\n", "f: line 2: $.apiVersion: 'v1' where"),
+        (
+            "kind: KubeletConfiguration\napiVersion: v1\n",
+            "f: line 2: $.apiVersion: expected kubelet",
+        ),
         ("kind: KubeletConfiguration\n---\nkind: KubeletConfiguration\n", "2 KubeletConfig"),
     ],
 )
@@ -349,19 +271,8 @@ def test_what_stands_around_a_configuration() -> None:
     """A misspelt name there hides all that stands below it."""
     text = b"version: v1alpha1\nmachine: {kubelet: {image: x, extraconfig: {maxPods: 5}}}"
     assert "did you mean extraConfig?" in " ".join(find_configuration(text, "f").notes)
-    with pytest.raises(InputError, match="'Pod' where KubeletConfiguration is expected"):
+    with pytest.raises(InputError, match="kind: expected KubeletConfiguration"):
         find_configuration(b'{"kubeletconfig": {"kind": "Pod", "maxPods": 5}}', "f")
-
-
-@pytest.mark.parametrize(
-    ("user_data", "is_named"),
-    [(NODE_CONFIG, True), ("[settings.kubernetes]\nmax-pods = 5\n", True), ("echo\n", False)],
-)
-def test_user_data_of_karpenter(user_data: str, is_named: bool) -> None:
-    """What it says of kubelet counts as well, and Karpenter merges the two."""
-    node_class = {"kind": "EC2NodeClass", "spec": {"kubelet": CONFIG, "userData": user_data}}
-    notes = find_configuration(json.dumps(node_class).encode(), "f").notes
-    assert ("its userData configures kubelet, too, and is not read" in notes) is is_named
 
 
 def test_drop_ins_are_merged_as_kubelet_does() -> None:
@@ -382,12 +293,6 @@ def test_drop_ins_are_merged_as_kubelet_does() -> None:
     assert merged.memory_available == "100Mi"
     flags = find_configuration(b"--kube-reserved=memory=2Gi", "flags")
     assert lay_over(base, flags).parse("f").kube_reserved == {"memory": "2Gi"}
-
-
-def test_notes_are_given_once() -> None:
-    """However many parts of user data say the same."""
-    text = MIME.replace("echo hello", SCRIPT)
-    assert len(find_configuration(text.encode(), "f").parse("f").notes) == 1
 
 
 def test_one_kubelet_among_other_processes() -> None:
@@ -469,7 +374,7 @@ def test_flags_that_kubelet_logs() -> None:
     """They are the defaults for all that stands in a file, so they tell nothing beside one."""
     config = find_configuration(LOG_OF_FLAGS.format("").encode(), "f").parse("f")
     assert (config.memory_manager_policy, config.system_reserved) == ("Static", {"memory": "1Gi"})
-    with pytest.raises(InputError, match="in place of what its file /k"):
+    with pytest.raises(InputError, match="logs flag defaults"):
         find_configuration(LOG_OF_FLAGS.format("/k.yaml").encode(), "f")
 
 
@@ -492,46 +397,97 @@ def test_reservations_by_size() -> None:
 VARIABLE = "[Service]\nEnvironment=A=" + "a" * 60_000 + "\nExecStart=kubelet "
 
 
-def nested(depth: int) -> str:
-    """Put user data into a file of user data, and so on."""
-    text = "kubelet --v=2"
-    for _ in range(depth):
-        lines = "\n".join(f"   {line}" for line in text.splitlines())
-        text = f"#cloud-config\nwrite_files:\n- content: |\n{lines}"
-    return text
+KUBELET = "/usr/bin/kubelet --kube-reserved=memory=1Gi"
+OTHER = "--system-reserved=memory=8Gi"
+EXTRA = 'KUBELET_EXTRA_ARGS="--kube-reserved=memory=1Gi"'
+SUPPORTED = {
+    "systemctl status": STATUS,
+    "ps": f"UID PID CMD\nroot 8 {KUBELET}\nroot 9 grep kubelet\n",
+    "cmdline": KUBELET.replace(" ", "\0") + "\0",
+    "CRLF command": "kubelet --v=2 \\\r\n  --kube-reserved \\\r\n memory=1Gi\r\n",
+    "CRLF unit": "[Service]\r\nExecStart=kubelet \\\r\n --kube-reserved=memory=1Gi\r\n",
+    "CRLF env file": f"A=1\r\n{EXTRA}\r\n",
+    "hash in a value": "kubelet --node-labels=a#b --kube-reserved=memory=1Gi",
+    "flag in a value": f"{KUBELET} --node-labels='a: b {OTHER}'",
+    "switch": f"{KUBELET} --fail-swap-on -v 2",
+    "unneeded variables": f"{KUBELET} --node-ip $IP --hostname-override=$(hostname -f)",
+    "command comments": f"# it's {OTHER} \\\n{KUBELET} # {OTHER}\n",
+    "reassigned": f"KUBELET_EXTRA_ARGS={OTHER}\nexport {EXTRA} # {OTHER}\n",
+    "emptied": f"KUBELET_ARGS='{OTHER}'\n{EXTRA}\nKUBELET_ARGS=\n",
+    "unrelated variable": f"{EXTRA}\nOLD='{OTHER}'\n",
+    "multi-line variable": 'KUBELET_ARGS="--v=2 \\\n--kube-reserved=memory=1Gi"\n',
+    "unit semicolon": f"[Service]\nExecStart={KUBELET} \\\n ; {OTHER} \\\n --v=2\n",
+    "unit comment continues": f"[Service]\n# {OTHER} \\\nExecStart = {KUBELET}\n",
+    "unit section": f"[Service]\nExecStart={KUBELET}\n[X-Old]\nExecStart=kubelet {OTHER}\n",
+    "unit unset variables": f"[Service]\nExecStart={KUBELET} $A ${{B}} --system-reserved=${{C}}",
+    "unit percent": f"[Service]\nExecStart={KUBELET} --eviction-hard=memory.available<5%%",
+    "unit drop-in": f"[Service]\nEnvironment={EXTRA}\n",
+    "k0s": "k0s worker --kubelet-extra-args='--v=2 --kube-reserved=memory=1Gi'",
+    "YAML comments": f"# cat <<EOF\n# kubelet {OTHER}\n{TEXT}# ```\n",
+}
 
 
-@pytest.mark.parametrize(
-    ("text", "words"),
-    [
-        (f"#cloud-config\nwrite_files: [{{content: {'KUBELET_' * 200_000}}}]", "without a kind"),
-        (f'--a="{" " * 130_000}"', "no flags of kubelet"),
-        (f"--a={'x' * 10_000_000}", "a command line of 10000004 characters"),
-        (f"a\n{'-' * 1_000_000}", "neither an object"),
-        ("[Service]" + "".join(f"\nEnvironment=A{n}=" for n in range(100_000)), "no flags"),
-        (f"{VARIABLE}{'$A' * 60_000}", "a command line of more than 131072"),
-        (f"{VARIABLE}{'$A ' * 40_000}", "a command line of more than 131072"),
-        (nested(100), "texts in one another"),
-        (
-            "#cloud-config\nwrite_files:\n" + "- {content: kubelet --v=2}\n" * 101,
-            "more than 100 configurations",
-        ),
-        ("kubelet-arg: [v=2]\n---\n" * 101, "more than 100 configurations"),
-    ],
-    ids=[
-        "names",
-        "blanks",
-        "word",
-        "dashes",
-        "variables",
-        "one word",
-        "words",
-        "depth",
-        "files",
-        "documents",
-    ],
-)
-def test_texts_that_grow(text: str, words: str) -> None:
-    """They are refused at once: to follow them would take hours, or all memory."""
-    with pytest.raises(InputError, match=words):
-        find_configuration(text.encode(), "f").parse("f")
+@pytest.mark.parametrize("name", SUPPORTED)
+def test_supported_text_yields_only_the_active_flags(name: str) -> None:
+    """Comments, replaced values and other flags' values are not settings."""
+    config = parse_kubelet(SUPPORTED[name])
+    assert (config.kube_reserved, config.system_reserved) == ({"memory": "1Gi"}, {})
+
+
+UNSUPPORTED = {
+    "script": SCRIPT,
+    "script without shebang": f"{EXTRA}\nif big; then\nKUBELET_EXTRA_ARGS={OTHER}\nfi\n",
+    "two commands": f"{KUBELET}\nkubelet {OTHER}\n",
+    "command list": f"{KUBELET} || kubelet {OTHER}",
+    "conditional assignment": f"{EXTRA}; big && KUBELET_EXTRA_ARGS={OTHER}",
+    "pipeline": f"curl -sfL https://get.k3s.io | sh -s - server {K3S}",
+    "interrupted command": f"{KUBELET} \\\n# --v=2 \\\n {OTHER}",
+    "variable flags": f"{KUBELET} $RESERVED",
+    "variable after a switch": f"{KUBELET} --rotate-certificates $RESERVED",
+    "variable before flags": "kubelet $RESERVED --v=2",
+    "variable k3s flags": f"k3s server {K3S} --kubelet-arg=$MORE",
+    "variable value": "kubelet --memory-manager-policy=$POLICY",
+    "variable field": TEXT.replace("Static", "${POLICY}"),
+    "appended variable": 'KUBELET_EXTRA_ARGS="$KUBELET_EXTRA_ARGS --v=2"',
+    "conflicting variables": f"{EXTRA}\nKUBELET_ARGS=--kube-reserved=memory=2Gi",
+    "variable from an unread file": UNIT_OF_OPENSHIFT,
+    "template field": TEXT.replace("1Gi", "'{{ size }}'"),
+    "template flags": f"[Service]\nExecStart={KUBELET} {{{{ more }}}}",
+    "template line": f"[Service]\n{{% if big %}}\nExecStart={KUBELET}\n{{% endif %}}",
+    "MIME": MIME,
+    "cloud-init": f"#cloud-config\nwrite_files: {json.dumps(FILES)}\n",
+    "Ignition": json.dumps(IGNITION),
+    "MachineConfig": f"{MACHINE_CONFIG}---\n{TEXT}",
+    "Ansible": json.dumps([{"name": "configure", "copy": {"content": TEXT}}]),
+    "prompt": f"[root@worker ~]# cat config.yaml\n{TEXT}",
+    "prompt above a separator": f"$ cat config.yaml\n---\n{TEXT}",
+    "prompt before a command": f"$ {KUBELET}",
+    "fence": f"```yaml\n{TEXT}```\n",
+    "other program": "kube-apiserver --feature-gates=A=true",
+    "other process": "/bin/kube-proxy\0--feature-gates=A=true\0",
+    "other unit": "[Service]\nExecStart=/bin/kube-proxy --feature-gates=A=true",
+    "k3s without kubelet flags": "k3s server --disable traefik",
+    "open quote": "[Service]\nExecStart=/usr/bin/kubelet '--x\n",
+    "long word": f"--v={'x' * 200_000}",
+    "long expansion": f"{VARIABLE}{'${A}' * 1000}",
+    "many expansions": f"{VARIABLE}{'$A ' * 1000}",
+    **{
+        name: (REPORTS / "setups" / name).read_text()
+        for name in ("butane.yaml", "configmap.txt", "script.sh")
+    },
+}
+
+
+@pytest.mark.parametrize("name", UNSUPPORTED)
+def test_unsupported_text_raises_and_names_configz(name: str) -> None:
+    """Input that does not determine the settings never yields a configuration."""
+    with pytest.raises(InputError, match="proxy/configz"):
+        parse_kubelet(UNSUPPORTED[name])
+
+
+def test_parse_kubelet_accepts_mappings() -> None:
+    """A decoded document, with or without a kind, means the same as its text."""
+    for mapping in (TYPED, CONFIG, MappingProxyType({"kubeletconfig": MappingProxyType(CONFIG)})):
+        assert parse_kubelet(mapping) == parse_kubelet(TEXT)
+    with pytest.raises(InputError, match="kind 'Pod'"):
+        parse_kubelet({"kind": "Pod"})

@@ -1,17 +1,15 @@
 """Manifests: which objects are read, and what becomes of them."""
 
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from memqos.errors import InputError
 from memqos.formats.documents import Document
-from memqos.manifests import ManifestReader, NodeFacts, parse_manifests, parse_node
-from memqos.manifests.pod import QOSClass, pod_limit, to_bytes
+from memqos.manifests import ManifestReader, NodeFacts, parse_node
+from memqos.manifests.pod import to_bytes
 
 
-DESCRIBED_NODES = Path(__file__).parents[2] / "data" / "reports" / "qos" / "described-nodes.txt"
 POD: dict[str, Any] = {
     "apiVersion": "v1",
     "kind": "Pod",
@@ -173,19 +171,6 @@ def test_named_objects() -> None:
     with pytest.raises(InputError) as caught:
         read({"b-c": {"kind": "Pod", "metadata": 5}})
     assert caught.value.path == "$['b-c'].metadata"
-
-
-def test_described_pods() -> None:
-    """The init container that still runs beside the others is a sidecar: 512 and 64 MiB."""
-    described = (Path(__file__).parents[2] / "data/manifests/described.txt").read_text()
-    below = "Resources:\n  Limits:\n    memory:  1Gi\nContainers:\n"
-    other = described.replace("web-0", "web-1").replace("Containers:\n  web", f"{below}  web")
-    first, second = parse_manifests(f"{described}\n{other}").pods
-
-    assert (first.path, first.node) == ("Pod/shop/web-0", "node-1")
-    assert (first.runtime_class, first.status_qos) == ("kata", QOSClass.BURSTABLE)
-    assert [to_bytes(pod_limit(item)) >> 20 for item in (first, second)] == [576, 1024]
-    assert [to_bytes(item.requests.memory) >> 20 for item in first.containers] == [256, 512, 64]
 
 
 def test_objects_without_a_kind() -> None:
@@ -430,18 +415,3 @@ def test_malformed_node(status: Any, path: str) -> None:
         parse_node({"metadata": {"name": "n"}, "status": status})
 
     assert caught.value.path == path
-
-
-def test_described_nodes() -> None:
-    """What kubectl describe prints says the same as the object."""
-    first, second = parse_manifests(DESCRIBED_NODES.read_text()).nodes
-    assert first == NodeFacts(
-        name="worker-1",
-        capacity_bytes=7910348 * 1024,
-        hugepage_bytes=1 << 30,
-        kernel="5.10.217",
-        kubelet_version="v1.29.3-eks-ae9a62a",
-        runtime="containerd://1.7.11",
-        system="linux",
-    )
-    assert second == NodeFacts(name="worker-2", capacity_bytes=1 << 30)

@@ -1,0 +1,162 @@
+"""Parse systemd units and environment files.
+
+Source: systemd.syntax(7), systemd.service(5) and systemd.exec(5).
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from attrs import frozen
+
+from memqos.errors import InputError
+from memqos.kubelet.flags import MAX_COMMAND_LENGTH, split_words
+
+
+_SETTING: Final = r"([A-Za-z][\w-]*)\s*=(.*)"
+_ENVIRONMENT_ENTRY: Final = r"""(?x)
+    [ \t]* (?:
+        (?P<export>export[ ]+)? (?P<name>\w+) [ \t]* = [ \t]*
+        (?: "(?P<double>(?:[^"\\]|\\[\s\S])*)" | '(?P<single>[^']*)' )?
+        (?P<bare>(?:[^\\\n]|\\[\s\S])*)
+      | [#;].*
+      | (?P<other>.*)
+    ) \n?
+"""
+
+
+@frozen
+class Unit:
+    """The settings of a service that determine its command line.
+
+    Attributes:
+        arguments: the last ``ExecStart`` with variables expanded; empty if there is none.
+        variables: the environment of the service.
+        environment_files: the paths in ``EnvironmentFile``.
+        invalid_lines: the numbers of the lines that are not unit syntax. systemd skips them.
+    """
+
+    arguments: tuple[str, ...]
+    variables: Mapping[str, str]
+    environment_files: tuple[str, ...]
+    invalid_lines: tuple[int, ...]
+
+    @property
+    def text(self) -> str:
+        """The command line, quoted for a shell."""
+        return shlex.join(self.arguments)
+
+
+def read_unit(text: str, environment: str | None = None) -> Unit | None:
+    """Parse a unit followed by its drop-ins, as ``systemctl cat`` prints them.
+
+    Args:
+        text: the unit.
+        environment: the content of its environment files, or None if they were not read. An
+            unset ``${NAME}`` is empty, but stays unexpanded if an unread file could set it.
+
+    Returns:
+        The unit, or None if it sets neither a command nor an environment.
+
+    Raises:
+        InputError: a quote is not closed, or the command line is too long.
+    """
+    settings, invalid_lines = _service_settings(text)
+    if not any(settings.values()):
+        return None
+    variables = {}
+    for assignments in settings["Environment"]:
+        for assignment in split_words(assignments):
+            name, _, value = assignment.partition("=")
+            variables[name] = value
+    variables.update(parse_environment(environment or ""))
+    files = tuple(path.removeprefix("-") for path in settings["EnvironmentFile"])
+    words = split_words(settings["ExecStart"][-1].lstrip("-+!")) if settings["ExecStart"] else []
+    if words[1:-1] == ["-c"] and words[0].rpartition("/")[2] in ("sh", "bash"):
+        words = split_words(words[-1])
+    arguments = _expand(words, variables, is_complete=environment is not None or not files)
+    return Unit(tuple(arguments), variables, files, tuple(invalid_lines))
+
+
+def parse_environment(text: str, *, strict: bool = False) -> dict[str, str]:
+    """Parse ``NAME=VALUE`` lines. The last assignment to a name wins.
+
+    Args:
+        text: the environment file.
+        strict: reject other lines, which systemd skips, and accept ``export``. Use this for a
+            file that could be a shell script.
+
+    Raises:
+        InputError: `strict` is set and a line is not a plain assignment.
+    """
+    variables = {}
+    for entry in re.finditer(_ENVIRONMENT_ENTRY, text.replace("\r\n", "\n")):
+        bare = (entry["bare"] or "").strip()
+        is_quoted = entry["double"] is not None or entry["single"] is not None
+        if strict:
+            bare = re.split(r"(?:^|\s)#", bare)[0]
+            if entry["other"] or (is_quoted and bare):
+                line = entry.string.count("\n", 0, entry.start()) + 1
+                raise InputError("expected NAME=VALUE; shell scripts are not supported", line=line)
+        if entry["name"] and (strict or not entry["export"]):
+            escaped = (entry["double"] or "") + bare
+            unescaped = re.sub(r'\\(?:\n|(["\\$`]))', r"\1", escaped)
+            variables[entry["name"]] = (entry["single"] or "") + unescaped
+    return variables
+
+
+def _service_settings(text: str) -> tuple[dict[str, list[str]], list[int]]:
+    """Return the values of the relevant settings, and the numbers of invalid lines."""
+    settings: dict[str, list[str]] = {"ExecStart": [], "Environment": [], "EnvironmentFile": []}
+    invalid_lines = []
+    section = "[Service]"
+    for number, line in _logical_lines(text):
+        setting = re.fullmatch(_SETTING, line)
+        if re.fullmatch(r"\[[\w -]+\]", line):
+            section = line
+        elif setting is None:
+            invalid_lines.append(number)
+        elif section == "[Service]" and setting[1] in settings:
+            if value := setting[2].strip():
+                settings[setting[1]].append(value.replace("%%", "%"))
+            else:
+                settings[setting[1]].clear()
+    return settings, invalid_lines
+
+
+def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
+    """Join continued lines. A comment is skipped even in the middle of a continuation."""
+    pieces: list[str] = []
+    for number, raw_line in enumerate([*text.split("\n"), ""], start=1):
+        line = raw_line.strip()
+        if line.startswith(("#", ";")):
+            continue
+        pieces.append(line.removesuffix("\\"))
+        if not line.endswith("\\"):
+            if joined := " ".join(pieces).strip():
+                yield number, joined
+            pieces = []
+
+
+def _expand(words: Sequence[str], variables: Mapping[str, str], *, is_complete: bool) -> list[str]:
+    """Expand ``${NAME}`` within a word, and a word ``$NAME`` to zero or more words."""
+    length = 0
+
+    def look_up(name: str, default: str = "") -> str:
+        nonlocal length
+        value = variables.get(name, "" if is_complete else default)
+        length += len(value)
+        if length > MAX_COMMAND_LENGTH:
+            raise InputError(f"the command line exceeds {MAX_COMMAND_LENGTH} characters")
+        return value
+
+    arguments = []
+    for word in words:
+        if re.fullmatch(r"\$\w+", word):
+            arguments += split_words(look_up(word[1:]))
+        else:
+            arguments.append(re.sub(r"\$\{(\w+)\}", lambda use: look_up(use[1], use[0]), word))
+    return arguments

@@ -1,0 +1,213 @@
+"""Parse kubelet settings that are not YAML or JSON: command lines, units, env files and TOML.
+
+The first line that is not a comment selects the format. The rest of the file must then follow
+that format, so a shell script is rejected instead of searched for flags.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from itertools import dropwhile, takewhile
+from typing import Final
+
+from memqos.errors import InputError
+from memqos.kubelet import distributions
+from memqos.kubelet.flags import (
+    FLAGS,
+    config_paths,
+    group_literal_flags,
+    has_flag,
+    parse_flags,
+    split_command,
+    split_words,
+)
+from memqos.kubelet.merge import Configuration
+from memqos.kubelet.systemd import parse_environment, read_unit
+
+
+#: Programs that run the rest of their command line unchanged.
+_WRAPPERS: Final = ("sudo", "exec", "env", "hyperkube", "kubenswrapper")
+_KUBELET_VARIABLE: Final = r"\w*KUBELET\w*|(?:DAEMON_|EXTRA_)?(?:ARGS|OPTS|OPTIONS)"
+#: The start of a row of ps or pgrep: an optional user, then the PID.
+_PROCESS_ROW: Final = r"(?:[\w+.-]+\s+)?(?:\d+|PID)\s"
+_PROCESS_COMMAND: Final = r"[\s/]((?:kubelet +-|(?:k3s|rke2) (?:server|agent) +-).*)"
+_LOGGED_FLAG: Final = r'(?m)^(?:[^"\n]{0,200}? flags\.go:\d+\] )?FLAG: --([\w-]+)="(.*)"$'
+_NO_KUBELET_FLAGS: Final = "no kubelet flags in the input"
+
+
+def parse_text(text: str) -> Configuration | None:
+    """Parse one of the text formats, or return None if the text is in none of them.
+
+    Raises:
+        InputError: the text is a script, or does not follow the format that it starts in.
+    """
+    if text.startswith("#!"):
+        raise InputError("shell scripts are not supported")
+    if "\0" in text:  # /proc/PID/cmdline
+        return _parse_arguments(text.rstrip("\0\n").split("\0"))
+    text = text.replace("\r\n", "\n")
+    first_line = next(iter(_content_lines(text)), "")
+    for pattern, parse in _FORMATS:
+        if re.match(pattern, first_line):
+            return parse(text)
+    return None
+
+
+def _content_lines(text: str) -> list[str]:
+    lines = (line.strip() for line in text.split("\n"))
+    return [line for line in lines if line and not line.startswith(("#", ";"))]
+
+
+def _parse_command_line(text: str) -> Configuration:
+    return _parse_arguments(split_command(text))
+
+
+def _parse_arguments(arguments: Sequence[str]) -> Configuration:
+    """Parse bare flags, or the arguments of kubelet or of a program that starts it."""
+    command = list(takewhile(lambda word: not word.startswith("-"), arguments))
+    if not command:
+        return _parse_kubelet_flags(group_literal_flags(arguments))
+    names = (word.rpartition("/")[2] for word in command)
+    program, *operands = list(dropwhile(_WRAPPERS.__contains__, names)) or [""]
+    if program in ("kubelet", "kubelet-wrapper"):
+        flags = group_literal_flags([*operands, *arguments[len(command) :]])
+        return _parse_kubelet_flags(flags)._replace(is_partial=bool(config_paths(flags)))
+    if program not in _LAUNCHERS:
+        raise InputError("the command does not start kubelet")
+    # The first operand is a subcommand or a cluster name.
+    return _LAUNCHERS[program](group_literal_flags([*operands[1:], *arguments[len(command) :]]))
+
+
+def _parse_kubelet_flags(flags: Mapping[str, list[str]]) -> Configuration:
+    if "kubelet-arg" in flags:
+        return _parse_rancher_flags(flags)
+    if not has_flag(flags):
+        raise InputError(_NO_KUBELET_FLAGS)
+    return Configuration(flags=parse_flags(flags), also_reads=config_paths(flags), is_partial=True)
+
+
+def _parse_rancher_flags(flags: Mapping[str, list[str]]) -> Configuration:
+    if "kubelet-arg" not in flags:
+        raise InputError(_NO_KUBELET_FLAGS)
+    return distributions.parse_rancher_arguments(flags["kubelet-arg"])
+
+
+def _parse_extra_args(flags: Mapping[str, list[str]]) -> Configuration:
+    extra_args = flags.get("kubelet-extra-args", [""])[-1]
+    return _parse_kubelet_flags(group_literal_flags(split_words(extra_args)))
+
+
+def _parse_k0s_flags(flags: Mapping[str, list[str]]) -> Configuration:
+    return _parse_extra_args(flags)._replace(also_reads=("/var/lib/k0s/kubelet-config.yaml",))
+
+
+def _parse_eks_bootstrap_flags(flags: Mapping[str, list[str]]) -> Configuration:
+    return _parse_extra_args(flags)._replace(notes=(distributions.EKS_NOTE,))
+
+
+def _parse_minikube_flags(flags: Mapping[str, list[str]]) -> Configuration:
+    settings = (setting.partition(".") for setting in flags.get("extra-config", ()))
+    arguments = [argument for component, _, argument in settings if component == "kubelet"]
+    if not arguments:
+        raise InputError(_NO_KUBELET_FLAGS)
+    return distributions.parse_minikube_arguments(arguments)
+
+
+def _parse_unit(text: str) -> Configuration:
+    unit = read_unit(text)
+    if unit is None:
+        raise InputError(_NO_KUBELET_FLAGS)
+    if unit.invalid_lines:
+        message = "not systemd unit syntax; render templates first"
+        raise InputError(message, line=unit.invalid_lines[0])
+    files = tuple(path for path in unit.environment_files if "%" not in path)
+    if not unit.arguments:
+        config = _parse_variables(unit.variables)
+    elif len(unit.arguments) == 1 and unit.text.endswith("kubelet"):
+        config = Configuration(is_partial=True)  # the flags are in drop-ins or environment files
+    else:
+        config = _parse_arguments(unit.arguments)
+    return config._replace(
+        also_reads=(*config.also_reads, *files),
+        is_partial=config.is_partial or bool(unit.environment_files),
+    )
+
+
+def _parse_env_file(text: str) -> Configuration:
+    return _parse_variables(parse_environment(text, strict=True))
+
+
+def _parse_variables(variables: Mapping[str, str]) -> Configuration:
+    """Combine the flags in variables such as ``KUBELET_EXTRA_ARGS``."""
+    flags: dict[str, list[str]] = {}
+    notes = []
+    for name, value in variables.items():
+        if not re.fullmatch(_KUBELET_VARIABLE, name[:100]):
+            if any(f"--{flag}" in value for flag in FLAGS):
+                notes.append(f"ignored {name}, which is not a kubelet variable")
+        elif value.lstrip().startswith("-") or name.endswith(("ARGS", "OPTS", "FLAGS")):
+            for flag, values in group_literal_flags(split_words(value)).items():
+                # The unit decides the order of the variables.
+                if flags.setdefault(flag, values) != values and flag in FLAGS:
+                    raise InputError(f"several variables set --{flag}, in an unknown order")
+    config = _parse_kubelet_flags(flags)
+    return config._replace(notes=(*config.notes, *notes))
+
+
+def _parse_process_list(text: str) -> Configuration:
+    rows = _content_lines(text)
+    if not all(re.match(_PROCESS_ROW, row) for row in rows):
+        raise InputError("expected one process per line")
+    commands = [match[1] for row in rows if (match := re.search(_PROCESS_COMMAND, row))]
+    if len(commands) != 1:
+        raise InputError(f"the process list has {len(commands)} kubelets instead of one")
+    if commands[0].endswith((">", "\u2026", "...")):
+        raise InputError("the command line is truncated")
+    return _parse_arguments(commands[0].split())
+
+
+def _parse_service_status(text: str) -> Configuration:
+    """Parse the process tree that ``systemctl status`` prints."""
+    rows = re.findall(r"(?m)^ +(?:[\u2514\u251c]\u2500|[`|]-)(.*)", text)
+    return _parse_process_list("\n".join(rows).replace('"', ""))
+
+
+def _parse_flag_log(text: str) -> Configuration:
+    """Parse the ``FLAG:`` lines that kubelet logs at startup. The last start wins."""
+    flags = {name: [value.strip("[]")] for name, value in re.findall(_LOGGED_FLAG, text)}
+    if config_paths(flags):
+        raise InputError("kubelet logs flag defaults, not the values from its --config file")
+    return _parse_kubelet_flags(flags)
+
+
+def _parse_bottlerocket(text: str) -> Configuration:
+    try:
+        import tomllib  # novm
+    except ImportError:
+        raise InputError("reading Bottlerocket settings requires Python 3.11 or newer") from None
+    try:
+        settings = tomllib.loads(text)
+    except (ValueError, RecursionError) as error:
+        raise InputError(f"not TOML: {error}") from None
+    return distributions.extract_bottlerocket(settings)
+
+
+_LAUNCHERS: Final[Mapping[str, Callable[[Mapping[str, list[str]]], Configuration]]] = {
+    "k3s": _parse_rancher_flags,
+    "rke2": _parse_rancher_flags,
+    "k0s": _parse_k0s_flags,
+    "bootstrap.sh": _parse_eks_bootstrap_flags,
+    "minikube": _parse_minikube_flags,
+}
+
+#: A pattern for the first line of each format, and its parser. The first match wins.
+_FORMATS: Final[Sequence[tuple[str, Callable[[str], Configuration]]]] = (
+    (r"\[(?:Unit|Service|Install)\]|(?:ExecStart|Environment|EnvironmentFile)=", _parse_unit),
+    (r"\[settings[.\]]|settings\.", _parse_bottlerocket),
+    (r"(?:export +)?\w+=", _parse_env_file),
+    (r"[\u25cf\u25cb\u00d7*] \S+\.service", _parse_service_status),
+    (r"FLAG: |-- \w|\w{3} +\d+ \d\d:|.{0,200}\b[IWE]\d{4} \d\d:", _parse_flag_log),
+    (_PROCESS_ROW, _parse_process_list),
+    (r"--?[a-z]|(?:[\w./-]+\s+){1,5}[-\\$]|[\w./-]*kubelet$", _parse_command_line),
+)

@@ -1,0 +1,29 @@
+"""Validate object names, which end up in cgroup paths, reports and suggested commands."""
+
+from __future__ import annotations
+
+import re
+
+from memqos.errors import InputError
+from memqos.formats import fields
+
+
+# The characters of an RFC 1123 subdomain, plus uppercase for Helm's RELEASE-NAME placeholder.
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9.-]{0,252}")
+
+
+def parse_name(value: object, path: str) -> str:
+    """Return the name of an object, namespace or container at a JSON path.
+
+    Raises:
+        InputError: it is not a string, or has characters that Kubernetes does not allow.
+    """
+    name = fields.string(value, path)
+    if not _NAME.fullmatch(name):
+        fields.require_literal(name, path, hint=fields.HELM_HINT)
+        raise InputError(
+            "invalid name; use up to 253 letters, digits, '-' and '.', "
+            "starting with a letter or digit",
+            path=path,
+        )
+    return name

@@ -1,0 +1,199 @@
+"""Unsupported input is rejected, errors keep secrets, and presentation never changes a result."""
+
+import json
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+import yaml
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from memqos.kubelet import parse_kubelet
+from memqos.manifests import parse_manifests
+from tests.support.program import Answer, memqos
+
+
+DATA = Path(__file__).parents[1] / "data"
+CONTAINER = {"name": "main", "resources": {"limits": {"cpu": "2", "memory": "4Gi"}}}
+POD = {"kind": "Pod", "metadata": {"name": "db"}, "spec": {"containers": [CONTAINER]}}
+POD_YAML = yaml.safe_dump(POD)
+PLAN = ("plan-cgroups", "--capacity", "memory=64Gi")
+PODS = ("-f", DATA / "manifests" / "burstable.yaml")
+UNSUPPORTED = {
+    "describe pod": (DATA / "manifests" / "described.txt").read_text(),
+    "describe node": (DATA / "reports" / "qos" / "described-nodes.txt").read_text(),
+    "prompt": f"$ kubectl get pod db -o yaml\n{POD_YAML}",
+    "trailing prompt": f"{json.dumps(POD)}\n[root@node ~]# ",
+    "fence": f"```yaml\n{POD_YAML}```\n",
+    "helm release": f"NAME: db\nREVISION: 1\nMANIFEST:\n---\n{POD_YAML}",
+    "helm notes": f"---\n{POD_YAML}NOTES:\nThanks for installing.\n",
+    "dump": f"{json.dumps(POD)}\n==== START logs for a ====\n==== END logs for a ====\n",
+    "variable": POD_YAML.replace("4Gi", "${MEMORY}"),
+    "template": POD_YAML.replace("4Gi", "{{ .Values.memory }}"),
+    "template name": POD_YAML.replace("db", "'{{ .Release.Name }}'"),
+}
+
+
+@pytest.mark.parametrize("name", UNSUPPORTED)
+def test_unsupported_manifest_format_exits_3_and_names_a_command(name: str) -> None:
+    """The error tells how to get manifests."""
+    answer = memqos(*PLAN, "-f", "-", stdin=UNSUPPORTED[name].encode())
+    assert answer.code == 3
+    assert "kubectl get -o yaml" in answer.err or "helm template" in answer.err
+
+
+def test_directory_scan_skips_other_files_but_not_broken_manifests(tmp_path: Path) -> None:
+    """A syntax error must not take a workload out of a CI gate."""
+    (tmp_path / "pod.yaml").write_text(POD_YAML)
+    (tmp_path / "README.md").write_text("# Manifests\n")
+    (tmp_path / "tasks.yaml").write_text("- name: {{ item }}\n")
+    answer = memqos(*PLAN, "-f", tmp_path)
+    assert answer.code == 0
+    assert "skipped 2 files" in answer.err
+    (tmp_path / "broken.yaml").write_text(POD_YAML + "\t[")
+    assert memqos(*PLAN, "-f", tmp_path).code == 3
+
+
+@pytest.mark.parametrize("name", ["a;b", "*", "--all", "a/b", "a\nb", "a b", "a" * 254])
+@pytest.mark.parametrize("field", ["name", "generateName", "namespace", "container"])
+def test_invalid_object_name_exits_3(field: str, name: str) -> None:
+    """Names are used in paths and suggested commands."""
+    pod = {**POD, "metadata": {"generateName": "db", field: name}}
+    if field == "container":
+        pod = {**POD, "spec": {"containers": [{"name": name}]}}
+    answer = memqos(*PLAN, "-f", "-", stdin=json.dumps(pod).encode())
+    assert answer.code == 3
+    assert "invalid name" in answer.err
+
+
+def test_parse_manifests_accepts_mappings() -> None:
+    """One decoded object, or a list of them, means the same as its text."""
+    assert parse_manifests(POD) == parse_manifests([POD]) == parse_manifests(POD_YAML)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "CANARY0123",
+        "microk8s join 192.0.2.1/CANARY0123 --worker",
+        "curl -u CANARY0123 -H Accept: json",
+        "TOKEN=CANARY0123\njoin CANARY0123",
+        "token: 'CANARY0123\n",
+        "token: *CANARY0123\n",
+        "[Service]\nExecStart=k3s agent --token 'CANARY0123",
+        "[settings.kubernetes]\nbootstrap-token = CANARY0123",
+        "kind: KubeletConfiguration\nkubeReserved: CANARY0123",
+        "kubelet-arg: ['kube-reserved=memory=1Gi --token CANARY0123']",
+        "kubelet-arg: ['token CANARY0123']",
+        "kind: Pod\nmetadata: {name: a}\nspec: CANARY0123",
+    ],
+)
+def test_error_does_not_echo_file_content(text: str) -> None:
+    """CI logs are often public."""
+    node = ("--root", Path(__file__).parents[2] / "examples" / "nodes" / "drifted")
+    commands: list[tuple[str | Path, ...]] = [
+        (*PLAN, "-f"),
+        (*PLAN, *PODS, "--kubelet-config"),
+        (*PLAN, *PODS, "--node"),
+        (*PLAN, *PODS, "--baseline"),
+        ("validate-checkpoint", *node),
+        ("validate-checkpoint", *node, "--machine-info"),
+        ("validate-checkpoint", *node, "--iomem"),
+        ("check-oom-config",),
+        ("replay-oom",),
+        ("explain-oom",),
+    ]
+    for command in commands:
+        answer = memqos(*command, "-", stdin=text.encode())
+        assert answer.code != 2, command
+        assert "CANARY" not in answer.out + answer.err, command
+
+
+@pytest.mark.parametrize(
+    "url",
+    ["http://me:CANARY@localhost", "http://me:a@/CANARY@localhost", "http://[::1]/?k=CANARY"],
+)
+@pytest.mark.parametrize(
+    "command", [(*PLAN, "-f"), ("report-drift", "--prometheus"), ("version",)]
+)
+def test_error_does_not_echo_url_credentials(command: tuple[str, ...], url: str) -> None:
+    """This holds for input errors and for usage errors."""
+    answer = memqos(*command, url)
+    assert answer.code in (2, 3)
+    assert "CANARY" not in answer.out + answer.err
+
+
+#: Text that resembles other input formats.
+DECOYS = [
+    "requests << limits",
+    "cat <<EOF",
+    "```",
+    "$ kubectl get pods",
+    "{{ .Values.a }} ${B}",
+    "[Service]\nExecStart=kubelet --kube-reserved=memory=9Gi",
+    "[settings.kubernetes]",
+    "==== START logs for a ====",
+    "NAME: a\nREVISION: 1\nNOTES:",
+    "Data\n====",
+    "kind: KubeletConfiguration\nmemoryThrottlingFactor: 0.1",
+    POD_YAML.replace("4Gi", "1Gi"),
+]
+STRINGS = st.lists(st.sampled_from(DECOYS) | st.text(), min_size=1, max_size=3).map("\n".join)
+CONFIGS = st.fixed_dictionaries(
+    {
+        "kind": st.just("KubeletConfiguration"),
+        "featureGates": st.fixed_dictionaries({"MemoryQoS": st.booleans()}),
+        "memoryThrottlingFactor": st.sampled_from([0.5, 0.9]),
+        "memoryReservationPolicy": st.sampled_from(["None", "TieredReservation"]),
+        "kubeReserved": st.just({"memory": "1Gi", "cpu": "1"}),
+    }
+)
+
+
+def shuffled(value: Any, random: Random) -> Any:
+    """Reorder the keys of every mapping."""
+    if isinstance(value, dict):
+        return {key: shuffled(value[key], random) for key in random.sample([*value], len(value))}
+    return [shuffled(item, random) for item in value] if isinstance(value, list) else value
+
+
+def disguised(document: object, noise: str, random: Random) -> str:
+    """Serialize a document among unrelated ones, in a random style."""
+    unrelated = [
+        {"kind": "ConfigMap", "data": {"config": noise, "README": noise}},
+        {"apiVersion": "example.com/v1", "kind": "Note", "spec": {"userData": noise}},
+    ]
+    documents = shuffled(random.sample([document, *unrelated], 3), random)
+    lines = []
+    if random.random() < 0.3:
+        lines = [json.dumps(item, indent=1) for item in documents]
+    else:
+        comments = [f"# {line}" for line in noise.splitlines() if line.isprintable()]
+        for item in documents:
+            style = random.choice(["|", "'", None]) if item != document else None
+            lines += [*comments, "---"]
+            for line in yaml.safe_dump(item, sort_keys=False, default_style=style).splitlines():
+                lines += [line, *comments] if item == document else [line]
+    return "\n".join(lines).replace("\n", random.choice(["\n", "\r\n"]))
+
+
+@settings(max_examples=40, deadline=None)
+@given(config=CONFIGS, noise=STRINGS, random=st.randoms(use_true_random=True))
+def test_presentation_never_changes_a_verdict_or_value(
+    tmp_path_factory: pytest.TempPathFactory, config: dict[str, Any], noise: str, random: Random
+) -> None:
+    """Comments, key order, CRLF, YAML or JSON, and unrelated documents make no difference."""
+    path = tmp_path_factory.getbasetemp() / "disguised-kubelet"
+
+    def plan(config_text: str, manifests: str) -> Answer:
+        assert parse_kubelet(config_text) == parse_kubelet(config)
+        path.write_bytes(config_text.encode())
+        options = ("--kubelet-config", path, "--fail-on", "warning", "-o", "json")
+        return memqos(*PLAN, "-f", "-", *options, stdin=manifests.encode())
+
+    expected = plan(json.dumps(config), POD_YAML)
+    actual = plan(disguised(config, noise, random), disguised(POD, noise, random))
+    assert actual.code == expected.code
+    assert json.loads(actual.out) == json.loads(expected.out)
