@@ -1,6 +1,6 @@
-"""The fields of Kubernetes' objects, from the object to its containers' resources.
+"""Detect unknown fields in Kubernetes objects, down to the resources of their containers.
 
-Fields that have left Kubernetes or came after 1.37 count as unknown, which is a warning.
+The known fields are those of the newest supported version; see `_api_table`.
 """
 
 from __future__ import annotations
@@ -10,7 +10,8 @@ from functools import cache
 
 from memqos._util import StrEnum, nearest
 from memqos.errors import InputError
-from memqos.formats.fields import member
+from memqos.formats._api_table import API_TYPES
+from memqos.formats.fields import is_field_name, member
 
 
 class Validation(StrEnum):
@@ -21,111 +22,11 @@ class Validation(StrEnum):
     IGNORE = "ignore"
 
 
-# A word is a field, and after a colon the type of what it has, if that is looked into.
+# Types without a Kubernetes OpenAPI schema, in the notation of `API_TYPES`.
 _TYPES = {
-    "Pod": "apiVersion kind metadata:ObjectMeta spec:PodSpec status",
-    "PodTemplate": "apiVersion kind metadata:ObjectMeta template:PodTemplateSpec",
-    "ReplicationController": """
-apiVersion kind metadata:ObjectMeta spec:ReplicationControllerSpec status
-""",
-    "Deployment": "apiVersion kind metadata:ObjectMeta spec:DeploymentSpec status",
-    "StatefulSet": "apiVersion kind metadata:ObjectMeta spec:StatefulSetSpec status",
-    "DaemonSet": "apiVersion kind metadata:ObjectMeta spec:DaemonSetSpec status",
-    "ReplicaSet": "apiVersion kind metadata:ObjectMeta spec:ReplicaSetSpec status",
-    "Job": "apiVersion kind metadata:ObjectMeta spec:JobSpec status",
-    "CronJob": "apiVersion kind metadata:ObjectMeta spec:CronJobSpec status",
-    "LimitRange": "apiVersion kind metadata:ObjectMeta spec:LimitRangeSpec",
-    "Node": "apiVersion kind metadata:ObjectMeta spec status",
-    "RuntimeClass": "apiVersion handler kind metadata:ObjectMeta overhead:Overhead scheduling",
-    "PodSpec": """
-activeDeadlineSeconds affinity automountServiceAccountToken containers:Container dnsConfig
-dnsPolicy enableServiceLinks ephemeralContainers:EphemeralContainer evictionResponders
-hostAliases hostIPC hostNetwork hostPID hostUsers hostname hostnameOverride imagePullSecrets
-initContainers:Container nodeName nodeSelector os overhead preemptionPolicy priority
-priorityClassName readinessGates resourceClaims resources:ResourceRequirements restartPolicy
-runtimeClassName schedulerName schedulingGates schedulingGroup securityContext serviceAccount
-serviceAccountName setHostnameAsFQDN shareProcessNamespace subdomain
-terminationGracePeriodSeconds tolerations topologySpreadConstraints volumes
-""",
-    "PodTemplateSpec": "metadata:ObjectMeta spec:PodSpec",
-    "Container": """
-args command env envFrom image imagePullPolicy lifecycle livenessProbe name ports
-readinessProbe resizePolicy resources:ResourceRequirements restartPolicy restartPolicyRules
-securityContext startupProbe stdin stdinOnce terminationMessagePath terminationMessagePolicy
-tty volumeDevices volumeMounts workingDir
-""",
-    "EphemeralContainer": """
-args command env envFrom image imagePullPolicy lifecycle livenessProbe name ports
-readinessProbe resizePolicy resources:ResourceRequirements restartPolicy restartPolicyRules
-securityContext startupProbe stdin stdinOnce targetContainerName terminationMessagePath
-terminationMessagePolicy tty volumeDevices volumeMounts workingDir
-""",
-    "ResourceRequirements": "claims limits requests",
-    "ReplicationControllerSpec": "minReadySeconds replicas selector template:PodTemplateSpec",
-    "DeploymentSpec": """
-minReadySeconds paused progressDeadlineSeconds replicas revisionHistoryLimit selector strategy
-template:PodTemplateSpec
-""",
-    "StatefulSetSpec": """
-minReadySeconds ordinals persistentVolumeClaimRetentionPolicy podManagementPolicy replicas
-revisionHistoryLimit selector serviceName template:PodTemplateSpec updateStrategy
-volumeClaimTemplates
-""",
-    "DaemonSetSpec": """
-minReadySeconds revisionHistoryLimit selector template:PodTemplateSpec updateStrategy
-""",
-    "ReplicaSetSpec": "minReadySeconds replicas selector template:PodTemplateSpec",
-    "JobSpec": """
-activeDeadlineSeconds backoffLimit backoffLimitPerIndex completionMode completions managedBy
-manualSelector maxFailedIndexes parallelism podFailurePolicy podReplacementPolicy scheduling
-selector successPolicy suspend template:PodTemplateSpec ttlSecondsAfterFinished
-""",
-    "CronJobSpec": """
-concurrencyPolicy failedJobsHistoryLimit jobTemplate:JobTemplateSpec schedule
-startingDeadlineSeconds successfulJobsHistoryLimit suspend timeZone
-""",
-    "JobTemplateSpec": "metadata:ObjectMeta spec:JobSpec",
-    "LimitRangeSpec": "limits:LimitRangeItem",
-    "LimitRangeItem": "default defaultRequest max maxLimitRequestRatio min type",
-    "Overhead": "podFixed",
-    "ObjectMeta": """
-annotations creationTimestamp deletionGracePeriodSeconds deletionTimestamp finalizers
-generateName generation labels managedFields name namespace ownerReferences resourceVersion
-selfLink uid
-""",
-    "KubeletConfiguration": """
-address allowedUnsafeSysctls apiVersion authentication authorization cgroupDriver cgroupRoot
-cgroupsPerQOS clusterDNS clusterDomain configMapAndSecretChangeDetectionStrategy
-containerLogMaxFiles containerLogMaxSize containerLogMaxWorkers containerLogMonitorInterval
-containerRuntimeEndpoint contentType cpuCFSQuota cpuCFSQuotaPeriod cpuManagerPolicy
-cpuManagerPolicyOptions cpuManagerReconcilePeriod crashLoopBackOff defaultPodSysctls
-enableContentionProfiling enableControllerAttachDetach enableDebugFlagsHandler
-enableDebuggingHandlers enableProfilingHandler enableServer enableSystemLogHandler
-enableSystemLogQuery enforceNodeAllocatable eventBurst eventRecordQPS evictionHard
-evictionMaxPodGracePeriod evictionMinimumReclaim evictionPressureTransitionPeriod evictionSoft
-evictionSoftGracePeriod failCgroupV1 failSwapOn featureGates fileCheckFrequency hairpinMode
-healthzBindAddress healthzPort httpCheckFrequency imageGCHighThresholdPercent
-imageGCLowThresholdPercent imageMaximumGCAge imageMinimumGCAge
-imagePullCredentialsVerificationPolicy imageServiceEndpoint iptablesDropBit
-iptablesMasqueradeBit kernelMemcgNotification kind kubeAPIBurst kubeAPIQPS kubeReserved
-kubeReservedCgroup kubeletCgroups localStorageCapacityIsolation logging makeIPTablesUtilChains
-maxOpenFiles maxParallelImagePulls maxPods memoryManagerPolicy memoryManagerPolicyOptions
-memoryReservationPolicy memorySwap:MemorySwapConfiguration memoryThrottlingFactor
-mergeDefaultEvictionSettings nodeLeaseDurationSeconds nodeStatusMaxImages
-nodeStatusReportFrequency nodeStatusUpdateFrequency oomScoreAdj podCIDR podLogsDir podPidsLimit
-podsPerCore port preloadedImagesVerificationAllowlist protectKernelDefaults providerID
-qosReserved readOnlyPort registerNode registerWithTaints registryBurst registryPullQPS
-reservedMemory:MemoryReservation reservedSystemCPUs resolvConf rotateCertificates runOnce
-runtimeRequestTimeout seccompDefault serializeImagePulls serverTLSBootstrap
-showHiddenMetricsForVersion shutdownGracePeriod shutdownGracePeriodByPodPriority
-shutdownGracePeriodCriticalPods singleProcessOOMKill staticPodPath staticPodURL
-staticPodURLHeader streamingConnectionIdleTimeout syncFrequency systemCgroups systemReserved
-systemReservedCgroup tlsCertFile tlsCipherSuites tlsCurvePreferences tlsMinVersion
-tlsPrivateKeyFile topologyManagerPolicy topologyManagerPolicyOptions topologyManagerScope
-tracing userNamespaces volumePluginDir volumeStatsAggPeriod
-""",
-    "MemorySwapConfiguration": "swapBehavior",
-    "MemoryReservation": "limits numaNode",
+    **API_TYPES,
+    # KEP-6232 proposes this field.
+    "KubeletConfiguration": API_TYPES["KubeletConfiguration"] + " memoryManagerPolicyOptions",
     # What stands around a configuration of kubelet at EKS and Talos.
     "NodeConfig.spec.kubelet": "config flags maxPodsExpression",
     "machine.kubelet": """
@@ -198,7 +99,8 @@ def require_known(name: str, body: Mapping[str, object], path: str = "$") -> Non
     """
     strangers = [field for field in body if field not in ("apiVersion", "kind")]
     if strangers and not knows_any(name, body):
-        raise InputError(f"no field of a {name} in it, only {strangers[0]!r}", path=path)
+        example = f", only {strangers[0]!r}" if is_field_name(strangers[0]) else ""
+        raise InputError(f"no field of a {name} in it{example}", path=path)
 
 
 def unknown_fields(name: str, body: object, path: str = "$") -> Iterator[InputError]:
@@ -216,4 +118,5 @@ def unknown_fields(name: str, body: object, path: str = "$") -> Iterator[InputEr
         elif inner is None:
             near = nearest(str(field), known, 0.8)
             hint = f"; did you mean {near}?" if near else ""
-            yield InputError(f"unknown field{hint}", path=member(path, str(field)))
+            field_path = member(path, str(field)) if is_field_name(str(field)) else path
+            yield InputError(f"unknown field{hint}", path=field_path)

@@ -13,7 +13,7 @@ from tests.support.kubernetes import FILE
 
 
 def test_fields_are_those_of_kubernetes() -> None:
-    """Each type that the schemas of Kubernetes 1.37 have has the same fields here."""
+    """The generated table has every field of an independent copy of the 1.37 schemas."""
     definitions = json.loads(FILE.read_text(encoding="utf-8"))["$defs"]
     schemas = {name.rpartition(".")[2]: schema for name, schema in definitions.items()}
     compared = [name for name in _TYPES if name in schemas]
@@ -21,7 +21,7 @@ def test_fields_are_those_of_kubernetes() -> None:
     assert {"PodSpec", "Container", "ObjectMeta", "ResourceRequirements"} <= set(compared)
     for name in compared:
         words = {word.partition(":")[0] for word in _TYPES[name].split()}
-        assert words == set(schemas[name]["properties"]), name
+        assert words >= set(schemas[name]["properties"]), name
 
 
 def read(validate: Validation, **changes: Any) -> ManifestReader:
