@@ -13,7 +13,7 @@ from typing import Final
 from attrs import frozen
 
 from memqos.errors import InputError
-from memqos.kubelet.flags import MAX_COMMAND_LENGTH, split_words
+from memqos.kubelet.flags import MAX_COMMAND_LENGTH, split_flags, split_words
 
 
 _SETTING: Final = r"([A-Za-z][\w-]*)\s*=(.*)"
@@ -106,6 +106,12 @@ def parse_environment(text: str, *, strict: bool = False) -> dict[str, str]:
             unescaped = re.sub(r'\\(?:\n|(["\\$`]))', r"\1", escaped)
             variables[entry["name"]] = (entry["single"] or "") + unescaped
     return variables
+
+
+def split_flag_file(text: str) -> dict[str, list[str]]:
+    """Return the flags in an environment file, or in a file with one flag per line."""
+    lines = [line for line in text.splitlines() if line.lstrip().startswith("-")]
+    return split_flags(" ".join(parse_environment(text).values() or lines))
 
 
 def _service_settings(text: str) -> tuple[dict[str, list[str]], list[int]]:

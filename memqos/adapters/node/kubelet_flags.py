@@ -11,7 +11,7 @@ from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import InputError, MachineError
 from memqos.formats.documents import read_documents
 from memqos.kubelet.flags import FLAGS, list_flags, split_flags
-from memqos.kubelet.systemd import read_unit
+from memqos.kubelet.systemd import read_unit, split_flag_file
 
 
 #: The values of each flag, by its name without the dashes.
@@ -154,7 +154,7 @@ def _read_start_flags(host: Host) -> Flags:
         return {"root-dir": flags.get("kubelet-root-dir", [f"{data_dir}/kubelet"]), **flags}
     file_flags: dict[str, list[str]] = {}
     for path in _FLAG_FILES:
-        file_flags |= split_flags(host.find_text(path))
+        file_flags |= split_flag_file(host.find_text(path))
     return file_flags
 
 
