@@ -66,10 +66,10 @@ def parse_kubelet(text: str | Mapping[str, Any]) -> KubeletConfig:
     if isinstance(text, str):
         return find_configuration(text.encode("utf-8", "replace"), "text").parse("text")
     document = wrap_mapping(text)
-    config = _extract_all([document]) or Configuration(fields=document.data)
-    if config.fields is document.data and document.data.get("kind", KIND) != KIND:
+    config = _extract_all([document])
+    if config is None and "kind" in text:
         raise InputError(f"{_describe([document])}; {CONFIGZ_HINT}")
-    return config.parse("mapping")
+    return (config or Configuration(fields=document.data)).parse("mapping")
 
 
 def find_configuration(data: bytes, source: str) -> Configuration:

@@ -34,6 +34,15 @@ if TYPE_CHECKING:
     from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
     from memqos.memory_qos.plan.policies import PolicyComparison, compare_policies
     from memqos.memory_qos.protection import Protected, effective_protection
+    from memqos.memory_qos.suppressions import (
+        IgnoreRule,
+        SuppressedFinding,
+        Suppressions,
+        apply_suppressions,
+        parse_baseline,
+        parse_ignore_annotations,
+        parse_ignore_rules,
+    )
     from memqos.memory_qos.updates import When, describe_event
 
 
@@ -46,6 +55,7 @@ __all__ = [
     "EventDelta",
     "Finding",
     "FindingCode",
+    "IgnoreRule",
     "MemoryQOSConfig",
     "Plan",
     "PlanChange",
@@ -53,7 +63,10 @@ __all__ = [
     "PolicyComparison",
     "Protected",
     "Severity",
+    "SuppressedFinding",
+    "Suppressions",
     "When",
+    "apply_suppressions",
     "audit_cgroups",
     "compare_plans",
     "compare_policies",
@@ -62,6 +75,9 @@ __all__ = [
     "event_findings",
     "measure_events",
     "name_cgroups",
+    "parse_baseline",
+    "parse_ignore_annotations",
+    "parse_ignore_rules",
     "plan_cgroups",
     "pod_events",
 ]
@@ -77,6 +93,8 @@ if not TYPE_CHECKING:  # or every name would pass
             "hierarchy": "CgroupNames name_cgroups",
             "model": "Plan PlanChange PlannedCgroup",
             "config": "MemoryQOSConfig",
+            "suppressions": "IgnoreRule SuppressedFinding Suppressions apply_suppressions "
+            "parse_baseline parse_ignore_annotations parse_ignore_rules",
             "updates": "When describe_event",
             "paths": "Driver",
             "plan.planner": "compare_plans plan_cgroups",

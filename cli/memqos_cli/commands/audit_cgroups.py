@@ -17,7 +17,7 @@ from memqos.adapters.node.cgroups import (
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.cgroup import CgroupTree
 from memqos.formats.api_fields import Validation
-from memqos.memory_qos import Severity, audit_cgroups
+from memqos.memory_qos import Severity, apply_suppressions, audit_cgroups
 from memqos_cli.exit_codes import NO, YES
 from memqos_cli.options.cgroup import PartOptions, part_options, recursiveprot_option
 from memqos_cli.options.common import (
@@ -30,7 +30,11 @@ from memqos_cli.options.common import (
     validate_option,
 )
 from memqos_cli.options.node import GivenNode, node_options
-from memqos_cli.options.suppressions import Judged, judged_option
+from memqos_cli.options.suppressions import (
+    load_suppressions,
+    report_suppressed,
+    suppression_options,
+)
 from memqos_cli.output.memory_qos import audit as audit_report
 from memqos_cli.output.terminal import note, write
 
@@ -56,7 +60,7 @@ from memqos_cli.output.terminal import note, write
     show_default=True,
     help="Exit 1 for findings of this severity and above.",
 )
-@judged_option
+@suppression_options
 @validate_option
 @output_option("prometheus")
 @debug_option
@@ -125,9 +129,12 @@ def command(
     if tops is not None:
         found = found.below(tops)
     labels = names.labels
-    notes = {f"{pod.namespace}/{pod.name}": pod.ignore for pod in part.pods or ()}
-    judged = Judged.read(baseline, no_ignores=no_ignores, annotations=notes, are_live=True)
-    found = evolve(found, findings=judged.leave_out(found.findings, labels))
+    suppressions = load_suppressions(
+        part.pods or (), baseline, no_ignores=no_ignores, are_live=True
+    )
+    active, suppressed = apply_suppressions(found.findings, suppressions, labels)
+    report_suppressed(suppressed)
+    found = evolve(found, findings=active)
     if textfile is not None:
         metrics = audit_report.render(found, tree, {}, "prometheus", rollback=rollback)
         write_atomically(textfile, metrics.encode())

@@ -14,7 +14,14 @@ from memqos.errors import InputError
 from memqos.formats.api_fields import Validation
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import ManifestReader, replicate
-from memqos.memory_qos import PLAN_CODES, Driver, Severity, compare_plans, plan_cgroups
+from memqos.memory_qos import (
+    PLAN_CODES,
+    Driver,
+    Severity,
+    apply_suppressions,
+    compare_plans,
+    plan_cgroups,
+)
 from memqos_cli.exit_codes import NO, YES
 from memqos_cli.options.common import (
     KubeletVersion,
@@ -26,7 +33,11 @@ from memqos_cli.options.common import (
     validate_option,
 )
 from memqos_cli.options.node import GivenNode, node_options
-from memqos_cli.options.suppressions import Judged, judged_option
+from memqos_cli.options.suppressions import (
+    load_suppressions,
+    report_suppressed,
+    suppression_options,
+)
 from memqos_cli.output.memory_qos import plan as plan_report
 from memqos_cli.output.memory_qos.plan import CI_FORMATS, PLAN_HINTS
 from memqos_cli.output.results import skipped_text
@@ -75,7 +86,7 @@ _NO_PODS = (
     metavar="CODE|SEVERITY",
     help="Exit 1 for findings with this code, or of this severity and above; repeatable.",
 )
-@judged_option
+@suppression_options
 @click.option(
     "--source-dir",
     type=click.Path(),
@@ -149,9 +160,10 @@ def command(
         for text in reader.notes():
             note(text)
         raise InputError(_NO_PODS)
-    notes = {name: workload.pod.ignore for name, workload in workloads.items()}
-    judged = Judged.read(baseline, no_ignores=no_ignores, annotations=notes)
-    found = evolve(found, findings=judged.leave_out(found.findings))
+    suppressions = load_suppressions(pods, baseline, no_ignores=no_ignores)
+    active, suppressed = apply_suppressions(found.findings, suppressions)
+    report_suppressed(suppressed)
+    found = evolve(found, findings=active)
     config = next((name for name in (diff, *kubelet_config) if name not in (None, "-")), None)
     sources = Sources(workloads=workloads, config=config, root=source_dir)
     write(plan_report.render(found, sources, output, (began, now())))

@@ -47,25 +47,29 @@ class Settings(NamedTuple):
 def apply_settings(
     context: click.Context, name: str, command: click.Command, arguments: Sequence[str]
 ) -> None:
-    """Give the options of a command the values of the file and the names of their variables."""
-    given = read_settings().options
+    """Set option defaults from the environment and the file, and name those that take effect."""
+    file_options = read_settings().options
+    probe = click.Context(command, parent=context, resilient_parsing=True)
+    _, _, on_command_line = command.make_parser(probe).parse_args(list(arguments))
     defaults: dict[str, object] = {}
-    used = []
+    from_file = []
     for param in command.params:
         option = param.opts[-1].removeprefix("--")
         if not isinstance(param, click.Option) or option not in PRESETS:
             continue
         param.envvar = f"MEMQOS_{option.upper().replace('-', '_')}"
-        if option in given:
-            value = given[option]
-            is_one = param.multiple and not isinstance(value, list)
-            defaults[str(param.name)] = [value] if is_one else value
-            names = {word.partition("=")[0] for word in arguments} | {it[:2] for it in arguments}
-            if param.envvar not in os.environ and names.isdisjoint(param.opts):
-                used.append(option)
+        if param in on_command_line:
+            continue
+        if os.environ.get(param.envvar):  # click ignores an empty variable
+            note(f"environment variable {param.envvar} sets {option}", always=True)
+        elif option in file_options:
+            value = file_options[option]
+            needs_list = param.multiple and not isinstance(value, list)
+            defaults[str(param.name)] = [value] if needs_list else value
+            from_file.append(option)
     context.default_map = {name: defaults}
-    if used:
-        note(f"{SETTINGS_FILE} sets {', '.join(used)}")
+    if from_file:
+        note(f"{SETTINGS_FILE} sets {', '.join(from_file)}", always=True)
 
 
 def read_settings() -> Settings:

@@ -38,10 +38,10 @@ def escape(text: str) -> str:
     )
 
 
-def note(text: str) -> None:
-    """Write one line to standard error, unless --quiet forbids it."""
+def note(text: str, *, always: bool = False) -> None:
+    """Write one line to standard error. --quiet hides it, unless `always` is set."""
     context = click.get_current_context(silent=True)
-    if context is not None and context.meta.get(QUIET):
+    if not always and context is not None and context.meta.get(QUIET):
         return
     with suppress(OSError):  # nobody listens; the answer matters more
         sys.stderr.write(f"memqos: {printable(text)}\n")

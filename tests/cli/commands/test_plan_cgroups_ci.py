@@ -352,7 +352,7 @@ NASTY = 'a\x1b[31m\n::error::x,y:"<&>]]>\u2028%0A'
 
 @pytest.mark.parametrize("output", ["text", "tree", "table", "junit", "sarif", "github", "json"])
 def test_nasty_names(output: str, tmp_path: Path) -> None:
-    """File names with control characters and markup neither break a format nor steer a terminal."""
+    """File names with escapes and markup neither break a format nor steer a terminal."""
     resources = {"limits": {"cpu": "1", "memory": "1Gi"}}
     manifest: dict[str, Any] = {
         "kind": "Pod",

@@ -71,7 +71,7 @@ def test_precedence(monkeypatch: pytest.MonkeyPatch) -> None:
         ("[]", "an array where an object is expected"),
         ('kernel: "6.12\\0"', "a value cannot have a NUL"),
         ("capacity: memory=1Gi\n---\nkernel: 6.12.0", "has several documents; expected one"),
-        ("ignore: oom", "$.ignore: the string 'oom' where an array is expected"),
+        ("ignore: oom", "$.ignore: a string where an array is expected"),
         ("ignore: [{code: oom}]", "oom is ignored without a reason"),
         (
             "ignore: [{code: oomm, reason: x}]",
@@ -139,7 +139,7 @@ def test_ignored_by_file(folder: Path, name: str) -> None:
     answer = plan()
 
     assert (answer.code, "request-below-page" in answer.out) == (0, False)
-    assert "memqos: ignored 1 request-below-page: a test\n" in answer.err
+    assert "memqos: ignored 1 request-below-page: a test (.memqos.yaml)\n" in answer.err
     assert plan("--no-ignores").code == 1
 
 
@@ -201,7 +201,10 @@ def test_an_audit_goes_on_with_a_bad_annotation(folder: Path) -> None:
     answer = memqos("audit-cgroups", "--root", tree, "--pods", "pods.json")
 
     assert answer.code in (0, 1)
-    assert "annotation memqos/ignore of default/a: min-equals-max is ignored without" in answer.err
+    assert (
+        "annotation memqos/ignore of Pod/default/a: min-equals-max is ignored without"
+        in answer.err
+    )
 
 
 def test_refusals_cannot_be_ignored(folder: Path) -> None:
@@ -236,10 +239,10 @@ def test_baseline_of_several_runs(folder: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("", "expected what plan-cgroups"),
-        ("{}", "expected what plan-cgroups"),
-        ("[]", "expected what plan-cgroups"),
-        ('{"kind": "CgroupPlan", "warnings": ["x"]}', "$.warnings[0]: the string 'x' where"),
+        ("", "expected the JSON output of plan-cgroups"),
+        ("{}", "expected the JSON output of plan-cgroups"),
+        ("[]", "expected the JSON output of plan-cgroups"),
+        ('{"kind": "CgroupPlan", "warnings": ["x"]}', "$.warnings[0]: a string where"),
         ('{"kind": "CgroupPlan", "warnings": {"x": 1}}', "$.warnings: an object where"),
         ('{"kind": "CgroupAudit", "findings": [{"code": []}]}', "$.findings[0].code: an array"),
     ],
@@ -252,3 +255,30 @@ def test_baseline_of_something_else(folder: Path, text: str, message: str) -> No
 
     assert (answer.code, answer.out) == (3, "")
     assert f"memqos: baseline.json: {message}" in answer.err
+
+
+@pytest.mark.parametrize("prefix", ["w", "web"])
+def test_annotation_with_generate_name_does_not_cover_other_pods(
+    folder: Path, prefix: str
+) -> None:
+    annotated = POD.format(name="NAME", ignore="request-below-page: a test")
+    annotated = annotated.replace("name: NAME", f"generateName: {prefix}")
+    (folder / "pod.yaml").write_text(f"{annotated}---\n{POD.format(name='web', ignore='')}")
+    answer = memqos("plan-cgroups", "-f", "pod.yaml", "--fail-on", "request-below-page")
+    assert answer.code == 1
+    assert "1 finding suppressed" in answer.err
+
+
+def test_quiet_still_names_settings_and_counts_suppressions(
+    folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with (folder / ".memqos.yaml").open("a") as settings:
+        settings.write("ignore: [{code: request-below-page, reason: a test}]\n")
+    monkeypatch.setenv("MEMQOS_KUBELET_VERSION", "1.37")
+    monkeypatch.setenv("MEMQOS_CAPACITY", "")
+    assert memqos("plan-cgroups", "-f", "pod.yaml", "--quiet").err.splitlines() == [
+        "memqos: environment variable MEMQOS_KUBELET_VERSION sets kubelet-version",
+        "memqos: .memqos.yaml sets kubelet-config, capacity",
+        "memqos: .memqos.yaml sets ignore (1 rule)",
+        "memqos: 1 finding suppressed",
+    ]

@@ -1,0 +1,189 @@
+"""Suppress findings with ignore rules, ``memqos/ignore`` annotations and baselines."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from fnmatch import fnmatchcase
+from typing import Optional
+
+from attrs import Factory, frozen
+
+from memqos._util import did_you_mean
+from memqos.errors import InputError
+from memqos.formats import fields
+from memqos.manifests.pod import Pod
+from memqos.memory_qos.findings import Finding, FindingCode
+
+
+#: The identity of a finding in a baseline: its values for `_KEY_FIELDS`.
+FindingKey = tuple[Optional[str], ...]
+_KEY_FIELDS = ("code", "pod", "container", "path", "file")
+_FINDINGS_BY_KIND = {"CgroupPlan": "warnings", "CgroupAudit": "findings"}
+_CODES = frozenset(map(str, FindingCode))
+
+
+@frozen(kw_only=True)
+class IgnoreRule:
+    """A decision to ignore one kind of finding.
+
+    Attributes:
+        code: the code of the findings.
+        reason: why they do not matter.
+        source: where the rule is written.
+        pattern: a glob for the workload, pod, container or cgroup; ``node`` for the node.
+    """
+
+    code: str
+    reason: str
+    source: str
+    pattern: str = "*"
+
+
+@frozen(kw_only=True)
+class Suppressions:
+    """Everything that can suppress a finding.
+
+    Attributes:
+        rules: rules that apply to every object that their pattern matches.
+        annotations: rules that apply to one object, by its exact ``Kind/namespace/name``.
+        baseline: the findings of an earlier run.
+    """
+
+    rules: tuple[IgnoreRule, ...] = ()
+    annotations: Mapping[str, tuple[IgnoreRule, ...]] = Factory(dict)
+    baseline: frozenset[FindingKey] = frozenset()
+
+
+@frozen
+class SuppressedFinding:
+    """A finding and the rule that suppressed it; None if it is in the baseline."""
+
+    finding: Finding
+    rule: IgnoreRule | None
+
+
+def apply_suppressions(
+    findings: Iterable[Finding],
+    suppressions: Suppressions,
+    labels: Mapping[str, str] | None = None,
+) -> tuple[tuple[Finding, ...], tuple[SuppressedFinding, ...]]:
+    """Split findings into active and suppressed ones.
+
+    A finding that prevents kubelet from starting is always active.
+
+    Args:
+        findings: from a plan or an audit.
+        suppressions: the rules and the baseline.
+        labels: ``namespace/pod`` or ``namespace/pod container`` by cgroup path, for an audit.
+    """
+    active = []
+    suppressed = []
+    for finding in findings:
+        label = (labels or {}).get(finding.path or "", "")
+        rule = _matching_rule(finding, label, suppressions)
+        is_accepted = rule is not None or _key(finding) in suppressions.baseline
+        if is_accepted and not finding.is_refusal:
+            suppressed.append(SuppressedFinding(finding, rule))
+        else:
+            active.append(finding)
+    return tuple(active), tuple(suppressed)
+
+
+def parse_ignore_rules(entries: object, source: str) -> tuple[IgnoreRule, ...]:
+    """Parse the ``ignore`` list of the settings file named `source`.
+
+    Raises:
+        InputError: an entry has an unknown key or code, or no reason.
+    """
+    rules = []
+    path = "$.ignore"
+    try:
+        for index, item in enumerate(fields.items(entries, path)):
+            path = f"$.ignore[{index}]"
+            rules.append(_parse_entry(fields.string_map(item, path), source))
+    except InputError as error:
+        raise InputError(error.message, source=source, path=error.path or path) from None
+    return tuple(rules)
+
+
+def _parse_entry(entry: Mapping[str, str], source: str) -> IgnoreRule:
+    if unknown := entry.keys() - {"code", "object", "reason"}:
+        raise InputError(f"{min(unknown)!r} is not one of code, object and reason")
+    return _rule(entry.get("code", ""), entry.get("reason", ""), source, entry.get("object", "*"))
+
+
+def parse_ignore_annotations(
+    pods: Iterable[Pod],
+) -> tuple[dict[str, tuple[IgnoreRule, ...]], tuple[InputError, ...]]:
+    """Parse the ``CODE: REASON`` lines in the ``memqos/ignore`` annotation of each pod.
+
+    Returns:
+        The value for `Suppressions.annotations`, and an error for each invalid annotation. Errors
+        are returned, so that one pod cannot block the audit of a node.
+    """
+    pods = list(pods)
+    path_counts = Counter(pod.path for pod in pods)
+    rules = {}
+    errors = []
+    for pod in pods:
+        # Generated names can coincide, and then a finding could belong to either object.
+        if not pod.ignore or path_counts[pod.path] > 1:
+            continue
+        entries = [line.partition(":") for line in pod.ignore.split("\n") if line.strip()]
+        try:
+            rules[pod.path] = tuple(_rule(code, why, "annotation") for code, _, why in entries)
+        except InputError as error:
+            errors.append(error.locate(source=f"annotation memqos/ignore of {pod.path}"))
+    return rules, tuple(errors)
+
+
+def parse_baseline(documents: Iterable[object]) -> frozenset[FindingKey]:
+    """Return the findings in decoded CgroupPlan and CgroupAudit documents.
+
+    Raises:
+        InputError: there is no document, or one of a different kind.
+    """
+    keys = set()
+    for document in list(documents) or [None]:
+        if not isinstance(document, dict) or str(document.get("kind")) not in _FINDINGS_BY_KIND:
+            raise InputError("expected the JSON output of plan-cgroups or audit-cgroups")
+        name = _FINDINGS_BY_KIND[document["kind"]]
+        for index, item in enumerate(fields.items(document.get(name), f"$.{name}")):
+            keys.add(_parse_key(item, f"$.{name}[{index}]"))
+    return frozenset(keys)
+
+
+def _parse_key(item: object, path: str) -> FindingKey:
+    finding = fields.mapping(item, path)
+    return tuple(
+        None if finding.get(name) is None else fields.string(finding[name], f"{path}.{name}")
+        for name in _KEY_FIELDS
+    )
+
+
+def _key(finding: Finding) -> FindingKey:
+    if finding.path or finding.file:
+        return (finding.code, None, None, finding.path, finding.file)
+    return (finding.code, finding.pod, finding.container, None, None)
+
+
+def _matching_rule(finding: Finding, label: str, suppressions: Suppressions) -> IgnoreRule | None:
+    pod_name = label.partition(" ")[0]
+    own_rules = suppressions.annotations.get(finding.pod or f"Pod/{pod_name}", ())
+    aliases = (finding.pod, finding.subject, finding.path, label, pod_name)
+    names = [name for name in aliases if name] or ["node"]
+    for rule in (*suppressions.rules, *own_rules):
+        if rule.code == finding.code and any(fnmatchcase(name, rule.pattern) for name in names):
+            return rule
+    return None
+
+
+def _rule(code: str, reason: str, source: str, pattern: str = "*") -> IgnoreRule:
+    code = code.strip()
+    if code not in _CODES:
+        hint = did_you_mean(code, _CODES) or "see the list of finding codes"
+        raise InputError(f"{code[:64]!r} is not the code of a finding; {hint}")
+    if not reason.strip():
+        raise InputError(f"{code} is ignored without a reason; add one")
+    return IgnoreRule(code=code, reason=reason.strip(), source=source, pattern=pattern)
