@@ -46,6 +46,8 @@ class Resources(NamedTuple):
 
 #: where no resource is named
 NOTHING = Resources()
+#: Pairs of a resource name, such as ``hugepages-2Mi``, and an amount in 10^-9 units.
+Hugepages = tuple[tuple[str, int], ...]
 
 
 class Container(NamedTuple):
@@ -55,6 +57,8 @@ class Container(NamedTuple):
     role: ContainerRole
     requests: Resources = NOTHING
     limits: Resources = NOTHING
+    hugepage_requests: Hugepages = ()
+    hugepage_limits: Hugepages = ()
 
 
 class ResizeState(StrEnum):
@@ -112,6 +116,10 @@ class Pod:
         container_ids: (container name, id without the runtime's prefix), of the status.
         ended_ids: the same of containers that have ended, which have no cgroup any more.
         ignore: the annotations that name findings to ignore, None without any.
+        hugepage_requests: pod-level hugepage requests.
+        hugepage_limits: pod-level hugepage limits.
+        has_empty_resources: ``spec.resources`` is present, but has no requests or limits.
+        has_null_amount: a request or limit has no value, and was read as 0.
     """
 
     kind: str
@@ -132,6 +140,10 @@ class Pod:
     container_ids: tuple[tuple[str, str], ...] = ()
     ended_ids: tuple[tuple[str, str], ...] = ()
     ignore: str | None = None
+    hugepage_requests: Hugepages = ()
+    hugepage_limits: Hugepages = ()
+    has_empty_resources: bool = False
+    has_null_amount: bool = False
 
     @property
     def path(self) -> str:

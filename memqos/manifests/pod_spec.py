@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from functools import lru_cache
+from typing import Any
 
 from memqos._util import nearest
 from memqos.errors import InputError
@@ -14,14 +15,22 @@ from memqos.manifests.pod import (
     NOTHING,
     Container,
     ContainerRole,
+    Hugepages,
     Pod,
     QOSClass,
     Resize,
     ResizeState,
     Resources,
 )
+from memqos.manifests.resource_lists import is_hugepages
 
 
+NULL_AMOUNT_HINT = (
+    "an amount without a value (null) is read as 0, as by kubectl create and server-side apply; "
+    "client-side apply drops it, so set a value or remove the key"
+)
+#: The API server rounds every amount up to a thousandth, which is this many 10^-9 units.
+_MILLI = 10**6
 _MIRROR = "kubernetes.io/config.mirror"
 _SOURCE = "kubernetes.io/config.source"
 _CRITICAL_PRIORITY = 2_000_000_000
@@ -63,6 +72,7 @@ def parse_pod(
     own = fields.mapping(body.get("resources"), f"{path}.spec.resources")
     if own.get("requests") or own.get("limits"):  # hugepages alone count, too
         requests, limits = _checked_resources(own, f"{path}.spec.resources")
+    _check_pod_level_names(own, f"{path}.spec.resources")
     containers: list[Container] = []
     for name, role in _CONTAINER_FIELDS:
         if body.get(name):
@@ -107,6 +117,11 @@ def parse_pod(
         runtime=_runtime(state, f"{path}.status"),
         container_ids=tuple(running),
         ended_ids=tuple(ended),
+        hugepage_requests=_hugepages(own, "requests", f"{path}.spec.resources"),
+        hugepage_limits=_hugepages(own, "limits", f"{path}.spec.resources"),
+        has_empty_resources=body.get("resources") is not None
+        and not (own.get("requests") or own.get("limits")),
+        has_null_amount=_has_null_amount(body),
     )
 
 
@@ -238,9 +253,46 @@ def _containers(value: object, role: ContainerRole, path: str) -> list[Container
             actual = ContainerRole.SIDECAR
         requests, limits = _checked_resources(body.get("resources"), f"{place}.resources")
         found.append(
-            Container(parse_name(body.get("name"), f"{place}.name"), actual, requests, limits)
+            Container(
+                parse_name(body.get("name"), f"{place}.name"),
+                actual,
+                requests,
+                limits,
+                hugepage_requests=_hugepages(
+                    body.get("resources"), "requests", f"{place}.resources"
+                ),
+                hugepage_limits=_hugepages(body.get("resources"), "limits", f"{place}.resources"),
+            )
         )
     return found
+
+
+def _hugepages(resources: object, side: str, path: str) -> Hugepages:
+    """Return the hugepages in the ``requests`` or ``limits`` of validated resources."""
+    amounts = resources.get(side) if isinstance(resources, dict) else None
+    if not amounts:
+        return ()
+    names = filter(is_hugepages, amounts)
+    return tuple((name, _amount(amounts, name, f"{path}.{side}") or 0) for name in names)
+
+
+def _has_null_amount(spec: Mapping[str, Any]) -> bool:
+    """Return whether a validated PodSpec has a request or limit without a value."""
+    for owner in (spec, *spec["containers"], *(spec.get("initContainers") or ())):
+        resources = owner.get("resources") or {}
+        if any(None in (resources.get(side) or {}).values() for side in ("requests", "limits")):
+            return True
+    return False
+
+
+def _check_pod_level_names(resources: Mapping[str, object], path: str) -> None:
+    for side in ("requests", "limits"):
+        for name in fields.mapping(resources.get(side), f"{path}.{side}"):
+            if name == "ephemeral-storage" or "/" in name:
+                raise InputError(
+                    "not supported at the pod level; set it on a container",
+                    path=fields.member(f"{path}.{side}", name),
+                )
 
 
 def _resources(value: object, path: str) -> tuple[Resources, Resources]:
@@ -262,8 +314,9 @@ def _checked_resources(value: object, path: str) -> tuple[Resources, Resources]:
     limited = _checked_amounts(limits, f"{path}.limits")
     for name, amount in requested.items():
         if amount > limited.get(name, amount):
+            limit = f"0; {NULL_AMOUNT_HINT}" if limits[name] is None else limits[name]
             raise InputError(
-                f"{requests[name]} is more than the {name} limit of {limits[name]}",
+                f"{requests[name]} is more than the {name} limit of {limit}",
                 path=fields.member(f"{path}.requests", name),
             )
     return (
@@ -296,13 +349,13 @@ def parse_amounts(value: object, path: str) -> Resources:
 def _amount(body: Mapping[str, object], name: str, path: str) -> int | None:
     value = body.get(name)
     if value is None:
-        return None
-    nanos = _parse(value) if isinstance(value, str) else None
+        return 0 if name in body else None
+    nanos = _parse(value.strip(" ")) if isinstance(value, str) else None
     if nanos is None:  # not a string, or not a quantity, which raises with the path
         nanos = fields.quantity(value, fields.member(path, name)).nanos
     if nanos < 0:
         raise InputError(f"{value} is negative", path=fields.member(path, name))
-    return nanos
+    return nanos + -nanos % _MILLI
 
 
 @lru_cache(maxsize=4096)

@@ -16,9 +16,7 @@ from memqos.formats.api_fields import Validation, has_type, knows_any, unknown_f
 from memqos.formats.documents import Document, read_documents, wrap_mapping
 from memqos.manifests.admission import (
     LimitRangeItem,
-    apply_limit_ranges,
-    apply_overhead,
-    check_admitted,
+    admit,
     default_requests,
     parse_limit_range,
     parse_overhead,
@@ -31,8 +29,8 @@ from memqos.manifests.kinds import (
     nearest_kind,
 )
 from memqos.manifests.node import NodeFacts, parse_node
-from memqos.manifests.pod import Pod, Resources
-from memqos.manifests.pod_spec import namespace_of
+from memqos.manifests.pod import NOTHING, Pod, Resources
+from memqos.manifests.pod_spec import NULL_AMOUNT_HINT, namespace_of
 from memqos.manifests.workload import Workload, owners_of_templates, parse_workload
 from memqos.versions import (
     DEFAULT_KUBELET,
@@ -339,6 +337,19 @@ class ManifestReader:
                 f"the pods run on {len(self.pod_nodes)} nodes and count as if on one: "
                 "give those of one node"
             )
+        yield from self._admission_notes()
+
+    def _admission_notes(self) -> Iterator[str]:
+        pods = [item.pod for item in self._workloads.values() if item.pod.uid is None]
+        if paths := [pod.path for pod in pods if pod.has_null_amount]:
+            yield f"{_some(paths)}: {NULL_AMOUNT_HINT}"
+        if paths := [
+            pod.path for pod in pods if pod.overhead != NOTHING and not pod.runtime_class
+        ]:
+            yield (
+                f"{_some(paths)}: the API server rejects overhead without a RuntimeClass; "
+                "assuming a static pod, or a webhook that sets runtimeClassName"
+            )
         if self.missing_classes:
             yield (
                 "not given, so their overhead is not counted: RuntimeClass "
@@ -375,7 +386,7 @@ class ManifestReader:
             node: with a name, the pods of others are left out; its release is the API server's.
 
         Raises:
-            InputError: the API server refuses a new one, see `check_admitted`.
+            InputError: the API server refuses a new one, see `admit`.
         """
         self.node = node
         self.owned = self.finished = self.elsewhere = 0
@@ -392,9 +403,10 @@ class ManifestReader:
             if workload.pod.path in placed or (owner in self._workloads and owner not in placed):
                 self.owned += 1
                 continue
-            pod = default_requests(workload.pod, release=release)
             if workload.pod.uid is None or workload.pod.kind != "Pod":
-                pod = self._admit(pod, workload)
+                pod = self._admit(workload, release)
+            else:
+                pod = default_requests(workload.pod, release=release)
             replicas = workload.replicas if self.replicas else 1
             if pod is workload.pod and replicas == workload.replicas:
                 yield workload
@@ -415,15 +427,14 @@ class ManifestReader:
                 owner = self._workloads[owner].owner
         return found
 
-    def _admit(self, pod: Pod, workload: Workload) -> Pod:
+    def _admit(self, workload: Workload, release: int) -> Pod:
         """Change a new pod as admission does; one that has a UID is past it."""
-        items = self._limit_ranges.get(pod.namespace, ())
-        pod = apply_limit_ranges(pod, items)
+        pod = workload.pod
+        limit_ranges = self._limit_ranges.get(pod.namespace, ())
         if pod.runtime_class is not None and pod.runtime_class not in self._overheads:
             self.missing_classes.add(pod.runtime_class)
         try:
-            check_admitted(pod, items)
-            return apply_overhead(pod, self._overheads)
+            return admit(pod, limit_ranges, self._overheads, release=release)
         except InputError as error:
             raise error.locate(
                 source=workload.source, document=workload.document, line=workload.line

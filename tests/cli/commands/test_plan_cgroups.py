@@ -266,7 +266,9 @@ def test_quantity_vectors(case: Any, write: Any) -> None:
         *("--kubelet-config", write("kubelet.json", TIERED)),
     )
 
-    if "error" in case["expect"] or case["expect"]["bytes"] < 0:
+    if case["input"]["text"] == "1Gi ":  # the API server trims a quantity before it parses it
+        assert files(answer)["pod:Pod/default/p"]["memory.low"] == str(1 << 30)
+    elif "error" in case["expect"] or case["expect"]["bytes"] < 0:
         assert answer.code == 3
         assert "line 2: $.spec.containers[0].resources.requests.memory: " in answer.err
     else:

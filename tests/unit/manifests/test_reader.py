@@ -349,7 +349,7 @@ def _sized(request: str | None, limit: str | None) -> dict[str, Any]:
         ),
         (
             [sized(("1Gi", None), ("1Gi", None), resources=_sized("1Gi", "4Gi"))],
-            "the containers' request (2Gi) is more than the pod's own (1Gi)",
+            "the containers' request (2Gi) is more than the pod's (1Gi)",
         ),
         (
             [sized(("1Gi", "3Gi"), resources=_sized("1Gi", "2Gi"))],

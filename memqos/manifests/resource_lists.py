@@ -1,0 +1,67 @@
+"""Requests and limits by resource name, the form in which the API server's rules are written."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from attrs import frozen
+
+from memqos.manifests.pod import NOTHING, Container, ContainerRole, Pod, Resources, largest_phase
+
+
+#: Amounts in 10^-9 units, for ``cpu``, ``memory`` and ``hugepages-SIZE``.
+ResourceList = Mapping[str, int]
+
+
+@frozen
+class Requirements:
+    """The requests and limits of a container or a pod."""
+
+    requests: ResourceList
+    limits: ResourceList
+
+
+def is_hugepages(name: str) -> bool:
+    """Return whether a resource is a hugepage size."""
+    return name.startswith("hugepages-")
+
+
+def requirements_of(owner: Container | Pod) -> Requirements:
+    """Return the requirements of a container, or the pod-level ones of a pod."""
+    return Requirements(
+        resource_list(owner.requests or NOTHING) | dict(owner.hugepage_requests),
+        resource_list(owner.limits or NOTHING) | dict(owner.hugepage_limits),
+    )
+
+
+def resource_list(amounts: Resources) -> dict[str, int]:
+    """Return the CPU and memory amounts that are set."""
+    pairs = (("cpu", amounts.cpu), ("memory", amounts.memory))
+    return {name: amount for name, amount in pairs if amount is not None}
+
+
+def regular_containers(pod: Pod) -> list[Container]:
+    """Return the containers that can have resources, which excludes ephemeral ones."""
+    return [item for item in pod.containers if item.role is not ContainerRole.EPHEMERAL]
+
+
+def aggregate_containers(pod: Pod) -> Requirements:
+    """Return the peak of each resource that a container sets, over the init and run phases."""
+    containers = regular_containers(pod)
+    requirements = [requirements_of(container) for container in containers]
+    return Requirements(
+        _peaks(containers, [item.requests for item in requirements]),
+        _peaks(containers, [item.limits for item in requirements]),
+    )
+
+
+def _peaks(containers: Sequence[Container], lists: Sequence[ResourceList]) -> ResourceList:
+    peaks = {}
+    for name in sorted({name for amounts in lists for name in amounts}):
+        # Every resource is aggregated like memory.
+        as_memory = (
+            container._replace(requests=Resources(memory=amounts.get(name)))
+            for container, amounts in zip(containers, lists)
+        )
+        peaks[name] = largest_phase(as_memory, requests=True)
+    return peaks
