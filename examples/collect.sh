@@ -16,17 +16,34 @@ memory.max memory.min memory.oom.group memory.peak memory.pressure memory.stat
 memory.swap.current memory.swap.max'
 
 fail() { printf 'collect.sh: %s\n' "$2" >&2; exit "$1"; }
-missing() { printf '%s\n' "$1" >>"$work/memqos/not-collected"; }
+missing() { printf '%s\n' "$1" >>"$work/memqos/not-collected" || exit 3; }
+
+# absent FILE: false if the file exists, or if an ancestor cannot be searched to find out.
+absent() {
+    path=./$1
+    [ -e "$path" ] && return 1
+    until [ -e "$path" ]; do path=${path%/*}; done
+    [ -x "$path" ]
+}
 
 # copy FILE [TARGET]: use cat, because files in /proc and /sys report the wrong size.
 # An unreadable file becomes a directory, so that memqos does not mistake it for an absent one.
 copy() {
     target=$work/${2:-$1}
-    [ -e "$1" ] || { [ -d "${1%/*}" ] && [ ! -x "${1%/*}" ]; } || return 1
+    absent "$1" && return 1
     mkdir -p "${target%/*}"
     [ -f "$1" ] && cat "$1" >"$target" 2>/dev/null && return
     rm -f "$target" && mkdir "$target"
     missing "/${1#./} cannot be read"
+}
+
+# extract FILE GREP_ARGUMENT...: copy only the matches, because the rest can be secret.
+extract() {
+    file=$1 && shift
+    absent "$file" && return
+    [ -f "$file" ] && { grep -s "$@" "$file" >"$work/$file" || [ $? = 1 ]; } && return
+    rm -f "$work/$file"
+    missing "/$file cannot be read"
 }
 
 root_dir=/var/lib/kubelet
@@ -49,16 +66,18 @@ for parent in "${TMPDIR:-/run}" /run /dev/shm /tmp; do
 done
 [ -n "$work" ] || fail 3 "no writable directory; set TMPDIR"
 trap 'rm -rf "$work"' EXIT
-trap 'exit 130' HUP INT TERM
+trap 'exit 130' HUP INT PIPE TERM
 mkdir -p "$work/memqos" "$work/proc/self" "$work/sys/kernel/mm"
 
 for file in iomem meminfo zoneinfo sys/kernel/osrelease sys/kernel/random/boot_id; do
     copy "proc/$file" || missing "/proc/$file does not exist"
 done
 grep -qs '^ *0*[1-9a-f]' "$work/proc/iomem" || missing "/proc/iomem has no addresses; run as root"
-grep -s '^btime ' proc/stat >"$work/proc/stat"
-grep -s -m 1 '^KernelPageSize:' proc/self/smaps >"$work/proc/self/smaps"
-grep -sow nokaslr proc/cmdline >"$work/proc/cmdline" # other parameters can be secret
+extract proc/stat '^btime '
+extract proc/self/smaps -m 1 '^KernelPageSize:'
+extract proc/cmdline -ow nokaslr
+copy proc/uptime
+copy sys/devices/system/cpu/online
 copy sys/kernel/mm/lru_gen/enabled
 [ -d sys/kernel/mm/hugepages ] && mkdir "$work/sys/kernel/mm/hugepages"
 [ -d sys/devices/system/node/node0 ] || missing "/sys/devices/system/node has no NUMA nodes"
@@ -69,29 +88,41 @@ for node in sys/devices/system/node/node[0-9]*; do
     done
 done
 
-if [ -d ".$root_dir" ]; then
-    mkdir -p "$work/var/lib/kubelet"
-    for name in memory_manager_state cpu_manager_state; do
-        copy ".$root_dir/$name" "var/lib/kubelet/$name"
-    done
-else
-    missing "$root_dir does not exist; pass kubelet's --root-dir"
+printf '%s\n' "$root_dir" >"$work/memqos/kubelet-root-dir" || exit 3
+if ! copy ".$root_dir/memory_manager_state" var/lib/kubelet/memory_manager_state; then
+    mkdir -p "$work/var/lib/kubelet/memory_manager_state" # or it would look like a first start
+    missing "$root_dir/memory_manager_state does not exist; pass kubelet's --root-dir"
 fi
+copy ".$root_dir/cpu_manager_state" var/lib/kubelet/cpu_manager_state
 copy var/lib/memqos/boots.jsonl
 
 if [ -n "$cgroups" ]; then
-    grep -sE '^[^ ]+ [^ ]+ cgroup2? ' proc/mounts >"$work/proc/mounts"
-    for entry in var/log/pods/* var/log/containers/*; do # names only
-        [ -e "$entry" ] || [ -L "$entry" ] && mkdir -p "$work/$entry"
+    extract proc/mounts -E '^[^ ]+ [^ ]+ cgroup2? '
+    for logs in var/log/pods var/log/containers; do # names only
+        absent "$logs" || [ -r "$logs/." ] || missing "/$logs cannot be read"
+        for entry in "$logs"/*; do
+            [ -e "$entry" ] || [ -L "$entry" ] || continue
+            mkdir -p "$work/$entry" || exit 3
+        done
     done
-    # Pods can name cgroups, so the names are passed as arguments and never parsed.
-    WORK=$work FILES=$CGROUP_FILES find sys/fs/cgroup -type d -exec sh -c '
+    # Pods can name cgroups, so the names are passed as arguments, and never parsed or printed.
+    # A cgroup may disappear meanwhile, and reading memory.pressure fails if PSI is disabled.
+    errors=$(WORK=$work FILES=$CGROUP_FILES find sys/fs/cgroup -type d -exec sh -c '
         for cgroup; do
-            mkdir -p "$WORK/$cgroup"
+            mkdir -p "$WORK/$cgroup" || echo error
             for name in $FILES cgroup.controllers; do
-                [ -f "$cgroup/$name" ] && cat "$cgroup/$name" >"$WORK/$cgroup/$name"
+                file=$cgroup/$name
+                [ -r "$cgroup/." ] && [ ! -f "$file" ] && continue
+                cat "$file" >"$WORK/$file" && continue
+                rm -f "$WORK/$file"
+                [ -d "$cgroup" ] && [ "$name" != memory.pressure ] || continue
+                mkdir "$WORK/$file"
+                echo error
             done
-        done' sh {} + 2>/dev/null
+            [ -d "$cgroup" ] || rm -rf "${WORK:?}/$cgroup"
+        done' sh {} + 2>/dev/null)
+    absent sys/fs/cgroup || [ -d "$work/sys/fs/cgroup" ] || errors=error
+    [ -z "$errors" ] || missing "some files in /sys/fs/cgroup cannot be read"
     v1_marker=sys/fs/cgroup/memory/cgroup.procs
     [ -f "$v1_marker" ] && : >"$work/$v1_marker"
 fi

@@ -45,6 +45,7 @@ from memqos.memory_manager.machine import Machine, default_state
 from memqos.memory_manager.reasons import Reason, Refusal, Unknown, Verdict
 from memqos.memory_manager.result import CORRUPT, STARTING, NodeDrift, StartDecision
 from memqos.memory_manager.state import MEMORY, CheckpointContent, MachineState, is_hugepages
+from memqos.results import MissingInput
 from memqos.versions import (
     DEFAULT_KUBELET,
     Feature,
@@ -294,6 +295,8 @@ class Start:
         release: NN of kubelet 1.NN. Pass None if it is unknown; the default is then assumed.
         drift_tolerance: sets ``memory-drift-tolerance`` and its gate, whatever the release, for
             the question "what if".
+        missing_inputs: what a copy of the node lacks, so that it had to be assumed. While there
+            are any, removing the checkpoint is never advised.
     """
 
     machine: Machine = field(validator=instance_of(Machine))
@@ -303,6 +306,7 @@ class Start:
     feature_gates: Mapping[str, bool] = field(factory=dict)
     _release: int | None = field(default=None, validator=optional(instance_of(int)))
     drift_tolerance: str | None = None
+    missing_inputs: tuple[MissingInput, ...] = ()
 
     @property
     def release(self) -> int:

@@ -14,7 +14,7 @@ import pytest
 
 from memqos.adapters.node.cgroups import TREE_FILES
 from tests.support.boots import running_node
-from tests.support.examples import EXAMPLES
+from tests.support.examples import EXAMPLES, STATIC_CONFIG
 from tests.support.program import memqos
 from tests.support.tools import run_tool, tool
 
@@ -160,14 +160,17 @@ def test_what_cannot_be_read_is_said(node: Path, tmp_path: Path) -> None:
     assert memqos("validate-checkpoint", "--root", tmp_path / "node.tar").code == 3
 
 
-def test_a_folder_that_cannot_be_entered(node: Path, tmp_path: Path) -> None:
+@pytest.mark.parametrize("ancestor", ["var/lib/kubelet", "var"])
+def test_unreadable_ancestor_is_not_a_first_start(
+    ancestor: str, node: Path, tmp_path: Path
+) -> None:
     """Without root the checkpoint may be there: no answer then, and not kubelet's first start."""
     with TemporaryDirectory() as name:  # others cannot reach tmp_path
         Path(name).chmod(0o755)
         root = shutil.copytree(node, Path(name, "node"))
-        (root / "var/lib/kubelet").chmod(0)
+        (root / ancestor).chmod(0)
         done = collect(root, "--no-cgroups", user=None if os.geteuid() else 65534)
-        (root / "var/lib/kubelet").chmod(0o700)
+        (root / ancestor).chmod(0o700)
     assert done.returncode == 3
     assert b"/var/lib/kubelet/memory_manager_state cannot be read\n" in done.stderr
     (tmp_path / "node.tar").write_bytes(done.stdout)
@@ -192,13 +195,14 @@ def test_wrong_usage(node: Path) -> None:
     assert (done.returncode, done.stdout) == (2, b"")
 
 
-def test_process_named_kubelet_cannot_select_files(node: Path) -> None:
+@pytest.mark.parametrize("config", ["/etc/demo/*", "/../../etc/demo/*", "/etc/demo/fifo"])
+def test_process_named_kubelet_cannot_select_files(config: str, node: Path) -> None:
     """A glob in a process's --config neither copies nor truncates a file."""
     secret = node / "etc/demo/token"
     secret.parent.mkdir()
     secret.write_text(json.dumps({"token": SECRET}))
     os.mkfifo(node / "etc/demo/fifo")
-    (node / "proc/812/cmdline").write_text("kubelet\0--config=/etc/demo/*\0")
+    (node / "proc/812/cmdline").write_text(f"kubelet\0--config={config}\0")
 
     result = collect(node)
 
@@ -215,3 +219,89 @@ def test_root_dir_selects_the_checkpoint(node: Path) -> None:
 
     assert result.returncode == 0
     assert (root_dir / "memory_manager_state").read_bytes() in result.stdout
+
+
+def test_missing_checkpoint_is_not_a_first_start(node: Path) -> None:
+    """With kubeadm, the default directory exists even if --root-dir is elsewhere."""
+    (node / "var/lib/kubelet/memory_manager_state").unlink()
+
+    result = collect(node, "--no-cgroups")
+    answer = memqos(
+        "validate-checkpoint",
+        "--root",
+        "-",
+        "--kubelet-config",
+        node / "etc/own.yaml",
+        stdin=result.stdout,
+    )
+
+    assert (result.returncode, answer.code) == (3, 3)
+    assert "--root-dir" in answer.err
+
+
+def test_reset_is_advised_only_with_config_and_version(node: Path, tmp_path: Path) -> None:
+    """The advice then names the checkpoint in the node's --root-dir."""
+    (node / "var/lib/kubelet").rename(node / "data")
+    (node / "sys/devices/system/node/node0/meminfo").write_text("Node 0 MemTotal: 4000000 kB\n")
+    (tmp_path / "config.yaml").write_text(STATIC_CONFIG)
+    archive = collect(node, "--root-dir=/data", "--no-cgroups").stdout
+    command = ("validate-checkpoint", "--root", "-")
+    config = f"--kubelet-config={tmp_path}/config.yaml"
+    version = "--kubelet-version=1.37"
+
+    for options, hint in (([], "config"), ([version], "config"), ([config], "version")):
+        answer = memqos(*command, *options, stdin=archive)
+        assert answer.code == 1
+        assert not re.search(r"(?i)drain|\bmv |\brm ", answer.out)
+        assert f"Pass --kubelet-{hint}" in answer.err
+    assert "mv /data/memory_manager_state" in memqos(*command, config, version, stdin=archive).out
+
+
+def test_unpacked_archive_can_be_rebaselined_without_options(node: Path, tmp_path: Path) -> None:
+    (node / "var/lib/kubelet").rename(node / "data")
+    archive = collect(node, "--root-dir=/data", "--no-cgroups").stdout
+    copy = tmp_path / "copy"
+    copy.mkdir()
+    subprocess.run(["tar", "-C", copy, "-xf", "-"], input=archive, check=True)
+
+    assert memqos("validate-checkpoint", "--root", copy).code == 1
+    assert memqos("rebaseline-checkpoint", "--root", copy, "--write").code == 0
+    assert memqos("validate-checkpoint", "--root", copy).code == 0
+
+
+def test_hostile_cgroup_names_are_copied_literally(node: Path) -> None:
+    names = ["$(touch marker)", "`touch marker`", "*", "a b", "-rf", "{}", "'\"\\", "x\netc"]
+    for name in names:
+        (node / CGROUP / name).mkdir()
+        (node / CGROUP / name / "memory.max").write_text("max\n")
+
+    result = collect(node)
+
+    assert (result.returncode, result.stderr) == (0, b"")
+    assert not (node / "marker").exists()
+    with tarfile.open(fileobj=BytesIO(result.stdout)) as archive:
+        for name in names:
+            assert archive.getmember(f"./{CGROUP}/{name}/memory.max").size == 4
+
+
+@pytest.mark.parametrize("path", [f"{CGROUP}/memory.min", CGROUP, "proc/mounts", "var/log/pods"])
+def test_unreadable_path_is_reported_and_not_saved_empty(path: str, node: Path) -> None:
+    (node / "var/log/pods").mkdir(parents=True)
+    with TemporaryDirectory() as directory:  # other users cannot reach tmp_path
+        Path(directory).chmod(0o755)
+        root = shutil.copytree(node, Path(directory, "node"))
+        (root / path).chmod(0)
+        result = collect(root, user=None if os.geteuid() else 65534)
+
+    assert result.returncode == 3
+    assert result.stderr.count(b"cannot be read") == 1
+    with tarfile.open(fileobj=BytesIO(result.stdout)) as archive:
+        assert [item.name for item in archive if item.isfile() and not item.size] == []
+
+
+def test_join_tokens_are_not_collected(node: Path) -> None:
+    drop_in = node / "etc/rancher/k3s/config.yaml.d/50-join.yaml"
+    drop_in.parent.mkdir(parents=True)
+    drop_in.write_text(f"token: {SECRET}\n")
+
+    assert SECRET.encode() not in collect(node, "--no-cgroups").stdout

@@ -120,16 +120,15 @@ def test_command_lines_are_memqos_ones(path: Path) -> None:
 
 def test_drop_in_is_advisory() -> None:
     """Nothing in the drop-in can keep kubelet from starting, and ExecCondition is not used."""
-    assert [key for key, _ in settings(DROP_IN)] == ["ExecStartPre", "ExecStartPre"]
+    assert [key for key, _ in settings(DROP_IN)] == ["ExecStartPre"]
     assert all(value.startswith("-") for _, value in settings(DROP_IN))
 
 
-def test_drift_is_recorded_before_it_is_removed() -> None:
-    """Metrics are written first: after a re-baseline, there is no drift to see any more."""
-    unit = settings(SYSTEMD / "memqos-rebaseline.service")
-    for assigned in (settings(DROP_IN), unit):
-        verbs = [value.split()[1] for key, value in assigned if key.startswith("Exec")]
-        assert verbs == ["validate-checkpoint", "rebaseline-checkpoint"]
+@pytest.mark.parametrize("path", [DROP_IN, SYSTEMD / "memqos-rebaseline.service"])
+def test_boot_unit_publishes_from_the_write_and_keeps_the_tolerance(path: Path) -> None:
+    (command,) = (value.split() for key, value in settings(path) if key.startswith("Exec"))
+
+    assert command[1:-1] == ["rebaseline-checkpoint", "--write", "--textfile"]
 
 
 @pytest.mark.parametrize("name", [*SERVICES, RECORD])

@@ -41,3 +41,15 @@ def check_command(arguments: list[str]) -> None:
     name, command, rest = cli.resolve_command(group, arguments)
     assert command is not None, name
     command.make_context(name, rest, parent=group)
+
+
+#: The configuration that the checkpoint of the example node "drifted" was written with.
+STATIC_CONFIG = """\
+apiVersion: kubelet.config.k8s.io/v1beta1
+kind: KubeletConfiguration
+memoryManagerPolicy: Static
+systemReserved: {memory: 200Mi}
+reservedMemory:
+- {numaNode: 0, limits: {memory: 150Mi}}
+- {numaNode: 1, limits: {memory: 150Mi}}
+"""

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
 import click
+from attrs import evolve
 
+from memqos.adapters.fs.files import write_atomically
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.boot_history import read_boots
 from memqos.adapters.node.checkpoint_reader import StartInputs
 from memqos.adapters.node.checkpoint_writer import (
     KubeletRunningError,
@@ -14,19 +19,30 @@ from memqos.adapters.node.checkpoint_writer import (
     remove_leftovers,
     replace_checkpoint,
 )
+from memqos.adapters.node.memory import read_kernel
 from memqos.errors import InputError, MachineError
-from memqos.memory_manager import Advice, Rebaselined, advise, rebaseline, validate_start
+from memqos.memory_manager import (
+    Advice,
+    Rebaselined,
+    Start,
+    advise,
+    rebaseline,
+    validate_start,
+    what_if,
+)
 from memqos_cli.exit_codes import NO, YES
-from memqos_cli.options.common import output_option
-from memqos_cli.options.kubelet import checkpoint_options, read_node
+from memqos_cli.options.common import output_option, textfile_option
+from memqos_cli.options.kubelet import checkpoint_options, note_missing_inputs, read_node
 from memqos_cli.output import document
 from memqos_cli.output.memory_manager.checkpoint import Outcome, rebaseline_text, validation_fields
+from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_manager.next_step import CheckpointCommand, next_command, next_step
 from memqos_cli.output.terminal import note, write
 
 
 @click.command(cls=CheckpointCommand)
 @checkpoint_options
+@textfile_option
 @output_option()
 @click.option(
     "--write",
@@ -40,7 +56,9 @@ from memqos_cli.output.terminal import note, write
 @click.option("--no-backup", is_flag=True, help="Make no backup.")
 @click.option("--force", is_flag=True, help="Write even if kubelet is running, or may be.")
 def command(
+    *,
     output: str,
+    textfile: str | None,
     do_write: bool,
     backup_dir: str | None,
     no_backup: bool,
@@ -64,6 +82,9 @@ def command(
         raise click.UsageError("--backup-dir and --no-backup cannot be used together")
     if do_write and options["checkpoint"] == "-":
         raise click.UsageError("--write needs a file to replace, not standard input")
+    if textfile is not None:
+        with suppress(MachineError):  # reported when the metrics are published
+            write_atomically(textfile, b"")  # an error must not leave the last boot's verdict
     inputs = read_node(**options)
     start, path = inputs.start, inputs.checkpoint_file
     if start is None:
@@ -78,27 +99,72 @@ def command(
     validate_start(start)  # raises where the answer is not known
     made = rebaseline(start)
     outcome = Outcome(refusal=made.refusal)
-    if do_write and path is not None and made.checkpoint is None:
-        _tidy(path, backup_dir)
-    elif do_write and path is not None and made.checkpoint is not None:
-        try:
-            backup = replace_checkpoint(
-                path,
-                expected=start.checkpoint or b"",
-                new=made.checkpoint,
-                backup_dir=None if no_backup else backup_dir or beside(path),
-                host=options["host"],
-                force=force,
+    try:
+        if do_write and path is not None:
+            backup_dir = None if no_backup else backup_dir or beside(path)
+            outcome = _write(
+                options["host"], path, start, made, backup_dir=backup_dir, force=force
             )
-            outcome = Outcome(written=True, backup=backup)
-        except KubeletRunningError as error:
-            outcome = Outcome(refusal=f"{error}; stop kubelet, or use --force to write anyway")
-        except StateFileError as error:
-            outcome = Outcome(refusal=str(error))
+    finally:
+        if textfile is not None:
+            _publish(textfile, options["host"], inputs, start, made, written=outcome.written)
     _report(inputs, made, advise(start, made.decision), outcome, output)
     for warning in (*start.assumptions, *inputs.warnings, *made.decision.warnings):
         note(warning)
+    note_missing_inputs(inputs)
     click.get_current_context().exit(NO if outcome.refusal else YES)
+
+
+def _write(
+    host: Host,
+    path: str,
+    start: Start,
+    result: Rebaselined,
+    *,
+    backup_dir: str | None,
+    force: bool,
+) -> Outcome:
+    if result.checkpoint is None:
+        _tidy(path, backup_dir)
+        return Outcome(refusal=result.refusal)
+    try:
+        backup = replace_checkpoint(
+            path,
+            expected=start.checkpoint or b"",
+            new=result.checkpoint,
+            backup_dir=backup_dir,
+            host=host,
+            force=force,
+        )
+    except KubeletRunningError as error:
+        return Outcome(refusal=f"{error}; stop kubelet, or use --force to write anyway")
+    except StateFileError as error:
+        return Outcome(refusal=str(error))
+    return Outcome(written=True, backup=backup)
+
+
+def _publish(
+    textfile: str,
+    host: Host,
+    inputs: StartInputs,
+    start: Start,
+    result: Rebaselined,
+    *,
+    written: bool,
+) -> None:
+    """Write metrics for the checkpoint that is now on disk. A failure is only a warning."""
+    checkpoint = result.checkpoint if written else start.checkpoint
+    # --drift-tolerance bounds the re-baseline, but kubelet does not run with it.
+    current = evolve(start, checkpoint=checkpoint, drift_tolerance=None)
+    results = what_if(current, kernel_release=read_kernel(host), boots=read_boots(host).boots)
+    is_pending = result.checkpoint is not None and not written
+    is_unknown = results["configured"].verdict is None
+    decision = None if is_unknown or (is_pending and current.decision.starts) else current.decision
+    metrics = validation_metrics(inputs, decision, results, before=result.decision)
+    try:
+        write_atomically(textfile, metrics.encode())
+    except MachineError as error:
+        note(f"cannot write the metrics: {error}")
 
 
 def _report(

@@ -13,7 +13,7 @@ from memqos.errors import InputError
 from memqos.memory_manager import advise, validate_start
 from memqos_cli.exit_codes import NO, YES
 from memqos_cli.options.common import output_option
-from memqos_cli.options.kubelet import checkpoint_options, read_node
+from memqos_cli.options.kubelet import checkpoint_options, note_missing_inputs, read_node
 from memqos_cli.output import document
 from memqos_cli.output.memory_manager.checkpoint import (
     validation_fields,
@@ -29,8 +29,8 @@ from memqos_cli.output.terminal import note, write
 def command(output: str, textfile: str | None, **options: Any) -> None:
     """Show whether kubelet starts with its Memory Manager CHECKPOINT, or why not and what helps.
 
-    CHECKPOINT defaults to ROOT/var/lib/kubelet/memory_manager_state. It can also be a kubelet log,
-    as journalctl prints it. Exits 0 when kubelet starts, 1 when it refuses. Writes only
+    CHECKPOINT defaults to memory_manager_state in kubelet's --root-dir. It can also be a kubelet
+    log, as journalctl prints it. Exits 0 when kubelet starts, 1 when it refuses. Writes only
     --textfile.
 
     \b
@@ -79,4 +79,5 @@ def command(output: str, textfile: str | None, **options: Any) -> None:
     assumptions = inputs.start.assumptions if inputs.start else ()
     for text in (*assumptions, *inputs.warnings, *decision.warnings):
         note(text)
+    note_missing_inputs(inputs)
     click.get_current_context().exit(YES if decision.starts else NO)

@@ -260,6 +260,14 @@ def require_one_stdin(*names: str | None) -> None:
         raise click.UsageError("only one input can be '-', standard input")
 
 
+textfile_option = click.option(
+    "--textfile",
+    type=click.Path(readable=False),
+    metavar="FILE",
+    help="Also write the Prometheus metrics to FILE, atomically, for node_exporter.",
+)
+
+
 def output_option(*more: str) -> Callable[[Command], Command]:
     """Make ``-o/--output`` with the common formats and those in `more`.
 
@@ -273,13 +281,7 @@ def output_option(*more: str) -> Callable[[Command], Command]:
         show_default=True,
         help="Output format.",
     )
-    textfile = click.option(
-        "--textfile",
-        type=click.Path(readable=False),
-        metavar="FILE",
-        help="Also write the Prometheus metrics to FILE, atomically, for node_exporter.",
-    )
-    return combine(textfile, output) if "prometheus" in more else output
+    return combine(textfile_option, output) if "prometheus" in more else output
 
 
 def option_group(

@@ -23,6 +23,8 @@ from memqos_cli.options.common import (
     require_one_stdin,
     root_option,
 )
+from memqos_cli.output.results import HINTS
+from memqos_cli.output.terminal import note
 
 
 def _flag(help_text: str, *, metavar: str, repeatable: bool = False) -> dict[str, Any]:
@@ -143,3 +145,10 @@ def read_node(
         iomem=iomem,
         flags={name: value for fields in flags.values() for name, value in fields.items()},
     )
+
+
+def note_missing_inputs(inputs: StartInputs) -> None:
+    """Name the options that supply what a copy of a node lacks."""
+    if inputs.start is not None and inputs.start.missing_inputs:
+        hints = " ".join(HINTS[name] for name in inputs.start.missing_inputs)
+        note(f"this result is based on assumptions. {hints}")

@@ -32,6 +32,7 @@ from memqos.adapters.node.memory import (
     read_image_file,
     read_machine,
 )
+from memqos.adapters.node.memory_loss import check_memory_loss
 from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import InputError, MachineError
 from memqos.kubelet.config import KubeletConfig
@@ -44,6 +45,7 @@ from memqos.memory_manager import (
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.machine import find_logged_machine
 from memqos.memory_manager.reasons import Reason, Refusal
+from memqos.results import MissingInput
 
 
 _RESERVATION = (Reason.RESERVED_MEMORY_MISMATCH, Reason.NO_SYSTEM_RESERVED_MEMORY)
@@ -161,6 +163,7 @@ def read_start_inputs(
         feature_gates=gates,
         release=release,
         drift_tolerance=drift_tolerance,
+        missing_inputs=_missing_inputs(host, config, release),
     )
     _refuse_part(start)
     place = _judged_for(host, checkpoint, machine_info, start)
@@ -170,10 +173,25 @@ def read_start_inputs(
         *(config.notes if config else ()),
         *machine_warnings,
         *start.warnings,
+        *check_memory_loss(None if elsewhere else host, file, start),
     )
     if start.settings.policy_name == "Static":  # or nothing depends on the kernel image
         warnings += inputs.warnings
     return inputs._replace(start=start, release_source=source, warnings=warnings)
+
+
+def _missing_inputs(
+    host: Host, config: KubeletConfig | None, kubelet_version: int | None
+) -> tuple[MissingInput, ...]:
+    """List what a copy of a node lacks. collect.sh saves neither configuration nor version."""
+    if host.root == "/" or (config is not None and read_recorded_root_dir(host) is None):
+        return ()
+    missing = []
+    if config is None:
+        missing.append(MissingInput.KUBELET_CONFIG)
+    if kubelet_version is None:
+        missing.append(MissingInput.KUBELET_VERSION)
+    return tuple(missing)
 
 
 def _is_log(data: bytes) -> bool:

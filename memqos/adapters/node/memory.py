@@ -26,6 +26,7 @@ CHECKPOINT = "var/lib/kubelet/memory_manager_state"
 _ELSEWHERE = ("var/lib/k0s/kubelet", "var/snap/microk8s/common/var/lib/kubelet")
 KUBELET_CONFIG = "var/lib/kubelet/config.yaml"
 IOMEM = "proc/iomem"
+_NOT_COLLECTED = "memqos/not-collected"
 _NODES = "sys/devices/system/node"
 _NODE = re.compile(r"node(0|[1-9][0-9]{0,8})")
 
@@ -65,6 +66,9 @@ def read_checkpoint(
             return host.read(location, limit=limit)
         return read_file(path, limit=limit)
     except MachineError as error:
+        if path is None and error.errno == errno.EISDIR and host.exists(_NOT_COLLECTED):
+            message = "was not collected; run collect.sh as root, with kubelet's --root-dir"
+            raise MachineError(error.path, message) from None
         if error.errno != errno.ENOENT or path == "":
             raise
         directory = os.path.dirname(location if path is None else path)

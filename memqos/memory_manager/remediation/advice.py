@@ -170,6 +170,9 @@ def _with_tolerance(start: Start, option: str) -> StartDecision:
 
 def _reset(start: Start, why: str) -> Advice:
     """Advise to do without the checkpoint: it was read, and kubelet cannot use it."""
+    if start.missing_inputs:
+        caution = "Confirm kubelet's configuration and version before you change the node"
+        return Advice(action=Action.LOOK, explanation=f"{why}. {caution}")
     loaded = start.loaded
     pinned = not isinstance(loaded, LoadedCheckpoint) or loaded.content.block_count
     step = (

@@ -15,7 +15,11 @@ if TYPE_CHECKING:
 
 
 def validation_metrics(
-    inputs: StartInputs, decision: StartDecision | None, results: Mapping[str, NodeResult]
+    inputs: StartInputs,
+    decision: StartDecision | None,
+    results: Mapping[str, NodeResult],
+    *,
+    before: StartDecision | None = None,
 ) -> str:
     """Write the gauges of a node in the text exposition of Prometheus.
 
@@ -23,9 +27,10 @@ def validation_metrics(
         inputs: what the decision was made on.
         decision: kubelet's, None when it depends on something that was not seen.
         results: what `memqos.memory_manager.what_if` gives; empty for a log of kubelet.
+        before: the decision before a re-baseline, whose drift is reported instead.
     """
     gauges = _decided(decision) if decision else []
-    drifts = decision.drifts if decision else results["configured"].drifts
+    drifts = (before or decision or results["configured"]).drifts
     size = inputs.image.size_bytes if inputs.image else None
     node = results.get("configured")
     move = node.largest_move_bytes if node else None

@@ -1,0 +1,34 @@
+"""Detect memory losses that are tolerated one boot at a time but add up."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from memqos.memory_manager.iomem import KernelImage
+
+
+#: Total memory varies slightly between boots, even with the same hardware and kernel.
+_NOISE_BYTES = 16 << 20
+#: Stands in for the automatic tolerance when the size of the kernel image is unknown.
+_FALLBACK_TOLERANCE_BYTES = 128 << 20
+
+
+def cumulative_loss(totals: Sequence[int], image: KernelImage | None) -> int:
+    """Return the bytes lost over several boots, or 0 if the automatic tolerance covers them.
+
+    A re-baseline compares only with the previous boot, so it accepts any series of small losses.
+    A loss in a single step is not reported here, because checkpoint validation reports it.
+
+    Args:
+        totals: The memory of all NUMA nodes together, in bytes, at each boot; oldest first, and
+            not empty. Moving the kernel image between NUMA nodes does not change this sum.
+        image: The running kernel's image, if known.
+    """
+    peak = max(totals)
+    last_peak = max(index for index, total in enumerate(totals) if total == peak)
+    since_peak = totals[last_peak:]
+    steps = [before - after for before, after in zip(since_peak, since_peak[1:])]
+    loss = sum(steps)
+    is_gradual = loss - max(steps, default=0) > _NOISE_BYTES
+    tolerance = (image.tolerance_bytes if image else None) or _FALLBACK_TOLERANCE_BYTES
+    return loss if is_gradual and loss > tolerance else 0

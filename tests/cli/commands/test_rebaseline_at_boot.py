@@ -1,0 +1,145 @@
+"""Tests for the command that the boot-time unit runs."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.support.examples import EXAMPLES, STATIC_CONFIG
+from tests.support.processes import POD_CGROUP, add_process
+from tests.support.program import Answer, memqos
+
+
+STATE = "var/lib/kubelet/memory_manager_state"
+CONFIG = "var/lib/kubelet/config.yaml"
+
+
+@pytest.fixture
+def root(tmp_path: Path) -> Path:
+    """Return a node that drifted by 36.8Mi, with metrics from the previous boot."""
+    node = tmp_path / "node"
+    shutil.copytree(EXAMPLES / "nodes/drifted", node, ignore=shutil.ignore_patterns("memqos"))
+    (node / CONFIG).write_text(STATIC_CONFIG)
+    (node / "memqos.prom").write_text("memqos_kubelet_starts 1\n")
+    return node
+
+
+def boot(root: Path, *options: str) -> Answer:
+    textfile = f"--textfile={root}/memqos.prom"
+    return memqos("rebaseline-checkpoint", "--root", root, "--write", textfile, *options)
+
+
+def metrics(root: Path) -> dict[str, float]:
+    lines = (root / "memqos.prom").read_text().splitlines()
+    samples = (line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
+    return {name: float(value) for name, value in samples}
+
+
+def configure_tolerance(root: Path, tolerance: str) -> None:
+    (root / CONFIG).write_text(
+        f"{STATIC_CONFIG}featureGates: {{MemoryManagerDriftTolerance: true}}\n"
+        f"memoryManagerPolicyOptions: {{memory-drift-tolerance: {tolerance}}}\n"
+    )
+
+
+def test_successful_write_publishes_the_start_and_the_drift(root: Path) -> None:
+    assert boot(root).code == 0
+
+    assert metrics(root)["memqos_kubelet_starts"] == 1
+    assert metrics(root)['memqos_numa_node_memory_drift_bytes{numa_node="0"}'] == -38559744
+
+
+@pytest.mark.parametrize("options", [(), ("--drift-tolerance=auto",)])
+def test_failed_write_publishes_that_kubelet_stays_down(
+    options: tuple[str, ...], root: Path
+) -> None:
+    assert boot(root, f"--backup-dir={root}/missing", *options).code == 3
+    assert metrics(root)["memqos_kubelet_starts"] == 0
+
+
+def test_failed_write_publishes_no_success_for_a_tolerant_kubelet(root: Path) -> None:
+    configure_tolerance(root, "auto")
+
+    assert boot(root, f"--backup-dir={root}/missing").code == 3
+    assert "memqos_kubelet_starts" not in metrics(root)
+
+
+def test_invalid_input_clears_the_previous_metrics(root: Path) -> None:
+    (root / CONFIG).write_text("{")
+
+    assert boot(root).code == 3
+    assert metrics(root) == {}
+
+
+def test_unwritable_textfile_does_not_prevent_the_write(root: Path) -> None:
+    answer = boot(root, f"--textfile={root}/missing/memqos.prom", "-ojson")
+
+    assert (answer.code, answer.json["written"]) == (0, True)
+    assert "cannot write the metrics" in answer.err
+
+
+def test_configured_tolerance_is_respected(root: Path) -> None:
+    configure_tolerance(root, "8Mi")
+
+    answer = boot(root, "-ojson")
+
+    assert (answer.code, answer.json["written"]) == (1, False)
+    assert metrics(root)["memqos_kubelet_starts"] == 0
+
+
+def test_five_losses_of_100_mib_warn_from_the_second(root: Path) -> None:
+    meminfo = root / "sys/devices/system/node/node0/meminfo"
+    meminfo.write_text(f"Node 0 MemTotal: {2000 * 1024} kB\n")  # so that pinned pods still fit
+    assert boot(root, "--drift-tolerance=2Gi").code == 0
+    for count in range(1, 6):
+        meminfo.write_text(f"Node 0 MemTotal: {(2000 - count * 100) * 1024} kB\n")
+
+        answer = boot(root)
+
+        assert answer.code == 0
+        assert (f"has lost {count}00" in answer.err) == (count > 1)
+
+
+@pytest.mark.parametrize(
+    ("extra_mib", "warns"),
+    [
+        ([500, 400, 300, 200, 100], True),
+        ([90, 60, 30], False),
+        ([4096, 4095, 1], False),
+        ([-200, -100], False),
+    ],
+    ids=["gradual", "within-tolerance", "resized-once", "gained"],
+)
+def test_boot_record_warns_only_about_gradual_loss(
+    extra_mib: list[int], warns: bool, root: Path
+) -> None:
+    record = root / "var/lib/memqos/boots.jsonl"
+    record.parent.mkdir()
+    with record.open("w") as file:
+        for extra in extra_mib:
+            memory = {"0": (993060 << 10) + (extra << 20), "1": 1025928 << 10}
+            entry = {"bootID": str(extra), "kernelRelease": "6.12", "kernelImageMoves": True}
+            print(json.dumps({**entry, "memoryBytes": memory}), file=file)
+
+    assert ("has lost" in memqos("validate-checkpoint", "--root", root).err) == warns
+
+
+@pytest.mark.parametrize("uid", [0, 65534])
+def test_root_dir_is_honored_beside_a_hostile_pod(uid: int, root: Path, tmp_path: Path) -> None:
+    unit = root / "etc/systemd/system/kubelet.service"
+    unit.parent.mkdir(parents=True)
+    unit.write_text(f"[Service]\nExecStart=/bin/kubelet --config=/{CONFIG} --root-dir=/data\n")
+    add_process(root, 1, "systemd")
+    add_process(root, 7, "kubelet", "--root-dir=/etc", uid=uid, cgroup=POD_CGROUP)
+    unmounted = memqos("validate-checkpoint", "--root", root, "--kubelet-config", root / CONFIG)
+    assert unmounted.code == 3
+
+    (root / "data/pods").mkdir(parents=True)
+    (root / STATE).rename(root / "data/memory_manager_state")
+    snapshot = tmp_path / "node.tar"
+    memqos("snapshot", "--root", root, snapshot)
+    assert memqos("validate-checkpoint", "--root", snapshot).code == 1
+    assert memqos("validate-checkpoint", "--root", root).code == 1
+    assert boot(root).code == 0
+    assert memqos("validate-checkpoint", "--root", root).code == 0
