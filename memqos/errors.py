@@ -13,6 +13,7 @@ __all__ = [
     "JSONSyntaxError",
     "MachineError",
     "MemqosError",
+    "MissingDependencyError",
     "QuantityError",
     "redact_urls",
     "require_type",
@@ -78,6 +79,10 @@ class InputError(MemqosError):
         self.document = self.document or document
         self.line = self.line or line
         return self
+
+
+class MissingDependencyError(MemqosError):
+    """A required package is not installed, such as cel-python in the zipapp."""
 
 
 class QuantityError(InputError):

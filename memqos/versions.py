@@ -127,6 +127,7 @@ class TalosFeature(Enum):
     SKIPS_ZERO_SCORE = "a cgroup with a score of 0 is never killed"
     INDEPENDENT_EXPRESSIONS = "either expression can be set without the other"
     GUARANTEED_PODS = "Guaranteed pods are counted and ranked"
+    ORDERS_NAN = "ordering a NaN is false instead of an error (cel-go 0.30)"
 
 
 # The release that introduced each feature, followed by its backports.
@@ -136,6 +137,7 @@ _TALOS_VERSIONS: dict[TalosFeature, tuple[TalosVersion, ...]] = {
     TalosFeature.SKIPS_ZERO_SCORE: ((1, 13, 4),),
     TalosFeature.INDEPENDENT_EXPRESSIONS: ((1, 13, 6), (1, 12, 10)),
     TalosFeature.GUARANTEED_PODS: ((1, 14, 0),),
+    TalosFeature.ORDERS_NAN: ((1, 14, 0),),
 }
 
 

@@ -14,7 +14,6 @@ from attrs import evolve
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
-from memqos.cel import EvaluationError
 from memqos.cgroup import CgroupFiles, CgroupTree
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
 from memqos.manifests import NodeFacts
@@ -29,10 +28,8 @@ from memqos.memory_qos import (
     effective_protection,
     plan_cgroups,
 )
-from memqos.oom import parse_config, select_victim
-from memqos.oom.expression import Checked, check
+from memqos.oom import parse_config, select_victim_in_tree
 from tests.conformance.questions import random_cgroups, random_start
-from tests.support.expressions import ENVIRONMENT, SCALARS, VALUES, Maker
 from tests.support.vectors import machine_of
 
 
@@ -203,22 +200,7 @@ def test_protection_is_within_parent_and_own(chance: Random) -> None:
             assert is_recursive or (worth or 0) <= own
 
 
-# --- expressions and victims ---------------------------------------------------------------------
-
-
-@anything
-def test_what_is_accepted_has_no_wrong_type(chance: Random) -> None:
-    """An expression without `dyn` may fail, but never for the type of a value."""
-    source = Maker(chance).make(chance.choice(SCALARS), chance.randint(1, 4))
-    checked = check(source, ENVIRONMENT, None)
-    assert isinstance(checked, Checked)
-    for values in VALUES:
-        problem = ""
-        try:
-            checked.evaluate(values)
-        except EvaluationError as error:
-            problem = str(error)
-        assert "overload" not in problem, source
+# --- victims -------------------------------------------------------------------------------------
 
 
 @anything
@@ -234,5 +216,5 @@ def test_the_order_of_cgroups_chooses_nobody_else(chance: Random) -> None:
     tree |= {path: {} for path in ("kubepods", "kubepods/burstable", "kubepods/besteffort")}
     for strict in (True, False):
         config = parse_config(strict=strict)
-        one = select_victim(config, tree)
-        assert one.victim == select_victim(config, shuffled(tree, chance)).victim
+        one = select_victim_in_tree(config, tree)
+        assert one.victim == select_victim_in_tree(config, shuffled(tree, chance)).victim

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from hack.release.install_cel import install_cel
 from hack.release.zipapp import build, install
 from memqos.adapters.package_data import schema_kinds, schema_text
 from memqos_cli.main import cli
@@ -34,7 +35,7 @@ ANSWERED = (
     "forecast-reboot --root examples/before-reboot",
     "plan-cgroups -f examples/ci/pods.yaml --capacity memory=64Gi",
     "audit-cgroups --root examples/memory-qos.tar.gz -o yaml",
-    "replay-oom examples/recordings/storm.jsonl.gz -o json",
+    "validate-checkpoint --root examples/nodes/drifted -o prometheus",
 )
 
 
@@ -114,14 +115,10 @@ def test_schemas_are_in_it(archive: Path) -> None:
     assert python(archive, "schema", kind).stdout.strip() == schema_text(kind).strip()
 
 
-def test_expressions_say_what_is_off(archive: Path, tmp_path: Path) -> None:
-    """Without google-re2, which is no pure Python, only matches() is refused, and says why."""
-    config = tmp_path / "oom.yaml"
-    trigger = "'a'.matches('a') && memory_full_avg10 > 1.0"
-    config.write_text(f'apiVersion: v1alpha1\nkind: OOMConfig\ntriggerExpression: "{trigger}"\n')
-    done = python(archive, "check-oom-config", config)
-    assert done.returncode == 1
-    assert "matches() needs google-re2, which is not installed" in " ".join(done.stdout.split())
+def test_expression_command_exits_3_and_names_the_alternatives(archive: Path) -> None:
+    done = python(archive, "check-oom-config", ROOT / "examples/recordings/node-pressure.yaml")
+    assert (done.returncode, done.stdout) == (3, "")
+    assert all(word in done.stderr for word in ("cel-python", "binary", "image", "wheel"))
 
 
 def test_same_input_gives_the_same_bytes(
@@ -163,3 +160,23 @@ def test_other_pythons_give_the_same_answers(
         )  # fmt: skip
         ours = memqos(*words)
         assert (done.returncode, done.stdout, done.stderr) == (ours.code, ours.out, ours.err), line
+
+
+@pytest.mark.tools
+def test_python_3_9_with_cel_python_0_4_passes_the_vectors(released: Path) -> None:
+    if os.geteuid() != 0:
+        pytest.skip("only root can change its root directory")
+    root = debian_root("bullseye", "python3.9-minimal", "libpython3.9-stdlib", "libstdc++6")
+    site = root / "site"
+    shutil.rmtree(site, ignore_errors=True)
+    shutil.unpack_archive(released, site, "zip")
+    install_cel(site, "3.9")
+    for directory in ("tests/support", "tests/data/vectors"):
+        shutil.copytree(ROOT / directory, site / directory)
+    program = "from tests.support.cel_vectors import check_vectors; check_vectors()"
+    subprocess.run(
+        ["chroot", root, "python3.9", "-c", program],
+        check=True,
+        env={**os.environ, "PYTHONPATH": "/site"},
+        timeout=600,
+    )

@@ -11,7 +11,7 @@ PYTHON=${PYTHON:-python3}
 
 if [ ! -e "$root/opt/builder" ]; then
     hack/release/debian.sh bullseye "$root" python3.9 libpython3.9 python3-distutils \
-        binutils libc-bin bash
+        binutils libc-bin libstdc++6 bash
     chroot "$root" /sbin/ldconfig
     "$PYTHON" -m pip --disable-pip-version-check --quiet install --target "$root/opt/partial" \
         --no-compile --no-deps --python-version 3.9 --only-binary :all: -r hack/release/pyinstaller.txt
@@ -21,6 +21,7 @@ rm -rf "$root/build"
 mkdir "$root/build"
 "$PYTHON" -m hack.release.zipapp "$root/build/memqos.pyz"
 "$PYTHON" -m zipfile -e "$root/build/memqos.pyz" "$root/build/memqos"
+"$PYTHON" -m hack.release.install_cel "$root/build/memqos" 3.9
 
 # The mounts are seen by nobody else, and end with the command.
 unshare --mount sh -euc '
@@ -31,6 +32,7 @@ unshare --mount sh -euc '
         python3.9 -m PyInstaller --log-level ERROR --onefile --name memqos \
         --distpath /build/dist --workpath /build/work --specpath /build \
         --collect-submodules memqos --collect-submodules memqos_cli --collect-data memqos \
+        --collect-data celpy --collect-all tzdata \
         /build/memqos/__main__.py
 ' sh "$root" "${SOURCE_DATE_EPOCH:-315532800}"
 mkdir -p "$(dirname "$target")"

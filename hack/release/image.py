@@ -19,6 +19,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from hack.release.install_cel import install_cel
 from hack.release.zipapp import ROOT, copy_packages, install
 from memqos import __version__
 
@@ -28,8 +29,8 @@ _UNUSED = ("usr/share/locale", "usr/share/man", "usr/share/info", "usr/share/zon
 _OCI = "application/vnd.oci.image"
 #: What a pod names as its image on a node that has loaded the archive.
 NAME = f"docker.io/library/memqos:{__version__}"
-#: Python, and what the scripts of the DaemonSets call.
-_PACKAGES = ("python3-minimal", "python3", "dash", "coreutils", "findutils")
+#: Python, the C++ runtime for google-re2, and what the scripts of the DaemonSets call.
+_PACKAGES = ("python3-minimal", "python3", "libstdc++6", "dash", "coreutils", "findutils")
 _PROGRAM = """\
 #!/usr/bin/python3
 from memqos_cli.__main__ import main
@@ -48,6 +49,7 @@ def make_root(folder: Path) -> None:
     install(site)
     copy_packages(site, folder / "usr/lib/python3/dist-packages")
     shutil.rmtree(site)
+    install_cel(folder / "usr/lib/python3/dist-packages", "3.11")
     program = folder / "usr/local/bin/memqos"
     program.parent.mkdir(parents=True, exist_ok=True)
     program.write_text(_PROGRAM)

@@ -10,6 +10,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 from urllib.parse import quote, unquote
 
+from hack.release.install_cel import install_cel
 from hack.release.zipapp import ROOT, install
 from memqos import __version__
 
@@ -19,6 +20,9 @@ def python_packages() -> Iterator[dict[str, Any]]:
     with TemporaryDirectory() as folder:
         install(Path(folder))
         folders = [folder, str(ROOT / ".cache/debian-11/opt/builder")]
+        for python_version in ("3.9", "3.11"):  # of the binary and of the image
+            folders.append(f"{folder}/{python_version}")
+            install_cel(Path(folders[-1]), python_version)
         for found in sorted(distributions(path=folders), key=lambda found: found.name):
             told = found.metadata["License-Expression"] or found.metadata["License"]
             yield component(found.name, found.version, f"pkg:pypi/{found.name.lower()}", told)

@@ -1,4 +1,4 @@
-"""Build memqos.pyz: every command in one file, for any Python from 3.9 on without pip."""
+"""Build memqos.pyz: one file for Python 3.9 or later, with everything except cel-python."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ main()
 """
 
 
-def install(folder: Path) -> None:
-    """Install what memqos needs, as Python 3.9 gets it."""
+def install(
+    folder: Path, requirements: str = "requirements.txt", python_version: str = "3.9"
+) -> None:
+    """Install the wheels that a requirements file in hack/release pins."""
     command = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet", "install"]
     command += ["--target", str(folder), "--no-deps", "--no-compile"]
-    command += ["--python-version", "3.9", "--only-binary", ":all:"]
-    subprocess.run(
-        [*command, "-r", str(ROOT / "hack" / "release" / "requirements.txt")], check=True
-    )
+    command += ["--python-version", python_version, "--only-binary", ":all:"]
+    subprocess.run([*command, "-r", str(ROOT / "hack" / "release" / requirements)], check=True)
 
 
 def copy_packages(site: Path, folder: Path) -> None:

@@ -1,336 +1,314 @@
-"""The types of an expression, and all that cel-go's checker would refuse."""
+"""The static type check that Talos runs and celpy lacks.
+
+It doubles as an allowlist: whatever passes evaluates as it does in Talos.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import math
+import re
+from collections.abc import Iterable
 from typing import Any, Final
 
-from attrs import field, frozen
-
 from memqos._util import nearest
-from memqos.cel.library import FUNCTIONS, Functions, has_patterns
-from memqos.cel.nodes import Call, Element, Ident, Items, Literal, Macro, Node, Select
-from memqos.cel.problems import SyntaxProblemError
+from memqos.cel import hints
+from memqos.cel.errors import CompileError, UnsupportedError
+from memqos.cel.patterns import check_pattern
+from memqos.cel.signatures import (
+    MACROS,
+    ORDERINGS,
+    SIGNATURES,
+    TYPE_NAMES,
+    UNSUPPORTED_NAMES,
+    UNSUPPORTED_OVERLOADS,
+)
+from memqos.cel.syntax import (
+    Call,
+    Node,
+    Source,
+    elements,
+    identifier,
+    identifiers,
+    string_value,
+    unwrap,
+)
 from memqos.cel.types import (
     BOOL,
+    DOUBLE,
     DYN,
-    ERROR,
     INT,
+    NUMBERS,
+    STRING,
+    UINT,
+    UNKNOWN,
+    Environment,
+    Signature,
     Type,
-    list_of,
+    common_type,
     map_of,
-    optional_of,
-    read_type,
-    type_of,
 )
-from memqos.cel.unify import Bindings, most_general
-from memqos.cel.values import KINDS, TypeName
 
 
-MAX_DEPTH: Final = 100
-#: cel-go forgets with the first loop that numbers of different types are not to be compared.
-MIXES_AFTER_LOOPS: Final = True
-MAX_TYPE_PARTS: Final = 128
+#: celpy needs about 10 stack frames per level, of Python's default of 1,000.
+MAX_DEPTH: Final = 50
+#: Estimated node visits in one evaluation.
+MAX_COST: Final = 1000
+_MATCH_COST = 20
+_MAP_VARIABLE_SIZE = 5
 
-_LOGICAL = frozenset({"_&&_", "_||_"})
-_TYPES: Final[Mapping[str, Type]] = {
-    **{
-        of: read_type(of)
-        for of in ("bool", "bytes", "double", "int", "null_type", "string", "uint")
-    },
-    "google.protobuf.Duration": read_type("duration"),
-    "google.protobuf.Timestamp": read_type("timestamp"),
-    "list": read_type("list(A)"),
-    "map": read_type("map(A, B)"),
-    "optional_type": read_type("optional_type(A)"),
-    "type": read_type("type(A)"),
-}
-
-
-@frozen(eq=False)
-class Environment:
-    """The names that an expression may use, beside the standard library.
-
-    Attributes:
-        variables: name to type.
-        constants: name to value.
-        functions: see `memqos.cel.library.declare`; each takes the place of all that the library
-            has under its name.
-        missing: for names that it may not use, why.
-    """
-
-    variables: Mapping[str, Type] = field(factory=dict)
-    constants: Mapping[str, Any] = field(factory=dict)
-    functions: Functions = field(factory=dict)
-    missing: Mapping[str, str] = field(factory=dict)
+_NUMERIC_STRING = re.compile(r"""["'](?:[0-9]{1,18}(?:\.[0-9]+)?|NaN|-?Inf(?:inity)?)["']""")
+_ACCEPTS_DYN = {*ORDERINGS, "_==_", "_!=_", "_+_", "_-_", "_*_", "_/_", "double", "_?_:_"}
+_RESERVED = re.compile(
+    "as|break|const|continue|else|for|function|if|import|in|let|loop|namespace|package|return"
+    "|var|void|while"
+)
 
 
 class Checker:
-    """Gives every node of a tree its type, and names their meaning.
+    """Infers types, and raises CompileError at the first problem."""
 
-    Attributes:
-        errors: message, offset and hint of what is wrong.
-    """
+    def __init__(self, source: Source, environment: Environment) -> None:
+        self._source = source
+        self._missing = environment.missing
+        self._signatures = [*SIGNATURES, *map(Signature.parse, environment.functions)]
+        self._scope = {name: type_ for name, (type_, _) in environment.constants.items()}
+        self._scope.update(environment.variables)
+        self._legacy_cel = environment.legacy_cel
+        self._ranges: dict[str, Node] = {}  # of the enclosing loops, by loop variable
+        self._depth = self._cost = 0
+        self._repeats = 1
+        self._has_looped = False
+        self._last_map_loop = -1  # offset of the rightmost map() or filter() over a map
 
-    def __init__(self, environment: Environment) -> None:
-        self.environment = environment
-        self.functions = {**FUNCTIONS, **environment.functions}
-        self.errors: list[tuple[str, int, str]] = []
-        self._bindings = Bindings()
-        # The variables of loops: their types, and the offsets of the loops.
-        self._scopes: list[tuple[str, Type, int]] = []
-        self._depth = 0
-        self._across = False
-
-    def check(self, node: Node) -> Node:
-        """Return a node with its type, and its meaning if it is a name."""
+    def check(self, node: Node) -> Type:
+        """Return the type of a node."""
         self._depth += 1
-        if self._depth > MAX_DEPTH:
-            message = f"expression nests deeper than {MAX_DEPTH} levels"
-            raise SyntaxProblemError(message, node.offset)
-        if isinstance(node, Literal):
-            node.type = Type(KINDS[type(node.value)])
-        elif isinstance(node, Ident):
-            node = self._ident(node)
-        elif isinstance(node, Select):
-            node = self._select(node)
-        elif isinstance(node, Call):
-            node.type = self._call(node)
-        elif isinstance(node, Items):
-            node.type = self._items(node)
-        elif isinstance(node, Macro):
-            node.type = self._macro(node)
-        if node.type.of and not _is_small(node.type):
-            raise SyntaxProblemError("expression has a type that is too complex", node.offset)
+        self._charge(1, node)
+        result = self._infer(node.children[0] if node.data == "primary" else node)
+        if result == UNKNOWN:
+            raise UnsupportedError("reading from an empty literal", node.meta.start_pos)
         self._depth -= 1
-        return node
+        return result
 
-    def final(self, of: Type) -> Type:
-        """Return a type without variables."""
-        return self._bindings.substitute(of, final=True)
+    def _charge(self, cost: int, node: Node) -> None:
+        self._cost += cost * self._repeats
+        if self._depth > MAX_DEPTH or self._cost > MAX_COST:
+            raise UnsupportedError("an expression this complex", node.meta.start_pos)
 
-    def _error(self, message: str, offset: int, hint: str = "") -> Type:
-        self.errors.append((message, offset, hint))
-        return ERROR
+    def _infer(self, node: Node) -> Type:
+        offset = node.meta.start_pos
+        if node.data == "paren_expr":
+            return self.check(node.children[0])
+        if node.data == "literal":
+            return self._literal(node.children[0], offset)
+        if name := identifier(node):
+            if name not in self._scope:
+                raise self._undeclared(name, offset, [*self._scope, "true", "false"])
+            return self._scope[name]
+        if node.data == "list_lit" and not re.match(r"\[\s*\?", self._source.code[offset:]):
+            return Type("list", (self._element_type(elements(node)),))
+        if node.data == "map_lit":
+            return self._map(node)
+        if node.data == "member_dot":
+            return self._field(node)
+        call = self._source.as_call(node)
+        if call is None:
+            raise UnsupportedError("this syntax", offset)
+        if call.name == "has" and len(call.args) == 1:
+            return self._has(call.args[0])
+        if call.name in MACROS and len(call.args) == 3:
+            return self._macro(call)
+        if call.name == "dyn" and len(call.args) == 1 and node is unwrap(self._source.tree):
+            self.check(call.args[0])
+            return DYN  # never the result type that Talos requires
+        if call.name in UNSUPPORTED_NAMES:
+            raise UnsupportedError(f"this call of {call.name.lstrip('.')}()", call.offset)
+        return self._call(call)
 
-    def _nearest(self, name: str, known: Iterable[str]) -> str:
-        """Say which name may be meant."""
-        if name == "not":
-            return "write !"
+    def _undeclared(self, name: str, offset: int, known: Iterable[str]) -> CompileError:
+        if name in TYPE_NAMES:
+            return UnsupportedError("a type as a value", offset)
+        if _RESERVED.fullmatch(name):
+            return CompileError(f"reserved identifier: {name}", offset)
         names = {each.lower(): each for each in known}
-        found = nearest(name.lower(), names, 0.7)
-        meant = f"did you mean {names[found]}?" if found else ""
-        return "; ".join(filter(None, [self.environment.missing.get(name), meant]))
+        near = nearest(name.lower(), names, 0.7)
+        advice = filter(None, [self._missing.get(name), near and f"did you mean {names[near]}?"])
+        message = f"undeclared reference to '{name}' (in container '')"
+        return CompileError(message, offset, "write !" if name == "not" else "; ".join(advice))
 
-    def _fits(self, given: Type, wanted: Type) -> bool:
-        return self._bindings.assignable([given], [wanted])
+    def _literal(self, token: Any, offset: int) -> Type:
+        kind, text = token.type, token.value
+        if kind == "FLOAT_LIT":
+            if re.search(r"\.(?![0-9])", text) or math.isinf(float(text)):
+                raise CompileError("invalid double literal", offset)
+            return DOUBLE
+        if kind in ("INT_LIT", "UINT_LIT"):
+            type_, low = (INT, -(2**63)) if kind == "INT_LIT" else (UINT, 0)
+            value = int(text.rstrip("uU"), 16 if "x" in text else 10)
+            if not low <= value < low + 2**64 or (type_ == UINT and text[0] == "-"):
+                raise CompileError(f"invalid {type_} literal", offset)
+            return type_
+        if kind not in ("BOOL_LIT", "STRING_LIT"):
+            raise UnsupportedError(f"the literal {text}", offset)
+        return BOOL if kind == "BOOL_LIT" else STRING
 
-    def _expect(self, wanted: Type, given: Type, offset: int) -> Type:
-        if self._fits(given, wanted):
-            return wanted
-        message = f"expected type '{self.final(wanted)}' but found '{self.final(given)}'"
-        return self._error(message, offset)
+    def _element_type(self, nodes: list[Node]) -> Type:
+        result = UNKNOWN
+        for node in nodes:
+            element = self.check(node)
+            if result not in (UNKNOWN, element) and not {result, element} <= NUMBERS:
+                raise UnsupportedError(f"mixing {result} and {element}", node.meta.start_pos)
+            result = common_type(result, element) or DYN
+        return result
 
-    # --- names ------------------------------------------------------------------------------
+    def _map(self, node: Node) -> Type:
+        key = self._element_type(elements(node)[::2])
+        if key not in (INT, STRING, UNKNOWN):
+            raise UnsupportedError(f"a map with {key} keys", node.meta.start_pos)
+        return map_of(key, self._element_type(elements(node)[1::2]))
 
-    def _ident(self, node: Ident) -> Node:
-        for name, of, loop in reversed(self._scopes):
-            if name == node.name:
-                node.type, node.loop = of, loop
-                return node
-        name = node.name.removeprefix(".")
-        if name in self.environment.variables:
-            node.name, node.type = name, self.environment.variables[name]
-            return node
-        if name in self.environment.constants:
-            return self.check(Literal(node.offset, self.environment.constants[name]))
-        return self._type_name(node, name) or self._undeclared(node)
-
-    def _undeclared(self, node: Ident) -> Node:
-        message = f"undeclared reference to '{node.name}' (in container '')"
-        known = *self.environment.variables, *self.environment.constants, "true", "false"
-        self._error(message, node.offset, self._nearest(node.name, known))
-        return node
-
-    def _type_name(self, node: Node, name: str) -> Node | None:
-        if name not in _TYPES:
-            return None
-        (of,) = self._bindings.instantiate([_TYPES[name]])
-        return Literal(node.offset, TypeName(name), type=type_of(of))
-
-    def _select(self, node: Select) -> Node:
-        named = self._type_name(node, _dotted(node))
-        if named:
-            return named
-        node.operand = self.check(node.operand)
-        operand = self._bindings.substitute(node.operand.type)
-        chained = operand.kind == "optional_type"
-        target = operand.of[0] if chained else operand
-        result = DYN
+    def _field(self, node: Node) -> Type:
+        target = self.check(node.children[0])
+        _, offset = self._source.operator_after(node.children[0])
+        if node.children[1] in ("in", "null"):
+            raise self._source.syntax_error(offset + 1)
         if target.kind == "map":
-            result = target.of[1]
-        elif target.kind not in ("dyn", "error") and not self._becomes_dyn(target):
-            self._error(f"type '{target}' does not support field selection", node.offset)
-        if chained or node.optional:
-            result = optional_of(result)
-        node.type = BOOL if node.test else self._bindings.substitute(result)
-        return node
+            return target.of[1]
+        inner = target.of[0] if target.kind == "optional_type" else target
+        if inner.kind == "map" or inner in (DYN, UNKNOWN):
+            raise UnsupportedError(f"a field of {target}", offset)
+        raise CompileError(f"type '{inner}' does not support field selection", offset)
 
-    def _becomes_dyn(self, of: Type) -> bool:
-        return of.kind == "parameter" and self._fits(DYN, of)
+    def _has(self, arg: Node) -> Type:
+        if unwrap(arg).data != "member_dot":
+            message = "invalid argument to has() macro"
+            raise CompileError(message, arg.meta.start_pos, hints.for_syntax("", 0, message))
+        self.check(arg)
+        return BOOL
 
-    # --- calls ------------------------------------------------------------------------------
+    def _macro(self, call: Call) -> Type:
+        target, variable, body = call.args
+        container, name = self.check(target), identifier(variable)
+        if name is None or _RESERVED.fullmatch(name):
+            raise CompileError("argument must be a simple name", variable.meta.start_pos)
+        if name in (*self._scope, "optional", "__result__"):
+            raise UnsupportedError(f"reusing the name '{name}'", variable.meta.start_pos)
+        element = container.of[0] if container.of else container
+        if container == DYN or re.search("list|map", str(element)):
+            raise UnsupportedError(f"a loop over {container}", call.offset)
+        # An upper bound: each comma adds an element, and each "+" may append a whole map's keys.
+        text = self._source.text_of(target)
+        size = text.count(",") + _MAP_VARIABLE_SIZE * (1 + text.count("+"))
+        self._scope[name] = element
+        self._ranges[name] = unwrap(target)
+        self._has_looped = True
+        if container.kind == "map" and call.name in (".map", ".filter"):
+            self._last_map_loop = max(self._last_map_loop, call.offset)
+        self._repeats *= size
+        result = self.check(body)
+        self._repeats //= size
+        del self._scope[name], self._ranges[name]
+        return self._resolve(call, [container, element, result])
 
-    def _call(self, node: Call) -> Type:
-        if node.method:
-            qualified = f"{_dotted(node.args[0])}.{node.function}"
-            if qualified in self.functions:
-                node.function, node.method = qualified, False
-                del node.args[0]
-        # cel-go looks at what a method is called on last.
-        rest = [self.check(arg) for arg in node.args[node.method :]]
-        node.args = [*map(self.check, node.args[: node.method]), *rest]
-        name = node.function.removeprefix(".")
-        if name not in self.functions:
-            message = f"undeclared reference to '{node.function}' (in container '')"
-            return self._error(message, node.offset, self._nearest(name, self.functions))
-        node.function = name
-        if name == "matches" and not has_patterns():
-            message = "matches() needs google-re2, which is not installed"
-            return self._error(message, node.offset, "install memqos[re2]")
-        if name in _LOGICAL:
-            results = [self._expect(BOOL, arg.type, arg.offset) for arg in node.args]
-            return ERROR if ERROR in results else BOOL
-        return self._resolve(name, [arg.type for arg in node.args], node.offset, node.method)
-
-    def _resolve(self, name: str, args: list[Type], offset: int, method: bool = False) -> Type:
-        result: Type | None = None
-        for overload in self.functions[name]:
-            if overload.method != method or len(overload.args) != len(args):
-                continue
-            if overload.hidden and not (self._across and overload.result == BOOL):
-                continue
-            *wanted, given = self._bindings.instantiate([*overload.args, overload.result])
-            if not self._bindings.assignable(args, wanted):
-                continue
-            found = self._bindings.substitute(given)
-            if result is None:
-                result = found
-            elif found != result:
-                result = DYN
-        if result is not None:
-            return result
-        shown = [str(self.final(arg)) for arg in args]
-        target = f"{shown.pop(0)}." if method else ""
-        message = (
-            f"found no matching overload for '{name}' applied to '{target}({', '.join(shown)})'"
-        )
-        from memqos.cel import hints  # only mistakes need it
-
-        return self._error(message, offset, hints.for_types(name, list(map(self.final, args))))
-
-    # --- lists and maps ---------------------------------------------------------------------
-
-    def _items(self, node: Items) -> Type:
-        key: Type | None = None
-        value: Type | None = None
-        for element in node.elements:
-            if element.key:
-                element.key = self.check(element.key)
-                key = self._join(key, element.key.type)
-            value = self._join(value, self._element(element))
-        value = value or self._bindings.fresh()
-        return (
-            list_of(value) if node.kind == "list" else map_of(key or self._bindings.fresh(), value)
-        )
-
-    def _join(self, previous: Type | None, current: Type) -> Type:
-        if previous is None:
-            return current
-        return most_general(previous, current) if self._fits(previous, current) else DYN
-
-    def _element(self, element: Element) -> Type:
-        """Return the type of an element; one that may be left out is given as an optional."""
-        element.value = self.check(element.value)
-        given = element.value.type
-        if not element.optional:
-            return given
-        given = self._bindings.substitute(given)
-        if given.kind == "optional_type":
-            return given.of[0]
-        if given.kind != "dyn":
-            self._expect(optional_of(given), given, element.value.offset)
-        return given
-
-    # --- macros -----------------------------------------------------------------------------
-
-    def _macro(self, node: Macro) -> Type:
-        node.source = self.check(node.source)
-        source = self._bindings.substitute(node.source.type)
-        if node.kind in ("optMap", "optFlatMap"):
-            return self._optional_macro(node, source)
-        element = DYN
-        if source.kind in ("list", "map"):
-            element = source.of[0]
-        elif source.kind not in ("dyn", "error") and not self._becomes_dyn(source):
-            element = self._error(
-                f"expression of type '{source}' cannot be range of a comprehension"
-                " (must be list, map, or dynamic)",
-                node.source.offset,
-            )
-        if node.condition:
-            node.condition = self._within(node, element, node.condition)
-        if node.kind in ("all", "exists") and node.condition:
-            self._expect(BOOL, node.condition.type, node.condition.offset)
+    def _call(self, call: Call) -> Type:
+        if call.name in ("-_", "!_"):
+            self._check_sign(call.offset)
+        if call.name in ("_==_", "_!=_") and self._source.text_of(call.args[1]) == "null":
+            if self.check(call.args[0]).kind != "optional_type":
+                raise UnsupportedError("this comparison with null", call.offset)
             return BOOL
-        if node.kind == "exists_one" and node.condition:
-            self._resolve("_?_:_", [node.condition.type, INT, INT], node.offset)
-            return BOOL
-        if node.transform:
-            node.transform = self._within(node, element, node.transform)
-            element = node.transform.type
-        # As cel-go does: condition ? result + [element] : result
-        result = list_of(self._bindings.fresh())
-        step = self._resolve("_+_", [result, list_of(element)], node.offset)
-        if node.condition:
-            step = self._resolve("_?_:_", [node.condition.type, step, result], node.offset)
-        self._expect(result, step, node.offset)
-        return self._bindings.substitute(result)
+        if call.name.startswith("."):  # cel-go checks the receiver last
+            args = [self.check(arg) for arg in call.args[1:]]
+            args.insert(0, self.check(call.args[0]))
+        else:
+            args = [self.check(arg) for arg in call.args]
+        if call.name in ORDERINGS and self._has_looped and set(args) <= NUMBERS:
+            return BOOL  # from its first loop on, cel-go lets any two numbers be compared
+        if call.name in ("_&&_", "_||_"):
+            self._require_bools(call.args, args)
+        if call.name in ("_[_]", "_[?_]", "_==_", "_!=_") and "list" in str(args[0]):
+            self._require_stable_order(call)
+        self._check_arguments(call, args)
+        return self._resolve(call, args)
 
-    def _within(self, loop: Macro, of: Type, body: Node) -> Node:
-        self._across = MIXES_AFTER_LOOPS
-        self._scopes.append((loop.variable, of, loop.offset))
-        checked = self.check(body)
-        self._scopes.pop()
-        return checked
+    def _require_bools(self, operands: list[Node], types: list[Type]) -> None:
+        for operand, actual in zip(operands, types):
+            if actual not in (BOOL, DYN):
+                call = self._source.as_call(operand)
+                offset = call.offset if call else unwrap(operand).meta.start_pos
+                hint = "write NAME.hasValue()" if actual.kind == "optional_type" else ""
+                raise CompileError(f"expected type 'bool' but found '{actual}'", offset, hint)
 
-    def _optional_macro(self, node: Macro, source: Type) -> Type:
-        present = self._resolve("hasValue", [source], node.offset, method=True)
-        value = self._resolve("value", [source], node.offset, method=True)
-        if not node.transform:  # the parser gives every such macro one
-            return ERROR
-        node.transform = self._within(node, value, node.transform)
-        result = node.transform.type
-        if node.kind == "optMap":
-            result = self._resolve("optional.of", [result], node.offset)
-        none = self._resolve("optional.none", [], node.offset)
-        return self._resolve("_?_:_", [present, result, none], node.offset)
+    def _require_stable_order(self, call: Call) -> None:
+        """Reject indexing or comparing a list built from a map: Go iterates in random order."""
+        if self._last_map_loop >= call.args[0].meta.start_pos:
+            raise UnsupportedError("relying on the order of a map", call.offset)
+
+    def _check_sign(self, offset: int) -> None:
+        """Reject signs that cel-go's parser cancels or merges before it checks types."""
+        code = self._source.code[offset:]
+        signs = re.match(r"(?:[-!]\s*){2}", code)
+        if signs and not re.match(r"--[0-9]*\.", code):
+            raise UnsupportedError(f"'{signs[0].strip()}'", offset)
+        if re.match(r"-\s+(?:[0-9]{19}|0x)", code):
+            raise UnsupportedError("a space after this sign", offset)
+
+    def _check_arguments(self, call: Call, args: list[Type]) -> None:
+        """Reject arguments for which evaluation could differ from Talos or exhaust memory."""
+        if call.name in ("int", "uint", "double") and args == [STRING]:
+            if not _NUMERIC_STRING.fullmatch(self._source.text_of(call.args[0])):
+                raise UnsupportedError(f"{call.name}() of this string", call.offset)
+        elif call.name == "duration" and args in ([INT], [DYN]) and self._legacy_cel:
+            hint = hints.for_types(call.name, args)
+            raise UnsupportedError("duration() of a number", call.offset, hint)
+        elif call.name in ("matches", ".matches") and args == [STRING, STRING]:
+            self._check_patterns(call.args[1])
+        elif call.name == "_+_" and args == [STRING, STRING]:
+            # Chained loops could double the length of a string at each step.
+            loop_operands = [arg for arg in call.args if identifiers(arg) & self._ranges.keys()]
+            if len(loop_operands) > 1:
+                raise UnsupportedError("concatenating two loop variables", call.offset)
+
+    def _check_patterns(self, node: Node) -> None:
+        """Require a literal pattern, or a loop variable over a list of literal patterns."""
+        self._charge(_MATCH_COST, node)
+        choices = [node]
+        loop_range = self._ranges.get(identifier(node) or "")
+        if loop_range is not None and loop_range.data == "list_lit":
+            choices = elements(loop_range)
+        for choice in choices:
+            pattern = string_value(choice)
+            if pattern is None:
+                raise UnsupportedError("a computed pattern", choice.meta.start_pos)
+            check_pattern(pattern, choice.meta.start_pos)
+
+    def _resolve(self, call: Call, args: list[Type]) -> Type:
+        name = call.name.lstrip(".")
+        shown = [str(arg) for arg in args]
+        if args and (name, args[0].kind) in UNSUPPORTED_OVERLOADS:
+            raise UnsupportedError(f"'{name}' applied to ({', '.join(shown)})", call.offset)
+        results = {each.apply(args) for each in self._signatures if each.name == call.name}
+        matching = [result for result in results if result]
+        if matching and _is_supported(call.name, args):
+            return matching[0] if len(matching) == 1 else DYN
+        if matching:
+            hint = "write 8.0 instead of 8 next to 0.5"
+            raise UnsupportedError(f"mixed number types in '{name}'", call.offset, hint)
+        known = {each.name.lstrip(".") for each in self._signatures}
+        if name not in known:
+            raise self._undeclared(name, call.offset, known)
+        receiver = f"{shown.pop(0)}." if name != call.name else ""
+        applied = f"{receiver}({', '.join(shown)})"
+        message = f"found no matching overload for '{name}' applied to '{applied}'"
+        raise CompileError(message, call.offset, hints.for_types(name, args))
 
 
-def _is_small(of: Type) -> bool:
-    rest = [of]
-    for _ in range(MAX_TYPE_PARTS):
-        if not rest:
-            return True
-        rest += rest.pop().of
-    return False
-
-
-def _dotted(node: Node) -> str:
-    """Return the name that a chain of names spells, nothing for anything else."""
-    if isinstance(node, Ident):
-        return node.name.removeprefix(".")
-    if not isinstance(node, Select) or node.test or node.optional:
-        return ""
-    front = _dotted(node.operand)
-    return front and f"{front}.{node.name}"
+def _is_supported(name: str, args: list[Type]) -> bool:
+    """Confine dyn to arithmetic on numbers; elsewhere celpy and cel-go disagree about it."""
+    if name == "_?_:_" and args[0] == BOOL:
+        args = args[1:]
+    if DYN in args:
+        return name in _ACCEPTS_DYN and set(args) <= NUMBERS and len(args) <= 2
+    if name == ".orValue" and args[0].of == (DYN,):
+        return args[1] in NUMBERS
+    return name in ("_[_]", "_[?_]") or not any("dyn" in str(arg) for arg in args)

@@ -5,20 +5,12 @@
 `lint_config`            What is unwise in it?
 `find_killable`          Which of these pods could it ever kill, and what would protect them?
 `select_victim`          Which pod would it kill now, and why not the others?
+`select_victim_in_tree`  The same, for the files of a cgroup tree.
 `replay`, `summarize`    When would it have fired in a recording, and for which pod?
 `judge_action`           Which clause fired in an action that was logged?
 `explain_kills`          Why did the kernel, or another, kill these containers?
 `run_cycle`              One cycle of the handler, for a loop of your own.
 =======================  ===================================================================
-
->>> from memqos.oom import parse_config, select_victim
->>> config = parse_config(trigger="memory_full_avg10 > 9.0")
->>> pods = {
-...     "kubepods/besteffort/pod1": {"memory.current": "4096", "memory.max": "max"},
-...     "kubepods/burstable/pod2": {"memory.current": "8192", "memory.max": "max"},
-... }
->>> select_victim(config, pods).victim.candidate.path
-'/sys/fs/cgroup/kubepods/besteffort/pod1'
 
 What cannot be understood raises `memqos.errors.InputError`. Sizes are bytes; a tree maps a
 cgroup's path below the mount to the texts of its files. `memqos.adapters.oom.reader` reads all of
@@ -34,21 +26,23 @@ from memqos._util import load_on_demand
 
 if TYPE_CHECKING:
     from memqos.oom.action_log import ActionOutcome, ActionRecord, judge_action, parse_actions
-    from memqos.oom.config import ConfigError, OOMConfig, parse_config
+    from memqos.oom.candidates import Guards, select_victim_in_tree
+    from memqos.oom.config import ConfigError, OOMConfig, UnsupportedExpressionError, parse_config
     from memqos.oom.expression import expression_names
     from memqos.oom.handler import Cycle, Outcome, run_cycle
     from memqos.oom.killable import KillablePod, find_killable
     from memqos.oom.layout import LAYOUTS, OOMClass, detect_layout
-    from memqos.oom.lint import lint_config
+    from memqos.oom.lint import lint_config, lint_variables
     from memqos.oom.postmortem.causes import KillExplanation, explain_kills
     from memqos.oom.recording import ReplaySummary, Sample, Step, replay, summarize
-    from memqos.oom.victim import Guards, Preference, Selection, select_victim
+    from memqos.oom.victim import Candidate, Preference, Selection, select_victim
 
 
 __all__ = [
     "LAYOUTS",
     "ActionOutcome",
     "ActionRecord",
+    "Candidate",
     "ConfigError",
     "Cycle",
     "Guards",
@@ -62,17 +56,20 @@ __all__ = [
     "Sample",
     "Selection",
     "Step",
+    "UnsupportedExpressionError",
     "detect_layout",
     "explain_kills",
     "expression_names",
     "find_killable",
     "judge_action",
     "lint_config",
+    "lint_variables",
     "parse_actions",
     "parse_config",
     "replay",
     "run_cycle",
     "select_victim",
+    "select_victim_in_tree",
     "summarize",
 ]
 
@@ -81,14 +78,15 @@ if not TYPE_CHECKING:  # or every name would pass
         __name__,
         {
             "action_log": "ActionOutcome ActionRecord judge_action parse_actions",
-            "config": "ConfigError OOMConfig parse_config",
+            "candidates": "Guards select_victim_in_tree",
+            "config": "ConfigError OOMConfig UnsupportedExpressionError parse_config",
             "expression": "expression_names",
             "handler": "Cycle Outcome run_cycle",
             "killable": "KillablePod find_killable",
             "layout": "LAYOUTS OOMClass detect_layout",
-            "lint": "lint_config",
+            "lint": "lint_config lint_variables",
             "postmortem.causes": "KillExplanation explain_kills",
             "recording": "Sample Step replay ReplaySummary summarize",
-            "victim": "Guards Preference Selection select_victim",
+            "victim": "Candidate Preference Selection select_victim",
         },
     )

@@ -12,12 +12,12 @@ from attrs import frozen
 
 from memqos._util import StrEnum, parse_int
 from memqos.cel import EvaluationError
-from memqos.cel.times import timestamp_from_text
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import read_documents
+from memqos.formats.timestamps import parse_timestamp
 from memqos.oom.config import OOMConfig
-from memqos.oom.expression import TRIGGER_NAMES, Checked
+from memqos.oom.expression import TRIGGER_NAMES, CompiledExpression
 from memqos.oom.handler import Cycle, Outcome, clause_values
 from memqos.oom.layout import OOMClass
 
@@ -87,7 +87,7 @@ class ActionRecord:
     node: str | None = None
 
 
-def trigger_context(values: Mapping[str, Any], trigger: Checked) -> str:
+def trigger_context(values: Mapping[str, Any], trigger: CompiledExpression) -> str:
     """Write the variables that a trigger reads as JSON.
 
     As in Talos, classes are keys "0" to "4", and numbers that are not finite are 0. Talos also
@@ -186,7 +186,7 @@ def _action(body: Mapping[str, object]) -> ActionRecord:
         metadata = fields.mapping(body.get("metadata"), "$.metadata")
         identifier = metadata.get("id")
         outcome = "killed" if spec.get("processes") else ActionOutcome.NONE
-        time = _seconds(str(metadata.get("created")))
+        time = parse_timestamp(str(metadata.get("created")))
     if "triggerContext" not in spec:
         raise InputError("no action: it has no triggerContext")
     score = spec.get("score") or 0
@@ -201,13 +201,6 @@ def _action(body: Mapping[str, object]) -> ActionRecord:
         processes=tuple(fields.strings(spec.get("processes"), "processes")),
         node=None if body.get("node") is None else fields.string(body["node"], "$.node"),
     )
-
-
-def _seconds(text: str) -> float | None:
-    try:
-        return timestamp_from_text(text).ns / 1e9
-    except EvaluationError:
-        return None
 
 
 def judge_action(config: OOMConfig, action: ActionRecord) -> Cycle:

@@ -6,45 +6,29 @@ Source: the Talos documentation of the OOM handler; where it is silent, its code
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from attrs import evolve, frozen
+from attrs import Factory, evolve, frozen
 
 from memqos._util import nearest
-from memqos.cel import Problems
+from memqos.cel import CompileError, UnsupportedError
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.duration import parse_duration
-from memqos.oom.config_loader import FIELDS, KIND, find_configs, lay_over, set_expressions
-from memqos.oom.expression import Checked, check_ranking, check_trigger
-from memqos.versions import TalosFeature, parse_talos_version, talos_has, talos_warning
+from memqos.oom.config_loader import (
+    EXPRESSIONS,
+    FIELDS,
+    KIND,
+    RANKING_FIELD,
+    TRIGGER_FIELD,
+    apply_patches,
+    find_configs,
+    set_expressions,
+)
+from memqos.oom.expression import CompiledExpression, compile_ranking, compile_trigger
+from memqos.oom.talos_versions import DEFAULT_RANKING, TalosRules, talos_rules
 
-
-DEFAULT_TRIGGER = """\
-multiply_qos_vectors(d_qos_memory_full_total, {System: 8.0, Podruntime: 4.0}) > 3000.0 &&
-multiply_qos_vectors(qos_memory_full_avg10, {System: 1.0, Podruntime: 1.0}) > 5.0 &&
-time_since_trigger > duration("5s")"""
-
-_GROWTH, _AVERAGE, _WAIT = DEFAULT_TRIGGER.split(" &&\n")
-_ROOT = 'memory_full_avg10 > 75.0 && time_since_trigger > duration("10s")'
-_WITHOUT_WAIT = f"({_GROWTH} &&\n{_AVERAGE}) ||\n({_ROOT})"
-_WITH_WAIT = f"({_GROWTH} &&\n{_AVERAGE} &&\n{_WAIT}) ||\n({_ROOT})"
-# Defaults of earlier releases: the first one, and what came with later ones.
-_TRIGGERS = {
-    (1, 12, 0): "memory_full_avg10 > 12.0 && d_memory_full_avg10 > 0.0 &&\n"
-    'time_since_trigger > duration("500ms")',
-    (1, 12, 2): _WITHOUT_WAIT,
-    (1, 12, 10): _WITH_WAIT,
-    (1, 13, 0): _WITHOUT_WAIT,
-    (1, 13, 6): _WITH_WAIT,
-    (1, 14, 0): DEFAULT_TRIGGER,
-}
-
-DEFAULT_RANKING = """\
-memory_max.hasValue() ? 0.0 :
-{Besteffort: 1.0, Burstable: 0.5, Guaranteed: 0.0, Podruntime: 0.0, System: 0.0}[class] *
-double(memory_current.orValue(0u))"""
 
 DEFAULT_INTERVAL_NS = 500_000_000
 
@@ -80,6 +64,18 @@ class ConfigError(InputError):
         self.problems = tuple(problems)
 
 
+class UnsupportedExpressionError(InputError):
+    """An OOMConfig uses CEL that memqos cannot evaluate. Talos may accept it.
+
+    Attributes:
+        problems: the first unsupported construct of each affected expression.
+    """
+
+    def __init__(self, problems: Sequence[ConfigProblem]) -> None:
+        super().__init__("; ".join(map(str, problems)))
+        self.problems = tuple(problems)
+
+
 @frozen(kw_only=True)
 class OOMConfig:
     """A configuration that is valid.
@@ -91,37 +87,31 @@ class OOMConfig:
         interval_ns: ``sampleInterval`` in nanoseconds.
         swap: whether the expressions may use the variables of swap.
         notes: what was assumed, in words.
+        talos: the behavior of the chosen Talos version.
+        default_fields: the expression fields for which Talos' default is in effect.
+        reset_fields: the expression fields that a patch reset by omitting them.
     """
 
-    trigger: Checked
-    ranking: Checked
+    trigger: CompiledExpression
+    ranking: CompiledExpression
     strict: bool = True
     interval_ns: int = DEFAULT_INTERVAL_NS
     swap: bool = False
     notes: tuple[str, ...] = ()
+    talos: TalosRules = Factory(TalosRules)
+    default_fields: tuple[str, ...] = ()
+    reset_fields: tuple[str, ...] = ()
+
+    @property
+    def kills_zero_scores(self) -> bool:
+        """Whether a cgroup that scores 0 or less can be the victim."""
+        return not (self.strict or self.talos.spares_zero_scores)
 
 
-def _traps(release: tuple[int, int, int]) -> Iterator[str]:
-    """Say what a release does otherwise than this policy."""
-    if warning := talos_warning(release):
-        yield warning
-    if not talos_has(release, TalosFeature.CLASS_ORDERING):
-        yield "this release of Talos has no strictCgroupClassOrdering: it ignores the class"
-    if not talos_has(release, TalosFeature.SKIPS_ZERO_SCORE):
-        when = (
-            " and strictCgroupClassOrdering is false"
-            if talos_has(release, TalosFeature.CLASS_ORDERING)
-            else ""
-        )
-        yield f"this release of Talos may kill a cgroup with the score 0, if none has more{when}"
-    if not talos_has(release, TalosFeature.GUARANTEED_PODS):
-        yield "this release of Talos ignores Guaranteed pods: it neither counts nor kills them"
-
-
-# What earlier releases make of an expression that is set without the other.
-_MIXED_UP = {
-    "triggerExpression": "ignores triggerExpression unless cgroupRankingExpression is set, too",
-    "cgroupRankingExpression": "fails and kills nothing unless triggerExpression is set, too",
+# What older versions do when only this expression is set.
+_SINGLE_EXPRESSION_BUGS = {
+    TRIGGER_FIELD: "ignores triggerExpression unless cgroupRankingExpression is set, too",
+    RANKING_FIELD: "fails and kills nothing unless triggerExpression is set, too",
 }
 
 
@@ -144,85 +134,98 @@ def parse_config(
     Args:
         source: the text, or plain data of its documents: the OOMConfig alone, in a machine
             configuration, or in what tools make of that; None for the defaults alone.
-        patches: more such texts, laid over it in order.
+        patches: more such texts, applied in order. An omitted expression is reset.
         trigger: in place of ``triggerExpression``.
         ranking: in place of ``cgroupRankingExpression``.
         strict: in place of ``strictCgroupClassOrdering``.
         interval_ns: in place of ``sampleInterval``.
         swap: whether the expressions may use the variables of swap, which Talos does not have.
-        talos: the release whose defaults apply, such as ``1.12.3``; None for the newest.
+        talos: the Talos version to follow, such as ``1.12.3``; None for the newest.
 
     Raises:
-        InputError: there is no OOMConfig in the text, and it is no whole machine
-            configuration, in which Talos' defaults apply; or memqos does not know the release.
-        ConfigError: Talos would refuse it.
+        ConfigError: Talos rejects the configuration.
+        UnsupportedExpressionError: memqos cannot evaluate one of the expressions.
+        InputError: the text holds neither an OOMConfig nor a complete machine configuration,
+            or the Talos version is malformed.
+        MissingDependencyError: celpy is not installed, as in the zipapp.
     """
-    release = None if talos is None else parse_talos_version(talos)
-    found = [] if source is None else find_configs(source)
-    document, notes = lay_over(found[:1], patches)
+    rules = TalosRules() if talos is None else talos_rules(talos)
+    documents = [] if source is None else find_configs(source)
+    document, reset_fields, notes = apply_patches(documents[:1], patches)
     problems = []
-    if len(found) > 1:
+    if len(documents) > 1:
         problems.append(ConfigProblem("", f"duplicate document {KIND} is not allowed"))
-    if source is not None and not found:
+    if source is not None and not documents:
         notes.insert(0, f"no {KIND} in this machine configuration: Talos' defaults apply")
+    notes += rules.notes()
     problems += _structure(document)
-    default = DEFAULT_TRIGGER
-    if release is not None:
-        default = next(text for since, text in reversed(_TRIGGERS.items()) if since <= release)
-        notes += _traps(release)
-        if not talos_has(release, TalosFeature.CLASS_ORDERING):
-            strict = False
-            if "strictCgroupClassOrdering" in document:
-                message = "unknown field in this release: Talos has it since 1.12.9 and 1.13.4"
-                problems.append(ConfigProblem("strictCgroupClassOrdering", message))
+
     texts = {
-        "triggerExpression": trigger or _text(document, "triggerExpression", problems) or default,
-        "cgroupRankingExpression": ranking
-        or _text(document, "cgroupRankingExpression", problems)
-        or DEFAULT_RANKING,
+        TRIGGER_FIELD: trigger or _text(document, TRIGGER_FIELD, problems),
+        RANKING_FIELD: ranking or _text(document, RANKING_FIELD, problems),
     }
-    checked_trigger = _expression("triggerExpression", texts, problems, swap=swap)
-    if (
-        release is not None
-        and not talos_has(release, TalosFeature.QOS_VARIABLES)
-        and checked_trigger is not None
-    ):
-        problems += [
-            ConfigProblem("triggerExpression", f"this release has no {name}: 1.12.2 brought it")
-            for name in sorted(checked_trigger.names)
-            if "qos_" in name
-        ]
-    given = [] if trigger or ranking or swap else set_expressions(document)
-    if len(given) == 1:
-        fault = _MIXED_UP[given[0]]
-        if release is None:
-            which = "Talos 1.12 before 1.12.10, and 1.13 before 1.13.6,"
-            notes.append(f"{which} {fault} (siderolabs/talos#12526)")
-        elif not talos_has(release, TalosFeature.INDEPENDENT_EXPRESSIONS):
-            texts["triggerExpression"] = default if given == ["triggerExpression"] else "false"
-            checked_trigger = _expression("triggerExpression", texts, problems, swap=swap)
-            notes.insert(0, f"this release of Talos {fault}")
-    checked_ranking = _expression("cgroupRankingExpression", texts, problems, swap=swap)
-    given_strict = document.get("strictCgroupClassOrdering")
-    if given_strict is not None and not isinstance(given_strict, bool):
-        problems.append(ConfigProblem("strictCgroupClassOrdering", "expected true or false"))
-        given_strict = None
+    expressions, unsupported = _compile(texts, rules, problems, swap=swap)
+    is_strict = _class_ordering(document, rules, problems, override=strict)
     interval = _interval(document, problems)
-    if problems or checked_trigger is None or checked_ranking is None:
+    if problems:  # one error is enough for Talos, whatever the unsupported parts mean
         raise ConfigError(problems)
+    if unsupported:
+        raise UnsupportedExpressionError(unsupported)
+
     config = OOMConfig(
-        trigger=checked_trigger,
-        ranking=checked_ranking,
-        strict=True if given_strict is None else given_strict,
-        interval_ns=interval,
+        trigger=expressions[TRIGGER_FIELD],
+        ranking=expressions[RANKING_FIELD],
+        strict=is_strict,
+        interval_ns=interval if interval_ns is None else interval_ns or DEFAULT_INTERVAL_NS,
         swap=swap,
         notes=tuple(notes),
+        talos=rules,
+        default_fields=tuple(name for name in EXPRESSIONS if not texts[name]),
+        reset_fields=tuple(name for name in reset_fields if not texts[name]),
     )
-    if strict is not None:
-        config = evolve(config, strict=strict)
-    if interval_ns is None:
+    configured = set_expressions(document)
+    if len(configured) != 1 or trigger or ranking or swap:
         return config
-    return evolve(config, interval_ns=interval_ns or DEFAULT_INTERVAL_NS)
+    return _with_single_expression(config, configured[0], version_known=talos is not None)
+
+
+def _with_single_expression(config: OOMConfig, name: str, *, version_known: bool) -> OOMConfig:
+    """Account for older versions, which use the trigger if and only if a ranking is set."""
+    bug = _SINGLE_EXPRESSION_BUGS[name]
+    if not version_known:
+        note = f"Talos 1.12 before 1.12.10, and 1.13 before 1.13.6, {bug} (siderolabs/talos#12526)"
+        return evolve(config, notes=(*config.notes, note))
+    if not config.talos.needs_both_expressions:
+        return config
+    uses_default = name == TRIGGER_FIELD
+    text = config.talos.default_trigger if uses_default else "false"
+    return evolve(
+        config,
+        trigger=compile_trigger(text, legacy_cel=config.talos.legacy_cel),
+        default_fields=EXPRESSIONS if uses_default else (),
+        notes=(f"this release of Talos {bug}", *config.notes),
+    )
+
+
+def _class_ordering(
+    document: Mapping[str, object],
+    rules: TalosRules,
+    problems: list[ConfigProblem],
+    *,
+    override: bool | None,
+) -> bool:
+    name = "strictCgroupClassOrdering"
+    if not rules.has_class_ordering:
+        if name in document:
+            message = "unknown field in this release: Talos has it since 1.12.9 and 1.13.4"
+            problems.append(ConfigProblem(name, message))
+        return False
+    value = document.get(name)
+    if value is not None and not isinstance(value, bool):
+        problems.append(ConfigProblem(name, "expected true or false"))
+    if override is not None:
+        return override
+    return value is not False
 
 
 def _structure(document: Mapping[str, object]) -> list[ConfigProblem]:
@@ -253,27 +256,43 @@ def _text(document: Mapping[str, object], name: str, problems: list[ConfigProble
         return None
 
 
-def _expression(
-    name: str, texts: Mapping[str, str], problems: list[ConfigProblem], *, swap: bool
-) -> Checked | None:
-    is_trigger = name == "triggerExpression"
-    text = texts[name]
-    checked = (check_trigger if is_trigger else check_ranking)(text, swap=swap)
-    if isinstance(checked, Problems):
-        what = "trigger" if is_trigger else "cgroup scoring"
+def _compile(
+    texts: Mapping[str, str | None],
+    rules: TalosRules,
+    problems: list[ConfigProblem],
+    *,
+    swap: bool,
+) -> tuple[dict[str, CompiledExpression], list[ConfigProblem]]:
+    """Return the compiled and the unsupported expressions; add invalid ones to `problems`."""
+    expressions = {}
+    unsupported = []
+    for name, compiler, default, label in (
+        (TRIGGER_FIELD, compile_trigger, rules.default_trigger, "trigger"),
+        (RANKING_FIELD, compile_ranking, DEFAULT_RANKING, "cgroup scoring"),
+    ):
+        text = texts[name] or default
+        try:
+            expressions[name] = compiler(text, swap=swap, legacy_cel=rules.legacy_cel)
+        except UnsupportedError as error:
+            unsupported.append(_expression_problem(name, text, error))
+        except CompileError as error:
+            prefix = f"OOM {label} expression is invalid: "
+            problems.append(_expression_problem(name, text, error, prefix))
+    if TRIGGER_FIELD in expressions and not rules.has_qos_variables:
         problems += [
-            ConfigProblem(
-                name,
-                f"OOM {what} expression is invalid: {problem.message}"
-                + (f"; {problem.hint}" if problem.hint else ""),
-                problem.line,
-                problem.column,
-                Problems([problem]).render(text).partition("\n")[2],
-            )
-            for problem in checked
+            ConfigProblem(TRIGGER_FIELD, f"this release has no {name}: 1.12.2 brought it")
+            for name in sorted(expressions[TRIGGER_FIELD].names)
+            if "qos_" in name
         ]
-        return None
-    return checked
+    return expressions, unsupported
+
+
+def _expression_problem(
+    name: str, text: str, error: CompileError, prefix: str = ""
+) -> ConfigProblem:
+    line, column = error.position(text)
+    hint = f"; {error.hint}" if error.hint else ""
+    return ConfigProblem(name, f"{prefix}{error}{hint}", line, column, error.excerpt(text))
 
 
 def _interval(document: Mapping[str, object], problems: list[ConfigProblem]) -> int:

@@ -13,7 +13,9 @@ from memqos.formats.fields import is_field_name
 
 
 KIND = "OOMConfig"
-EXPRESSIONS = ("triggerExpression", "cgroupRankingExpression")
+TRIGGER_FIELD = "triggerExpression"
+RANKING_FIELD = "cgroupRankingExpression"
+EXPRESSIONS = (TRIGGER_FIELD, RANKING_FIELD)
 _POLICY = (*EXPRESSIONS, "strictCgroupClassOrdering", "sampleInterval")
 FIELDS = ("apiVersion", "kind", *_POLICY)
 _FORMAT_HINT = "pass the output of 'talosctl get machineconfig -o yaml'"
@@ -158,10 +160,7 @@ def _describe(document: Mapping[Any, Any]) -> str:
 
 
 def _merge(base: Mapping[str, object], patch: Mapping[str, object]) -> dict[str, object]:
-    """Lay a patch over a document: what the patch leaves out, or has as zero, stays.
-
-    Talos replaces the expressions even where the patch has none, which `lay_over` says.
-    """
+    """Apply a patch as Talos does: omitted fields are kept, except for the expressions."""
     if patch.get("$patch") == "delete":
         return {}
 
@@ -169,7 +168,8 @@ def _merge(base: Mapping[str, object], patch: Mapping[str, object]) -> dict[str,
         zeros = ("", "0", "0s") if key == "sampleInterval" else ("",)
         return key not in FIELDS or (value is not None and str(value) not in zeros)
 
-    return {**base, **{key: value for key, value in patch.items() if is_set(key, value)}}
+    kept = {key: value for key, value in base.items() if key not in EXPRESSIONS}
+    return {**kept, **{key: value for key, value in patch.items() if is_set(key, value)}}
 
 
 def set_expressions(document: Mapping[str, object]) -> list[str]:
@@ -177,15 +177,15 @@ def set_expressions(document: Mapping[str, object]) -> list[str]:
     return [name for name in EXPRESSIONS if document.get(name) not in (None, "")]
 
 
-def lay_over(
-    found: Iterable[Mapping[str, Any]], patches: Iterable[str | bytes | Iterable[object]]
-) -> tuple[Mapping[str, object], list[str]]:
-    """Lay patches over an OOMConfig; return the result, and what Talos makes of them.
+def apply_patches(
+    documents: Iterable[Mapping[str, Any]], patches: Iterable[str | bytes | Iterable[object]]
+) -> tuple[Mapping[str, object], list[str], list[str]]:
+    """Return the patched OOMConfig, the expressions that patches reset, and notes.
 
     Raises:
         InputError: there is no OOMConfig in a patch.
     """
-    changes = list(found)
+    changes = list(documents)
     for number, patch in enumerate(patches, start=1):
         try:
             changes += find_configs(patch)
@@ -193,12 +193,12 @@ def lay_over(
             raise error.locate(source=f"patch {number}") from None
     document: Mapping[str, object] = {}
     notes = []
+    ever_set: set[str] = set()
     for change in changes:
-        kept = set_expressions(change)
-        lost = [name for name in set_expressions(document) if name not in kept]
         document = _merge(document, change)
+        ever_set.update(set_expressions(document))
         if change.get("$patch") == "delete":
-            notes.append(f"a patch removes the {KIND}: Talos' defaults apply")
-        else:
-            notes += [f"a patch leaves out {name}: Talos resets it, so repeat it" for name in lost]
-    return document, list(dict.fromkeys(notes))
+            notes = [f"a patch removes the {KIND}: Talos' defaults apply"]
+            ever_set.clear()
+    reset_fields = [name for name in EXPRESSIONS if name in ever_set and name not in document]
+    return document, reset_fields, notes

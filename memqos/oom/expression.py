@@ -1,4 +1,4 @@
-"""The expressions of the OOM policy: the names that they may use, and what can be told of them.
+"""Declare the variables and functions of OOM expressions, and compile expressions.
 
 Source: Talos' environments OOMTrigger and OOMCgroupScoring, in its package celenv.
 """
@@ -10,14 +10,10 @@ from typing import Any, Final, NamedTuple
 
 from attrs import evolve, field, frozen
 
-from memqos import cel
-from memqos.cel import Problems
-from memqos.cel.library import FUNCTIONS, Functions
-from memqos.cel.nodes import Call, Ident, Items, Literal, Node, children
-from memqos.cel.numbers import fail
-from memqos.cel.parser import MACROS
+from memqos.cel import Environment
+from memqos.cel.signatures import SIGNATURES
 from memqos.cel.types import BOOL, DOUBLE, DURATION, INT, STRING, UINT, Type, map_of, optional_of
-from memqos.cel.values import Uint, find, plain
+from memqos.errors import MissingDependencyError
 from memqos.oom.layout import OOMClass
 
 
@@ -74,7 +70,7 @@ RANKING_NAMES: Final = {
         name: Name(optional_of(UINT), "bytes", what, "swap" in name)
         for name, what in _FILES.items()
     },
-    "path": Name(STRING, "", "path of the cgroup, with the mount"),
+    "path": Name(STRING, "", "absolute cgroup path; has pod UIDs, not names"),
     "class": Name(INT, "", "class of the cgroup"),
 }
 #: The classes, by the names that both may use.
@@ -86,18 +82,11 @@ UNITS: Final = {
 }
 
 
-def multiply_qos_vectors(values: dict[Any, Any], weights: dict[Any, Any]) -> float:
-    """Sum the products of the values that have a weight, in the order of the classes."""
-    products: list[tuple[Any, float]] = []
-    for key, value in values.items():
-        weight = find(weights, key[1] if type(key) is tuple else key)
-        if weight:
-            if type(value) is not float or type(weight[0]) is not float:
-                fail("internal error: a value or weight is not a double")
-            products.append((key, value * weight[0]))
-    total = 0.0
-    for _, value in sorted(products, key=lambda pair: pair[0] if type(pair[0]) is int else 0):
-        total += value
+def multiply_qos_vectors(values: dict[Any, float], weights: dict[Any, float]) -> float:
+    """Return the weighted sum of the values that have a weight, added in class order."""
+    total = 0.0  # not sum(), which rounds differently from Go since Python 3.12
+    for key in sorted(values.keys() & weights.keys()):
+        total += values[key] * weights[key]
     return total
 
 
@@ -114,143 +103,120 @@ TRIGGER_FUNCTIONS: Final = {
         multiply_qos_vectors, "sum of each class's value times its weight"
     )
 }
-_FUNCTIONS = cel.declare({name: function.run for name, function in TRIGGER_FUNCTIONS.items()})
 
 
-def _environment(
-    names: Mapping[str, Name], functions: Functions, *, swap: bool
-) -> cel.Environment:
+def _environment(names: Mapping[str, Name], *, swap: bool, legacy_cel: bool) -> Environment:
     is_trigger = names is TRIGGER_NAMES
-    others = RANKING_NAMES if is_trigger else TRIGGER_NAMES
-    owner = "cgroupRankingExpression" if is_trigger else "triggerExpression"
-    swap_names = [name for name, of in names.items() if of.is_swap]
-    return cel.Environment(
+    other_names = RANKING_NAMES if is_trigger else TRIGGER_NAMES
+    other_field = "cgroupRankingExpression" if is_trigger else "triggerExpression"
+    swap_names = [name for name, variable in names.items() if variable.is_swap]
+    functions = TRIGGER_FUNCTIONS if is_trigger else {}
+    return Environment(
+        variables={
+            name: variable.type for name, variable in names.items() if swap or not variable.is_swap
+        },
+        constants={
+            **{name: (INT, value) for name, value in CLASSES.items()},
+            **{name: (UINT, value) for name, value in UNITS.items()},
+        },
+        functions={signature: function.run for signature, function in functions.items()},
         missing={
-            **dict.fromkeys(others, f"only {owner} has it"),
+            **dict.fromkeys(other_names, f"only {other_field} has it"),
             **dict.fromkeys(swap_names, "Talos lacks it, --swap-variables adds it"),
         },
-        variables={name: of.type for name, of in names.items() if swap or not of.is_swap},
-        constants={**CLASSES, **{name: Uint(value) for name, value in UNITS.items()}},
-        functions=functions,
+        legacy_cel=legacy_cel,
     )
 
 
-TRIGGER: Final = _environment(TRIGGER_NAMES, _FUNCTIONS, swap=False)
-RANKING: Final = _environment(RANKING_NAMES, {}, swap=False)
-# Talos has no variables of swap, so that expressions with them are valid on request only.
-TRIGGER_WITH_SWAP: Final = _environment(TRIGGER_NAMES, _FUNCTIONS, swap=True)
-RANKING_WITH_SWAP: Final = _environment(RANKING_NAMES, {}, swap=True)
+#: The environment of a trigger on the newest Talos.
+TRIGGER: Final = _environment(TRIGGER_NAMES, swap=False, legacy_cel=False)
 
 
 @frozen(kw_only=True)
-class Checked:
-    """An expression that was understood.
+class CompiledExpression:
+    """A valid, supported expression.
 
     Attributes:
-        text: as it was written.
-        result: the type of its value.
-        names: the variables it uses.
-        keys: by which it looks into those of them that are maps, None if it may be any.
+        text: the source text.
+        names: the variables it reads.
+        keys: the classes it looks up in map variables, or None if it may read any.
+        path_literals: the strings that it tests ``path`` against.
         clauses: the operands of the outermost ``&&`` or ``||``, or the expression itself.
-        joined: that operator, empty where there is none.
-        constant: its value when it is always the same, else None.
-        evaluate: from values by name to the value; raises EvaluationError.
+        joined: that operator, or an empty string.
+        constant: the result if it depends on no variable, otherwise None.
+        evaluate: takes variable values by name and returns the result; raises EvaluationError.
     """
 
     text: str
-    result: Type
     names: frozenset[str]
     keys: frozenset[int] | None
-    clauses: tuple[Checked, ...] = field(default=(), repr=False)
+    path_literals: tuple[str, ...] = ()
+    clauses: tuple[CompiledExpression, ...] = field(default=(), repr=False)
     joined: str = ""
     constant: Any
     evaluate: Callable[[Mapping[str, Any]], Any] = field(repr=False, eq=False)
 
 
-def check_trigger(text: str, *, swap: bool = False) -> Checked | Problems:
-    """Check an expression that says whether to act: exactly bool.
+def compile_trigger(
+    text: str, *, swap: bool = False, legacy_cel: bool = False
+) -> CompiledExpression:
+    """Compile a ``triggerExpression``. See `compile_expression` for the errors.
 
     Args:
-        text: the expression.
-        swap: whether it may use the variables of swap.
+        text: an expression of type bool.
+        swap: declare the swap variables, which Talos lacks.
+        legacy_cel: follow cel-go before 0.30.
     """
-    return check(text, TRIGGER_WITH_SWAP if swap else TRIGGER, BOOL)
+    environment = _environment(TRIGGER_NAMES, swap=swap, legacy_cel=legacy_cel)
+    return compile_expression(text, environment, BOOL)
 
 
-def check_ranking(text: str, *, swap: bool = False) -> Checked | Problems:
-    """Check an expression that gives a cgroup its score: exactly double; see `check_trigger`."""
-    return check(text, RANKING_WITH_SWAP if swap else RANKING, DOUBLE)
+def compile_ranking(
+    text: str, *, swap: bool = False, legacy_cel: bool = False
+) -> CompiledExpression:
+    """Compile a ``cgroupRankingExpression``, of type double. See `compile_trigger`."""
+    environment = _environment(RANKING_NAMES, swap=swap, legacy_cel=legacy_cel)
+    return compile_expression(text, environment, DOUBLE)
 
 
-def check(text: str, names: cel.Environment, result: Type | None = None) -> Checked | Problems:
-    """Check an expression, and take it apart."""
-    checked = cel.check(text, names, result)
-    return checked if isinstance(checked, Problems) else _apart(checked, text, 0, len(text))
+def compile_expression(
+    text: str, environment: Environment, result: Type | None = None
+) -> CompiledExpression:
+    """Compile an expression and split it into clauses.
 
+    The first call imports celpy, which reads its grammar file. No other pure code does I/O.
 
-def _apart(checked: cel.Checked, text: str, start: int, end: int) -> Checked:
-    """Take apart what stands in a part of the text; all parts share the budget of the check."""
-    whole, root = _described(checked), checked.tree
-    signs = root.signs if isinstance(root, Call) else ()
-    if not signs:
-        return evolve(whole, clauses=(whole,))
-    cuts = zip((start, *(sign + 2 for sign in signs)), (*signs, end))
-    clauses = [
-        _apart(checked.part(_own_text(text[first:last]), operand), text, first, last)
-        for (first, last), operand in zip(cuts, children(root))
-    ]
-    return evolve(whole, clauses=tuple(clauses), joined=text[signs[0] : signs[0] + 2])
+    Raises:
+        UnsupportedError: memqos cannot guarantee Talos' result.
+        CompileError: Talos rejects the expression.
+        MissingDependencyError: celpy is not installed, as in the zipapp.
+    """
+    try:
+        from memqos.cel.program import Program, parse_and_check
+        from memqos.oom.clauses import map_keys, path_literals, split
+    except ModuleNotFoundError as error:
+        raise MissingDependencyError(
+            "OOM expressions need cel-python, which is not installed (the zipapp cannot include "
+            "it); use the memqos binary, the container image or the wheel (pip install)"
+        ) from error
 
+    source = parse_and_check(text, environment, result)
 
-def _own_text(text: str) -> str:
-    """Strip the brackets that an operand shares with its neighbours."""
-    text = text.strip()
-    while text.startswith("(") and text.count("(") > text.count(")"):
-        text = text[1:].strip()
-    while text.endswith(")") and text.count(")") > text.count("("):
-        text = text[:-1].strip()
-    return text
+    def compile_node(node: Any) -> CompiledExpression:
+        program = Program(node, environment)
+        operator, operands = split(source, node)
+        expression = CompiledExpression(
+            text=text if node is source.tree else source.text_of(node),
+            names=frozenset(program.variables),
+            keys=map_keys(source, node, environment),
+            path_literals=path_literals(source, node) if "path" in program.variables else (),
+            joined=operator,
+            constant=program.constant(),
+            evaluate=program.evaluate,
+        )
+        return evolve(expression, clauses=tuple(map(compile_node, operands)) or (expression,))
 
-
-def _described(checked: cel.Checked) -> Checked:
-    return Checked(
-        text=checked.text,
-        result=checked.result,
-        names=checked.names,
-        keys=_keys(checked.tree),
-        constant=plain(checked.known[0]) if checked.known else None,
-        evaluate=checked.evaluate,
-    )
-
-
-def _keys(root: Node) -> frozenset[int] | None:
-    """Return the keys by which a tree looks into variables, None if it may be any."""
-    found: set[int] = set()
-    rest = [root]
-    while rest:
-        node = rest.pop()
-        if _is_variable(node) and node.type.kind == "map":
-            return None
-        if not isinstance(node, Call) or len(node.args) != 2 or not _is_variable(node.args[0]):
-            rest += children(node)
-            continue
-        keys = [node.args[1]]
-        if node.function == "multiply_qos_vectors" and isinstance(keys[0], Items):
-            weights = keys[0].elements
-            keys = [element.key for element in weights if element.key]
-            rest += [element.value for element in weights]
-        elif node.function not in ("_[_]", "_[?_]"):
-            rest += children(node)
-            continue
-        for key in keys:
-            if not isinstance(key, Literal) or type(key.value) is not int:
-                return None
-            found.add(key.value)
-    return frozenset(found)
-
-
-def _is_variable(node: Node) -> bool:
-    return isinstance(node, Ident) and node.loop is None
+    return compile_node(source.tree)
 
 
 def expression_names(*, swap: bool = False) -> dict[str, Any]:
@@ -267,6 +233,7 @@ def expression_names(*, swap: bool = False) -> dict[str, Any]:
             if swap or not of.is_swap
         ]
 
+    functions = {"has", *(signature.name.lstrip(".") for signature in SIGNATURES)}
     return {
         "triggerVariables": variables(TRIGGER_NAMES),
         "triggerFunctions": [
@@ -276,5 +243,5 @@ def expression_names(*, swap: bool = False) -> dict[str, Any]:
         "rankingVariables": variables(RANKING_NAMES),
         "classes": CLASSES,
         "units": UNITS,
-        "functions": sorted({*MACROS, *(name for name in FUNCTIONS if name[0].isalpha())}),
+        "functions": sorted(name for name in functions if name[0].isalpha()),
     }

@@ -9,11 +9,12 @@ from attrs import Factory, evolve, frozen
 
 from memqos._util import StrEnum
 from memqos.cel import EvaluationError
+from memqos.oom.candidates import find_candidates
 from memqos.oom.config import OOMConfig
-from memqos.oom.expression import Checked
+from memqos.oom.expression import CompiledExpression
 from memqos.oom.layout import Layout, Members, Tree, children, detect_layout, expand
 from memqos.oom.variables import NEVER_NS, CollectError, Variables, is_blind, keep_figures
-from memqos.oom.victim import Candidate, Selection, choose, find_candidates, score_all
+from memqos.oom.victim import Candidate, Selection, select_victim
 
 
 class Outcome(StrEnum):
@@ -71,7 +72,7 @@ class Cycle:
     selection: Selection | None = None
     error: str | None = None
     is_blind: bool = False
-    trigger: Checked | None = None
+    trigger: CompiledExpression | None = None
     state: HandlerState = HandlerState()
 
     def acted(self, now_ns: int) -> Cycle:
@@ -113,7 +114,9 @@ def run_cycle(
     """
     layout, state = layout or detect_layout(tree), before.state
     if state.found_in != (layout, tree.keys()):
-        members = tuple(expand(layout.metrics, children(tree), tree))
+        ignored = config.talos.ignored_classes
+        parts = tuple(part for part in layout.metrics if part.oom_class not in ignored)
+        members = tuple(expand(parts, children(tree), tree))
         state = evolve(state, members=members, found_in=(layout, tree.keys()))
     since = NEVER_NS if state.last_trigger_ns is None else now_ns - state.last_trigger_ns
     values = Variables(
@@ -150,11 +153,11 @@ def run_cycle(
     except EvaluationError as error:
         text = f"cannot evaluate OOM trigger expression: {error}"
         return evolve(cycle, outcome=Outcome.EVAL_ERROR, error=text)
-    found = find_candidates(tree, layout) if candidates is None else candidates()
+    cgroups = find_candidates(tree, layout) if candidates is None else candidates()
     return evolve(
         cycle,
         outcome=Outcome.FIRE,
-        selection=choose(score_all(found, config.ranking), strict=config.strict),
+        selection=select_victim(cgroups, config),
         state=evolve(state, last_trigger_ns=now_ns),
     )
 
@@ -166,13 +169,15 @@ def _only(values: Variables, keys: Collection[int] | None) -> Variables:
     return evolve(values, members=tuple(each for each in values.members if each[1] in keys))
 
 
-def clause_values(trigger: Checked, values: Mapping[str, Any]) -> tuple[ClauseValue, ...]:
+def clause_values(
+    trigger: CompiledExpression, values: Mapping[str, Any]
+) -> tuple[ClauseValue, ...]:
     """Return a trigger's clauses with their values, none without variables."""
     clauses = trigger.clauses if values else ()
     return tuple(ClauseValue(clause.text, _value(clause, values)) for clause in clauses)
 
 
-def _value(clause: Checked, values: Mapping[str, Any]) -> bool | None:
+def _value(clause: CompiledExpression, values: Mapping[str, Any]) -> bool | None:
     try:
         return bool(clause.evaluate(values))
     except EvaluationError:

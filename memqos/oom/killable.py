@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from attrs import evolve
+
 from memqos.errors import require_type
 from memqos.manifests.pod import (
     ContainerRole,
@@ -15,9 +17,10 @@ from memqos.manifests.pod import (
     qos_class,
     to_bytes,
 )
+from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, USUAL_BYTES
 from memqos.oom.config import OOMConfig
 from memqos.oom.layout import OOMClass
-from memqos.oom.victim import LARGE_BYTES, PARENTS, USUAL_BYTES, Candidate, score
+from memqos.oom.victim import Candidate, Eligibility, score
 
 
 _CLASSES = {
@@ -60,7 +63,9 @@ def find_killable(config: OOMConfig, pods: Iterable[Pod]) -> tuple[KillablePod, 
     judged = [_judge(pod, config) for pod in pods if pod.active]
     classes = sorted({item.oom_class for item in judged if item.eligible})
     if not config.strict:
-        return tuple(item._replace(order=1) if item.eligible else item for item in judged)
+        return tuple(
+            item._replace(order=item.order or 1) if item.eligible else item for item in judged
+        )
     return tuple(
         item._replace(order=classes.index(item.oom_class) + 1) if item.eligible else item
         for item in judged
@@ -73,10 +78,10 @@ def _judge(pod: Pod, config: OOMConfig) -> KillablePod:
     limit = to_bytes(pod_limit(pod))
     if qos is QOSClass.BEST_EFFORT or not limits_declared(pod):
         limit = 0
-    path = f"{PARENTS[oom_class]}/pod{pod.uid or '?'}"
+    path = f"{PARENTS[oom_class]}/pod{pod.uid or EXAMPLE_UID}"
     for use in (USUAL_BYTES, limit or LARGE_BYTES):  # an expression may ask for more
-        scored = score(Candidate(path, oom_class, use, use, limit or None, use), config.ranking)
-        if scored.eligible or scored.error is not None:
+        scored = score(Candidate(path, oom_class, use, use, limit or None, use), config)
+        if scored.is_positive or scored.error is not None:
             break
     found = KillablePod(pod.path, oom_class, limit or None, scored.eligible, None, "", None)
     if config.trigger.constant is False:
@@ -87,11 +92,19 @@ def _judge(pod: Pod, config: OOMConfig) -> KillablePod:
             reason=f"the ranking expression fails for it: {scored.error}",
             remedy="correct the ranking expression",
         )
+    if scored.eligibility is Eligibility.CLASS_IGNORED:
+        return found._replace(reason=f"this Talos version ignores {oom_class.label} pods")
+    if scored.eligible and not scored.is_positive:
+        return found._replace(
+            order=2,
+            reason=f"scores {scored.score:g}; this Talos version kills it if nothing scores more",
+            remedy="upgrade to Talos 1.13.4 or later",
+        )
     if scored.eligible:
         size = f"{use / USUAL_BYTES:g} GiB"
         return found._replace(
             reason=f"scores {scored.score:g} at {size} of use; {_why_unlimited(pod, qos)}",
-            remedy=_remedy(pod, config, oom_class),
+            remedy=_remedy(pod, config, scored.candidate),
         )
     if limit:
         return found._replace(reason=f"its cgroup has a limit of {limit} bytes")
@@ -115,11 +128,10 @@ def _why_unlimited(pod: Pod, qos: QOSClass) -> str:
     return "whatever its limit is"
 
 
-def _remedy(pod: Pod, config: OOMConfig, oom_class: OOMClass) -> str:
-    use = USUAL_BYTES
-    candidate = Candidate("", oom_class, use, use, 2 * use, use)
-    limited = score(candidate, config.ranking)
-    if limited.score is not None and not limited.eligible:
+def _remedy(pod: Pod, config: OOMConfig, candidate: Candidate) -> str:
+    limited = score(evolve(candidate, memory_max=2 * LARGE_BYTES), config)
+    if limited.score is not None and not limited.is_positive:
         missing = ", ".join(_without_limit(pod)) or "the pod"
-        return f"a memory limit on {missing}"
+        upgrade = ", and Talos 1.13.4 or later" if config.kills_zero_scores else ""
+        return f"a memory limit on {missing}{upgrade}"
     return "another class or weight in the ranking expression; a limit does not protect it"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice, product
 from math import inf
@@ -9,11 +10,12 @@ from typing import NamedTuple
 
 from memqos._util import StrEnum
 from memqos.cel import EvaluationError
+from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, USUAL_BYTES
 from memqos.oom.config import OOMConfig
-from memqos.oom.expression import Checked
+from memqos.oom.expression import CompiledExpression
 from memqos.oom.layout import OOMClass
 from memqos.oom.variables import NEVER_NS, Variables
-from memqos.oom.victim import LARGE_BYTES, PARENTS, USUAL_BYTES, Candidate, score
+from memqos.oom.victim import Candidate, score
 
 
 _SHORTEST_NS = 100_000_000
@@ -25,6 +27,16 @@ _DECAYED_NS = 10_000_000_000
 _TIME = "time_since_trigger"
 _MOST_BRANCHES = 32
 _LINES = ("some", "full")
+# Talos never stores the previous sample of these.
+_ZERO_ON_TALOS = frozenset({"d_qos_memory_current", "d_qos_memory_peak", "d_qos_memory_max"})
+# Every directory name in a Talos cgroup path, except for the pods' own.
+_DIRECTORY_NAMES = (
+    "sys fs cgroup kubepods besteffort burstable podruntime kubelet etcd "
+    "system apid dashboard extensions trustd udevd"
+)
+_SERVICE_PATH = re.compile(r"(?:^|/)(?:system|podruntime)/|\.(?:slice|scope|service)|kubepods-")
+_PATH_SEPARATOR_OR_REGEX = re.compile(r"\[[^]]*\]|\\.|\(\?\w*|[^\w-]")
+_UID_FRAGMENT = re.compile(r"(?:pod|(?=.*[0-9]|.{8}|[_-]$))[0-9a-f_-]*")
 
 
 class LintCode(StrEnum):
@@ -46,6 +58,10 @@ class LintCode(StrEnum):
     KILLS_SYSTEM = "kills-system"
     PEAK_ONLY = "peak-only"
     INTERVAL_EXTREME = "interval-extreme"
+    PATCH_RESETS = "patch-resets"
+    DERIVATIVE_ALWAYS_ZERO = "derivative-always-zero"
+    PATH_HAS_NO_NAMES = "path-has-no-names"
+    KILLS_AT_RANDOM = "kills-at-random"
 
 
 class LintWarning(NamedTuple):
@@ -58,14 +74,52 @@ class LintWarning(NamedTuple):
 
 def lint_config(config: OOMConfig) -> Iterator[LintWarning]:
     """Yield what is unwise in a valid configuration."""
-    yield from _lint_trigger(config)
-    yield from _lint_ranking(config)
+    for field in config.reset_fields:
+        yield LintWarning(
+            LintCode.PATCH_RESETS,
+            field,
+            f"a patch omits {field}, so Talos resets it to the default, which can turn a "
+            "disabled handler back on; repeat the expression in the patch",
+        )
+    yield from lint_variables(config)
+    for warning in chain(_lint_trigger(config), _lint_ranking(config)):
+        is_default = warning.field in config.default_fields
+        origin = (
+            "in this Talos version's default, not in your configuration: " if is_default else ""
+        )
+        yield warning._replace(message=origin + warning.message)
     if not _SHORTEST_NS <= config.interval_ns <= _LONGEST_NS:
         yield LintWarning(
             LintCode.INTERVAL_EXTREME,
             "sampleInterval",
             f"{config.interval_ns / 1e9:g} s is outside of 100 ms to 10 s",
         )
+
+
+def lint_variables(config: OOMConfig) -> Iterator[LintWarning]:
+    """Warn about variables that do not hold on Talos what the expressions expect."""
+    for name in sorted(config.trigger.names & _ZERO_ON_TALOS):
+        yield LintWarning(
+            LintCode.DERIVATIVE_ALWAYS_ZERO,
+            "triggerExpression",
+            f"{name} is always 0 on Talos; only memqos computes the documented value. "
+            "Use a pressure derivative such as d_qos_memory_full_total",
+        )
+    for literal in filter(_looks_like_name, config.ranking.path_literals):
+        yield LintWarning(
+            LintCode.PATH_HAS_NO_NAMES,
+            "cgroupRankingExpression",
+            f"{literal!r} cannot identify a pod: its cgroup path contains the pod UID, not the "
+            "name or namespace. Test class or memory_max instead",
+        )
+
+
+def _looks_like_name(literal: str) -> bool:
+    """Return whether a string or pattern has a word that occurs in no cgroup path."""
+    if _SERVICE_PATH.search(literal):
+        return False
+    words = _PATH_SEPARATOR_OR_REGEX.split(literal)
+    return not all(word in _DIRECTORY_NAMES or _UID_FRAGMENT.fullmatch(word) for word in words)
 
 
 def _lint_trigger(config: OOMConfig) -> Iterator[LintWarning]:
@@ -116,7 +170,8 @@ def _standstill(config: OOMConfig) -> Variables:
         }
 
     # The sum of a class can exceed 100 %.
-    members = tuple((f"{each.label}{number}", each) for each in OOMClass for number in range(10))
+    classes = [each for each in OOMClass if each not in config.talos.ignored_classes]
+    members = tuple((f"{each.label}{number}", each) for each in classes for number in range(10))
     paths = ("", *(path for path, _ in members))
     return Variables(
         tree=dict.fromkeys(paths, files(100)),
@@ -128,7 +183,7 @@ def _standstill(config: OOMConfig) -> Variables:
     )
 
 
-def _branches(trigger: Checked) -> tuple[tuple[Checked, ...], ...]:
+def _branches(trigger: CompiledExpression) -> tuple[tuple[CompiledExpression, ...], ...]:
     """Return the ways in which a trigger can fire: each is a list of clauses that all hold.
 
     Of a trigger with very many ways, the first are returned.
@@ -142,11 +197,11 @@ def _branches(trigger: Checked) -> tuple[tuple[Checked, ...], ...]:
     return tuple(tuple(chain.from_iterable(way)) for way in ways)
 
 
-def _can_hold(way: Sequence[Checked]) -> bool:
+def _can_hold(way: Sequence[CompiledExpression]) -> bool:
     return all(clause.constant is not False for clause in way)
 
 
-def _lint_branch(way: Sequence[Checked]) -> Iterator[LintWarning]:
+def _lint_branch(way: Sequence[CompiledExpression]) -> Iterator[LintWarning]:
     """Look at one way in which a trigger fires: clauses that all hold."""
     names = frozenset[str]().union(*(clause.names for clause in way))
     wait = _cool_down(way)
@@ -181,7 +236,7 @@ def _lint_branch(way: Sequence[Checked]) -> Iterator[LintWarning]:
         )
 
 
-def _cool_down(way: Sequence[Checked]) -> int | None:
+def _cool_down(way: Sequence[CompiledExpression]) -> int | None:
     """Return for how many nanoseconds after a trigger a branch cannot hold; None if unknown."""
     clauses = [clause for clause in way if clause.names == {_TIME}]
     if not clauses:
@@ -211,42 +266,63 @@ def _candidates() -> Iterator[Candidate]:
         (None, None, None),
     ):
         for oom_class, parent in PARENTS.items():
-            yield Candidate(f"{parent}/pod1", oom_class, current, peak, limit, current)
+            yield Candidate(f"{parent}/pod{EXAMPLE_UID}", oom_class, current, peak, limit, current)
+
+
+_KILLS_AT_RANDOM = LintWarning(
+    LintCode.KILLS_AT_RANDOM,
+    "cgroupRankingExpression",
+    "no cgroup scores above 0, and this Talos version then kills one anyway, possibly kubelet or "
+    'etcd; to disable the handler, also set triggerExpression to "false"',
+)
 
 
 def _lint_ranking(config: OOMConfig) -> Iterator[LintWarning]:
     ranking, field = config.ranking, "cgroupRankingExpression"
+    always_kills = config.kills_zero_scores and config.trigger.constant is not False
     if ranking.constant is not None:
+        if always_kills and ranking.constant <= 0:
+            yield _KILLS_AT_RANDOM
         yield LintWarning(
             LintCode.RANKING_CONSTANT,
             field,
             f"every cgroup scores {ranking.constant!r}"
-            + ("" if ranking.constant > 0 else ", so nothing is ever killed"),
+            + ("" if ranking.constant > 0 or always_kills else ", so nothing is ever killed"),
         )
         return
 
     scores = []
     for candidate in _candidates():
-        scores.append(score(candidate, ranking))
+        scores.append(score(candidate, config))
         if scores[-1].error is not None:  # the next one may take as long
             message = f"fails for class {candidate.oom_class.label}: {scores[-1].error}"
             yield LintWarning(LintCode.RANKING_FAILS, field, message)
             break
     infinite = [item.candidate for item in scores if item.score == inf]
     if infinite:
-        how = "at its peak" if infinite[0].current == infinite[0].peak else "of some sizes"
+        how = (
+            "at its peak"
+            if infinite[0].memory_current == infinite[0].memory_peak
+            else "of some sizes"
+        )
         yield LintWarning(
             LintCode.SCORE_INFINITE,
             field,
             f"a cgroup {how} scores infinitely high, and dies before any larger one",
         )
-    eligible = [item.candidate for item in scores if item.eligible]
+    eligible = [item.candidate for item in scores if item.is_positive]
     if not eligible and scores[-1].error is None:
         message = "no cgroup scores above 0, so nothing is ever killed"
         if "path" in ranking.names:
             message = f"paths such as {scores[0].path} score 0, so perhaps nothing is ever killed"
-        yield LintWarning(LintCode.KILLS_NOTHING, field, message)
-    if any(each.max is not None and each.oom_class < OOMClass.PODRUNTIME for each in eligible):
+        yield (
+            _KILLS_AT_RANDOM
+            if always_kills
+            else LintWarning(LintCode.KILLS_NOTHING, field, message)
+        )
+    if any(
+        each.memory_max is not None and each.oom_class < OOMClass.PODRUNTIME for each in eligible
+    ):
         yield LintWarning(
             LintCode.KILLS_LIMITED,
             field,

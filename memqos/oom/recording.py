@@ -14,8 +14,9 @@ from memqos._util import counted
 from memqos.cgroup import MGLRU, MOUNT, has_mglru, meminfo_bytes
 from memqos.errors import InputError, require_type
 from memqos.formats import fields
+from memqos.oom.candidates import NO_GUARDS, Guards, guarded_candidates
 from memqos.oom.config import OOMConfig
-from memqos.oom.expression import Checked
+from memqos.oom.expression import CompiledExpression
 from memqos.oom.handler import ClauseValue, Cycle, Outcome, before_first, clause_values, run_cycle
 from memqos.oom.layout import (
     Layout,
@@ -25,14 +26,7 @@ from memqos.oom.layout import (
     describe_gaps,
     detect_layout,
 )
-from memqos.oom.victim import (
-    NO_GUARDS,
-    Candidate,
-    Guards,
-    Scored,
-    Selection,
-    guarded_candidates,
-)
+from memqos.oom.victim import Candidate, Scored, Selection
 
 
 # Either way of 0: beyond any clock, and exact in nanoseconds as an integer.
@@ -89,7 +83,7 @@ class Step(NamedTuple):
     time: float | None
     interval_ns: int
     outcome: Outcome
-    trigger: Checked
+    trigger: CompiledExpression
     selection: Selection | None
     is_held_back: bool
     error: str | None
@@ -121,7 +115,7 @@ class Step(NamedTuple):
             for item in scored
             if not item.eligible and item.candidate.oom_class < OOMClass.PODRUNTIME
         ]
-        return max(exempt, key=lambda each: each.current or 0, default=None)
+        return max(exempt, key=lambda each: each.memory_current or 0, default=None)
 
     @property
     def clauses(self) -> tuple[ClauseValue, ...]:

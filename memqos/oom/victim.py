@@ -1,43 +1,27 @@
-"""Who is killed: candidates, their scores, and the one that is chosen, with the reasons.
+"""Select the cgroup that the Talos OOM handler kills.
 
-Talos itself knows neither preferences nor guards.
+Source: RankCgroups and SelectVictim in Talos' OOM controller.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from enum import IntEnum
+from math import inf
 from operator import attrgetter
-from typing import Any, Final, NamedTuple
+from typing import Any
 
-from attrs import Factory, evolve, frozen
+from attrs import Attribute, evolve, field, frozen
+from attrs.validators import instance_of
 
-from memqos._util import StrEnum, parse_int
+from memqos._util import StrEnum
 from memqos.cel import EvaluationError
-from memqos.cgroup import MOUNT
 from memqos.errors import InputError, require_type
-from memqos.oom.config import OOMConfig
-from memqos.oom.expression import Checked
-from memqos.oom.layout import (
-    Layout,
-    OOMClass,
-    Tree,
-    children,
-    describe_gaps,
-    detect_layout,
-    expand,
-)
+from memqos.oom.config import OOMConfig, parse_config
+from memqos.oom.layout import OOMClass
 
 
-#: What a cgroup uses where no node tells: a usual size, and one above what expressions ask for.
-USUAL_BYTES: Final = 1024**3
-LARGE_BYTES: Final = 1024**4
-#: Where Talos has the cgroups of each class.
-PARENTS: Final = {
-    part.oom_class: f"{MOUNT}/{part.path}" for part in detect_layout((), "talos").candidates
-}
-_MAX_INT64 = 2**63 - 1
+_CLASS_NAMES = {"BestEffort": OOMClass.BESTEFFORT, **{member.label: member for member in OOMClass}}
 
 
 class Preference(IntEnum):
@@ -54,93 +38,51 @@ class Preference(IntEnum):
         return self.name.lower()
 
 
-#: Extended attributes of a cgroup's directory, by which it tells other daemons how it is to be
-#: treated: those of systemd-oomd (ManagedOOMPreference=omit and avoid) and those of oomd.
-ATTRIBUTES: Final[Mapping[str, Preference]] = {
-    "user.oomd_omit": Preference.NEVER,
-    "user.oomd_avoid": Preference.AVOID,
-    "trusted.oomd_avoid": Preference.AVOID,
-    "trusted.oomd_prefer": Preference.PREFER,
-}
-
-_WORDS = {
-    preference.label: preference for preference in Preference if preference is not Preference.PLAIN
-}
-# The API's, or a static pod's: its cgroup has the hash of its manifest, as has the annotation
-# kubernetes.io/config.hash of its mirror pod.
-_UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{32}")
-# All that a name may contain, one within another too: what comes before a UID can look like its
-# beginning.
-_UIDS = re.compile(f"(?=({_UID.pattern}))")
+def _to_oom_class(value: OOMClass | str) -> OOMClass:
+    if isinstance(value, OOMClass):
+        return value
+    require_type(value, str, "oom_class")
+    if value not in _CLASS_NAMES:
+        raise InputError(f"unknown class {value!r}; expected one of {', '.join(_CLASS_NAMES)}")
+    return _CLASS_NAMES[value]
 
 
-def parse_preferences(text: str) -> dict[str, Preference]:
-    """Read lines of ``UID prefer|avoid|never``; ``#`` begins a comment.
-
-    LF or CRLF ends a line, and nothing else that Unicode calls a line's end.
-
-    Raises:
-        InputError: a line is none; `line` says which.
-    """
-    found: dict[str, Preference] = {}
-    for number, line in enumerate(text.split("\n"), start=1):
-        words = line.partition("#")[0].split()
-        if not words:
-            continue
-        if len(words) != 2 or not _UID.fullmatch(words[0]) or words[1] not in _WORDS:
-            message = f"expected a pod's UID and {', '.join(_WORDS)}"
-            raise InputError(message, line=number)
-        uid, preference = words[0], _WORDS[words[1]]
-        found[uid] = max(preference, found.get(uid, preference))
-    return found
+def _validate_bytes(_candidate: object, attribute: Attribute[Any], value: object) -> None:
+    if value is None:
+        return
+    if not isinstance(value, int) or isinstance(value, bool):
+        actual = type(value).__name__
+        raise TypeError(f"{attribute.name} is of type {actual}; expected int (bytes) or None")
+    if not 0 <= value < 2**64:
+        raise InputError(f"{attribute.name} must be between 0 and 2**64 - 1 bytes")
 
 
-def preference_of(
-    path: str,
-    by_uid: Mapping[str, Preference],
-    attributes: Iterable[str] = (),
-    protected: Iterable[str] = (),
-) -> Preference:
-    """Return a cgroup's preference; of several, never wins over avoid, and avoid over prefer.
-
-    That a cgroup which is both preferred and avoided is avoided is the careful reading: oomd
-    itself prefers it.
-
-    Args:
-        path: of the cgroup.
-        by_uid: of pods.
-        attributes: names of `ATTRIBUTES` that are set on its directory.
-        protected: UIDs of pods that are never chosen, or parts of them.
-    """
-    # systemd's names of slices have _ where a UID has -.
-    name = path.rpartition("/")[2].replace("_", "-")
-    if any(part in name for part in protected):
-        return Preference.NEVER
-    given = [by_uid[uid[1]] for uid in _UIDS.finditer(name) if uid[1] in by_uid]
-    given += [ATTRIBUTES[attribute] for attribute in attributes]
-    return max(given, default=Preference.PLAIN)
-
-
-class Candidate(NamedTuple):
-    """A cgroup that could be killed; bytes, None for what is not reported or unlimited.
+@frozen
+class Candidate:
+    """A cgroup that could be killed. Sizes are bytes; None means unlimited or not reported.
 
     Attributes:
-        path: as the expression sees it, such as ``/sys/fs/cgroup/kubepods/besteffort/pod…``.
-        oom_class: its class.
-        current: memory.current.
-        peak: memory.peak.
-        max: memory.max.
-        swap: memory.swap.current.
-        preference: which group it belongs to.
+        path: the value of ``path`` in the ranking, such as ``/sys/fs/cgroup/kubepods/pod<UID>``.
+        oom_class: ``BestEffort`` (or Talos' ``Besteffort``), ``Burstable``, ``Guaranteed``,
+            ``Podruntime`` or ``System``, as a string or an `OOMClass`.
+        memory_current: memory.current.
+        memory_peak: memory.peak.
+        memory_max: memory.max.
+        memory_swap_current: memory.swap.current.
+        preference: whether to kill it first, last or never. Talos has no such setting.
+
+    Raises:
+        TypeError: an argument has the wrong type.
+        InputError: the class is unknown, or a size is out of range.
     """
 
-    path: str
-    oom_class: OOMClass
-    current: int | None = None
-    peak: int | None = None
-    max: int | None = None
-    swap: int | None = None
-    preference: Preference = Preference.PLAIN
+    path: str = field(validator=instance_of(str))
+    oom_class: OOMClass = field(converter=_to_oom_class)
+    memory_current: int | None = field(default=None, validator=_validate_bytes)
+    memory_peak: int | None = field(default=None, validator=_validate_bytes)
+    memory_max: int | None = field(default=None, validator=_validate_bytes)
+    memory_swap_current: int | None = field(default=None, validator=_validate_bytes)
+    preference: Preference = field(default=Preference.PLAIN, validator=instance_of(Preference))
 
 
 class Eligibility(StrEnum):
@@ -149,13 +91,15 @@ class Eligibility(StrEnum):
     ELIGIBLE = "eligible"
     LIMITED = "limited"
     NOT_POSITIVE = "score-not-positive"
+    CLASS_IGNORED = "class-ignored"
     ERROR = "error"
     NEVER = "never"
     OTHER_PREFERENCE = "another-preference-goes-first"
     OTHER_CLASS = "a-less-important-class-goes-first"
 
 
-class Scored(NamedTuple):
+@frozen
+class Scored:
     """A candidate with its score, None where the expression failed."""
 
     candidate: Candidate
@@ -165,8 +109,13 @@ class Scored(NamedTuple):
 
     @property
     def path(self) -> str:
-        """Of its cgroup, as the expression sees it."""
+        """The candidate's cgroup path."""
         return self.candidate.path
+
+    @property
+    def is_positive(self) -> bool:
+        """Whether the score is above 0."""
+        return self.score is not None and self.score > 0
 
     @property
     def eligible(self) -> bool:
@@ -180,7 +129,7 @@ class Scored(NamedTuple):
 
 @frozen(kw_only=True)
 class Selection:
-    """The choice.
+    """The result of `select_victim`.
 
     Attributes:
         victim: None when nothing is eligible.
@@ -197,221 +146,96 @@ class Selection:
     gaps: tuple[str, ...] = ()
 
 
-def find_candidates(tree: Tree, layout: Layout) -> tuple[Candidate, ...]:
-    """List the candidates of a tree: members of the classes, in Talos' order."""
-    return tuple(
-        Candidate(
-            f"{MOUNT}/{path}",
-            oom_class,
-            _reported(tree, path, "memory.current"),
-            _reported(tree, path, "memory.peak"),
-            _reported(tree, path, "memory.max"),
-            _reported(tree, path, "memory.swap.current"),
-        )
-        for path, oom_class in expand(layout.candidates, children(tree))
-    )
+def select_victim(
+    candidates: Iterable[Candidate], config: OOMConfig | Mapping[str, Any] | str | None = None
+) -> Selection:
+    """Rank the candidates and select the one that Talos would kill.
+
+    The highest positive score wins. With ``strictCgroupClassOrdering``, only the least important
+    class that has a positive score competes. Talos breaks ties at random; memqos picks the less
+    important class, then the larger memory.current, then the first path.
+
+    >>> large = Candidate("a", "Burstable", memory_current=900)
+    >>> small = Candidate("b", "BestEffort", memory_current=1)
+    >>> select_victim([large, small]).victim.path
+    'b'
+
+    Args:
+        candidates: the cgroups to choose from.
+        config: an `OOMConfig`, or its document as text or a mapping. None means the defaults of
+            the newest Talos.
+
+    Returns:
+        The victim, if there is one, and the score and eligibility of every candidate.
+
+    Raises:
+        TypeError: an argument has the wrong type.
+        InputError: the configuration is invalid or unsupported; see `parse_config`.
+    """
+    if config is None or isinstance(config, (str, Mapping)):
+        config = parse_config(config)
+    require_type(config, OOMConfig, "config")
+    scored = tuple(score(candidate, config) for candidate in candidates)
+    scored = _keep_first_group(scored, "preference", Eligibility.OTHER_PREFERENCE)
+    if config.strict:
+        scored = _keep_first_group(scored, "oom_class", Eligibility.OTHER_CLASS)
+    eligible = [item for item in scored if item.eligibility is Eligibility.ELIGIBLE]
+    if not eligible:
+        return Selection(victim=None, scored=scored)
+    victim = min(eligible, key=_kill_order)
+    tied = tuple(item for item in eligible if item.score == victim.score and item is not victim)
+    return Selection(victim=victim, scored=scored, tied=tied)
 
 
-def _reported(tree: Tree, path: str, name: str) -> int | None:
-    return parse_figure(tree.get(path, {}).get(name, ""))
-
-
-def parse_figure(text: str) -> int | None:
-    """Read an int64; ``max``, fractions, negatives and garbage are not reported."""
-    text = text.strip()
-    if not re.fullmatch(r"\+?[0-9]{1,19}", text) or parse_int(text) > _MAX_INT64:
-        return None
-    return parse_int(text)
-
-
-def score(candidate: Candidate, ranking: Checked) -> Scored:
-    """Score one candidate; only scores above 0 are eligible."""
-    values: dict[str, Any] = {
-        "memory_max": candidate.max,
-        "memory_current": candidate.current,
-        "memory_peak": candidate.peak,
-        "memory_swap_current": candidate.swap,
+def score(candidate: Candidate, config: OOMConfig) -> Scored:
+    """Evaluate the ranking for one candidate, and decide whether it can be a victim."""
+    require_type(candidate, Candidate, "candidate")
+    if candidate.oom_class in config.talos.ignored_classes:
+        return Scored(candidate, None, None, Eligibility.CLASS_IGNORED)
+    variables = {
+        "memory_max": candidate.memory_max,
+        "memory_current": candidate.memory_current,
+        "memory_peak": candidate.memory_peak,
+        "memory_swap_current": candidate.memory_swap_current,
         "path": candidate.path,
         "class": int(candidate.oom_class),
     }
     try:
-        value = float(ranking.evaluate(values))
+        value = float(config.ranking.evaluate(variables))
     except EvaluationError as error:
         return Scored(candidate, None, str(error), Eligibility.ERROR)
+    threshold = -inf if config.kills_zero_scores else 0
     if candidate.preference is Preference.NEVER:
-        return Scored(candidate, value, None, Eligibility.NEVER)
-    if value > 0:
-        return Scored(candidate, value, None, Eligibility.ELIGIBLE)
-    limited = candidate.max is not None and "memory_max" in ranking.names
-    reason = Eligibility.LIMITED if limited else Eligibility.NOT_POSITIVE
-    return Scored(candidate, value, None, reason)
+        eligibility = Eligibility.NEVER
+    elif value > threshold:
+        eligibility = Eligibility.ELIGIBLE
+    elif candidate.memory_max is not None and "memory_max" in config.ranking.names:
+        eligibility = Eligibility.LIMITED
+    else:
+        eligibility = Eligibility.NOT_POSITIVE
+    return Scored(candidate, value, None, eligibility)
 
 
-def score_all(candidates: Iterable[Candidate], ranking: Checked) -> tuple[Scored, ...]:
-    """Score candidates in their order."""
-    return tuple(score(candidate, ranking) for candidate in candidates)
-
-
-def choose(scored: Iterable[Scored], *, strict: bool) -> Selection:
-    """Choose the victim.
-
-    Args:
-        scored: the candidates.
-        strict: the least important class with an eligible candidate goes first.
-
-    The first preference with an eligible candidate goes before the others. Ties go by class, then
-    larger memory.current, then path; Talos leaves them to chance.
-    """
-    every = _first_group(scored, "preference", Eligibility.OTHER_PREFERENCE)
-    if strict:
-        every = _first_group(every, "oom_class", Eligibility.OTHER_CLASS)
-    eligible = [item for item in every if item.eligibility is Eligibility.ELIGIBLE]
-    if not eligible:
-        return Selection(victim=None, scored=every)
-    best = min(eligible, key=_order)
-    tied = tuple(item for item in eligible if item.score == best.score and item is not best)
-    return Selection(victim=best, scored=every, tied=tied)
-
-
-def _first_group(scored: Iterable[Scored], by: str, reason: Eligibility) -> tuple[Scored, ...]:
-    """Pass over the eligible ones for a reason, but for those with the lowest value."""
-    every, group = tuple(scored), attrgetter(f"candidate.{by}")
-    eligible = [item for item in every if item.eligibility is Eligibility.ELIGIBLE]
-    first = min(map(group, eligible), default=None)
+def _keep_first_group(
+    scored: tuple[Scored, ...], attribute: str, reason: Eligibility
+) -> tuple[Scored, ...]:
+    """Keep the eligible candidates with the lowest attribute value; give the others `reason`."""
+    group_of = attrgetter(f"candidate.{attribute}")
+    eligible = [item for item in scored if item.eligibility is Eligibility.ELIGIBLE]
+    first_group = min(map(group_of, eligible), default=None)
     return tuple(
-        item._replace(eligibility=reason)
-        if item.eligibility is Eligibility.ELIGIBLE and group(item) != first
+        evolve(item, eligibility=reason)
+        if item.eligibility is Eligibility.ELIGIBLE and group_of(item) != first_group
         else item
-        for item in every
+        for item in scored
     )
 
 
-def _order(item: Scored) -> tuple[float, int, int, str]:
+def _kill_order(item: Scored) -> tuple[float, int, int, str]:
     candidate = item.candidate
     return (
         -(item.score or 0.0),
         int(candidate.oom_class),
-        -(candidate.current or 0),
+        -(candidate.memory_current or 0),
         candidate.path,
     )
-
-
-@frozen(kw_only=True)
-class Guards:
-    """All off by default.
-
-    Attributes:
-        skip_unpopulated: pass over cgroups without processes, which a kill would waste a cycle on.
-        skip_unknown_limit: pass over cgroups whose memory.max cannot be read, which the default
-            ranking takes for unlimited.
-        preferences: of pods, by UID.
-        protected: UIDs of pods that are never chosen, or parts of them.
-        own: paths below the mount of cgroups in which the watcher itself runs: never chosen.
-        available_bytes: do nothing while MemAvailable is at least this; None for no such guard.
-    """
-
-    skip_unpopulated: bool = False
-    skip_unknown_limit: bool = False
-    preferences: Mapping[str, Preference] = Factory(dict)
-    protected: tuple[str, ...] = ()
-    own: frozenset[str] = frozenset()
-    available_bytes: int | None = None
-
-
-NO_GUARDS: Final = Guards()
-
-
-def guarded_candidates(
-    tree: Tree,
-    layout: Layout,
-    guards: Guards,
-    attributes: Callable[[str], Iterable[str]] | None = None,
-) -> Iterator[Candidate]:
-    """Yield the candidates that no guard holds back, in the order of enumeration.
-
-    Those that are never to be chosen are among them, so that it can be told why they are not.
-
-    Args:
-        tree: the cgroups' files.
-        layout: which cgroups make up which class.
-        guards: what is held back or preferred.
-        attributes: tells a path's extended attributes (see `ATTRIBUTES`); None where
-            they do not count.
-    """
-    for candidate in find_candidates(tree, layout):
-        path = candidate.path.removeprefix(f"{MOUNT}/")
-        files = tree.get(path, {})
-        if guards.skip_unpopulated and "populated 0" in files.get("cgroup.events", ""):
-            continue
-        if guards.skip_unknown_limit and not re.fullmatch(
-            r"max|[0-9]+", files.get("memory.max", "").strip()
-        ):
-            continue
-        given = () if attributes is None else attributes(path)
-        preference = preference_of(path, guards.preferences, given, guards.protected)
-        if path in guards.own:
-            preference = Preference.NEVER
-        yield candidate._replace(preference=preference)
-
-
-def describe_absent(guards: Guards, paths: Iterable[str]) -> Iterator[str]:
-    """Say which pods are named by guards and have none of these cgroups.
-
-    A recreated pod has another UID, and would die although somebody wanted to spare it.
-    """
-    names = [path.rpartition("/")[2].replace("_", "-") for path in paths]
-    named = (*guards.protected, *guards.preferences)
-    absent = [uid for uid in named if not any(uid in name for name in names)]
-    if absent:
-        more = f" and {len(absent) - 3} more" if absent[3:] else ""
-        yield (
-            f"no pod here has the UID {', '.join(absent[:3])}{more}, so that has no effect; "
-            "static pods go by their annotation kubernetes.io/config.hash"
-        )
-
-
-def _describe_outside(layout: Layout, tree: Tree, scored: Iterable[Scored]) -> Iterator[str]:
-    """Name what holds more than any candidate and cannot be one, such as escaped containers."""
-    known = {path.partition("/")[0] for path in layout.protected}
-    sizes = {
-        path: _reported(tree, path, "memory.current") or 0
-        for path in tree
-        if "/" not in path and path not in known
-    }
-    path = max(sizes, key=lambda name: (sizes[name], name), default="")
-    if path and sizes[path] > max((item.candidate.current or 0 for item in scored), default=0):
-        size = sizes[path] // 1024**2
-        yield f"{path} holds {size:,} MiB and belongs to no class: nothing in it is ever killed"
-
-
-def select_victim(
-    config: OOMConfig,
-    tree: Tree,
-    *,
-    layout: Callable[[Tree], Layout] = detect_layout,
-    guards: Guards = NO_GUARDS,
-    attributes: Callable[[str], Iterable[str]] | None = None,
-) -> Selection:
-    """Choose the pod that the OOM handler would kill now, and say why not the others.
-
-    Args:
-        config: ranking and order.
-        tree: the cgroups' files; ``memory.current`` and ``memory.max`` at least.
-        layout: tells which cgroups are whose.
-        guards: what is held back or preferred.
-        attributes: tells a path's extended attributes, see `ATTRIBUTES`.
-
-    Raises:
-        InputError: it cannot be told which cgroups are whose.
-    """
-    require_type(config, OOMConfig, "config")
-    require_type(tree, Mapping, "tree")
-    found = layout(tree)
-    candidates = guarded_candidates(tree, found, guards, attributes)
-    selection = choose(score_all(candidates, config.ranking), strict=config.strict)
-    absent = describe_absent(guards, (item.path for item in selection.scored))
-    outside = _describe_outside(found, tree, selection.scored)
-    gaps = [*describe_gaps(found, tree), *outside, *absent]
-    if selection.scored and all(item.candidate.current is None for item in selection.scored):
-        gaps.append("no cgroup has a memory.current, so who uses how much is unknown")
-    return evolve(selection, layout=found.name, gaps=tuple(gaps))

@@ -113,6 +113,20 @@ def replay(folder: Path, samples: int) -> Tasks:
     return Tasks(partial(command, "replay-oom", path), partial(parse_lines, path))
 
 
+def rank(_folder: Path, cgroups: int) -> Tasks:
+    """Rank cgroups with Talos' default expression."""
+    return Tasks(
+        partial(run_ranking, cgroups, plain=False), partial(run_ranking, cgroups, plain=True)
+    )
+
+
+def run_ranking(cgroups: int, *, plain: bool) -> None:
+    """Rank with plain celpy or with memqos."""
+    from tests.benchmarks import _ranking  # keeps celpy out of the other rows' memory
+
+    (_ranking.rank_with_celpy if plain else _ranking.rank_with_memqos)(cgroups)
+
+
 def parse_lines(path: Path) -> None:
     """Parse JSON Lines."""
     with path.open("rb") as file:
@@ -197,6 +211,7 @@ def report(folder: Path, snapshots: int) -> Tasks:
 ROWS = (
     Row("validate-checkpoint, started", "importing click, attrs, json", 10, "pods", start),
     Row("replay-oom", "`json.loads` of the lines", 100, f"samples x {CGROUPS} cgroups", replay),
+    Row("select_victim", "a plain celpy program", CGROUPS, "cgroups", rank),
     Row("validate and re-baseline", "`json.loads`, `json.dumps`", 1000, "pods", checkpoint),
     Row("audit-cgroups", "reading the files", 200, "pods x 3", partial(audit, planned=False)),
     Row(

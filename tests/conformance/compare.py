@@ -27,12 +27,11 @@ sys.path.insert(0, str(Path(__file__).parents[2]))
 from memqos.errors import MemqosError
 from memqos.versions import VERIFIED_KUBELETS
 from tests.conformance.build import (
-    TALOS,
     UnavailableError,
     build,
     build_kubelet,
-    build_talos,
 )
+from tests.conformance.compare_talos import compare_expressions
 from tests.conformance.questions import (
     Question,
     of_boots,
@@ -41,7 +40,6 @@ from tests.conformance.questions import (
     random_configuration,
     random_start,
 )
-from tests.support.cel_vectors import cases, expression_question, outcome, talos_outcome
 from tests.support.conformance import kubelet_answer, memqos_answer
 
 
@@ -163,26 +161,6 @@ def compare(minor: int, seed: int, count: int) -> int:
     return sum(different.values())
 
 
-def compare_expressions() -> int:
-    """Compare the expressions of the vectors with Talos; return how many differ."""
-    process = subprocess.run(
-        [str(build_talos())],
-        input="".join(f"{json.dumps(expression_question(case))}\n" for case in cases("cel.json")),
-        stdout=subprocess.PIPE,
-        text=True,
-        check=True,
-    )
-    answers = [json.loads(line) for line in process.stdout.splitlines()]
-    different = 0
-    for case, answer in zip(cases("cel.json"), answers, strict=True):
-        ours = outcome(case)
-        if ours != talos_outcome(answer):
-            different += 1
-            print(f"Talos {TALOS} and memqos differ on {case['expression']}: {answer}, {ours}")
-    print(f"Talos {TALOS}, expressions: {len(answers) - different} of {len(answers)} cases agree")
-    return different
-
-
 def main() -> None:
     """Read the options, and compare with each release."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -195,7 +173,7 @@ def main() -> None:
             compare(minor, options.seed, options.cases)
             for minor in options.releases or VERIFIED_KUBELETS
         ]
-        found.append(compare_expressions())
+        found.append(compare_expressions(options.seed))
         build_kubelet()  # for tests/guest/test_real_kubelet.py
     except UnavailableError as error:
         print(f"skipped: kubelet cannot be built here: {error}")

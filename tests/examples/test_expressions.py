@@ -5,15 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from memqos.cel import EvaluationError, Problems
-from memqos.oom.expression import (
-    TRIGGER,
-    Checked,
-    check,
-    check_ranking,
-    check_trigger,
-    expression_names,
-)
+from memqos.cel import CompileError, EvaluationError, UnsupportedError
+from memqos.oom import lint_variables, parse_config
+from memqos.oom.expression import TRIGGER, compile_expression, expression_names
 
 
 PAGE = Path(__file__).parents[2] / "docs" / "expressions.md"
@@ -31,31 +25,24 @@ def test_the_value_is_as_written(line: str) -> None:
     """The comment behind an expression is its value, or says why there is none."""
     text, _, expected = line.partition("  // ")
     kind, _, reason = expected.partition(": ")
-    checked = check(text, TRIGGER)
-    if kind == "refused":
-        assert isinstance(checked, Problems)
-        assert checked[0].message == reason
+    errors = {"invalid": CompileError, "unsupported": UnsupportedError, "fails": EvaluationError}
+    if kind not in errors:
+        assert compile_expression(f"({text}) == {expected}", TRIGGER).evaluate({}) is True
         return
-    assert isinstance(checked, Checked), checked
-    if kind == "fails":
-        with pytest.raises(EvaluationError, match=re.escape(reason)):
-            checked.evaluate({})
-        return
-    wanted = check(expected, TRIGGER)
-    assert isinstance(wanted, Checked), wanted
-    assert (checked.evaluate({}), checked.result) == (wanted.evaluate({}), wanted.result)
+    message = None if kind == "unsupported" else re.escape(reason)
+    with pytest.raises(errors[kind], match=message) as raised:
+        compile_expression(text, TRIGGER).evaluate({})
+    assert raised.type is errors[kind]
 
 
 @pytest.mark.parametrize("line", examples("trigger"))
-def test_the_triggers_are_valid(line: str) -> None:
-    """Each line can stand in triggerExpression."""
-    assert isinstance(check_trigger(line), Checked)
+def test_example_trigger_works_on_talos(line: str) -> None:
+    assert list(lint_variables(parse_config(trigger=line))) == []
 
 
 @pytest.mark.parametrize("line", examples("ranking"))
-def test_the_rankings_are_valid(line: str) -> None:
-    """Each line can stand in cgroupRankingExpression."""
-    assert isinstance(check_ranking(line), Checked)
+def test_example_ranking_works_on_talos(line: str) -> None:
+    assert list(lint_variables(parse_config(ranking=line))) == []
 
 
 def test_nothing_is_left_out() -> None:

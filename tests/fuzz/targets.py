@@ -8,18 +8,16 @@ import re
 import shutil
 import tempfile
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import chdir, suppress
+from contextlib import chdir
 from functools import cache, partial
 from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
-from unittest.mock import patch
 
 from memqos import cgroup, manifests, oom, quantity
 from memqos import memory_manager as manager
 from memqos.adapters.fs.archive import Archive, Listing
 from memqos.adapters.oom.reader import read_history
-from memqos.cel import EvaluationError, checker
 from memqos.formats import compression as gzipped
 from memqos.formats import documents, duration, gojson
 from memqos.kubelet import flags as kubelet_flags
@@ -34,11 +32,10 @@ from memqos.memory_manager.machine import (
 )
 from memqos.memory_manager.reboot.history import Boot, encode_boots, parse_boots
 from memqos.oom.action_log import parse_actions
-from memqos.oom.expression import Checked, check
+from memqos.oom.candidates import parse_preferences
 from memqos.oom.postmortem.causes import explain_kills
-from memqos.oom.victim import parse_preferences
-from tests.support.expressions import ENVIRONMENT, SCALARS, VALUES, Maker
-from tests.support.oracles import Outcome, cel_cpp_compiled, cel_cpp_outcome
+from tests.support.cel_vectors import outcome
+from tests.support.expressions import INPUTS, random_case
 from tests.support.program import memqos
 
 
@@ -96,32 +93,14 @@ def replay(name: str) -> None:
 
 
 def evaluate(source: str) -> None:
-    """Check an expression, and evaluate it."""
-    checked = check(source, ENVIRONMENT, None)
-    if not isinstance(checked, Checked):
-        assert checked.render(source)
-        return
-    for values in VALUES:
-        with suppress(EvaluationError):
-            checked.evaluate(values)
+    """Compile and evaluate text as a trigger and as a ranking."""
+    for inputs in INPUTS:
+        outcome({**inputs, "expression": source})
 
 
-def compare(data: bytes) -> None:
-    """Make an expression from the input, and let cel-cpp judge each answer."""
-    chance = Random(data)
-    source = Maker(chance, wrong=0.05).make(chance.choice(SCALARS), chance.randint(1, 4))
-    with patch.object(checker, "MIXES_AFTER_LOOPS", new=False):  # which only cel-go allows
-        checked = check(source, ENVIRONMENT, None)
-        theirs = cel_cpp_compiled(source)
-        assert isinstance(checked, Checked) is (theirs is not None), source
-        if not isinstance(checked, Checked):
-            return
-        for values in VALUES:
-            try:
-                ours = Outcome(False, checked.evaluate(values))
-            except EvaluationError:
-                ours = Outcome(True)
-            assert ours.same(cel_cpp_outcome(theirs, values)), source
+def evaluate_generated(data: bytes) -> None:
+    """Compile and evaluate the expression that the input seeds."""
+    outcome(random_case(Random(data)))
 
 
 def command(folder: str, arguments: Sequence[str], name: str, data: bytes) -> None:
@@ -305,6 +284,6 @@ TARGETS = (
     Target("archive", as_file(Archive), files("tests/data/reports/cases/*/node.tar.gz")),
     Target("listing", text(partial(Listing, "-")), words("./kubepods/memory.max:4096\n")),
     Target("expression", text(evaluate), expressions),
-    Target("oracle", compare, words("")),
+    Target("generated-cel", evaluate_generated, words("")),
     *commands(),
 )

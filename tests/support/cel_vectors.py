@@ -5,12 +5,13 @@ import math
 from pathlib import Path
 from typing import Any
 
-from memqos.cel import EvaluationError, Problems
+from memqos.cel import CompileError, EvaluationError, UnsupportedError
 from memqos.cel.types import DOUBLE, DURATION
-from memqos.oom.expression import CLASSES, TRIGGER, check_ranking, check_trigger
+from memqos.oom.expression import CLASSES, TRIGGER, compile_ranking, compile_trigger
 
 
 VECTORS = Path(__file__).parents[1] / "data" / "vectors"
+UNSUPPORTED = {"outcome": "unsupported"}
 NEVER_NS = 2**63 - 1
 
 
@@ -54,12 +55,19 @@ def spelled(value: object) -> object:
     return {math.inf: "Infinity", -math.inf: "-Infinity"}.get(value, value)  # type: ignore[call-overload]  # any key may be looked up
 
 
-def outcome(case: dict[str, Any]) -> dict[str, Any]:
-    """Return what an expression comes to, as the vectors say it."""
+def outcome(case: dict[str, Any], *, legacy_cel: bool = False) -> dict[str, Any]:
+    """Return memqos' result for a case, in the format of the vectors."""
     ranks = case["kind"] == "rank"
-    checked = (check_ranking if ranks else check_trigger)(case["expression"])
-    if isinstance(checked, Problems):
-        return {"outcome": "invalid-expression"}
+    compiler = compile_ranking if ranks else compile_trigger
+    try:
+        checked = compiler(case["expression"], legacy_cel=legacy_cel)
+    except CompileError as error:
+        error.excerpt(case["expression"])  # must not raise
+        return (
+            UNSUPPORTED
+            if isinstance(error, UnsupportedError)
+            else {"outcome": "invalid-expression"}
+        )
     values = ranking_values(case["candidate"]) if ranks else trigger_values(case)
     try:
         value = checked.evaluate(values)
@@ -69,7 +77,7 @@ def outcome(case: dict[str, Any]) -> dict[str, Any]:
 
 
 def expression_question(case: dict[str, Any]) -> dict[str, Any]:
-    """Return a case as judge/talos reads it."""
+    """Return a case as tests/conformance/talos reads it."""
     if case["kind"] == "rank":
         values = ranking_values(case["candidate"])
         return {
@@ -99,3 +107,16 @@ def talos_outcome(answer: dict[str, Any]) -> dict[str, Any]:
         "outcome": "value",
         "value": spelled(float(value) if isinstance(value, str) else value),
     }
+
+
+def check_vectors() -> None:
+    """Assert that no vector gets a wrong result. Also runs on Python 3.9, without pytest."""
+    for name, min_supported in (("cel.json", 0.95), ("cel-plausible.json", 1)):
+        suite = cases(name)
+        supported = 0
+        for case in suite:
+            actual = outcome(case)
+            is_same = repr(actual) == repr(case["expect"])  # distinguishes 0.0 from -0.0
+            assert is_same or actual == UNSUPPORTED, (case["expression"], actual)
+            supported += is_same
+        assert supported >= min_supported * len(suite), (name, supported)

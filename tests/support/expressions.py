@@ -1,59 +1,54 @@
-"""Expressions made at random, and the environment and values they are about."""
+"""Generate random OOM expressions, both well-typed and damaged."""
 
 from __future__ import annotations
 
+import re
 from random import Random
-from types import MappingProxyType
 from typing import Any
 
-from memqos.cel import Environment
-from memqos.cel.types import BOOL, DOUBLE, DURATION, INT, STRING, UINT, map_of
 
-
-ENVIRONMENT = Environment(
-    variables=MappingProxyType(
-        {
-            "n": INT,
-            "u": UINT,
-            "x": DOUBLE,
-            "b": BOOL,
-            "s": STRING,
-            "t": DURATION,
-            "q": map_of(INT, DOUBLE),
-            "m": map_of(STRING, UINT),
-        }
-    ),
-    constants=MappingProxyType({}),
-)
-VALUES: tuple[dict[str, Any], ...] = (
+#: Variable values, in the format of tests/data/vectors/cel.json.
+INPUTS: tuple[dict[str, Any], ...] = (
+    {"kind": "trigger", "variables": {}, "time_since_trigger_s": None},
     {
-        "n": -7,
-        "u": 0,
-        "x": 0.0,
-        "b": False,
-        "s": "",
-        "t": 0,
-        "q": {},
-        "m": {},
+        "kind": "trigger",
+        "variables": {
+            "memory_full_avg10": 2.5,
+            "qos_memory_current": {"Besteffort": 1.0, "Burstable": 0.5, "System": 1e300},
+        },
+        "time_since_trigger_s": 5,
     },
+    {"kind": "rank", "candidate": {"path": "", "class": "Besteffort"}},
     {
-        "n": 2**63 - 1,
-        "u": 2**64 - 1,
-        "x": -2.5,
-        "b": True,
-        "s": "kubepods/pod",
-        "t": 5_000_000_000,
-        "q": {0: 1.0, 1: 0.5, 4: 1e300},
-        "m": {"a": 2**63, "b": 0},
+        "kind": "rank",
+        "candidate": {
+            "path": "kubepods/pod",
+            "class": "Burstable",
+            "memory_current": 2**63 - 1,
+            "memory_max": 4096,
+        },
     },
 )
+# What the one-letter placeholders of `Maker` stand for in a trigger and in a ranking.
+_PLACEHOLDERS = {
+    "n": ("System", "class"),
+    "u": ("MiB", "memory_current.orValue(0u)"),
+    "x": ("memory_full_avg10", "double(memory_max.value())"),
+    "b": ("(memory_full_avg10 > 1.0)", "memory_max.hasValue()"),
+    "s": ("string(memory_full_avg10)", "path"),
+    "t": ("time_since_trigger", "duration('1ns')"),
+    "q": ("qos_memory_current", "{Besteffort: 1.0, Burstable: 0.5}"),
+    "m": ("{'a': EiB, 'b': 0u}", "{'a': memory_current.orValue(1u)}"),
+}
+_PLACEHOLDER = re.compile(r"(?<![\w.'])[nuxbstqm]\b")
+_FRAGMENTS = (*"()[]{},:?.!-+*/%<'\\ \n1u", "", "==", "&&", " in ", "//", "null", "0.5", "dyn")
 
 _LITERALS = {
     "int": ("0", "1", "2", "-3", "42", "9223372036854775807", "-9223372036854775808", "0x1F"),
     "uint": ("0u", "1u", "3u", "18446744073709551615u", "0xFFu"),
-    "double": ("0.0", "1.0", "-1.5", "2.5e3", "1e-3", ".5", "1e308"),
+    "double": ("0.0", "1.0", "-1.5", "2.5e3", "1e-3", ".5", "1e308", "(0.0 / 0.0)"),
     "bool": ("true", "false"),
-    "string": ('""', '"a"', "'kube'", "r'\\d'", '"""p\nq"""', "'\\u00e9'"),
+    "string": ('""', '"a"', "'kube'", "r'\\d'", "'\\u00e9'"),
     "duration": ('duration("5s")', 'duration("-3s")', 'duration("1h30m")', 'duration("0s")'),
 }
 _VARIABLES = {
@@ -90,13 +85,6 @@ class Maker:
         ways = getattr(self, f"_{kind}")(depth - 1)
         return str(self.chance.choice(ways)())
 
-    def _right(self, kind: str, depth: int) -> str:
-        """Write an operand that is never of another type: where cel-cpp's library is wider."""
-        wrong, self.wrong = self.wrong, 0.0
-        made = self.make(kind, depth)
-        self.wrong = wrong
-        return made
-
     def _leaf(self, kind: str) -> str:
         names = [name for name, of in self.loops if of == kind]
         if names and self.chance.random() < 0.5:
@@ -118,8 +106,8 @@ class Maker:
             lambda: f"[{of(kind)}, {of(kind)}][{self.chance.choice(('0', '1', '1', '2', 'n'))}]",
             lambda: f"{{'a': {of(kind)}, 'b': {self._leaf(kind)}}}.a",
             lambda: f"optional.of({of(kind)}).orValue({of(kind)})",
-            lambda: f"[{of(kind)}][?{self._right('int', depth)}].orValue({of(kind)})",
-            lambda: f"{{'a': {of(kind)}}}.?{self.chance.choice('ab')}.orValue({of(kind)})",
+            lambda: f"[{of(kind)}][?{self.make('int', depth)}].orValue({of(kind)})",
+            lambda: f"{{'a': {of(kind)}}}[?'{self.chance.choice('ab')}'].orValue({of(kind)})",
             lambda: f"optional.ofNonZeroValue({of(kind)}).or(optional.of({of(kind)})).value()",
             lambda: f"[{of(kind)}].map(w, w)[0]",
             lambda: f"[{of(kind)}, {of(kind)}].filter(w, w != {of(kind)})[0]",
@@ -138,12 +126,12 @@ class Maker:
 
         return [
             *self._arithmetic("int", depth, "+-*/%"),
-            lambda: f"-({self._right('int', depth)})",
-            lambda: f"int({self._right(self.chance.choice(('uint', 'int')), depth)})",
+            lambda: f"-({self.make('int', depth)})",
+            lambda: f"int({self.make(self.chance.choice(('uint', 'int')), depth)})",
             lambda: f"size({of('string')})",
             lambda: f"{of('string')}.size()",
             lambda: f"size([{of('int')}, {of('int')}])",
-            lambda: f"int({self._right('double', depth)})",
+            lambda: f"int({self.make('double', depth)})",
             lambda: f"{of('duration')}.getSeconds()",
             lambda: f"size({{'a': {of('double')}}})",
         ]
@@ -155,18 +143,18 @@ class Maker:
             lambda: f"uint({self.make('double', depth)})",
             lambda: f"m[?{self.make('string', depth)}].orValue({self.make('uint', depth)})",
             lambda: "m[?'a'].optMap(w, w / 2u).or(m[?'b']).value()",
-            lambda: f"m.?a.optFlatMap(w, m[?{self.make('string', depth)}]).orValue(3u)",
+            lambda: f"m[?'a'].optFlatMap(w, m[?{self.make('string', depth)}]).orValue(3u)",
             lambda: f"m[{self.make('string', depth)}]",
         ]
 
     def _double(self, depth: int) -> list[Any]:
         return [
             *self._arithmetic("double", depth, "+-*/"),
-            lambda: f"-{self._right('double', depth)}",
+            lambda: f"-{self.make('double', depth)}",
             lambda: f"double({self.make(self.chance.choice(('uint', 'int', 'double')), depth)})",
             lambda: f"q[{self.make('int', depth)}]",
             lambda: f"{{0: {self.make('double', depth)}, 1: x}}[{self.make('int', depth)}]",
-            lambda: "double(string(2.5))",
+            lambda: "double('2.5')",
         ]
 
     def _string(self, depth: int) -> list[Any]:
@@ -204,16 +192,13 @@ class Maker:
             lambda: f"{of('string')}.startsWith({of('string')})",
             lambda: f"{of('string')}.endsWith({of('string')})",
             *self._shared("bool", depth),
-            lambda: f"({self._right('int', depth)} in q)",
+            lambda: f"({self.make('int', depth)} in q)",
             lambda: f"(m[?'a'] == m[?{of('string')}])",
-            lambda: f"(dyn({of('int')}) == {of('double')})",
-            lambda: f"(dyn({of('uint')}) < dyn({of('double')}))",
             lambda: f"has({{'a': {of('int')}}}.{self.chance.choice('ab')})",
-            lambda: f"m.?{self.chance.choice('ac')}.hasValue()",
-            lambda: f"(type({of('int')}) == {self.chance.choice(('int', 'uint'))})",
+            lambda: f"m[?'{self.chance.choice('ac')}'].hasValue()",
             lambda: f"{of('string')}.matches('^[a-k]*$')",
             lambda: f"([{of('int')}] + [{of('int')}] == [{of('int')}, 0])",
-            lambda: f"({{1: {of('int')}}} != {{{self._right('int', depth)}: 2}})",
+            lambda: f"({{1: {of('int')}}} != {{{self.make('int', depth)}: 2}})",
             lambda: self._loop(depth),
             lambda: self._loop(depth),
         ]
@@ -227,3 +212,17 @@ class Maker:
         inner = self.make("bool", depth)
         self.loops.pop()
         return f"[{elements}].{macro}({name}, {inner})"
+
+
+def random_case(random: Random) -> dict[str, Any]:
+    """Return a random expression with its inputs. One in five has damaged syntax."""
+    inputs = random.choice(INPUTS)
+    is_ranking = inputs["kind"] == "rank"
+    maker = Maker(random, wrong=random.choice((0.0, 0.0, 0.05)))
+    text = maker.make("double" if is_ranking else "bool", random.randint(1, 3))
+    text = _PLACEHOLDER.sub(lambda match: _PLACEHOLDERS[match[0]][is_ranking], text)
+    if random.random() < 0.2:
+        start = random.randint(1, len(text))
+        end = start + random.randint(0, 3)
+        text = text[:start] + random.choice(_FRAGMENTS) + text[end:]
+    return {**inputs, "expression": text}

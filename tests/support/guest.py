@@ -20,6 +20,7 @@ from pathlib import Path
 
 from attrs import field, frozen
 
+from hack.release.install_cel import install_cel
 from tests.support.guest_image import CACHE, Image, compile_python, guest_image, locked, make_disk
 
 
@@ -282,6 +283,7 @@ def _site(image: Image) -> dict[str, bytes]:
                 raise GuestError(f"no package {name} to take into the guest")
             source = Path(spec.origin).parent
             shutil.copytree(source, work / name, ignore=shutil.ignore_patterns("__pycache__"))
+        install_cel(work, "3.11")  # native code: it must match the guest's Python
         compile_python(image, work, prefix=work)
         return {
             f"site/{path.relative_to(work)}": path.read_bytes()

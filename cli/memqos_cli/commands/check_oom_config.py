@@ -7,13 +7,19 @@ from typing import Any
 import click
 from attrs import evolve
 
-from memqos.oom import ConfigError, OOMConfig, expression_names, lint_config
-from memqos_cli.exit_codes import NO, YES
+from memqos.oom import (
+    ConfigError,
+    OOMConfig,
+    UnsupportedExpressionError,
+    expression_names,
+    lint_config,
+)
+from memqos_cli.exit_codes import NO, NO_ANSWER, YES
 from memqos_cli.options.common import debug_option, output_option, require_one_stdin
 from memqos_cli.options.oom import Policy, config_fields, policy_options
 from memqos_cli.output import document
 from memqos_cli.output.oom.variables import names_text
-from memqos_cli.output.terminal import printable, wrap, write
+from memqos_cli.output.terminal import note, printable, wrap, write
 
 
 @click.command()
@@ -35,8 +41,9 @@ def command(
 ) -> None:
     """Check an OOMConfig FILE: its fields, and the types of its CEL expressions.
 
-    The document can be a file of its own, or a part of a machine configuration. Prints all errors,
-    or the warnings if it is valid. Exits 1 when it is invalid.
+    The document can be a file of its own, or a part of a machine configuration. Prints the errors,
+    or the warnings if it is valid. Exits 1 if Talos rejects it, and 3 if an expression uses CEL
+    that memqos does not support.
 
     \b
     Examples:
@@ -58,33 +65,36 @@ def command(
     if file is None:
         raise click.UsageError("Missing argument 'FILE'.")
     require_one_stdin(file, *policy.patches)
-    found: OOMConfig | ConfigError
+    result: OOMConfig | ConfigError | UnsupportedExpressionError
     try:
-        found = evolve(policy, config=file).read()
-    except ConfigError as error:
-        found = error
+        result = evolve(policy, config=file).read()
+    except (ConfigError, UnsupportedExpressionError) as error:
+        result = error
     if output == "text":
-        write(_text(printable(file), found))
+        write(_text(printable(file), result))
     else:
-        write(document.render("OOMConfigCheck", _fields(found), output))
-    click.get_current_context().exit(YES if isinstance(found, OOMConfig) else NO)
+        write(document.render("OOMConfigCheck", _fields(result), output))
+    if isinstance(result, UnsupportedExpressionError):
+        note(f"{file}: no verdict: an expression is unsupported; check it with talosctl validate")
+        click.get_current_context().exit(NO_ANSWER)
+    click.get_current_context().exit(YES if isinstance(result, OOMConfig) else NO)
 
 
-def _fields(found: OOMConfig | ConfigError) -> dict[str, Any]:
-    warnings = lint_config(found) if isinstance(found, OOMConfig) else ()
-    return {**config_fields(found), "warnings": [warning._asdict() for warning in warnings]}
+def _fields(result: OOMConfig | ConfigError | UnsupportedExpressionError) -> dict[str, Any]:
+    warnings = lint_config(result) if isinstance(result, OOMConfig) else ()
+    return {**config_fields(result), "warnings": [warning._asdict() for warning in warnings]}
 
 
-def _text(file: str, found: OOMConfig | ConfigError) -> str:
-    if isinstance(found, OOMConfig):
-        lines = [f"{file}: valid", *(wrap(f"note: {text}") for text in found.notes)]
+def _text(file: str, result: OOMConfig | ConfigError | UnsupportedExpressionError) -> str:
+    if isinstance(result, OOMConfig):
+        lines = [f"{file}: valid", *(wrap(f"note: {text}") for text in result.notes)]
         lines += [
             wrap(f"warning {warning.code} {warning.field}: {warning.message}")
-            for warning in lint_config(found)
+            for warning in lint_config(result)
         ]
     else:
         lines = []
-        for problem in found.problems:
+        for problem in result.problems:
             lines.append(f"{file}: {printable(str(problem))}")
             lines += map(printable, problem.excerpt.splitlines())
     return "".join(f"{line}\n" for line in lines)

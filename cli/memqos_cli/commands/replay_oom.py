@@ -11,7 +11,7 @@ from attrs import evolve
 
 from memqos.adapters.oom.reader import Limits, read_history
 from memqos.errors import InputError
-from memqos.oom import Outcome, judge_action, replay
+from memqos.oom import Outcome, judge_action, lint_variables, replay
 from memqos.versions import DEFAULT_TALOS
 from memqos_cli.exit_codes import YES
 from memqos_cli.options.common import (
@@ -106,6 +106,9 @@ def command(
     if compare is not None:
         other = evolve(policy, config=compare, trigger=None, ranking=None, strict=None)
         configs.append(other.require())
+    for config in configs:
+        for warning in lint_variables(config):
+            note(f"warning: {warning.message}")
     run = partial(
         replay,
         layout=partial(detect, summed=sum_children),

@@ -12,7 +12,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cgroups import CGROUP_MOUNT, check_v2
 from memqos.adapters.oom.reader import read_attributes, read_oom_tree
 from memqos.errors import InputError
-from memqos.oom import select_victim
+from memqos.oom import select_victim_in_tree
 from memqos_cli.exit_codes import YES
 from memqos_cli.options.common import (
     cgroup_root_option,
@@ -71,12 +71,13 @@ def command(
     check_v2(host, root=cgroup_root)
     attributes = partial(read_attributes, cgroup_root or host.resolve(CGROUP_MOUNT))
     try:
-        selection = select_victim(
+        selection = select_victim_in_tree(
             config,
             read_oom_tree(host, root=cgroup_root),
             layout=detect,
             guards=guards,
             attributes=attributes if xattrs else None,
+            has_real_paths=cgroup_root is not None or not host.is_rounded,
         )
     except InputError as error:
         raise error.locate(source=cgroup_root or host.display(CGROUP_MOUNT)) from None

@@ -13,9 +13,17 @@ from attrs import asdict, evolve, frozen
 from memqos.adapters.fs.files import read_input
 from memqos.adapters.oom.reader import read_preferences
 from memqos.errors import InputError
-from memqos.oom import LAYOUTS, ConfigError, Guards, OOMConfig, detect_layout, parse_config
-from memqos.versions import DEFAULT_TALOS
-from memqos_cli.exit_codes import NO
+from memqos.oom import (
+    LAYOUTS,
+    ConfigError,
+    Guards,
+    OOMConfig,
+    UnsupportedExpressionError,
+    detect_layout,
+    parse_config,
+)
+from memqos.versions import DEFAULT_TALOS, parse_talos_version
+from memqos_cli.exit_codes import NO, NO_ANSWER
 from memqos_cli.options.common import (
     Command,
     duration_option,
@@ -24,7 +32,7 @@ from memqos_cli.options.common import (
     size_option,
 )
 from memqos_cli.output import document
-from memqos_cli.output.terminal import note, write
+from memqos_cli.output.terminal import note, printable, write
 
 
 # A pod's UID, or enough of its beginning to mean one pod: what names any pod would protect all.
@@ -192,40 +200,50 @@ class Policy:
         """Read the configuration, and say what was assumed; exit if there is a problem."""
         try:
             config = self.read()
-        except ConfigError as error:
+        except (ConfigError, UnsupportedExpressionError) as error:
             for problem in error.problems:
-                note(str(problem))
+                click.echo(f"memqos: {printable(str(problem))}", err=True)
+                if isinstance(error, UnsupportedExpressionError):
+                    click.echo(problem.excerpt, err=True)
             output = click.get_current_context().params.get("output", "text")
             if output != "text":
                 write(document.render("OOMConfigCheck", config_fields(error), output))
-            raise click.exceptions.Exit(NO) from None
+            raise click.exceptions.Exit(
+                NO if isinstance(error, ConfigError) else NO_ANSWER
+            ) from None
         for text in config.notes:
             note(text if self.config is None else f"{self.config}: {text}")
         return config
 
 
-def config_fields(found: OOMConfig | ConfigError) -> dict[str, Any]:
-    """Lay out a configuration, or what is wrong with it, as an OOMConfigCheck without warnings."""
-    fields: dict[str, Any] = {"valid": False, "errors": [], "effective": None}
-    fields |= {"warnings": [], "notes": []}
-    if isinstance(found, ConfigError):
-        fields["errors"] = [problem._asdict() for problem in found.problems]
-        for error in fields["errors"]:
-            del error["excerpt"]
-        return fields
-    effective = {
-        "triggerExpression": found.trigger.text,
-        "cgroupRankingExpression": found.ranking.text,
-        "strictCgroupClassOrdering": found.strict,
-        "sampleIntervalNanoseconds": found.interval_ns,
+def config_fields(result: OOMConfig | ConfigError | UnsupportedExpressionError) -> dict[str, Any]:
+    """Return the fields of an OOMConfigCheck document, without the lint warnings."""
+    fields: dict[str, Any] = {
+        "valid": None,
+        "errors": [],
+        "unsupported": [],
+        "effective": None,
+        "warnings": [],
+        "notes": [],
     }
-    return {**fields, "valid": True, "effective": effective, "notes": found.notes}
+    if isinstance(result, OOMConfig):
+        effective = {
+            "triggerExpression": result.trigger.text,
+            "cgroupRankingExpression": result.ranking.text,
+            "strictCgroupClassOrdering": result.strict,
+            "sampleIntervalNanoseconds": result.interval_ns,
+        }
+        return {**fields, "valid": True, "effective": effective, "notes": result.notes}
+    problems = [document.pick(problem, "field message line column") for problem in result.problems]
+    if isinstance(result, ConfigError):
+        return {**fields, "valid": False, "errors": problems}
+    return {**fields, "unsupported": problems}
 
 
 def _talos(_ctx: Any, _param: Any, value: str | None) -> str | None:
     if value is not None:
         try:
-            parse_config(talos=value)
+            parse_talos_version(value)
         except InputError as error:
             raise click.BadParameter(error.message) from None
     return value
@@ -241,15 +259,15 @@ _OPTIONS: dict[str, Callable[[Any], Any]] = {
         "--config-patch",
         "patches",
         multiple=True,
-        help="An OOMConfig to lay over the first, a file or its text; fields that it leaves out "
-        "stay.  Repeatable.",
+        help="An OOMConfig patch, as a file or as text. As on Talos, an expression that it omits "
+        "is reset to the default.  Repeatable.",
     ),
     "talos": click.option(
         "--talos-version",
         "talos",
         metavar="1.NN",
         callback=_talos,
-        help=f"The Talos release whose defaults apply, 1.12 or later.  [default: {DEFAULT_TALOS}]",
+        help=f"The Talos version to follow, 1.12 or later.  [default: {DEFAULT_TALOS}]",
     ),
     "trigger": click.option(
         "--trigger", metavar="EXPR", help="Use this instead of triggerExpression."

@@ -12,6 +12,7 @@ import click
 from attrs import frozen
 
 from memqos._util import parse_int
+from memqos.adapters.oom.hooks import run_hook
 from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos_cli.options.common import duration_option, option_group, size_option
 from memqos_cli.output.oom.watch import WatchOutputs, announce
@@ -120,8 +121,6 @@ def _hooks(before_kill: str | None, after_kill: str | None, hook_timeout: int) -
 
 
 def _run_hook(command: str, seconds: float, path: str, outcome: str = "") -> None:
-    from memqos.adapters.oom.hooks import run_hook  # half a MiB that few need
-
     problem = run_hook(command, seconds, victim=path, outcome=outcome)
     if problem:
         announce(f"hook {command!r}: {problem}")

@@ -23,7 +23,7 @@ from memqos._util import parse_int
 from memqos.adapters.fs.files import machine_error, read_file
 from memqos.errors import MachineError
 from memqos.oom.action_log import ActionOutcome
-from memqos.oom.victim import parse_figure
+from memqos.oom.candidates import parse_figure
 
 
 # What a cgroup that was removed answers: ENODEV if the file was open before.

@@ -29,9 +29,10 @@ from memqos.adapters.node.cgroups import (
 )
 from memqos.errors import InputError, MachineError
 from memqos.formats.compression import GZIP
+from memqos.oom.candidates import ATTRIBUTES, parse_preferences
 from memqos.oom.layout import DEEPEST, Part, Tree, expand, is_pods
 from memqos.oom.recording import Sample, parse_sample
-from memqos.oom.victim import ATTRIBUTES, Preference, parse_preferences
+from memqos.oom.victim import Preference
 
 
 if TYPE_CHECKING:
@@ -88,7 +89,7 @@ def _attribute(folder: str, name: str) -> bytes | None:
 
 
 def read_oom_tree(host: Root = "/", *, root: str | None = None) -> Tree:
-    """Read a node's cgroup tree for `memqos.oom.select_victim`; ``""`` is the root.
+    """Read a node's cgroup tree for `memqos.oom.select_victim_in_tree`; ``""`` is the root.
 
     Args:
         host: the node's root or snapshot; by default this machine.

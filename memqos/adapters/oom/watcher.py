@@ -23,20 +23,13 @@ from memqos.adapters.oom.reader import list_groups, read_attributes, read_layout
 from memqos.cgroup import MGLRU, MOUNT, has_mglru, meminfo_bytes
 from memqos.errors import InputError, MachineError
 from memqos.oom.action_log import ActionOutcome, ActionRecord, trigger_context
-from memqos.oom.config import DEFAULT_TRIGGER, OOMConfig
+from memqos.oom.candidates import Guards, describe_absent, guarded_candidates
+from memqos.oom.config import OOMConfig
 from memqos.oom.handler import Cycle, Outcome, before_first, next_tick, run_cycle
 from memqos.oom.layout import Layout, Part, Tree, describe_gaps
+from memqos.oom.talos_versions import DEFAULT_TRIGGER
 from memqos.oom.variables import needed
-from memqos.oom.victim import (
-    Candidate,
-    Guards,
-    Scored,
-    Selection,
-    choose,
-    describe_absent,
-    guarded_candidates,
-    score_all,
-)
+from memqos.oom.victim import Candidate, Scored, Selection, select_victim
 
 
 _MEMINFO = "proc/meminfo"
@@ -234,8 +227,7 @@ class Watcher:
                 record = self._act_on(victim, record)
                 if record.outcome != ActionOutcome.GONE:
                     return record
-            scored = score_all(self._candidates(), self.config.ranking)
-            selection = choose(scored, strict=self.config.strict)
+            selection = select_victim(self._candidates(), self.config)
         return record
 
     def _act_on(self, victim: Scored, record: ActionRecord) -> ActionRecord:
@@ -265,7 +257,7 @@ class Watcher:
             with open_target(self.mount, relative, self.layout.protected, inode) as target:
                 if self.before is not None:
                     self.before(path)
-                target.require_limit(victim.max)
+                target.require_limit(victim.memory_max)
                 report = kill_cgroup(target)
         except CgroupGoneError as error:
             return KillReport(outcome=ActionOutcome.GONE, error=str(error))

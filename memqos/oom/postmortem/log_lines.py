@@ -17,6 +17,7 @@ from memqos._util import parse_int
 from memqos.errors import InputError
 from memqos.formats.documents import read_documents
 from memqos.formats.terminal import uncoloured
+from memqos.formats.timestamps import format_timestamp
 
 
 class LogLine(NamedTuple):
@@ -248,7 +249,4 @@ def _plain_text(value: object) -> str:
 def _time_text(time: str) -> str:
     if not _EPOCH.fullmatch(time):
         return time
-    from memqos.cel.times import timestamp_text  # the calendar is with the expressions
-    from memqos.cel.values import Timestamp
-
-    return timestamp_text(Timestamp(parse_int(time) * 10 ** (19 - len(time))))
+    return format_timestamp(parse_int(time) * 10 ** (19 - len(time)))

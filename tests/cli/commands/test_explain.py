@@ -68,7 +68,14 @@ def test_pages() -> None:
 @pytest.mark.parametrize("text", of_page("oom-config"), ids=lambda text: text.code)
 def test_example_of_a_warning_brings_it(text: CodeText) -> None:
     """The example of each warning about an OOMConfig is a line that brings this warning."""
-    config = parse_config(f"apiVersion: v1alpha1\nkind: OOMConfig\n{text.example.strip('`')}\n")
+    header = "apiVersion: v1alpha1\nkind: OOMConfig\n"
+    example = header + text.example.strip("`")
+    if text.code == "patch-resets":
+        config = parse_config(f"{header}triggerExpression: 'false'", patches=[example])
+    elif text.code == "kills-at-random":
+        config = parse_config(example, trigger="true", talos="1.13.2")
+    else:
+        config = parse_config(example)
 
     assert text.code in {warning.code for warning in lint_config(config)}
 

@@ -13,7 +13,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from memqos.oom.config import DEFAULT_TRIGGER
+from memqos.oom.talos_versions import DEFAULT_TRIGGER
 from tests.support.program import memqos
 
 
@@ -171,16 +171,6 @@ class TestCheckOOMConfig:
         answer = memqos("check-oom-config", config_file(tmp_path, triggerExpression="true"))
         assert answer.code == 0
         assert "warning trigger-constant triggerExpression" in answer.out
-
-    def test_patch(self, tmp_path: Path) -> None:
-        """What a patch leaves out stays, and it is said that Talos resets an expression."""
-        base = config_file(tmp_path, triggerExpression="false")
-        patch = tmp_path / "patch.yaml"
-        patch.write_text("apiVersion: v1alpha1\nkind: OOMConfig\nsampleInterval: 2s\n")
-        answer = memqos("check-oom-config", base, "--config-patch", patch, "-o", "json")
-        assert answer.json["effective"]["triggerExpression"] == "false"
-        assert answer.json["effective"]["sampleIntervalNanoseconds"] == 2 * 10**9
-        assert "Talos resets it" in answer.json["notes"][0]
 
     def test_patch_as_talosctl_takes_it(self, tmp_path: Path) -> None:
         """With an @ before the name, or the text in place of a file."""

@@ -188,9 +188,9 @@ def test_metrics_say_that_it_is_not_known(tmp_path: Path) -> None:
     told = samples(file.read_text())
     assert "memqos_kubelet_starts" not in told
     assert set(told["memqos_checkpoint_decision"]) == {
-        ("configured", "unknown", "kernel_image_not_collected", "false", "unknown"),
-        ("off", "rejected", "total_differs", "false", "false"),
-        ("auto", "unknown", "kernel_image_not_collected", "false", "unknown"),
+        ("configured", "false", "kernel_image_not_collected", "unknown", "unknown"),
+        ("off", "false", "total_differs", "false", "rejected"),
+        ("auto", "false", "kernel_image_not_collected", "unknown", "unknown"),
     }
     assert told["memqos_numa_node_memory_drift_bytes"] == {("0",): -38559744, ("1",): 38559744}
 

@@ -276,7 +276,7 @@ def test_swap(two: Path, tmp_path: Path) -> None:
     assert replayed["steps"][0]["metrics"]["swap_total"] == 65536
     refused = memqos("watch-oom", *arguments, "--config", config)
     assert refused.code == 1
-    assert "undeclared reference to 'swap_free'" in refused.err
+    assert "undeclared reference to 'qos_memory_swap_current'" in refused.err
     recording.unlink()
     assert memqos("watch-oom", *arguments, "--record", recording).code == 0
     assert "swap.current" not in recording.read_text()
@@ -370,10 +370,12 @@ def test_outcomes_that_have_not_come_are_exported(mount: Path, tmp_path: Path) -
         "refused",
     )
     assert found == {
-        **{f'memqos_oom_cycles_total{{outcome="{name}"}}': "0" for name in cycles},
-        **{f'memqos_oom_actions_total{{outcome="{name}"}}': "0" for name in (*actions, "failed")},
-        'memqos_oom_cycles_total{outcome="fire"}': "2",
-        'memqos_oom_actions_total{outcome="dry-run"}': "2",
+        **{f'memqos_oom_cycles_total{{outcome="{name}"}}': "0.0" for name in cycles},
+        **{
+            f'memqos_oom_actions_total{{outcome="{name}"}}': "0.0" for name in (*actions, "failed")
+        },
+        'memqos_oom_cycles_total{outcome="fire"}': "2.0",
+        'memqos_oom_actions_total{outcome="dry-run"}': "2.0",
     }
 
 
@@ -875,3 +877,24 @@ def test_a_signal_during_a_kill_leaves_it_in_the_metrics(mount: Path, tmp_path: 
     assert done.returncode == 0
     (line,) = actions.read_text().splitlines()
     assert f'outcome="{json.loads(line)["outcome"]}"}} 1.0\n' in metrics.read_text()
+
+
+LIST_LATE_IMPORTS = """
+import sys
+from memqos_cli.commands import watch_oom
+from memqos_cli.run import run
+
+loaded = set()
+watch_oom.lock_memory = lambda: loaded.update(sys.modules)
+status = run(sys.argv[1:])
+print(status, sorted(sys.modules.keys() - loaded))
+"""
+
+
+def test_nothing_is_imported_after_memory_is_locked(mount: Path, tmp_path: Path) -> None:
+    config = config_file(tmp_path, "string(memory_full_avg10).matches('0')")
+    command = [sys.executable, "-P", "-c", LIST_LATE_IMPORTS, "watch-oom", "--once", "--kill"]
+    command += [f"--cgroup-root={mount}", f"--config={config}", "--before-kill=true"]
+    command += [f"--{name}={tmp_path / name}" for name in ("textfile", "actions", "record")]
+    output = subprocess.check_output(command, text=True, timeout=120)
+    assert output.splitlines()[-1] == "0 []"

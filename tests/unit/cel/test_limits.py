@@ -1,76 +1,87 @@
-"""Expressions that were made to take long, or all memory."""
+"""Expressions designed to exhaust time, memory or the stack."""
 
-import json
-import subprocess
+import gc
 import sys
-from pathlib import Path
+from contextlib import suppress
+from random import Random
 
 import pytest
 
+from memqos.cel import CompileError, EvaluationError, UnsupportedError
+from memqos.cel.checker import MAX_DEPTH
+from memqos.oom.expression import compile_ranking
+from tests.support.cel_vectors import outcome
+from tests.support.expressions import random_case
+
 
 TEN = "[0, 1, 2, 3, 4, 5, 6, 7, 8, 9]"
-LOOPS = f"{TEN}.all(a, {TEN}.all(b, {TEN}.all(c, {TEN}.all(d, BODY))))"
 EIGHTFOLD = f"[1]{'.map(w, [w, w, w, w, w, w, w, w])' * 12}"
-PATTERN = "path.matches('(.*x){9}y')"
-OVER = "iteration budget exceeded"
-#: Conditions in a ranking, and a part of the reason why they have no value.
+CONCATENATED = f"({' + '.join(['[1]'] * 30)})"
+#: A condition, the error type, and part of the message.
 HOSTILE = {
-    "8^12 elements compared": (f"{EIGHTFOLD} == {EIGHTFOLD}", OVER),
-    "8^12 elements in a list": (f"{EIGHTFOLD} in [{EIGHTFOLD}]", OVER),
-    "8^12 elements as a condition": (f"{EIGHTFOLD}.exists(w, w == w)", OVER),
-    "errors in loops": (LOOPS.replace("BODY", "1 / 0 == a"), OVER),
-    "lists in loops": (LOOPS.replace("BODY", f"a in {TEN}"), OVER),
-    "patterns in loops": (LOOPS.replace("BODY", f"!{PATTERN}"), OVER),
-    "90 patterns": (" || ".join([PATTERN] * 90), OVER),
-    "growing text": (f"[path]{'.map(w, w + w + w + w)' * 20}[0] == path", OVER),
-    "growing types": (f"size([1]{'.map(w, {w: w})' * 40}) > 0", "a type that is too complex"),
-    "a large pattern": ("path.matches('(.*x){1000}y')", "pattern too large"),
-    "a nested pattern": ("path.matches('((a{100}){100}){100}')", "invalid repetition size"),
-    "a long pattern, often": (
-        f"['(?i){'[^a]' * 60}']{'.map(w, w + w)' * 8}.exists(w, path.matches(w))",
-        OVER,
+    "growing lists": (f"{EIGHTFOLD} == {EIGHTFOLD}", UnsupportedError, "a loop over"),
+    "growing types": (f"size([1]{'.map(w, {w: w})' * 40}) > 0", UnsupportedError, "a loop over"),
+    "growing text": (f"[path]{'.map(w, w + w)' * 30}[0] == path", UnsupportedError, "concat"),
+    "nested loops": (
+        f"{TEN}.all(a, {TEN}.all(b, {TEN}.all(c, true)))",
+        UnsupportedError,
+        "complex",
     ),
-    "types of types": (
-        "[[]].all(v0, "
-        + "".join(f"[[]].all(v{n}, " for n in range(1, 30))
-        + " && ".join(f"v{n + 1} == [{{v{n}: v{n}}}]" for n in range(29))
-        + ")" * 30,
-        "types that are too complex",
+    "long ranges": (
+        f"{CONCATENATED}.all(a, {CONCATENATED}.all(b, true))",
+        UnsupportedError,
+        "complex",
     ),
-    "a long number": (f"{'9' * 4000} > 1", "invalid int literal"),
-    "a long exponent": ("1e999999999 > 1.0", "invalid double literal"),
-    "a long duration": (f'duration("{"ms" * 1000}!") > duration("1s")', "conversion error"),
-    "many escapes": ('"' + "\\a" * 2000, "token recognition error"),
-    "many parentheses": ("(" * 4000, "Syntax error"),
-    "many levels": ("-(" * 500 + "1" + ")" * 500, "nests deeper than 100 levels"),
+    "many patterns": (" || ".join(["path.matches('x')"] * 45), UnsupportedError, "complex"),
+    "large pattern": ("path.matches('(.*x){1000}y')", UnsupportedError, "this large"),
+    "nested pattern": ("path.matches('((a{100}){100}){100}')", EvaluationError, "repetition"),
+    "many errors": (" || ".join(["1 / 0 == class"] * 40), EvaluationError, "^division by zero$"),
+    "long number": (f"{'9' * 4000} > 1", CompileError, "invalid int literal"),
+    "long exponent": ("1e999999999 > 1.0", CompileError, "invalid double literal"),
+    "long duration": (f'int(duration("{"ms" * 1000}!")) > 1', EvaluationError, "conversion"),
+    "long text": (" " * 4096 + "true", UnsupportedError, "longer than 4096"),
+    "open string": ('"' + "\\a" * 2000, CompileError, "unterminated string"),
+    "open parentheses": ("(" * 4000, CompileError, "Syntax error"),
+    "deep nesting": ("-(" * 500 + "1" + ")" * 500, UnsupportedError, "complex"),
 }
-PROGRAM = """
-import json, resource, sys
-resource.setrlimit(resource.RLIMIT_CPU, (60, 60))
-resource.setrlimit(resource.RLIMIT_AS, (1 << 30, 1 << 30))
-from memqos.cel import EvaluationError, Problems
-from memqos.oom.expression import check_ranking
-
-checked = check_ranking(json.load(sys.stdin) + " ? 1.0 : 2.0")
-try:
-    print(checked[0].message if isinstance(checked, Problems)
-          else checked.evaluate({"path": "/sys/fs/cgroup/" + "x" * 230, "class": 1}))
-except EvaluationError as error:
-    print(error)
-"""
 
 
 @pytest.mark.parametrize("name", HOSTILE)
-def test_it_ends_with_the_reason(name: str) -> None:
-    """A process that may have a minute and a gibibyte says why there is no value."""
-    text, reason = HOSTILE[name]
-    done = subprocess.run(
-        [sys.executable, "-P", "-c", PROGRAM],
-        input=json.dumps(text),
-        capture_output=True,
-        text=True,
-        check=False,
-        cwd=Path(__file__).parents[3],
-    )
-    assert (done.returncode, done.stderr) == (0, "")
-    assert reason in done.stdout
+def test_hostile_expression_fails_with_a_reason(name: str) -> None:
+    condition, error_type, reason = HOSTILE[name]
+    with pytest.raises(error_type, match=reason) as raised:
+        compile_ranking(f"{condition} ? 1.0 : 2.0").evaluate({"path": "x" * 230, "class": 1})
+    assert raised.type is error_type
+
+
+@pytest.mark.parametrize("template", ["{} + 1.0", "({})", "double({})", "memory_max.orValue({})"])
+def test_deepest_expression_runs_without_changing_the_recursion_limit(template: str) -> None:
+    text = "uint(class)" if "orValue" in template else "double(class)"
+    for _ in range(MAX_DEPTH - 3):
+        text = template.format(text)
+    original_limit = sys.getrecursionlimit()
+    sys.setrecursionlimit(900)
+    try:
+        assert compile_ranking(f"double({text})").evaluate({"class": 1, "memory_max": None}) >= 1
+        assert sys.getrecursionlimit() == 900
+    finally:
+        sys.setrecursionlimit(original_limit)
+
+
+@pytest.mark.parametrize("text", ["{0: 1.0}[class]", "double(1 / 0)", "[1.0][class + 1]"])
+def test_repeated_evaluation_retains_no_objects(text: str) -> None:
+    expression = compile_ranking(text)
+    counts = []
+    for _ in range(2):
+        for _ in range(200):
+            with suppress(EvaluationError):
+                expression.evaluate({"class": 0})
+        gc.collect()
+        counts.append(len(gc.get_objects()))
+    assert counts[1] - counts[0] < 100
+
+
+def test_generated_expressions_raise_only_documented_errors() -> None:
+    random = Random(0)
+    outcomes = {outcome(random_case(random))["outcome"] for _ in range(200)}
+    assert outcomes >= {"value", "eval-error", "invalid-expression"}

@@ -13,7 +13,7 @@ from memqos.oom.action_log import (
     record_line,
     trigger_context,
 )
-from memqos.oom.expression import Checked, check_trigger
+from memqos.oom.expression import compile_trigger
 from memqos.oom.layout import OOMClass
 from memqos.oom.variables import NEVER_NS
 
@@ -23,8 +23,7 @@ def test_context_is_finite_json() -> None:
     text = (
         "qos_memory_current[Burstable] > memory_full_avg10 && time_since_trigger > duration('1s')"
     )
-    trigger = check_trigger(text)
-    assert isinstance(trigger, Checked)
+    trigger = compile_trigger(text)
     values = {
         "qos_memory_current": {0: 1.5, 1: float("nan"), 4: 2.0},
         "memory_full_avg10": float("inf"),

@@ -7,7 +7,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.oom import ConfigError, OOMConfig, parse_config
-from memqos.oom.config import DEFAULT_RANKING, DEFAULT_TRIGGER
+from memqos.oom.talos_versions import DEFAULT_RANKING, DEFAULT_TRIGGER
 
 
 MACHINE = {"version": "v1alpha1", "machine": {"type": "worker"}}
@@ -114,7 +114,7 @@ def test_what_talos_refuses() -> None:
 
 
 def test_patches() -> None:
-    """A patch that holds the interval alone keeps the expressions, unlike Talos."""
+    """A patch that holds the interval alone resets the expressions, as on Talos."""
     base = [document(triggerExpression="false", strictCgroupClassOrdering=True)]
     patches = [
         [{"kind": "Other"}, document(sampleInterval="1s", triggerExpression="")],
@@ -122,13 +122,13 @@ def test_patches() -> None:
         [document(sampleInterval=0)],
     ]
     config = parse_config(base, patches=patches)
-    assert (config.trigger.text, config.interval_ns) == ("false", 1_000_000_000)
+    assert (config.trigger.text, config.interval_ns) == (DEFAULT_TRIGGER, 1_000_000_000)
     assert "double" in problems(*base, patches=[[document(cgroupRankingExpression="0")]])[0]
     assert config.strict is False
-    assert config.notes[0].startswith("a patch leaves out triggerExpression: Talos resets it")
+    assert config.reset_fields == ("triggerExpression",)
     repeated = parse_config(base, patches=[[document(triggerExpression="false")]])
     assert repeated.trigger.text == "false"
-    assert "a patch" not in repeated.notes[0]
+    assert repeated.reset_fields == ()
     deleted = parse_config(base, patches=[*patches, [document(**{"$patch": "delete"})]])
     assert (deleted.trigger.text, deleted.strict) == (DEFAULT_TRIGGER, True)
     assert "removes the OOMConfig" in deleted.notes[-1]

@@ -6,8 +6,8 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.oom import OOMClass, detect_layout
+from memqos.oom.candidates import find_candidates
 from memqos.oom.layout import children, class_sources, describe_gaps
-from memqos.oom.victim import find_candidates
 
 
 SYSTEM, RUNTIME = OOMClass.SYSTEM, OOMClass.PODRUNTIME

@@ -3,7 +3,7 @@
 import doctest
 import json
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -12,13 +12,15 @@ import pytest
 from attrs import evolve
 
 from memqos import oom
-from memqos.cel import EvaluationError, Problems
-from memqos.oom.config import DEFAULT_RANKING, DEFAULT_TRIGGER, OOMConfig, parse_config
-from memqos.oom.expression import Checked, check_ranking, check_trigger
+from memqos.cel import CompileError, EvaluationError
+from memqos.oom.candidates import find_candidates
+from memqos.oom.config import OOMConfig, parse_config
+from memqos.oom.expression import compile_ranking, compile_trigger
 from memqos.oom.handler import HandlerState, Outcome, before_first, run_cycle
 from memqos.oom.layout import OOMClass, Tree, detect_layout
+from memqos.oom.talos_versions import DEFAULT_RANKING, DEFAULT_TRIGGER
 from memqos.oom.variables import NEVER_NS, Variables
-from memqos.oom.victim import choose, find_candidates, score_all
+from memqos.oom.victim import select_victim
 
 
 VECTORS = Path(__file__).parents[2] / "data" / "vectors"
@@ -46,19 +48,18 @@ def nanoseconds(seconds: float | None) -> int:
     return NEVER_NS if seconds is None else round(seconds * 1e9)
 
 
-def checked_trigger(case: Mapping[str, Any]) -> Checked:
-    """Check a trigger that must be valid."""
-    checked = check_trigger(case["expression"])
-    assert isinstance(checked, Checked), checked
-    return checked
+def assert_invalid(compiler: Callable[[str], object], text: str) -> None:
+    """Assert that an expression is invalid, rather than valid or unsupported."""
+    with pytest.raises(CompileError) as raised:
+        compiler(text)
+    assert raised.type is CompileError
 
 
 def config(case: Mapping[str, Any]) -> OOMConfig:
     """Put a trigger that must be valid into a configuration."""
-    ranking = check_ranking(DEFAULT_RANKING)
-    assert isinstance(ranking, Checked)
+    ranking = compile_ranking(DEFAULT_RANKING)
     return OOMConfig(
-        trigger=checked_trigger(case),
+        trigger=compile_trigger(case["expression"]),
         ranking=ranking,
         interval_ns=round(case["sample_interval_s"] * 1e9),
     )
@@ -75,7 +76,7 @@ def test_trigger(case: Mapping[str, Any]) -> None:
     """A trigger, over samples or over given variables."""
     expected = case["expect"]
     if expected["outcome"] == "invalid-expression":
-        assert isinstance(check_trigger(case["expression"]), Problems)
+        assert_invalid(compile_trigger, case["expression"])
         return
     if "samples" in case:
         assert sampled(case) == expected["outcome"]
@@ -87,7 +88,7 @@ def test_trigger(case: Mapping[str, Any]) -> None:
         else:
             values[name] = value
     try:
-        outcome = "fire" if checked_trigger(case).evaluate(values) else "no-fire"
+        outcome = "fire" if compile_trigger(case["expression"]).evaluate(values) else "no-fire"
     except EvaluationError:
         outcome = "eval-error"
     assert outcome == expected["outcome"]
@@ -157,19 +158,18 @@ def tree_of(candidates: list[Mapping[str, Any]]) -> dict[str, dict[str, str]]:
 def test_victim(case: Mapping[str, Any]) -> None:
     """Scores, eligibility and the choice."""
     expected = case["expect"]
-    ranking = check_ranking(case["expression"])
     if expected["outcome"] == "invalid-expression":
-        assert isinstance(ranking, Problems)
+        assert_invalid(compile_ranking, case["expression"])
         return
-    assert isinstance(ranking, Checked), ranking
+    policy = parse_config(ranking=case["expression"], strict=case["strict"])
     found = []
     for candidate in case["candidates"]:
         # The reading of the files is the subject too: place each where its class is found.
         place = f"{FOLDERS[candidate['class']]}/x"
         (read,) = find_candidates({place: tree_of([candidate])[candidate["path"]]}, TALOS)
         assert read.oom_class is CLASSES[candidate["class"]]
-        found.append(read._replace(path=candidate["path"]))
-    selection = choose(score_all(found, ranking), strict=case["strict"])
+        found.append(evolve(read, path=candidate["path"]))
+    selection = select_victim(found, policy)
     victim = selection.victim
     assert (victim.candidate.path if victim else None) == expected["victim"]
     assert (spelled(victim.score) if victim else None) == expected["score"]

@@ -8,24 +8,17 @@ import pytest
 
 from memqos.cgroup import MOUNT
 from memqos.errors import InputError
-from memqos.oom.config import parse_config
-from memqos.oom.expression import Checked, check_ranking
-from memqos.oom.layout import OOMClass, detect_layout
-from memqos.oom.victim import (
+from memqos.oom.candidates import (
     ATTRIBUTES,
-    Candidate,
-    Eligibility,
     Guards,
-    Preference,
-    Selection,
-    choose,
     find_candidates,
     parse_preferences,
     preference_of,
-    score,
-    score_all,
-    select_victim,
+    select_victim_in_tree,
 )
+from memqos.oom.config import parse_config
+from memqos.oom.layout import OOMClass, detect_layout
+from memqos.oom.victim import Candidate, Eligibility, Preference, Selection, score, select_victim
 
 
 A = "5f0c9a1e-0000-4000-8000-00000000000a"
@@ -124,13 +117,6 @@ class TestPreferenceOf:
         assert preference_of(f"kubepods/pod{A}", {A: NEVER}, attributes) is NEVER
 
 
-def checked(ranking: str) -> Checked:
-    """Check a ranking that is valid."""
-    found = check_ranking(ranking, swap=True)
-    assert isinstance(found, Checked), found
-    return found
-
-
 PATH = f"{MOUNT}/kubepods/besteffort/pod1"
 
 
@@ -139,21 +125,25 @@ def test_each_figure_has_its_file() -> None:
     names = ("current", "peak", "max", "swap.current")
     files = {f"memory.{name}": f"{size}\n" for size, name in enumerate(names, start=1)}
     (found,) = find_candidates({"kubepods/besteffort/pod1": files}, detect_layout((), "talos"))
-    assert found == Candidate(PATH, OOMClass.BESTEFFORT, current=1, peak=2, max=3, swap=4)
+    assert found == Candidate(PATH, OOMClass.BESTEFFORT, 1, 2, 3, 4)
 
 
 @pytest.mark.parametrize(
     ("ranking", "figures", "expected"),
     [
-        ("double(memory_current.value())", {"current": 7}, (7.0, None, "eligible")),
-        ("double(memory_peak.value())", {"peak": 7}, (7.0, None, "eligible")),
-        ("double(memory_swap_current.value())", {"swap": 7}, (7.0, None, "eligible")),
+        ("double(memory_current.value())", {"memory_current": 7}, (7.0, None, "eligible")),
+        ("double(memory_peak.value())", {"memory_peak": 7}, (7.0, None, "eligible")),
+        (
+            "double(memory_swap_current.value())",
+            {"memory_swap_current": 7},
+            (7.0, None, "eligible"),
+        ),
         (f'path == "{PATH}" ? 1.0 : 0.0', {}, (1.0, None, "eligible")),
         ("class == Burstable ? 1.0 : -1.0", {}, (-1.0, None, "score-not-positive")),
         # A limit is the reason only where there is one and the ranking looks at it.
-        ("memory_max.hasValue() ? 0.0 : 1.0", {"max": 7}, (0.0, None, "limited")),
+        ("memory_max.hasValue() ? 0.0 : 1.0", {"memory_max": 7}, (0.0, None, "limited")),
         ("memory_max.hasValue() ? 1.0 : 0.0", {}, (0.0, None, "score-not-positive")),
-        ("0.0", {"max": 7}, (0.0, None, "score-not-positive")),
+        ("0.0", {"memory_max": 7}, (0.0, None, "score-not-positive")),
         ("1.0", {"preference": NEVER}, (1.0, None, "never")),
         (
             "double(memory_current.value())",
@@ -165,7 +155,7 @@ def test_each_figure_has_its_file() -> None:
 def test_score(ranking: str, figures: dict[str, Any], expected: object) -> None:
     """A ranking sees all of a candidate; who cannot be chosen has the reason."""
     candidate = Candidate(PATH, OOMClass.BESTEFFORT, **figures)
-    scored = score(candidate, checked(ranking))
+    scored = score(candidate, parse_config(ranking=ranking, swap=True))
     assert (scored.score, scored.error, scored.eligibility) == expected
 
 
@@ -183,19 +173,19 @@ def test_ties(
 ) -> None:
     """They go by class, then the larger memory.current, then the path."""
     found = [Candidate(*each) for each in (second, first)]
-    selection = choose(score_all(found, checked("1.0")), strict=False)
+    selection = select_victim(found, parse_config(ranking="1.0", strict=False))
     assert victim(selection) == first[0]
     assert [item.path for item in selection.tied] == [second[0]]
 
 
 def chosen(*candidates: tuple[str, OOMClass, int, Preference], strict: bool = True) -> Selection:
     """Choose among (path, class, score, preference)."""
-    ranking = checked("double(memory_current.orValue(0u))")
+    config = parse_config(ranking="double(memory_current.orValue(0u))", strict=strict)
     found = [
         Candidate(path, oom_class, size, preference=preference)
         for path, oom_class, size, preference in candidates
     ]
-    return choose(score_all(found, ranking), strict=strict)
+    return select_victim(found, config)
 
 
 def victim(selection: Selection) -> str | None:
@@ -263,7 +253,7 @@ class TestGuards:
             self.LARGE: {**files, "memory.current": "9", **large},
             self.SMALL: {**files, "memory.current": "5"},
         }
-        found = victim(select_victim(parse_config(), tree, guards=guards, **more))
+        found = victim(select_victim_in_tree(parse_config(), tree, guards=guards, **more))
         return None if found is None else found.removeprefix(f"{MOUNT}/")
 
     @pytest.mark.parametrize(
@@ -318,7 +308,7 @@ class TestGuards:
         """A pod of which only a container was read has no limit that is known."""
         tree = {"kubepods/besteffort/x/container": {"memory.current": "1"}}
         config = parse_config(ranking="1.0")
-        found = victim(select_victim(config, tree, guards=guards))
+        found = victim(select_victim_in_tree(config, tree, guards=guards))
         assert found == (expected and f"{MOUNT}/kubepods/besteffort/{expected}")
 
 
@@ -338,17 +328,17 @@ class TestSelectVictim:
         """The configuration decides whether the less important class goes first."""
         for strict, expected in ((True, self.SMALL), (False, self.LARGE)):
             config = parse_config(ranking="double(memory_current.value())", strict=strict)
-            selection = select_victim(config, self.TREE)
+            selection = select_victim_in_tree(config, self.TREE)
             assert victim(selection) == f"{MOUNT}/{expected}"
             assert (selection.layout, selection.gaps) == ("systemd", ())
 
     def test_unknown_use(self) -> None:
         """It is said when no candidate has a figure, not when one has."""
         tree: dict[str, dict[str, str]] = {path: {} for path in self.TREE}
-        (gap,) = select_victim(parse_config(), tree).gaps
+        (gap,) = select_victim_in_tree(parse_config(), tree).gaps
         assert gap.startswith("no cgroup has a memory.current")
         tree[self.LARGE] = {"memory.current": "9\n"}
-        assert select_victim(parse_config(), tree).gaps == ()
+        assert select_victim_in_tree(parse_config(), tree).gaps == ()
 
     @pytest.mark.parametrize(
         ("uids", "named"),
@@ -361,7 +351,9 @@ class TestSelectVictim:
     )
     def test_nobody_is_spared(self, uids: list[str], named: str | None) -> None:
         """A pod that was made anew has another UID: its protection is void, and that is said."""
-        selection = select_victim(parse_config(), self.TREE, guards=Guards(protected=(*uids,)))
+        selection = select_victim_in_tree(
+            parse_config(), self.TREE, guards=Guards(protected=(*uids,))
+        )
         assert [f"UID {named}" in gap for gap in selection.gaps] == ([True] if named else [])
         assert all(gap.endswith("kubernetes.io/config.hash") for gap in selection.gaps)
 
@@ -375,7 +367,7 @@ class TestSelectVictim:
     def test_wrong_types(self, arguments: Any, message: str) -> None:
         """The argument is named."""
         with pytest.raises(TypeError, match=f"^{message}$"):
-            select_victim(*arguments)
+            select_victim_in_tree(*arguments)
 
 
 def test_what_no_class_covers() -> None:
@@ -386,7 +378,34 @@ def test_what_no_class_covers() -> None:
         "podruntime/kubelet": {"memory.current": str(1 << 20)},
         "docker": {"memory.current": str(7 << 20)},
     }
-    (gap,) = select_victim(parse_config(), tree).gaps
+    (gap,) = select_victim_in_tree(parse_config(), tree).gaps
     assert gap == "docker holds 7 MiB and belongs to no class: nothing in it is ever killed"
     tree["docker"] = {"memory.current": str(4 << 20)}
-    assert select_victim(parse_config(), tree).gaps == ()
+    assert select_victim_in_tree(parse_config(), tree).gaps == ()
+
+
+@pytest.mark.parametrize("spelling", ["BestEffort", "Besteffort"])
+def test_select_victim_takes_plain_data(spelling: str) -> None:
+    candidates = [
+        Candidate("a", "Burstable", memory_current=900),
+        Candidate("b", spelling, memory_current=1),
+    ]
+    config = {"apiVersion": "v1alpha1", "kind": "OOMConfig", "strictCgroupClassOrdering": False}
+    assert victim(select_victim(candidates)) == "b"
+    assert victim(select_victim(candidates, config=config)) == "a"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "error", "message"),
+    [
+        (("a", "Premium"), InputError, "unknown class 'Premium'"),
+        (("a", "Burstable", "1Gi"), TypeError, "memory_current is of type str"),
+        (("a", "Burstable", True), TypeError, "memory_current is of type bool"),
+        (("a", "Burstable", 1, -1), InputError, "memory_peak must be between 0"),
+    ],
+)
+def test_candidate_rejects_wrong_type_or_range(
+    arguments: Any, error: type[Exception], message: str
+) -> None:
+    with pytest.raises(error, match=message):
+        Candidate(*arguments)

@@ -94,7 +94,7 @@ def _circumstances(step: Step) -> dict[str, Any]:
         "heldBack": step.is_held_back,
         "largestExempt": None
         if spared is None
-        else {"path": spared.path, "memoryCurrent": spared.current},
+        else {"path": spared.path, "memoryCurrent": spared.memory_current},
     }
 
 
@@ -143,9 +143,11 @@ def _line(step: Step) -> str:
         lines.append(f"{'':13}at {utc(step.time, '%Y-%m-%d %H:%M:%S')} UTC\n")
     if step.available_bytes is not None:
         lines.append(f"{'':13}{_mib(step.available_bytes)} were available\n")
-    if step.spared is not None and step.spared.current:
+    if step.spared is not None and step.spared.memory_current:
         path = printable(step.spared.path)
-        lines.append(f"{'':13}the largest exempt pod has {_mib(step.spared.current)}: {path}\n")
+        lines.append(
+            f"{'':13}the largest exempt pod has {_mib(step.spared.memory_current)}: {path}\n"
+        )
     return "".join(lines) + _clause_lines(step)
 
 

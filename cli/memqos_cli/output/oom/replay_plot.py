@@ -253,5 +253,9 @@ def _fire(step: Step) -> str:
     candidate = victim.candidate
     name = printable(candidate.path.rpartition("/")[2])
     name = name if len(name) <= 60 else f"{name[:40]}…{name[-19:]}"
-    use = "" if candidate.current is None else f", uses {candidate.current / _MIB:,.0f} MiB"
+    use = (
+        ""
+        if candidate.memory_current is None
+        else f", uses {candidate.memory_current / _MIB:,.0f} MiB"
+    )
     return f"{when} kills {name} ({candidate.oom_class.label}{use})"

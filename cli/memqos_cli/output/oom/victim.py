@@ -42,14 +42,14 @@ def _candidate(item: Any, *, swap: bool, preferred: bool) -> dict[str, Any]:
     return {
         "path": candidate.path,
         "class": candidate.oom_class.label,
-        "memoryCurrent": candidate.current,
-        "memoryPeak": candidate.peak,
-        "memoryMax": candidate.max,
+        "memoryCurrent": candidate.memory_current,
+        "memoryPeak": candidate.memory_peak,
+        "memoryMax": candidate.memory_max,
         "score": document.number(item.score),
         "eligible": item.eligible,
         "reason": item.eligibility,
         "error": item.error,
-        **({"memorySwapCurrent": candidate.swap} if swap else {}),
+        **({"memorySwapCurrent": candidate.memory_swap_current} if swap else {}),
         **({"preference": candidate.preference.label} if preferred else {}),
     }
 
@@ -74,8 +74,8 @@ def selection_text(selection: Selection, *, strict: bool) -> str:
         (
             item.candidate.path.removeprefix("/sys/fs/cgroup/"),
             item.candidate.oom_class.label,
-            "-" if item.candidate.current is None else str(item.candidate.current),
-            "-" if item.candidate.max is None else str(item.candidate.max),
+            "-" if item.candidate.memory_current is None else str(item.candidate.memory_current),
+            "-" if item.candidate.memory_max is None else str(item.candidate.memory_max),
             "-" if item.score is None else f"{item.score:g}",
             item.error or item.eligibility,
         )

@@ -1,0 +1,101 @@
+"""Talos' default expressions, and the rules that `memqos.versions` implies for one version.
+
+Source: the Talos source code at each release tag.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from attrs import frozen
+
+from memqos.oom.layout import OOMClass
+from memqos.versions import TalosFeature, parse_talos_version, talos_has, talos_warning
+
+
+DEFAULT_TRIGGER = """\
+multiply_qos_vectors(d_qos_memory_full_total, {System: 8.0, Podruntime: 4.0}) > 3000.0 &&
+multiply_qos_vectors(qos_memory_full_avg10, {System: 1.0, Podruntime: 1.0}) > 5.0 &&
+time_since_trigger > duration("5s")"""
+
+_GROWTH, _AVERAGE, _WAIT = DEFAULT_TRIGGER.split(" &&\n")
+_ROOT = 'memory_full_avg10 > 75.0 && time_since_trigger > duration("10s")'
+_WITHOUT_WAIT = f"({_GROWTH} &&\n{_AVERAGE}) ||\n({_ROOT})"
+_WITH_WAIT = f"({_GROWTH} &&\n{_AVERAGE} &&\n{_WAIT}) ||\n({_ROOT})"
+# The default trigger, by the version that introduced it.
+_TRIGGERS = {
+    (1, 12, 0): "memory_full_avg10 > 12.0 && d_memory_full_avg10 > 0.0 &&\n"
+    'time_since_trigger > duration("500ms")',
+    (1, 12, 2): _WITHOUT_WAIT,
+    (1, 12, 10): _WITH_WAIT,
+    (1, 13, 0): _WITHOUT_WAIT,
+    (1, 13, 6): _WITH_WAIT,
+    (1, 14, 0): DEFAULT_TRIGGER,
+}
+
+DEFAULT_RANKING = """\
+memory_max.hasValue() ? 0.0 :
+{Besteffort: 1.0, Burstable: 0.5, Guaranteed: 0.0, Podruntime: 0.0, System: 0.0}[class] *
+double(memory_current.orValue(0u))"""
+
+
+@frozen(kw_only=True)
+class TalosRules:
+    """The behavior of one Talos version. The defaults describe the newest known version.
+
+    Attributes:
+        default_trigger: the trigger used when the configuration sets none.
+        has_qos_variables: whether the trigger can read the ``qos_*`` variables.
+        has_class_ordering: whether ``strictCgroupClassOrdering`` exists.
+        spares_zero_scores: whether scores of 0 or less are safe without class ordering.
+        needs_both_expressions: whether an expression only works if the other one is set, too.
+        ignored_classes: classes whose cgroups are neither measured nor killed.
+        legacy_cel: whether cel-go is older than 0.30, so that ordering a NaN is an error.
+        warning: set if the version is newer than any known one.
+    """
+
+    default_trigger: str = DEFAULT_TRIGGER
+    has_qos_variables: bool = True
+    has_class_ordering: bool = True
+    spares_zero_scores: bool = True
+    needs_both_expressions: bool = False
+    ignored_classes: tuple[OOMClass, ...] = ()
+    legacy_cel: bool = False
+    warning: str | None = None
+
+    def notes(self) -> Iterator[str]:
+        """Describe how this version differs from the newest known one."""
+        if self.warning:
+            yield self.warning
+        if not self.has_class_ordering:
+            yield "this release of Talos has no strictCgroupClassOrdering: it ignores the class"
+        if not self.spares_zero_scores:
+            when = " and strictCgroupClassOrdering is false" if self.has_class_ordering else ""
+            yield (
+                f"this release of Talos may kill a cgroup with the score 0, if none has more{when}"
+            )
+        for oom_class in self.ignored_classes:
+            yield (
+                f"this release of Talos ignores {oom_class.label} pods: "
+                "it neither counts nor kills them"
+            )
+
+
+def talos_rules(text: str) -> TalosRules:
+    """Return the rules of a version such as ``v1.13.2``. ``1.13`` means its latest patch.
+
+    Raises:
+        InputError: the text is not a version, or the version has no OOM handler.
+    """
+    version = parse_talos_version(text)
+    sees_guaranteed = talos_has(version, TalosFeature.GUARANTEED_PODS)
+    return TalosRules(
+        default_trigger=_TRIGGERS[max(since for since in _TRIGGERS if since <= version)],
+        has_qos_variables=talos_has(version, TalosFeature.QOS_VARIABLES),
+        has_class_ordering=talos_has(version, TalosFeature.CLASS_ORDERING),
+        spares_zero_scores=talos_has(version, TalosFeature.SKIPS_ZERO_SCORE),
+        needs_both_expressions=not talos_has(version, TalosFeature.INDEPENDENT_EXPRESSIONS),
+        ignored_classes=() if sees_guaranteed else (OOMClass.GUARANTEED,),
+        legacy_cel=not talos_has(version, TalosFeature.ORDERS_NAN),
+        warning=talos_warning(version),
+    )

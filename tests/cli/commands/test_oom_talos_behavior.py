@@ -1,0 +1,159 @@
+"""The OOM commands follow the chosen Talos version, or give no verdict."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.support.program import Answer, memqos
+
+
+CASES = Path(__file__).parents[2] / "data/reports/oom-causes"
+TABLE = CASES / "path-from-talosctl-table/cgroups.txt"
+RECORDING = CASES / "usage-derivative/growing.jsonl"
+TRIGGER = 'd_qos_memory_full_total[System] > 0.0 && time_since_trigger > duration("5s")'
+
+
+def config(trigger: str | None = TRIGGER, ranking: str | None = "1.0", **fields: object) -> str:
+    """Return an OOMConfig document."""
+    fields |= {"triggerExpression": trigger, "cgroupRankingExpression": ranking}
+    fields = {name: value for name, value in fields.items() if value is not None}
+    return json.dumps({"apiVersion": "v1alpha1", "kind": "OOMConfig", **fields})
+
+
+def check(text: str, *options: str) -> Answer:
+    """Run check-oom-config with JSON output."""
+    return memqos("check-oom-config", "-", "-o", "json", *options, stdin=text.encode())
+
+
+def warnings(text: str, *options: str) -> dict[str, str]:
+    """Return the warning messages by code."""
+    return {item["code"]: item["message"] for item in check(text, *options).json["warnings"]}
+
+
+def test_unsupported_expression_has_no_verdict_in_json() -> None:
+    answer = check(config("true &&\n  type(1) == int"))
+    assert (answer.code, answer.json["valid"], answer.json["errors"]) == (3, None, [])
+    (problem,) = answer.json["unsupported"]
+    assert (problem["field"], problem["line"], problem["column"]) == ("triggerExpression", 2, 7)
+
+
+@pytest.mark.parametrize(
+    "command", ["check-oom-config", "select-victim --config", "watch-oom --config"]
+)
+def test_unsupported_expression_exits_3_with_a_caret(command: str) -> None:
+    answer = memqos(*command.split(), "-", stdin=config("type(1) == int").encode())
+    assert answer.code == 3
+    assert " | type(1) == int\n | ....^\n" in answer.out + answer.err
+    assert "invalid" not in answer.out + answer.err
+
+
+def test_invalid_ranking_outweighs_unsupported_trigger() -> None:
+    answer = check(config("type(1) == int", "0"))
+    assert (answer.code, answer.json["valid"]) == (1, False)
+
+
+@pytest.mark.parametrize(
+    ("patches", "reset"),
+    [
+        ([config("false", None)], ["cgroupRankingExpression"]),
+        ([config(None, "0.0")], ["triggerExpression"]),
+        ([config(None, None), config("false", "0.0")], []),
+    ],
+)
+def test_patch_resets_the_expressions_it_omits(patches: list[str], reset: list[str]) -> None:
+    result = check(config("false", "0.0"), *(f"--config-patch={patch}" for patch in patches)).json
+    assert [
+        item["field"] for item in result["warnings"] if item["code"] == "patch-resets"
+    ] == reset
+    assert all("memory_" in result["effective"][field] for field in reset)
+
+
+@pytest.mark.parametrize("file", ["current", "peak", "max"])
+def test_usage_derivative_warns_in_check_and_replay(file: str) -> None:
+    trigger = f"d_qos_memory_{file}[Besteffort] > 1.0"
+    assert "derivative-always-zero" in warnings(config(trigger))
+    replay = memqos("replay-oom", RECORDING, "--trigger", trigger, "-o", "json")
+    assert f"d_qos_memory_{file} is always 0 on Talos" in replay.err
+    assert replay.json["steps"][1]["outcome"] == ("no-fire" if file == "max" else "fire")
+
+
+@pytest.mark.parametrize(
+    ("condition", "warns"),
+    [
+        ("path.endsWith('/postgres-0')", True),
+        ("path.contains('db')", True),
+        ("path.contains('/kube-system/')", True),
+        ("path.matches('.*(rook-ceph|cilium).*')", True),
+        ("['monitoring', 'shop'].exists(name, path.contains(name))", True),
+        ("path.startsWith('/sys/fs/cgroup/kubepods/burstable/')", False),
+        ("path.contains('ece134c3-f873')", False),
+        ("path.contains('-')", False),
+        ("path.endsWith('/system/ext-tailscale')", False),
+        ("matches(path, '/pod[0-9a-f]{32}$')", False),
+        ("['/etcd$', '/kubelet$'].exists(pattern, path.matches(pattern))", False),
+    ],
+)
+def test_path_test_warns_only_about_names(condition: str, warns: bool) -> None:
+    assert ("path-has-no-names" in warnings(config(ranking=f"{condition} ? 0.0 : 1.0"))) is warns
+
+
+@pytest.mark.parametrize("ranking", ["-1.0", "0.0 * double(class)"])
+@pytest.mark.parametrize(
+    ("version", "strict", "kills"),
+    [
+        ("1.12.8", None, True),
+        ("1.12.9", None, False),
+        ("1.12.9", False, True),
+        ("1.13.3", None, True),
+        ("1.13.4", False, False),
+    ],
+)
+def test_zero_score_protects_only_on_fixed_versions(
+    ranking: str, version: str, strict: bool | None, kills: bool
+) -> None:
+    text = config(ranking=ranking, strictCgroupClassOrdering=strict)
+    messages = warnings(text, "--talos-version", version)
+    assert ("kills-at-random" in messages) is kills
+    assert ("nothing is ever killed" in str(messages)) is not kills
+    options = ("--config", "-", "--talos-version", version, "-o", "json")
+    selection = memqos("select-victim", "--root", TABLE, *options, stdin=text.encode())
+    assert selection.json["outcome"] == ("victim" if kills else "none")
+
+
+@pytest.mark.parametrize(
+    ("version", "cpu", "eligible"),
+    [("1.13.2", "0", True), ("1.13.4", "0", False), ("1.13.2", "1", False)],
+)
+def test_limited_pod_is_killable_on_old_talos_unless_guaranteed(
+    version: str, cpu: str, eligible: bool
+) -> None:
+    container = {"name": "c", "resources": {"limits": {"memory": "1Gi", "cpu": cpu}}}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}}
+    manifest = json.dumps({**pod, "spec": {"containers": [container]}}).encode()
+    answer = memqos("list-killable", "-f-", "--talos-version", version, "-ojson", stdin=manifest)
+    assert answer.json["pods"][0]["eligible"] is eligible
+
+
+@pytest.mark.parametrize(
+    ("version", "is_default"), [("1.12.5", True), ("1.13.5", True), ("1.13.6", False)]
+)
+def test_warning_says_when_it_is_about_the_default(version: str, is_default: bool) -> None:
+    messages = warnings(config("memory_full_avg10 > 9.0", None), "--talos-version", version)
+    assert ("default" in messages["no-cool-down"]) is is_default
+
+
+@pytest.mark.parametrize(("version", "fails"), [("1.12", True), ("1.13", True), ("1.14", False)])
+def test_ordering_nan_fails_before_1_14(version: str, fails: bool) -> None:
+    text = config(
+        "memory_full_avg10 / memory_full_avg60 >= 1.0", "0.0 / double(class) < 1.0 ? 1.0 : 2.0"
+    )
+    codes = warnings(text, "--talos-version", version)
+    assert ("trigger-fails" in codes, "ranking-fails" in codes) == (fails, fails)
+
+
+@pytest.mark.parametrize("ranking", ["double(size(path))", "path.matches('-') ? 1.0 : 0.0"])
+def test_ranking_that_reads_path_rejects_talosctl_table(ranking: str) -> None:
+    answer = memqos("select-victim", "--root", "-", "--ranking", ranking, stdin=TABLE.read_bytes())
+    assert (answer.code, answer.out) == (3, "")
+    assert "UIDs" in answer.err

@@ -1,0 +1,59 @@
+"""Compare memqos with Talos' own CEL environments: python -m tests.conformance.compare_talos."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from collections import Counter
+from pathlib import Path
+from random import Random
+from typing import Any
+
+from memqos.oom.talos_versions import talos_rules
+from tests.conformance.build import TALOS, build_talos
+from tests.support.cel_vectors import (
+    UNSUPPORTED,
+    cases,
+    expression_question,
+    outcome,
+    talos_outcome,
+)
+from tests.support.expressions import random_case
+
+
+GENERATED = 10_000
+
+
+def compare(program: Path, name: str, suite: list[dict[str, Any]]) -> int:
+    """Print each wrong result and a summary; return the number of wrong results."""
+    questions = "".join(f"{json.dumps(expression_question(case))}\n" for case in suite)
+    answers = subprocess.check_output([program], input=questions.encode()).splitlines()
+    legacy_cel = talos_rules(TALOS).legacy_cel
+    counts = Counter(wrong=0)
+    for case, answer in zip(suite, map(json.loads, answers), strict=True):
+        actual = outcome(case, legacy_cel=legacy_cel)
+        # repr() distinguishes 0.0 from -0.0.
+        if actual == UNSUPPORTED or repr(actual) == repr(talos_outcome(answer)):
+            counts[actual["outcome"]] += 1
+        else:
+            counts["wrong"] += 1
+            print(f"{case['expression']!r}\n  Talos:  {answer}\n  memqos: {actual}", flush=True)
+    print(f"Talos {TALOS}, {len(suite)} {name}: {dict(counts)}", flush=True)
+    return counts["wrong"]
+
+
+def compare_expressions(seed: int = 1) -> int:
+    """Compare the vectors and generated expressions; return the number of wrong results."""
+    program = build_talos()
+    random = Random(seed)
+    generated: dict[str, dict[str, Any]] = {}
+    while len(generated) < GENERATED:
+        case = random_case(random)
+        generated[case["expression"]] = case
+    suites = {"vectors": cases("cel.json"), "generated expressions": list(generated.values())}
+    return sum(compare(program, name, suite) for name, suite in suites.items())
+
+
+if __name__ == "__main__":
+    sys.exit(1 if compare_expressions() else 0)
