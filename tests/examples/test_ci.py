@@ -43,7 +43,7 @@ def demo() -> str:
 def test_demo_plans(demo: str) -> None:
     """The first command shows the plan that the specification's formulas give."""
     # 64Gi less 2Gi are allocatable; 256Mi + 0.9 * 256Mi and 0.9 * 62Gi in whole pages.
-    assert section(demo, 1).splitlines()[:10] == [
+    assert section(demo, 1).splitlines()[2:12] == [
         "kubepods.slice  max=66571993088 min=0 low=0",
         "  StatefulSet/shop/db  max=4294967296",
         "    postgres  max=4294967296 oom.group=1 min=0 low=0",
@@ -63,7 +63,7 @@ def test_demo_compares(demo: str) -> None:
 
     rows = [line.split() for line in text.splitlines()]
     # 4Gi + 256Mi, and 256Mi of it as memory.low
-    start = rows.index(["changes", "when", "kubelet", "starts:"])
+    start = rows.index(["Applied", "when", "kubelet", "starts:"])
     assert rows[start + 2 : start + 5] == [
         ["kubepods", "memory.min", "0", "4563402752"],
         ["kubepods", "memory.low", "0", "268435456"],
@@ -74,6 +74,7 @@ def test_demo_compares(demo: str) -> None:
     assert warned == {
         ("min-equals-max", "StatefulSet/shop/db:"),
         ("protection-delayed", "node:"),
+        ("throttled-without-swap", "node:"),
     }
     assert "exit status 1" in text
 

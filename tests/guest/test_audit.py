@@ -112,7 +112,6 @@ def test_as_planned(answer: Any, driver: str) -> None:
         ("protection-leak", "qos:besteffort"),
     } == {
         ("min-equals-max", f"{P}g1"),
-        ("min-equals-max", f"{C}g1/c"),
     }
     assert tree["again"] == tree["clean"]
 

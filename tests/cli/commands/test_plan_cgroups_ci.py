@@ -328,7 +328,7 @@ def test_github() -> None:
     answer = run("github")
 
     lines = answer.out.splitlines()
-    assert len(lines) == 4
+    assert len(lines) == 5
     pattern = r"::(notice|warning|error) ((?:[a-z]+=[^,:]*,?)+)::(.+)"
     found = {}
     for line in lines:

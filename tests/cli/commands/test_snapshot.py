@@ -392,10 +392,12 @@ def test_captures_to_compare_with(kind: str, message: str | None, tmp_path: Path
     """What has no cgroup v2 tree in it is refused, not taken for one in which nothing happened."""
     root = make_cgroup_host(tmp_path / "host")
     capture = make_capture(tmp_path, kind)
-    audited = memqos("audit-cgroups", "--root", root, "--before", capture)
+    audited = memqos("audit-cgroups", "--root", root, "--before", capture, "-o", "json")
     measured = memqos("measure-events", "--before", capture, "--after", root)
     if message is None:
-        assert (audited.code, measured.code) == (0, 0)
+        assert measured.code == 0
+        # The host's configuration enables no Memory QoS, so its values are stale.
+        assert all(item["code"].startswith("stale-") for item in audited.json["findings"])
         return
     for answer in (audited, measured):
         assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)

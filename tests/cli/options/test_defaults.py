@@ -44,7 +44,7 @@ def test_file_sets_options() -> None:
 
     assert answer.code == 1
     assert "memqos: .memqos.yaml sets kubelet-config, capacity\n" in answer.err
-    assert "capacity-unknown" not in answer.out
+    assert "node-allocatable" not in answer.out
 
 
 @pytest.mark.usefixtures("folder")

@@ -1,0 +1,348 @@
+"""Verdicts of plan-cgroups and audit-cgroups: variants of tests/data/reports/verdicts."""
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+from pyfakefs.fake_filesystem import FakeFilesystem
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.cgroups import read_page_size
+from memqos.memory_qos import Finding, FindingCode, Severity
+from memqos.memory_qos.advice import no_action, pod_command
+from tests.cli.commands.test_audit_cgroups import audit, pod_list, pods_of, rolled_back
+from tests.support.cgroups import captured, changed, scenario, write_tree
+from tests.support.program import Answer, memqos
+
+
+CASES = Path(__file__).parents[1] / "data" / "reports" / "verdicts"
+FACTOR: dict[str, Any] = {"memoryThrottlingFactor": 0.9}
+TIERED: dict[str, Any] = {"memoryReservationPolicy": "TieredReservation"}
+GATE_OFF: dict[str, Any] = {"featureGates": {"MemoryQoS": False}}
+SWAP: dict[str, Any] = {"memorySwap": {"swapBehavior": "LimitedSwap"}, "failSwapOn": False}
+STATIC: dict[str, Any] = {
+    "memoryManagerPolicy": "Static",
+    "reservedMemory": [{"numaNode": 0, "limits": {"memory": "100Mi"}}],
+}
+BURSTABLE = {"requests": {"memory": "2Gi"}, "limits": {"memory": "4Gi"}}
+GUARANTEED = {"limits": {"cpu": "2", "memory": "4Gi"}}
+
+
+@pytest.fixture(autouse=True)
+def in_scratch_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def workload(kind: str = "Pod", name: str = "web", resources: Any = BURSTABLE, **spec: Any) -> Any:
+    spec["containers"] = [{"name": "app", "resources": resources}]
+    if kind != "Pod":
+        spec = {"template": {"spec": spec}}
+    if kind == "CronJob":
+        spec = {"jobTemplate": {"spec": spec}}
+    return {"kind": kind, "metadata": {"name": name}, "spec": spec}
+
+
+def plan(config: Any, objects: list[Any] | None, *options: str, output: str = "json") -> Answer:
+    Path("kubelet.json").write_text(json.dumps({"kind": "KubeletConfiguration", **config}))
+    manifests = () if objects is None else ("-f", "-")
+    arguments = ("--kubelet-config", "kubelet.json", "-o", output, *manifests, *options)
+    return memqos("plan-cgroups", *arguments, stdin=pod_list(*objects or ()))
+
+
+def findings(answer: Answer, code: str) -> list[Any]:
+    key = "warnings" if answer.json["kind"] == "CgroupPlan" else "findings"
+    return [finding for finding in answer.json[key] if finding["code"] == code]
+
+
+@pytest.mark.parametrize(
+    ("kind", "nodes", "options", "exit_code"),
+    [
+        ("Deployment", [None], [], 0),
+        ("Deployment", [None], ["--replicas"], 1),
+        ("DaemonSet", [None], [], 1),
+        ("Pod", ["a"], [], 1),
+        ("Pod", ["a", "b"], [], 0),
+    ],
+)
+def test_32_workloads_fail_only_if_they_share_a_node(
+    kind: str, nodes: list[str | None], options: list[str], exit_code: int
+) -> None:
+    objects = [workload(kind, f"web{n}", nodeName=nodes[n % len(nodes)]) for n in range(32)]
+
+    answer = plan(TIERED | FACTOR, objects, "--capacity=memory=62Gi", "--fail-on=error", *options)
+
+    assert answer.code == exit_code
+    assert len(findings(answer, "throttled-without-swap")) == 1
+
+
+@pytest.mark.parametrize(
+    ("kind", "owner_kind", "owner_name", "count"),
+    [
+        ("Deployment", "ReplicaSet", "web-5d4f8", 1),
+        ("Deployment", "ReplicaSet", "web-api-5d4f8", 2),
+        ("Deployment", "ReplicaSet", "web-canary", 2),
+        ("CronJob", "Job", "web-29345678", 1),
+    ],
+)
+def test_pod_and_its_indirect_owner_count_once(
+    kind: str, owner_kind: str, owner_name: str, count: int
+) -> None:
+    pod = workload(name="web-x")
+    pod["metadata"]["labels"] = {"pod-template-hash": "5d4f8"}
+    pod["metadata"]["ownerReferences"] = [
+        {"kind": owner_kind, "name": owner_name, "controller": True}
+    ]
+
+    kubepods = plan(TIERED, [workload(kind), pod]).json["cgroups"][0]
+
+    assert kubepods["files"]["memory.low"] == str(count * (2 << 30))
+
+
+@pytest.mark.parametrize(
+    ("config", "version", "first_line"),
+    [
+        ({}, "1.37", "INACTIVE: the gate is on"),
+        ({}, "1.36", "INACTIVE: the MemoryQoS gate is off"),
+        (FACTOR, "1.37", "throttling ON (0.9, explicit), protection OFF (default)"),
+        ({"featureGates": {"MemoryQoS": True}}, "1.36", "throttling ON (0.9, default)"),
+    ],
+)
+def test_plan_starts_with_the_effective_state(config: Any, version: str, first_line: str) -> None:
+    answer = plan(config, [workload()], "--kubelet-version", version, output="text")
+
+    assert first_line in answer.out.splitlines()[0]
+
+
+def test_configuration_alone_passes_and_lists_skipped_checks() -> None:
+    answer = plan({}, None, "--fail-on=info")
+
+    assert answer.code == 0
+    assert {item["needs"] for item in answer.json["skippedChecks"]} == {"pods", "node-capacity"}
+    assert "Skipped: pod-values. Pass manifests with -f." in plan({}, None, output="text").out
+    assert "Skipped: pod-values" in plan({}, None, output="sarif").err
+
+
+@pytest.mark.parametrize("objects", [[], [{"apiVersion": "v1", "kind": "Service"}]])
+def test_manifests_without_pods_exit_3_unless_allowed(objects: list[Any]) -> None:
+    answer = plan({}, objects)
+
+    assert answer.code == 3
+    assert "helm template" in answer.err
+    assert plan({}, objects, "--allow-empty").code == 0
+
+
+@pytest.mark.parametrize("factor", [1e308, -1e308])
+def test_rejected_factor_yields_no_values(factor: float) -> None:
+    answer = plan({"memoryThrottlingFactor": factor}, [workload()])
+
+    assert (answer.code, answer.json["cgroups"]) == (1, [])
+
+
+@pytest.mark.parametrize(
+    ("config", "resources", "options", "warns"),
+    [
+        ({}, {}, [], True),
+        ({}, GUARANTEED, [], False),
+        ({"failSwapOn": False}, BURSTABLE, ["--capacity=memory=8Gi,swap=8Gi"], True),
+        (SWAP, BURSTABLE, ["--capacity=memory=8Gi,swap=8Gi"], False),
+        (SWAP, BURSTABLE, ["--capacity=memory=8Gi,swap=0"], True),
+        (SWAP | {"failSwapOn": True}, BURSTABLE, [], True),
+        (SWAP, {}, [], True),
+    ],
+)
+def test_stall_warning_follows_the_container_swap_limit(
+    config: Any, resources: Any, options: list[str], warns: bool
+) -> None:
+    answer = plan(FACTOR | config, [workload(resources=resources)], *options)
+
+    assert ("1 container may stall" in answer.out) is warns
+
+
+@pytest.mark.parametrize(
+    ("config", "pod", "reason"),
+    [
+        (SWAP, workload(priorityClassName="system-node-critical"), "critical"),
+        (SWAP, workload(resources=GUARANTEED), "Guaranteed"),
+        (SWAP, workload(resources={"limits": {"memory": "1Gi"}}), "equals its limit"),
+        (SWAP, workload(resources={"requests": {"cpu": "1"}}), "no memory request"),
+        ({"failSwapOn": False}, workload(), "NoSwap"),
+    ],
+)
+def test_container_without_swap_gets_the_reason(config: Any, pod: Any, reason: str) -> None:
+    (finding,) = findings(plan(config, [pod], "--capacity=memory=8Gi,swap=8Gi"), "no-swap")
+
+    assert reason in finding["message"]
+
+
+@pytest.mark.parametrize(
+    ("config", "capacity", "fitting"),
+    [
+        (GATE_OFF, "memory=4Gi,hugepages-1Gi=2Gi", "1948Mi"),
+        ({"evictionHard": {"memory.available": "3Gi"}}, "memory=4Gi", "1Gi"),
+    ],
+)
+def test_schedulable_memory_excludes_eviction_and_hugepages(
+    config: Any, capacity: str, fitting: str
+) -> None:
+    answer = plan(config, [workload()], "--capacity", capacity)
+
+    (finding,) = findings(answer, "request-above-allocatable")
+    assert list(finding["next"]["fields"].values()) == [fitting]
+
+
+@pytest.mark.parametrize(
+    ("config", "expected"),
+    [
+        ({}, []),
+        (STATIC, ["NUMA"]),
+        ({"cpuManagerPolicy": "static", "reservedSystemCPUs": "0"}, ["CPUs"]),
+        (FACTOR, ["memory.high"]),
+    ],
+)
+def test_lowering_a_request_names_only_this_nodes_side_effects(
+    config: Any, expected: list[str]
+) -> None:
+    (finding,) = findings(
+        plan(TIERED | config, [workload(resources=GUARANTEED)]), "min-equals-max"
+    )
+
+    effects = " ".join(finding["next"]["sideEffects"])
+    assert re.findall(r"Burstable|NUMA|CPUs|memory\.high", effects) == ["Burstable", *expected]
+
+
+@pytest.mark.parametrize(
+    ("reason", "code"), [("Deferred", "resize-pending"), ("Infeasible", "resize-infeasible")]
+)
+def test_pending_resize_is_reported_beside_one_in_progress(reason: str, code: str) -> None:
+    pod = workload()
+    pod["status"] = {
+        "conditions": [
+            {"type": "PodResizePending", "status": "True", "reason": reason},
+            {"type": "PodResizeInProgress", "status": "True"},
+        ],
+        "containerStatuses": [
+            {"name": "app", "resources": BURSTABLE | {"limits": {"memory": "3Gi"}}}
+        ],
+    }
+
+    warnings = plan({}, [pod]).json["warnings"]
+
+    assert [finding["code"] for finding in warnings] == [code, "resize-in-progress"]
+    assert "app limit from 3Gi to 4Gi" in warnings[0]["message"]
+
+
+def test_audit_skips_values_that_a_resize_is_changing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(CASES / "resize-in-progress")
+    inputs = ("--root=node.tar.gz", "--pods=pods.json", "--kubelet-config=kubelet.yaml")
+
+    answer = memqos("audit-cgroups", *inputs, "-o", "json")
+
+    assert [item for item in answer.json["findings"] if item["severity"] == "error"] == []
+    assert "finished-resize" in {item["needs"] for item in answer.json["skippedChecks"]}
+
+
+@pytest.mark.parametrize(("config", "stale_highs"), [({}, 5), (GATE_OFF, 5), (FACTOR, 0)])
+def test_plain_audit_infers_a_rollback(config: Any, stale_highs: int, tmp_path: Path) -> None:
+    answer = audit(write_tree(tmp_path / "tree", rolled_back()), "-o", "json", config=config)
+
+    assert len(findings(answer, "stale-high")) == stale_highs
+    assert [item for item in answer.json["findings"] if item["severity"] == "error"] == []
+    assert "TieredReservation" not in answer.out
+
+
+@pytest.mark.parametrize(
+    ("config", "low", "high"),
+    [({}, "resize", "container-restart"), (GATE_OFF, "container-restart", "resize")],
+)
+def test_plan_and_audit_agree_on_what_a_resize_clears(
+    config: Any, low: str, high: str, tmp_path: Path
+) -> None:
+    """The expected events follow from generateLinuxContainerResources in kubelet 1.37."""
+    expected = {"memory.low": low, "memory.high": high}
+    Path("next.json").write_text(json.dumps({"kind": "KubeletConfiguration", **config}))
+    changes = plan(TIERED | FACTOR, [workload()], "--diff=next.json").json["changes"]
+    assert {
+        item["file"]: item["when"] for item in changes if "container:" in item["role"]
+    } == expected
+
+    tree = write_tree(tmp_path / "tree", rolled_back())
+    container = scenario("idle-systemd")["containers"]["b1"]
+    for options, pods in (([], None), (["--rollback"], None), ([], pods_of("idle-systemd"))):
+        stale = audit(tree, "-o", "json", *options, pods=pods, config=config).json["findings"]
+        assert {
+            item["file"]: item["clearedBy"] for item in stale if item["path"] == container
+        } == expected
+
+
+def test_audit_shows_usage_and_settings_per_container(tmp_path: Path) -> None:
+    container = scenario("idle-systemd")["containers"]["b1"]
+    tree = write_tree(
+        tmp_path / "tree", changed(rolled_back(), {container: {"memory.current": 50 << 20}})
+    )
+
+    answer = audit(tree, pods=pods_of("idle-systemd"), config={})
+
+    rows = [line.split() for line in answer.out.splitlines()]
+    assert ["default/b1", "b1", "50Mi", "-", "128Mi*", "243.2Mi*", "256Mi"] in rows
+
+
+@pytest.mark.parametrize(
+    ("runtime", "named"), [("docker", ["cri-dockerd"]), ("cri-o", ["CRI-O"]), ("containerd", [])]
+)
+def test_advice_names_only_this_nodes_runtime(
+    runtime: str, named: list[str], tmp_path: Path
+) -> None:
+    container = scenario("idle-systemd")["containers"]["b1"]
+    tree = changed(captured("idle-systemd", "t0"), {container: {"memory.low": 0}})
+    pods = pods_of("idle-systemd").replace(b"containerd://", f"{runtime}://".encode())
+
+    answer = audit(write_tree(tmp_path / "tree", tree), pods=pods, config=TIERED | FACTOR)
+
+    assert [name for name in ("cri-dockerd", "CRI-O") if name in answer.out] == named
+
+
+@pytest.mark.parametrize(
+    "nested",
+    [
+        "kubepods/burstable/poda",
+        "kubelet.slice/kubelet-kubepods.slice/kubelet-kubepods-burstable.slice",
+    ],
+)
+def test_nested_cluster_is_not_audited_as_the_node(nested: str, tmp_path: Path) -> None:
+    container = f"/kubepods/besteffort/podb/{'ab' * 32}"
+    tree = {f"{container}/{nested}": {"memory.high": "8192", "memory.low": "4096"}}
+
+    answer = audit(write_tree(tmp_path / "tree", tree), "-o", "json", config={})
+
+    assert (answer.code, answer.json["findings"]) == (0, [])
+
+
+@pytest.mark.parametrize(("smaps", "expected"), [("KernelPageSize:  16 kB\n", 16384), ("", None)])
+def test_page_size_of_a_copy_comes_from_its_smaps(
+    smaps: str, expected: int | None, fs: FakeFilesystem
+) -> None:
+    fs.create_file("/node/proc/self/smaps", contents=smaps)
+
+    assert read_page_size(Host("/node")) == expected
+
+
+def test_snapshot_stores_the_page_size() -> None:
+    memqos("snapshot", "copy.tar", "--allow-incomplete", "--root", CASES / "page-size" / "node")
+
+    assert (
+        memqos("effective-protection", "--root=copy.tar", "-o", "json").json["pageSize"] == 65536
+    )
+
+
+def test_finding_that_needs_no_action_cannot_be_a_warning() -> None:
+    with pytest.raises(ValueError, match="needs no action"):
+        Finding(
+            code=FindingCode.NO_SWAP, severity=Severity.WARNING, message="", advice=no_action("")
+        )
+
+
+@pytest.mark.parametrize("name", ["--all", "db$(touch marker)"])
+def test_invalid_pod_name_gets_no_command(name: str) -> None:
+    assert pod_command("delete", "shop", name) is None
