@@ -9,6 +9,8 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
+from memqos._util import parse_int
+from memqos.kubelet._gate_table import KNOWN_GATES
 from memqos.versions import VERIFIED_KUBELETS
 from tests.conformance.compare import Judge
 
@@ -49,13 +51,15 @@ def changes(before: set[str], gates: dict[str, dict[str, object]]) -> str:
 
 
 def main() -> None:
-    """Ask each release, and write the file."""
-    text = _HEAD
-    before: set[str] = set()
-    for minor in VERIFIED_KUBELETS:
+    """Regenerate the minor versions given as arguments, or all of them."""
+    tables = dict(KNOWN_GATES)
+    for minor in [parse_int(argument) for argument in sys.argv[1:]] or VERIFIED_KUBELETS:
+        earlier = " ".join(table for version, table in tables.items() if version < minor)
+        latest = {entry.partition(":")[0]: entry for entry in earlier.split()}
+        before = {entry for entry in latest.values() if not entry.endswith(":-")}
         gates = Judge(minor).ask({"kind": "gates"})["configuration"]
-        text += f'    {minor}: """\n{changes(before, gates)}\n""",\n'
-        before = {word(name, gate) for name, gate in gates.items()}
+        tables[minor] = f"\n{changes(before, gates)}\n"
+    text = _HEAD + "".join(f'    {minor}: """{table}""",\n' for minor, table in tables.items())
     _TARGET.write_text(text + "}\n", encoding="utf-8")
 
 

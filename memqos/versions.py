@@ -15,7 +15,7 @@ from memqos.errors import InputError
 
 
 class Feature(Enum):
-    """A kubelet behavior that depends on the version, not on a feature gate."""
+    """A kubelet behavior that depends on the version. Some also need a feature gate."""
 
     OOM_GROUP = "containers get memory.oom.group"
     NO_UNLIMITED_SWAP = "swapBehavior UnlimitedSwap is rejected"
@@ -28,6 +28,9 @@ class Feature(Enum):
     MEMORY_QOS_BETA = "memoryThrottlingFactor has no default, and stale values are reset"
     POD_LIMIT_DEFAULTS = "pod-level limits default to the sum of the container limits"
     INIT_LIMITS_REQUIRED = "a pod cgroup is limited only if every init container is"
+    HARD_AND_SOFT = "the reservation policies Hard and Soft exist"
+    DRA_MEMORY = "status.extraNodeAllocatableResources adds to requests and limits"
+    WORKLOAD_SWAP = "limits.swap and swapBehavior WorkloadControlledSwap exist"
     QOS_CGROUP_RESET = "both protection files of the QoS class cgroups are reset"
     REQUEST_RESIZE = "a resize of only the requests updates the pod cgroup"
     RESERVED_HUGEPAGES = "systemReserved and kubeReserved accept hugepages"
@@ -60,6 +63,9 @@ _KUBELET_VERSIONS = {
     38: _Row(
         "1.38.0-rc.0",
         (
+            Feature.HARD_AND_SOFT,
+            Feature.DRA_MEMORY,
+            Feature.WORKLOAD_SWAP,
             Feature.QOS_CGROUP_RESET,
             Feature.REQUEST_RESIZE,
             Feature.RESERVED_HUGEPAGES,
@@ -80,6 +86,18 @@ VERIFIED_KUBELETS = {
 _INTRODUCED_IN = {
     feature: minor for minor, row in _KUBELET_VERSIONS.items() for feature in row.introduces
 }
+
+
+def parse_kubelet_version(text: str) -> int:
+    """Return the minor number of a version such as ``1.37`` or ``v1.36.2+k3s1``.
+
+    Raises:
+        InputError: the text is not a kubelet version.
+    """
+    match = re.fullmatch(r"v?1\.([0-9]{1,3})(?:\.[0-9]{1,3})?(?:[-+].*)?", text)
+    if match is None:
+        raise InputError(f"{text[:40]!r} is not a kubelet version such as 1.38 or v1.36.2")
+    return parse_int(match[1])
 
 
 def first_kubelet(feature: Feature) -> int:

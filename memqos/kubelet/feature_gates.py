@@ -26,12 +26,10 @@ class FeatureGates(NamedTuple):
     Attributes:
         on: every gate that is on.
         errors: why kubelet refuses the configuration, in its words.
-        rejected: the configured gates that are unknown, or locked to the other value.
     """
 
     on: frozenset[str]
     errors: tuple[str, ...] = ()
-    rejected: tuple[str, ...] = ()
 
 
 def resolve_gates(
@@ -47,17 +45,15 @@ def resolve_gates(
     for name, stage in _ALL.items():
         if name in configured:
             values |= {other: configured[name] for other in known if known[other][0] == stage}
-    errors = {}
+    errors = []
     for name, value in configured.items():
         is_assumed = kep_6232 and name == DRIFT_TOLERANCE_GATE
         if not is_assumed and (error := _gate_error(name, release, value=value)):
-            errors[name] = error
+            errors.append(error)
         else:
             values[name] = value
     on = frozenset(name for name, value in values.items() if value)
-    if errors:
-        return FeatureGates(on, tuple(errors.values()), tuple(errors))
-    return FeatureGates(on, tuple(_dependency_errors(on, known)))
+    return FeatureGates(on, tuple(errors or _dependency_errors(on, known)))
 
 
 def _gate_error(name: str, release: int, *, value: bool) -> str | None:

@@ -18,12 +18,14 @@ class NodeFacts:
     """What a v1 Node says; bytes, None where it does not say.
 
     `kubelet_version` is as kubelet reports it, such as ``v1.36.2``; `runtime` such as
-    ``containerd://2.1.4``; `system` is ``linux`` or ``windows``.
+    ``containerd://2.1.4``; `system` is ``linux`` or ``windows``. `hugepages_by_size` splits
+    `hugepage_bytes` by resource name, where that is known.
     """
 
     name: str | None = None
     capacity_bytes: int | None = None
     hugepage_bytes: int | None = None
+    hugepages_by_size: tuple[tuple[str, int], ...] | None = None
     swap_bytes: int | None = None
     kernel: str | None = None
     kubelet_version: str | None = None
@@ -71,6 +73,7 @@ def parse_node(document: object, path: str = "$") -> NodeFacts:
         name=parse_name(meta["name"], f"{path}.metadata.name") if meta.get("name") else None,
         capacity_bytes=sizes.pop("memory", None),
         hugepage_bytes=sum(sizes.values()) if sizes else None,
+        hugepages_by_size=tuple(sizes.items()) or None,
         swap_bytes=fields.integer(
             swap["capacity"], f"{path}.status.nodeInfo.swap.capacity", low=0, high=2**63
         )

@@ -50,13 +50,25 @@ NOTHING = Resources()
 Hugepages = tuple[tuple[str, int], ...]
 
 
+class DRAMemory(NamedTuple):
+    """Memory that comes with a pod's devices, in 10^-9 bytes."""
+
+    request: int = 0
+    limit: int = 0
+
+
+NO_DRA_MEMORY = DRAMemory()
+
+
 class Container(NamedTuple):
-    """One container."""
+    """One container. `swap_limit_bytes` is its ``limits.swap``."""
 
     name: str
     role: ContainerRole
     requests: Resources = NOTHING
     limits: Resources = NOTHING
+    swap_limit_bytes: int | None = None
+    dra: DRAMemory = NO_DRA_MEMORY
     hugepage_requests: Hugepages = ()
     hugepage_limits: Hugepages = ()
 
@@ -106,6 +118,8 @@ class Pod:
         containers: app, init, sidecar and ephemeral containers, in the order of the manifest.
         requests: pod-level requests, None without pod-level resources.
         limits: pod-level limits, None without pod-level resources.
+        swap_limit_bytes: pod-level ``limits.swap``, or None.
+        dra: the total of ``status.extraNodeAllocatableResources``.
         overhead: RuntimeClass overhead.
         runtime_class: ``spec.runtimeClassName``.
         status_qos: ``status.qosClass``, which wins over what is computed.
@@ -130,6 +144,8 @@ class Pod:
     containers: tuple[Container, ...] = ()
     requests: Resources | None = None
     limits: Resources | None = None
+    swap_limit_bytes: int | None = None
+    dra: DRAMemory = NO_DRA_MEMORY
     overhead: Resources = NOTHING
     runtime_class: str | None = None
     status_qos: QOSClass | None = None
@@ -156,22 +172,23 @@ def to_bytes(nanos: int | None) -> int:
     return min(-(-nanos // NANO), MAX_INT64) if nanos else 0
 
 
-def pod_request(pod: Pod, *, pod_level: bool = True) -> int:
+def pod_request(pod: Pod, *, pod_level: bool = True, dra: bool = False) -> int:
     """Return the pod's effective memory request: init peak, pod level and overhead included.
 
     Args:
         pod: the pod.
         pod_level: gate PodLevelResources.
+        dra: add the memory of devices. A pod-level amount already includes it.
     """
-    total = largest_phase(pod.containers, requests=True)
+    total = largest_phase(pod.containers, requests=True) + (pod.dra.request if dra else 0)
     if pod_level and pod.requests is not None and pod.requests.memory is not None:
         total = pod.requests.memory
     return total + (pod.overhead.memory or 0)
 
 
-def pod_limit(pod: Pod, *, pod_level: bool = True) -> int:
+def pod_limit(pod: Pod, *, pod_level: bool = True, dra: bool = False) -> int:
     """Return the sum of the pod's memory limits, 0 for none; see `limits_declared`."""
-    total = largest_phase(pod.containers, requests=False)
+    total = largest_phase(pod.containers, requests=False) + (pod.dra.limit if dra else 0)
     if pod_level and pod.limits is not None and pod.limits.memory is not None:
         total = pod.limits.memory
     return total + (pod.overhead.memory or 0) if total else 0

@@ -12,15 +12,18 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.manifests.names import parse_name
 from memqos.manifests.pod import (
+    NO_DRA_MEMORY,
     NOTHING,
     Container,
     ContainerRole,
+    DRAMemory,
     Hugepages,
     Pod,
     QOSClass,
     Resize,
     ResizeState,
     Resources,
+    to_bytes,
 )
 from memqos.manifests.resource_lists import is_hugepages
 
@@ -42,6 +45,9 @@ _STATUS_FIELDS = (
 )
 _QOS_CLASSES = tuple(QOSClass)
 _RESOURCES = ("cpu", "memory", "ephemeral-storage")
+# Resources that have a limit but no request.
+_CONTAINER_LIMITS_ONLY = ("swap",)
+_POD_LIMITS_ONLY = ("swap", "pids")
 _CONTAINER_FIELDS = (
     ("containers", ContainerRole.APP),
     ("initContainers", ContainerRole.INIT),
@@ -68,10 +74,8 @@ def parse_pod(
     body = fields.mapping(spec, f"{path}.spec")
     state = fields.mapping(status, f"{path}.status")
     annotations = meta.get("annotations") or {}
-    requests, limits = None, None
     own = fields.mapping(body.get("resources"), f"{path}.spec.resources")
-    if own.get("requests") or own.get("limits"):  # hugepages alone count, too
-        requests, limits = _checked_resources(own, f"{path}.spec.resources")
+    requests, limits = _pod_resources(own, f"{path}.spec.resources")
     _check_pod_level_names(own, f"{path}.spec.resources")
     containers: list[Container] = []
     for name, role in _CONTAINER_FIELDS:
@@ -95,6 +99,9 @@ def parse_pod(
         containers = _as_they_run(containers, state, f"{path}.status")
         if requests is not None and state.get("resources"):
             requests, limits = _resources(state.get("resources"), f"{path}.status.resources")
+    dra = _dra_memory(state, f"{path}.status")
+    if dra:
+        containers = [item._replace(dra=dra.get(item.name, NO_DRA_MEMORY)) for item in containers]
     qos = state.get("qosClass")
     running, ended = _container_ids(state, f"{path}.status")
     return Pod(
@@ -106,6 +113,8 @@ def parse_pod(
         containers=tuple(containers),
         requests=requests,
         limits=limits,
+        swap_limit_bytes=_swap_limit(own, f"{path}.spec.resources"),
+        dra=dra.get("", NO_DRA_MEMORY),
         overhead=parse_amounts(body.get("overhead"), f"{path}.spec.overhead"),
         runtime_class=_optional_name(
             body.get("runtimeClassName"), f"{path}.spec.runtimeClassName"
@@ -123,6 +132,38 @@ def parse_pod(
         and not (own.get("requests") or own.get("limits")),
         has_null_amount=_has_null_amount(body),
     )
+
+
+def _pod_resources(
+    resources: Mapping[str, object], path: str
+) -> tuple[Resources, Resources] | tuple[None, None]:
+    """Return pod-level requests and limits. Hugepages alone count, but swap and pids do not."""
+    if not resources:
+        return None, None
+    amounts = _checked_resources(resources, path, _POD_LIMITS_ONLY)
+    limits = fields.mapping(resources.get("limits"), f"{path}.limits")
+    if resources.get("requests") or limits.keys() - _POD_LIMITS_ONLY:
+        return amounts
+    return None, None
+
+
+def _swap_limit(resources: object, path: str) -> int | None:
+    limits = fields.mapping(fields.mapping(resources, path).get("limits"), f"{path}.limits")
+    amount = _amount(limits, "swap", f"{path}.limits")
+    return None if amount is None else to_bytes(amount)
+
+
+def _dra_memory(status: Mapping[str, object], path: str) -> dict[str, DRAMemory]:
+    """Return the memory of devices by container name. The empty name holds the pod's total."""
+    field = "extraNodeAllocatableResources"
+    memory: dict[str, DRAMemory] = {}
+    for index, item in enumerate(fields.items(status.get(field), f"{path}.{field}")):
+        location = f"{path}.{field}[{index}]"
+        entry = fields.mapping(item, location)
+        name = fields.string(entry.get("containerName") or "", f"{location}.containerName")
+        requests, limits = _resources(entry, location)
+        memory.setdefault(name, DRAMemory(requests.memory or 0, limits.memory or 0))
+    return memory
 
 
 def _container_ids(
@@ -219,7 +260,9 @@ def _as_they_run(
                 name = parse_name(body.get("name"), f"{place}.name")
                 running[name] = _resources(body["resources"], f"{place}.resources")
     return [
-        Container(item.name, item.role, *running[item.name]) if item.name in running else item
+        item._replace(requests=running[item.name][0], limits=running[item.name][1])
+        if item.name in running
+        else item
         for item in containers
     ]
 
@@ -252,12 +295,14 @@ def _containers(value: object, role: ContainerRole, path: str) -> list[Container
         if role is ContainerRole.INIT and body.get("restartPolicy") == "Always":
             actual = ContainerRole.SIDECAR
         requests, limits = _checked_resources(body.get("resources"), f"{place}.resources")
+        swap_limit = _swap_limit(body.get("resources"), f"{place}.resources")
         found.append(
             Container(
                 parse_name(body.get("name"), f"{place}.name"),
                 actual,
                 requests,
                 limits,
+                swap_limit_bytes=swap_limit,
                 hugepage_requests=_hugepages(
                     body.get("resources"), "requests", f"{place}.resources"
                 ),
@@ -305,13 +350,15 @@ def _resources(value: object, path: str) -> tuple[Resources, Resources]:
     )
 
 
-def _checked_resources(value: object, path: str) -> tuple[Resources, Resources]:
+def _checked_resources(
+    value: object, path: str, limits_only: tuple[str, ...] = _CONTAINER_LIMITS_ONLY
+) -> tuple[Resources, Resources]:
     """Read requests and limits; refuse what the API server does, as far as memory and names go."""
     body = fields.mapping(value, path)
     requests = fields.mapping(body.get("requests"), f"{path}.requests")
     limits = fields.mapping(body.get("limits"), f"{path}.limits")
     requested = _checked_amounts(requests, f"{path}.requests")
-    limited = _checked_amounts(limits, f"{path}.limits")
+    limited = _checked_amounts(limits, f"{path}.limits", _RESOURCES + limits_only)
     for name, amount in requested.items():
         if amount > limited.get(name, amount):
             limit = f"0; {NULL_AMOUNT_HINT}" if limits[name] is None else limits[name]
@@ -325,11 +372,13 @@ def _checked_resources(value: object, path: str) -> tuple[Resources, Resources]:
     )
 
 
-def _checked_amounts(body: Mapping[str, object], path: str) -> dict[str, int]:
+def _checked_amounts(
+    body: Mapping[str, object], path: str, known: tuple[str, ...] = _RESOURCES
+) -> dict[str, int]:
     found = {}
     for name in body:
-        if name not in _RESOURCES and "/" not in name and not name.startswith("hugepages-"):
-            near = nearest(name, _RESOURCES)
+        if name not in known and "/" not in name and not name.startswith("hugepages-"):
+            near = nearest(name, known)
             hint = f"; did you mean {near}?" if near else ""
             message = f"not a resource that Kubernetes knows{hint}"
             raise InputError(message, path=fields.member(path, name))

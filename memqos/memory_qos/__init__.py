@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
     from memqos.memory_qos.audit.event_checks import event_findings
     from memqos.memory_qos.audit.events import CgroupState, EventDelta, measure_events, pod_events
+    from memqos.memory_qos.calculator import ContainerMemory, container_memory
     from memqos.memory_qos.config import MemoryQOSConfig
     from memqos.memory_qos.findings import PLAN_CODES, Finding, FindingCode, Severity
     from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
@@ -51,6 +52,7 @@ __all__ = [
     "Audit",
     "CgroupNames",
     "CgroupState",
+    "ContainerMemory",
     "Driver",
     "EventDelta",
     "Finding",
@@ -70,6 +72,7 @@ __all__ = [
     "audit_cgroups",
     "compare_plans",
     "compare_policies",
+    "container_memory",
     "describe_event",
     "effective_protection",
     "event_findings",
@@ -86,6 +89,7 @@ if not TYPE_CHECKING:  # or every name would pass
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
+            "calculator": "ContainerMemory container_memory",
             "audit.auditor": "Audit audit_cgroups",
             "audit.event_checks": "event_findings",
             "audit.events": "CgroupState EventDelta measure_events pod_events",

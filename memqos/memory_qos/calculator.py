@@ -1,19 +1,24 @@
-"""Every cgroup file that kubelet, or the runtime on its behalf, writes for memory.
+"""Calculate memory.min, memory.low, memory.high and memory.max as kubelet does.
 
-A file that a plan does not name is not written: the kernel's default stays.
-Source: KEP-2570, and kubelet's cm package in 1.34 to 1.37.
+`container_memory` covers one container, and `plan_files` a whole node. A file that a plan omits
+is not written, and keeps the kernel's default. Source: KEP-2570 and kubelet's cm package.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from math import floor
+from typing import TypeVar
 
-from memqos._util import parse_int
+from attrs import frozen
+
+from memqos._util import StrEnum, parse_int
+from memqos.errors import InputError, require_type
 from memqos.kubelet.config import eviction_threshold_bytes
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import (
+    NO_DRA_MEMORY,
     Container,
     Pod,
     QOSClass,
@@ -23,7 +28,7 @@ from memqos.manifests.pod import (
     qos_class,
     to_bytes,
 )
-from memqos.memory_qos.config import MemoryQOSConfig
+from memqos.memory_qos.config import ALPHA_FACTOR, GATED_POLICIES, MemoryQOSConfig, Policy
 from memqos.memory_qos.findings import FindingCode
 from memqos.memory_qos.model import (
     BESTEFFORT,
@@ -36,13 +41,197 @@ from memqos.memory_qos.model import (
     PlannedCgroup,
 )
 from memqos.memory_qos.paths import Driver, kubepods_path, pod_path, qos_path, reserved_path
+from memqos.memory_qos.swap import container_swap_max, pod_swap_max
+from memqos.quantity import MAX_INT64
 from memqos.versions import (
+    DEFAULT_KUBELET,
     Feature,
+    first_kubelet,
     kubelet_has,
+    parse_kubelet_version,
 )
 
 
 _UNKNOWN = "?"
+_MIN, _LOW, _HIGH, _MAX = "memory.min", "memory.low", "memory.high", "memory.max"
+_SWAP_MAX = "memory.swap.max"
+_Choice = TypeVar("_Choice", bound=StrEnum)
+
+
+@frozen(kw_only=True)
+class ContainerMemory:
+    """The cgroup v2 values of a container, in bytes. None means that kubelet sets no value.
+
+    Attributes:
+        min: memory.min, which the kernel never reclaims.
+        low: memory.low, which the kernel reclaims last.
+        high: memory.high, above which the container is throttled.
+        max: memory.max, at which the container is OOM-killed.
+    """
+
+    min: int | None
+    low: int | None
+    high: int | None
+    max: int | None
+
+
+def container_memory(
+    *,
+    qos_class: str,
+    request_bytes: int | None = None,
+    limit_bytes: int | None = None,
+    throttling_factor: float | None = None,
+    reservation_policy: str | None = None,
+    node_allocatable_bytes: int | None = None,
+    page_size: int = 4096,
+    kubelet_version: str | int | None = None,
+    pod_limit_bytes: int | None = None,
+    dra_request_bytes: int = 0,
+    dra_limit_bytes: int = 0,
+) -> ContainerMemory:
+    """Calculate the memory values that kubelet sets for a container with Memory QoS enabled.
+
+    Source: KEP-2570, and generateLinuxContainerResources in kubelet.
+
+    Args:
+        qos_class: The pod's class: ``Guaranteed``, ``Burstable`` or ``BestEffort``.
+        request_bytes: The memory request. Defaults to the limit, as in the API server.
+        limit_bytes: The memory limit. None or 0 means no limit.
+        throttling_factor: ``memoryThrottlingFactor``, above 0 and at most 1. None is kubelet's
+            default: no throttling from 1.37, and 0.9 before.
+        reservation_policy: ``None`` (the default), ``TieredReservation``, or from 1.38 ``Hard``
+            or ``Soft``. Before 1.36, memory.min protects every request regardless.
+        node_allocatable_bytes: Node capacity minus ``systemReserved`` and ``kubeReserved``.
+            Required to throttle a container that has no limit.
+        page_size: The node's page size in bytes. memory.high is rounded down to it.
+        kubelet_version: A version such as ``"1.38"``, or its minor number. Defaults to
+            `memqos.versions.DEFAULT_KUBELET`.
+        pod_limit_bytes: The pod-level limit, which a container without a limit inherits.
+        dra_request_bytes: Memory of devices, which is added to the request.
+        dra_limit_bytes: Memory of devices, which is added to the container's own limit.
+
+    Returns:
+        The values that kubelet passes to the container runtime.
+
+    Raises:
+        TypeError: An argument has the wrong type.
+        InputError: An argument is out of range, or `node_allocatable_bytes` is required.
+
+    Example:
+        >>> container_memory(qos_class="Burstable", request_bytes=256 << 20, limit_bytes=512 << 20,
+        ...                  throttling_factor=0.9, reservation_policy="TieredReservation")
+        ContainerMemory(min=None, low=268435456, high=510025728, max=536870912)
+    """
+    release = _validate_version(kubelet_version)
+    qos = _validate_choice(QOSClass, qos_class, "qos_class")
+    policy = _validate_policy(reservation_policy, release)
+    factor = _validate_factor(throttling_factor, release)
+    _validate_sizes(
+        request_bytes=request_bytes,
+        limit_bytes=limit_bytes,
+        node_allocatable_bytes=node_allocatable_bytes,
+        page_size=page_size,
+        pod_limit_bytes=pod_limit_bytes,
+        dra_request_bytes=dra_request_bytes,
+        dra_limit_bytes=dra_limit_bytes,
+    )
+    if not page_size or page_size & (page_size - 1):
+        raise InputError(f"page_size must be a power of two, not {page_size}")
+    limit = limit_bytes or 0
+    request = limit if request_bytes is None else request_bytes
+    if 0 < limit < request:
+        raise InputError(f"request_bytes ({request}) exceeds limit_bytes ({limit})")
+
+    total_request = request + dra_request_bytes
+    high = None
+    if factor is not None and _is_throttled(request, limit, pod_limit_bytes, release):
+        if not limit and node_allocatable_bytes is None:
+            raise InputError("node_allocatable_bytes is required to throttle without a limit")
+        total_limit = limit + dra_limit_bytes if limit else 0
+        high = memory_high(total_request, total_limit, node_allocatable_bytes, factor, page_size)
+    protection = _protection(total_request, policy, qos, release)
+    if not protection and kubelet_has(release, Feature.RESERVATION_POLICY):
+        protection = {_MIN: 0, _LOW: 0}
+    return ContainerMemory(
+        min=protection.get(_MIN),
+        low=protection.get(_LOW),
+        high=high,
+        max=_container_max(limit, dra_limit_bytes, pod_limit_bytes),
+    )
+
+
+def _is_throttled(request: int, limit: int, pod_limit_bytes: int | None, release: int) -> bool:
+    if not limit and kubelet_has(release, Feature.MEMORY_QOS_BETA):
+        return not pod_limit_bytes  # With a pod-level limit, the pod cgroup throttles instead.
+    return request != limit
+
+
+def _protection(request: int, policy: Policy, qos: QOSClass, release: int) -> dict[str, int]:
+    """Return the file that protects the request of a pod or container, with its value."""
+    if not request:
+        return {}
+    if not kubelet_has(release, Feature.RESERVATION_POLICY):
+        return {_MIN: request}
+    if policy is Policy.TIERED:
+        return {_MIN if qos is QOSClass.GUARANTEED else _LOW: request}
+    if policy is Policy.NONE or qos is QOSClass.BEST_EFFORT:
+        return {}
+    return {_MIN if policy is Policy.HARD else _LOW: request}
+
+
+def _container_max(limit: int, dra_limit: int, pod_limit_bytes: int | None) -> int | None:
+    return limit + dra_limit if limit else pod_limit_bytes or None
+
+
+def _validate_version(version: str | int | None) -> int:
+    if version is None:
+        return DEFAULT_KUBELET
+    if not isinstance(version, int):
+        require_type(version, str, "kubelet_version")
+        version = parse_kubelet_version(version)
+    if not kubelet_has(version, Feature.MEMORY_QOS):
+        raise InputError(f"kubelet_version must be 1.{first_kubelet(Feature.MEMORY_QOS)} or later")
+    return version
+
+
+def _validate_choice(choices: type[_Choice], value: str, name: str) -> _Choice:
+    require_type(value, str, name)
+    try:
+        return choices(value)
+    except ValueError:
+        raise InputError(f"{name} must be one of {', '.join(choices)}, not {value!r}") from None
+
+
+def _validate_policy(name: str | None, release: int) -> Policy:
+    policy = Policy.NONE if name is None else _validate_choice(Policy, name, "reservation_policy")
+    if policy in GATED_POLICIES and not kubelet_has(release, Feature.HARD_AND_SOFT):
+        first = first_kubelet(Feature.HARD_AND_SOFT)
+        raise InputError(
+            f"reservation_policy {policy} requires kubelet_version 1.{first} or later"
+        )
+    return policy
+
+
+def _validate_factor(factor: object, release: int) -> float | None:
+    if factor is None:
+        return None if kubelet_has(release, Feature.MEMORY_QOS_BETA) else ALPHA_FACTOR
+    if isinstance(factor, bool) or not isinstance(factor, (int, float)):
+        raise TypeError(f"throttling_factor must be a number, not {type(factor).__name__}")
+    if not 0 < factor <= 1:
+        raise InputError(f"throttling_factor must be above 0 and at most 1, not {factor}")
+    return factor
+
+
+def _validate_sizes(**sizes: object) -> None:
+    for name, size in sizes.items():
+        if size is None:
+            continue
+        if isinstance(size, bool) or not isinstance(size, int):
+            raise TypeError(
+                f"{name} must be an integer number of bytes, not {type(size).__name__}"
+            )
+        if not 0 <= size <= MAX_INT64:
+            raise InputError(f"{name} must be between 0 and 2^63-1")
 
 
 def node_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
@@ -74,7 +263,8 @@ def plan_files(
         if not pod.active:
             continue
         qos = qos_class(pod, pod_level=config.pod_level_resources)
-        sums[qos] += to_bytes(pod_request(pod))  # whatever the gate PodLevelResources
+        # kubelet counts pod-level requests here even with PodLevelResources off.
+        sums[qos] += to_bytes(pod_request(pod, dra=config.dra_memory))
         planned += _pod_cgroups(config, node, pod, qos, allocatable, driver)
     guaranteed, burstable = sums[QOSClass.GUARANTEED], sums[QOSClass.BURSTABLE]
     own = _node_cgroups(config, node, allocatable, guaranteed, burstable, driver)
@@ -99,31 +289,18 @@ def _node_cgroups(
 ) -> list[PlannedCgroup]:
     """Plan kubepods, the QoS cgroups and the reserved ones."""
     root = config.kubelet.cgroup_root
-    top: dict[str, str] = {}
-    low: dict[str, str] = {}
-    if allocatable.kubepods_max:
-        top["memory.max"] = str(allocatable.kubepods_max)
-    if node.cgroup_version == 2 and config.enabled and not config.has_policy:
-        if guaranteed + burstable:
-            top["memory.min"] = str(guaranteed + burstable)
-        if burstable:
-            low["memory.min"] = str(burstable)
-    elif node.cgroup_version == 2 and config.enabled:
-        tiered = config.tiered
-        top["memory.min"] = str(guaranteed + burstable if tiered else 0)
-        if config.is_beta:  # 1.36 does not write it, so Burstable protection was void
-            top["memory.low"] = str(burstable if tiered else 0)
-        low["memory.low"] = str(burstable if tiered else 0)
-    elif node.cgroup_version == 2 and config.is_beta:  # reset once, at kubelet's start
-        top |= {"memory.min": "0", "memory.low": "0"}
-        low["memory.low"] = "0"
-    found = []
+    protection = _qos_protection(config, guaranteed, burstable) if node.cgroup_version == 2 else {}
+    paths = {
+        KUBEPODS: kubepods_path(driver, root),
+        BURSTABLE: qos_path(QOSClass.BURSTABLE, driver, root),
+        BESTEFFORT: qos_path(QOSClass.BEST_EFFORT, driver, root),
+    }
+    cgroups = []
     if config.kubelet.cgroups_per_qos:
-        found = [
-            PlannedCgroup(KUBEPODS, kubepods_path(driver, root), top),
-            PlannedCgroup(BURSTABLE, qos_path(QOSClass.BURSTABLE, driver, root), low),
-            PlannedCgroup(BESTEFFORT, qos_path(QOSClass.BEST_EFFORT, driver, root), {}),
-        ]
+        for role, path in paths.items():
+            limit = allocatable.kubepods_max if role == KUBEPODS else None
+            files = _files({_MAX: limit or None, **protection.get(role, {})})
+            cgroups.append(PlannedCgroup(role, path, files))
     for role, cgroup, size in (
         (SYSTEM_RESERVED, config.kubelet.system_reserved_cgroup, config.system_reserved_bytes),
         (KUBE_RESERVED, config.kubelet.kube_reserved_cgroup, config.kube_reserved_bytes),
@@ -132,8 +309,38 @@ def _node_cgroups(
             files = {"memory.max": str(size)}
             if config.enabled and node.cgroup_version == 2:  # whatever the policy
                 files["memory.min"] = str(size)
-            found.append(PlannedCgroup(role, reserved_path(cgroup, driver), files))
-    return found
+            cgroups.append(PlannedCgroup(role, reserved_path(cgroup, driver), files))
+    return cgroups
+
+
+def _qos_protection(
+    config: MemoryQOSConfig, guaranteed: int, burstable: int
+) -> Mapping[str, Mapping[str, int | None]]:
+    """Return memory.min and memory.low by role, given the total requests of each QoS class."""
+    if not config.enabled and not config.is_beta:
+        return {}
+    total = guaranteed + burstable
+    if not config.has_policy:
+        return {KUBEPODS: {_MIN: total or None}, BURSTABLE: {_MIN: burstable or None}}
+    reset = {_MIN: 0, _LOW: 0}
+    if not config.protects:
+        values = {KUBEPODS: dict(reset), BURSTABLE: dict(reset), BESTEFFORT: dict(reset)}
+    elif config.policy is Policy.TIERED:
+        values = {KUBEPODS: {_MIN: total, _LOW: burstable}, BURSTABLE: {_MIN: 0, _LOW: burstable}}
+    else:
+        file = _MIN if config.policy is Policy.HARD else _LOW
+        values = {KUBEPODS: {**reset, file: total}, BURSTABLE: {**reset, file: burstable}}
+    if not kubelet_has(config.release, Feature.QOS_CGROUP_RESET):
+        del values[BURSTABLE][_MIN]
+        values.pop(BESTEFFORT, None)
+    if not config.is_beta:
+        del values[KUBEPODS][_LOW]  # kubernetes/kubernetes#140267
+    return values
+
+
+def _files(values: Mapping[str, int | str | None]) -> dict[str, str]:
+    """Convert values to file contents, and omit those that are not set."""
+    return {file: str(value) for file, value in values.items() if value is not None}
 
 
 def _pod_cgroups(
@@ -168,29 +375,23 @@ def _pod_files(
     config: MemoryQOSConfig, node: NodeFacts, pod: Pod, qos: QOSClass
 ) -> dict[str, str]:
     pod_level = config.pod_level_resources
-    request = to_bytes(pod_request(pod, pod_level=pod_level))
-    limit = to_bytes(pod_limit(pod, pod_level=pod_level))
+    request = to_bytes(pod_request(pod, pod_level=pod_level, dra=config.dra_memory))
+    limit = to_bytes(pod_limit(pod, pod_level=pod_level, dra=config.dra_memory))
     if qos is QOSClass.BEST_EFFORT or not limits_declared(
         pod, release=config.release, pod_level=pod_level
     ):
         limit = 0
-    files = {"memory.max": str(limit)} if limit else {}
-    if node.cgroup_version != 2 or not config.enabled:
-        return files
-    if config.tiered and request:
-        files[_protection(config, qos)] = str(request)
-    own = pod_level and pod.requests is not None
-    if own and limit and config.is_beta and config.factor is not None:
-        high = memory_high(request, limit, None, config.factor, node.page_size)
-        if high is not None:
-            files["memory.high"] = str(high)
-    return files
-
-
-def _protection(config: MemoryQOSConfig, qos: QOSClass) -> str:
-    """Return the file that protects the requests of a class."""
-    is_hard = qos is QOSClass.GUARANTEED or not config.has_policy
-    return "memory.min" if is_hard else "memory.low"
+    values: dict[str, int | str | None] = {_MAX: limit or None}
+    if node.cgroup_version != 2:
+        return _files(values)
+    values[_SWAP_MAX] = pod_swap_max(config, node, pod, qos)
+    if not config.enabled:
+        return _files(values)
+    values.update(_protection(request, config.policy, qos, config.release))
+    has_pod_resources = pod_level and pod.requests is not None
+    if has_pod_resources and config.is_beta and config.factor is not None:
+        values[_HIGH] = memory_high(request, limit, None, config.factor, node.page_size)
+    return _files(values)
 
 
 def _container_files(
@@ -202,54 +403,34 @@ def _container_files(
     allocatable: Allocatable,
 ) -> dict[str, str]:
     """Return what the runtime writes for a container; the sandbox gets none of it."""
-    request, own = to_bytes(container.requests.memory), to_bytes(container.limits.memory)
-    limit = own
-    if not own and config.pod_level_resources and pod.limits is not None:
-        limit = to_bytes(pod.limits.memory)
-    files = {"memory.max": str(limit)} if limit else {}
+    limit = to_bytes(container.limits.memory)
+    inherited = to_bytes(pod.limits.memory) if config.pod_level_resources and pod.limits else None
+    dra = container.dra if config.dra_memory else NO_DRA_MEMORY
+    values: dict[str, int | str | None] = {
+        _MAX: _container_max(limit, to_bytes(dra.limit), inherited)
+    }
     if node.cgroup_version != 2:
-        return files
-    if (
-        kubelet_has(config.release, Feature.OOM_GROUP)
-        and not config.kubelet.single_process_oom_kill
-    ):
-        files["memory.oom.group"] = "1"
-    swap = _swap_max(config, node, pod, container, qos)
-    if swap is not None:
-        files["memory.swap.max"] = str(swap)
+        return _files(values)
+    has_oom_group = kubelet_has(config.release, Feature.OOM_GROUP)
+    if has_oom_group and not config.kubelet.single_process_oom_kill:
+        values["memory.oom.group"] = 1
+    values[_SWAP_MAX] = container_swap_max(config, node, pod, container, qos)
     if not config.enabled:
-        if config.is_beta:
-            files["memory.high"] = "max"
-        return files
-    if config.tiered and request:
-        files[_protection(config, qos)] = str(request)
-    elif config.has_policy:
-        files |= {"memory.min": "0", "memory.low": "0"}
-    high = _container_high(config, node, pod, container, allocatable)
-    if high is not None:
-        files["memory.high"] = str(high)
-    return files
-
-
-def _container_high(
-    config: MemoryQOSConfig,
-    node: NodeFacts,
-    pod: Pod,
-    container: Container,
-    allocatable: Allocatable,
-) -> int | None:
-    if config.factor is None:
-        return None
-    request, limit = to_bytes(container.requests.memory), to_bytes(container.limits.memory)
-    if config.is_beta:
-        pod_limit_memory = pod.limits is not None and to_bytes(pod.limits.memory)
-        if not limit and config.pod_level_resources and pod_limit_memory:
-            return None  # the pod's own cgroup throttles
-        if request and request == limit:
-            return None
-    elif request == limit:  # and so BestEffort (0 == 0) is left out
-        return None
-    return memory_high(request, limit, allocatable.absolute, config.factor, node.page_size)
+        return _files({**values, _HIGH: "max" if config.is_beta else None})
+    memory = container_memory(
+        qos_class=qos,
+        request_bytes=to_bytes(container.requests.memory),
+        limit_bytes=limit,
+        throttling_factor=config.factor,
+        reservation_policy=config.policy,
+        node_allocatable_bytes=allocatable.absolute or 0,  # If unknown, memory.high is omitted.
+        page_size=node.page_size,
+        kubelet_version=config.release,
+        pod_limit_bytes=inherited,
+        dra_request_bytes=to_bytes(dra.request),
+        dra_limit_bytes=to_bytes(dra.limit),
+    )
+    return _files({**values, _MIN: memory.min, _LOW: memory.low, _HIGH: memory.high})
 
 
 def memory_high(
@@ -271,30 +452,6 @@ def memory_high(
     x = float(request) + (float(top) - float(request)) * factor
     high = int(float(floor(x)) / float(page_size)) * page_size
     return high if high > request else None
-
-
-def _swap_max(
-    config: MemoryQOSConfig, node: NodeFacts, pod: Pod, container: Container, qos: QOSClass
-) -> int | None:
-    """Return memory.swap.max of a container in bytes: NoSwap or LimitedSwap.
-
-    None where kubelet writes none, and where the capacity that it is a share of is not known.
-    """
-    request, limit = to_bytes(container.requests.memory), to_bytes(container.limits.memory)
-    if node.swap_bytes is None:
-        return None
-    if (
-        config.kubelet.swap_behavior != "LimitedSwap"
-        or pod.critical
-        or qos is not QOSClass.BURSTABLE
-        or request == limit
-    ):
-        return 0
-    if node.capacity_bytes is None:
-        return None
-    if not 0 < request <= node.capacity_bytes:
-        return 0
-    return int(float(request) / float(node.capacity_bytes) * float(node.swap_bytes))
 
 
 @lru_cache(maxsize=4096)  # most are one of a few

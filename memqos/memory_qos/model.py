@@ -9,7 +9,7 @@ from attrs import frozen
 
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import QOSClass
-from memqos.memory_qos.config import MemoryQOSConfig
+from memqos.memory_qos.config import MemoryQOSConfig, Policy
 from memqos.memory_qos.findings import Finding
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.updates import When
@@ -145,8 +145,14 @@ class Plan:
     @property
     def metrics(self) -> Mapping[str, int]:
         """What kubelet exports, by the metric's name; bytes."""
-        tiered = self.config.tiered and self.node.cgroup_version == 2
+        hard, soft = self.guaranteed_bytes, self.burstable_bytes
+        if not self.config.protects or self.node.cgroup_version != 2:
+            hard, soft = 0, 0
+        elif self.config.policy is Policy.HARD:
+            hard, soft = hard + soft, 0
+        elif self.config.policy is Policy.SOFT:
+            hard, soft = 0, hard + soft
         return {
-            "kubelet_memory_qos_node_memory_min_bytes": self.guaranteed_bytes if tiered else 0,
-            "kubelet_memory_qos_node_memory_low_bytes": self.burstable_bytes if tiered else 0,
+            "kubelet_memory_qos_node_memory_min_bytes": hard,
+            "kubelet_memory_qos_node_memory_low_bytes": soft,
         }

@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from memqos.versions import NEWEST_KUBELET, VERIFIED_KUBELETS
+from memqos.versions import DEFAULT_KUBELET, VERIFIED_KUBELETS
 
 
 HERE = Path(__file__).parent
@@ -119,12 +119,12 @@ def build_talos() -> Path:
 
 
 def kubelet_program() -> Path:
-    """Return where the newest released kubelet is, or would be: see `build_kubelet`."""
-    return CACHE / VERIFIED_KUBELETS[NEWEST_KUBELET] / "kubelet-program"
+    """Return where the default version of kubelet is, or would be: see `build_kubelet`."""
+    return CACHE / VERIFIED_KUBELETS[DEFAULT_KUBELET] / "kubelet-program"
 
 
 def build_kubelet() -> None:
-    """Build the newest released kubelet itself, if it was not yet.
+    """Build the default version of kubelet itself, if it was not yet.
 
     Raises:
         UnavailableError: it cannot be built here.

@@ -4,6 +4,7 @@
 
 Each difference comes with the smallest case that shows it. The answers to the vectors and to the
 first random cases are written to tests/data/conformance, where `make test` reads them.
+kubelet must also accept each configuration that memqos advises.
 Expressions are asked of Talos. Exit status: 1 on a difference.
 """
 
@@ -132,6 +133,7 @@ def compare(minor: int, seed: int, count: int) -> int:
     judge = Judge(minor)
     agreed: Counter[str] = Counter()
     different: Counter[str] = Counter()
+    nondeterministic = 0
     recorded = []
     for name, question in questions(minor, seed, count):
         area, _, number = name.partition("/")
@@ -139,7 +141,10 @@ def compare(minor: int, seed: int, count: int) -> int:
         theirs = kubelet_answer(question, judge.ask(question))
         if not number.isdecimal() or int(number) < _RECORDED:
             recorded.append({"name": name, "question": question, "answer": theirs})
-        if ours in (None, theirs):  # None: kubelet's own answer depends on chance
+        if ours is None:  # kubelet's own answer depends on Go's map order.
+            nondeterministic += 1
+            continue
+        if ours == theirs:
             agreed[area] += 1
             continue
         different[area] += 1
@@ -150,6 +155,7 @@ def compare(minor: int, seed: int, count: int) -> int:
             print(f"  kubelet  {json.dumps(kubelet_answer(small, judge.ask(small)))}")
             print(f"  memqos   {json.dumps(memqos_answer(small, minor))}", flush=True)
     judge.process.kill()
+    print(f"kubelet {release}: {nondeterministic} nondeterministic cases were not compared")
     for area in agreed.keys() | different.keys():
         total = agreed[area] + different[area]
         print(f"kubelet {release}, {area}: {agreed[area]} of {total} cases agree", flush=True)
@@ -170,8 +176,9 @@ def main() -> None:
     options = parser.parse_args()
     try:
         found = [
-            compare(minor, options.seed, options.cases)
+            check(minor, options.seed, options.cases)
             for minor in options.releases or VERIFIED_KUBELETS
+            for check in (compare, check_advice)
         ]
         found.append(compare_expressions(options.seed))
         build_kubelet()  # for tests/guest/test_real_kubelet.py

@@ -25,6 +25,31 @@ from tests.support.boots import boots, configs
 Question: TypeAlias = dict[str, Any]
 
 _FIRST_MINOR_WITH_POD_LEVEL_GATE = 36
+_GATES_OF_1_38 = (
+    "NodeMemoryReservationPolicy",
+    "WorkloadControlledSwap",
+    "DRANodeAllocatableResources",
+    "PerPodPIDLimit",
+)
+#: Values that are invalid in some or all versions, or on some nodes.
+_RISKY_FIELDS: tuple[tuple[str, Any], ...] = (
+    ("memoryThrottlingFactor", 0.0),
+    ("memoryThrottlingFactor", 1.5),
+    ("memoryReservationPolicy", "Hard"),
+    ("memoryReservationPolicy", "soft"),
+    ("memorySwap", {"swapBehavior": "WorkloadControlledSwap"}),
+    ("memorySwap", {"swapBehavior": "UnlimitedSwap"}),
+    ("systemReserved", {"memory": "200Mi", "hugepages-2Mi": "8Mi"}),
+    ("systemReserved", {"hugepages-2Mi": "0"}),
+    ("systemReserved", {"hugepages-2Mi": "3Mi"}),
+    ("systemReserved", {"memory": "64Gi"}),
+    ("kubeReserved", {"hugepages-2Mi": "1Gi"}),
+    ("kubeReserved", {"hugepages-1Gi": "1Gi"}),
+    ("kubeReserved", {"hugepages-x": "2Mi"}),
+    ("kubeReserved", {"memroy": "1GB"}),
+    ("evictionHard", {"memory.available": "200MB"}),
+    ("enforceNodeAllocatable", ["pods", "none"]),
+)
 _GIB, _MIB = 1 << 30, 1 << 20
 _SIZES = ("0", "1", "64Mi", "100M", "128Mi", "200Mi", "1Gi", "1.5Gi", "4095", "1e8", "3Gi")
 
@@ -119,6 +144,9 @@ def random_start(chance: Random, minor: int) -> Question:
     )
     machine = Machine(nodes, sum(node.memory_bytes for node in nodes))
     reserved = {node.id: {"memory": chance.choice((100, 256, 512)) * _MIB} for node in nodes}
+    hugepages = chance.choice((0, 0, 0, 8 * _MIB))
+    if hugepages:
+        reserved[0]["hugepages-2Mi"] = hugepages
     entries = {
         f"pod-{number}": {
             "c": tuple(
@@ -154,7 +182,10 @@ def random_start(chance: Random, minor: int) -> Question:
             }
             for node in nodes
         ],
-        "reservation": {"memory": str(total + chance.choice((0,) * 9 + (1,)))},
+        "reservation": {
+            "memory": str(total + chance.choice((0,) * 9 + (1,))),
+            "hugepages-2Mi": str(chance.choice((hugepages,) * 19 + (2 * _MIB,))),
+        },
         "reserved": [
             {"numaNode": node, "limits": _texts(limits)} for node, limits in reserved.items()
         ],
@@ -183,12 +214,21 @@ def _changed(state: MachineState, chance: Random) -> MachineState:
     return {**state, number: changed}
 
 
+def random_gates(chance: Random, minor: int) -> dict[str, bool]:
+    """Choose feature gates, occasionally ones that this version rejects."""
+    probabilities = {"MemoryQoS": 0.6, "PodLevelResources": 0.06, "AllAlpha": 0.03}
+    probabilities |= dict.fromkeys((GATE, "NodeSwap", "MemoryQOS"), 0.02)
+    probabilities |= dict.fromkeys(_GATES_OF_1_38, 0.5 if minor >= 38 else 0.01)
+    return {
+        name: chance.random() < 0.85
+        for name, probability in probabilities.items()
+        if chance.random() < probability
+    }
+
+
 def random_cgroups(chance: Random, minor: int) -> Question:
     """Make a node with a configuration and a few pods."""
-    gates: dict[str, bool] = {}
-    for name in ("MemoryQoS", "MemoryQoS", "PodLevelResources", "AllAlpha"):
-        if chance.random() < (0.5 if name == "MemoryQoS" else 0.06):
-            gates[name] = chance.random() < 0.7
+    gates = random_gates(chance, minor)
     config: dict[str, Any] = {
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
@@ -196,8 +236,8 @@ def random_cgroups(chance: Random, minor: int) -> Question:
         "featureGates": gates,
     }
     choices: dict[str, tuple[Any, ...]] = {
-        "memoryThrottlingFactor": (0.9, 0.8, 0.123, 1.0, 0.0, 1.5),
-        "memoryReservationPolicy": ("None", "TieredReservation", "TieredReservation", "Hard"),
+        "memoryThrottlingFactor": (0.9, 0.8, 0.123, 1.0),
+        "memoryReservationPolicy": ("None", "TieredReservation", "TieredReservation"),
         "systemReserved": ({"memory": "200Mi"}, {"memory": "0.5Gi", "cpu": "100m"}),
         "kubeReserved": ({"memory": "300M"}, {}),
         "evictionHard": ({"memory.available": "5%"}, {"memory.available": "500Mi"}, {}),
@@ -218,18 +258,29 @@ def random_cgroups(chance: Random, minor: int) -> Question:
     for name, values in choices.items():
         if chance.random() < 0.35:
             config[name] = chance.choice(values)
+    if gates.get("NodeMemoryReservationPolicy") and chance.random() < 0.8:
+        config["memoryReservationPolicy"] = chance.choice(("Hard", "Soft"))
+    if gates.get("WorkloadControlledSwap") and chance.random() < 0.8:
+        behavior = chance.choice(("LimitedSwap", "WorkloadControlledSwap"))
+        config["memorySwap"] = {"swapBehavior": behavior}
+    config.update(chance.sample(_RISKY_FIELDS, chance.choice((0, 0, 0, 1))))
+    pods = [_pod(chance, number) for number in range(chance.choice((0, 1, 2, 2, 3)))]
+    if minor >= 38:
+        for pod in pods:
+            _add_1_38_resources(chance, pod)
     return {
         "kind": "cgroups",
         "files": {"kubelet.json": json.dumps(config)},
         "args": ["--config=FOLDER/kubelet.json"],
         "capacity": chance.choice((8 * _GIB, 16 * _GIB - 12345 * 4096)),
-        "swap_controller": chance.random() < 0.5,
-        "swap_capacity": chance.choice((0, 2 * _GIB)),
-        "pods": [_pod(chance, number) for number in range(chance.choice((0, 1, 1, 2, 3)))],
+        "swap_controller": chance.random() < 0.7,
+        "swap_capacity": chance.choice((0, 2 * _GIB, 3 * _GIB)),
+        "hugepages": chance.choice((0, 64 * _MIB)),
+        "pods": pods,
     }
 
 
-def random_configuration(chance: Random, _minor: int) -> Question:
+def random_configuration(chance: Random, minor: int) -> Question:
     """Make a kubelet's file, drop-ins and flags."""
 
     def amounts() -> dict[str, str]:
@@ -252,12 +303,13 @@ def random_configuration(chance: Random, _minor: int) -> Question:
             "cgroupDriver": chance.choice(("systemd", "cgroupfs")),
             "enforceNodeAllocatable": chance.choice((["pods"], [], ["none"])),
             "singleProcessOOMKill": chance.random() < 0.5,
-            "memoryThrottlingFactor": chance.choice((0.5, 0.9, None)),
+            "memoryThrottlingFactor": chance.choice((0.5, 0.9, None, 1.5)),
         }
         return {name: every[name] for name in chance.sample(sorted(every), chance.randint(0, 5))}
 
     typed = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
-    files = {"kubelet.json": json.dumps({**typed, **fields()})}
+    gates = {"featureGates": random_gates(chance, minor)}
+    files = {"kubelet.json": json.dumps({**typed, **gates, **fields()})}
     for number in range(chance.randint(0, 2)):
         files[f"d/{number}0.conf"] = json.dumps({**typed, **fields()})
     flags = {
@@ -290,13 +342,33 @@ def _pod(chance: Random, number: int) -> dict[str, Any]:
         for init in spec["initContainers"]:
             if chance.random() < 0.5:
                 init["restartPolicy"] = "Always"
-    if chance.random() < 0.15:
+    if chance.random() < 0.3:
         # Until 1.36, an empty one makes the pod BestEffort whatever its containers request.
         spec["resources"] = _resources(chance, "3Gi") or {"requests": {"memory": "1Gi"}}
+    if chance.random() < 0.15:
+        spec["overhead"] = {"memory": "120Mi"}
     if chance.random() < 0.1:
         spec["priorityClassName"] = "system-node-critical"
         spec["priority"] = 2000001000
     return {"metadata": {"name": f"p{number}", "namespace": "default", "uid": uid}, "spec": spec}
+
+
+def _add_1_38_resources(chance: Random, pod: dict[str, Any]) -> None:
+    """Add swap limits, a PID limit and the memory of devices."""
+    spec = pod["spec"]
+    for owner in (spec, *spec["containers"]):
+        if chance.random() < 0.2:
+            limits = owner.setdefault("resources", {}).setdefault("limits", {})
+            limits["swap"] = chance.choice(("0", "128Mi", "1Gi"))
+    if chance.random() < 0.1:
+        spec.setdefault("resources", {}).setdefault("limits", {})["pids"] = "2048"
+    if chance.random() < 0.25:
+        amounts = {
+            "requests": {"memory": "1Gi"},
+            "limits": {"memory": chance.choice(("1Gi", "2Gi"))},
+        }
+        entries = [{"containerName": name, **amounts} for name in ("", "c0")]
+        pod["status"] = {"extraNodeAllocatableResources": entries}
 
 
 def _container(chance: Random, name: str) -> dict[str, Any]:

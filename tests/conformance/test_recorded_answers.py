@@ -32,7 +32,7 @@ def test_recorded_answers(path: Path) -> None:
 
 def test_each_release_is_recorded() -> None:
     """Those that judge/ knows."""
-    assert [path.stem for path in RECORDS] == ["1.34", "1.35", "1.36", "1.37"]
+    assert [path.stem for path in RECORDS] == ["1.34", "1.35", "1.36", "1.37", "1.38"]
 
 
 def test_what_a_running_kubelet_wrote() -> None:

@@ -19,7 +19,8 @@ from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.config import Settings, check_reserved_memory
 from memqos.memory_manager.validate import decide
-from memqos.memory_qos import Driver, plan_cgroups
+from memqos.memory_qos import Driver, Plan, plan_cgroups
+from memqos.memory_qos.config import resolve_config
 from memqos.quantity import parse_quantity
 from tests.support.vectors import machine_of
 
@@ -83,6 +84,8 @@ def _configuration(question: Question, minor: int) -> Answer:
     if flags:
         above.append(find_configuration("\n".join(flags).encode(), "flags"))
     config = reduce(lay_over, above, whole).parse("kubelet.json")
+    if resolve_config(config, release=minor).errors:
+        return {"refused": True}
     return {
         "policy": config.memory_manager_policy,
         "kube": dict(config.kube_reserved),
@@ -149,21 +152,29 @@ def _start(question: Question, minor: int) -> Answer | None:
     return {"starts": True, "state": machine_state_document(decision.state_after) or {}}
 
 
-def _cgroups(question: Question, minor: int) -> Answer:
+def plan_question(question: Question, minor: int) -> Plan:
+    """Plan the node of a ``cgroups`` question."""
+    hugepages = question.get("hugepages")
     document = json.loads(question["files"]["kubelet.json"])
     node = NodeFacts(
         capacity_bytes=question["capacity"],
+        hugepage_bytes=hugepages,
+        hugepages_by_size=(("hugepages-2Mi", hugepages),) if hugepages else None,
         swap_bytes=question["swap_capacity"] if question["swap_controller"] else None,
     )
     pods = [
-        default_requests(parse_pod("Pod", pod["metadata"], pod["spec"], None), release=minor)
+        default_requests(
+            parse_pod("Pod", pod["metadata"], pod["spec"], pod.get("status")), release=minor
+        )
         for pod in question["pods"]
     ]
     driver = Driver(document.get("cgroupDriver", "cgroupfs"))
+    return plan_cgroups(parse_kubelet_config(document), node, pods, release=minor, driver=driver)
+
+
+def _cgroups(question: Question, minor: int) -> Answer:
     try:
-        planned = plan_cgroups(
-            parse_kubelet_config(document), node, pods, release=minor, driver=driver
-        )
+        planned = plan_question(question, minor)
     except InputError:
         return {"refused": True}
     if not planned.kubelet_starts:

@@ -36,6 +36,7 @@ from memqos_cli.options.suppressions import (
     suppression_options,
 )
 from memqos_cli.output.memory_qos import audit as audit_report
+from memqos_cli.output.memory_qos.state import version_warnings
 from memqos_cli.output.terminal import note, write
 
 
@@ -139,7 +140,11 @@ def command(
         metrics = audit_report.render(found, tree, {}, "prometheus", rollback=rollback)
         write_atomically(textfile, metrics.encode())
     write(audit_report.render(found, tree, labels, output, rollback=rollback))
-    for text in (*(kubelet.notes if kubelet else ()), *found.notes):
+    for text in (
+        *(kubelet.notes if kubelet else ()),
+        *version_warnings(found.config),
+        *found.notes,
+    ):
         note(text)
     is_copy = cgroup_root is not None or host.root != "/"
     if output == "text" and is_copy and any(finding.advice.commands for finding in found.findings):

@@ -65,8 +65,8 @@ def command(
     For the pods of each QoS class, shows what they use, what the kernel never reclaims, and what
     it reclaims last. Memory that is never reclaimed is lost to other pods; if they need it, pods
     are killed. Containers above their memory.high are listed, because they are throttled. Hard and
-    Soft are proposed for kubelet 1.38; no release has them yet. Exits 1 when kubelet would refuse
-    to start.
+    Soft need kubelet 1.38 and the feature gate NodeMemoryReservationPolicy. Exits 1 when kubelet
+    would refuse to start.
 
     \b
     Examples:

@@ -40,6 +40,7 @@ from memqos_cli.options.suppressions import (
 )
 from memqos_cli.output.memory_qos import plan as plan_report
 from memqos_cli.output.memory_qos.plan import CI_FORMATS, PLAN_HINTS
+from memqos_cli.output.memory_qos.state import version_warnings
 from memqos_cli.output.results import skipped_text
 from memqos_cli.output.terminal import note, write
 
@@ -128,7 +129,7 @@ def command(
     Examples:
       kustomize build | memqos plan-cgroups -f - --capacity memory=64Gi
       memqos plan-cgroups -f deploy/ --kubelet-config kubelet.yaml --node node.yaml -o tree
-      memqos plan-cgroups -f pods.yaml --kubelet-version 1.36 --diff-version 1.37
+      memqos plan-cgroups --kubelet-config kubelet.yaml --diff-version 1.38
     """
     began = now()
     if not filenames and not kubelet_config:
@@ -184,7 +185,12 @@ def command(
             "set buildMetadata: [originAnnotations]"
         )
     for text in dict.fromkeys(
-        (*kubelet.notes, *coming.notes, *(reader.notes() if filenames else ()))
+        (
+            *version_warnings(found.config),
+            *kubelet.notes,
+            *coming.notes,
+            *(reader.notes() if filenames else ()),
+        )
     ):
         note(text)
     fails = any(finding.is_refusal or finding.matches(fail_on) for finding in found.findings)

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 import click
 
-from memqos._util import did_you_mean, parse_int
+from memqos._util import did_you_mean
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.errors import InputError
@@ -19,6 +19,7 @@ from memqos.formats.duration import parse_duration
 from memqos.quantity import parse_quantity
 from memqos.versions import (
     DEFAULT_KUBELET,
+    parse_kubelet_version,
 )
 from memqos_cli.output.terminal import QUIET, note
 
@@ -77,14 +78,10 @@ class KubeletVersion(click.ParamType):  # type: ignore[type-arg]  # click 8.1 ta
         """Take NN, or fail as a usage error."""
         if isinstance(value, int):
             return value
-        parts = str(value).removeprefix("v").split("+")[0].split("-")[0].split(".")
-        numbers = [
-            parse_int(part) if part.isascii() and part.isdigit() and len(part) < 4 else -1
-            for part in parts[:3]
-        ]
-        if not 2 <= len(parts) <= 3 or numbers[0] != 1 or min(numbers) < 0:
-            self.fail(f"{value!r} is not a kubelet version such as 1.38 or v1.36.2", param, ctx)
-        return numbers[1]
+        try:
+            return parse_kubelet_version(str(value))
+        except InputError as error:
+            self.fail(error.message, param, ctx)
 
 
 kubelet_version_option = click.option(

@@ -114,6 +114,7 @@ def _capacity(_ctx: Any, _param: Any, value: str | None) -> NodeFacts | None:
         capacity_bytes=sizes.pop("memory", None),
         swap_bytes=sizes.pop("swap", None),
         hugepage_bytes=sum(sizes.values()) if sizes else None,
+        hugepages_by_size=tuple(sizes.items()) or None,
     )
 
 

@@ -39,7 +39,6 @@ from memqos.memory_qos.plan.planner import UNKNOWN_NODE, draft
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import Protected
 from memqos.results import MissingInput, SkippedCheck
-from memqos.versions import DEFAULT_KUBELET
 
 
 _GATE_OFF = KubeletConfig(feature_gates={"MemoryQoS": False})
@@ -150,7 +149,7 @@ def audit_cgroups(
     has_config = kubelet is not None
     kubelet = kubelet or (_GATE_OFF if rollback else KubeletConfig())
     require_type(kubelet, KubeletConfig, "kubelet")
-    config = resolve_config(kubelet, release=release or node.release or DEFAULT_KUBELET)
+    config = resolve_config(kubelet, release=release or node.release)
     audit = _audit(tree, config, node, pods, before, has_config=has_config, rollback=rollback)
     ineffective = _ineffective(audit)
     if reread is not None and ineffective:
@@ -199,7 +198,7 @@ def _audit(
         path.endswith(".slice") and item.role == KUBEPODS for path, item in identities.items()
     )
     driver = Driver.SYSTEMD if is_systemd else Driver.CGROUPFS
-    is_preview = rollback and (config.tiered or config.throttles)
+    is_preview = rollback and (config.protects or config.throttles)
     if is_preview:
         notes.append("the kubelet configuration still has Memory QoS on: no rollback yet")
     plan = draft(_turned_off(config) if is_preview else config, node, own, driver)
@@ -277,7 +276,7 @@ def _skipped_checks(
 def _turned_off(config: MemoryQOSConfig) -> MemoryQOSConfig:
     """Return the configuration after a rollback, on which depends who clears what is left."""
     kubelet = config.kubelet.with_fields(config.turned_off())
-    return resolve_config(kubelet, release=config.release)
+    return resolve_config(kubelet, release=None if config.version_assumed else config.release)
 
 
 def _judge(node: AuditedNode, before: CgroupTree | None) -> Iterator[Finding]:

@@ -257,7 +257,7 @@ def expect_plan(
         ]
     resizing = {pod.path for pod in pods if pod.resize and pod.resize.in_progress}
     found = _unjudge(found, {item.role for item in found if item.pod in resizing}, SIZES)
-    if plan.config.tiered and (
+    if plan.config.protects and (
         resizing
         or any(item.uid and item.uid not in listed for item in identities.values())
         or [cgroup.role for cgroup in found].count(KUBEPODS) > 1
@@ -310,7 +310,7 @@ def _expect_disabled(
     disabled: set[str] = set()
     if role in (SYSTEM_RESERVED, KUBE_RESERVED):
         disabled = {"memory.min"} - written.keys()
-    elif role and not plan.config.tiered:
+    elif role and not plan.config.protects:
         disabled = set(PROTECTION)
     if cgroup.kind in ("pod", "container") and not plan.config.throttles:
         disabled.add("memory.high")

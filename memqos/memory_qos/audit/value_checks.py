@@ -169,7 +169,9 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
             advice=workaround("Reset the value. If it returns, find what writes it.", reset),
         )
     is_written = file in (cgroup.desired or {})
-    event = update_event(cgroup.kind, is_written=is_written, release=node.plan.config.release)
+    event = update_event(
+        cgroup.kind, file, is_written=is_written, release=node.plan.config.release
+    )
     when = describe_event(event, node.runtime(cgroup))
     return finding(
         code=code,

@@ -33,7 +33,10 @@ def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
             if before == after:
                 continue
             when = update_event(
-                role.partition(":")[0], is_written=file in planned, release=new.config.release
+                role.partition(":")[0],
+                file,
+                is_written=file in planned,
+                release=new.config.release,
             )
             if before is None or after is None:
                 when = When.KUBELET_START if before is None else When.NEVER

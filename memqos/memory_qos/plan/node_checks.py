@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from memqos.kubelet.config import smaller_reservations
+from memqos.kubelet.reservations import reserved_hugepages, without_reservation
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod, pod_request, to_bytes
 from memqos.memory_qos.advice import (
@@ -16,6 +17,7 @@ from memqos.memory_qos.advice import (
     no_action,
     while_drained,
 )
+from memqos.memory_qos.config import DRA_GATE
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver, kubepods_path
@@ -26,7 +28,7 @@ from memqos.versions import Feature, kubelet_has
 
 
 # Gates that add cgroups or amounts which memqos does not plan; alpha and off.
-_NOT_PLANNED = ("QOSReserved", "DRANodeAllocatableResources", "NodeSystemPartition")
+_NOT_PLANNED = ("QOSReserved", DRA_GATE, "NodeSystemPartition")
 _FIRST_KERNEL = (5, 9)  # memory.high can livelock before it (kernel commit b3ff92916af3)
 
 
@@ -50,7 +52,7 @@ def kernel_livelock(node: NodeFacts, severity: Severity) -> Finding | None:
 
 def refusals(plan: Plan) -> Iterator[Finding]:
     """Yield the reasons why kubelet does not start on this node."""
-    yield from plan.config.errors
+    yield from plan.config.errors or _check_reserved_hugepages(plan)
     release = plan.config.release
     fails = plan.config.kubelet.fail_cgroup_v1
     if plan.node.cgroup_version == 1 and (
@@ -97,6 +99,24 @@ def refusals(plan: Plan) -> Iterator[Finding]:
             )
 
 
+def _check_reserved_hugepages(plan: Plan) -> Iterator[Finding]:
+    reserved = reserved_hugepages(plan.config.kubelet)
+    for resource, capacity in plan.node.hugepages_by_size or ():
+        if reserved.get(resource, 0) > capacity:
+            repaired = without_reservation(plan.config.kubelet, resource)
+            yield _finding(
+                FindingCode.RESERVATION_EXCEEDS_CAPACITY,
+                Severity.ERROR,
+                f"kubelet refuses to start: {format_bytes(reserved[resource])} of {resource} is "
+                f"reserved, but the node has {format_bytes(capacity)}.",
+                configure(
+                    "Allocate more hugepages, or remove the reservation.",
+                    systemReserved=repaired.system_reserved,
+                    kubeReserved=repaired.kube_reserved,
+                ),
+            )
+
+
 def node_findings(
     plan: Plan, pods: Sequence[Pod], *, colocated: bool = False
 ) -> Iterator[Finding]:
@@ -119,7 +139,7 @@ def node_findings(
             "memory.high, to the limit rounded down to a page.",
             disable_throttling("Disable throttling, if that was the intent.", plan.config),
         )
-    if plan.config.tiered:
+    if plan.config.protects:
         yield from _check_total(plan, _requests_on_one_node(pods, colocated=colocated))
         yield from _check_protection(plan)
 
@@ -182,7 +202,7 @@ def _check_ignored_settings(plan: Plan) -> Iterator[Finding]:
             configure("Remove the field until you upgrade to 1.36.", memoryReservationPolicy=None),
         )
     for gate in _NOT_PLANNED:
-        if gate in config.gates.on:
+        if gate in config.gates.on and not (gate == DRA_GATE and config.dra_memory):
             yield _finding(
                 FindingCode.GATE_NOT_PLANNED,
                 Severity.INFO,
@@ -220,7 +240,7 @@ def _check_cgroup_root(plan: Plan) -> Iterator[Finding]:
                 plan, "Remove the suffix, which kubelet adds.", root.removesuffix(".slice")
             ),
         )
-    if root and plan.config.tiered and plan.node.cgroup_version == 2:
+    if root and plan.config.protects and plan.node.cgroup_version == 2:
         parent = kubepods_path(plan.driver, root).rpartition("/")[0]
         yield _finding(
             FindingCode.CGROUP_ROOT_UNPROTECTED,

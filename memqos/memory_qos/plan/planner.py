@@ -19,9 +19,7 @@ from memqos.memory_qos.plan.diff import change_findings, changes_between
 from memqos.memory_qos.plan.node_checks import node_findings, refusals
 from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.side_effects import with_side_effects
-from memqos.memory_qos.plan.swap_checks import allows_swap
 from memqos.results import MissingInput, SkippedCheck
-from memqos.versions import DEFAULT_KUBELET
 
 
 UNKNOWN_NODE = NodeFacts()
@@ -61,7 +59,7 @@ def plan_cgroups(
         '8589934592'
     """
     require_type(kubelet, KubeletConfig, "kubelet")
-    config = resolve_config(kubelet, release=release or node.release or DEFAULT_KUBELET)
+    config = resolve_config(kubelet, release=release or node.release)
     pods = tuple(pod for pod in pods if pod.active)
     plan = draft(config, node, pods, driver or Driver(kubelet.cgroup_driver or Driver.SYSTEMD))
     plan = evolve(plan, version_assumed=not (release or node.release))
@@ -110,10 +108,10 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
             yield SkippedCheck("memory-high-without-limit", MissingInput.NODE_CAPACITY)
     if config.throttles and node.kernel_version is None:
         yield SkippedCheck("kernel-livelock", MissingInput.KERNEL_VERSION)
-    if allows_swap(plan) and not config.kubelet.fail_swap_on and node.swap_bytes is None:
+    if config.allows_swap and not config.kubelet.fail_swap_on and node.swap_bytes is None:
         yield SkippedCheck("swap-limits", MissingInput.SWAP_CAPACITY)
     has_unbound_pods = any(not pod.node and pod.kind != "DaemonSet" for pod in pods)
-    if config.tiered and has_unbound_pods and not colocated:
+    if config.protects and has_unbound_pods and not colocated:
         yield SkippedCheck("node-totals", MissingInput.POD_PLACEMENT)
 
 

@@ -104,7 +104,7 @@ def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[F
 
 
 def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
-    if not plan.config.tiered or (plan.config.pod_level_resources and pod.requests is not None):
+    if not plan.config.protects or (plan.config.pod_level_resources and pod.requests is not None):
         return
     long_running = (item for item in pod.containers if item.role is not ContainerRole.INIT)
     steady = to_bytes(largest_phase(long_running, requests=True))

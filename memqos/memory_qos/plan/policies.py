@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos._util import parse_int
 from memqos.cgroup import MAX
@@ -13,7 +13,8 @@ from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod, QOSClass
-from memqos.memory_qos.config import Policy
+from memqos.memory_qos.calculator import plan_files
+from memqos.memory_qos.config import GATED_POLICIES, Policy
 from memqos.memory_qos.findings import Finding, FindingCode
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, Plan, PlannedCgroup
 from memqos.memory_qos.plan.planner import plan_cgroups
@@ -25,10 +26,6 @@ from memqos.versions import (
     kubelet_has,
 )
 
-
-#: Policies that no kubelet has yet: kubernetes/enhancements#6362 proposes them for 1.38. The
-#: request of every pod goes into this file. The ancestors are to get the sums, or it is void.
-PROPOSED: Mapping[str, str] = {"Hard": "memory.min", "Soft": "memory.low"}
 
 _ROOMS = {
     QOSClass.GUARANTEED: "/kubepods",
@@ -64,12 +61,12 @@ class PolicyEffect:
 
     Attributes:
         policy: value of ``memoryReservationPolicy``.
-        is_proposed: no kubelet has it yet.
+        needs_upgrade: this kubelet version lacks it; the rules of a later one are shown.
         shares: who is protected.
     """
 
     policy: str
-    is_proposed: bool
+    needs_upgrade: bool
     shares: tuple[Share, ...]
 
     @property
@@ -88,7 +85,7 @@ class PolicyComparison:
         throttled: containers, and pods with pod-level resources, that use more than their
             memory.high; the same under each policy.
         refusals: why kubelet does not start; there is nothing else then.
-        notes: why no policy protects anything.
+        notes: assumptions, and why no policy protects anything.
     """
 
     release: int
@@ -121,7 +118,8 @@ def compare_policies(
     Raises:
         InputError: this kubelet has no such policies.
     """
-    release = release or node.release or DEFAULT_KUBELET
+    known_release = release or node.release
+    release = known_release or DEFAULT_KUBELET
     if not kubelet_has(release, Feature.RESERVATION_POLICY):
         first = first_kubelet(Feature.RESERVATION_POLICY)
         raise InputError(
@@ -129,35 +127,26 @@ def compare_policies(
         )
     pods = tuple(pod for pod in pods if pod.active)
     gates = {**kubelet.feature_gates, "MemoryQoS": True}
-    plans = {
-        policy: plan_cgroups(
-            kubelet._replace(memory_reservation_policy=policy, feature_gates=gates),
-            node,
-            pods,
-            release=release,
-        )
-        for policy in Policy
-    }
-    tiered = plans[Policy.TIERED]
+    kubelet = kubelet._replace(memory_reservation_policy=Policy.TIERED, feature_gates=gates)
+    tiered = plan_cgroups(kubelet, node, pods, release=known_release)
     if not tiered.kubelet_starts:
         return PolicyComparison(release=release, refusals=tiered.findings)
     void = [item for item in tiered.findings if item.code is FindingCode.CGROUP_ROOT_UNPROTECTED]
     used = _assumed_usage(tiered) if usage is None else _measured_usage(pods, usage)
-    variants = [(str(policy), False, made.cgroups) for policy, made in plans.items()]
-    variants += [(policy, True, _all_in(tiered, file)) for policy, file in PROPOSED.items()]
-    if void:  # what kubepods does not get, nothing in it gets
-        variants = [
-            (policy, is_proposed, tuple(map(_unprotect_kubepods, cgroups)))
-            for policy, is_proposed, cgroups in variants
-        ]
-    effects = (
-        PolicyEffect(
-            policy=policy,
-            is_proposed=is_proposed,
-            shares=_shares(cgroups, used, recursive=recursive, page_size=node.page_size),
+    effects = []
+    for policy in Policy:
+        needs_upgrade = policy in GATED_POLICIES and not kubelet_has(
+            release, Feature.HARD_AND_SOFT
         )
-        for policy, is_proposed, cgroups in variants
-    )
+        version = first_kubelet(Feature.HARD_AND_SOFT) if needs_upgrade else release
+        config = evolve(tiered.config, policy=policy, release=version)
+        cgroups = plan_files(config, node, pods, tiered.driver).cgroups
+        if void:  # Pods cannot be protected more than kubepods is.
+            cgroups = tuple(map(_unprotect_kubepods, cgroups))
+        shares = _shares(cgroups, used, recursive=recursive, page_size=node.page_size)
+        effects.append(
+            PolicyEffect(policy=str(policy), needs_upgrade=needs_upgrade, shares=shares)
+        )
     throttled = (
         cgroup.role.partition(":")[2]
         for cgroup in tiered.cgroups
@@ -167,7 +156,7 @@ def compare_policies(
         release=release,
         effects=tuple(effects),
         throttled=tuple(throttled),
-        notes=tuple(item.message for item in void),
+        notes=(*tiered.config.warnings, *(item.message for item in void)),
     )
 
 
@@ -193,16 +182,6 @@ def _assumed_usage(tiered: Plan) -> Mapping[str, int]:
 def _request(cgroup: PlannedCgroup) -> int:
     """Return what a plan with TieredReservation protects, hard or soft; it is the request."""
     return max(parse_int(cgroup.files.get(file, "0")) for file in ("memory.min", "memory.low"))
-
-
-def _all_in(tiered: Plan, file: str) -> tuple[PlannedCgroup, ...]:
-    """Protect all requests by one file."""
-    return tuple(
-        cgroup
-        if cgroup.pod is None and cgroup.role not in _PATHS
-        else cgroup._replace(files={file: str(_request(cgroup))})
-        for cgroup in tiered.cgroups
-    )
 
 
 def _unprotect_kubepods(cgroup: PlannedCgroup) -> PlannedCgroup:

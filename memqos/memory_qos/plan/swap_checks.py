@@ -10,17 +10,14 @@ from memqos._util import counted
 from memqos.manifests.pod import Container, Pod, QOSClass
 from memqos.memory_qos.advice import disable_throttling, no_action
 from memqos.memory_qos.calculator import plan_files
+from memqos.memory_qos.config import WORKLOAD_SWAP
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import Plan, PlannedCgroup
+from memqos.memory_qos.swap import explicit_swap_limit
 
 
 # Stands in for an unknown size where only the presence of a value matters.
 _AMPLE_BYTES = 1 << 50
-
-
-def allows_swap(plan: Plan) -> bool:
-    """Return whether the configuration gives swap to any container."""
-    return plan.config.kubelet.swap_behavior == "LimitedSwap"
 
 
 def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
@@ -29,7 +26,7 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
     if not config.throttles:
         return
     swap_bytes = node.swap_bytes
-    if swap_bytes is None and allows_swap(plan) and not config.kubelet.fail_swap_on:
+    if swap_bytes is None and plan.config.allows_swap and not config.kubelet.fail_swap_on:
         swap_bytes = _AMPLE_BYTES
     assumed = evolve(
         node, swap_bytes=swap_bytes, capacity_bytes=node.capacity_bytes or _AMPLE_BYTES
@@ -43,7 +40,7 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
     )
     if not count:
         return
-    if not allows_swap(plan):
+    if not plan.config.allows_swap:
         reason = "swapBehavior is NoSwap"
     elif swap_bytes is None:
         reason = "assuming no swap, because failSwapOn is true"
@@ -60,7 +57,7 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
 
 def unused_swap_findings(plan: Plan) -> Iterator[Finding]:
     """Explain why no container gets any of the node's swap."""
-    if plan.node.swap_bytes and not allows_swap(plan):
+    if plan.node.swap_bytes and not plan.config.allows_swap:
         yield Finding(
             code=FindingCode.NO_SWAP,
             severity=Severity.INFO,
@@ -73,11 +70,15 @@ def container_swap_findings(
     plan: Plan, pod: Pod, container: Container, cgroup: PlannedCgroup
 ) -> Iterator[Finding]:
     """Explain why LimitedSwap excludes a container (GetContainerSwapBehavior in kubelet)."""
-    if not (plan.node.swap_bytes and allows_swap(plan)):
+    if not (plan.node.swap_bytes and plan.config.allows_swap):
         return
     if cgroup.files.get("memory.swap.max") != "0":
         return
-    if pod.critical:
+    if explicit_swap_limit(plan.config, pod, container) == 0:
+        reason = "limits.swap is 0"
+    elif plan.config.kubelet.swap_behavior == WORKLOAD_SWAP:
+        reason = "neither it nor its pod sets limits.swap"
+    elif pod.critical:
         reason = "the pod is static or has a system-critical priority"
     elif cgroup.qos is not QOSClass.BURSTABLE:
         reason = f"the pod is {cgroup.qos}, and only Burstable pods can swap"
@@ -93,5 +94,5 @@ def container_swap_findings(
         message=f"The container gets no swap because {reason}.",
         pod=pod.path,
         container=container.name,
-        advice=no_action("LimitedSwap divides swap in proportion to memory requests."),
+        advice=no_action(f"This is expected with {plan.config.kubelet.swap_behavior}."),
     )

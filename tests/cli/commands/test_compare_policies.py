@@ -98,7 +98,7 @@ def test_manifests_are_compared_with_all_limits_in_use() -> None:
     )
 
     assert answer.code == 0
-    assert "Hard (proposed)     Burstable   512.00 MiB      256.00 MiB        -\n" in answer.out
+    assert "Hard (1.38+)        Burstable   512.00 MiB      256.00 MiB        -\n" in answer.out
     assert "Hard: 256.00 MiB of the node's 4.00 GiB can never be reclaimed\n" in answer.out
     assert answer.out.startswith("POLICY              PODS        USE (ASSUMED)")
     assert "kubelet's defaults are assumed\nmemqos: what the pods use is not known" in answer.err
@@ -124,7 +124,7 @@ def test_below_an_unprotected_cgroup(tmp_path: Path) -> None:
 
     answer = memqos("compare-policies", "-f", "-", *options, stdin=json.dumps(POD).encode())
 
-    assert "Hard (proposed)     Burstable   512.00 MiB      -                 -\n" in answer.out
+    assert "Hard (1.38+)        Burstable   512.00 MiB      -                 -\n" in answer.out
     assert "can never be reclaimed" not in answer.out
     assert "kubepods is below kubelet.slice" in answer.err
 

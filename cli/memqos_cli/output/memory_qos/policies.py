@@ -6,6 +6,7 @@ from typing import Any
 
 from memqos.memory_qos import PolicyComparison
 from memqos.quantity import mebibytes
+from memqos.versions import Feature, first_kubelet
 from memqos_cli.output.terminal import printable, table, wrap
 
 
@@ -15,7 +16,7 @@ def comparison_fields(found: PolicyComparison) -> dict[str, Any]:
         "policies": [
             {
                 "policy": effect.policy,
-                "proposed": effect.is_proposed,
+                "proposed": effect.needs_upgrade,
                 "neverReclaimedBytes": effect.hard_bytes,
                 "shares": [
                     {
@@ -38,9 +39,10 @@ def comparison_text(found: PolicyComparison, capacity_bytes: int | None, *, meas
     """Show who is protected by which policy, and what that costs the others."""
     if found.refusals:
         return "".join(f"{wrap(finding.message)}\n" for finding in found.refusals)
+    suffix = f" (1.{first_kubelet(Feature.HARD_AND_SOFT)}+)"
     rows = [
         (
-            "" if number else f"{effect.policy}{' (proposed)' if effect.is_proposed else ''}",
+            "" if number else f"{effect.policy}{suffix if effect.needs_upgrade else ''}",
             share.owner,
             *map(_size, share[1:]),
         )

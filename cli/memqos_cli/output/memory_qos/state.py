@@ -13,6 +13,12 @@ def version_text(config: MemoryQOSConfig, *, assumed: bool) -> str:
     return f"kubelet 1.{config.release}{' (assumed)' if assumed else ''}"
 
 
+def version_warnings(config: MemoryQOSConfig) -> list[str]:
+    """Return the warnings that depend on the kubelet version, and ask for it if it is unknown."""
+    hint = ". Pass --kubelet-version to check your release" if config.version_assumed else ""
+    return [warning + hint for warning in config.warnings]
+
+
 def state_fields(config: MemoryQOSConfig, cgroup_version: int) -> dict[str, Any]:
     """Report whether each feature is on, and whether a setting or a default decided that."""
     kubelet = config.kubelet
@@ -25,7 +31,7 @@ def state_fields(config: MemoryQOSConfig, cgroup_version: int) -> dict[str, Any]
     return {
         "gate": {"on": config.enabled, "explicit": gate_is_set},
         "throttling": {"on": is_v2 and config.throttles, "explicit": factor_is_set},
-        "protection": {"on": is_v2 and config.tiered, "explicit": policy_is_set},
+        "protection": {"on": is_v2 and config.protects, "explicit": policy_is_set},
     }
 
 
@@ -41,7 +47,7 @@ def state_text(config: MemoryQOSConfig, cgroup_version: int, *, version_assumed:
         reason = "the node uses cgroup v1"
     elif not config.enabled:
         reason = "the MemoryQoS gate is off"
-    elif config.throttles or config.tiered:
+    elif config.throttles or config.protects:
         return features
     else:
         reason = "the gate is on, but no factor or policy enables it"

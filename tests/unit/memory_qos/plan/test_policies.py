@@ -78,10 +78,10 @@ def test_without_recursiveprot_a_tier_protects_what_it_says() -> None:
 
 
 def test_what_no_kubelet_has_is_marked() -> None:
-    """Hard and Soft are proposed for 1.38."""
+    """Hard and Soft need 1.38."""
     found = compare_policies(KubeletConfig(), NODE, PODS, release=37)
 
-    assert [(effect.policy, effect.is_proposed) for effect in found.effects] == [
+    assert [(effect.policy, effect.needs_upgrade) for effect in found.effects] == [
         ("None", False),
         ("TieredReservation", False),
         ("Hard", True),

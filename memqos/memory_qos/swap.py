@@ -1,0 +1,88 @@
+"""Calculate memory.swap.max for pods and containers.
+
+Source: kubelet's cm/helpers.go and kuberuntime_container_linux.go.
+"""
+
+from __future__ import annotations
+
+from memqos.manifests import NodeFacts
+from memqos.manifests.pod import (
+    Container,
+    ContainerRole,
+    Pod,
+    QOSClass,
+    limits_declared,
+    pod_limit,
+    pod_request,
+    to_bytes,
+)
+from memqos.memory_qos.config import LIMITED_SWAP, WORKLOAD_SWAP, MemoryQOSConfig
+from memqos.versions import Feature, kubelet_has
+
+
+def pod_swap_max(config: MemoryQOSConfig, node: NodeFacts, pod: Pod, qos: QOSClass) -> str | None:
+    """Return the value for a pod cgroup, or None if kubelet sets none or it is unknown."""
+    if node.swap_bytes is None or not kubelet_has(config.release, Feature.POD_LEVEL_SWAP):
+        return None
+    if config.honors_swap_limits and pod.swap_limit_bytes is not None:
+        return str(pod.swap_limit_bytes)
+    if pod.requests is None or config.kubelet.swap_behavior == WORKLOAD_SWAP:
+        return None
+    if not _gets_share(config, pod, qos):
+        return "0"
+    return _share(node, _swappable_pod_request(config, pod))
+
+
+def container_swap_max(
+    config: MemoryQOSConfig, node: NodeFacts, pod: Pod, container: Container, qos: QOSClass
+) -> str | None:
+    """Return the value for a container, or None if kubelet sets none or it is unknown."""
+    if node.swap_bytes is None:
+        return None
+    if (explicit := explicit_swap_limit(config, pod, container)) is not None:
+        return str(explicit)
+    if not _gets_share(config, pod, qos):
+        return "0"
+    request, limit = to_bytes(container.requests.memory), to_bytes(container.limits.memory)
+    has_pod_request = pod.requests is not None and bool(pod.requests.memory)
+    if has_pod_request and kubelet_has(config.release, Feature.POD_LEVEL_SWAP):
+        if container.role is ContainerRole.EPHEMERAL or not _swappable_pod_request(config, pod):
+            return "0"
+        if not request and not limit:
+            return "max"  # The pod cgroup limits it.
+    return "0" if request == limit else _share(node, request)
+
+
+def explicit_swap_limit(config: MemoryQOSConfig, pod: Pod, container: Container) -> int | None:
+    """Return the ``limits.swap`` that applies to a container, in bytes."""
+    if not config.honors_swap_limits:
+        return None
+    if container.swap_limit_bytes is not None:
+        return container.swap_limit_bytes
+    return pod.swap_limit_bytes
+
+
+def _gets_share(config: MemoryQOSConfig, pod: Pod, qos: QOSClass) -> bool:
+    is_limited_swap = config.kubelet.swap_behavior == LIMITED_SWAP
+    return is_limited_swap and qos is QOSClass.BURSTABLE and not pod.critical
+
+
+def _swappable_pod_request(config: MemoryQOSConfig, pod: Pod) -> int:
+    """Return the pod's request without overhead, in bytes, or 0 if it equals the limit."""
+    overhead = pod.overhead.memory or 0
+    request = to_bytes(pod_request(pod, dra=config.dra_memory) - overhead)
+    if not limits_declared(pod, release=config.release):
+        return request
+    limit = to_bytes(pod_limit(pod, dra=config.dra_memory) - overhead)
+    return 0 if request == limit else request
+
+
+def _share(node: NodeFacts, request: int) -> str | None:
+    """Return the part of the node's swap that is proportional to a memory request."""
+    if not request:
+        return "0"
+    if node.capacity_bytes is None or node.swap_bytes is None:
+        return None
+    if request > node.capacity_bytes:
+        return "0"
+    return str(int(float(request) / float(node.capacity_bytes) * float(node.swap_bytes)))

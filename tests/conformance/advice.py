@@ -1,0 +1,165 @@
+"""Apply the configuration changes that memqos suggests, so that kubelet can validate them.
+
+Each generator yields questions that kubelet must answer without an error.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from random import Random
+from typing import Any
+
+from attrs import evolve
+
+from memqos.kubelet.config import parse_kubelet_config
+from memqos.memory_manager import (
+    Start,
+    advise,
+    derive_tolerance,
+    forecast_reboot,
+    prepare_reboot,
+    reserve_memory,
+)
+from memqos.memory_qos import Plan
+from memqos.quantity import parse_quantity
+from memqos.results import KUBELET_CONFIGURATION
+from tests.conformance.questions import Question, random_cgroups, random_gates
+from tests.support.conformance import plan_question
+from tests.support.vectors import machine_of
+
+
+Config = Mapping[str, Any]
+
+# kubelet validates in stages, so fixing one error can reveal another.
+_MAX_ROUNDS = 3
+_NUMA_NODES = [
+    {"id": node, "memory_bytes": 4 << 30, "hugepages": [{"page_size_kib": 2048, "pages": 16}]}
+    for node in (0, 1)
+]
+_MACHINE = machine_of(_NUMA_NODES)
+_IMAGE = derive_tolerance(
+    "01000000-01ffffff : Kernel code\n02000000-02ffffff : Kernel rodata\n"
+    "03000000-033fffff : Kernel data\n03400000-03bfffff : Kernel bss\n"
+)
+_STATIC = {
+    "apiVersion": "kubelet.config.k8s.io/v1beta1",
+    "kind": "KubeletConfiguration",
+    "memoryManagerPolicy": "Static",
+    "evictionHard": {"memory.available": "100Mi"},
+    "reservedMemory": [{"numaNode": 0, "limits": {"memory": "100Mi"}}],
+}
+_STATIC_CHANGES: dict[str, tuple[Any, ...]] = {
+    "memoryManagerPolicy": ("static", "BestEffort"),
+    "memoryManagerPolicyOptions": ({"memory-drift-tolerance": "auto"}, {"unknown": "1"}),
+    "systemReserved": (
+        {"memory": "1Gi"},
+        {"memory": "64Gi"},
+        {"memroy": "1GB"},
+        {"hugepages-2Mi": "8Mi"},
+        {"hugepages-2Mi": "5Mi"},
+        {"hugepages-2Mi": "1Gi"},
+        {"hugepages-1Gi": "1Gi"},
+    ),
+    "kubeReserved": ({"memory": "300M"}, {"memory": "-1"}, {"hugepages-2Mi": "40Mi"}),
+    "evictionHard": ({"memory.available": "5%"}, {"memory.available": "200MB"}),
+    "reservedMemory": (
+        [],
+        [{"numaNode": 7, "limits": {"memory": "100Mi"}}],
+        [{"numaNode": 0, "limits": {"memory": "0", "cpu": "1"}}],
+        [{"numaNode": 1, "limits": {"memory": "100Mi", "hugepages-2Mi": "8Mi"}}],
+    ),
+}
+
+
+def memory_qos_advice(chance: Random, minor: int) -> Iterator[Question]:
+    """Fix a random configuration, then apply each suggestion for the resulting plan."""
+    question = random_cgroups(chance, minor)
+    plan = plan_question(question, minor)
+    for _ in range(_MAX_ROUNDS):
+        if plan.kubelet_starts:
+            break
+        for fields in _suggestions(plan):
+            question = _edit_question(question, fields)
+        plan = plan_question(question, minor)
+    yield question
+    config = plan.config
+    # Audits, rollbacks and event reports build their advice from these.
+    switches = config.turned_off(), config.protecting(), config.unthrottled(), config.unprotected()
+    for fields in (*_suggestions(plan), *switches):
+        yield _edit_question(question, fields)
+
+
+def memory_manager_advice(chance: Random, minor: int) -> Iterator[Question]:
+    """Follow validate-checkpoint, forecast-reboot and reserve-memory on a random node."""
+    config: Config = {
+        **_STATIC,
+        "featureGates": random_gates(chance, minor),
+        **{
+            name: chance.choice(values)
+            for name, values in _STATIC_CHANGES.items()
+            if chance.random() < 0.3
+        },
+    }
+    start = Start(
+        machine=_MACHINE,
+        checkpoint=None,
+        kernel_image=_IMAGE,
+        config=parse_kubelet_config(config),
+        release=minor,
+    )
+    config = _edit(config, advise(start, start.decision).fields)
+    yield from _startup_questions(config)
+    parsed = parse_kubelet_config(config)
+    running = evolve(start, config=parsed).with_new_checkpoint()
+    for step in prepare_reboot(forecast_reboot(running, ()), running, ()):
+        if step.fields:
+            yield from _startup_questions(_edit(config, step.fields))
+    reservation = reserve_memory(parsed, _MACHINE, release=minor)
+    if reservation.refusal is None:
+        yield from _startup_questions(_edit(config, reservation.fields))
+
+
+def _suggestions(plan: Plan) -> Iterator[Config]:
+    for finding in plan.findings:
+        for step in finding.advice.steps:
+            if step.edit and step.edit.target == KUBELET_CONFIGURATION:
+                yield step.edit.fields
+
+
+def _edit(config: Config, fields: Config) -> Config:
+    return {name: value for name, value in {**config, **fields}.items() if value is not None}
+
+
+def _edit_question(question: Question, fields: Config) -> Question:
+    config = _edit(json.loads(question["files"]["kubelet.json"]), fields)
+    return {**question, "files": {"kubelet.json": json.dumps(config)}}
+
+
+def _startup_questions(config: Config) -> Iterator[Question]:
+    """Validate a configuration for the machine, then start the Memory Manager with it."""
+    yield {
+        "kind": "cgroups",
+        "files": {"kubelet.json": json.dumps(config)},
+        "args": ["--config=FOLDER/kubelet.json"],
+        "capacity": _MACHINE.capacity_bytes,
+        "hugepages": 64 << 20,
+        "swap_controller": False,
+        "swap_capacity": 0,
+        "pods": [],
+    }
+    if config["memoryManagerPolicy"] == "None":
+        return
+    reserved = Counter(memory=parse_quantity(config["evictionHard"]["memory.available"]).value)
+    for field in ("systemReserved", "kubeReserved"):
+        for resource in ("memory", "hugepages-2Mi"):
+            reserved[resource] += parse_quantity(config.get(field, {}).get(resource, "0")).value
+    yield {
+        "kind": "start",
+        "policy": config["memoryManagerPolicy"],
+        "checkpoint": None,
+        "nodes": _NUMA_NODES,
+        "reservation": {resource: str(size) for resource, size in reserved.items() if size},
+        "reserved": config["reservedMemory"],
+    }
