@@ -25,8 +25,11 @@ from typing import Any
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
+from itertools import chain
+
 from memqos.errors import MemqosError
 from memqos.versions import VERIFIED_KUBELETS
+from tests.conformance.advice import memory_manager_advice, memory_qos_advice
 from tests.conformance.build import (
     UnavailableError,
     build,
@@ -165,6 +168,28 @@ def compare(minor: int, seed: int, count: int) -> int:
         lines = [json.dumps({"release": release, "date": day}), *map(json.dumps, recorded)]
         (_RECORDS / f"1.{minor}.jsonl").write_text("\n".join(lines) + "\n", encoding="utf-8")
     return sum(different.values())
+
+
+def check_advice(minor: int, seed: int, count: int) -> int:
+    """Pass advised configurations to kubelet, and return how many it rejects."""
+    judge = Judge(minor)
+    seen = set()
+    rejected = 0
+    for generate in (memory_qos_advice, memory_manager_advice):
+        chance = Random(f"{seed} advice {minor}")
+        for question in chain.from_iterable(generate(chance, minor) for _ in range(count)):
+            without_pods = {**question, "pods": []}
+            text = json.dumps(without_pods, sort_keys=True)
+            if text in seen:
+                continue
+            seen.add(text)
+            if error := judge.ask(without_pods).get("error"):
+                rejected += 1
+                if rejected <= _MOST_SHOWN:
+                    print(f"kubelet 1.{minor} rejects advice: {error}\n  question {text}")
+    judge.process.kill()
+    print(f"kubelet 1.{minor}, advice: {len(seen) - rejected} of {len(seen)} results accepted")
+    return rejected
 
 
 def main() -> None:

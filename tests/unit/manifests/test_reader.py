@@ -394,7 +394,12 @@ def test_node() -> None:
     )
 
     assert found == NodeFacts(
-        name="n", capacity_bytes=16384, hugepage_bytes=2 << 20, swap_bytes=4096, kernel="6.1.0"
+        name="n",
+        capacity_bytes=16384,
+        hugepage_bytes=2 << 20,
+        hugepages_by_size=(("hugepages-2Mi", 2 << 20), ("hugepages-1Gi", 0)),
+        swap_bytes=4096,
+        kernel="6.1.0",
     )
     assert parse_node({"metadata": {"name": "n"}}) == NodeFacts(name="n")
 

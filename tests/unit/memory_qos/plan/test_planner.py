@@ -583,11 +583,16 @@ def test_the_release_is_the_nodes_own(version: str | None, release: int) -> None
     assert plan_cgroups(parse_kubelet_config({}), node, release=34).config.release == 34
 
 
-@pytest.mark.parametrize(("settings", "release"), [(ON, 33), ({}, 39), (OFF, 99)])
-def test_unknown_releases(settings: Any, release: int) -> None:
-    """Rules that memqos does not know are not guessed."""
-    with pytest.raises(InputError, match=rf"kubelet (1\.{release}|up to 1\.38)"):
-        planned(settings, release=release)
+def test_memory_qos_before_1_34_is_unsupported() -> None:
+    with pytest.raises(InputError, match=r"kubelet 1\.33"):
+        planned(ON, release=33)
+
+
+def test_newer_version_gets_the_newest_rules_and_a_warning() -> None:
+    plan = planned(ON, release=99)
+
+    assert plan.cgroups == planned(ON, release=38).cgroups
+    assert "newer than any verified version" in plan.config.warnings[0]
 
 
 def test_places_and_figures() -> None:

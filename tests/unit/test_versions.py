@@ -1,0 +1,25 @@
+"""The tables of kubelet and Talos versions."""
+
+from pathlib import Path
+
+from memqos.kubelet._gate_table import KNOWN_GATES
+from memqos.oom import parse_config
+from memqos.versions import NEWEST_KUBELET, VERIFIED_KUBELETS, Feature, kubelet_has
+
+
+def test_every_feature_is_introduced_by_a_version() -> None:
+    assert all(kubelet_has(NEWEST_KUBELET, feature) for feature in Feature)
+
+
+def test_every_verified_version_has_gates_and_documentation() -> None:
+    page = (Path(__file__).parents[2] / "docs" / "versions.md").read_text(encoding="utf-8")
+
+    assert KNOWN_GATES.keys() == VERIFIED_KUBELETS.keys()
+    assert all(f"| {release} |" in page for release in VERIFIED_KUBELETS.values())
+
+
+def test_newer_talos_gets_the_newest_rules_and_a_warning() -> None:
+    config = parse_config(talos="v1.20.1")
+
+    assert config.trigger.text == parse_config().trigger.text
+    assert "Talos 1.20 is newer than any verified version" in config.notes[0]
