@@ -147,6 +147,8 @@ def _files(name: str) -> Iterator[tuple[str, bool]]:
     found = False
     for file in files_below(name, ("",)):
         found = found or file.endswith(_ENDINGS)
-        yield file, True
+        is_hidden = "/." in file.removeprefix(name.rstrip("/"))  # do not count the files in .git
+        if file.endswith(_ENDINGS) or not is_hidden:
+            yield file, True
     if not found:
         raise MachineError(name, f"no manifest in it ({', '.join(_ENDINGS)})")

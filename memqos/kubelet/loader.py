@@ -84,6 +84,8 @@ def find_configuration(data: bytes, source: str) -> Configuration:
     """
     try:
         config = _parse(data, source)
+    except RecursionError:
+        raise InputError("nested too deeply", source=source) from None
     except InputError as error:
         error.message += f"; {CONFIGZ_HINT}"
         raise error.locate(source=source) from None
@@ -125,9 +127,16 @@ def _extract_all(documents: Sequence[Document]) -> Configuration | None:
                     configs.append(config)
         except InputError as error:
             raise error.locate(line=document.locate(error.path or "$")) from None
+    return _select(configs, config_maps)
+
+
+def _select(configs: list[Configuration], config_maps: Sequence[Field]) -> Configuration | None:
     # A ConfigMap can hold any text, so it never competes with a typed object.
     if all(config.fields is None for config in configs):
         configs += [config for item in config_maps for config in _extract_config_map(item)]
+    elif any(item.get("data", "kubelet").value for item in config_maps):
+        note = "ignored a ConfigMap with the key kubelet, since the file has another configuration"
+        configs = [config._replace(notes=(*config.notes, note)) for config in configs]
     if all(config.is_partial and not config.fields and not config.flags for config in configs):
         # Node pools without settings say nothing about kubelet.
         configs = [config for config in configs if config.fields is None or config.defaults]

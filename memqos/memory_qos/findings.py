@@ -55,6 +55,7 @@ class FindingCode(StrEnum):
     # of a plan: pods and containers
     REQUEST_ABOVE_ALLOCATABLE = "request-above-allocatable"
     REQUEST_BELOW_PAGE = "request-below-page"
+    EMPTY_POD_RESOURCES = "empty-pod-resources"
     LIMIT_BELOW_PAGE = "limit-below-page"
     REQUEST_NEAR_LIMIT = "request-near-limit"
     INIT_PEAK = "init-peak"

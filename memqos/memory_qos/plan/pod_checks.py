@@ -22,7 +22,7 @@ from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field, scale_re
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.plan.swap_checks import container_swap_findings
 from memqos.quantity import NANO, format_bytes
-from memqos.results import Advice
+from memqos.results import Advice, Edit, Step
 
 
 # Ratios of request to limit: one that leaves almost no range for throttling, and the advised one.
@@ -35,6 +35,7 @@ def pod_findings(plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]) -> Iter
     """Check a pod, given its planned cgroup followed by those of its containers."""
     has_qos = plan.node.cgroup_version == 2 and plan.config.enabled
     yield from _check_schedulable(plan, pod)
+    yield from _check_empty_resources(pod)
     yield from resize_findings(pod)
     if has_qos:
         yield from _check_pod_cgroup(plan, pod, cgroups[0])
@@ -69,6 +70,23 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
         pod=pod.path,
         advice=advice,
     )
+
+
+def _check_empty_resources(pod: Pod) -> Iterator[Finding]:
+    if not pod.has_empty_resources or pod.status_qos is not QOSClass.BEST_EFFORT:
+        return
+    if any(any(container.requests) for container in pod.containers):
+        removal = Step(
+            description="Remove the field.", edit=Edit(target=pod.path, fields={"resources": None})
+        )
+        yield Finding(
+            code=FindingCode.EMPTY_POD_RESOURCES,
+            severity=Severity.WARNING,
+            message="An empty pod-level resources field makes the pod BestEffort, although its "
+            "containers have requests.",
+            pod=pod.path,
+            advice=fix("Recreate the pod without the empty field.", removal),
+        )
 
 
 def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[Finding]:

@@ -1,0 +1,104 @@
+"""Admission rules. tests/cluster/test_admission.py compares them with a real API server."""
+
+import json
+from typing import Any
+
+import pytest
+
+from memqos.errors import InputError
+from memqos.manifests import parse_manifests
+from memqos.manifests.admission import admit, parse_limit_range
+from memqos.manifests.pod import Pod, pod_request, qos_class, to_bytes
+from memqos.manifests.pod_spec import parse_pod
+from tests.support.program import memqos
+
+
+GUARANTEED = {"limits": {"cpu": "1", "memory": "1Gi"}}
+DEFAULT_1GI = {"type": "Container", "default": {"memory": "1Gi"}}
+
+
+def spec(container: Any = GUARANTEED, init: Any = None, **fields: Any) -> dict[str, Any]:
+    """Build a PodSpec from the resources of its container and its init container."""
+    inits = [{"name": "init", "resources": init}] if init else []
+    return {
+        "containers": [{"name": "c", "resources": container}],
+        "initContainers": inits,
+        **fields,
+    }
+
+
+def admitted(pod_spec: object, *limits: object, release: int = 34) -> Pod:
+    """Admit a pod into a namespace with LimitRange items."""
+    items = parse_limit_range({"limits": list(limits)}, "$")
+    return admit(parse_pod("Pod", {"name": "p"}, pod_spec), items, {}, release=release)
+
+
+@pytest.mark.parametrize("empty", [{}, {"limits": {}}, {"requests": None}])
+@pytest.mark.parametrize(("version", "qos"), [("1.36", "BestEffort"), ("1.37", "Guaranteed")])
+def test_empty_pod_resources_are_besteffort_before_1_37(
+    empty: Any, version: str, qos: str
+) -> None:
+    template = {"spec": spec(resources=empty)}
+    deployment = {"kind": "Deployment", "metadata": {"name": "d"}, "spec": {"template": template}}
+    options = ("--kubelet-version", version, "--fail-on", "empty-pod-resources", "-o", "json")
+    answer = memqos("plan-cgroups", "-f", "-", *options, stdin=json.dumps(deployment).encode())
+    assert answer.json["cgroups"][3]["qosClass"] == qos
+    assert answer.code == (1 if qos == "BestEffort" else 0)
+
+
+@pytest.mark.parametrize(("release", "request_bytes"), [(36, 2 << 30), (37, 1 << 30)])
+def test_pod_request_follows_limit_range_defaults_from_1_37(
+    release: int, request_bytes: int
+) -> None:
+    pod = admitted(spec({}, resources={"limits": {"memory": "2Gi"}}), DEFAULT_1GI, release=release)
+    assert to_bytes(pod_request(pod)) == request_bytes
+
+
+def test_absent_pod_request_is_defaulted_again_after_limit_ranges() -> None:
+    pod = admitted(spec({}, resources={"limits": {"cpu": "2"}}), DEFAULT_1GI)
+    assert pod.requests is not None
+    assert to_bytes(pod.requests.memory) == 1 << 30
+
+
+def test_init_limit_above_pod_limit_is_rejected_from_1_38() -> None:
+    init = {"requests": {"memory": "1Mi"}, "limits": {"memory": "2Gi"}}
+    admitted(spec(init=init, resources=GUARANTEED), release=37)
+    with pytest.raises(InputError, match="limit of container init"):
+        admitted(spec(init=init, resources=GUARANTEED), release=38)
+
+
+@pytest.mark.parametrize("requests", [{"cpu": "0.9991"}, {"cpu": "999001u"}, {"memory": " 1Gi "}])
+def test_amounts_are_trimmed_and_rounded_up_before_classification(requests: Any) -> None:
+    assert qos_class(admitted(spec({**GUARANTEED, "requests": requests}))) == "Guaranteed"
+
+
+@pytest.mark.parametrize("owner", ["init", "resources"])
+def test_null_amount_is_zero_and_reported(owner: str) -> None:
+    pod_spec = spec({}, **{owner: {**GUARANTEED, "requests": {"cpu": None}}})
+    manifests = parse_manifests({"kind": "Pod", "metadata": {"name": "p"}, "spec": pod_spec})
+    assert qos_class(manifests.pods[0]) == "Burstable"
+    assert "without a value" in manifests.notes[0]
+
+
+@pytest.mark.parametrize(
+    ("pod_spec", "limit", "problem"),
+    [
+        (spec(init={"limits": {"hugepages-1Gi": "1Gi"}}), {}, "must also set cpu or memory"),
+        (spec(resources={"limits": {"hugepages-1Gi": "2Mi"}}), {}, "multiple of the page size"),
+        (spec({"limits": {"cpu": 1, "hugepages-x": 1}}), {}, "multiple of the page size"),
+        (spec(resources={"requests": {"hugepages-2Mi": "2Mi"}}), {}, "equals its request"),
+        (spec(resources={"requests": {"ephemeral-storage": 1}}), {}, "pod level"),
+        (spec(resources={"limits": {"example.com/gpu": 1}}), {}, "pod level"),
+        (spec(init={"limits": {"cpu": 3}}), {"type": "Pod", "max": {"cpu": 2}}, "max"),
+        (spec({}), {"type": "Pod", "min": {"cpu": 1}}, "requires a cpu request"),
+        (spec({}), {"type": "Container", "maxLimitRequestRatio": {"cpu": 2}}, "request and limit"),
+        (
+            spec(resources={"limits": {"memory": "2Gi"}}),
+            {"type": "Pod", "maxLimitRequestRatio": {"memory": "1.5"}},
+            "exceeds",
+        ),
+    ],
+)
+def test_invalid_resources_are_rejected(pod_spec: Any, limit: Any, problem: str) -> None:
+    with pytest.raises(InputError, match=problem):
+        admitted(pod_spec, limit)
