@@ -23,6 +23,8 @@ _FORMAT_HINT = "pass the output of 'talosctl get machineconfig -o yaml'"
 _HOLDERS = frozenset(
     {"patches", "configPatches", "config_patches", "strategicPatches", "inline", "data"}
 )
+# The kinds of Cluster API and Omni that have patches.
+_PATCH_OWNERS = re.compile(r"Talos\w+|Cluster|ControlPlane|Workers|Machine")
 _MEANT = re.compile("oom_?config|triggerExpression|cgroupRanking", re.IGNORECASE)
 _FILE = re.compile(r"@?\S{0,255}oom\S{0,255}\.ya?ml", re.IGNORECASE)
 
@@ -39,10 +41,14 @@ def _read(source: str | bytes | Iterable[object]) -> list[object]:
     found: list[object] = []
     patches: list[object] = []
     nodes: dict[tuple[str, str], list[object]] = {}
-    for document in _documents(source):
+    documents = _documents(source)
+    has_config = any(map(_is_talos_config, documents))
+    for document in documents:
         resource = _resource(document)
         if resource is None:
             found.append(document)
+            if has_config and _is_unrelated(document):
+                continue
             inner = _embedded(document, held=isinstance(document, list))
             patches += [each for each in inner if each is not document]
             continue
@@ -64,6 +70,17 @@ def _read(source: str | bytes | Iterable[object]) -> list[object]:
         names = ", ".join(node or "unknown" for node in active)
         raise InputError(f"the OOMConfigs of these nodes differ, so give one node's: {names}")
     return found + patches + next(iter(active.values()), [])
+
+
+def _is_talos_config(document: object) -> bool:
+    is_machine_config = isinstance(document, dict) and "machine" in document
+    return is_machine_config or _is_ours(document) or _resource(document) is not None
+
+
+def _is_unrelated(document: object) -> bool:
+    """Return whether a document, such as a ConfigMap, can hold text that is not a patch."""
+    kind = document.get("kind") if isinstance(document, dict) else None
+    return isinstance(kind, str) and not _PATCH_OWNERS.fullmatch(kind)
 
 
 def _documents(source: str | bytes | Iterable[object]) -> list[object]:

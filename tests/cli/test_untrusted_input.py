@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 
 from memqos.kubelet import parse_kubelet
 from memqos.manifests import parse_manifests
+from memqos.oom.config_loader import find_configs
 from tests.support.program import Answer, memqos
 
 
@@ -137,6 +138,7 @@ DECOYS = [
     "==== START logs for a ====",
     "NAME: a\nREVISION: 1\nNOTES:",
     "Data\n====",
+    "kind: OOMConfig\ntriggerExpression: 'true'",
     "kind: KubeletConfiguration\nmemoryThrottlingFactor: 0.1",
     POD_YAML.replace("4Gi", "1Gi"),
 ]
@@ -197,3 +199,10 @@ def test_presentation_never_changes_a_verdict_or_value(
     actual = plan(disguised(config, noise, random), disguised(POD, noise, random))
     assert actual.code == expected.code
     assert json.loads(actual.out) == json.loads(expected.out)
+
+
+@settings(max_examples=40, deadline=None)
+@given(noise=STRINGS, random=st.randoms(use_true_random=True))
+def test_presentation_never_changes_an_oom_config(noise: str, random: Random) -> None:
+    config = {"apiVersion": "v1alpha1", "kind": "OOMConfig", "triggerExpression": "false"}
+    assert find_configs(disguised(config, noise, random)) == [config]
