@@ -71,7 +71,7 @@ OPTIONS = {
     "`--kubelet-config`": (*STATE, *MACHINE_OPTIONS, "--kubelet-config", "{}"),
     "`--machine-info`": (*STATE, "--iomem", "{iomem}", "--machine-info", "{}"),
     "`--iomem`": (*STATE, "--machine-info", "{machine}", "--iomem", "{}"),
-    "`plan-cgroups -f`": ("plan-cgroups", "--capacity", "memory=16Gi", "-f", "{}"),
+    "`plan-cgroups -f`": ("plan-cgroups", "--capacity", "memory=16Gi", "--quiet", "-f", "{}"),
     "`--node`": ("plan-cgroups", "-f", "{pods}", "--node", "{}"),
     "`check-oom-config`": ("check-oom-config", "{}"),
     "`replay-oom`": ("replay-oom", "{}"),

@@ -71,6 +71,8 @@ def follow(advice: Advice, old: Mapping[str, Any], pods_and_node: Mapping[str, A
                 assert target == "Pod/default/p"
                 for path, value in edit.fields.items():
                     set_field(given["pods"][0]["spec"], path, value)
+                if "resources" in edit.fields:  # the recreated pod gets a new QoS class
+                    given["pods"][0]["status"] = None
     for command in advice.commands:
         if command.argv[1] != "drain":
             run(list(command.argv), given)

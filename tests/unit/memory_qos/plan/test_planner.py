@@ -278,6 +278,12 @@ CASES: list[Any] = [
         (TIERED, {"pods": [pod(resources("4096"))], "page_size": 65536}),
         ({}, {"pods": [pod(resources("4095"))]}),
     ),
+    (
+        "empty-pod-resources",
+        "warning",
+        ({}, {"pods": [pod(resources("1Gi"), resources={}, status={"qosClass": "BestEffort"})]}),
+        ({}, {"pods": [pod(resources("1Gi"), resources={})]}),
+    ),
     # 512m are one byte: no container starts, whatever Memory QoS is
     (
         "limit-below-page",
