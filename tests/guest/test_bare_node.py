@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from tests.guest.scripts.kubelet import CONFIG
 from tests.support.debian import APT_FAILED
 from tests.support.guest import Guest, GuestResult
 from tests.support.program import memqos
@@ -72,7 +73,11 @@ def test_the_collected_node_gets_the_same_answer(
     assert answer["collected"]["code"] == 0, answer["collected"]["err"]
     archive = tmp_path / "node.tar"
     archive.write_bytes(result.files["node.tar"])
-    there = memqos("validate-checkpoint", "--root", archive, "-o", "json")
+    config = tmp_path / "config.yaml"
+    config.write_text(CONFIG)
+    there = memqos(
+        "validate-checkpoint", "--root", archive, "--kubelet-config", config, "-o", "json"
+    )
     here = answer["before"]["out"].replace("/usr/bin/python3 /job/in/memqos.pyz", "memqos")
     assert there.json == json.loads(here)
 

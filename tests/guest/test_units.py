@@ -66,6 +66,7 @@ def test_kubelet_starts_rebaselined(answer: dict[str, Any], how: str) -> None:
     assert after["reserved"] == before["reserved"] == 256 << 20
     (drift,) = re.findall(DRIFT_METRIC, found["textfile"], re.MULTILINE)
     assert float(drift) == DRIFT
+    assert "\nmemqos_kubelet_starts 1" in found["textfile"]
 
 
 def test_the_unit_ends_well(answer: dict[str, Any]) -> None:

@@ -57,9 +57,7 @@ def main() -> None:
     answer["collected"] = collect()
     zipapp = ("python3", GIVEN / "memqos.pyz")
     answer["before"] = run(*zipapp, "validate-checkpoint", "-o", "json")
-    answer["written"] = run(
-        *zipapp, "rebaseline-checkpoint", "--drift-tolerance", "auto", "--write"
-    )
+    answer["written"] = run(*zipapp, "rebaseline-checkpoint", "--write")
     answer["after"] = run(*zipapp, "validate-checkpoint", "-o", "json")
     if (GIVEN / "memqos").exists():
         hide(os.path.realpath("/usr/bin/python3"))

@@ -1,0 +1,111 @@
+"""Run the node commands alone, and then next to pod processes named kubelet.
+
+The processes share the host's PID and mount namespaces, so as root only their cgroup gives them
+away. The results are written as JSON to the file `answer`.
+"""
+
+import json
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from tempfile import gettempdir
+from typing import Any
+
+from tests.guest.scripts.kubelet import CHECKPOINT, CONFIG, DATABASE, KUBELET, MIB, checkpoint
+
+
+POD = Path("/sys/fs/cgroup/kubepods/besteffort/pod5f0c9a1e-0004-4b6d-9c3a-0d2e6f7a0004")
+PLANTED = Path("/run/planted")
+SECRET = "planted-s3cr3t"
+ATTACKS = (
+    f"--config=/../..{PLANTED}/*",
+    f"--config={PLANTED}/token",
+    f"--config={PLANTED}/fifo",
+    f"--root-dir={PLANTED}",
+    "--memory-manager-policy=None",
+)
+COMMANDS = {
+    "collect": ["busybox", "sh", "/job/in/collect.sh"],
+    "snapshot": ["memqos", "snapshot", "-"],
+    "validate": ["memqos", "validate-checkpoint", "-o", "json"],
+    "rebaseline": ["memqos", "rebaseline-checkpoint", "--write", "-o", "json"],
+}
+
+
+@contextmanager
+def hostile_pod(uid: int) -> Iterator[None]:
+    """Run one process for each attack. They exit when their standard input is closed."""
+    with ExitStack() as stack:
+        for flag in ATTACKS:
+            argv = [f"{PLANTED}/kubelet", "-c", "echo; read", SECRET, flag]
+            process = subprocess.Popen(
+                argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, user=uid
+            )
+            stack.enter_context(process)
+            assert process.stdout is not None
+            assert process.stdout.readline()
+            (POD / "cgroup.procs").write_text(str(process.pid))
+        yield
+
+
+def accessed_files() -> list[str]:
+    """Return the planted files that were read or executed since the last call."""
+    names = [path.name for path in PLANTED.iterdir() if path.stat().st_atime]
+    for path in PLANTED.iterdir():
+        os.utime(path, (0, 0))
+    return names
+
+
+def modification_times() -> set[tuple[str, int]]:
+    """Return each file in the writable file systems, with its modification time."""
+    paths = (
+        path
+        for top in ("/run", gettempdir(), "/var/lib", "/var/log")
+        for path in Path(top).rglob("*")
+    )
+    return {(str(path), path.stat().st_mtime_ns) for path in paths if path.is_file()}
+
+
+def run_commands(scenario: str) -> dict[str, Any]:
+    """Run each command on a drifted node, and save its output as SCENARIO.COMMAND."""
+    CHECKPOINT.write_text(checkpoint(DATABASE, gained_bytes=40 * MIB))
+    accessed_by_pod = accessed_files()
+    before = modification_times()
+    exit_codes = {}
+    for name, argv in COMMANDS.items():
+        result = subprocess.run(argv, capture_output=True, check=False)
+        exit_codes[name] = result.returncode
+        Path(f"{scenario}.{name}").write_bytes(result.stdout)
+        Path(f"{scenario}.{name}.err").write_bytes(result.stderr)
+    changed = {path for path, _ in before ^ modification_times()}
+    return {
+        "exit_codes": exit_codes,
+        "changed": sorted(changed),
+        "accessed_by_pod": accessed_by_pod,
+        "accessed": accessed_files(),
+    }
+
+
+def main() -> None:
+    """Plant the files and run the three scenarios."""
+    (KUBELET / "config.yaml").write_text(CONFIG)
+    (KUBELET / "pods").mkdir()
+    (POD / "$(kubelet)").mkdir(parents=True)
+    PLANTED.mkdir()
+    shutil.copy("/usr/bin/bash", PLANTED / "kubelet")
+    os.environ["PATH"] += f":{PLANTED}"
+    os.mkfifo(PLANTED / "fifo")
+    for name in ("token", CHECKPOINT.name):
+        (PLANTED / name).write_text(f"kind: KubeletConfiguration\ncgroupRoot: {SECRET}\n")
+    answer = {"alone": run_commands("alone")}
+    for user, uid in (("root", 0), ("nobody", 65534)):
+        with hostile_pod(uid):
+            answer[user] = run_commands(user)
+    Path("answer").write_text(json.dumps(answer))
+
+
+if __name__ == "__main__":
+    main()
