@@ -10,11 +10,11 @@ from io import BufferedReader, BytesIO
 from typing import cast
 
 from memqos.adapters.fs.files import (
+    decode_input,
     files_below,
     is_plain,
     machine_error,
     open_file,
-    plain,
     standard_input,
 )
 from memqos.errors import InputError, MachineError
@@ -107,13 +107,13 @@ class _Bounded:
         self.size = 0
         self.start = b""
 
-    def plain(self) -> Stream:
+    def decode_input(self) -> Stream:
         """Return the stream itself, or what it packs, which is held as a whole."""
         self.start = self.read(2)
         if is_plain(self.start):
             return self
         chunks = iter(partial(self.read, 1 << 20), b"")
-        return BytesIO(plain(b"".join(chunks), self.name, limit=MAX_STREAM_BYTES))
+        return BytesIO(decode_input(b"".join(chunks), self.name, limit=MAX_STREAM_BYTES))
 
     def read(self, size: int, /) -> bytes:
         """Return at most `size` bytes, none at the end."""
@@ -133,10 +133,12 @@ class _Bounded:
 @contextmanager
 def _opened(name: str) -> Iterator[Stream]:
     if name == "-":
-        yield _Bounded(cast("BufferedReader", standard_input()).read1, "standard input").plain()
+        yield _Bounded(
+            cast("BufferedReader", standard_input()).read1, "standard input"
+        ).decode_input()
         return
     with open_file(name) as file:
-        yield _Bounded(partial(os.read, file.fileno()), name).plain()
+        yield _Bounded(partial(os.read, file.fileno()), name).decode_input()
 
 
 def _files(name: str) -> Iterator[tuple[str, bool]]:

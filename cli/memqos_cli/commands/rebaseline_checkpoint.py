@@ -15,7 +15,7 @@ from memqos.adapters.node.checkpoint_reader import StartInputs
 from memqos.adapters.node.checkpoint_writer import (
     KubeletRunningError,
     StateFileError,
-    beside,
+    parent_directory,
     remove_leftovers,
     replace_checkpoint,
 )
@@ -101,7 +101,7 @@ def command(
     outcome = Outcome(refusal=made.refusal)
     try:
         if do_write and path is not None:
-            backup_dir = None if no_backup else backup_dir or beside(path)
+            backup_dir = None if no_backup else backup_dir or parent_directory(path)
             outcome = _write(
                 options["host"], path, start, made, backup_dir=backup_dir, force=force
             )

@@ -1,4 +1,4 @@
-"""A saved snapshot in a tar archive as a host, read without unpacking it to disk."""
+"""Read a snapshot from an untrusted tar archive without extracting it to disk."""
 
 from __future__ import annotations
 
@@ -22,19 +22,19 @@ from memqos.errors import MachineError
 from memqos.formats.compression import GZIP
 
 
-_MAX_BYTES = 512 * 1024 * 1024  # of the archive, unpacked
-_MAX_HELD = 128 * 1024 * 1024  # of what is kept of it
-_HELD_PER_ENTRY = 120  # beside a name and a content
+_MAX_BYTES = 512 * 1024 * 1024  # after decompression
+_MAX_MEMORY_BYTES = 128 * 1024 * 1024  # for the names and contents that are kept
+_ENTRY_OVERHEAD = 120  # bytes, in addition to the name and content
 _MAX_ENTRIES = 100_000  # twice what a node with 1,000 pods has
-# Of one member. Extended ones have a line for each field, and no name is as long as that number;
-# for such a number, Python before 3.11.10 and 3.12.6 takes quadratic time.
+# Limits for one member's headers. An extended header has one line per field. A long number in
+# one takes quadratic time in Python before 3.11.10 and 3.12.6.
 _MAX_HEADER = 64 * 1024
 _MAX_HEADER_LINES = 100
 _LONG_NUMBER = re.compile(rb"[0-9]{256}")
 _BLOCK = 512
-_STEP = 1024 * 1024
+_CHUNK_BYTES = 1024 * 1024
 _TOO_LONG = f"more than {_MAX_BYTES >> 20} MiB"
-_BROKEN = (
+_READ_ERRORS = (
     tarfile.TarError,
     EOFError,
     zlib.error,
@@ -46,7 +46,7 @@ _BROKEN = (
 
 
 class _Link(NamedTuple):
-    """A link, with its target as it stands there."""
+    """A symbolic or hard link, with its unresolved target."""
 
     target: str
 
@@ -59,41 +59,33 @@ class _Unreadable(NamedTuple):
 
 # A file, a link, or None for a directory.
 _Entry = Union[bytes, _Link, _Unreadable, None]
-_NOTHING = _Unreadable("is not there")
+_MISSING = _Unreadable("is not there")
 
 
 class TooLargeError(Exception):
-    """The archive is not one of a snapshot; the text says of what there is too much."""
+    """An archive exceeds a size limit, which the message names."""
 
 
-class Room:
-    """How much an archive may hold: who makes one keeps to it, too."""
+class ArchiveLimits:
+    """Size limits for an archive. The writer applies them too, so its output is readable."""
 
     def __init__(self) -> None:
-        self._held = self._entries = 0
+        self._memory_bytes = self._entries = 0
 
-    def hold(self, name: str, content: str | bytes = b"") -> None:
-        """Make room for an entry.
-
-        Raises:
-            TooLargeError: there is none.
-        """
-        # Not the lengths: one character can make all others of a text four bytes long.
-        self._held += sys.getsizeof(name) + sys.getsizeof(content) + _HELD_PER_ENTRY
+    def add_entry(self, name: str, content: str | bytes = b"") -> None:
+        """Account for an entry; raise TooLargeError if that exceeds a limit."""
+        # Not len(): one wide character makes Python use four bytes for every character.
+        self._memory_bytes += sys.getsizeof(name) + sys.getsizeof(content) + _ENTRY_OVERHEAD
         self._entries += 1
-        if self._held > _MAX_HELD:
-            raise TooLargeError(f"more than {_MAX_HELD >> 20} MiB of files and names")
+        if self._memory_bytes > _MAX_MEMORY_BYTES:
+            raise TooLargeError(f"more than {_MAX_MEMORY_BYTES >> 20} MiB of files and names")
         if self._entries > _MAX_ENTRIES:
             raise TooLargeError(f"more than {_MAX_ENTRIES} files and directories")
 
     @staticmethod
-    def reach(offset: int) -> None:
-        """Let the archive grow, but for its end.
-
-        Raises:
-            TooLargeError: it is too long.
-        """
-        if offset > _MAX_BYTES - 2 * _STEP:  # its end is padded, and read in steps
+    def check_offset(offset: int) -> None:
+        """Raise TooLargeError if the archive cannot end at this byte offset."""
+        if offset > _MAX_BYTES - 2 * _CHUNK_BYTES:  # allow for padding and chunked reads
             raise TooLargeError(_TOO_LONG)
 
 
@@ -101,47 +93,47 @@ class _Readable(Protocol):
     def read(self, size: int, /) -> bytes: ...
 
 
-class _Forward:
-    """A file that is read from front to back once, however hostile the archive in it is."""
+class _ForwardReader:
+    """A file wrapper that makes tarfile read in a single pass and limits the size of headers."""
 
     def __init__(self, file: _Readable) -> None:
         self._file = file
-        self._end = 0  # of what was read from the file
-        self._last = b""  # the end of it
-        self._back = 0  # how many bytes of that are to be given again
-        self._header: int | None = 0  # how many bytes of headers were read, None within a file
-        self._lines = 0  # in these
+        self._end = 0  # bytes read from the file
+        self._last_block = b""  # the last block that was read
+        self._rewound = 0  # bytes of that block to return again
+        self._header_bytes: int | None = 0  # None while reading a member's content
+        self._header_lines = 0
 
     def tell(self) -> int:
-        return self._end - self._back
+        return self._end - self._rewound
 
     def seek(self, offset: int) -> int:
         if offset < self._end:
-            self._back = self._end - offset
-            if self._back > len(self._last):
+            self._rewound = self._end - offset
+            if self._rewound > len(self._last_block):
                 raise ValueError("the archive leads backwards")
         else:
-            self._back = 0
-            while self._end < offset and self._read(min(_STEP, offset - self._end)):
+            self._rewound = 0
+            while self._end < offset and self._read(min(_CHUNK_BYTES, offset - self._end)):
                 pass
         return self.tell()
 
     @contextmanager
     def content(self) -> Iterator[None]:
-        """Read a member's content, after which the headers of the next begin."""
-        self._header = None
+        """Suspend the header limits while a member's content is read, then reset them."""
+        self._header_bytes = None
         yield
-        self._header = self._lines = 0
+        self._header_bytes = self._header_lines = 0
 
     def read(self, size: int) -> bytes:
-        if self._header is None:
+        if self._header_bytes is None:
             return self._read(size)
-        self._header += size
-        if self._header > _MAX_HEADER:
+        self._header_bytes += size
+        if self._header_bytes > _MAX_HEADER:
             raise TooLargeError("a file with endless headers")
         data = self._read(size)
-        self._lines += data.count(b"\n")
-        if self._lines > _MAX_HEADER_LINES or _LONG_NUMBER.search(data):
+        self._header_lines += data.count(b"\n")
+        if self._header_lines > _MAX_HEADER_LINES or _LONG_NUMBER.search(data):
             raise TooLargeError("a file with endless headers")
         return data
 
@@ -150,95 +142,101 @@ class _Forward:
             raise ValueError("a negative size")
         if size > MAX_INPUT_BYTES or self._end + size > _MAX_BYTES:
             raise TooLargeError(_TOO_LONG)
-        again = self._last[len(self._last) - self._back :][:size] if self._back else b""
-        self._back -= len(again)
-        if len(again) == size:
-            return again
-        data = self._file.read(size - len(again))
+        replayed = (
+            self._last_block[len(self._last_block) - self._rewound :][:size]
+            if self._rewound
+            else b""
+        )
+        self._rewound -= len(replayed)
+        if len(replayed) == size:
+            return replayed
+        data = self._file.read(size - len(replayed))
         self._end += len(data)
-        self._last = data[-_BLOCK:] if len(data) >= _BLOCK else (self._last + data)[-_BLOCK:]
-        return again + data
+        self._last_block = (
+            data[-_BLOCK:] if len(data) >= _BLOCK else (self._last_block + data)[-_BLOCK:]
+        )
+        return replayed + data
 
 
 class Archive(Host):
-    """Holds the files of a tar archive, compressed or not, as if it were a host's root."""
+    """A node's files, loaded into memory from a tar archive that may be compressed."""
 
     is_packed = True
 
     def __init__(self, root: str) -> None:
         super().__init__(root)
         self._entries: dict[str, _Entry] = {"": None}
-        self._room = Room()
+        self._limits = ArchiveLimits()
         problem = "neither a directory nor a tar archive"
         try:
             with ExitStack() as stack:
-                file = _Forward(_unpacked(root, stack))
-                tar = stack.enter_context(tarfile.TarFile(fileobj=file, mode="r"))  # type: ignore[arg-type]  # it reads, seeks and tells
+                file = _ForwardReader(_open_decompressed(root, stack))
+                tar = stack.enter_context(tarfile.TarFile(fileobj=file, mode="r"))  # type: ignore[arg-type]  # only read, seek and tell are used
                 problem = "the archive is damaged or incomplete"
                 self._read(tar, file)
                 with file.content():
                     self._check_end(tar, file)
-            self._link_folder()
+            self._link_top_directory()
         except TooLargeError as error:
             advice = "unpack it, and give the directory"
             raise MachineError(self.root, f"too large for a snapshot: {error}; {advice}") from None
         except ImportError as error:
             raise MachineError(root, f"this Python cannot unpack it: {error}") from None
-        except _BROKEN as error:
+        except _READ_ERRORS as error:
             if isinstance(error, OSError) and error.errno is not None:
                 raise machine_error(root, error) from error
-            if str(error) == "empty file":  # as tarfile has it
+            if str(error) == "empty file":  # tarfile's message
                 problem = "the file is empty: nothing was collected"
             raise MachineError(root, problem) from None
 
-    def _read(self, tar: tarfile.TarFile, file: _Forward) -> None:
+    def _read(self, tar: tarfile.TarFile, file: _ForwardReader) -> None:
         while (member := tar.next()) is not None:
-            tar.members.clear()  # type: ignore[attr-defined]  # or it keeps them all
+            tar.members.clear()  # type: ignore[attr-defined]  # tarfile caches every member
             if len(tar.pax_headers) > _MAX_HEADER_LINES:  # each member gets a copy
                 raise TooLargeError("endless headers")
             if member.size < 0:
                 raise ValueError("a negative size")
             with file.content():
-                self._add(_inside(member.name), _entry(tar, member))
+                self._add(_normalize(member.name), _entry(tar, member))
 
     def _add(self, name: str, entry: _Entry) -> None:
-        """Add an entry and the directories that lead to it; the last of a name counts."""
+        """Add an entry and its ancestors. A later entry replaces one with the same name."""
         content = entry.target if isinstance(entry, _Link) else entry
-        self._room.hold(name, content if isinstance(content, (str, bytes)) else b"")
+        self._limits.add_entry(name, content if isinstance(content, (str, bytes)) else b"")
         if name:
             self._entries[name] = entry
         parent = name.rpartition("/")[0]
         while parent not in self._entries:
-            self._room.hold(parent)
+            self._limits.add_entry(parent)
             self._entries[parent] = None
             parent = parent.rpartition("/")[0]
 
-    def _link_folder(self) -> None:
-        """Link to what is in the only folder at the top: sos packs a whole root in one."""
+    def _link_top_directory(self) -> None:
+        """Treat a single top-level directory as the root, as in an sos report."""
         links = {
             name: _Link(f"{top}/{name}")
             for top, _, name in (entry.partition("/") for entry in self._entries)
             if name and "/" not in name
         }
-        is_only = sum("/" not in name for name in self._entries if name) == 1
-        if is_only and not links.keys().isdisjoint(("proc", "sys", "var")):
+        has_single_top = sum("/" not in name for name in self._entries if name) == 1
+        if has_single_top and not links.keys().isdisjoint(("proc", "sys", "var")):
             self._entries = {**links, **self._entries}
 
     @staticmethod
-    def _check_end(tar: tarfile.TarFile, file: _Forward) -> None:
-        """Make sure that nothing is missing: tarfile takes a cut or broken header for the end."""
+    def _check_end(tar: tarfile.TarFile, file: _ForwardReader) -> None:
+        """Require the end marker, because tarfile treats a truncated header as the end."""
         file.seek(tar.offset)
         if file.read(_BLOCK) != bytes(_BLOCK):
             raise EOFError
-        while file.read(_STEP):  # a compressed file has its checksum at the end
+        while file.read(_CHUNK_BYTES):  # a compressed file has its checksum at the end
             pass
 
     def display(self, path: str) -> str:
-        """Return the path; of an archive on standard input, that on its node."""
+        """Return the path for messages; for standard input, the path on the node."""
         return f"/{path}" if self.root == "-" else super().display(path)
 
     def check(self) -> None:
-        """Nothing to check: the archive was read when it was opened."""
+        """Do nothing, because the archive was validated when it was opened."""
 
     def read(self, path: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
         """Read a file of the archive."""
@@ -260,41 +258,41 @@ class Archive(Host):
 
     @cached_property
     def _names(self) -> Mapping[str, Sequence[str]]:
-        """The names in each directory: many commands never ask."""
-        found = defaultdict(list)
+        """The names in each directory, computed on first use."""
+        children = defaultdict(list)
         for entry in filter(None, self._entries):
             directory, _, name = entry.rpartition("/")
-            found[directory].append(name)
-        return found
+            children[directory].append(name)
+        return children
 
     def exists(self, path: str) -> bool:
-        """Tell whether the archive has a file or directory at a path."""
+        """Return whether a file or directory exists, following links."""
         try:
             return self._follow(path) in self._entries
         except MachineError:
             return False
 
     def is_link(self, path: str) -> bool:
-        """Tell whether a path itself is a symbolic link."""
-        return isinstance(self._itself(path), _Link)
+        """Return whether the last component of a path is a link."""
+        return isinstance(self._entry_at(path), _Link)
 
     def is_directory(self, path: str) -> bool:
-        """Tell whether a path itself is a directory, and no link to one."""
-        return self._itself(path) is None
+        """Return whether a path is a directory, without following a final link."""
+        return self._entry_at(path) is None
 
-    def place(self, path: str) -> str | None:
-        """Nothing in an archive can be replaced."""
+    def writable_path(self, path: str) -> str | None:
+        """Return None, because an archive is read-only."""
         del path
         return None
 
-    def _itself(self, path: str) -> _Entry:
-        """Return what is at a path, a link not followed."""
+    def _entry_at(self, path: str) -> _Entry:
+        """Return the entry at a path, without following a final link."""
         directory, name = os.path.split(path)
         try:
-            place = "/".join(filter(None, (self._follow(directory), name)))
+            current = "/".join(filter(None, (self._follow(directory), name)))
         except MachineError:
-            return _NOTHING
-        return self._entries.get(place, _NOTHING)
+            return _MISSING
+        return self._entries.get(current, _MISSING)
 
     def _error(self, path: str, number: int) -> MachineError:
         return MachineError(self.display(path), os.strerror(number), number)
@@ -307,40 +305,40 @@ class Archive(Host):
 
     def _follow(self, path: str) -> str:
         """Follow links to the name of a file or directory, which need not exist."""
-        done = ""
-        todo = _steps(path)[::-1]
+        resolved = ""
+        pending = _components(path)[::-1]
         links = 0
-        while todo:
-            step = todo.pop()
-            if step == "..":
-                done = done.rpartition("/")[0]
+        while pending:
+            component = pending.pop()
+            if component == "..":
+                resolved = resolved.rpartition("/")[0]
                 continue
-            place = f"{done}/{step}" if done else step
-            entry = self._entries.get(place)
+            current = f"{resolved}/{component}" if resolved else component
+            entry = self._entries.get(current)
             if isinstance(entry, _Link):
                 links += 1
                 if links > MAX_LINKS:
                     raise MachineError(self.display(path), "too many levels of symbolic links")
                 if entry.target.startswith("/"):
-                    done = ""
-                todo += _steps(entry.target)[::-1]
+                    resolved = ""
+                pending += _components(entry.target)[::-1]
                 continue
-            if todo and entry is not None:
+            if pending and entry is not None:
                 raise self._error(path, errno.ENOTDIR)
-            done = place
-        return done
+            resolved = current
+        return resolved
 
 
 class Listing(Archive):
-    """Holds what ``grep -r . /sys/fs/cgroup`` prints, or ``tail -n +1`` with files of cgroups."""
+    """Cgroup files, loaded from the output of ``grep -r . /sys/fs/cgroup`` or ``tail -n +1``."""
 
     def __init__(self, root: str, text: str) -> None:
         Host.__init__(self, root)
         self._entries = {"": None}
-        self._room = Room()
+        self._limits = ArchiveLimits()
         try:
             for name, content in read_listing(text).items():
-                self._add(_inside(f"{MOUNT}/{name}"), content.encode())
+                self._add(_normalize(f"{MOUNT}/{name}"), content.encode())
         except TooLargeError as error:
             raise MachineError(root, f"too large for a snapshot: {error}") from None
 
@@ -360,42 +358,42 @@ def _entry(tar: tarfile.TarFile, member: tarfile.TarInfo) -> _Entry:
     return content.read() if content else b""
 
 
-def _unpacked(path: str, stack: ExitStack) -> _Readable:
-    """Open a file, through what unpacks it if it is compressed."""
+def _open_decompressed(path: str, stack: ExitStack) -> _Readable:
+    """Open a file, decompressing it if it is gzip, bzip2 or xz."""
     descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC | os.O_NOCTTY)
     file = stack.enter_context(os.fdopen(descriptor, "rb"))
-    start = os.pread(descriptor, 6, 0)  # of /proc/kmsg, read() gives None
-    if start.startswith(GZIP):
+    magic = os.pread(descriptor, 6, 0)  # read() returns None for /proc/kmsg
+    if magic.startswith(GZIP):
         return stack.enter_context(gzip.GzipFile(fileobj=file))
-    if start.startswith(b"BZh"):
-        import bz2  # a Python can be built without, and without lzma
+    if magic.startswith(b"BZh"):
+        import bz2  # optional in a Python build, like lzma
 
         return stack.enter_context(bz2.BZ2File(file))
-    if start.startswith(b"\xfd7zXZ\0"):
+    if magic.startswith(b"\xfd7zXZ\0"):
         return stack.enter_context(_xz(file))
     return file
 
 
 @contextmanager
 def _xz(file: BinaryIO) -> Iterator[_Readable]:
-    """Unpack a file, and raise one of `_BROKEN` where it is damaged."""
+    """Decompress an xz file; raise EOFError if it is corrupt."""
     import lzma
 
     try:
-        with lzma.LZMAFile(file) as unpacked:
-            yield unpacked
+        with lzma.LZMAFile(file) as stream:
+            yield stream
     except lzma.LZMAError as error:
         raise EOFError(str(error)) from error
 
 
-def _steps(path: str) -> list[str]:
+def _components(path: str) -> list[str]:
     return [part for part in path.split("/") if part not in ("", ".")]
 
 
-def _inside(name: str) -> str:
-    """Return the plain form of a member's name, which does not lead out of the root."""
+def _normalize(name: str) -> str:
+    """Normalize a member's name so that it cannot escape the root."""
     parts: list[str] = []
-    for part in _steps(name):
+    for part in _components(name):
         if part == "..":
             parts = parts[:-1]
         else:

@@ -1,4 +1,4 @@
-"""Reading files without trusting them: bounded, never blocking, one error type."""
+"""Read and write untrusted files, with size limits and without blocking on special files."""
 
 from __future__ import annotations
 
@@ -15,41 +15,39 @@ from memqos.errors import InputError, MachineError
 from memqos.formats.compression import GZIP, unpack
 
 
-#: No document that memqos reads on a node is near this size.
+#: Far larger than any document on a node.
 MAX_INPUT_BYTES = 16 * 1024 * 1024
-#: kubelet and the kernel write hundreds of bytes a line
+#: Logs can be much larger than documents.
 MAX_LOG_BYTES = 256 * 1024 * 1024
 _MAX_LOG_LINES = 2_000_000
-_IS_LINK = "is a symbolic link; give the file itself"
+_IS_LINK = "is a symbolic link; pass the file that it points to"
 _UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
 def machine_error(path: str, error: OSError) -> MachineError:
-    """Wrap an OSError with the path that the user knows."""
+    """Convert an OSError to a MachineError that names `path`."""
     return MachineError(path, error.strerror or str(error), error.errno)
 
 
 def read_input(name: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
-    """Read a file given on the command line; ``-`` is standard input.
-
-    What gzip packed is unpacked, and UTF-16 becomes UTF-8; a byte order mark is left out.
+    """Read and decode a file that the user named; ``-`` is standard input. See `decode_input`.
 
     Raises:
-        MachineError: it cannot be read, is no regular file, or is larger than `limit` bytes.
+        MachineError: The file is unreadable, not a regular file, or larger than `limit` bytes.
     """
-    return plain(_read_named(name, limit), name, limit=limit)
+    return decode_input(_read_named(name, limit), name, limit=limit)
 
 
-def is_plain(start: bytes) -> bool:
-    """Tell by the first two bytes of a file whether `plain` is needed; YAML may have a BOM."""
-    return not start.startswith((GZIP, *_UTF16))
+def is_plain(head: bytes) -> bool:
+    """Return whether a file's first two bytes indicate neither gzip nor UTF-16."""
+    return not head.startswith((GZIP, *_UTF16))
 
 
-def plain(data: bytes, name: str, *, limit: int) -> bytes:
-    """Unpack what gzip packed, and make UTF-8 without a byte order mark of UTF-16 and UTF-8.
+def decode_input(data: bytes, name: str, *, limit: int) -> bytes:
+    """Decompress gzip, convert UTF-16 to UTF-8, and remove a byte order mark.
 
     Raises:
-        MachineError: it is broken, or larger than `limit` bytes when unpacked.
+        MachineError: The data is corrupt, or decompresses to more than `limit` bytes.
     """
     if data.startswith(GZIP):
         try:
@@ -62,13 +60,13 @@ def plain(data: bytes, name: str, *, limit: int) -> bytes:
 
 
 def decode_log(data: bytes, name: str) -> str:
-    """Decode a log, whose lines are held one by one.
+    """Decode a log as UTF-8, replacing invalid bytes.
 
     Raises:
-        MachineError: it has too many of them.
+        MachineError: The log has too many lines to hold in memory.
     """
     if data.count(b"\n") > _MAX_LOG_LINES:
-        raise MachineError(name, f"a log of more than {_MAX_LOG_LINES} lines; give its end")
+        raise MachineError(name, f"log has more than {_MAX_LOG_LINES} lines; shorten it with tail")
     return data.decode("utf-8", "replace")
 
 
@@ -85,28 +83,28 @@ def _read_named(name: str, limit: int) -> bytes:
 
 
 def standard_input() -> BinaryIO:
-    """Return standard input, which is waited for even where another program made it non-blocking.
+    """Return standard input in blocking mode; the parent process may have changed the mode.
 
     Raises:
-        MachineError: it is closed.
+        MachineError: Standard input is closed.
     """
     if sys.stdin is None:
         raise MachineError("standard input", "is closed")
-    with suppress(OSError):  # it is no file in a test
+    with suppress(OSError):  # a replaced sys.stdin may have no descriptor
         os.set_blocking(sys.stdin.fileno(), True)
     return sys.stdin.buffer
 
 
 def read_own(path: str) -> bytes:
-    """Read a file that memqos wrote, and nobody else; see `open_own`."""
+    """Read a file that only this user writes. See `open_own`."""
     return _read(open_own(path, os.O_RDONLY), path, MAX_INPUT_BYTES)
 
 
 def read_file(path: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
-    """Read a regular file, which may be one of /proc or /sys.
+    """Read a regular file, including one in /proc or /sys that reports the wrong size.
 
     Raises:
-        MachineError: it cannot be read, is no regular file, or is larger than `limit` bytes.
+        MachineError: The file is unreadable, not a regular file, or larger than `limit` bytes.
     """
     return _read(_open(path), path, limit)
 
@@ -128,16 +126,17 @@ def _read(descriptor: int, path: str, limit: int) -> bytes:
 
 
 def open_file(path: str) -> BinaryIO:
-    """Open a file given on the command line to read it piece by piece.
+    """Open a file that the user named, for streaming.
 
     Raises:
-        MachineError: it cannot be opened, or is neither a regular file nor a pipe.
+        MachineError: The file cannot be opened, or is neither a regular file nor an anonymous
+            pipe.
     """
     return os.fdopen(_open(path, pipes=True), "rb")
 
 
 def _open(path: str, *, pipes: bool = False) -> int:
-    """Open a file, or with `pipes` what a shell makes of ``<(…)``; a named pipe may never end."""
+    """Open a regular file or, with `pipes`, an anonymous pipe from process substitution."""
     if "://" in path:
         raise MachineError(path, "is a URL; pipe it: curl -s URL | memqos … -")
     try:
@@ -148,7 +147,7 @@ def _open(path: str, *, pipes: bool = False) -> int:
     except OSError as error:
         raise machine_error(path, error) from error
     mode = os.fstat(descriptor).st_mode
-    # Where /proc is not mounted this finds no pipe, and no error.
+    # If /proc is not mounted, a pipe is rejected below like a FIFO.
     if pipes and "/pipe:[" in os.path.realpath(f"/proc/self/fd/{descriptor}"):
         os.set_blocking(descriptor, True)
         return descriptor
@@ -160,51 +159,51 @@ def _open(path: str, *, pipes: bool = False) -> int:
     return descriptor
 
 
-def files_below(directory: str, endings: tuple[str, ...]) -> Iterator[str]:
-    """Yield the files with some endings in a directory and all below it, in order.
+def files_below(directory: str, suffixes: tuple[str, ...]) -> Iterator[str]:
+    """Recursively yield the files that have one of the suffixes, sorted within each directory.
 
     Raises:
-        MachineError: a directory cannot be listed.
+        MachineError: A directory cannot be listed.
     """
 
     def fail(error: OSError) -> None:
         raise machine_error(error.filename or directory, error) from error
 
-    for folder, folders, files in os.walk(directory, onerror=fail):
-        folders.sort()
+    for parent, subdirectories, files in os.walk(directory, onerror=fail):
+        subdirectories.sort()
         for file in sorted(files):
-            if file.endswith(endings):
-                yield os.path.join(folder, file)
+            if file.endswith(suffixes):
+                yield os.path.join(parent, file)
 
 
 def write_atomically(path: str, data: bytes, *, mode: int = 0o644, sync: bool = True) -> None:
-    """Replace a file by a complete new one, or leave it as it is; see `replacing`.
-
-    Raises:
-        MachineError: it cannot be written; the temporary file is gone then.
-    """
-    with replacing(path, mode=mode, sync=sync) as file:
+    """Replace a file with `data`, or leave it unchanged. See `atomic_writer`."""
+    with atomic_writer(path, mode=mode, sync=sync) as file:
         file.write(data)
 
 
 @contextmanager
-def replacing(path: str, *, mode: int = 0o644, sync: bool = True) -> Iterator[BinaryIO]:
-    """Give a new file to write, which replaces another as soon as it is complete.
+def atomic_writer(path: str, *, mode: int = 0o644, sync: bool = True) -> Iterator[BinaryIO]:
+    """Yield a temporary file that replaces `path` if the block succeeds.
 
-    Root may write where others can, too: no link that they put there is followed, and nothing of
-    their file is kept. With `sync` the new file is complete after a power loss, too, and a slow
-    disk is waited for.
+    Other users may be able to write to the directory, so a symbolic link is never followed and the
+    old file's owner and mode are not inherited.
+
+    Args:
+        path: The file to create or replace.
+        mode: The permission bits of the new file.
+        sync: Whether to flush to disk first, so that a power loss cannot leave a partial file.
 
     Raises:
-        MachineError: it cannot be written, or the path is a link or no regular file; the temporary
-            file is gone then.
+        MachineError: The write failed, or `path` is not a regular file. The temporary file is
+            removed.
     """
     temporary = f".memqos-{os.urandom(8).hex()}"
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-    with _folder_of(path) as (folder, name):
+    with _open_parent(path) as (dir_fd, name):
         with suppress(FileNotFoundError):
-            _check_regular(path, os.stat(name, dir_fd=folder, follow_symlinks=False).st_mode)
-        descriptor = os.open(temporary, flags, 0o600, dir_fd=folder)
+            _check_regular(path, os.stat(name, dir_fd=dir_fd, follow_symlinks=False).st_mode)
+        descriptor = os.open(temporary, flags, 0o600, dir_fd=dir_fd)
         try:
             with os.fdopen(descriptor, "wb") as file:
                 yield file
@@ -212,29 +211,29 @@ def replacing(path: str, *, mode: int = 0o644, sync: bool = True) -> Iterator[Bi
                 os.fchmod(file.fileno(), mode)
                 if sync:
                     os.fsync(file.fileno())
-            os.replace(temporary, name, src_dir_fd=folder, dst_dir_fd=folder)
+            os.replace(temporary, name, src_dir_fd=dir_fd, dst_dir_fd=dir_fd)
         except BaseException:
             with suppress(FileNotFoundError):
-                os.unlink(temporary, dir_fd=folder)
+                os.unlink(temporary, dir_fd=dir_fd)
             raise
 
 
 def open_own(path: str, flags: int) -> int:
-    """Open a file that memqos reads or writes again in a later run, and nobody else writes.
+    """Open a file that memqos reuses across runs, and return its descriptor.
 
     Args:
-        path: of the file.
-        flags: of open(2); a file that is created has mode 0600.
+        path: The file. If it is created, its mode is 0600.
+        flags: Flags for open(2).
 
     Raises:
-        MachineError: it cannot be opened, is a link or no regular file, belongs to another user,
-            or has a second name.
+        MachineError: The file cannot be opened, is not a regular file, belongs to another user, or
+            has more than one hard link.
     """
     # A FIFO would wait for a reader.
     flags |= os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
-    with _folder_of(path) as (folder, name):
+    with _open_parent(path) as (dir_fd, name):
         try:
-            descriptor = os.open(name, flags, 0o600, dir_fd=folder)
+            descriptor = os.open(name, flags, 0o600, dir_fd=dir_fd)
         except OSError as error:
             if error.errno == errno.ELOOP:
                 raise MachineError(path, _IS_LINK, error.errno) from None
@@ -250,16 +249,16 @@ def open_own(path: str, flags: int) -> int:
 
 
 @contextmanager
-def _folder_of(path: str) -> Iterator[tuple[int, str]]:
-    """Open the directory of a file: whatever takes over its path, it stays the same one."""
+def _open_parent(path: str) -> Iterator[tuple[int, str]]:
+    """Yield a descriptor of a file's directory, which a rename cannot redirect, and its name."""
     directory, name = os.path.split(path)
     try:
-        folder = os.open(directory or ".", os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+        dir_fd = os.open(directory or ".", os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            yield folder, name
+            yield dir_fd, name
         finally:
             with suppress(OSError):  # nothing was written through it
-                os.close(folder)
+                os.close(dir_fd)
     except ValueError as error:  # a NUL
         raise MachineError(path, str(error)) from error
     except OSError as error:

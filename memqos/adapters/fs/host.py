@@ -1,4 +1,4 @@
-"""A host's files under a root: ``/``, a mounted host, or a saved snapshot."""
+"""Read a node's files under a root directory: ``/``, a mounted host, or a snapshot."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ from memqos.adapters.fs.files import MAX_INPUT_BYTES, machine_error, read_file
 from memqos.errors import MachineError
 
 
-#: As many links as Linux follows.
+#: The limit in Linux; see path_resolution(7).
 MAX_LINKS = 40
 
 
 class Host:
-    """Reads paths such as ``proc/iomem`` below a root directory.
+    """A node's file system. Paths, such as ``proc/iomem``, are relative to its root.
 
-    Symbolic links are followed inside the root: on a mounted host an absolute link means the
-    host's own path, not ours.
+    Symbolic links are resolved inside the root, so an absolute link on a mounted host refers to
+    the host's file and not to one on this machine.
     """
 
-    #: Whether they are in an archive, and have no paths of this machine.
+    #: Whether the files are in an archive, and so have no path on this machine.
     is_packed = False
-    #: Whether its sizes are rounded, and its pods have names in place of UIDs.
+    #: Whether sizes are rounded and pods have names instead of UIDs, as in ``talosctl cgroups``.
     is_rounded = False
 
     def __init__(self, root: str | os.PathLike[str] = "/") -> None:
@@ -33,40 +33,35 @@ class Host:
         return os.path.join(self.root, path)
 
     def check(self) -> None:
-        """Make sure that the root is a directory.
-
-        Raises:
-            MachineError: it is not.
-        """
+        """Raise MachineError if the root is not a directory."""
         if not os.path.isdir(self.root):
             code = errno.ENOTDIR if os.path.lexists(self.root) else errno.ENOENT
             raise MachineError(self.root, os.strerror(code))
 
     def read(self, path: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
-        """Read a file.
+        """Read a regular file of at most `limit` bytes.
 
         Raises:
-            MachineError: it cannot be read; `errno` tells a missing one.
+            MachineError: The file cannot be read. `errno` is ENOENT if it does not exist.
         """
         return read_file(self.resolve(path), limit=limit)
 
     def read_text(self, path: str) -> str:
-        """Read a file of /proc or /sys as text; bytes that are not UTF-8 are replaced.
+        """Read a file as UTF-8, replacing invalid bytes.
 
-        GNU tar believes the 4096 bytes that a file of /sys claims to have, and fills it up with
-        NULs: what follows the text is left out.
+        Trailing NULs are removed, because GNU tar pads a file from /sys to its reported size.
         """
         return self.read(path).decode("utf-8", "replace").rstrip("\0")
 
     def find_text(self, path: str) -> str:
-        """Read a file as `read_text` does; it is empty where there is none to read."""
+        """Read a file like `read_text`, but return an empty string on any error."""
         try:
             return self.read_text(path)
         except MachineError:
             return ""
 
     def has_file(self, path: str) -> bool:
-        """Tell whether there is a file, or a link, be it one that cannot be read."""
+        """Return whether a file or link exists, even if it cannot be read."""
         try:
             self.read(path)
         except MachineError as error:
@@ -74,10 +69,10 @@ class Host:
         return True
 
     def list(self, path: str) -> list[str]:
-        """List the names in a directory, sorted.
+        """Return the sorted names in a directory.
 
         Raises:
-            MachineError: it cannot be listed.
+            MachineError: The directory cannot be listed.
         """
         try:
             return sorted(os.listdir(self.resolve(path)))
@@ -85,58 +80,58 @@ class Host:
             raise machine_error(self.display(path), error) from error
 
     def exists(self, path: str) -> bool:
-        """Tell whether there is a file or directory at a path, links followed."""
+        """Return whether a file or directory exists, following symbolic links."""
         try:
             return os.path.exists(self.resolve(path))
         except MachineError:
             return False
 
     def is_link(self, path: str) -> bool:
-        """Tell whether a path itself is a symbolic link."""
-        return os.path.islink(self._beside(path))
+        """Return whether the last component of a path is a symbolic link."""
+        return os.path.islink(self._resolve_parent(path))
 
-    def place(self, path: str) -> str | None:
-        """Return the real path of a file to replace: its directory resolved, its name as it is.
+    def writable_path(self, path: str) -> str | None:
+        """Return the local path at which to replace a file, or None in an archive.
 
-        None where nothing can be replaced.
+        Only the parent directory is resolved, so that the writer can reject a symbolic link.
         """
-        return self._beside(path)
+        return self._resolve_parent(path)
 
-    def _beside(self, path: str) -> str:
+    def _resolve_parent(self, path: str) -> str:
         directory, name = os.path.split(path)
         return os.path.join(self.resolve(directory), name)
 
     def resolve(self, path: str) -> str:
-        """Follow symbolic links within the root.
+        """Return the local path of a file, following symbolic links inside the root.
 
         Raises:
-            MachineError: too many links, or a NUL in the path.
+            MachineError: The path contains a NUL or too many links.
         """
-        if "\0" in self.display(path):  # a file of a snapshot can name one
-            raise MachineError(self.display(path), "a path cannot have a NUL")
+        if "\0" in self.display(path):  # a path read from a snapshot can contain one
+            raise MachineError(self.display(path), "path contains a NUL byte")
         if self.root == "/":
             return self.display(path)
-        # The directories that lead to where we are, each with its slash.
-        done = [os.path.join(self.root, "")]
-        todo = [part for part in reversed(path.split("/")) if part not in ("", ".")]
+        # The ancestors resolved so far, each with a trailing slash.
+        resolved = [os.path.join(self.root, "")]
+        pending = [part for part in reversed(path.split("/")) if part not in ("", ".")]
         links = 0
-        while todo:
-            part = todo.pop()
+        while pending:
+            part = pending.pop()
             if part == "..":
-                del done[max(1, len(done) - 1) :]
+                del resolved[max(1, len(resolved) - 1) :]
                 continue
-            place = done[-1] + part
+            current = resolved[-1] + part
             try:
-                target = os.readlink(place)
+                target = os.readlink(current)
             except OSError as error:
-                if error.errno == errno.ENOENT and ".." not in todo:
-                    return "/".join((place, *reversed(todo)))  # nothing is below it, so no link
-                done.append(f"{place}/")
+                if error.errno == errno.ENOENT and ".." not in pending:
+                    return "/".join((current, *reversed(pending)))  # a missing path has no links
+                resolved.append(f"{current}/")
                 continue
             links += 1
             if links > MAX_LINKS:
                 raise MachineError(self.display(path), "too many levels of symbolic links")
             if target.startswith("/"):
-                del done[1:]
-            todo += [step for step in reversed(target.split("/")) if step not in ("", ".")]
-        return done[-1][:-1] if len(done) > 1 else self.root
+                del resolved[1:]
+            pending += [step for step in reversed(target.split("/")) if step not in ("", ".")]
+        return resolved[-1][:-1] if len(resolved) > 1 else self.root

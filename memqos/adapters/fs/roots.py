@@ -1,4 +1,4 @@
-"""What ``--root`` takes: a directory, a snapshot in a tar archive, or the listing of a tree."""
+"""Open a node's root: a directory, a tar archive, or a listing of cgroup files."""
 
 from __future__ import annotations
 
@@ -11,31 +11,31 @@ from memqos.adapters.fs.host import Host
 from memqos.errors import MachineError, require_type
 
 
-#: ``/``, a mounted host, a snapshot, or any of them opened.
+#: The path of ``/``, a mounted host or a snapshot, or a `Host` that is already open.
 Root = Union[str, "os.PathLike[str]", Host]
 
-#: Endings of archives, and how tarfile calls what compresses them.
+#: The tarfile compression mode for each file name suffix.
 ARCHIVES = {".tar": "", ".tar.gz": "gz", ".tgz": "gz", ".tar.bz2": "bz2", ".tar.xz": "xz"}
 
-_LARGEST_STREAM = 256 * 1024 * 1024
-# A file of a cgroup as grep and tail name it, and the first line of talosctl cgroups.
-_LISTED = rb"(?m)^(?:==> )?\S*\b(?:cgroup|cpu|io|memory|pids)\.[\w.]{1,40}(?::| <==)"
-_TABLE = rb"(?m)^NAME +(?:Mem|Cpu|Swap|Bytes|Pids)\w+ .*"
+_MAX_STREAM_BYTES = 256 * 1024 * 1024
+# A cgroup file name in the output of grep or tail, and the header of talosctl cgroups.
+_LISTING_LINE = rb"(?m)^(?:==> )?\S*\b(?:cgroup|cpu|io|memory|pids)\.[\w.]{1,40}(?::| <==)"
+_TABLE_HEADER = rb"(?m)^NAME +(?:Mem|Cpu|Swap|Bytes|Pids)\w+ .*"
 
 
 def compression_of(name: str) -> str | None:
-    """Tell by its name how an archive is compressed; None for what is no archive."""
-    endings = (ending for ending in ARCHIVES if name.lower().endswith(ending))
-    return ARCHIVES.get(next(endings, ""))
+    """Return the tarfile compression mode for a file name, or None if it is not an archive."""
+    suffixes = (suffix for suffix in ARCHIVES if name.lower().endswith(suffix))
+    return ARCHIVES.get(next(suffixes, ""))
 
 
 def open_host(root: Root) -> Host:
-    """Open a root: a directory, or a snapshot in a tar archive; ``-`` is one on standard input.
+    """Open a directory, tar archive or cgroup listing; ``-`` is standard input.
 
-    A host that is open already is returned as it is.
+    A `Host` is returned unchanged.
 
     Raises:
-        MachineError: a file that is not a tar archive.
+        MachineError: The file cannot be read, or is in none of these formats.
     """
     if isinstance(root, Host):
         return root
@@ -44,23 +44,23 @@ def open_host(root: Root) -> Host:
     if root == "-":
         return _read_stdin()
     if os.path.isfile(root):
-        return _read_packed(root)
+        return _open_file_root(root)
     return Host(root)
 
 
-def _read_packed(name: str) -> Host:
+def _open_file_root(name: str) -> Host:
     """Read an archive, or the listing of a cgroup tree."""
     from memqos.adapters.fs.archive import Archive, Listing
     from memqos.cgroup import list_table
 
     with open_file(name) as file:
-        start = file.read(1 << 16)
-    table = re.search(_TABLE, start)
-    if b"\0" in start or not (table or re.search(_LISTED, start)):
+        head = file.read(1 << 16)
+    table = re.search(_TABLE_HEADER, head)
+    if b"\0" in head or not (table or re.search(_LISTING_LINE, head)):
         return Archive(name)
     if table and b"MemMax" not in table[0]:
         raise MachineError(name, "lacks MemMax: run talosctl cgroups --preset memory")
-    text = decode_log(read_input(name, limit=_LARGEST_STREAM), name)
+    text = decode_log(read_input(name, limit=_MAX_STREAM_BYTES), name)
     listing = Listing(name, list_table(text) if table else text)
     listing.is_rounded = table is not None
     return listing
@@ -70,10 +70,10 @@ def _read_stdin() -> Host:
     from tempfile import TemporaryFile
 
     with TemporaryFile() as file:
-        file.write(read_input("-", limit=_LARGEST_STREAM))
+        file.write(read_input("-", limit=_MAX_STREAM_BYTES))
         file.flush()
         try:
-            archive = _read_packed(f"/proc/self/fd/{file.fileno()}")
+            archive = _open_file_root(f"/proc/self/fd/{file.fileno()}")
         except MachineError as error:
             message = str(error).removeprefix(f"{error.path}: ")
             raise MachineError("standard input", message) from None

@@ -1,4 +1,4 @@
-"""Reading this boot of a node, keeping the record of its boots, and what runs at the next one."""
+"""Read and update a node's boot record, and detect the boot-time re-baseline unit."""
 
 from __future__ import annotations
 
@@ -26,31 +26,35 @@ from memqos.memory_manager.reboot.history import (
 )
 
 
-#: Where the record is kept, below the root.
+#: The boot record, relative to the root.
 BOOTS = "var/lib/memqos/boots.jsonl"
 #: Units that run kubelet where there is no kubelet.service.
 OTHER_UNITS = (
     *("k3s", "k3s-agent", "rke2-server", "rke2-agent", "k0sworker", "k0scontroller"),
     "snap.microk8s.daemon-kubelite",
 )
-_UNIT_FOLDERS = ("etc/systemd/system", "usr/lib/systemd/system", "usr/local/lib/systemd/system")
+_UNIT_DIRECTORIES = (
+    "etc/systemd/system",
+    "usr/lib/systemd/system",
+    "usr/local/lib/systemd/system",
+)
 _REBASELINE_LINE = re.compile(r"^ExecStartPre=.*\brebaseline-checkpoint\b.* --write", re.MULTILINE)
-#: What a snapshot has where the checkpoint is re-baselined before each start of kubelet.
+#: Marks a snapshot of a node that re-baselines before each start of kubelet.
 REBASELINED = "etc/systemd/system/kubelet.service.wants/memqos-rebaseline.service"
 _BOOT_ID = "proc/sys/kernel/random/boot_id"
-_LIMIT = MAX_BOOTS * 64 * 1024  # a thousand NUMA nodes fit
+_MAX_RECORD_BYTES = MAX_BOOTS * 64 * 1024  # a thousand NUMA nodes fit
 
 
 def read_boot(host: Host) -> Boot:
-    """Read this boot of a running node.
+    """Read the current boot of a running node.
 
     Raises:
-        MachineError: there is no id of the boot, or there are no NUMA nodes to read.
-        InputError: a file is not in the kernel's form.
+        MachineError: The boot ID or the NUMA nodes cannot be read.
+        InputError: A kernel file is malformed.
     """
     boot_id = host.read_text(_BOOT_ID).strip()
     machine, _ = read_machine(host)
-    # What is not there, as in a copy made by hand, or is root's alone, stays unknown.
+    # These are optional: a manual copy may lack them, and only root sees addresses.
     iomem, zoneinfo, cmdline, statistics = (
         host.find_text(f"proc/{name}") for name in ("iomem", "zoneinfo", "cmdline", "stat")
     )
@@ -69,13 +73,13 @@ def read_boot(host: Host) -> Boot:
 
 
 def read_boots(host: Root = "/") -> BootRecord:
-    """Read the record of a node's boots; without any boot when there is none.
+    """Read a node's boot record, oldest boot first.
 
-    On a running node this boot is the last, whether it is recorded yet or not. A record that
-    cannot be read stops nothing: it only makes answers better. Its warning says why.
+    On a running node, the current boot is included even if it is not recorded yet. The record is
+    optional, so an unreadable one gives no boots and a warning.
 
     Raises:
-        MachineError: the root is not one.
+        MachineError: The root cannot be opened.
     """
     host = open_host(host)
     try:
@@ -88,35 +92,36 @@ def read_boots(host: Root = "/") -> BootRecord:
 
 
 def is_rebaselined(host: Host) -> bool:
-    """Tell whether the checkpoint is re-baselined before each start of kubelet.
+    """Return whether the checkpoint is re-baselined before each start of kubelet.
 
-    Looks for the unit of examples/systemd, enabled for the one that runs kubelet, and for a
-    drop-in of that one with the command.
+    Detects memqos-rebaseline.service, and a drop-in that runs the same command.
     """
-    others = [
+    installed_units = [
         unit
         for unit in OTHER_UNITS
-        if any(host.exists(f"{folder}/{unit}.service") for folder in _UNIT_FOLDERS)
+        if any(host.exists(f"{directory}/{unit}.service") for directory in _UNIT_DIRECTORIES)
     ]
-    return any(_wants_rebaseline(host, unit) for unit in others or ["kubelet"])
+    return any(_wants_rebaseline(host, unit) for unit in installed_units or ["kubelet"])
 
 
 def _wants_rebaseline(host: Host, unit: str) -> bool:
-    place = f"{_UNIT_FOLDERS[0]}/{unit}.service"
+    unit_path = f"{_UNIT_DIRECTORIES[0]}/{unit}.service"
     for kind in ("wants", "requires"):
-        if host.exists(f"{place}.{kind}/memqos-rebaseline.service"):
+        if host.exists(f"{unit_path}.{kind}/memqos-rebaseline.service"):
             return True
     try:
-        names = host.list(f"{place}.d")
+        names = host.list(f"{unit_path}.d")
     except MachineError:
         return False
-    drop_ins = (host.find_text(f"{place}.d/{name}") for name in names if name.endswith(".conf"))
+    drop_ins = (
+        host.find_text(f"{unit_path}.d/{name}") for name in names if name.endswith(".conf")
+    )
     return any(_REBASELINE_LINE.search(text) for text in drop_ins)
 
 
 def _read_recorded(host: Host) -> BootRecord:
     try:
-        text = host.read(BOOTS, limit=_LIMIT).decode("utf-8", "replace")
+        text = host.read(BOOTS, limit=_MAX_RECORD_BYTES).decode("utf-8", "replace")
     except MachineError as error:
         if error.errno in (errno.ENOENT, errno.ENOTDIR):
             return BootRecord(())
@@ -126,22 +131,22 @@ def _read_recorded(host: Host) -> BootRecord:
 
 
 def record_boot(host: Host) -> tuple[str, BootRecord]:
-    """Add this boot to the record of a node; return the file and what it has now.
+    """Add the current boot to a node's record; return the record's path and new content.
 
-    A damaged line is not written again; the warning tells of it.
+    Corrupt lines are dropped, with a warning.
 
     Raises:
-        MachineError: something cannot be read or written, or the record is a symbolic link. It is
-            as it was then.
-        InputError: a file is not in the kernel's form.
+        MachineError: A read or write failed, or the record is a symbolic link. The record is
+            unchanged.
+        InputError: A kernel file is malformed.
     """
     record = _read_recorded(host)
     record = record._replace(boots=add_boot(record.boots, read_boot(host)))
-    folder = host.resolve(os.path.dirname(BOOTS))
-    path = os.path.join(folder, os.path.basename(BOOTS))
+    directory = host.resolve(os.path.dirname(BOOTS))
+    path = os.path.join(directory, os.path.basename(BOOTS))
     try:
-        os.makedirs(folder, mode=0o700, exist_ok=True)
+        os.makedirs(directory, mode=0o700, exist_ok=True)
     except OSError as error:
-        raise MachineError(folder, error.strerror or str(error), error.errno) from error
+        raise MachineError(directory, error.strerror or str(error), error.errno) from error
     write_atomically(path, encode_boots(record.boots).encode(), mode=0o600)
     return path, record

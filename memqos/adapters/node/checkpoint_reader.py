@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 from memqos.adapters.fs.files import (
     MAX_INPUT_BYTES,
     MAX_LOG_BYTES,
+    decode_input,
     decode_log,
-    plain,
     read_input,
 )
 from memqos.adapters.fs.host import Host
@@ -334,11 +334,11 @@ def _read_checkpoint(
         if data is None or os.path.basename(name) == os.path.basename(CHECKPOINT):
             return data, name, name
         # A log that was packed, or a copy that went through Windows.
-        copy = plain(data, name, limit=MAX_LOG_BYTES)
+        copy = decode_input(data, name, limit=MAX_LOG_BYTES)
         return copy, name, name if copy == data else None
     location = locate_checkpoint(root_dir)
     data = read_checkpoint(host, location=location, directory_required=directory_required)
-    return data, host.display(location), host.place(location)
+    return data, host.display(location), host.writable_path(location)
 
 
 def _read_machine(host: Host, machine_info: str | None) -> tuple[Machine, tuple[str, ...]]:

@@ -1,6 +1,6 @@
-"""Replacing kubelet's checkpoint: atomically, durably, or not at all.
+"""Replace kubelet's checkpoint atomically and durably.
 
-Whatever happens between two system calls, the path holds the old file or the new one.
+If the process is killed at any point, the path holds either the old file or the new one.
 """
 
 from __future__ import annotations
@@ -21,32 +21,32 @@ from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import MachineError, MemqosError
 
 
-# What a mode does not hold: the SELinux context, access control lists, and what others have noted.
+# Extended attributes to preserve.
 _SELINUX = "security.selinux"
 _ACL = "system.posix_acl_access"
-_NOTES = ("user.", "trusted.")
+_CUSTOM_PREFIXES = ("user.", "trusted.")
 _ABSENT = (errno.ENODATA, errno.EOPNOTSUPP)
 
-_LONGEST_NAME = 255
+_MAX_NAME_BYTES = 255
 _DIGEST_LENGTH = 12
 
-# Clearer words than the system's.
-_SAID = {errno.EBUSY: "is a mount of its own; give the file that is mounted there"}
+# Replacements for strerror() messages that would be misleading here.
+_ERROR_MESSAGES = {errno.EBUSY: "is a mount of its own; give the file that is mounted there"}
 
 #: The number of backups that are kept in the checkpoint's directory.
 MAX_BACKUPS = 10
 
 
 class StateFileError(MachineError):
-    """The file is not in a state in which it may be replaced; nothing was written."""
+    """The checkpoint cannot be replaced safely; nothing was written."""
 
 
 class KubeletRunningError(StateFileError):
     """kubelet is running, or may be, and would overwrite the file; nothing was written."""
 
 
-class _Likeness(NamedTuple):
-    """What the new file has in common with the old one."""
+class _FileMetadata(NamedTuple):
+    """The owner, mode and extended attributes that the new file inherits."""
 
     status: os.stat_result
     attributes: dict[str, bytes | None]
@@ -86,32 +86,32 @@ def replace_checkpoint(
     """
     if not force:
         _require_stopped_kubelet(host or Host(), path)
-    directory, name = beside(path), os.path.basename(path)
-    temporary = _temporary(name)
+    directory, name = parent_directory(path), os.path.basename(path)
+    temporary = _temporary_name(name)
     backup = None
     if backup_dir is not None:
         backup = os.path.join(backup_dir, _backup_prefix(name) + _digest(expected))
-    with _locked(directory, path) as folder:
-        with _naming(path):
-            _remove(temporary, folder)
-            like = _check_unchanged(path, name, folder, expected)
+    with _locked(directory, path) as dir_fd:
+        with _wrap_errors(path):
+            _remove(temporary, dir_fd)
+            metadata = _check_unchanged(path, name, dir_fd, expected)
         with ExitStack() as rollback:
             if backup is not None:
                 if not os.path.lexists(backup):
-                    rollback.callback(_discard_backup, backup, path, folder, expected)
-                _back_up(path, folder, expected, like, backup)
-            with _naming(path):
-                _write(temporary, folder, new, like)
+                    rollback.callback(_discard_backup, backup, path, dir_fd, expected)
+                _back_up(path, dir_fd, expected, metadata, backup)
+            with _wrap_errors(path):
+                _write(temporary, dir_fd, new, metadata)
                 try:
-                    _check_unchanged(path, name, folder, expected)
+                    _check_unchanged(path, name, dir_fd, expected)
                 except BaseException:
-                    _remove(temporary, folder)
+                    _remove(temporary, dir_fd)
                     raise
-                _rename(temporary, name, folder)
+                _rename(temporary, name, dir_fd)
             rollback.pop_all()
-        with _naming(path, "was replaced, but it may not last through a power failure: "):
-            os.fsync(folder)
-        if backup is not None and _is_same_directory(beside(backup), directory):
+        with _wrap_errors(path, "was replaced, but it may not last through a power failure: "):
+            os.fsync(dir_fd)
+        if backup is not None and _is_same_directory(parent_directory(backup), directory):
             _prune_backups(path, keep=os.path.basename(backup))
     return backup
 
@@ -120,7 +120,7 @@ def list_backups(path: str) -> list[str]:
     """Return the backups in a checkpoint's directory, oldest first; none if it is unreadable."""
     prefix = _backup_prefix(os.path.basename(path))
     pattern = re.compile(f"{re.escape(prefix)}[0-9a-f]{{{_DIGEST_LENGTH}}}")
-    directory = beside(path)
+    directory = parent_directory(path)
     try:
         names = filter(pattern.fullmatch, os.listdir(directory))
         backups = [os.path.join(directory, name) for name in names]
@@ -130,7 +130,7 @@ def list_backups(path: str) -> list[str]:
 
 
 def _require_stopped_kubelet(host: Host, path: str) -> None:
-    directory = beside(path)
+    directory = parent_directory(path)
     # kubelet creates this directory next to its checkpoints. Copies do not have it.
     has_pods = os.path.lexists(os.path.join(directory, "pods"))
     if not has_pods and not _may_be_root_dir(host, directory):
@@ -165,13 +165,13 @@ def _is_same_directory(first: str, second: str) -> bool:
 
 def _backup_prefix(name: str) -> str:
     infix = ".backup-"
-    return _fit(name, len(infix) + _DIGEST_LENGTH) + infix
+    return _shorten(name, len(infix) + _DIGEST_LENGTH) + infix
 
 
-def _discard_backup(backup: str, path: str, folder: int, expected: bytes) -> None:
+def _discard_backup(backup: str, path: str, dir_fd: int, expected: bytes) -> None:
     """Remove the backup after a failed write, unless it is the only copy of the old content."""
     with suppress(OSError, StateFileError):
-        _check_unchanged(path, os.path.basename(path), folder, expected)
+        _check_unchanged(path, os.path.basename(path), dir_fd, expected)
         os.unlink(backup)
 
 
@@ -183,82 +183,84 @@ def _prune_backups(path: str, *, keep: str) -> None:
             os.unlink(backup)
 
 
-def beside(path: str) -> str:
+def parent_directory(path: str) -> str:
     """Return the directory of a file."""
     return os.path.dirname(path) or "."
 
 
 def remove_leftovers(path: str, *, backup_dir: str | None) -> None:
-    """Remove what an earlier run left that was killed while it wrote.
+    """Remove the temporary files of an earlier run that was killed.
 
     Raises:
-        MachineError: there is something left, and the system refused to remove it.
+        MachineError: A temporary file exists and cannot be removed.
     """
-    directory, name = beside(path), os.path.basename(path)
-    places = [(directory, _temporary(name))]
+    directory, name = parent_directory(path), os.path.basename(path)
+    locations = [(directory, _temporary_name(name))]
     if backup_dir is not None:
-        places.append((backup_dir, _temporary(name, _key(path))))
-    left = [place for place in places if os.path.lexists(os.path.join(*place))]
-    if not left:
+        locations.append((backup_dir, _temporary_name(name, _key(path))))
+    leftovers = [location for location in locations if os.path.lexists(os.path.join(*location))]
+    if not leftovers:
         return
-    with suppress(StateFileError), _locked(directory, path):  # another run needs it
-        for folder_name, temporary in left:
-            with _naming(os.path.join(folder_name, temporary)), _opened(folder_name) as folder:
-                _remove(temporary, folder)
+    with suppress(StateFileError), _locked(directory, path):  # another run holds the lock
+        for parent, temporary in leftovers:
+            with _wrap_errors(os.path.join(parent, temporary)), _open_directory(parent) as dir_fd:
+                _remove(temporary, dir_fd)
 
 
 @contextmanager
-def _naming(path: str, prefix: str = "") -> Iterator[None]:
-    """Name the file in what the system says."""
+def _wrap_errors(path: str, prefix: str = "") -> Iterator[None]:
+    """Convert an OSError to a MachineError that names `path`."""
     try:
         yield
     except OSError as error:
-        text = _SAID.get(error.errno or 0) or error.strerror or str(error)
+        text = _ERROR_MESSAGES.get(error.errno or 0) or error.strerror or str(error)
         raise MachineError(path, f"{prefix}{text}", error.errno) from error
 
 
-def _temporary(name: str, key: str = "") -> str:
-    ending = f"{key and '.'}{key}.memqos"
-    return f".{_fit(name, 1 + len(ending))}{ending}"
+def _temporary_name(name: str, key: str = "") -> str:
+    suffix = f"{key and '.'}{key}.memqos"
+    return f".{_shorten(name, 1 + len(suffix))}{suffix}"
 
 
 def _key(path: str) -> str:
-    """Tell checkpoints apart that share a directory of backups, which may be a network's."""
-    place = f"{os.uname().nodename}\0{os.path.realpath(path)}"
-    return _digest(os.fsencode(place))
+    """Identify a checkpoint among those that share a backup directory, even across nodes."""
+    location = f"{os.uname().nodename}\0{os.path.realpath(path)}"
+    return _digest(os.fsencode(location))
 
 
 def _digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()[:_DIGEST_LENGTH]
 
 
-def _fit(name: str, more: int) -> str:
-    """Shorten a name to which `more` bytes are added, if it is too long for a file system."""
+def _shorten(name: str, extra_bytes: int) -> str:
+    """Shorten a file name, if necessary, so that `extra_bytes` can be appended."""
     data = os.fsencode(name)
-    if len(data) + more <= _LONGEST_NAME:
+    if len(data) + extra_bytes <= _MAX_NAME_BYTES:
         return name
     digest = _digest(data)
-    return f"{data[: _LONGEST_NAME - more - len(digest) - 1].decode(errors='ignore')}~{digest}"
+    length = _MAX_NAME_BYTES - extra_bytes - len(digest) - 1
+    prefix = data[:length].decode(errors="ignore")
+    return f"{prefix}~{digest}"
 
 
-def _back_up(path: str, folder: int, data: bytes, like: _Likeness, saved: str) -> None:
+def _back_up(path: str, dir_fd: int, data: bytes, metadata: _FileMetadata, backup: str) -> None:
     name = os.path.basename(path)
-    directory, backup = os.path.split(saved)
+    directory, backup_name = os.path.split(backup)
     with ExitStack() as stack:
-        with _naming(directory):
-            target = stack.enter_context(_opened(directory))
-        with _naming(saved):
-            # Next to the checkpoint the lock is ours; elsewhere others may be at work.
-            own = os.path.samestat(os.fstat(folder), os.fstat(target))
-            temporary = _temporary(name, "" if own else _key(path))
-            _remove(temporary, target)
-            _write(temporary, target, data, like)
-            _rename(temporary, backup, target)
-            os.fsync(target)
+        with _wrap_errors(directory):
+            backup_fd = stack.enter_context(_open_directory(directory))
+        with _wrap_errors(backup):
+            # The lock covers only the checkpoint's directory, so use a unique name elsewhere.
+            is_locked = os.path.samestat(os.fstat(dir_fd), os.fstat(backup_fd))
+            temporary = _temporary_name(name, "" if is_locked else _key(path))
+            _remove(temporary, backup_fd)
+            _write(temporary, backup_fd, data, metadata)
+            _rename(temporary, backup_name, backup_fd)
+            os.fsync(backup_fd)
 
 
 @contextmanager
-def _opened(directory: str) -> Iterator[int]:
+def _open_directory(directory: str) -> Iterator[int]:
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         yield descriptor
@@ -269,12 +271,12 @@ def _opened(directory: str) -> Iterator[int]:
 
 @contextmanager
 def _locked(directory: str, path: str) -> Iterator[int]:
-    """Hold a lock on the directory itself: it leaves no file behind, and dies with us."""
+    """Lock the directory itself, so that a killed run leaves no lock file."""
     with ExitStack() as stack:
-        with _naming(directory):
-            descriptor = stack.enter_context(_opened(directory))
+        with _wrap_errors(directory):
+            descriptor = stack.enter_context(_open_directory(directory))
         try:
-            with _naming(directory, "cannot be locked: "):
+            with _wrap_errors(directory, "cannot be locked: "):
                 fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except MachineError as error:
             if error.errno != errno.EWOULDBLOCK:
@@ -283,13 +285,15 @@ def _locked(directory: str, path: str) -> Iterator[int]:
         yield descriptor
 
 
-def _check_unchanged(path: str, name: str, folder: int, expected: bytes) -> _Likeness:
+def _check_unchanged(path: str, name: str, dir_fd: int, expected: bytes) -> _FileMetadata:
     try:
         flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-        descriptor = os.open(name, flags, dir_fd=folder)
+        descriptor = os.open(name, flags, dir_fd=dir_fd)
     except OSError as error:
         if error.errno == errno.ELOOP:
-            raise StateFileError(path, "is a symbolic link; give the file itself") from None
+            raise StateFileError(
+                path, "is a symbolic link; pass the file that it points to"
+            ) from None
         if error.errno == errno.ENOENT:
             raise StateFileError(path, "has been removed since it was read") from None
         raise
@@ -297,34 +301,36 @@ def _check_unchanged(path: str, name: str, folder: int, expected: bytes) -> _Lik
         status = os.fstat(descriptor)
         if not stat.S_ISREG(status.st_mode):
             raise StateFileError(path, "is not a regular file")
-        found = bytearray()
+        content = bytearray()
         while chunk := os.read(descriptor, 1 << 20):
-            found += chunk
-            if len(found) > len(expected):
+            content += chunk
+            if len(content) > len(expected):
                 break
-        attributes = _attributes(descriptor)
+        attributes = _read_attributes(descriptor)
     finally:
         with suppress(OSError):  # nothing was written through it
             os.close(descriptor)
-    if found != expected:
+    if content != expected:
         raise StateFileError(path, "has changed since it was read")
-    return _Likeness(status, attributes)
+    return _FileMetadata(status, attributes)
 
 
-def _attributes(descriptor: int) -> dict[str, bytes | None]:
-    found: dict[str, bytes | None] = {}
-    notes = [name for name in _names(descriptor) if name.startswith(_NOTES)]
-    for name in (_SELINUX, _ACL, *notes):
+def _read_attributes(descriptor: int) -> dict[str, bytes | None]:
+    attributes: dict[str, bytes | None] = {}
+    custom_names = [
+        name for name in _attribute_names(descriptor) if name.startswith(_CUSTOM_PREFIXES)
+    ]
+    for name in (_SELINUX, _ACL, *custom_names):
         try:
-            found[name] = os.getxattr(descriptor, name)
+            attributes[name] = os.getxattr(descriptor, name)
         except OSError as error:
             if error.errno not in _ABSENT:
                 raise
-            found[name] = None
-    return found
+            attributes[name] = None
+    return attributes
 
 
-def _names(descriptor: int) -> list[str]:
+def _attribute_names(descriptor: int) -> list[str]:
     try:
         return os.listxattr(descriptor)
     except OSError as error:
@@ -333,37 +339,37 @@ def _names(descriptor: int) -> list[str]:
         return []
 
 
-def _write(name: str, folder: int, data: bytes, like: _Likeness) -> None:
-    """Write a new file durably, with all that the old one has in common with it."""
+def _write(name: str, dir_fd: int, data: bytes, metadata: _FileMetadata) -> None:
+    """Create a file with the given content and metadata, and flush it to disk."""
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
-    descriptor = os.open(name, flags, 0o600, dir_fd=folder)
+    descriptor = os.open(name, flags, 0o600, dir_fd=dir_fd)
     try:
         try:
-            rest = memoryview(data)
-            while rest:
-                rest = rest[os.write(descriptor, rest) :]
-            _make_alike(descriptor, like)
+            remaining = memoryview(data)
+            while remaining:
+                remaining = remaining[os.write(descriptor, remaining) :]
+            _copy_metadata(descriptor, metadata)
             os.fsync(descriptor)
         finally:
             os.close(descriptor)
     except BaseException:
-        _remove(name, folder)
+        _remove(name, dir_fd)
         raise
 
 
-def _make_alike(descriptor: int, like: _Likeness) -> None:
-    made, wanted = os.fstat(descriptor), like.status
-    if (wanted.st_uid, wanted.st_gid) != (made.st_uid, made.st_gid):
+def _copy_metadata(descriptor: int, metadata: _FileMetadata) -> None:
+    current, wanted = os.fstat(descriptor), metadata.status
+    if (wanted.st_uid, wanted.st_gid) != (current.st_uid, current.st_gid):
         os.fchown(descriptor, wanted.st_uid, wanted.st_gid)
-    made_with = _attributes(descriptor)
-    for name, value in like.attributes.items():
-        if value == made_with.get(name):
+    current_attributes = _read_attributes(descriptor)
+    for name, value in metadata.attributes.items():
+        if value == current_attributes.get(name):
             continue
         if value is not None:
             try:
                 os.setxattr(descriptor, name, value)
             except OSError as error:
-                # A backup on another file system may have to do without.
+                # The backup directory may not support extended attributes.
                 if error.errno != errno.EOPNOTSUPP:
                     raise
         elif name == _ACL:  # inherited from the directory
@@ -371,14 +377,14 @@ def _make_alike(descriptor: int, like: _Likeness) -> None:
     os.fchmod(descriptor, stat.S_IMODE(wanted.st_mode))
 
 
-def _rename(old: str, new: str, folder: int) -> None:
+def _rename(old: str, new: str, dir_fd: int) -> None:
     try:
-        os.rename(old, new, src_dir_fd=folder, dst_dir_fd=folder)
+        os.rename(old, new, src_dir_fd=dir_fd, dst_dir_fd=dir_fd)
     except BaseException:
-        _remove(old, folder)
+        _remove(old, dir_fd)
         raise
 
 
-def _remove(name: str, folder: int) -> None:
+def _remove(name: str, dir_fd: int) -> None:
     with suppress(FileNotFoundError):
-        os.unlink(name, dir_fd=folder)
+        os.unlink(name, dir_fd=dir_fd)

@@ -1,4 +1,4 @@
-"""Reading a Kubernetes node: its NUMA nodes, its kernel image, its kubelet's files."""
+"""Read a node's NUMA topology, kernel image and Memory Manager checkpoint."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from memqos.memory_manager.machine import parse_mem_total, parse_numa_node
 
 CHECKPOINT = "var/lib/kubelet/memory_manager_state"
 # kubelet's directories with k0s and MicroK8s
-_ELSEWHERE = ("var/lib/k0s/kubelet", "var/snap/microk8s/common/var/lib/kubelet")
+_OTHER_ROOT_DIRS = ("var/lib/k0s/kubelet", "var/snap/microk8s/common/var/lib/kubelet")
 KUBELET_CONFIG = "var/lib/kubelet/config.yaml"
 IOMEM = "proc/iomem"
 _NOT_COLLECTED = "memqos/not-collected"
@@ -49,17 +49,17 @@ def read_checkpoint(
     directory_required: bool = True,
     limit: int = CHECKPOINT_LIMIT,
 ) -> bytes | None:
-    """Read a checkpoint, None when there is none.
+    """Return the content of a checkpoint, or None if the file does not exist.
 
     Args:
-        host: whose kubelet it is.
-        path: a file as given by the user, outside the root; kubelet's own by default.
-        location: kubelet's own checkpoint, relative to the root; see `locate_checkpoint`.
-        directory_required: a missing directory is an error: a wrong path, or a wrong mount.
-        limit: the most bytes to read.
+        host: The node.
+        path: A local file to read instead of the node's checkpoint.
+        location: The node's checkpoint, relative to the root. See `locate_checkpoint`.
+        directory_required: Whether a missing directory is an error, as it suggests a wrong mount.
+        limit: The maximum size, in bytes.
 
     Raises:
-        MachineError: it cannot be read, or its directory does not exist either.
+        MachineError: The file cannot be read, or a required directory does not exist.
     """
     try:
         if path is None:
@@ -72,29 +72,29 @@ def read_checkpoint(
         if error.errno != errno.ENOENT or path == "":
             raise
         directory = os.path.dirname(location if path is None else path)
-        known = host.exists(directory) if path is None else os.path.isdir(directory or ".")
-        if location != CHECKPOINT and not known:
+        has_directory = host.exists(directory) if path is None else os.path.isdir(directory or ".")
+        if location != CHECKPOINT and not has_directory:
             message = (
                 "kubelet's --root-dir does not exist; mount it, or pass the checkpoint's path"
             )
             raise MachineError(host.display(directory), message) from None
-        if directory_required and not known:
+        if directory_required and not has_directory:
             if path is not None:
                 raise MachineError(directory, "no such directory") from None
-            message = f"no such directory: {_where_else(host)}"
+            message = f"no such directory: {_suggest_location(host)}"
             raise MachineError(host.display(directory), message) from None
         return None
 
 
-def _where_else(host: Host) -> str:
-    """Say where the checkpoint of a host may be that has no directory for it."""
+def _suggest_location(host: Host) -> str:
+    """Suggest where to find the checkpoint if the default directory does not exist."""
     directory, name = os.path.split(CHECKPOINT)
-    if other := next(filter(host.exists, _ELSEWHERE), None):
-        return f"the checkpoint here is {host.display(f'{other}/{name}')}; give that file"
-    with suppress(MachineError):  # a folder that was packed from outside
+    if other := next(filter(host.exists, _OTHER_ROOT_DIRS), None):
+        return f"the checkpoint here is {host.display(f'{other}/{name}')}; pass that file"
+    with suppress(MachineError):  # the root may be one level too high
         for inner in host.list(""):
             if host.exists(f"{inner}/{directory}"):
-                return f"the node's files are below {inner}/; give that folder"
+                return f"the node's files are below {inner}/; pass that directory"
     if host.root == "/":
         return "has a kubelet run here?"
     return "has a kubelet run here? memqos snapshot copies all that is needed"
@@ -127,13 +127,13 @@ def read_image_file(name: str) -> KernelImage:
 
 
 def read_machine(host: Host) -> tuple[Machine, tuple[str, ...]]:
-    """Read the NUMA nodes as cAdvisor does, and what looked odd on the way.
+    """Read the NUMA nodes as cAdvisor does; return the machine and any warnings.
 
-    A node that vanishes meanwhile is left out, a node whose meminfo cannot be read counts 0 bytes.
+    A node that disappears is omitted. A node with an unreadable meminfo has 0 bytes.
 
     Raises:
-        MachineError: there are no NUMA nodes to read, or no permission to.
-        InputError: a file is not in the kernel's form; `source` says which.
+        MachineError: There are no NUMA nodes, or permission is denied.
+        InputError: A kernel file is malformed.
     """
     try:
         names = host.list(_NODES)
@@ -183,19 +183,19 @@ def _read_pages(host: Host, path: str) -> dict[str, str] | None:
     except MachineError as error:
         if error.errno not in _GONE:
             raise
-        # A kernel without hugepages has this directory, and none in it.
+        # Distinguish a kernel without hugepage support from an incomplete copy.
         mm = "sys/kernel/mm"
         return {} if host.exists(mm) and not host.exists(f"{mm}/hugepages") else None
     return {name: host.read_text(f"{path}/{name}/nr_hugepages") for name in names}
 
 
 def read_kernel(host: Host) -> str | None:
-    """Read the running kernel's release, None where it cannot be told."""
+    """Return the kernel release, or None if it is unknown."""
     return host.find_text("proc/sys/kernel/osrelease").strip() or None
 
 
 def read_capacity(host: Host) -> int | None:
-    """Read the machine's MemTotal in bytes, None where it cannot be told."""
+    """Return the machine's MemTotal in bytes, or None if it is unknown."""
     try:
         return parse_mem_total(host.find_text("proc/meminfo"))
     except InputError:
@@ -203,6 +203,6 @@ def read_capacity(host: Host) -> int | None:
 
 
 def _read_capacity(host: Host, nodes: list[NUMANode]) -> int:
-    """Read the machine's MemTotal, which only percentages need; the nodes' sum stands in."""
+    """Return the machine's MemTotal in bytes, falling back to the sum of the NUMA nodes."""
     capacity = read_capacity(host)
     return sum(node.memory_bytes for node in nodes) if capacity is None else capacity

@@ -1,8 +1,7 @@
-"""Saving the files that the commands read, so that they can run elsewhere.
+"""Save the files that memqos reads from a node, so that commands can run elsewhere.
 
-Nothing else is saved: what belongs to a snapshot is found out by running the commands' own
-readers. Of the kubelet configuration only the fields that memqos reads are kept, of the mount
-table the cgroup mounts, of the pods' logs the names.
+A snapshot records what the regular readers access. To keep secrets out, it has only the relevant
+kubelet configuration fields, only the cgroup mounts, and only the names of pod logs.
 """
 
 from __future__ import annotations
@@ -21,8 +20,8 @@ from typing import BinaryIO
 
 from attrs import define, field
 
-from memqos.adapters.fs.archive import Room, TooLargeError
-from memqos.adapters.fs.files import MAX_INPUT_BYTES, machine_error, replacing
+from memqos.adapters.fs.archive import ArchiveLimits, TooLargeError
+from memqos.adapters.fs.files import MAX_INPUT_BYTES, atomic_writer, machine_error
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import compression_of
 from memqos.adapters.node.boot_history import BOOTS, REBASELINED, is_rebaselined, read_boots
@@ -63,20 +62,19 @@ from memqos.memory_manager import derive_tolerance
 from memqos.memory_manager.reboot.history import encode_boots
 
 
-_STAGE = ".memqos-"
+_STAGING_PREFIX = ".memqos-"
 
 
 @define
 class Snapshot:
-    """The files of a host, while they are collected.
+    """The files collected from a node.
 
     Attributes:
-        files: path below the root to content.
-        directories: paths that were listed. An empty one in place of a file stands for a file
-            that is there and could not be saved: without it, the host would look as if it had
-            none, and get another answer.
-        missing: what is not there, one sentence each.
-        needed: the same for what leaves a command without its answer.
+        files: The content of each file, by its path relative to the root.
+        directories: The directories that were listed. An unreadable file is also saved as a
+            directory, so that readers fail instead of treating it as absent.
+        missing: A message for each optional input that is absent.
+        needed: A message for each absent input that some command requires.
     """
 
     files: dict[str, bytes] = field(factory=dict)
@@ -86,7 +84,7 @@ class Snapshot:
 
 
 class _Recorder(Host):
-    """Passes reads on to another host and keeps what was read."""
+    """A host that delegates to another and adds everything it reads to a snapshot."""
 
     def __init__(self, host: Host, snapshot: Snapshot) -> None:
         super().__init__(host.root)
@@ -104,19 +102,19 @@ class _Recorder(Host):
         return names
 
     def exists(self, path: str) -> bool:
-        found = self._host.exists(path)
-        if found:  # the readers ask for directories only
+        exists = self._host.exists(path)
+        if exists:  # the readers ask for directories only
             self._snapshot.directories.add(path)
-        return found
+        return exists
 
 
 def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = None) -> Snapshot:
-    """Read everything that the commands read, as far as it is there.
+    """Collect every input that the commands read. Problems are recorded in the result.
 
     Args:
-        host: the node.
-        cgroups: whether to read the cgroup tree and what belongs to it.
-        iomem: the content of ``/proc/iomem``, where the host does not show it.
+        host: The node.
+        cgroups: Whether to include the cgroup tree, its mounts and the pod names.
+        iomem: The content of ``/proc/iomem``, if the host hides it.
     """
     snapshot = Snapshot()
     recorder = _Recorder(host, snapshot)
@@ -124,14 +122,14 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
         read_machine(recorder)
     except MachineError as error:
         snapshot.needed.append(str(error))
-        # What was read up to there would be another machine.
+        # A partial topology would look like a different machine.
         snapshot.files, snapshot.directories = {}, set()
     except InputError as error:
         snapshot.missing.append(f"{error}; it is saved as it is")
     _add_iomem(recorder, snapshot, iomem)
     _add_checkpoint(host, snapshot)
     _add_kubelet(host, snapshot)
-    read_kernel(recorder)  # None is an answer, here and below
+    read_kernel(recorder)  # optional, like the reads below
     if page_size := read_page_size(host):
         snapshot.files[SMAPS] = f"KernelPageSize: {page_size // 1024} kB\n".encode()
     if cgroups:
@@ -154,8 +152,8 @@ def _add_iomem(recorder: _Recorder, snapshot: Snapshot, iomem: bytes | None) -> 
         snapshot.needed.append(str(error))
         return
     if image.is_unseen:
-        place = recorder.display(IOMEM) if iomem is None else "--iomem"
-        snapshot.needed.append(f"{place}: {image.warning}")
+        location = recorder.display(IOMEM) if iomem is None else "--iomem"
+        snapshot.needed.append(f"{location}: {image.warning}")
 
 
 def _add_checkpoint(host: Host, snapshot: Snapshot) -> None:
@@ -207,14 +205,14 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
 def _add_cgroups(host: Host, snapshot: Snapshot) -> None:
     for table in MOUNT_TABLES:
         with suppress(MachineError):
-            # Of other mounts even the options are nobody's business.
+            # The options of other mounts can contain credentials.
             lines = host.read(table).splitlines(keepends=True)
             snapshot.files[table] = b"".join(line for line in lines if _is_cgroup(line))
             break
     version = read_mount(host).version
     if version is None:
-        place = host.display(CGROUP_MOUNT)
-        snapshot.missing.append(f"{place}: no cgroup2 mount and no cgroup tree")
+        location = host.display(CGROUP_MOUNT)
+        snapshot.missing.append(f"{location}: no cgroup2 mount and no cgroup tree")
     if version == 2:
         try:
             _add_tree(host, snapshot)
@@ -222,10 +220,10 @@ def _add_cgroups(host: Host, snapshot: Snapshot) -> None:
             snapshot.needed.append(str(error))
     for marker in (f"{CGROUP_MOUNT}/{name}" for name in CGROUP_MARKERS):
         if host.exists(marker) and marker not in snapshot.directories:
-            snapshot.files[marker] = b""  # that it is there is all
-    for folder in LOG_DIRECTORIES:
+            snapshot.files[marker] = b""  # only its existence matters
+    for directory in LOG_DIRECTORIES:
         with suppress(MachineError):
-            snapshot.directories |= {f"{folder}/{name}" for name in host.list(folder)}
+            snapshot.directories |= {f"{directory}/{name}" for name in host.list(directory)}
 
 
 def _is_cgroup(line: bytes) -> bool:
@@ -235,18 +233,18 @@ def _is_cgroup(line: bytes) -> bool:
 def _add_tree(host: Host, snapshot: Snapshot) -> None:
     problems: list[str] = []
 
-    def stand_in(path: str, error: MachineError) -> None:
-        """Let whoever reads what could not be read be refused, as on the host."""
+    def mark_unreadable(path: str, error: MachineError) -> None:
+        """Save a directory instead, so that reading the path fails as it did on the node."""
         problems.append(str(error))
-        known = path.rpartition("/")[2] in TREE_FILES
-        places = [path] if known else [f"{path.rstrip('/')}/{name}" for name in TREE_FILES]
-        snapshot.directories |= {f"{CGROUP_MOUNT}{place}" for place in places}
+        is_file = path.rpartition("/")[2] in TREE_FILES
+        paths = [path] if is_file else [f"{path.rstrip('/')}/{name}" for name in TREE_FILES]
+        snapshot.directories |= {f"{CGROUP_MOUNT}{location}" for location in paths}
 
-    for cgroup in read_tree(host, TREE_FILES, unreadable=stand_in):
-        folder = f"{CGROUP_MOUNT}{cgroup.path}".rstrip("/")
-        snapshot.directories.add(folder)
+    for cgroup in read_tree(host, TREE_FILES, unreadable=mark_unreadable):
+        directory = f"{CGROUP_MOUNT}{cgroup.path}".rstrip("/")
+        snapshot.directories.add(directory)
         for name, text in cgroup.files.items():
-            snapshot.files[f"{folder}/{name}"] = text.encode()
+            snapshot.files[f"{directory}/{name}"] = text.encode()
     if problems:
         more = f", and {len(problems) - 1} more of the tree" if len(problems) > 1 else ""
         snapshot.needed.append(f"{problems[0]}{more}")
@@ -254,43 +252,43 @@ def _add_tree(host: Host, snapshot: Snapshot) -> None:
 
 def _reduced_config(host: Host) -> bytes | None:
     """Keep the fields that memqos reads: others can hold secrets, such as staticPodURLHeader."""
-    found = find_node_config(host)
-    if found is None:
+    node_config = find_node_config(host)
+    if node_config is None:
         return None
-    document = found[1].document()
+    document = node_config[1].document()
     reduced = {name: document[name] for name in FIELDS if name in document}
     return json.dumps(reduced, indent=2).encode() + b"\n"
 
 
 def save_snapshot(snapshot: Snapshot, target: str) -> None:
-    """Write a snapshot as a tar archive (by the name's ending) or a new directory.
+    """Write a snapshot as a tar archive or a new directory, depending on the target's suffix.
 
-    Readable by its owner alone: ``/proc/iomem`` tells where the kernel lies.
+    Only the owner can read it, because ``/proc/iomem`` reveals the kernel's address.
 
     Raises:
-        MachineError: it cannot be written, is too large for an archive, or a directory of that
-            name is not empty.
+        MachineError: The write failed, the archive would be too large, or the directory is not
+            empty.
     """
     compression = compression_of(target)
     if compression is not None:
-        with replacing(target, mode=0o600) as file:
+        with atomic_writer(target, mode=0o600) as file:
             write_archive(snapshot, file, target, compression=compression)
         return
     try:
         os.makedirs(target, mode=0o700, exist_ok=True)
-        with _locked(target) as (place, alone):
-            _clear(target, place, alone=alone)
-            _save_directory(snapshot, place)
+        with _locked(target) as (location, has_lock):
+            _clear(target, location, has_lock=has_lock)
+            _save_directory(snapshot, location)
     except OSError as error:
         raise machine_error(target, error) from error
 
 
 @contextmanager
 def _locked(target: str) -> Iterator[tuple[str, bool]]:
-    """Keep others out: other users by the mode, other runs by a lock that dies with its holder.
+    """Lock a directory that only this user can write to.
 
-    Gives a path of the directory that no other can take over, and whether there is a lock: some
-    network file systems have none.
+    Yields a path that a rename cannot redirect, and whether the lock was acquired. Some network
+    file systems do not support locks.
     """
     flags = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
     descriptor = os.open(target.rstrip("/") or "/", flags)
@@ -298,80 +296,80 @@ def _locked(target: str) -> Iterator[tuple[str, bool]]:
         status = os.fstat(descriptor)
         if status.st_uid != os.geteuid() or status.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
             raise MachineError(target, "others can write to the directory; give a new one")
-        alone = True
+        has_lock = True
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise MachineError(target, "another memqos is writing it") from None
         except OSError:
-            alone = False
-        yield f"/proc/self/fd/{descriptor}", alone
+            has_lock = False
+        yield f"/proc/self/fd/{descriptor}", has_lock
     finally:
         os.close(descriptor)
 
 
-def _clear(target: str, place: str, *, alone: bool) -> None:
-    """Make sure that a directory is empty, but for what a run left that was killed."""
+def _clear(target: str, location: str, *, has_lock: bool) -> None:
+    """Require an empty directory, after removing the staging directories of killed runs."""
     from shutil import rmtree
 
-    names = os.listdir(place)
-    if names and not (alone and all(name.startswith(_STAGE) for name in names)):
+    names = os.listdir(location)
+    if names and not (has_lock and all(name.startswith(_STAGING_PREFIX) for name in names)):
         raise MachineError(target, "the directory is not empty")
     for name in names:
-        rmtree(os.path.join(place, name))
+        rmtree(os.path.join(location, name))
 
 
 def _save_directory(snapshot: Snapshot, target: str) -> None:
-    """Fill a directory; whenever that ends early, what is there does not pass for a snapshot."""
+    """Fill a directory so that an interrupted run does not leave a usable partial snapshot."""
     from shutil import rmtree
     from tempfile import mkdtemp
 
-    stage = mkdtemp(prefix=_STAGE, dir=target)
-    made = [stage]
+    stage = mkdtemp(prefix=_STAGING_PREFIX, dir=target)
+    created = [stage]
     try:
         for path in sorted(snapshot.directories):
             os.makedirs(os.path.join(stage, path), exist_ok=True)
         for path, data in sorted(snapshot.files.items()):
-            place = os.path.join(stage, path)
-            os.makedirs(os.path.dirname(place), exist_ok=True)
-            with open(place, "xb", opener=_private) as file:
+            location = os.path.join(stage, path)
+            os.makedirs(os.path.dirname(location), exist_ok=True)
+            with open(location, "xb", opener=_open_private) as file:
                 file.write(data)
-        # At once, but for a power failure or SIGKILL in between; kubelet's files come last.
+        # var/ sorts last, so an interrupted run leaves no checkpoint to validate.
         for name in sorted(os.listdir(stage)):
-            made.append(os.path.join(target, name))
-            os.rename(os.path.join(stage, name), made[-1])
+            created.append(os.path.join(target, name))
+            os.rename(os.path.join(stage, name), created[-1])
         os.rmdir(stage)
     except BaseException:
-        for place in made:
-            rmtree(place, ignore_errors=True)
+        for location in created:
+            rmtree(location, ignore_errors=True)
         raise
 
 
-def _private(path: str, flags: int) -> int:
+def _open_private(path: str, flags: int) -> int:
     return os.open(path, flags | os.O_CLOEXEC, 0o600)
 
 
 def write_archive(
     snapshot: Snapshot, file: BinaryIO, target: str, *, compression: str = ""
 ) -> None:
-    """Write the tar archive of a snapshot.
+    """Write a snapshot as a tar archive.
 
     Args:
-        snapshot: what is written.
-        file: where it is written to.
-        target: what that is called.
-        compression: as tarfile calls it.
+        snapshot: The files to write.
+        file: The output stream.
+        target: The name of the output, for error messages.
+        compression: A tarfile compression mode, such as ``gz``; empty for none.
 
     Raises:
-        MachineError: memqos would not read so large an archive.
+        MachineError: The archive would be too large for memqos to read.
     """
     now = int(time.time())  # a fraction would cost an extended header for each file
-    room = Room()
+    limits = ArchiveLimits()
     try:
         with tarfile.open(fileobj=file, mode=f"w:{compression}") as tar:  # type: ignore[call-overload]  # one of four
-            folders = ((path, None) for path in sorted(_folders(snapshot)))
-            for path, data in chain(folders, sorted(snapshot.files.items())):
-                room.hold(path, data or b"")
+            directories = ((path, None) for path in sorted(_all_directories(snapshot)))
+            for path, data in chain(directories, sorted(snapshot.files.items())):
+                limits.add_entry(path, data or b"")
                 entry = tarfile.TarInfo(path)
                 entry.mtime = now
                 if data is None:
@@ -380,14 +378,14 @@ def write_archive(
                     entry.size, entry.mode = len(data), 0o600
                 tar.format = _format(entry)
                 tar.addfile(entry, io.BytesIO(data or b""))
-                tar.members.clear()  # or it keeps them all
-                room.reach(tar.offset)
+                tar.members.clear()  # tarfile caches every member
+                limits.check_offset(tar.offset)
     except TooLargeError:
         raise MachineError(target, "too large for an archive; save a directory instead") from None
 
 
 def _format(entry: tarfile.TarInfo) -> int:
-    """Return the format without extended headers, larger than most files, if that will do."""
+    """Prefer USTAR, because a PAX header is larger than most cgroup files."""
     try:
         entry.tobuf(tarfile.USTAR_FORMAT, "ascii", "strict")
     except ValueError:  # the name is too long, or is not ASCII
@@ -395,12 +393,12 @@ def _format(entry: tarfile.TarInfo) -> int:
     return tarfile.USTAR_FORMAT
 
 
-def _folders(snapshot: Snapshot) -> set[str]:
-    """Return the directories of a snapshot, with those that lead to others and to files."""
-    found = set(snapshot.directories)
+def _all_directories(snapshot: Snapshot) -> set[str]:
+    """Return all directories in a snapshot, including implied ancestors."""
+    directories = set(snapshot.directories)
     for path in (*snapshot.directories, *snapshot.files):
         parent = path.rpartition("/")[0]
-        while parent and parent not in found:
-            found.add(parent)
+        while parent and parent not in directories:
+            directories.add(parent)
             parent = parent.rpartition("/")[0]
-    return found
+    return directories

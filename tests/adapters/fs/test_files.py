@@ -1,4 +1,4 @@
-"""Reading and writing files."""
+"""Tests for reading and writing untrusted files."""
 
 import errno
 import io
@@ -10,6 +10,8 @@ import time
 from pathlib import Path
 
 import pytest
+from pyfakefs.fake_filesystem import FakeFilesystem
+from pyfakefs.helpers import set_uid
 
 from memqos.adapters.fs import files
 from memqos.adapters.fs.files import read_file, read_input, write_atomically
@@ -17,8 +19,7 @@ from memqos.errors import MachineError
 from tests.support.program import PROGRAM
 
 
-def test_reads_a_file(tmp_path: Path) -> None:
-    """A regular file is read whole, up to the limit."""
+def test_read_file_accepts_exactly_the_limit(tmp_path: Path) -> None:
     path = tmp_path / "file"
     path.write_bytes(b"\0\xff" * 3_000_000)
 
@@ -28,13 +29,11 @@ def test_reads_a_file(tmp_path: Path) -> None:
         read_file(str(path), limit=5_999_999)
 
 
-def test_reads_proc() -> None:
-    """A file of /proc says that it has 0 bytes, and is read all the same."""
+def test_read_file_ignores_the_zero_size_of_proc_files() -> None:
     assert b"MemTotal" in read_file("/proc/meminfo")
 
 
-def test_fifo(tmp_path: Path) -> None:
-    """A FIFO without a writer is refused and not waited for."""
+def test_read_file_rejects_a_fifo_without_blocking(tmp_path: Path) -> None:
     path = tmp_path / "fifo"
     os.mkfifo(path)
 
@@ -42,8 +41,9 @@ def test_fifo(tmp_path: Path) -> None:
         read_file(str(path))
 
 
-def test_input_without_proc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A file given on the command line is read in a chroot, too, which may have no /proc."""
+def test_read_input_works_without_proc_mounted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
 
     def absent(path: str, **_options: object) -> str:
         raise FileNotFoundError(errno.ENOENT, "No such file or directory", path)
@@ -57,16 +57,14 @@ def test_input_without_proc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
         read_input(str(tmp_path / "fifo"))
 
 
-def test_devices_and_directories(tmp_path: Path) -> None:
-    """Neither an endless device nor a directory is read."""
+def test_read_file_rejects_devices_and_directories(tmp_path: Path) -> None:
     with pytest.raises(MachineError, match="not a regular file"):
         read_file("/dev/zero")
     with pytest.raises(MachineError, match="is a directory"):
         read_file(str(tmp_path))
 
 
-def test_too_large_is_not_read(tmp_path: Path) -> None:
-    """A sparse file of a terabyte is given up at the limit."""
+def test_read_file_stops_at_the_limit_of_a_huge_file(tmp_path: Path) -> None:
     path = tmp_path / "sparse"
     with path.open("wb") as file:
         file.truncate(1 << 40)
@@ -84,8 +82,7 @@ def test_too_large_is_not_read(tmp_path: Path) -> None:
         ("x" * 300, errno.ENAMETOOLONG),
     ],
 )
-def test_errors_keep_their_number(name: str, number: int, tmp_path: Path) -> None:
-    """What the system says is one error type with path and number."""
+def test_read_error_has_path_and_errno(name: str, number: int, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     (tmp_path / "loop").symlink_to("loop")
 
@@ -96,26 +93,21 @@ def test_errors_keep_their_number(name: str, number: int, tmp_path: Path) -> Non
     assert caught.value.path == str(tmp_path / name)
 
 
-def test_permission(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A file without permission is that error too (root has all permissions, so it is made)."""
+def test_read_file_without_permission_raises(fs: FakeFilesystem) -> None:
+    fs.create_file("/var/lib/kubelet/config.yaml", st_mode=stat.S_IFREG)
+    set_uid(65534)
 
-    def deny(*_args: object) -> int:
-        raise PermissionError(errno.EACCES, "Permission denied")
-
-    monkeypatch.setattr(os, "open", deny)
     with pytest.raises(MachineError, match="Permission denied") as caught:
-        read_file("x")
+        read_file("/var/lib/kubelet/config.yaml")
     assert caught.value.errno == errno.EACCES
 
 
-def test_nul_in_a_name() -> None:
-    """A name that no file can have is that error too."""
+def test_read_file_rejects_a_path_with_nul() -> None:
     with pytest.raises(MachineError):
         read_file("a\0b")
 
 
-def test_standard_input(monkeypatch: pytest.MonkeyPatch) -> None:
-    """`-` is standard input, bounded like a file."""
+def test_standard_input_has_the_size_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(b"12345")))
     assert read_input("-", limit=5) == b"12345"
     monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(b"12345")))
@@ -132,8 +124,8 @@ def test_standard_input(monkeypatch: pytest.MonkeyPatch) -> None:
         ("report-drift", "-"),
     ],
 )
-def test_non_blocking_standard_input(arguments: tuple[str, ...]) -> None:
-    """It is waited for where another program, such as Node.js, made it non-blocking."""
+def test_command_waits_for_non_blocking_standard_input(arguments: tuple[str, ...]) -> None:
+    """Node.js, for example, passes a non-blocking pipe to its children."""
     reader, writer = os.pipe()
     os.set_blocking(reader, False)
     with subprocess.Popen([PROGRAM, *arguments], stdin=reader, stderr=subprocess.PIPE) as process:
@@ -148,8 +140,7 @@ def test_non_blocking_standard_input(arguments: tuple[str, ...]) -> None:
     assert b"empty" not in errors
 
 
-def test_writes_atomically(tmp_path: Path) -> None:
-    """A file is replaced by a new one with the mode asked for, and nothing is left beside."""
+def test_atomic_write_replaces_the_inode_and_sets_the_mode(tmp_path: Path) -> None:
     path = tmp_path / "out"
     path.write_text("old")
     before = path.stat().st_ino
@@ -163,14 +154,13 @@ def test_writes_atomically(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("step", ["fsync", "fchmod", "replace"])
-def test_a_failed_write_leaves_everything(
+def test_failed_write_leaves_only_the_old_file(
     step: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Whatever step fails, the old file is intact and the temporary one gone."""
     path = tmp_path / "out"
     path.write_text("old")
 
-    def fail(*_args: object, **_folders: object) -> None:
+    def fail(*_args: object, **_options: object) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
     monkeypatch.setattr(os, step, fail)
@@ -182,12 +172,11 @@ def test_a_failed_write_leaves_everything(
     assert [entry.name for entry in tmp_path.iterdir()] == ["out"]
 
 
-def test_an_interrupted_write_leaves_everything(
+def test_interrupted_write_leaves_no_temporary_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Ctrl-C leaves no temporary file."""
 
-    def interrupt(*_args: object, **_folders: object) -> None:
+    def interrupt(*_args: object, **_options: object) -> None:
         raise KeyboardInterrupt
 
     monkeypatch.setattr(os, "replace", interrupt)
@@ -197,8 +186,7 @@ def test_an_interrupted_write_leaves_everything(
     assert [entry.name for entry in tmp_path.iterdir()] == []
 
 
-def test_no_directory(tmp_path: Path) -> None:
-    """A directory that is missing, or a target that is one, is one error."""
+def test_write_raises_for_a_missing_parent_or_a_directory(tmp_path: Path) -> None:
     (tmp_path / "folder").mkdir()
     for name in ("no/out", "folder"):
         with pytest.raises(MachineError):
@@ -206,9 +194,8 @@ def test_no_directory(tmp_path: Path) -> None:
     assert [entry.name for entry in tmp_path.iterdir()] == ["folder"]
 
 
-def test_a_log_of_many_lines(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A small gzip file can hold a hundred million; they would take gigabytes."""
+def test_decode_log_rejects_too_many_lines(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(files, "_MAX_LOG_LINES", 2)
     assert files.decode_log(b"a\nb\xff\n", "k.log") == "a\nb\ufffd\n"
-    with pytest.raises(MachineError, match="a log of more than 2 lines"):
+    with pytest.raises(MachineError, match="log has more than 2 lines"):
         files.decode_log(b"a\n\n\n", "k.log")

@@ -1,4 +1,4 @@
-"""A host's files under a root."""
+"""Tests for reading a node's files under a root."""
 
 import errno
 from pathlib import Path
@@ -11,12 +11,12 @@ from memqos.errors import MachineError
 
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
-    """Make a root beside a file that is outside it."""
+    """Create a root directory, and a file outside it."""
     (tmp_path / "outside").write_text("outside")
-    place = tmp_path / "root"
-    (place / "etc").mkdir(parents=True)
-    (place / "etc/file").write_text("inside")
-    return place
+    directory = tmp_path / "root"
+    (directory / "etc").mkdir(parents=True)
+    (directory / "etc/file").write_text("inside")
+    return directory
 
 
 @pytest.mark.parametrize(
@@ -32,15 +32,13 @@ def root(tmp_path: Path) -> Path:
         ("etc/link", "/etc/../etc/file"),
     ],
 )
-def test_links_stay_inside(link: str, target: str, root: Path) -> None:
-    """A link is followed within the root, absolute ones and `..` too."""
+def test_link_resolves_inside_the_root(link: str, target: str, root: Path) -> None:
     (root / link).symlink_to(target)
 
     assert Host(str(root)).read_text(link) == "inside"
 
 
-def test_linked_directories(root: Path) -> None:
-    """Links in the middle of a path and links to links are followed."""
+def test_chained_directory_links_are_followed(root: Path) -> None:
     (root / "a").symlink_to("/b")
     (root / "b").symlink_to("etc")
     host = Host(str(root))
@@ -51,8 +49,7 @@ def test_linked_directories(root: Path) -> None:
     assert not host.exists("a/no")
 
 
-def test_links_that_lead_nowhere(root: Path) -> None:
-    """What does not exist behind a link does not exist; the link itself is one all the same."""
+def test_dangling_link_is_a_link_but_does_not_exist(root: Path) -> None:
     (root / "a").symlink_to("/nowhere")
     (root / "b").symlink_to("b")
     (root / "c").symlink_to("etc")
@@ -61,19 +58,17 @@ def test_links_that_lead_nowhere(root: Path) -> None:
     assert [host.exists(name) for name in ("a", "b", "c", "etc")] == [False, False, True, True]
     assert [host.is_link(name) for name in ("a", "b", "c", "etc")] == [True, True, True, False]
     assert not host.is_link("c/file")
-    assert host.place("c/file") == f"{root}/etc/file"
-    assert host.place("a") == f"{root}/a"
+    assert host.writable_path("c/file") == f"{root}/etc/file"
+    assert host.writable_path("a") == f"{root}/a"
 
 
 @pytest.mark.parametrize("path", ["", ".", "..", "etc/..", "../..", "etc/../../.."])
-def test_the_root_itself(path: str, root: Path) -> None:
-    """However a path leads up, it ends at the root."""
+def test_parent_of_the_root_is_the_root(path: str, root: Path) -> None:
     assert Host(str(root)).resolve(path) == str(root)
     assert Host(f"{root}/").resolve(f"{path}/etc") == f"{root}/etc"
 
 
-def test_outside_is_not_reached(root: Path, tmp_path: Path) -> None:
-    """Neither `..` nor a link reaches a file beside the root."""
+def test_path_cannot_escape_the_root(root: Path, tmp_path: Path) -> None:
     (root / "link").symlink_to(tmp_path / "outside")
     (root / "up").symlink_to("../outside")
     host = Host(str(root))
@@ -85,17 +80,15 @@ def test_outside_is_not_reached(root: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("path", ["etc/\0", "\0/file"])
-def test_a_nul(path: str, root: Path) -> None:
-    """No file has such a path, but a file of a snapshot can name it."""
+def test_path_with_nul_raises(path: str, root: Path) -> None:
     for host in (Host(str(root)), Host("/")):
-        for ask in (host.read, host.list):
-            with pytest.raises(MachineError, match="a path cannot have a NUL"):
-                ask(path)
+        for method in (host.read, host.list):
+            with pytest.raises(MachineError, match="path contains a NUL byte"):
+                method(path)
         assert not host.exists(path)
 
 
-def test_loops(root: Path) -> None:
-    """A loop ends in an error that names the path."""
+def test_link_loop_raises_with_the_path(root: Path) -> None:
     (root / "a").symlink_to("b")
     (root / "b").symlink_to("/a")
     (root / "c").symlink_to("c/c")
@@ -105,24 +98,21 @@ def test_loops(root: Path) -> None:
             Host(str(root)).read(path)
 
 
-def test_the_real_root() -> None:
-    """The default root is the machine itself."""
+def test_default_root_is_this_machine() -> None:
     host = Host()
 
     assert "MemTotal" in host.read_text("proc/meminfo")
     assert host.display("proc/meminfo") == "/proc/meminfo"
 
 
-def test_check(root: Path) -> None:
-    """A root is a directory."""
+def test_check_rejects_a_root_that_is_not_a_directory(root: Path) -> None:
     Host(str(root)).check()
-    for wrong, why in ((root / "etc/file", "Not a directory"), (root / "no", "No such file")):
-        with pytest.raises(MachineError, match=why):
+    for wrong, message in ((root / "etc/file", "Not a directory"), (root / "no", "No such file")):
+        with pytest.raises(MachineError, match=message):
             Host(str(wrong)).check()
 
 
-def test_listing(root: Path) -> None:
-    """Names are sorted; what is no directory is an error with its number."""
+def test_list_sorts_names_and_raises_for_a_missing_directory(root: Path) -> None:
     for name in ("b", "a", "10", "9"):
         (root / "etc" / name).touch()
 
@@ -132,8 +122,7 @@ def test_listing(root: Path) -> None:
     assert caught.value.errno == errno.ENOENT
 
 
-def test_text_with_other_bytes(root: Path) -> None:
-    """Bytes that are not UTF-8 are replaced."""
+def test_read_text_replaces_invalid_utf8(root: Path) -> None:
     (root / "etc/file").write_bytes(b"a\xffb")
 
     assert Host(str(root)).read_text("etc/file") == "a\ufffdb"

@@ -21,12 +21,11 @@ def root(tmp_path: Path) -> Path:
 
 
 def reboot(root: Path, boot_id: str) -> None:
-    """Let the kernel be another boot's."""
+    """Simulate a reboot."""
     (root / "proc/sys/kernel/random/boot_id").write_text(f"{boot_id}\n")
 
 
-def test_reads_this_boot(root: Path) -> None:
-    """Each value is the one that its file has."""
+def test_current_boot_matches_the_kernel_files(root: Path) -> None:
     boot = read_boot(Host(str(root)))
 
     assert (boot.boot_id, boot.booted, boot.kernel) == ("first", 1797515007, "6.12.117")
@@ -35,8 +34,7 @@ def test_reads_this_boot(root: Path) -> None:
     assert boot.memory_bytes == {0: 993060 * 1024, 1: 1025928 * 1024}
 
 
-def test_nokaslr_and_a_hidden_zone_table_are_seen(root: Path) -> None:
-    """Without /proc/zoneinfo the place is unknown, not node 0."""
+def test_boot_reports_nokaslr_and_an_unknown_image_node(root: Path) -> None:
     (root / "proc/cmdline").write_text("quiet nokaslr\n")
     (root / "proc/zoneinfo").unlink()
 
@@ -45,8 +43,7 @@ def test_nokaslr_and_a_hidden_zone_table_are_seen(root: Path) -> None:
     assert (boot.image_node, boot.image_moves) == (None, False)
 
 
-def test_a_copy_made_by_hand_leaves_open_what_it_lacks(root: Path) -> None:
-    """Only the id of the boot and the NUMA nodes are needed."""
+def test_boot_needs_only_its_id_and_the_numa_nodes(root: Path) -> None:
     for name in ("iomem", "cmdline", "stat", "zoneinfo"):
         (root / "proc" / name).unlink()
 
@@ -56,8 +53,7 @@ def test_a_copy_made_by_hand_leaves_open_what_it_lacks(root: Path) -> None:
     assert (boot.boot_id, boot.image_moves, len(boot.memory_bytes)) == ("first", True, 2)
 
 
-def test_records_each_boot_once(root: Path) -> None:
-    """A second run on the same boot adds nothing; the file is root's alone."""
+def test_boot_is_recorded_once_in_a_private_file(root: Path) -> None:
     host = Host(str(root))
     record_boot(host)
     path, _ = record_boot(host)
@@ -70,8 +66,7 @@ def test_records_each_boot_once(root: Path) -> None:
     assert [file.name for file in (root / BOOTS).parent.iterdir()] == ["boots.jsonl"]
 
 
-def test_this_boot_counts_before_it_is_recorded(root: Path) -> None:
-    """The last boot is always the present one."""
+def test_current_boot_is_included_before_it_is_recorded(root: Path) -> None:
     host = Host(str(root))
     record_boot(host)
     reboot(root, "second")
@@ -79,8 +74,7 @@ def test_this_boot_counts_before_it_is_recorded(root: Path) -> None:
     assert [boot.boot_id for boot in read_boots(host).boots] == ["first", "second"]
 
 
-def test_writes_through_no_link(root: Path) -> None:
-    """A link in place of the record is refused, and its target stays as it was."""
+def test_record_that_is_a_link_is_rejected(root: Path) -> None:
     target = root / "target"
     target.write_text("")
     (root / BOOTS).parent.mkdir(parents=True)
@@ -92,8 +86,7 @@ def test_writes_through_no_link(root: Path) -> None:
     assert target.read_text() == ""
 
 
-def test_a_torn_line_is_mended(root: Path) -> None:
-    """A power failure tore it: the boots before it count, and the next record is whole again."""
+def test_truncated_line_is_dropped_at_the_next_write(root: Path) -> None:
     host = Host(str(root))
     path, _ = record_boot(host)
     whole = Path(path).read_text()
@@ -108,8 +101,7 @@ def test_a_torn_line_is_mended(root: Path) -> None:
     assert ([boot.boot_id for boot in boots], warning_after) == (["first", "second"], None)
 
 
-def test_a_record_that_cannot_be_read_stops_nothing(root: Path) -> None:
-    """The answers that it would improve are given without it; nothing is written over it."""
+def test_unreadable_record_warns_and_is_not_overwritten(root: Path) -> None:
     (root / BOOTS).mkdir(parents=True)
     host = Host(str(root))
 
@@ -118,8 +110,7 @@ def test_a_record_that_cannot_be_read_stops_nothing(root: Path) -> None:
         record_boot(host)
 
 
-def test_a_snapshot_has_the_record_with_its_own_boot(root: Path, tmp_path: Path) -> None:
-    """Nothing else of the machine is needed to tell where the image lay."""
+def test_snapshot_includes_the_current_boot(root: Path, tmp_path: Path) -> None:
     host = Host(str(root))
     record_boot(host)
     reboot(root, "second")

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from attrs import evolve
+from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import (
@@ -192,9 +193,9 @@ def test_a_checkpoint_from_elsewhere(tmp_path: Path) -> None:
     assert _judged_for(elsewhere, "state.json", None, same) == ()
 
 
-def test_a_checkpoint_on_a_workstation(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_mismatch_on_a_machine_without_kubelet_raises(fs: FakeFilesystem) -> None:
     """Where no kubelet has run, a difference says nothing about the node that it comes from."""
-    monkeypatch.setattr(Host, "exists", lambda _self, _path: False)
+    fs.add_real_directory(DRIFTED)
     healthy = read_start(str(DRIFTED))
     drifted = evolve(healthy, drift_tolerance="off")
     one_node = Machine(healthy.machine.nodes[:1], healthy.machine.capacity_bytes)
@@ -204,13 +205,13 @@ def test_a_checkpoint_on_a_workstation(monkeypatch: pytest.MonkeyPatch) -> None:
             _judged_for(Host("/"), "state.json", None, start)
 
 
-def test_a_kubelet_in_another_directory(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_checkpoint_next_to_pods_is_compared_with_this_machine(fs: FakeFilesystem) -> None:
     """Beside its pods, as in /var/lib/k0s/kubelet, a checkpoint may be this machine's own."""
-    monkeypatch.setattr(Host, "exists", lambda _self, _path: False)
-    (tmp_path / "pods").mkdir()
+    fs.add_real_directory(DRIFTED)
+    fs.create_dir("/data/pods")
     drifted = evolve(read_start(str(DRIFTED)), drift_tolerance="off")
 
-    assert _judged_for(Host("/"), str(tmp_path / "state.json"), None, drifted)
+    assert _judged_for(Host("/"), "/data/state.json", None, drifted)
 
 
 def test_a_root_in_place_of_a_checkpoint(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""memqos.adapters.node.checkpoint_writer: whatever goes wrong, the old file or the new one."""
+"""Tests for replacing the checkpoint: any failure leaves the old file or the new one."""
 
 import errno
 import fcntl
@@ -50,7 +50,7 @@ CALLS = [
 
 
 class Faulty:
-    """Stands in for the os module, and does something at the n-th system call."""
+    """A replacement for the os module that injects a fault at the nth system call."""
 
     def __init__(self, at: int, fault: Callable[[], None]) -> None:
         self.at = at
@@ -65,7 +65,7 @@ class Faulty:
         def call(*arguments: Any, **keywords: Any) -> Any:
             self.count += 1
             if self.count == self.at:
-                if name == "write":  # a part of it got out
+                if name == "write":  # a partial write
                     real(arguments[0], arguments[1][: len(arguments[1]) // 2])
                 if name == "close":  # the descriptor is gone even when close fails
                     real(*arguments)
@@ -92,7 +92,7 @@ def replace(path: Path, *, backup_dir: Path | None = None) -> str | None:
 
 
 def leftovers(path: Path) -> list[str]:
-    """List what is beside the checkpoint and is no backup."""
+    """List the files next to the checkpoint, other than backups."""
     names = (entry.name for entry in path.parent.iterdir())
     return sorted(name for name in names if name != NAME and ".backup-" not in name)
 
@@ -111,7 +111,7 @@ def check_recovery(path: Path) -> None:
 
 
 def outcome(path: Path) -> str | None:
-    """Replace OLD by NEW and return the error in words, None where there was none."""
+    """Replace OLD with NEW, and return the error message or None."""
     try:
         replace(path)
     except MachineError as error:
@@ -131,8 +131,7 @@ def count_calls(monkeypatch: pytest.MonkeyPatch, path: Path) -> int:
     return counter.count
 
 
-def test_replaces_and_keeps_owner_and_mode(checkpoint: Path) -> None:
-    """The new content stands there with the old mode and owner, the old in the backup."""
+def test_write_keeps_owner_and_mode_and_saves_a_backup(checkpoint: Path) -> None:
     if os.geteuid() == 0:
         os.chown(checkpoint, 1234, 2345)
     before = checkpoint.stat()
@@ -150,8 +149,7 @@ def test_replaces_and_keeps_owner_and_mode(checkpoint: Path) -> None:
     assert leftovers(checkpoint) == []
 
 
-def test_backup_elsewhere_or_none(checkpoint: Path, tmp_path: Path) -> None:
-    """The backup goes to the directory asked for, or is left out."""
+def test_backup_can_be_redirected_or_disabled(checkpoint: Path, tmp_path: Path) -> None:
     target = tmp_path / "backups"
     target.mkdir()
     backup = replace(checkpoint, backup_dir=target)
@@ -162,8 +160,9 @@ def test_backup_elsewhere_or_none(checkpoint: Path, tmp_path: Path) -> None:
     assert replace_checkpoint(str(checkpoint), expected=OLD, new=NEW, backup_dir=None) is None
 
 
-def test_killed_at_every_system_call(checkpoint: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Kill -9 before any system call leaves the old or the new file, and the next run works."""
+def test_kill_at_any_system_call_is_recoverable(
+    checkpoint: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     total = count_calls(monkeypatch, checkpoint)
     assert total > 20
     for at in range(1, total + 1):
@@ -184,10 +183,9 @@ def test_killed_at_every_system_call(checkpoint: Path, monkeypatch: pytest.Monke
 
 
 @pytest.mark.parametrize("code", [errno.ENOSPC, errno.EIO, errno.EROFS], ids=errno.errorcode.get)
-def test_errors_at_every_system_call(
+def test_error_at_any_system_call_is_recoverable(
     code: int, checkpoint: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A full disk, a broken one, a read-only one: an error in one line, and no third state."""
 
     def fail() -> None:
         raise OSError(code, os.strerror(code))
@@ -197,14 +195,13 @@ def test_errors_at_every_system_call(
         checkpoint.write_bytes(OLD)
         with monkeypatch.context() as patch:
             patch.setattr(state_file, "os", Faulty(at, fail))
-            said = outcome(checkpoint)
-        assert said is None or (os.strerror(code) in said and "\n" not in said)
-        assert said is None or checkpoint.read_bytes() == OLD or "was replaced" in said
+            message = outcome(checkpoint)
+        assert message is None or (os.strerror(code) in message and "\n" not in message)
+        assert message is None or checkpoint.read_bytes() == OLD or "was replaced" in message
         check_recovery(checkpoint)
 
 
-def test_refuses_a_symbolic_link(checkpoint: Path, tmp_path: Path) -> None:
-    """A link is not followed, and its target stays as it is."""
+def test_symbolic_link_is_rejected(checkpoint: Path, tmp_path: Path) -> None:
     link = tmp_path / "link"
     link.symlink_to(checkpoint)
     with pytest.raises(StateFileError, match="symbolic link"):
@@ -212,8 +209,7 @@ def test_refuses_a_symbolic_link(checkpoint: Path, tmp_path: Path) -> None:
     assert checkpoint.read_bytes() == OLD
 
 
-def test_refuses_what_changed_since_it_was_read(checkpoint: Path) -> None:
-    """A file that kubelet wrote meanwhile stays."""
+def test_checkpoint_changed_since_the_read_is_kept(checkpoint: Path) -> None:
     for content in (b"", OLD[:-1], OLD + b" ", b"x" * len(OLD)):
         checkpoint.write_bytes(content)
         with pytest.raises(StateFileError, match="changed since it was read"):
@@ -222,15 +218,13 @@ def test_refuses_what_changed_since_it_was_read(checkpoint: Path) -> None:
         assert leftovers(checkpoint) == []
 
 
-def test_refuses_what_is_no_file(tmp_path: Path) -> None:
-    """A FIFO is refused without waiting for a writer."""
+def test_fifo_is_rejected_without_blocking(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / NAME)
     with pytest.raises(StateFileError, match="not a regular file"):
         replace(tmp_path / NAME)
 
 
-def test_a_second_run_says_so(checkpoint: Path) -> None:
-    """While one run holds the lock, another refuses."""
+def test_concurrent_run_is_rejected(checkpoint: Path) -> None:
     holder = os.open(checkpoint.parent, os.O_RDONLY)
     fcntl.flock(holder, fcntl.LOCK_EX)
     try:
@@ -241,8 +235,7 @@ def test_a_second_run_says_so(checkpoint: Path) -> None:
     assert replace(checkpoint) is not None
 
 
-def test_no_place_for_the_backup(checkpoint: Path, tmp_path: Path) -> None:
-    """Without a place for the backup nothing is written, and the message names that place."""
+def test_missing_backup_directory_prevents_the_write(checkpoint: Path, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     for name, says in (("nowhere", "No such file"), ("file", "Not a directory")):
         with pytest.raises(MachineError, match=f"^{tmp_path}/{name}: {says}"):
@@ -256,8 +249,7 @@ def test_no_place_for_the_backup(checkpoint: Path, tmp_path: Path) -> None:
     assert [entry.name for entry in tmp_path.iterdir() if "memqos" in entry.name] == []
 
 
-def test_checkpoints_that_share_a_directory_of_backups(tmp_path: Path) -> None:
-    """The half-written backup of another checkpoint is left alone, and neither is mixed up."""
+def test_shared_backup_directory_keeps_checkpoints_apart(tmp_path: Path) -> None:
     backups = tmp_path / "backups"
     backups.mkdir()
     paths = [tmp_path / name / NAME for name in "ab"]
@@ -280,8 +272,7 @@ def test_checkpoints_that_share_a_directory_of_backups(tmp_path: Path) -> None:
     assert len(temporary) == len(set(temporary)) == 2
 
 
-def test_a_backup_elsewhere_that_was_cut_short(checkpoint: Path, tmp_path: Path) -> None:
-    """A temporary file in the directory of backups goes with the next run, work or not."""
+def test_partial_backup_is_removed_by_the_next_run(checkpoint: Path, tmp_path: Path) -> None:
     backups = tmp_path / "backups"
     backups.mkdir()
     for work in (True, False):
@@ -301,16 +292,14 @@ def test_a_backup_elsewhere_that_was_cut_short(checkpoint: Path, tmp_path: Path)
         assert [entry for entry in backups.iterdir() if entry.name.endswith(".memqos")] == []
 
 
-def test_nothing_left_needs_no_right_to_write(checkpoint: Path) -> None:
-    """Where nothing was left, nothing is asked of the file system, such as a read-only one."""
+def test_cleanup_without_leftovers_does_not_raise(checkpoint: Path) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(os, "unlink", lambda *_, **__: pytest.fail("asked"))
         remove_leftovers(str(checkpoint), backup_dir=str(checkpoint.parent))
     remove_leftovers("/no/such/directory/file", backup_dir="/no/such")
 
 
-def test_leftovers_of_a_run_at_work_stay(checkpoint: Path) -> None:
-    """A temporary file that another run is writing is not touched."""
+def test_cleanup_keeps_the_files_of_a_concurrent_run(checkpoint: Path) -> None:
     temporary = checkpoint.parent / f".{NAME}.memqos"
     temporary.touch()
     holder = os.open(checkpoint.parent, os.O_RDONLY)
@@ -324,8 +313,7 @@ def test_leftovers_of_a_run_at_work_stay(checkpoint: Path) -> None:
     assert not temporary.exists()
 
 
-def test_removed_since_it_was_read(checkpoint: Path) -> None:
-    """A file that is gone meanwhile is not made again."""
+def test_checkpoint_removed_since_the_read_is_not_recreated(checkpoint: Path) -> None:
     checkpoint.unlink()
     with pytest.raises(StateFileError, match="has been removed"):
         replace(checkpoint)
@@ -334,8 +322,7 @@ def test_removed_since_it_was_read(checkpoint: Path) -> None:
 
 @pytest.mark.parametrize("length", [200, 240, 255])
 @pytest.mark.parametrize("letter", ["x", "ä"])
-def test_long_names(letter: str, length: int, tmp_path: Path) -> None:
-    """A name as long as the file system allows leaves room for what stands beside it."""
+def test_longest_file_name_can_be_replaced(letter: str, length: int, tmp_path: Path) -> None:
     path = tmp_path / (letter * (length // len(letter.encode())))
     path.write_bytes(OLD)
     saved = replace(path)
@@ -366,8 +353,8 @@ def set_acl(path: Path, kind: str) -> None:
         pytest.skip(f"no access control lists here: {error}")
 
 
-def test_keeps_the_access_control_list(checkpoint: Path) -> None:
-    """The list comes along: without it, the mode would let the group read."""
+def test_write_keeps_the_acl(checkpoint: Path) -> None:
+    """Without the ACL, the mode would let the group read the file."""
     set_acl(checkpoint, "access")
     saved = replace(checkpoint)
     assert saved is not None
@@ -376,8 +363,7 @@ def test_keeps_the_access_control_list(checkpoint: Path) -> None:
         assert stat.S_IMODE(Path(path).stat().st_mode) == 0o640
 
 
-def test_inherits_no_access_control_list(checkpoint: Path) -> None:
-    """The directory's default list does not get to a file that had none."""
+def test_write_does_not_inherit_the_default_acl(checkpoint: Path) -> None:
     set_acl(checkpoint.parent, "default")
     checkpoint.chmod(0o640)
     replace(checkpoint)
@@ -386,8 +372,7 @@ def test_inherits_no_access_control_list(checkpoint: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["user.note", "trusted.note"])
-def test_keeps_notes(name: str, checkpoint: Path) -> None:
-    """What an operator or a backup program has noted on the file stays on it."""
+def test_write_keeps_extended_attributes(name: str, checkpoint: Path) -> None:
     try:
         os.setxattr(checkpoint, name, b"x\0y")
     except OSError as error:

@@ -1,13 +1,12 @@
-"""Reading a node."""
+"""Tests for reading a node's NUMA topology, kernel image and checkpoint."""
 
 import errno
-import os
-import shutil
 import tarfile
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from pyfakefs.fake_filesystem import FakeFilesystem
+from pyfakefs.helpers import set_uid
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
@@ -20,23 +19,28 @@ from tests.support.boots import Boot, boots, configs
 NODES = "sys/devices/system/node"
 
 
+@pytest.fixture
+def root(fs: FakeFilesystem) -> Path:
+    """Return the root of an empty fake file system."""
+    return Path(fs.root_dir_name)
+
+
 def make_node(root: Path, number: int, kib: int, **pages: str) -> Path:
     """Make one NUMA node as the kernel shows it."""
-    folder = root / NODES / f"node{number}"
-    folder.mkdir(parents=True)
-    (folder / "meminfo").write_text(
+    directory = root / NODES / f"node{number}"
+    directory.mkdir(parents=True)
+    (directory / "meminfo").write_text(
         f"Node {number} MemTotal:       {kib} kB\nNode {number} MemFree:        1 kB\n"
     )
     for size, count in pages.items():
-        place = folder / f"hugepages/hugepages-{size.removeprefix('k')}kB"
-        place.mkdir(parents=True)
-        (place / "nr_hugepages").write_text(count)
-    return folder
+        size_directory = directory / f"hugepages/hugepages-{size.removeprefix('k')}kB"
+        size_directory.mkdir(parents=True)
+        (size_directory / "nr_hugepages").write_text(count)
+    return directory
 
 
 @pytest.mark.parametrize("boot", [b for c in configs() for b in boots(c)], ids=lambda b: b.name)
-def test_captured_boots(boot: Boot) -> None:
-    """Nodes, MemTotals, hugepages and the image of a real boot are what its files say."""
+def test_machine_matches_a_captured_boot(boot: Boot) -> None:
     machine, warnings = read_machine(Host(str(boot.root)))
 
     assert warnings == ()
@@ -50,177 +54,136 @@ def test_captured_boots(boot: Boot) -> None:
     assert read_image(Host(str(boot.root))).tolerance_bytes == boot.bound
 
 
-def test_holes_and_order(tmp_path: Path) -> None:
-    """Node numbers may have holes, and are read as numbers; other names are no nodes."""
+def test_sparse_node_ids_are_sorted_numerically(root: Path) -> None:
     for number in (10, 2, 0):
-        make_node(tmp_path, number, 4)
+        make_node(root, number, 4)
     for name in ("nodes", "node", "node1x", "xnode1", "power"):
-        (tmp_path / NODES / name).mkdir()
+        (root / NODES / name).mkdir()
 
-    machine, _ = read_machine(Host(str(tmp_path)))
+    machine, _ = read_machine(Host(root))
 
     assert [node.id for node in machine.nodes] == [0, 2, 10]
     assert machine.capacity_bytes == 3 * 4096
 
 
-def test_capacity(tmp_path: Path) -> None:
-    """The capacity is that of /proc/meminfo where there is one."""
-    make_node(tmp_path, 0, 4)
-    (tmp_path / "proc").mkdir()
-    (tmp_path / "proc/meminfo").write_text("MemTotal:  5 kB\n")
+def test_capacity_comes_from_proc_meminfo(root: Path) -> None:
+    make_node(root, 0, 4)
+    (root / "proc").mkdir()
+    (root / "proc/meminfo").write_text("MemTotal:  5 kB\n")
 
-    assert read_machine(Host(str(tmp_path)))[0].capacity_bytes == 5120
+    assert read_machine(Host(root))[0].capacity_bytes == 5120
 
 
-def test_memoryless_node(tmp_path: Path) -> None:
-    """A node without memory is a node, with its hugepage sizes."""
-    make_node(tmp_path, 0, 0, k2048="0\n", k1048576="3")
+def test_memoryless_node_keeps_its_hugepage_sizes(root: Path) -> None:
+    make_node(root, 0, 0, k2048="0\n", k1048576="3")
 
-    assert read_machine(Host(str(tmp_path)))[0].nodes == (
+    assert read_machine(Host(root))[0].nodes == (
         NUMANode(0, 0, (Hugepages(1048576, 3), Hugepages(2048, 0))),
     )
 
 
-def test_memory_without_cpus(tmp_path: Path) -> None:
-    """Its list of CPUs is there, and has none; a copy may lack the list."""
+def test_only_an_empty_cpulist_means_no_cpus(root: Path) -> None:
     for number, cpus in enumerate(("0-3\n", "\n")):
-        (make_node(tmp_path, number, 4) / "cpulist").write_text(cpus)
-    make_node(tmp_path, 2, 4)
+        (make_node(root, number, 4) / "cpulist").write_text(cpus)
+    make_node(root, 2, 4)
 
-    nodes = read_machine(Host(str(tmp_path)))[0].nodes
+    nodes = read_machine(Host(root))[0].nodes
 
     assert [node.has_cpus for node in nodes] == [True, False, True]
 
 
-def failing(number: int, part: str) -> Callable[[Host, str], str]:
-    """Make a reader that fails for paths with `part`."""
-    read = Host.read_text
+def test_missing_meminfo_counts_as_zero_bytes_like_in_cadvisor(root: Path) -> None:
+    make_node(root, 0, 4)
+    (make_node(root, 1, 4) / "meminfo").unlink()
 
-    def read_text(self: Host, path: str) -> str:
-        if part in path:
-            raise MachineError(path, os.strerror(number), number)
-        return read(self, path)
-
-    return read_text
-
-
-def test_unreadable_meminfo_counts_nothing(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A meminfo with an I/O error counts 0 bytes, with a warning, as in cAdvisor."""
-    make_node(tmp_path, 0, 4)
-    make_node(tmp_path, 1, 4)
-    monkeypatch.setattr(Host, "read_text", failing(errno.EIO, "node1/meminfo"))
-
-    machine, warnings = read_machine(Host(str(tmp_path)))
+    machine, (warning,) = read_machine(Host())
 
     assert [node.memory_bytes for node in machine.nodes] == [4096, 0]
-    assert len(warnings) == 1
-    assert "node1/meminfo" in warnings[0]
+    assert "node1/meminfo" in warning
 
 
-@pytest.mark.parametrize("number", [errno.EACCES, errno.EPERM])
-def test_permission_is_no_answer(
-    number: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Without permission nothing is guessed."""
-    make_node(tmp_path, 0, 4)
-    monkeypatch.setattr(Host, "read_text", failing(number, "meminfo"))
+def test_meminfo_without_read_permission_raises(root: Path) -> None:
+    (make_node(root, 0, 4) / "meminfo").chmod(0)
+    set_uid(65534)
 
-    with pytest.raises(MachineError) as caught:
-        read_machine(Host(str(tmp_path)))
-    assert caught.value.errno == number
+    with pytest.raises(MachineError, match="node0/meminfo") as caught:
+        read_machine(Host())
+    assert caught.value.errno == errno.EACCES
 
 
-def test_vanishing_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A node that goes away while it is read is left out, with a warning."""
-    make_node(tmp_path, 0, 4)
-    gone = make_node(tmp_path, 1, 4)
-    read = Host.read_text
+def test_node_that_disappears_is_omitted_with_a_warning(root: Path) -> None:
+    make_node(root, 0, 4)
+    (root / NODES / "node1").symlink_to("removed")  # listed, but no longer there
 
-    def read_text(self: Host, path: str) -> str:
-        if "node1" in path:
-            shutil.rmtree(gone, ignore_errors=True)
-        return read(self, path)
-
-    monkeypatch.setattr(Host, "read_text", read_text)
-    machine, warnings = read_machine(Host(str(tmp_path)))
+    machine, warnings = read_machine(Host())
 
     assert [node.id for node in machine.nodes] == [0]
     assert "vanished" in warnings[0]
 
 
-def test_missing_hugepages(tmp_path: Path) -> None:
-    """A kernel without hugepages has its mm directory; else they were not copied, and unknown."""
-    make_node(tmp_path, 0, 4)
-    assert read_machine(Host(str(tmp_path)))[0].nodes[0].hugepages is None
+def test_hugepages_are_unknown_unless_sys_kernel_mm_was_copied(root: Path) -> None:
+    make_node(root, 0, 4)
+    assert read_machine(Host(root))[0].nodes[0].hugepages is None
 
-    (tmp_path / "sys/kernel/mm").mkdir(parents=True)
-    assert read_machine(Host(str(tmp_path)))[0].nodes[0].hugepages == ()
+    (root / "sys/kernel/mm").mkdir(parents=True)
+    assert read_machine(Host(root))[0].nodes[0].hugepages == ()
 
 
 @pytest.mark.parametrize("text", ["", "x\n", "-1\n", "1.5\n"])
-def test_bad_number_of_hugepages(text: str, tmp_path: Path) -> None:
-    """A number that is none is an error that names the node and the page size."""
-    make_node(tmp_path, 0, 4, k2048=text)
+def test_invalid_hugepage_count_raises_with_node_and_size(text: str, root: Path) -> None:
+    make_node(root, 0, 4, k2048=text)
 
     with pytest.raises(InputError) as caught:
-        read_machine(Host(str(tmp_path)))
-    assert caught.value.source == f"{tmp_path}/{NODES}/node0"
+        read_machine(Host(root))
+    assert caught.value.source == f"/{NODES}/node0"
     assert "hugepages-2048kB" in caught.value.message
 
 
-def test_bad_meminfo(tmp_path: Path) -> None:
-    """A meminfo without MemTotal is an error that names the node."""
-    (make_node(tmp_path, 0, 4) / "meminfo").write_text("nothing\n")
+def test_meminfo_without_memtotal_raises(root: Path) -> None:
+    (make_node(root, 0, 4) / "meminfo").write_text("nothing\n")
 
     with pytest.raises(InputError) as caught:
-        read_machine(Host(str(tmp_path)))
-    assert caught.value.source == f"{tmp_path}/{NODES}/node0"
+        read_machine(Host(root))
+    assert caught.value.source == f"/{NODES}/node0"
 
 
-def test_no_nodes(tmp_path: Path) -> None:
-    """Without nodes there is no answer, but the way to one."""
+def test_machine_without_numa_nodes_raises(root: Path) -> None:
     with pytest.raises(MachineError, match="--machine-info"):
-        read_machine(Host(str(tmp_path)))
-    (tmp_path / NODES).mkdir(parents=True)
+        read_machine(Host(root))
+    (root / NODES).mkdir(parents=True)
     with pytest.raises(MachineError, match="--machine-info"):
-        read_machine(Host(str(tmp_path)))
+        read_machine(Host(root))
 
 
-def test_checkpoint(tmp_path: Path) -> None:
-    """No file in kubelet's directory is no checkpoint; no directory is an error."""
-    host = Host(str(tmp_path))
+def test_missing_checkpoint_is_none_only_if_its_directory_exists(root: Path) -> None:
+    host = Host(root)
     with pytest.raises(MachineError, match="no such directory"):
         read_checkpoint(host)
-    folder = tmp_path / "var/lib/kubelet"
-    folder.mkdir(parents=True)
+    directory = root / "var/lib/kubelet"
+    directory.mkdir(parents=True)
     assert read_checkpoint(host) is None
-    (folder / "memory_manager_state").write_bytes(b"x")
+    (directory / "memory_manager_state").write_bytes(b"x")
     assert read_checkpoint(host) == b"x"
-    assert read_checkpoint(host, str(tmp_path / "no")) is None
+    assert read_checkpoint(host, str(root / "no")) is None
 
 
-@pytest.mark.parametrize("folder", ["lib/k0s", "snap/microk8s/common/var/lib"])
-def test_a_kubelet_in_another_directory(folder: str, tmp_path: Path) -> None:
-    """The checkpoint there is named."""
-    (tmp_path / "var" / folder / "kubelet").mkdir(parents=True)
-    with pytest.raises(MachineError, match=f"{folder}/kubelet/memory_manager_state; give"):
-        read_checkpoint(Host(str(tmp_path)))
+@pytest.mark.parametrize("directory", ["lib/k0s", "snap/microk8s/common/var/lib"])
+def test_error_suggests_the_checkpoint_of_a_known_distribution(directory: str, root: Path) -> None:
+    (root / "var" / directory / "kubelet").mkdir(parents=True)
+    with pytest.raises(MachineError, match=f"{directory}/kubelet/memory_manager_state; pass"):
+        read_checkpoint(Host(root))
 
 
-def test_image(tmp_path: Path) -> None:
-    """Without iomem there is an error."""
+def test_read_image_raises_without_iomem(root: Path) -> None:
     with pytest.raises(MachineError):
-        read_image(Host(str(tmp_path)))
+        read_image(Host(root))
 
 
-def test_a_root_that_is_one_folder_too_high(tmp_path: Path) -> None:
-    """The folder with the node's files is named; in an archive packed from outside it is taken."""
+def test_nested_root_is_suggested_in_a_directory_and_used_in_an_archive(tmp_path: Path) -> None:
     (tmp_path / "node/var/lib/kubelet").mkdir(parents=True)
     with tarfile.open(tmp_path / "node.tar", "w") as archive:
         archive.add(tmp_path / "node", "node")
 
-    with pytest.raises(MachineError, match="below node/; give that folder"):
+    with pytest.raises(MachineError, match="below node/; pass that directory"):
         read_checkpoint(open_host(tmp_path))
     assert read_checkpoint(open_host(tmp_path / "node.tar")) is None

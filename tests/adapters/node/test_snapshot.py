@@ -33,8 +33,7 @@ ENDINGS = (".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tar.xz", ".TAR", ".Tar.GZ")
 
 
 @pytest.mark.parametrize("name", [*(f"node{ending}" for ending in ENDINGS), "node", "node.tar.d"])
-def test_answers_like_the_host(tmp_path: Path, name: str) -> None:
-    """An archive and a directory give the readers what the host gave them."""
+def test_snapshot_reads_like_its_host(tmp_path: Path, name: str) -> None:
     host = Host(str(EXAMPLES / "drifted"))
     target = str(tmp_path / name)
     save_snapshot(take_snapshot(host), target)
@@ -59,8 +58,7 @@ def make_tar(path: Path, *members: tuple[str, bytes | str]) -> Archive:
     return Archive(str(path))
 
 
-def test_archive_layouts(tmp_path: Path) -> None:
-    """Leading ./ and missing directory entries make no difference."""
+def test_archive_ignores_dot_prefixes_and_missing_directories(tmp_path: Path) -> None:
     host = make_tar(tmp_path / "x.tar", ("./a/b/c", b"1"), ("/a/d", b"2"), ("a/../e", b"3"))
     assert host.list("") == ["a", "e"]
     assert host.list("a") == ["b", "d"]
@@ -85,8 +83,7 @@ def test_archive_links_stay_inside(tmp_path: Path) -> None:
         host.read("var/loop")
 
 
-def test_archive_errors(tmp_path: Path) -> None:
-    """A directory, a missing file, a large file and a broken archive are one-line errors."""
+def test_unreadable_archive_member_raises(tmp_path: Path) -> None:
     host = make_tar(tmp_path / "x.tar", ("a/b", b"12345"))
     for path, message in (("a", "is a directory"), ("c", "No such file"), ("a/b", "larger than")):
         with pytest.raises(MachineError, match=message):
@@ -101,8 +98,7 @@ def test_archive_errors(tmp_path: Path) -> None:
         open_host(str(tmp_path / "empty.tar"))
 
 
-def test_archive_links_in_the_middle(tmp_path: Path) -> None:
-    """A linked directory is followed, as the host's own would be, and a hard link is its file."""
+def test_archive_follows_directory_links_and_hard_links(tmp_path: Path) -> None:
     host = make_tar(
         tmp_path / "x.tar",
         ("data/kubelet/state", b"1"),
@@ -129,8 +125,7 @@ def test_archive_links_in_the_middle(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", [tarfile.FIFOTYPE, tarfile.CHRTYPE, tarfile.BLKTYPE])
-def test_archive_special_files(tmp_path: Path, kind: bytes) -> None:
-    """A device or FIFO is there, and is no file: not the same as none."""
+def test_special_file_in_an_archive_exists_but_is_unreadable(tmp_path: Path, kind: bytes) -> None:
     with tarfile.open(tmp_path / "x.tar", "w") as tar:
         entry = tarfile.TarInfo("a/state")
         entry.type = kind
@@ -141,15 +136,13 @@ def test_archive_special_files(tmp_path: Path, kind: bytes) -> None:
         host.read("a/state")
 
 
-def test_archive_duplicates(tmp_path: Path) -> None:
-    """Of members with one name the last counts, as when tar unpacks them."""
+def test_last_duplicate_member_wins(tmp_path: Path) -> None:
     host = make_tar(tmp_path / "x.tar", ("a/b", b"1"), ("./a/b", b"2"), ("/a/c/../b", b"3"))
     assert (host.read("a/b"), host.list("a")) == (b"3", ["b"])
 
 
 @pytest.mark.parametrize("name", ["x.tar", "x.tar.gz"])
-def test_archive_cut_short(tmp_path: Path, name: str) -> None:
-    """An archive that ends early, even between two members, is not taken for a smaller one."""
+def test_truncated_archive_is_rejected(tmp_path: Path, name: str) -> None:
     path = tmp_path / name
     save_snapshot(take_snapshot(Host(str(EXAMPLES / "drifted"))), str(path))
     data = path.read_bytes()
@@ -163,8 +156,7 @@ def test_archive_cut_short(tmp_path: Path, name: str) -> None:
 
 
 @pytest.mark.parametrize("ending", ["tar.gz", "tar.bz2", "tar.xz"])
-def test_damaged_content_of_a_compressed_archive(tmp_path: Path, ending: str) -> None:
-    """A checksum that stands at the very end is looked at."""
+def test_archive_with_a_bad_checksum_is_rejected(tmp_path: Path, ending: str) -> None:
     path = tmp_path / f"x.{ending}"
     with tarfile.open(path, f"w:{ending.rpartition('.')[2]}") as tar:  # type: ignore[call-overload]  # three modes
         tar.add(EXAMPLES / "drifted", ".")
@@ -177,10 +169,9 @@ def test_damaged_content_of_a_compressed_archive(tmp_path: Path, ending: str) ->
 
 
 @pytest.mark.parametrize(("ending", "module"), [("tar.bz2", "bz2"), ("tar.xz", "lzma")])
-def test_a_python_that_cannot_unpack(
+def test_missing_compression_module_is_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ending: str, module: str
 ) -> None:
-    """It can be built without bz2 and lzma; then such an archive is refused with that reason."""
     path = tmp_path / f"x.{ending}"
     with tarfile.open(path, f"w:{ending.rpartition('.')[2]}") as tar:  # type: ignore[call-overload]  # two modes
         tar.add(EXAMPLES / "drifted", ".")
@@ -205,8 +196,9 @@ NEGATIVE = b"\xff" * 10 + b"\xfe\x00"  # -512
 
 @pytest.mark.parametrize("size", [HUGE, NEGATIVE], ids=["huge", "negative"])
 @pytest.mark.parametrize("kind", [b"0", b"L", b"x", b"g", b"S"])
-def test_hostile_sizes(tmp_path: Path, kind: bytes, size: bytes) -> None:
-    """A size that leads backwards or far away ends in an error, neither a loop nor full memory."""
+def test_negative_or_huge_member_size_is_rejected(
+    tmp_path: Path, kind: bytes, size: bytes
+) -> None:
     path = tmp_path / "x.tar.gz"
     blocks = header("first", b"0") + header("x", size, kind) * 50
     path.write_bytes(gzip.compress(blocks + bytes(40 << 20)))
@@ -215,8 +207,7 @@ def test_hostile_sizes(tmp_path: Path, kind: bytes, size: bytes) -> None:
     assert "\n" not in str(caught.value)
 
 
-def test_nested_extended_headers(tmp_path: Path) -> None:
-    """Thousands of extended headers in a row are an error like any other."""
+def test_long_chain_of_extended_headers_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "x.tar"
     path.write_bytes(header("x", b"0", b"x") * 5000 + bytes(1024))
     with pytest.raises(MachineError, match="endless headers"):
@@ -246,16 +237,17 @@ HEADERS = {
 
 
 @pytest.mark.parametrize("kind", HEADERS)
-def test_endless_headers(kind: str, tmp_path: Path) -> None:
-    """What takes tarfile quadratic time is refused before it begins."""
+def test_oversized_header_is_rejected(kind: str, tmp_path: Path) -> None:
+    """Parsing such a header takes tarfile quadratic time."""
     path = tmp_path / "x.tar"
     path.write_bytes(HEADERS[kind] + header("x", b"0") + bytes(1024))
     with pytest.raises(MachineError, match=r"too large for a snapshot: .*endless headers"):
         Archive(str(path))
 
 
-def test_many_members(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Their number is limited, and the message says how to go on."""
+def test_archive_with_too_many_members_is_rejected(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(archive, "_MAX_ENTRIES", 5)
     make_tar(tmp_path / "x.tar", ("a/b", b""), ("a/c", b""), ("a/d", b""), ("a/e", b""))
     with pytest.raises(MachineError) as caught:
@@ -283,25 +275,27 @@ def make_large(path: Path, kind: str) -> None:
 
 
 @pytest.mark.parametrize("kind", ["deep", "many", "bomb", "nameless"])
-def test_large_archives(tmp_path: Path, kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """What is held of an archive is limited, in names as well as in bytes."""
+def test_archive_over_the_memory_limit_is_rejected(
+    tmp_path: Path, kind: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     if kind in ("many", "nameless"):
-        monkeypatch.setattr(archive, "_MAX_HELD", 1 << 18)
+        monkeypatch.setattr(archive, "_MAX_MEMORY_BYTES", 1 << 18)
     path = tmp_path / "x.tar.gz"
     make_large(path, kind)
     tracemalloc.start()
     try:
         with pytest.raises(MachineError, match="too large for a snapshot"):
             Archive(str(path))
-        assert tracemalloc.get_traced_memory()[1] < 2 * archive._MAX_HELD
+        assert tracemalloc.get_traced_memory()[1] < 2 * archive._MAX_MEMORY_BYTES
     finally:
         tracemalloc.stop()
 
 
 @pytest.mark.parametrize("last", ["x", "é", "\U0001f600"])
-def test_large_links(tmp_path: Path, last: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Targets of links count, with all of the memory that a text takes: one character decides."""
-    monkeypatch.setattr(archive, "_MAX_HELD", 8 << 20)
+def test_link_targets_count_toward_the_memory_limit(
+    tmp_path: Path, last: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(archive, "_MAX_MEMORY_BYTES", 8 << 20)
     path = tmp_path / "x.tar.gz"
     with tarfile.open(path, "w:gz", compresslevel=1) as tar:
         for number in range(20):
@@ -312,7 +306,7 @@ def test_large_links(tmp_path: Path, last: str, monkeypatch: pytest.MonkeyPatch)
     try:
         with pytest.raises(MachineError, match="too large for a snapshot"):
             Archive(str(path))
-        assert tracemalloc.get_traced_memory()[1] < 4 * archive._MAX_HELD
+        assert tracemalloc.get_traced_memory()[1] < 4 * archive._MAX_MEMORY_BYTES
     finally:
         tracemalloc.stop()
 
@@ -324,12 +318,14 @@ def small_files(number: int) -> Snapshot:
 
 @pytest.mark.parametrize(
     ("limit", "values"),
-    [("_MAX_HELD", range(1 << 16, 1 << 17, 1 << 11)), ("_MAX_BYTES", range(0, 4 << 20, 1 << 17))],
+    [
+        ("_MAX_MEMORY_BYTES", range(1 << 16, 1 << 17, 1 << 11)),
+        ("_MAX_BYTES", range(0, 4 << 20, 1 << 17)),
+    ],
 )
-def test_what_is_written_can_be_read(
+def test_writer_stays_within_the_limits_of_the_reader(
     limit: str, values: range, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An archive that memqos would refuse is not made, and an older one stays what it was."""
     whole, path = tmp_path / "whole.tar", tmp_path / "x.tar"
     save_snapshot(small_files(200), str(whole))
 
@@ -367,8 +363,9 @@ def test_what_is_written_can_be_read(
         ("proc/\udcff", 4),
     ],
 )
-def test_extended_headers(name: str, blocks: int, tmp_path: Path) -> None:
-    """A file has one only where its name needs it, as few names of cgroups do."""
+def test_extended_header_is_written_only_when_needed(
+    name: str, blocks: int, tmp_path: Path
+) -> None:
     path = tmp_path / "x.tar"
     save_snapshot(Snapshot(files={name: b"1\n"}), str(path))
     folder, _, _ = name.rpartition("/")
@@ -378,8 +375,7 @@ def test_extended_headers(name: str, blocks: int, tmp_path: Path) -> None:
     assert Archive(str(path)).read(name) == b"1\n"
 
 
-def test_an_archive_is_not_made_in_memory(tmp_path: Path) -> None:
-    """It is written as it is made: of 6 MB only little is ever held."""
+def test_archive_is_streamed(tmp_path: Path) -> None:
     snapshot, path = small_files(2_000), tmp_path / "x.tar"
     tracemalloc.start()
     try:
@@ -389,8 +385,7 @@ def test_an_archive_is_not_made_in_memory(tmp_path: Path) -> None:
         tracemalloc.stop()
 
 
-def test_large_members_are_not_held(tmp_path: Path) -> None:
-    """A file that no command would read is passed over, however large or sparse it is."""
+def test_oversized_member_is_not_loaded(tmp_path: Path) -> None:
     path = tmp_path / "x.tar"
     with tarfile.open(path, "w") as tar:
         entry = tarfile.TarInfo("large")
@@ -403,8 +398,7 @@ def test_large_members_are_not_held(tmp_path: Path) -> None:
         host.read("large")
 
 
-def test_a_directory_appears_whole_or_not_at_all(tmp_path: Path) -> None:
-    """A snapshot that could not be finished leaves nothing that passes for one."""
+def test_failed_save_leaves_no_partial_snapshot(tmp_path: Path) -> None:
     snapshot = take_snapshot(Host(str(EXAMPLES / "drifted")))
     target = tmp_path / "node"
     real = os.open
@@ -424,11 +418,10 @@ def test_a_directory_appears_whole_or_not_at_all(tmp_path: Path) -> None:
                 save_snapshot(snapshot, str(target))
         assert list(target.iterdir()) == []
     save_snapshot(snapshot, str(target))
-    assert sorted(entry.name for entry in target.iterdir()) == ["proc", "sys", "var"]
+    assert sorted(entry.name for entry in target.iterdir()) == ["memqos", "proc", "sys", "var"]
 
 
-def test_a_killed_snapshot_is_none(tmp_path: Path) -> None:
-    """A directory that was not finished has no kubelet in it, so there is no answer to get."""
+def test_killed_save_leaves_no_usable_snapshot(tmp_path: Path) -> None:
     snapshot = take_snapshot(Host(str(EXAMPLES / "drifted")))
     target = tmp_path / "node"
     child = os.fork()
@@ -442,11 +435,10 @@ def test_a_killed_snapshot_is_none(tmp_path: Path) -> None:
     with pytest.raises(MachineError, match="no such directory"):
         read_checkpoint(Host(str(target)))
     save_snapshot(snapshot, str(target))  # which clears up
-    assert sorted(entry.name for entry in target.iterdir()) == ["proc", "sys", "var"]
+    assert sorted(entry.name for entry in target.iterdir()) == ["memqos", "proc", "sys", "var"]
 
 
-def test_two_runs_at_once(tmp_path: Path) -> None:
-    """What another run is at is not cleared up, and neither is what does not look like one's."""
+def test_save_keeps_unrelated_files_and_those_of_a_concurrent_run(tmp_path: Path) -> None:
     snapshot = take_snapshot(Host(str(EXAMPLES / "drifted")))
     (tmp_path / ".memqos-x").mkdir()
     descriptor = os.open(tmp_path, os.O_RDONLY)
@@ -462,8 +454,9 @@ def test_two_runs_at_once(tmp_path: Path) -> None:
     assert sorted(entry.name for entry in tmp_path.iterdir()) == [".memqos-x", "file"]
 
 
-def test_without_locks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """On a file system that has none a snapshot is saved all the same, and nothing cleared up."""
+def test_save_without_lock_support_skips_the_cleanup(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
 
     def fail(*_: object) -> None:
         raise OSError(errno.ENOLCK, os.strerror(errno.ENOLCK))
@@ -477,8 +470,7 @@ def test_without_locks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("above", ["/host/sys/fs/cgroup/", "sys/fs/cgroup/", "./", ""])
-def test_a_listing_of_cgroups(above: str, tmp_path: Path) -> None:
-    """As `grep -r . /sys/fs/cgroup` prints it; tar cannot copy these files."""
+def test_grep_listing_is_read_as_a_cgroup_tree(above: str, tmp_path: Path) -> None:
     inner = f"{above}kubepods.slice/kubepods-poda.slice:cri-containerd:0201"
     lines = [f"{above}cgroup.procs:{number}" for number in range(2000)]
     lines += [f"{above}memory.max:1", f"{inner}/memory.min:4096", f"{inner}/memory.max:1:max"]
