@@ -123,10 +123,12 @@ class Advice:
 class MissingInput(StrEnum):
     """An input that a check needs. The CLI maps each to the option that supplies it."""
 
+    CEL_ENGINE = "cel-engine"
     CHECKPOINT = "checkpoint"
     CPU_CHECKPOINT = "cpu-checkpoint"
     CPU_TOPOLOGY = "cpu-topology"
     IOMEM = "iomem"
+    KERNEL_REPORT = "kernel-report"
     KUBELET_CONFIG = "kubelet-config"
     KUBELET_VERSION = "kubelet-version"
     NODE_CAPACITY = "node-capacity"

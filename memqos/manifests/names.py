@@ -27,3 +27,13 @@ def parse_name(value: object, path: str) -> str:
             path=path,
         )
     return name
+
+
+def is_object_name(name: str) -> bool:
+    """Return whether a name is valid, and therefore neither an option nor shell syntax."""
+    return _NAME.fullmatch(name) is not None
+
+
+def is_pod_reference(reference: str) -> bool:
+    """Return whether a string is a valid ``name`` or ``namespace/name``."""
+    return all(map(is_object_name, reference.split("/", 1)))

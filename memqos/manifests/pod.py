@@ -112,6 +112,7 @@ class Pod:
         kind: the manifest's kind, such as ``Pod`` or ``Deployment``.
         namespace: its namespace.
         name: its name.
+        owner: the name of the workload that controls the pod, if any.
         node: ``spec.nodeName``, None before it is scheduled.
         uid: what its cgroup is named after: of a static pod kubelet's hash, not the UID of its
             mirror; None where there is none yet.
@@ -139,6 +140,7 @@ class Pod:
     kind: str
     namespace: str
     name: str
+    owner: str | None = None
     node: str | None = None
     uid: str | None = None
     containers: tuple[Container, ...] = ()

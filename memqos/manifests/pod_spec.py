@@ -11,6 +11,7 @@ from memqos._util import nearest
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.manifests.names import parse_name
+from memqos.manifests.owners import owner_name
 from memqos.manifests.pod import (
     NO_DRA_MEMORY,
     NOTHING,
@@ -108,6 +109,7 @@ def parse_pod(
         kind=kind,
         namespace=namespace_of(meta, path),
         name=_name(meta, path),
+        owner=owner_name(meta),
         node=_optional_name(body.get("nodeName"), f"{path}.spec.nodeName"),
         uid=_uid(meta, annotations, path),
         containers=tuple(containers),

@@ -8,7 +8,7 @@
 `select_victim_in_tree`  The same, for the files of a cgroup tree.
 `replay`, `summarize`    When would it have fired in a recording, and for which pod?
 `judge_action`           Which clause fired in an action that was logged?
-`explain_kills`          Why did the kernel, or another, kill these containers?
+`explain_oom`            Why did the kernel, or another, kill these containers?
 `run_cycle`              One cycle of the handler, for a loop of your own.
 =======================  ===================================================================
 
@@ -33,7 +33,10 @@ if TYPE_CHECKING:
     from memqos.oom.killable import KillablePod, find_killable
     from memqos.oom.layout import LAYOUTS, OOMClass, detect_layout
     from memqos.oom.lint import lint_config, lint_variables
-    from memqos.oom.postmortem.causes import KillExplanation, explain_kills
+    from memqos.oom.postmortem.accounting import Consumer, MemoryKind
+    from memqos.oom.postmortem.events import KillCause, KillOutcome
+    from memqos.oom.postmortem.incident import Diagnosis, DiagnosisCode
+    from memqos.oom.postmortem.report import KillExplanation, KillGroup, OOMReport, explain_oom
     from memqos.oom.recording import ReplaySummary, Sample, Step, replay, summarize
     from memqos.oom.victim import Candidate, Preference, Selection, select_victim
 
@@ -44,12 +47,20 @@ __all__ = [
     "ActionRecord",
     "Candidate",
     "ConfigError",
+    "Consumer",
     "Cycle",
+    "Diagnosis",
+    "DiagnosisCode",
     "Guards",
+    "KillCause",
     "KillExplanation",
+    "KillGroup",
+    "KillOutcome",
     "KillablePod",
+    "MemoryKind",
     "OOMClass",
     "OOMConfig",
+    "OOMReport",
     "Outcome",
     "Preference",
     "ReplaySummary",
@@ -58,7 +69,7 @@ __all__ = [
     "Step",
     "UnsupportedExpressionError",
     "detect_layout",
-    "explain_kills",
+    "explain_oom",
     "expression_names",
     "find_killable",
     "judge_action",
@@ -85,7 +96,10 @@ if not TYPE_CHECKING:  # or every name would pass
             "killable": "KillablePod find_killable",
             "layout": "LAYOUTS OOMClass detect_layout",
             "lint": "lint_config lint_variables",
-            "postmortem.causes": "KillExplanation explain_kills",
+            "postmortem.accounting": "Consumer MemoryKind",
+            "postmortem.events": "KillCause KillOutcome",
+            "postmortem.incident": "Diagnosis DiagnosisCode",
+            "postmortem.report": "KillGroup KillExplanation OOMReport explain_oom",
             "recording": "Sample Step replay ReplaySummary summarize",
             "victim": "Candidate Preference Selection select_victim",
         },

@@ -42,6 +42,7 @@ Task = Callable[[], None]
 Result = TypeVar("Result")
 
 CGROUPS = 250  # of a recording
+OOM_REPORT = Path(__file__).parents[1] / "data/oom-logs/own-limit.log"
 NUMA_NODE_MIB = 8 << 20
 MOVED_MIB = 37
 KUBELET = {
@@ -134,6 +135,20 @@ def parse_lines(path: Path) -> None:
             json.loads(line)
 
 
+def explain(folder: Path, kills: int) -> Tasks:
+    """Explain a kernel log with one complete report per kill."""
+    path = folder / "dmesg.txt"
+    path.write_text(OOM_REPORT.read_text() * kills)
+    return Tasks(partial(command, "explain-oom", path), partial(split_words, path))
+
+
+def split_words(path: Path) -> None:
+    """Split each line of a file into words."""
+    with path.open() as file:
+        for line in file:
+            line.split()
+
+
 def checkpoint(folder: Path, pods: int) -> Tasks:
     """Load, verify, validate and re-baseline a checkpoint."""
     path = folder / "memory_manager_state"
@@ -212,6 +227,7 @@ ROWS = (
     Row("validate-checkpoint, started", "importing click, attrs, json", 10, "pods", start),
     Row("replay-oom", "`json.loads` of the lines", 100, f"samples x {CGROUPS} cgroups", replay),
     Row("select_victim", "a plain celpy program", CGROUPS, "cgroups", rank),
+    Row("explain-oom", "`str.split` of the lines", 400, "kills", explain),
     Row("validate and re-baseline", "`json.loads`, `json.dumps`", 1000, "pods", checkpoint),
     Row("audit-cgroups", "reading the files", 200, "pods x 3", partial(audit, planned=False)),
     Row(

@@ -33,7 +33,7 @@ from memqos.memory_manager.machine import (
 from memqos.memory_manager.reboot.history import Boot, encode_boots, parse_boots
 from memqos.oom.action_log import parse_actions
 from memqos.oom.candidates import parse_preferences
-from memqos.oom.postmortem.causes import explain_kills
+from memqos.oom.postmortem.report import explain_oom
 from tests.support.cel_vectors import outcome
 from tests.support.expressions import INPUTS, random_case
 from tests.support.program import memqos
@@ -255,8 +255,8 @@ TARGETS = (
     ),
     Target(
         "kernel-log",
-        text(explain_kills),
-        files("tests/data/reports/oom/dmesg*"),
+        text(explain_oom),
+        files("tests/data/reports/oom/dmesg*", "tests/data/oom-logs/*"),
     ),
     Target(
         "kubelet-config",

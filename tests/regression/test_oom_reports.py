@@ -322,7 +322,5 @@ def test_a_kill_without_its_reason(tmp_path: Path) -> None:
     (tmp_path / "log").write_text("\n".join(lines))
     answer = memqos("explain-oom", tmp_path / "log")
     assert answer.code == 0
-    assert "a memory limit was reached, and the log does not say whose" in " ".join(
-        answer.out.split()
-    )
-    assert "give the whole log" in answer.out
+    assert "An unidentified cgroup reached its memory limit" in answer.out
+    assert "Collect the unfiltered kernel log" in answer.out

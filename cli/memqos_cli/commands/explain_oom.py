@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import click
 
 from memqos.adapters.fs.files import MAX_LOG_BYTES, decode_log, read_input
 from memqos.adapters.manifests import read_manifests
 from memqos.errors import InputError
 from memqos.manifests import ManifestReader
-from memqos.oom import KillExplanation, explain_kills
+from memqos.oom import explain_oom
 from memqos_cli.exit_codes import NO, YES
 from memqos_cli.options.common import debug_option, file_option, output_option, require_one_stdin
-from memqos_cli.output import document
-from memqos_cli.output.terminal import note, wrap, write
+from memqos_cli.output.oom.postmortem import render
+from memqos_cli.output.terminal import write
 
 
 @click.command()
@@ -23,16 +21,16 @@ from memqos_cli.output.terminal import note, wrap, write
     *("-f", "--filename", "filenames"),
     multiple=True,
     metavar="FILE|DIR|-",
-    help="A PodList, for the names of pods and containers; repeatable.",
+    help="A PodList, used for pod names and to explain Talos kills; repeatable.",
 )
-@output_option()
+@output_option("wide")
 @debug_option
 def command(log: str, filenames: tuple[str, ...], output: str) -> None:
-    """Explain each OOM kill in a LOG, and what would have prevented it.
+    """Find the cause of the OOM kills in LOG.
 
-    LOG is the kernel's log from dmesg, journalctl -k (text or JSON) or a serial console, of one or
-    several nodes. It also explains evictions in kubelet's log, and the kills of Talos, earlyoom,
-    nohang, systemd-oomd and memqos. Exits 1 when there are none.
+    LOG is the unfiltered kernel log of one or more nodes. It can be the log of kubelet, Talos,
+    earlyoom, nohang, systemd-oomd or memqos, or Pods and Events as JSON or YAML. Kills are grouped
+    by workload and cause; -o wide shows each one. Exits 1 if LOG has no OOM events.
 
     \b
     Examples:
@@ -45,56 +43,10 @@ def command(log: str, filenames: tuple[str, ...], output: str) -> None:
     reader = ManifestReader()
     if filenames:
         read_manifests(filenames, reader)
+    pods = reader.running()
     try:
-        kills = explain_kills(text, reader.running())
+        report = explain_oom(text, pods)
     except InputError as error:
         raise error.locate(source=log) from None
-    if output != "text":
-        write(document.render("OOMKills", {"kills": [_fields(each) for each in kills]}, output))
-    elif kills:
-        are_several = len({each.kill.node for each in kills}) > 1
-        write("\n".join(_text(each, name_node=are_several) for each in kills))
-    else:
-        note(f"{log}: no OOM kill in it")
-    click.get_current_context().exit(YES if kills else NO)
-
-
-def _fields(why: KillExplanation) -> dict[str, Any]:
-    kill = why.kill
-    return {
-        **document.pick(kill, "node when"),
-        **document.pick(why, "cause pod container"),
-        "cgroup": kill.cgroup,
-        "limitedCgroup": kill.limited,
-        "memoryUsage": kill.usage_bytes,
-        "memoryLimit": kill.limit_bytes,
-        "held": kill.held,
-        "processes": [
-            {
-                "pid": process.pid,
-                "name": process.name,
-                "anon": process.anon_bytes,
-                "file": process.file_bytes,
-                "shmem": process.shmem_bytes,
-                "oomScoreAdj": process.oom_score_adj,
-            }
-            for process in kill.processes
-        ],
-        "group": kill.is_group,
-        "message": why.message,
-        "next": why.next_step,
-    }
-
-
-def _text(why: KillExplanation, *, name_node: bool) -> str:
-    kill = why.kill
-    names = ", ".join(f"{process.name} ({process.pid})" for process in kill.processes[:5])
-    more = f" and {len(kill.processes) - 5} more" if kill.processes[5:] else ""
-    group = "; memory.oom.group kills the whole container" if kill.is_group else ""
-    where = (kill.node or "unknown node") if name_node else ""
-    head = (where, kill.when, why.cause, why.pod or kill.cgroup)
-    lines = [": ".join(part for part in head if part)]
-    if names:
-        lines.append(f"died: {names}{more}{group}")
-    lines += [f"why: {why.message}", f"next: {why.next_step}"]
-    return "".join(f"{wrap(line)}\n" for line in lines)
+    write(render(report, output))
+    click.get_current_context().exit(YES if report.events else NO)

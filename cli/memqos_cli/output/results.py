@@ -24,10 +24,13 @@ from memqos_cli.output.terminal import escape, wrap
 
 #: How to supply each input. A command with different options passes ``HINTS | {...}``.
 HINTS: Final = {
+    MissingInput.CEL_ENGINE: "Needs cel-python: use the wheel, the binary or the image.",
     MissingInput.CHECKPOINT: "Pass the node's memory_manager_state file.",
     MissingInput.CPU_CHECKPOINT: "Needs the node's cpu_manager_state file.",
     MissingInput.CPU_TOPOLOGY: "Needs the node's /sys/devices/system/cpu/online.",
     MissingInput.IOMEM: "Run as root, or pass the node's /proc/iomem with --iomem.",
+    MissingInput.KERNEL_REPORT: "Pass the unfiltered kernel log. The kernel omits some reports "
+    "when kills are frequent, and the task table if vm.oom_dump_tasks is 0.",
     MissingInput.KUBELET_CONFIG: "Pass --kubelet-config.",
     MissingInput.KUBELET_VERSION: "Pass --kubelet-version.",
     MissingInput.NODE_CAPACITY: "Pass --capacity or --node.",

@@ -1,1 +1,5 @@
-"""Explain past OOM kills from logs and pod statuses."""
+"""Explain OOM kills from logs.
+
+`parser` turns a log into `events`, `accounting` adds up where the memory went, `kernel_rules` and
+`userspace_rules` find the cause, and `report` groups the results by workload.
+"""

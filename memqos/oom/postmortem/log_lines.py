@@ -1,252 +1,165 @@
-"""The lines of a log, in the forms in which people have one.
+"""Split a text log into messages, each with its node, timestamp and program.
 
-dmesg, journalctl (text or JSON), syslog, ``talosctl dmesg`` and serial consoles begin a line in
-their own way. What is copied from a terminal is wrapped. Services for logs export JSON and CSV.
+Prefixes are recognized only at the start of a line. Text that a pod injected into another
+program's message therefore stays part of that message.
 """
 
 from __future__ import annotations
 
-import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
-from itertools import chain
-from typing import NamedTuple
+from collections.abc import Iterable, Iterator
+
+from attrs import evolve, frozen
 
 from memqos._util import parse_int
-from memqos.errors import InputError
-from memqos.formats.documents import read_documents
-from memqos.formats.terminal import uncoloured
-from memqos.formats.timestamps import format_timestamp
 
 
-class LogLine(NamedTuple):
-    """One line.
+@frozen
+class LogLine:
+    """One log message. The node, timestamp and program are empty if the log omits them."""
 
-    Attributes:
-        node: whose log it is, empty where the line does not say.
-        when: the time as the log has it, empty without one.
-        program: who wrote it, ``kernel`` or the like; empty where the line does not say.
-        text: the message.
-        pod: its ``namespace/name`` where the message is of a pod's status or event.
-    """
-
-    node: str
-    when: str
-    program: str
     text: str
-    pod: str = ""
+    node: str = ""
+    when: str = ""
+    program: str = ""
+
+    @property
+    def has_prefix(self) -> bool:
+        """Whether the line starts like a log line."""
+        return bool(self.node or self.when or self.program)
+
+    @property
+    def may_be_kernel(self) -> bool:
+        """Whether the line is not attributed to a userspace program."""
+        return self.program in ("", "kernel")
 
 
-_TIMES = (
-    r"[0-9]+\.[0-9]+"  # dmesg, and journalctl -o short-monotonic
-    r"|[^]\"]{3,20} [0-9:]{8} [0-9]{4}"  # dmesg -T
+KLOG_HEADER = re.compile(r"[IWEF](?P<when>[0-9]{4} [0-9:.]{8,15}) +[0-9]+ [\w.-]+\.go:[0-9]+\] ")
+
+_CLOCK = r"[0-9]{2}:[0-9]{2}:[0-9]{2}(?:[.,][0-9]{1,9})?"
+_ISO_TIME = rf"[0-9]{{4}}-[0-9]{{2}}-[0-9]{{2}}[T ]{_CLOCK}(?:Z|[+-][0-9:]{{2,5}})?"
+_SYSLOG_TIME = rf"\w[\w.]{{1,5}} +[0-9]{{1,2}} {_CLOCK}"
+_DMESG_TIME = (
+    r"[0-9]{1,12}\.[0-9]{1,9}"
+    r"|[\w. ]{3,20} [0-9:]{8} [0-9]{4}"  # dmesg -T
     r"|[A-Z][a-z]{2} ?[0-9]+ [0-9:]{5}|\+[0-9.]+"  # dmesg -H
-    r"|[0-9-]{10}T[0-9:.,+Z-]+"  # talosctl dmesg
+    rf"|{_ISO_TIME}"  # talosctl dmesg
 )
-# Who copies a log often misses its first bracket.
-# dmesg -x puts "kern  :warn  : " first, and talosctl the node before that.
-_STAMP = re.compile(
-    r"\s*(?:<[0-9]+>)?(?:(\S+): )?(?:\w+ *: *\w+ *: )?"
-    rf"(?:\[ *)?({_TIMES})(?: <[^>]{{1,20}}>)?\]:? ?(?:\[ *[TC][0-9]+\] ?)?"
+_JOURNAL_TIME = rf"{_SYSLOG_TIME}|{_ISO_TIME}|\w{{3}} {_ISO_TIME} \S{{1,6}}|[0-9]{{10}}\.[0-9]+"
+_HOST = r"[\w.:-]{1,253}"
+_FACILITY = r"(?:(?P<facility>[a-z]{3,8}) *: *[a-z]{3,7} *: )?"
+
+# Quotation marks of mail, the file name and line number of grep, or a console's login prompt.
+_DECORATION = re.compile(
+    r"[\s>|│]*(?:[\w./-]{0,255}(?:log|messages|dmesg|txt)[\w.-]{0,20}:(?! ))?"
+    r"(?:[0-9]{1,9}: ?(?=[A-Z[]))?(?:\S{1,253} login: )?(?:<[0-9]+>)?"
 )
-# On a serial console a line can follow a login prompt.
-_LATE_STAMP = re.compile(r"\[ *([0-9]+\.[0-9]{6})\] ")
-# And talosctl logs, which begins with the node.
-_ISO_STAMP = re.compile(r"(?:\w+ *: *\w+ *: |(\S+): )?([0-9-]{10}T[0-9:.,+Z-]+)\s")
-# syslog and journalctl: "node kernel: " after any time; --no-hostname leaves out the node.
-_ORIGIN = re.compile(
-    r"(?<!\S)(?:(?!\S*[0-9]:[0-9]{2}[\s:.,+Z])(\S{1,253}) )?"
-    r"(kernel(?=:)|[^\s:[\]]{1,64}\[[0-9]+\](?=: )): ?"
+# The opening bracket is optional because it is often lost when a log is copied.
+_DMESG_PREFIX = re.compile(
+    rf"(?:(?P<node>{_HOST}): +)??{_FACILITY}(?:\[ *)?(?P<when>{_DMESG_TIME})"
+    r"(?: <[^>]{1,20}>)?\]:? ?(?:\[ *[TC][0-9]+\] ?)?"
 )
-# Of /dev/kmsg, with the time in microseconds.
-_KMSG = re.compile(r"[0-9]{1,9},[0-9]{1,20},([0-9]{1,14})([0-9]{6}),[^;]{1,99};")
-# What services for logs call the message, its time and its node.
-_MESSAGE = re.compile(
-    r"@?message|_?msg|short_message|line|log(?:entry|message)?|textpayload|syslogmessage|_raw"
-    r"|output|contents"
+_JOURNAL_PREFIX = re.compile(rf"(?:(?P<node>{_HOST}): )??{_FACILITY}(?P<when>{_JOURNAL_TIME})\s")
+_KMSG_PREFIX = re.compile(r"([0-9]{1,9}),[0-9]{1,20},([0-9]{1,14})([0-9]{6}),[^;]{1,99};")
+_FIRST_USERSPACE_PRIORITY = 8
+_PROGRAM = re.compile(
+    r"(?:(?P<node>[\w.-]{1,253}) )?"
+    r"(?P<program>kernel|kubelet|earlyoom|nohang|[^\s:[\]]{1,64}\[[0-9]+\]): ?"
 )
-_TIME = re.compile(
-    r"@?timestamp|__realtime_timestamp|lasttimestamp|(?:_|talos-)?time|date|timegenerated"
+# The only multi-line messages in an OOM report. rsyslog and /dev/kmsg escape their newlines.
+_STATISTICS = re.compile(r"\s*(?:Memory cgroup stats for |Mem-Info:|anon |cache |active_anon:)")
+_NEWLINE = re.compile(r"\n|#012|\\x0a")
+_LOST_NEWLINE = re.compile(
+    rf"(?<=\S) +(?=\[ *[0-9]+\.[0-9]{{6}}\] |{_SYSLOG_TIME} {_HOST} kernel: )"
 )
-_NODE = re.compile(r"_?hostname|host|computer|node_?name")
-_EPOCH = re.compile(r"[0-9]{10}(?:[0-9]{3}){0,3}", re.ASCII)  # in seconds to nanoseconds
-# Of kubectl and gcloud with -o yaml, or the like.
-_YAML = re.compile(r"\s*(?:---\s+)?(?:- )?(?:apiVersion|insertId|jsonPayload):\s")
-# The message alone, in the JSON of journalctl and dmesg with a field a line, or of -o verbose.
-_FIELD = re.compile(r"\s*(?:\"(?:MESSAGE|msg)\"\s*:\s*(\".*\")\s*,?|MESSAGE=(.*))")
-# What stands before the time: a quotation, a frame, the name of a file from grep.
-_BEFORE_TIME = re.compile(r"\W{0,99}(?:[^\s:]{0,255}:\W{0,9})?(?=[A-Z]|[0-9]{4}-)")
-# kubectl and gcloud fold a long message in YAML.
-_FOLDED = re.compile(r"^( *)(message: .*(?:\n\1 +\S.*)+)", re.IGNORECASE | re.MULTILINE)
-# Between two lines.
-_JOINT = re.compile(
-    r"(?<=\S) +(?=\[ *[0-9]+\.[0-9]{6}\] |[A-Z][a-z]{2} [ 0-9][0-9] [0-9:]{8} \S{1,253} kernel: )"
-)
-# Of one message, as rsyslog and /dev/kmsg write it.
-_LINE_END = re.compile(r"\n|#012|\\x0a")
-# Columns of a terminal; copying may lose a space at the end.
-_NARROWEST = 79
+_MIN_WRAP_COLUMN = 79
+_TIME_OF_DAY = re.compile(r"([0-9]{2}):([0-9]{2}):([0-9]{2})")
 
 
-def read_lines(text: str) -> Iterator[LogLine]:
-    """Yield the lines of a log, of several nodes as well."""
-    last: LogLine | None = None
-    pieces: list[str] = []
-    width = 0
-    text = uncoloured(text)
-    if exported := _read_export(text):
-        for line in exported:
-            yield from _split(line, [line.text])
-        return
-    text = _FOLDED.sub(lambda folded: re.sub(r"\n +", " ", folded[0]), text)
-    for raw in _raw_lines(text):
-        line = _read_line(raw.rstrip())
-        if last is not None and line.when.startswith("+"):  # dmesg -H: since the line before
-            line = line._replace(when=last.when)
-        if last is not None and _has_head(last) and not _has_head(line):
-            # A message of several lines is indented; what a terminal wrapped is not.
-            is_indented = raw.startswith("  ")
-            if is_indented or width >= _NARROWEST:
-                pieces.append(f"\n{raw.strip()}" if is_indented else raw.rstrip("\r"))
-                width = len(raw)
-                continue
-        yield from _split(last, pieces)
-        last, pieces, width = line, [line.text], len(raw)
-    yield from _split(last, pieces)
+def parse_text_log(text: str) -> Iterator[LogLine]:
+    """Yield the messages in the output of dmesg, journalctl, syslog, talosctl or a console."""
+    raw_lines = text.rstrip().split("\n")
+    if len(raw_lines) == 1 and _parse_line(text).may_be_kernel:
+        raw_lines = _LOST_NEWLINE.split(raw_lines[0])
+    for message in _join_continuations(raw_lines):
+        yield from split_message(message)
 
 
-def _raw_lines(text: str) -> list[str]:
-    if "\n" in text.strip():
-        return text.split("\n")
-    with suppress(ValueError, RecursionError):
-        return json.dumps(json.loads(text), indent=0, ensure_ascii=False).split("\n")
-    return _JOINT.split(text)  # what a web page has joined
-
-
-def _has_head(line: LogLine) -> bool:
-    return any(line[:3])
-
-
-def _split(line: LogLine | None, pieces: list[str]) -> Iterator[LogLine]:
-    if line is not None:
-        for text in _LINE_END.split("".join(pieces)):
-            yield line if text == line.text else line._replace(text=text)
-
-
-def _read_line(raw: str) -> LogLine:
-    if raw.lstrip("\x1e").startswith("{"):
-        return _read_entry(raw)
-    node = when = program = ""
-    text = raw
-    if kmsg := _KMSG.match(raw):
-        return LogLine("", f"{kmsg[1]}.{kmsg[2]}", "kernel", raw[kmsg.end() :])
-    if stamp := _STAMP.match(raw):
-        node, when, text = stamp[1] or "", stamp[2], raw[stamp.end() :]
-        origin = _ORIGIN.match(text)
+def split_message(message: LogLine) -> Iterator[LogLine]:
+    """Yield every line of the kernel's statistics, and the first line of any other message."""
+    if message.may_be_kernel and _STATISTICS.match(message.text):
+        for text in _NEWLINE.split(message.text):
+            yield evolve(message, text=text)
+    elif "\n" in message.text:
+        yield evolve(message, text=message.text.partition("\n")[0])
     else:
-        origin = _ORIGIN.search(raw)
-        if origin is not None:
-            when = raw[: origin.start()].strip()
-            if before := _BEFORE_TIME.match(when):
-                when = when[before.end() :]
-        elif iso := _ISO_STAMP.match(raw):
-            node, when, text = iso[1] or "", iso[2], raw[iso.end() :]
-        elif late := _LATE_STAMP.search(raw):
-            when, text = late[1], raw[late.end() :]
-        elif field := _FIELD.fullmatch(raw):
-            with suppress(ValueError):
-                text = json.loads(field[1]) if field[1] else field[2]
-    if origin is not None:
-        node, program, text = origin[1] or node, origin[2], text[origin.end() :]
-        if program == "kernel" and (stamp := _STAMP.match(text)):
-            text = text[stamp.end() :]
-    return LogLine(node, when, program, text)
+        yield message
 
 
-def _read_entry(raw: str) -> LogLine:
-    """Read a line of ``journalctl -o json`` or the like; other JSON is searched as it stands."""
-    with suppress(ValueError, RecursionError):
-        if lines := [*_records(json.loads(raw.lstrip("\x1e")))]:
-            return lines[0]._replace(text="\n".join(line.text for line in lines))
-    return LogLine("", "", "", raw)
+def seconds_between(earlier: str, later: str) -> float | None:
+    """Return the time between two timestamps, or None unless both are uptimes or share a date."""
+    start, end = _split_timestamp(earlier), _split_timestamp(later)
+    if start is None or end is None or start[0] != end[0]:
+        return None
+    return end[1] - start[1]
 
 
-def _read_export(text: str) -> list[LogLine]:
-    """Read a whole text that is JSON, YAML, or CSV whose first line names the columns."""
-    with suppress(ValueError, RecursionError):
-        return [*_records(json.loads(text))]
-    if _YAML.match(text):
-        with suppress(InputError):
-            documents = read_documents(text.encode(errors="replace"), "")
-            return [*_records([document.data for document in documents])]
-    columns = text[: text.find("\n")].replace('"', "").rstrip().split(",")
-    if len(columns) < 2 or not _pick(_texts({name: name for name in columns}), _MESSAGE):
-        return []
-    import csv
-
-    with suppress(csv.Error):  # a field that is too long for it
-        return [*_records([*csv.DictReader(text.splitlines(keepends=True), restkey="")])]
-    return []
+def _split_timestamp(when: str) -> tuple[str, float] | None:
+    """Return the date, which is empty for an uptime, and the seconds since its start."""
+    if re.fullmatch(r"[0-9]+\.[0-9]+", when):
+        return "", float(when)
+    match = _TIME_OF_DAY.search(when)
+    if match is None:
+        return None
+    hours, minutes, seconds = map(parse_int, match.groups())
+    return when[: match.start()], hours * 3600 + minutes * 60 + seconds
 
 
-def _records(document: object) -> Iterator[LogLine]:
-    """Yield each message with the time and the node that stand beside or around it."""
-    left = [(document, "", "", "")]
-    while left:
-        value, node, when, pod = left.pop()
-        if isinstance(value, list):
-            if len(value) == 2 and _EPOCH.fullmatch(_plain_text(value[0])):
-                value = {"time": value[0], "message": value[1]}  # of Loki
-            else:
-                left += [(each, node, when, pod) for each in reversed(value)]
-        if not isinstance(value, dict):
-            continue
-        texts = _texts(value)
-        parts = (_texts(part) for part in value.values() if isinstance(part, dict))
-        node = _pick(texts, _NODE) or _pick(chain.from_iterable(parts), _NODE) or node
-        when = _time_text(_pick(texts, _TIME)) or when
-        about = value.get("involvedObject") or value.get("metadata")  # of an event, or of the pod
-        if isinstance(about, dict) and {"namespace", "name"} <= about.keys():
-            pod = f"{about['namespace']}/{about['name']}"
-        if message := _pick(texts, _MESSAGE):
-            program = str(value.get("SYSLOG_IDENTIFIER") or "")
-            # A whole console has the time at which it was read.
-            is_console = "\n" in message.rstrip()
-            for text in message.splitlines():
-                line = LogLine("", "", program, text) if program else _read_line(text)
-                at = line.when if is_console and line.when else when or line.when
-                yield LogLine(line.node or node, at, line.program, line.text, pod)
-        left += [
-            (part, node, when, pod)
-            for part in reversed([*value.values()])
-            if not message or isinstance(part, list)  # the records of a service that says "OK"
-        ]
+def _join_continuations(raw_lines: Iterable[str]) -> Iterator[LogLine]:
+    """Attach indented lines, and lines that a terminal wrapped, to their message."""
+    message = LogLine("")
+    continuations: list[str] = []
+    message_indent = previous_width = 0
+    for raw in raw_lines:
+        line = _parse_line(raw.rstrip())
+        indent = len(raw) - len(raw.lstrip())
+        is_indented = indent > message_indent + 1 or raw.startswith("\t", message_indent)
+        lacks_prefix = message.has_prefix and not line.has_prefix
+        # In a userspace message, an indented line may imitate a prefix: a probe's output can.
+        if is_indented and (lacks_prefix or not message.may_be_kernel):
+            continuations.append(f"\n{raw.strip()}")
+        elif lacks_prefix and previous_width >= _MIN_WRAP_COLUMN:
+            continuations.append(raw.rstrip("\r"))
+        else:
+            yield from _complete(message, continuations)
+            if line.when.startswith("+"):  # dmesg -H prints offsets from the previous line.
+                line = evolve(line, when=message.when)
+            message, message_indent, continuations = line, indent, []
+        previous_width = len(raw)
+    yield from _complete(message, continuations)
 
 
-def _texts(record: Mapping[object, object]) -> list[tuple[str, str]]:
-    """Return each text with the last part of its name: ``message`` of ``jsonPayload.MESSAGE``."""
-    host = record.get("host")
-    texts = [("host", _plain_text(host.get("name")))] if isinstance(host, dict) else []
-    for key, value in record.items():
-        if text := _plain_text(value):
-            name = str(key).lower().removesuffix(" [utc]").removesuffix(".name")  # host.name
-            texts.append((name.rpartition(".")[2], text))
-    return texts
+def _complete(message: LogLine, continuations: list[str]) -> Iterator[LogLine]:
+    if continuations:
+        yield evolve(message, text=message.text + "".join(continuations))
+    elif message.text:
+        yield message
 
 
-def _pick(texts: Iterable[tuple[str, str]], names: re.Pattern[str]) -> str:
-    """Return the longest text that has one of the names; a ``line`` may be a number."""
-    return max((text for name, text in texts if names.fullmatch(name)), key=len, default="")
-
-
-def _plain_text(value: object) -> str:
-    if isinstance(value, list):  # as journalctl writes what is not plain text
-        return "".join(chr(each) for each in value if isinstance(each, int) and 0 < each < 128)
-    return str(value) if isinstance(value, (str, int)) else ""
-
-
-def _time_text(time: str) -> str:
-    if not _EPOCH.fullmatch(time):
-        return time
-    return format_timestamp(parse_int(time) * 10 ** (19 - len(time)))
+def _parse_line(raw: str) -> LogLine:
+    if kmsg := _KMSG_PREFIX.match(raw):
+        is_kernel = parse_int(kmsg[1]) < _FIRST_USERSPACE_PRIORITY
+        program = "kernel" if is_kernel else "user"
+        return LogLine(raw[kmsg.end() :], when=f"{kmsg[2]}.{kmsg[3]}", program=program)
+    node = when = program = ""
+    text = _DECORATION.sub("", raw, count=1)
+    if prefix := _DMESG_PREFIX.match(text) or _JOURNAL_PREFIX.match(text):
+        node, when, text = prefix["node"] or "", prefix["when"], text[prefix.end() :]
+        program = "kernel" if prefix["facility"] == "kern" else prefix["facility"] or ""
+    if not program and (origin := _PROGRAM.match(text)):
+        node, program, text = origin["node"] or node, origin["program"], text[origin.end() :]
+        if program == "kernel" and (uptime := _DMESG_PREFIX.match(text)):
+            when, text = when or uptime["when"], text[uptime.end() :]
+    if not program and (header := KLOG_HEADER.match(text)):
+        when, program = when or header["when"], "kubelet"
+    return LogLine(text, node, when, program)

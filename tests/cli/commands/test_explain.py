@@ -16,7 +16,8 @@ from memqos.oom.action_log import ActionOutcome
 from memqos.oom.config import parse_config
 from memqos.oom.handler import Outcome
 from memqos.oom.lint import LintCode, lint_config
-from memqos.oom.postmortem.causes import KillCause
+from memqos.oom.postmortem.events import KillCause
+from memqos.oom.postmortem.incident import DiagnosisCode
 from memqos.oom.victim import Eligibility
 from memqos_cli import exit_codes
 from memqos_cli.main import cli
@@ -40,7 +41,7 @@ PAGES: dict[str, Iterable[str]] = {
     "oom-config": LintCode,
     "next-steps": Action,
     "reboot-forecast": RebootOutcome,
-    "oom-outcomes": [*Outcome, *ActionOutcome, *Eligibility, *KillCause],
+    "oom-outcomes": [*Outcome, *ActionOutcome, *Eligibility, *KillCause, *DiagnosisCode],
 }
 
 

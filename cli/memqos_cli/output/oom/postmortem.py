@@ -1,0 +1,257 @@
+"""Render the result of explain-oom."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from memqos._util import counted
+from memqos.oom import (
+    Consumer,
+    Diagnosis,
+    DiagnosisCode,
+    KillCause,
+    KillExplanation,
+    KillGroup,
+    KillOutcome,
+    MemoryKind,
+    OOMReport,
+)
+from memqos.quantity import format_bytes
+from memqos.results import Advice, MissingInput
+from memqos_cli.output import document
+from memqos_cli.output.results import (
+    HINTS,
+    advice_fields,
+    advice_text,
+    command_line,
+    skipped_fields,
+    skipped_text,
+)
+from memqos_cli.output.terminal import table, wrap
+
+
+_HINTS = HINTS | {MissingInput.PODS: "Pass the output of kubectl get pods -A -o json with -f."}
+_DETAILED_GROUPS = 5
+_LISTED_NAMES = 3
+_LISTED_CONSUMERS = 10
+_MIN_SHOWN_SHARE = 0.01
+_NODE_KINDS = (
+    MemoryKind.SLAB,
+    MemoryKind.HUGEPAGES,
+    MemoryKind.SHMEM,
+    MemoryKind.PAGE_TABLES,
+    MemoryKind.UNEXPLAINED,
+)
+_DAY_AND_TIME = re.compile(r"([0-9]{2}-[0-9]{2}|[A-Z][a-z]{2} +[0-9]+|[0-9]{4})[T ]([0-9:]{8})")
+
+
+def render(report: OOMReport, output: str) -> str:
+    """Format a report as ``text``, ``wide``, ``json`` or ``yaml``."""
+    if output not in ("text", "wide"):
+        return document.render("OOMKills", _report_fields(report), output)
+    if not report.events:
+        return "Found no OOM kill in the log.\n"
+    sections = [_verdict(report), _group_table(report.groups)]
+    sections += (
+        map(_event_text, report.events) if output == "wide" else _group_texts(report.groups)
+    )
+    notes = _paragraph(f"Note: {' '.join(report.notes)}", 0) if report.notes else ""
+    sections.append(notes + skipped_text(report.skipped, _HINTS))
+    return "\n".join(filter(None, sections))
+
+
+def _verdict(report: OOMReport) -> str:
+    killed = [item for item in report.events if item.event.outcome is KillOutcome.KILLED]
+    evictions = sum(item.cause is KillCause.EVICTION for item in killed)
+    counts = (
+        (len(killed) - evictions, "OOM kill", ""),
+        (evictions, "eviction", ""),
+        (len(report.events) - len(killed), "OOM event", " without a victim"),
+    )
+    parts = [counted(count, noun) + suffix for count, noun, suffix in counts if count]
+    return f"Found {', '.join(parts)}.\n"
+
+
+def _group_table(groups: Sequence[KillGroup]) -> str:
+    rows = [
+        (
+            group.example.workload,
+            str(len(group.events)),
+            _cause_cell(group.example.diagnoses[0]),
+            _short_time(group.events[0].event.when),
+            _short_time(group.events[-1].event.when),
+        )
+        for group in groups
+    ]
+    return table(("WORKLOAD", "COUNT", "CAUSE", "FIRST", "LAST"), rows, figures=(1,))
+
+
+def _is_possible(diagnosis: Diagnosis) -> bool:
+    return not diagnosis.certain and diagnosis.code is not DiagnosisCode.UNDETERMINED
+
+
+def _cause_cell(diagnosis: Diagnosis) -> str:
+    return f"{diagnosis.code}?" if _is_possible(diagnosis) else str(diagnosis.code)
+
+
+def _short_time(when: str) -> str:
+    match = _DAY_AND_TIME.search(when)
+    return " ".join(match.groups()) if match else when or "-"
+
+
+def _group_texts(groups: Sequence[KillGroup]) -> Iterator[str]:
+    """Describe the largest groups, and any later group with a new cause."""
+    shown_advice: dict[Advice, str] = {}
+    shown_codes: set[DiagnosisCode] = set()
+    hidden = 0
+    for rank, group in enumerate(groups):
+        example = group.example
+        codes = {diagnosis.code for diagnosis in example.diagnoses}
+        if rank >= _DETAILED_GROUPS and codes <= shown_codes:
+            hidden += 1
+            continue
+        shown_codes |= codes
+        text = _paragraph(f"{_heading(group)}: {example.message}", 0)
+        text += _memory_text(example, is_wide=False)
+        for diagnosis in example.diagnoses:
+            text += _evidence_text(diagnosis)
+            if diagnosis.advice in shown_advice:
+                text += _paragraph(f"See the advice for {shown_advice[diagnosis.advice]}.")
+            else:
+                shown_advice[diagnosis.advice] = example.workload
+                text += advice_text(diagnosis.advice, 2)
+        yield text
+    if hidden:
+        yield f"Details of {counted(hidden, 'more group')} are shown with -o wide.\n"
+
+
+def _heading(group: KillGroup) -> str:
+    heading = group.example.workload
+    pods, nodes = group.pods, group.nodes
+    if len(pods) > 1:
+        heading += f" ({len(pods)} pods)"
+    elif pods and "/" in pods[0]:
+        heading = pods[0]
+    elif pods:
+        heading = f"{heading} in pod {pods[0]}" if group.example.event.victim else f"pod {pods[0]}"
+    if len(nodes) > _LISTED_NAMES:
+        heading += f" on {len(nodes)} nodes"
+    elif nodes:
+        heading += f" on {', '.join(nodes)}"
+    return heading
+
+
+def _event_text(item: KillExplanation) -> str:
+    event = item.event
+    heading = " ".join(filter(None, (event.when, event.node, item.pod or item.workload)))
+    text = _paragraph(f"{heading}: {item.message}", 0)
+    if event.cgroup:
+        text += _paragraph(f"Cgroup: {event.cgroup}")
+    if event.processes:
+        killed = ", ".join(f"{process.name} ({process.pid})" for process in event.processes)
+        text += _paragraph(f"Killed: {killed}")
+    text += _memory_text(item, is_wide=True)
+    for diagnosis in item.diagnoses:
+        text += _evidence_text(diagnosis) + advice_text(diagnosis.advice, 2)
+    return text
+
+
+def _evidence_text(diagnosis: Diagnosis) -> str:
+    label = "Possible cause" if _is_possible(diagnosis) else "Cause"
+    return _paragraph(f"{label} [{diagnosis.code}]: {diagnosis.evidence}")
+
+
+def _memory_text(item: KillExplanation, *, is_wide: bool) -> str:
+    memory = item.memory
+    sizes = {
+        kind: size
+        for kind, size in memory.breakdown.items()
+        if is_wide or memory.share(size) >= _MIN_SHOWN_SHARE
+    }
+    if item.cause is KillCause.NODE and MemoryKind.UNEXPLAINED in memory.breakdown:
+        sizes.update({kind: memory.size_of(kind) for kind in _NODE_KINDS})
+    text = ""
+    if sizes:
+        by_size = sorted(sizes, key=memory.size_of, reverse=True)
+        parts = [f"{kind.replace('-', ' ')} {format_bytes(sizes[kind])}" for kind in by_size]
+        total = f" ({format_bytes(memory.total_bytes)})" if memory.total_bytes else ""
+        text += _paragraph(f"Memory{total}: {', '.join(parts)}")
+    if len(item.event.tasks) > 1:
+        consumers = memory.consumers[: _LISTED_CONSUMERS if is_wide else _LISTED_NAMES]
+        text += _paragraph(f"Largest processes: {', '.join(map(_consumer_text, consumers))}")
+    return text
+
+
+def _consumer_text(consumer: Consumer) -> str:
+    count = f" x{consumer.count}" if consumer.count > 1 else ""
+    return f"{consumer.name}{count} {format_bytes(consumer.rss_bytes)}"
+
+
+def _paragraph(text: str, indent: int = 2) -> str:
+    return f"{' ' * indent}{wrap(text, indent + 2)}\n"
+
+
+def _report_fields(report: OOMReport) -> dict[str, Any]:
+    events = [_event_fields(item) for item in report.events]
+    return {
+        "groups": [_group_fields(group) for group in report.groups],
+        "kills": [event for event in events if event["outcome"] != KillOutcome.NO_VICTIM],
+        "withoutVictim": [event for event in events if event["outcome"] == KillOutcome.NO_VICTIM],
+        "notes": report.notes,
+        "skippedChecks": skipped_fields(report.skipped, _HINTS),
+    }
+
+
+def _group_fields(group: KillGroup) -> dict[str, Any]:
+    example = group.example
+    return {
+        **document.pick(example, "workload cause"),
+        "diagnosis": example.diagnoses[0].code,
+        "certain": example.diagnoses[0].certain,
+        "count": len(group.events),
+        "first": group.events[0].event.when,
+        "last": group.events[-1].event.when,
+        **document.pick(group, "pods nodes"),
+    }
+
+
+def _event_fields(item: KillExplanation) -> dict[str, Any]:
+    event = item.event
+    advice = item.diagnoses[0].advice
+    return {
+        **document.pick(event, "node when killer outcome"),
+        **document.pick(item, "cause workload pod container"),
+        **document.pick(event, "cgroup limited_cgroup"),
+        "memoryUsage": event.usage_bytes,
+        "memoryLimit": event.limit_bytes,
+        "held": event.cgroup_stats,
+        "memory": {
+            **document.pick(item.memory, "total_bytes breakdown"),
+            "largestProcesses": [
+                document.pick(consumer, "name count rss_bytes oom_score_adj")
+                for consumer in item.memory.consumers[:_LISTED_CONSUMERS]
+            ],
+        },
+        "processes": [
+            {
+                **document.pick(process, "pid name"),
+                "anon": process.anon_bytes,
+                "file": process.file_bytes,
+                "shmem": process.shmem_bytes,
+                "oomScoreAdj": process.oom_score_adj,
+            }
+            for process in event.processes
+        ],
+        "group": event.is_group,
+        "message": item.message,
+        "diagnoses": [
+            {
+                **document.pick(diagnosis, "code certain evidence"),
+                "advice": advice_fields(diagnosis.advice),
+            }
+            for diagnosis in item.diagnoses
+        ],
+        "next": " Run: ".join([advice.explanation, *map(command_line, advice.commands)]),
+    }

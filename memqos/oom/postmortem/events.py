@@ -1,0 +1,203 @@
+"""Records of what a log states about an OOM event."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from attrs import field, frozen
+
+from memqos._util import StrEnum
+
+
+_UID = r"[0-9a-f]{8}(?:[-_][0-9a-f]{4}){3}[-_][0-9a-f]{12}|[0-9a-f]{32}"
+#: A pod's cgroup, or a cgroup below it, with either cgroup driver.
+POD_CGROUP = re.compile(rf"pod(?P<uid>{_UID})(?:\.slice)?(?:/(?P<child>.+))?$")
+CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
+
+
+class Killer(StrEnum):
+    """The component that reacted to the shortage."""
+
+    KERNEL = "kernel"
+    KUBELET = "kubelet"
+    TALOS = "Talos"
+    OOMD = "systemd-oomd"
+    EARLYOOM = "earlyoom"
+    NOHANG = "nohang"
+    MEMQOS = "memqos"
+
+
+class KillOutcome(StrEnum):
+    """How an event ended; `UNKNOWN` if the log ends before a victim is named."""
+
+    KILLED = "killed"
+    NO_VICTIM = "no-victim"
+    UNKNOWN = "unknown"
+
+
+class KillCause(StrEnum):
+    """What triggered an event. A diagnosis adds what used the memory.
+
+    Attributes:
+        CONTAINER_LIMIT: a container reached its own limit.
+        POD_LIMIT: a pod reached its limit.
+        PODS_LIMIT: all pods, or all pods of a QoS class, reached their combined limit.
+        OTHER_LIMIT: a cgroup that kubelet does not manage reached its limit.
+        NODE: the node, or the NUMA nodes that a process may use, ran out of memory.
+        SYSRQ: the OOM killer was triggered manually.
+        NOT_LOGGED: the input does not contain the trigger.
+        HANDLER: a userspace OOM handler acted.
+        EVICTION: kubelet evicted the pod.
+    """
+
+    CONTAINER_LIMIT = "container-limit"
+    POD_LIMIT = "pod-limit"
+    PODS_LIMIT = "pods-limit"
+    OTHER_LIMIT = "other-limit"
+    NODE = "node"
+    SYSRQ = "sysrq"
+    NOT_LOGGED = "not-logged"
+    HANDLER = "oom-handler"
+    EVICTION = "eviction"
+
+
+@frozen
+class KilledProcess:
+    """A killed process and its resident memory. Values that were not logged are None."""
+
+    pid: int
+    name: str
+    anon_bytes: int | None = None
+    file_bytes: int | None = None
+    shmem_bytes: int | None = None
+    oom_score_adj: int | None = None
+
+    @property
+    def rss_bytes(self) -> int:
+        """The resident set size, or 0 if it was not logged."""
+        return (self.anon_bytes or 0) + (self.file_bytes or 0) + (self.shmem_bytes or 0)
+
+
+@frozen
+class Task:
+    """A row of the kernel's task table."""
+
+    pid: int
+    name: str
+    virtual_pages: int
+    rss_pages: int
+    oom_score_adj: int
+
+
+@frozen
+class ContainerUsage:
+    """A container's usage and request, as the quantities in an eviction message."""
+
+    name: str
+    usage: str
+    request: str
+
+
+@frozen(kw_only=True)
+class Eviction:
+    """The reason that kubelet gives for an eviction.
+
+    Attributes:
+        resource: the resource that the node was low on, if logged.
+        containers: the containers that exceeded their requests.
+        reason: kubelet's message if it rejected the pod or enforced a storage limit.
+    """
+
+    resource: str | None = None
+    containers: tuple[ContainerUsage, ...] = ()
+    reason: str | None = None
+
+
+@frozen(kw_only=True)
+class OOMEvent:
+    """One kill, eviction or attempt to kill. Values that were not logged are None or empty.
+
+    Attributes:
+        killer: the component that acted.
+        outcome: whether it found a victim.
+        node: the node's name or address.
+        when: the timestamp, in the log's own format.
+        position: the sort key that restores the order of the log.
+        cgroup: the victim's cgroup.
+        pod: the victim's validated ``namespace/name``.
+        container: the victim's validated container name.
+        owner: the name of the workload that controls the pod.
+        processes: the killed processes, starting with the chosen victim.
+        is_group: whether ``memory.oom.group`` was set.
+        by_sysrq: whether the OOM killer was triggered manually.
+        by_limit: True if a cgroup reached its limit, False if the node ran out of memory.
+        limited_cgroup: the cgroup that reached its limit.
+        usage_bytes: that cgroup's usage.
+        limit_bytes: that cgroup's limit.
+        cgroup_stats: that cgroup's statistics in bytes, by cgroup v2 ``memory.stat`` key.
+        node_pages: the Mem-Info counters in pages, including ``RAM`` and ``reserved``.
+        hugepages_bytes: the size of the node's hugepage pools.
+        free_hugepages_bytes: the unused part of those pools.
+        page_size: the node's page size in bytes.
+        tasks: the task table.
+        numa_nodes: the NUMA nodes that the allocation was restricted to, such as ``0-1``; empty
+            if the list is truncated, None if the allocation was unrestricted.
+        eviction: kubelet's reason, for an eviction.
+    """
+
+    killer: Killer = Killer.KERNEL
+    outcome: KillOutcome = KillOutcome.KILLED
+    node: str = ""
+    when: str = ""
+    position: int = 0
+    cgroup: str = ""
+    pod: str | None = None
+    container: str | None = None
+    owner: str | None = None
+    processes: tuple[KilledProcess, ...] = ()
+    is_group: bool = False
+    by_sysrq: bool = False
+    by_limit: bool | None = None
+    limited_cgroup: str | None = None
+    usage_bytes: int | None = None
+    limit_bytes: int | None = None
+    cgroup_stats: Mapping[str, int] = field(factory=dict)
+    node_pages: Mapping[str, int] = field(factory=dict)
+    hugepages_bytes: int = 0
+    free_hugepages_bytes: int = 0
+    page_size: int | None = None
+    tasks: tuple[Task, ...] = ()
+    numa_nodes: str | None = None
+    eviction: Eviction | None = None
+
+    @property
+    def victim(self) -> KilledProcess | None:
+        """The process that the killer chose."""
+        return self.processes[0] if self.processes else None
+
+
+def classify_trigger(event: OOMEvent) -> KillCause:
+    """Return what triggered an event."""
+    if event.killer is Killer.KUBELET:
+        return KillCause.EVICTION
+    if event.killer is not Killer.KERNEL:
+        return KillCause.HANDLER
+    if event.by_sysrq:
+        return KillCause.SYSRQ
+    if event.by_limit is False or event.limited_cgroup == "/":
+        return KillCause.NODE
+    if event.limited_cgroup is None:
+        return KillCause.NOT_LOGGED
+    return _classify_limit(event.limited_cgroup)
+
+
+def _classify_limit(cgroup: str) -> KillCause:
+    match = POD_CGROUP.search(cgroup)
+    if match is None:
+        return KillCause.PODS_LIMIT if "kubepods" in cgroup else KillCause.OTHER_LIMIT
+    if match["child"] is None:
+        return KillCause.POD_LIMIT
+    # crun adds a child named "container". Any other child was created by the container itself.
+    is_nested = "/" in match["child"].removesuffix("/container")
+    return KillCause.OTHER_LIMIT if is_nested else KillCause.CONTAINER_LIMIT

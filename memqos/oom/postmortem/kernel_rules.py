@@ -1,0 +1,351 @@
+"""Diagnose a kill by the kernel's OOM killer.
+
+Each rule needs positive evidence, so removing lines from a log cannot make a different cause
+certain.
+"""
+
+from __future__ import annotations
+
+import re
+
+from attrs import evolve
+
+from memqos._util import counted
+from memqos.oom.postmortem import remedies
+from memqos.oom.postmortem.accounting import Consumer, MemoryKind
+from memqos.oom.postmortem.events import KillCause, KilledProcess, KillOutcome
+from memqos.oom.postmortem.incident import Diagnosis, DiagnosisCode, Incident
+from memqos.quantity import format_bytes
+from memqos.results import Advice, MissingInput, SkippedCheck
+
+
+#: The shares of the memory above which a consumer is the cause, or a possible cause.
+CERTAIN_SHARE = 0.5
+POSSIBLE_SHARE = 0.3
+# A victim is a bystander if another process was at least this many times larger.
+_BYSTANDER_RATIO = 2
+# Without statistics, only a process of this size is suspected of exhausting a node.
+_LARGE_PROCESS_BYTES = 1 << 30
+_TALOS_SERVICE = re.compile(r"/system/([a-z-]+)")
+_KERNEL_MEMORY = {
+    MemoryKind.SLAB: ("slab", remedies.KERNEL_MEMORY),
+    MemoryKind.OTHER_KERNEL: ("slab and other objects", remedies.KERNEL_MEMORY),
+    MemoryKind.PAGE_TABLES: ("page tables", remedies.PAGE_TABLES),
+    MemoryKind.SOCKETS: ("socket buffers", remedies.SOCKETS),
+}
+
+
+def diagnose_kernel_kill(incident: Incident) -> tuple[Diagnosis, ...]:
+    """Apply the rules, and return at least one diagnosis, starting with the main cause."""
+    if incident.cause is KillCause.SYSRQ:
+        evidence = "The report has order=-1, so no allocation failed."
+        return (Diagnosis(code=DiagnosisCode.SYSRQ, evidence=evidence, advice=remedies.SYSRQ),)
+    causes = [diagnosis for rule in CAUSE_RULES if (diagnosis := rule(incident))]
+    causes.sort(key=lambda diagnosis: not diagnosis.certain)
+    factors = [diagnosis for rule in FACTOR_RULES if (diagnosis := rule(incident))]
+    diagnoses = (*(causes or [_undetermined(incident)]), *factors)
+    if incident.event.outcome is KillOutcome.UNKNOWN:  # The rest of the report could disagree.
+        return tuple(evolve(diagnosis, certain=False) for diagnosis in diagnoses)
+    return diagnoses
+
+
+def _by_share(
+    incident: Incident,
+    code: DiagnosisCode,
+    size_bytes: int,
+    holder: str,
+    advice: Advice,
+    detail: str = "",
+) -> Diagnosis | None:
+    """Return a diagnosis if `holder` used a large enough share of the memory."""
+    share = incident.memory.share(size_bytes)
+    if share <= POSSIBLE_SHARE:
+        return None
+    has_total = incident.memory.total_bytes is not None
+    percentage = f" ({share:.0%})" if has_total else ""
+    return Diagnosis(
+        code=code,
+        certain=has_total and share > CERTAIN_SHARE,
+        evidence=f"{holder} used {format_bytes(size_bytes)}{percentage}. {detail}".rstrip(),
+        advice=advice,
+    )
+
+
+def _nothing_killable(incident: Incident) -> Diagnosis | None:
+    if incident.event.outcome is not KillOutcome.NO_VICTIM:
+        return None
+    return Diagnosis(
+        code=DiagnosisCode.NOTHING_KILLABLE,
+        evidence="The kernel found no killable process: each had oom_score_adj -1000 or was "
+        "already exiting. Allocations stall or fail until memory is freed.",
+        advice=remedies.NOTHING_KILLABLE,
+    )
+
+
+def _talos_service(incident: Incident) -> Diagnosis | None:
+    match = _TALOS_SERVICE.fullmatch(incident.event.limited_cgroup or "")
+    if match is None:
+        return None
+    return Diagnosis(
+        code=DiagnosisCode.TALOS_SERVICE,
+        evidence=f"The limit of the {match[1]} service is built into Talos and cannot be set.",
+        advice=remedies.TALOS_SERVICE,
+    )
+
+
+def _numa_exhausted(incident: Incident) -> Diagnosis | None:
+    if incident.event.numa_nodes is None:
+        return None
+    return Diagnosis(
+        code=DiagnosisCode.NUMA_EXHAUSTED,
+        evidence="A cpuset or memory policy kept the allocation off the other NUMA nodes, which "
+        "may have had free memory.",
+        advice=remedies.NUMA,
+    )
+
+
+def _hugepages(incident: Incident) -> Diagnosis | None:
+    size = incident.memory.size_of(MemoryKind.HUGEPAGES)
+    idle = format_bytes(incident.event.free_hugepages_bytes)
+    detail = f"Ordinary allocations cannot use the pool, of which {idle} was idle."
+    return _by_share(
+        incident, DiagnosisCode.HUGEPAGES, size, "Hugepages", remedies.HUGEPAGES, detail
+    )
+
+
+def _kernel_memory(incident: Incident) -> Diagnosis | None:
+    size = incident.memory.size_of(*_KERNEL_MEMORY)
+    largest, advice = _KERNEL_MEMORY[max(_KERNEL_MEMORY, key=incident.memory.size_of)]
+    holder = f"Kernel memory, mainly {largest},"
+    return _by_share(incident, DiagnosisCode.KERNEL_MEMORY, size, holder, advice)
+
+
+def _tmpfs(incident: Incident) -> Diagnosis | None:
+    size = incident.memory.size_of(MemoryKind.SHMEM)
+    if not incident.memory.breakdown and incident.event.victim:
+        size = incident.event.victim.shmem_bytes or 0
+    advice = remedies.POD_TMPFS if incident.pod and not incident.is_shared else remedies.HOST_TMPFS
+    detail = "Files in tmpfs survive the kill and container restarts."
+    return _by_share(
+        incident, DiagnosisCode.TMPFS, size, "tmpfs and shared memory", advice, detail
+    )
+
+
+def _dirty_pages(incident: Incident) -> Diagnosis | None:
+    size = incident.memory.size_of(MemoryKind.DIRTY)
+    holder = "Dirty and writeback pages"
+    detail = "The kernel cannot reclaim them until they are written to disk."
+    return _by_share(
+        incident, DiagnosisCode.DIRTY_PAGES, size, holder, remedies.DIRTY_PAGES, detail
+    )
+
+
+def _bystander(incident: Incident) -> Diagnosis | None:
+    """Match if the task table shows a much larger process outside the victim's container."""
+    victim, consumers = incident.event.victim, incident.memory.consumers
+    if victim is None or not consumers or incident.cause is KillCause.CONTAINER_LIMIT:
+        return None
+    own, largest = _victim_consumer(incident, victim), consumers[0]
+    is_same_container = not incident.is_shared and largest.oom_score_adj == own.oom_score_adj
+    if is_same_container or largest.rss_bytes < _BYSTANDER_RATIO * own.rss_bytes:
+        return None
+    advice = remedies.limit_other_process(largest.name)
+    size = _private_bytes(incident, largest)
+    detail = f"Its oom_score_adj was {largest.oom_score_adj}."
+    return _by_share(incident, DiagnosisCode.BYSTANDER, size, _describe(largest), advice, detail)
+
+
+def _bystander_by_next_kill(incident: Incident) -> Diagnosis | None:
+    """Match if there is no task table, but the kernel soon killed a much larger process."""
+    victim = incident.event.victim
+    if victim is None or not victim.rss_bytes or incident.memory.consumers:
+        return None
+    later_victims = [event.victim for event in incident.next_kills if event.victim]
+    largest = max(later_victims, key=lambda process: process.rss_bytes, default=victim)
+    if largest.rss_bytes < max(_BYSTANDER_RATIO * victim.rss_bytes, _LARGE_PROCESS_BYTES):
+        return None
+    return Diagnosis(
+        code=DiagnosisCode.BYSTANDER,
+        certain=False,
+        evidence=f"Within a minute the kernel also killed {largest.name}, which used "
+        f"{format_bytes(largest.rss_bytes)}.",
+        advice=remedies.limit_other_process(largest.name),
+    )
+
+
+def _own_limit(incident: Incident) -> Diagnosis | None:
+    """Match if the workload's own processes filled its limit."""
+    if incident.is_shared or not incident.event.by_limit:
+        return None
+    if _talos_service(incident) or _bystander(incident):
+        return None
+    killed_bytes = max(
+        (process.anon_bytes or 0 for process in incident.event.processes), default=0
+    )
+    size = incident.event.cgroup_stats.get("anon", killed_bytes)
+    advice = remedies.resize(incident)
+    return _by_share(incident, DiagnosisCode.PROCESS_MEMORY, size, "Its processes", advice)
+
+
+def _victim_filled_node(incident: Incident) -> Diagnosis | None:
+    victim = incident.event.victim
+    if victim is None or not incident.is_shared or _bystander_by_next_kill(incident):
+        return None
+    own = _victim_consumer(incident, victim)
+    size = _private_bytes(incident, own)
+    advice = remedies.resize(incident)
+    if incident.memory.share(size):
+        return _by_share(incident, DiagnosisCode.PROCESS_MEMORY, size, _describe(own), advice)
+    if size < _LARGE_PROCESS_BYTES:
+        return None
+    return Diagnosis(
+        code=DiagnosisCode.PROCESS_MEMORY,
+        certain=False,
+        evidence=f"{_describe(own)} used {format_bytes(size)}. Other consumers were not logged.",
+        advice=advice,
+    )
+
+
+def _overcommitted(incident: Incident) -> Diagnosis | None:
+    """Match if processes filled the node together, and none stands out."""
+    memory = incident.memory
+    if not incident.is_shared or not memory.consumers or incident.event.victim is None:
+        return None
+    if _bystander(incident) or _victim_filled_node(incident):
+        return None
+    size = memory.size_of(MemoryKind.ANON)
+    holder = "All processes together"
+    detail = "No single process dominated."
+    return _by_share(
+        incident, DiagnosisCode.OVERCOMMITTED, size, holder, remedies.OVERCOMMITTED, detail
+    )
+
+
+def _unaccounted(incident: Incident) -> Diagnosis | None:
+    if incident.cause is not KillCause.NODE:
+        return None
+    size = incident.memory.size_of(MemoryKind.UNEXPLAINED)
+    holder = "Allocations that the kernel's report does not list"
+    diagnosis = _by_share(incident, DiagnosisCode.UNACCOUNTED, size, holder, remedies.UNACCOUNTED)
+    return evolve(diagnosis, certain=False) if diagnosis else None
+
+
+def _jvm_heap(incident: Incident) -> Diagnosis | None:
+    victim = incident.event.victim
+    if victim is None or victim.name != "java":
+        return None
+    lacks_statistics = not incident.is_shared and not incident.memory.breakdown
+    if not (lacks_statistics or _own_limit(incident) or _victim_filled_node(incident)):
+        return None
+    return Diagnosis(
+        code=DiagnosisCode.JVM_HEAP,
+        certain=False,
+        evidence="The JVM's maximum heap may exceed the available memory. Older JDKs miss the "
+        "limit on cgroup v2 and size the heap from the node's memory.",
+        advice=remedies.JVM_HEAP,
+    )
+
+
+def _group_kill(incident: Incident) -> Diagnosis | None:
+    event = incident.event
+    if not event.is_group or incident.pod is None or len(event.processes) < 2:
+        return None
+    processes = counted(len(event.processes), "process")
+    return Diagnosis(
+        code=DiagnosisCode.GROUP_KILL,
+        evidence=f"memory.oom.group extended the kill to the whole container ({processes}).",
+        advice=remedies.GROUP_KILL,
+    )
+
+
+def _undetermined(incident: Incident) -> Diagnosis:
+    if missing_statistics(incident):
+        evidence = "The input does not show what used the memory."
+        advice = remedies.collect_log(incident)
+    else:
+        evidence = "The statistics do not point to a single cause."
+        advice = remedies.COLLECT_STATISTICS
+    return Diagnosis(
+        code=DiagnosisCode.UNDETERMINED, certain=False, evidence=evidence, advice=advice
+    )
+
+
+#: Rules for what used the memory, most specific first.
+CAUSE_RULES = (
+    _nothing_killable,
+    _talos_service,
+    _numa_exhausted,
+    _hugepages,
+    _kernel_memory,
+    _tmpfs,
+    _dirty_pages,
+    _bystander,
+    _bystander_by_next_kill,
+    _own_limit,
+    _victim_filled_node,
+    _unaccounted,
+    _overcommitted,
+)
+#: Rules that add to a cause.
+FACTOR_RULES = (_jvm_heap, _group_kill)
+
+
+def missing_statistics(incident: Incident) -> tuple[SkippedCheck, ...]:
+    """List the parts of the accounting that the kernel's report lacks."""
+    checks = []
+    if MemoryKind.UNEXPLAINED not in incident.memory.breakdown:
+        checks.append("memory-breakdown")
+    is_truncated = incident.event.outcome is KillOutcome.UNKNOWN
+    if is_truncated or (incident.is_shared and not incident.memory.consumers):
+        checks.append("largest-processes")
+    return tuple(SkippedCheck(check, MissingInput.KERNEL_REPORT) for check in checks)
+
+
+def explain_victim_choice(incident: Incident) -> str | None:
+    """Say why the kernel chose a victim that did not cause the shortage; None for other victims.
+
+    The kernel kills the process with the highest RSS plus oom_score_adj thousandths of the total
+    memory (oom_badness in mm/oom_kill.c).
+    """
+    victim, memory = incident.event.victim, incident.memory
+    if victim is None:
+        return None
+    own = _victim_consumer(incident, victim)
+    is_small = memory.total_bytes is not None and memory.share(own.rss_bytes) <= POSSIBLE_SHARE
+    is_minor = incident.is_shared and is_small and incident.event.numa_nodes is None
+    if not (is_minor or _bystander(incident) or _bystander_by_next_kill(incident)):
+        return None
+    largest_task = max(incident.event.tasks, key=lambda task: task.rss_pages, default=None)
+    if largest_task is not None and largest_task.pid == victim.pid:
+        reason = "it was the largest single process"
+    elif own.oom_score_adj is None:
+        reason = "it had the highest OOM score"
+    else:
+        reason = f"its oom_score_adj of {own.oom_score_adj} gave it the highest OOM score"
+    qualifier = "probably " if memory.total_bytes is None else ""
+    return f"The victim was {qualifier}a bystander, chosen because {reason}."
+
+
+def _victim_consumer(incident: Incident, victim: KilledProcess) -> Consumer:
+    """Return the victim together with its siblings in the task table."""
+    task = next((task for task in incident.event.tasks if task.pid == victim.pid), victim)
+    for consumer in incident.memory.consumers:
+        if (consumer.name, consumer.oom_score_adj) == (task.name, task.oom_score_adj):
+            return consumer
+    return Consumer(victim.name, 1, victim.rss_bytes, victim.oom_score_adj)
+
+
+def _private_bytes(incident: Incident, consumer: Consumer) -> int:
+    """Cap a consumer's RSS at all anonymous memory, because RSS also counts shared pages."""
+    event = incident.event
+    if "active_anon" not in event.node_pages and "anon" not in event.cgroup_stats:
+        return consumer.rss_bytes
+    return min(
+        consumer.rss_bytes, incident.memory.size_of(MemoryKind.ANON, MemoryKind.UNEVICTABLE)
+    )
+
+
+def _describe(consumer: Consumer) -> str:
+    if consumer.count == 1:
+        return f"Process {consumer.name}"
+    return f"{consumer.count} {consumer.name} processes"

@@ -1,0 +1,121 @@
+"""Turn a log, or a list of Pods or Events, into OOM events."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Sequence
+
+from attrs import frozen
+
+from memqos.errors import InputError
+from memqos.formats.terminal import uncoloured
+from memqos.oom.postmortem.api_objects import is_api_object, parse_api_objects
+from memqos.oom.postmortem.events import OOMEvent
+from memqos.oom.postmortem.kernel_log import KILLED_PROCESS, KernelLogParser
+from memqos.oom.postmortem.log_lines import LogLine, parse_text_log, seconds_between
+from memqos.oom.postmortem.log_records import extract_messages, parse_records
+from memqos.oom.postmortem.userspace_log import UserspaceLogParser
+
+
+_USE_KERNEL_LOG = "pass the node's kernel log (dmesg or journalctl -k, as root)"
+_USE_OBJECTS = "pass the output of kubectl get pods -o yaml"
+_ORDER_SAMPLE_SIZE = 1000
+_DESCRIBE_OUTPUT = re.compile(r"^Name: {2,99}\S+\r?\n(?:Namespace|Roles|Labels): ", re.MULTILINE)
+_KILL_PHRASE = re.compile(
+    r"Kill(?:ed)? process [0-9]|invoked oom-killer|oom-kill:constraint|Sending SIGKILL to cgroup"
+    r"|is evicted successfully"
+)
+# What Kubernetes, container runtimes and systemd report after the kernel has killed a process.
+_KILL_NOTICE = re.compile(
+    r"OOMKilled\b(?!\"?: *false)|System OOM encountered|Created an OOM event|Got sys oom event"
+    r"|TaskOOM\b|/tasks/oom\b|container oom [0-9a-f]{12}|by the OOM killer|result 'oom-kill'"
+    r"|Container killed due to memory"
+)
+_EXIT_137 = re.compile(r"[Ee]xit[ _]?(?:[Cc]ode|status)\"?[:= ] *137\b")
+_EVICTION_NOTICE = re.compile(r"Evicted\b|The node was low on resource")
+_RUNTIME_ERROR = re.compile(r"MemoryError\b|heap out of memory|runtime: out of memory")
+
+
+@frozen
+class ParsedLog:
+    """The events of a log, oldest first, and the number of unparsed lines that mention a kill."""
+
+    events: tuple[OOMEvent, ...]
+    unparsed_lines: int
+
+
+def parse_log(text: str) -> ParsedLog:
+    """Find the OOM events in a log of one or more nodes.
+
+    Raises:
+        InputError: the format is unsupported, or the input cannot show whether a kill occurred.
+    """
+    text = uncoloured(text)
+    if _DESCRIBE_OUTPUT.search(text):
+        raise InputError(f"kubectl describe output is not supported; {_USE_OBJECTS}")
+    documents, remainder = parse_records(text)
+    records = [document for document in documents if not is_api_object(document)]
+    lines = [*extract_messages(records), *parse_text_log(remainder)]
+    if _is_newest_first(lines):
+        lines.reverse()
+    log = _parse_lines(lines)
+    events = (*parse_api_objects(filter(is_api_object, documents)), *log.events)
+    if not events and log.unparsed_lines:
+        raise InputError(f"the input mentions a kill in an unsupported format; {_USE_KERNEL_LOG}")
+    if not events:
+        _require_conclusive(text, lines)
+    return ParsedLog(events, log.unparsed_lines)
+
+
+def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
+    kernel: dict[str, KernelLogParser] = defaultdict(KernelLogParser)
+    userspace: dict[str, UserspaceLogParser] = defaultdict(UserspaceLogParser)
+    unparsed_lines = 0
+    for position, line in enumerate(lines):
+        if kernel[line.node].feed(line, position) or userspace[line.node].feed(line, position):
+            continue
+        if line.may_be_kernel and _KILL_PHRASE.search(line.text):
+            unparsed_lines += 1
+    events = [event for parser in kernel.values() for event in parser.events()]
+    events += [event for parser in userspace.values() for event in parser.events()]
+    events.sort(key=lambda event: event.position)
+    return ParsedLog(tuple(events), unparsed_lines)
+
+
+def _is_newest_first(lines: Sequence[LogLine]) -> bool:
+    """Detect a reversed log, such as the output of ``journalctl -r``."""
+    times = list(dict.fromkeys(line.when for line in lines))[:_ORDER_SAMPLE_SIZE]
+    steps = [step for pair in zip(times, times[1:]) if (step := seconds_between(*pair))]
+    if len(steps) > 2:
+        return sum(step < 0 for step in steps) > len(steps) * 3 / 4
+    # Without usable times, check whether the first victim is killed before it is chosen.
+    messages = [line.text for line in lines if line.may_be_kernel]
+    for position, message in enumerate(messages):
+        if killed := KILLED_PROCESS.match(message):
+            is_choice = [f",pid={killed['pid']},uid=" in other for other in messages]
+            return any(is_choice[position + 1 :]) and not any(is_choice[:position])
+    return False
+
+
+def _require_conclusive(text: str, lines: Sequence[LogLine]) -> None:
+    """Raise InputError unless the absence of events means that nothing was killed."""
+    if _KILL_NOTICE.search(text):
+        raise InputError(f"the input reports an OOM kill but not its cause; {_USE_KERNEL_LOG}")
+    if _EXIT_137.search(text) and not any(line.program == "kernel" for line in lines):
+        raise InputError(
+            f"exit code 137 follows any SIGKILL, even after a failed probe; {_USE_KERNEL_LOG}"
+        )
+    if any(line.has_prefix for line in lines):
+        return
+    if _EVICTION_NOTICE.search(text):
+        raise InputError(
+            f"the input mentions an eviction in an unsupported format; {_USE_OBJECTS}"
+        )
+    if _RUNTIME_ERROR.search(text):
+        raise InputError(
+            "the program reached its own limit, such as Java's -Xmx, and was not OOM-killed; "
+            "raise that limit"
+        )
+    problem = "is not a log and shows no OOM kill" if text.strip() else "is empty"
+    raise InputError(f"the input {problem}; {_USE_KERNEL_LOG}")

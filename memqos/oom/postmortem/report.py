@@ -1,0 +1,306 @@
+"""Explain the OOM events in a log, and group them by workload and cause."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+
+from attrs import frozen
+
+from memqos.errors import require_type
+from memqos.manifests.owners import workload_name
+from memqos.manifests.pod import Pod
+from memqos.oom.postmortem.accounting import MemoryAccount, account_memory
+from memqos.oom.postmortem.events import (
+    CONTAINER_ID,
+    POD_CGROUP,
+    KillCause,
+    Killer,
+    KillOutcome,
+    OOMEvent,
+    classify_trigger,
+)
+from memqos.oom.postmortem.incident import Diagnosis, Incident
+from memqos.oom.postmortem.kernel_rules import (
+    diagnose_kernel_kill,
+    explain_victim_choice,
+    missing_statistics,
+)
+from memqos.oom.postmortem.log_lines import seconds_between
+from memqos.oom.postmortem.parser import parse_log
+from memqos.oom.postmortem.userspace_rules import diagnose_userspace_kill
+from memqos.quantity import format_bytes
+from memqos.results import MissingInput, SkippedCheck
+
+
+_SHORT_ID_LENGTH = 12
+_SHORT_UID_LENGTH = 8
+_NEXT_KILL_SECONDS = 60
+_MAX_NEXT_KILLS = 100  # Keeps the analysis linear in an OOM storm.
+
+
+@frozen(kw_only=True)
+class KillExplanation:
+    """One explained event.
+
+    Attributes:
+        event: what the log states.
+        cause: what triggered the event.
+        workload: the ``namespace/name`` of the pod's workload. If that is unknown, the victim's
+            process name, the start of the pod's UID, or the cgroup.
+        pod: the pod's ``namespace/name``, its UID if the name is unknown, None outside pods.
+        container: the container's name, its short ID if the name is unknown, or None.
+        message: what happened, in complete sentences.
+        memory: where the memory was.
+        diagnoses: why it happened and what to do, starting with the main cause; never empty.
+    """
+
+    event: OOMEvent
+    cause: KillCause
+    workload: str
+    pod: str | None
+    container: str | None
+    message: str
+    memory: MemoryAccount
+    diagnoses: tuple[Diagnosis, ...]
+
+
+@frozen
+class KillGroup:
+    """The events, oldest first, that share a workload and a cause."""
+
+    events: tuple[KillExplanation, ...]
+
+    @property
+    def pods(self) -> tuple[str, ...]:
+        """The distinct pods that were affected."""
+        return tuple(dict.fromkeys(item.pod for item in self.events if item.pod))
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        """The distinct nodes that the log names."""
+        return tuple(dict.fromkeys(item.event.node for item in self.events if item.event.node))
+
+    @property
+    def example(self) -> KillExplanation:
+        """The latest of the best-documented events."""
+        return max(
+            reversed(self.events),
+            key=lambda item: (item.diagnoses[0].certain, len(item.diagnoses)),
+        )
+
+
+@frozen(kw_only=True)
+class OOMReport:
+    """The analysis of a log.
+
+    Attributes:
+        events: every event, oldest first, including those that found no victim.
+        groups: the events by workload and cause, most frequent first.
+        notes: assumptions and background, in complete sentences.
+        skipped: the checks that lacked an input for at least one event.
+    """
+
+    events: tuple[KillExplanation, ...]
+    groups: tuple[KillGroup, ...]
+    notes: tuple[str, ...]
+    skipped: tuple[SkippedCheck, ...]
+
+
+def explain_oom(text: str, pods: Iterable[Pod] = ()) -> OOMReport:
+    """Find the OOM kills and evictions in a log, and diagnose their causes.
+
+    Args:
+        text: the kernel, kubelet or OOM handler log of one or more nodes, or Pods or Events as
+            JSON or YAML.
+        pods: pods from the API server, used for names and to explain the choice of Talos.
+
+    Raises:
+        InputError: the format is unsupported, or the input cannot show whether a kill occurred.
+    """
+    require_type(text, str, "text")
+    log = parse_log(text)
+    pod_index = {
+        key: pod for pod in pods for key in (pod.uid, f"{pod.namespace}/{pod.name}") if key
+    }
+    incidents = [_build_incident(log.events, index, pod_index) for index in range(len(log.events))]
+    explanations = tuple(_explain_all(incidents))
+    groups: dict[Hashable, list[KillExplanation]] = defaultdict(list)
+    for incident, explanation in zip(incidents, explanations):
+        groups[_group_key(incident, explanation)].append(explanation)
+    diagnoses = [diagnosis for item in explanations for diagnosis in item.diagnoses]
+    notes = [note for diagnosis in diagnoses for note in diagnosis.notes]
+    if any(event.page_size is None and (event.tasks or event.node_pages) for event in log.events):
+        notes.append("A page size of 4Ki is assumed.")
+    if log.unparsed_lines:
+        notes.append(f"Lines that mention a kill in an unsupported format: {log.unparsed_lines}.")
+    skipped = [check for incident in incidents for check in _skipped_checks(incident)]
+    skipped += [check for diagnosis in diagnoses for check in diagnosis.skipped]
+    by_count = sorted(groups.values(), key=len, reverse=True)
+    return OOMReport(
+        events=explanations,
+        groups=tuple(KillGroup(tuple(events)) for events in by_count),
+        notes=tuple(dict.fromkeys(notes)),
+        skipped=tuple(dict.fromkeys(skipped)),
+    )
+
+
+def _build_incident(events: Sequence[OOMEvent], index: int, pods: Mapping[str, Pod]) -> Incident:
+    event = events[index]
+    cause = classify_trigger(event)
+    match = POD_CGROUP.search(event.cgroup or event.limited_cgroup or "")
+    pod = match["uid"].replace("_", "-") if match else event.pod
+    manifest = pods.get(pod or "")
+    container = event.container
+    if match and match["child"]:
+        container = _container_name(match["child"], manifest)
+    elif event.eviction and len(event.eviction.containers) == 1:
+        container = event.eviction.containers[0].name
+    needs_context = cause is KillCause.NODE and not event.tasks
+    later_events = events[index + 1 : index + 1 + _MAX_NEXT_KILLS] if needs_context else ()
+    return Incident(
+        event=event,
+        cause=cause,
+        memory=account_memory(event),
+        pod=f"{manifest.namespace}/{manifest.name}" if manifest else pod,
+        container=container,
+        manifest=manifest,
+        next_kills=tuple(later for later in later_events if _is_same_shortage(event, later)),
+    )
+
+
+def _is_same_shortage(event: OOMEvent, later: OOMEvent) -> bool:
+    if later.node != event.node or classify_trigger(later) is not KillCause.NODE:
+        return False
+    elapsed = seconds_between(event.when, later.when)
+    return elapsed is not None and 0 <= elapsed <= _NEXT_KILL_SECONDS
+
+
+def _container_name(child_cgroup: str, pod: Pod | None) -> str:
+    match = CONTAINER_ID.search(child_cgroup)
+    identifier = match[0] if match else child_cgroup.removesuffix(".scope").rpartition("-")[2]
+    if pod is None:
+        return identifier[:_SHORT_ID_LENGTH]
+    if len(pod.containers) == 1:  # The status keeps only the IDs of the last two restarts.
+        return pod.containers[0].name
+    names = {known_id: name for name, known_id in (*pod.ended_ids, *pod.container_ids)}
+    return names.get(identifier, identifier[:_SHORT_ID_LENGTH])
+
+
+def _explain_all(incidents: Iterable[Incident]) -> Iterator[KillExplanation]:
+    # Ranking a pod compiles and evaluates an expression, so repeated kills share the result.
+    userspace: dict[Hashable, Diagnosis] = {}
+    for incident in incidents:
+        event = incident.event
+        if event.killer is Killer.KERNEL:
+            diagnoses = diagnose_kernel_kill(incident)
+        else:
+            key = (
+                event.killer,
+                event.outcome,
+                event.node,
+                event.cgroup,
+                event.pod,
+                event.eviction,
+            )
+            if key not in userspace:
+                userspace[key] = diagnose_userspace_kill(incident)
+            diagnoses = (userspace[key],)
+        yield KillExplanation(
+            event=event,
+            cause=incident.cause,
+            workload=_workload(incident),
+            pod=incident.pod,
+            container=incident.container,
+            message=_describe_event(incident),
+            memory=incident.memory,
+            diagnoses=diagnoses,
+        )
+
+
+def _has_pod_name(incident: Incident) -> bool:
+    return incident.manifest is not None or incident.event.pod is not None
+
+
+def _workload(incident: Incident) -> str:
+    event = incident.event
+    if incident.pod and _has_pod_name(incident):
+        return workload_name(
+            incident.pod, incident.manifest.owner if incident.manifest else event.owner
+        )
+    if event.victim:
+        return event.victim.name
+    if incident.pod:
+        return f"pod {incident.pod[:_SHORT_UID_LENGTH]}"
+    return event.cgroup or event.limited_cgroup or "<none>"
+
+
+def _group_key(incident: Incident, explanation: KillExplanation) -> Hashable:
+    event = incident.event
+    # Without pod names, the limit separates workloads that run the same program.
+    identity: Hashable = event.container if _has_pod_name(incident) else event.limit_bytes
+    if event.victim is None and not _has_pod_name(incident):
+        identity = incident.pod
+    # The limits of a single-container pod and its container are equal, and either can trigger.
+    trigger = (
+        KillCause.POD_LIMIT if incident.cause is KillCause.CONTAINER_LIMIT else incident.cause
+    )
+    reason = (event.eviction.resource, event.eviction.reason) if event.eviction else None
+    return (
+        explanation.workload,
+        identity,
+        event.killer,
+        trigger,
+        reason,
+        explanation.diagnoses[0].code,
+    )
+
+
+def _skipped_checks(incident: Incident) -> Iterator[SkippedCheck]:
+    if incident.event.killer is Killer.KERNEL:
+        yield from missing_statistics(incident)
+    if incident.pod and not _has_pod_name(incident):
+        yield SkippedCheck("pod-names", MissingInput.PODS)
+
+
+def _describe_event(incident: Incident) -> str:
+    event = incident.event
+    if event.killer is Killer.KUBELET:
+        return "kubelet evicted the pod."
+    if event.killer is not Killer.KERNEL:
+        action = (
+            f"killed {incident.subject}" if event.outcome is KillOutcome.KILLED else "triggered"
+        )
+        return f"The {event.killer} OOM handler {action}."
+    sentences = [_describe_trigger(incident)]
+    if victim := event.victim:
+        size = f" ({format_bytes(victim.rss_bytes)})" if victim.rss_bytes else ""
+        sentences.append(f"The kernel killed {victim.name}{size}.")
+    elif event.outcome is KillOutcome.UNKNOWN:
+        sentences.append("The log does not name a victim.")
+    if choice := explain_victim_choice(incident):
+        sentences.append(choice)
+    return " ".join(sentences)
+
+
+def _describe_trigger(incident: Incident) -> str:
+    event = incident.event
+    if incident.cause is KillCause.SYSRQ:
+        return "The OOM killer was triggered manually with SysRq."
+    if incident.cause is KillCause.NODE:
+        if event.numa_nodes is None:
+            return "The node ran out of memory."
+        nodes = f"NUMA node {event.numa_nodes}" if event.numa_nodes else "A NUMA node"
+        return f"{nodes} ran out of memory."
+    if event.container:
+        return f"Container {event.container} was OOMKilled."
+    if event.by_limit is None:
+        return "Either the node or a cgroup ran out of memory."
+    holders = {
+        KillCause.CONTAINER_LIMIT: f"Container {incident.container}",
+        KillCause.POD_LIMIT: "The pod",
+        KillCause.NOT_LOGGED: "An unidentified cgroup",
+    }
+    holder = holders.get(incident.cause, f"Cgroup {event.limited_cgroup}")
+    limit = "memory" if event.limit_bytes is None else format_bytes(event.limit_bytes)
+    return f"{holder} reached its {limit} limit."

@@ -1,0 +1,171 @@
+"""Parse the log messages of kubelet's eviction manager and of userspace OOM handlers."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from attrs import evolve
+
+from memqos._util import parse_int
+from memqos.cgroup import MOUNT
+from memqos.manifests.names import is_pod_reference
+from memqos.oom.postmortem.events import (
+    ContainerUsage,
+    Eviction,
+    KilledProcess,
+    Killer,
+    KillOutcome,
+    OOMEvent,
+)
+from memqos.oom.postmortem.log_lines import KLOG_HEADER, LogLine
+
+
+# Patterns are matched at the start of a message, where a pod cannot place text.
+_TALOS = r"(?:\[talos\] |[A-Z]{4,5}\s+)?"
+_TALOS_TRIGGER = re.compile(rf"{_TALOS}OOM controller triggered")
+_TALOS_NO_VICTIM = re.compile(rf"{_TALOS}no eligible cgroup to kill")
+_CGROUP_KILLS = {
+    # The Talos dashboard wraps long lines within the path.
+    Killer.TALOS: re.compile(
+        rf"{_TALOS}Sending SIGKILL to cgroup.{{0,999}}?(/[^\s\"'}}]+(?:\s+[^\s\"'}}]+(?=\"))?)"
+    ),
+    Killer.OOMD: re.compile(r"(?:Killed|Marked) (/\S+) (?:for killing )?due to (?:memory|swap)"),
+    Killer.MEMQOS: re.compile(
+        r"(?:memqos: |[0-9TZ:.-]{8,30} )?trigger fired: (?:partly-)?killed (/\S+) "
+    ),
+}
+_EARLYOOM_KILL = re.compile(
+    r'sending SIG(?:TERM|KILL) to process ([0-9]{1,10}) (?:uid [0-9]+ )?"(.{0,99}?)":'
+)
+_NOHANG_CHOICE = re.compile(r"\s*PID: ([0-9]{1,10}), [Nn]ame: (.{0,99}?), badness: ")
+_NOHANG_KILL = re.compile(r"\s*Send(?:ing)? SIG(?:TERM|KILL) to the victim")
+
+_RECLAIMING = re.compile(
+    r'"?[Ee]viction manager: [\w ()]{1,40} to reclaim(?:" resourceName="| )([\w-]+)'
+)
+_EVICTED = re.compile(r'"Eviction manager: pod is evicted successfully" pod="([^"]+)"')
+_LEGACY_EVICTED = re.compile(
+    r"eviction manager: pod ([^\s_]+)_([^\s(]+)\(\S+\) is evicted successfully"
+)
+_EVICTING = re.compile(
+    r'(?:"Evicting pod" pod|"Event occurred" object)="(?P<pod>[^"]+)"'
+    r'(?: \w+="?[^"\s]*"?){0,9}? message="(?P<message>.*)'
+)
+# A row of "kubectl get events".
+_EVENT_ROW = re.compile(
+    r"(?:(?P<namespace>[a-z0-9-]+) +)?[0-9]\w*(?: \([\w ]+\))? +Warning +Evicted +"
+    r"[Pp]od/(?P<name>\S+) +(?P<message>.*)"
+)
+_LOW_ON_RESOURCE = re.compile(r"The node was low on resource: \[?([\w-]+)")
+_CONTAINER_USAGE = re.compile(
+    r"Container ([a-z0-9-]{1,63}) was using (\w+), .{0,30}?request (?:is|of) (\w+)"
+)
+_OTHER_REASON = re.compile(
+    r"The node had condition: \[[\w ]{1,99}\]"
+    r"|Usage of EmptyDir volume .{1,99}? exceeds the limit [^.]{1,99}"
+    r"|Container \S{1,63} exceeded its local ephemeral storage limit [^.]{1,99}"
+    r"|Pod ephemeral local storage usage exceeds the total limit of containers [^.]{1,99}"
+)
+# Before 1.10, kubelet logged the node condition instead of the resource.
+_CONDITION_RESOURCES = {"MemoryPressure": "memory", "DiskPressure": "disk", "PIDPressure": "pids"}
+
+
+def parse_eviction_message(message: str) -> Eviction | None:
+    """Parse the message in an evicted pod's status or event; return None for other messages."""
+    if match := _LOW_ON_RESOURCE.match(message):
+        containers = tuple(ContainerUsage(*usage) for usage in _CONTAINER_USAGE.findall(message))
+        resource = _CONDITION_RESOURCES.get(match[1], match[1])
+        return Eviction(resource=resource, containers=containers)
+    if match := _OTHER_REASON.match(message.removeprefix("Pod was rejected: ")):
+        return Eviction(reason=match[0].replace("\\", ""))
+    return None
+
+
+class UserspaceLogParser:
+    """Collects the evictions and userspace kills of one node, line by line."""
+
+    def __init__(self) -> None:
+        """Start with no events."""
+        self._events: list[OOMEvent] = []
+        self._reclaimed_resource: str | None = None
+        self._evicting_pod: str | None = None
+        self._nohang_choice: KilledProcess | None = None
+        self._signaled: set[KilledProcess] = set()
+
+    def feed(self, line: LogLine, position: int) -> bool:
+        """Process the line at `position` in the log, and return whether it is a new event."""
+        header = KLOG_HEADER.match(line.text)
+        if header or line.program.startswith("kubelet"):
+            event = self._parse_kubelet(line.text[header.end() :] if header else line.text)
+        else:
+            event = self._parse_handler(line.text) or self._parse_kubelet(line.text)
+        if event is not None:
+            self._events.append(evolve(event, node=line.node, when=line.when, position=position))
+        return event is not None
+
+    def events(self) -> Iterator[OOMEvent]:
+        """Yield the events. Talos triggers count only if the log lacks their outcomes."""
+        has_outcomes = any(
+            event.killer is Killer.TALOS and event.outcome is not KillOutcome.UNKNOWN
+            for event in self._events
+        )
+        for event in self._events:
+            if event.outcome is not KillOutcome.UNKNOWN or not has_outcomes:
+                yield event
+
+    def _parse_handler(self, text: str) -> OOMEvent | None:
+        for killer, pattern in _CGROUP_KILLS.items():
+            if match := pattern.match(text):
+                cgroup = "".join(match[1].split()).removeprefix(MOUNT)
+                return OOMEvent(killer=killer, cgroup=cgroup)
+        if _TALOS_TRIGGER.match(text):
+            return OOMEvent(killer=Killer.TALOS, outcome=KillOutcome.UNKNOWN)
+        if _TALOS_NO_VICTIM.match(text):
+            return OOMEvent(killer=Killer.TALOS, outcome=KillOutcome.NO_VICTIM)
+        if match := _EARLYOOM_KILL.match(text):
+            return self._signal(Killer.EARLYOOM, KilledProcess(parse_int(match[1]), match[2]))
+        if _NOHANG_KILL.match(text):
+            return self._signal(Killer.NOHANG, self._nohang_choice)
+        if match := _NOHANG_CHOICE.match(text):
+            self._nohang_choice = KilledProcess(parse_int(match[1]), match[2])
+        return None
+
+    def _signal(self, killer: Killer, process: KilledProcess | None) -> OOMEvent | None:
+        """Return an event for the first signal; handlers repeat it until the process exits."""
+        if process is None:
+            return OOMEvent(killer=killer)
+        if process in self._signaled:
+            return None
+        self._signaled.add(process)
+        return OOMEvent(killer=killer, processes=(process,))
+
+    def _parse_kubelet(self, text: str) -> OOMEvent | None:
+        if match := _EVICTING.match(text):
+            return self._start_eviction(match["pod"], match["message"])
+        if match := _EVENT_ROW.match(text):
+            pod = "/".join(filter(None, match.group("namespace", "name")))
+            return self._start_eviction(pod, match["message"])
+        if match := _EVICTED.match(text):
+            return self._finish_eviction(match[1])
+        if match := _LEGACY_EVICTED.match(text):
+            return self._finish_eviction(f"{match[2]}/{match[1]}")
+        if match := _RECLAIMING.match(text):
+            self._reclaimed_resource = match[1]
+        return None
+
+    def _start_eviction(self, pod: str, message: str) -> OOMEvent | None:
+        # kubelet evicts one pod at a time, and logs each eviction up to three times.
+        eviction = parse_eviction_message(message)
+        if eviction is None or pod == self._evicting_pod or not is_pod_reference(pod):
+            return None
+        self._evicting_pod = pod
+        return OOMEvent(killer=Killer.KUBELET, pod=pod, eviction=eviction)
+
+    def _finish_eviction(self, pod: str) -> OOMEvent | None:
+        is_reported = pod == self._evicting_pod
+        eviction = Eviction(resource=self._reclaimed_resource)
+        self._evicting_pod = self._reclaimed_resource = None
+        if is_reported or not is_pod_reference(pod):
+            return None
+        return OOMEvent(killer=Killer.KUBELET, pod=pod, eviction=eviction)

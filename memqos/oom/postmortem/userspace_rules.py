@@ -1,0 +1,178 @@
+"""Diagnose evictions by kubelet and kills by userspace OOM handlers."""
+
+from __future__ import annotations
+
+import re
+
+from attrs import evolve
+
+from memqos.errors import MissingDependencyError
+from memqos.manifests.pod import ContainerRole, Pod, QOSClass, qos_class
+from memqos.oom.postmortem.events import Eviction, Killer, KillOutcome
+from memqos.oom.postmortem.incident import Diagnosis, DiagnosisCode, Incident
+from memqos.oom.postmortem.remedies import fix, kubectl_pod, run
+from memqos.results import Advice, AdviceType, Command, MissingInput, SkippedCheck, Step
+
+
+_HANDLER_ADVICE = {
+    Killer.MEMQOS: fix("Pass the action log to memqos replay-oom to see which clause fired."),
+    Killer.EARLYOOM: fix("Adjust earlyoom's -m and -s, or disable it and let kubelet evict pods."),
+    Killer.NOHANG: fix("Adjust nohang's thresholds, or disable it and let kubelet evict pods."),
+    Killer.OOMD: fix(
+        "Set ManagedOOMMemoryPressure=auto and ManagedOOMSwap=auto on the monitored slice.",
+        run("List the monitored slices:", "oomctl"),
+    ),
+}
+_TALOS_NOTES = (
+    "Talos acts on memory pressure (PSI), not on free memory.",
+    "Reading oomactions needs the os:admin role, and the records are lost on reboot.",
+    "The default ranking of the current Talos release is assumed.",
+)
+_LIMIT_SIDE_EFFECT = "A limit hands the pod to the kernel's OOM killer, which enforces it."
+_NODE_ADDRESS = re.compile(r"\w[\w.:-]*", re.ASCII)
+_BEST_EFFORT = "The pod is BestEffort, the class that Talos kills first."
+_NOT_ELIGIBLE = (
+    "The default ranking does not choose {victim}. Check for a custom ranking, a changed pod "
+    "spec, or a Talos release before 1.12.9 or 1.13.4, which can kill a cgroup that scores 0."
+)
+
+
+def diagnose_userspace_kill(incident: Incident) -> Diagnosis:
+    """Return the diagnosis of an event in which the kernel took no part."""
+    event = incident.event
+    if event.eviction is not None:
+        return _eviction(incident, event.eviction)
+    if event.killer is Killer.TALOS:
+        return evolve(_talos(incident), notes=_TALOS_NOTES)
+    return Diagnosis(
+        code=DiagnosisCode.HANDLER,
+        evidence=f"The thresholds of {event.killer} were reached before the kernel had to act.",
+        advice=_HANDLER_ADVICE[event.killer],
+    )
+
+
+def _eviction(incident: Incident, eviction: Eviction) -> Diagnosis:
+    if eviction.reason and eviction.reason.startswith("The node"):
+        evidence = f"The pod was rejected before it started: {eviction.reason}."
+        advice = fix(
+            "Relieve the pressure on the node. MemoryPressure rejects only BestEffort pods, so "
+            "a request also avoids it."
+        )
+    elif eviction.reason:
+        evidence = f"{eviction.reason}."
+        advice = fix("Raise that storage limit, or make the pod write less.")
+    elif eviction.resource == "memory":
+        usages = [
+            f"Container {container.name} used {container.usage} and requests {container.request}."
+            for container in eviction.containers
+        ]
+        evidence = " ".join(["Available memory fell below the eviction threshold.", *usages])
+        advice = fix(
+            f"Set resources.requests.memory of {incident.subject} to its real usage.",
+            side_effect="Fewer pods fit on the node, and the pod's QoS class can change.",
+        )
+    elif eviction.resource:
+        evidence = f"The node was low on {eviction.resource}, not on memory."
+        advice = fix(f"Find what uses the node's {eviction.resource}.")
+    else:
+        get_pod = run("", *kubectl_pod("get", incident.pod or ""), "-o", "yaml")
+        return Diagnosis(
+            code=DiagnosisCode.UNDETERMINED,
+            certain=False,
+            evidence="The log does not name the resource.",
+            advice=fix("Collect the pod's status, and analyze it.", get_pod),
+        )
+    return Diagnosis(code=DiagnosisCode.EVICTION, evidence=evidence, advice=advice)
+
+
+def _talos(incident: Incident) -> Diagnosis:
+    replay = _replay_step(incident.event.node)
+    if incident.event.outcome is KillOutcome.NO_VICTIM:
+        return Diagnosis(
+            code=DiagnosisCode.NOTHING_KILLABLE,
+            evidence='"no eligible cgroup to kill" means that no cgroup scored above 0. Pods with '
+            "memory limits and system services score 0, so the pressure continued.",
+            advice=fix(
+                "Find the cgroup under pressure, and give it more memory or less load.",
+                run("", *_talosctl(incident.event.node), "cgroups", "--preset=psi"),
+            ),
+        )
+    if incident.event.outcome is KillOutcome.UNKNOWN:
+        return Diagnosis(
+            code=DiagnosisCode.UNDETERMINED,
+            certain=False,
+            evidence="The log does not show whether a pod was killed.",
+            advice=fix("Collect the handler's own records.", replay),
+        )
+    if incident.manifest is None:
+        return _talos_by_class(incident, replay, MissingInput.PODS)
+    try:
+        return _talos_by_manifest(incident.manifest, replay)
+    except MissingDependencyError:
+        return _talos_by_class(incident, replay, MissingInput.CEL_ENGINE)
+
+
+def _talos_by_class(incident: Incident, replay: Step, missing: MissingInput) -> Diagnosis:
+    """Explain the choice from the QoS class in the cgroup's path."""
+    advice = _set_limits(replay)
+    if "/besteffort/" in incident.event.cgroup:
+        evidence = _BEST_EFFORT
+    elif "/burstable/" in incident.event.cgroup:
+        evidence = "The pod is Burstable, and is eligible if any container lacks a memory limit."
+    else:
+        return _talos_not_eligible("Guaranteed pods or system services", replay)
+    return Diagnosis(
+        code=DiagnosisCode.TALOS_PRESSURE,
+        evidence=evidence,
+        advice=advice,
+        skipped=(SkippedCheck("talos-ranking", missing),),
+    )
+
+
+def _talos_by_manifest(pod: Pod, replay: Step) -> Diagnosis:
+    # Only Talos kills need the expression engine, which is slow to load and optional.
+    from memqos.oom.config import parse_config
+    from memqos.oom.killable import find_killable
+
+    (ranking,) = find_killable(parse_config(), [evolve(pod, active=True)])
+    if not ranking.eligible:
+        return _talos_not_eligible("this pod, which has a memory limit", replay)
+    unlimited = ", ".join(
+        f"{'' if container.role is ContainerRole.APP else 'init '}container {container.name}"
+        for container in pod.containers
+        if not container.limits.memory and container.role is not ContainerRole.EPHEMERAL
+    )
+    evidence = f"The pod is Burstable, with no memory limit on {unlimited}."
+    return Diagnosis(
+        code=DiagnosisCode.TALOS_PRESSURE,
+        evidence=_BEST_EFFORT if qos_class(pod) is QOSClass.BEST_EFFORT else evidence,
+        advice=_set_limits(replay),
+    )
+
+
+def _talos_not_eligible(victim: str, replay: Step) -> Diagnosis:
+    return Diagnosis(
+        code=DiagnosisCode.TALOS_PRESSURE,
+        evidence=_NOT_ELIGIBLE.format(victim=victim),
+        advice=fix("Upgrade Talos, or correct the ranking expression in its OOMConfig.", replay),
+    )
+
+
+def _set_limits(replay: Step) -> Advice:
+    return Advice(
+        AdviceType.WORKAROUND,
+        "Set resources.limits.memory on every container and init container.",
+        (replay,),
+        (_LIMIT_SIDE_EFFECT,),
+    )
+
+
+def _replay_step(node: str) -> Step:
+    argv = (*_talosctl(node), "get", "oomactions", "-o", "yaml")
+    return Step(
+        "Find out why the trigger fired:", Command(argv, pipe_to=("memqos", "replay-oom", "-"))
+    )
+
+
+def _talosctl(node: str) -> tuple[str, ...]:
+    return ("talosctl", "-n", node) if _NODE_ADDRESS.fullmatch(node) else ("talosctl",)

@@ -1,0 +1,78 @@
+#!/bin/bash
+# Provoke one OOM kill per cause, and save the kernel log of each as SCENARIO.log.
+set -u
+cgroups=/sys/fs/cgroup
+container=kubepods/burstable/pod5f0c9a1e-0001-4b6d-9c3a-0d2e6f7a0001/$(printf '3c9e%.0s' {1..16})
+service=system.slice/backup.service
+
+create() { # CGROUP [LIMIT]
+  local directory=$cgroups name
+  for name in ${1//\// }; do
+    echo +memory > "$directory/cgroup.subtree_control"
+    directory+=/$name
+    mkdir -p "$directory"
+  done
+  echo "${2:-max}" > "$directory/memory.max"
+}
+
+run() ( # CGROUP OOM_SCORE_ADJ COMMAND...
+  echo $BASHPID > "$cgroups/$1/cgroup.procs"
+  echo "$2" > /proc/self/oom_score_adj
+  exec "${@:3}" > /dev/null
+)
+
+start_idle_process() {
+  run "$container" 998 /tmp/sidecar 1000 &
+  until grep -qsx sidecar /proc/[0-9]*/comm; do sleep 0.1; done
+}
+
+save() { # SCENARIO
+  echo 1 > "$cgroups/$container/cgroup.kill"
+  wait
+  busybox dmesg -c > "$1.log"
+  rmdir "$cgroups/$container"
+}
+
+# The kernel logs the name of the executable. dd allocates one buffer of its block size.
+ln -s /usr/bin/dd /tmp/worker
+ln -s /usr/bin/dd /tmp/backup-agent
+ln -s /usr/bin/sleep /tmp/sidecar
+allocate=(if=/dev/zero of=/dev/null bs=1G count=1 iflag=fullblock)
+echo 1 > /proc/sys/vm/overcommit_memory # as kubelet does
+echo -1000 > /proc/self/oom_score_adj
+busybox dmesg -c > /dev/null
+
+create "$container" 64M
+run "$container" 998 /tmp/worker "${allocate[@]}"
+save own-limit
+
+create "$container" 64M
+echo 1 > "$cgroups/$container/memory.oom.group"
+start_idle_process
+run "$container" 998 /tmp/worker "${allocate[@]}"
+save group-kill
+
+create "$container" 64M
+run "$container" 998 /tmp/worker if=/dev/zero of=/tmp/empty-dir bs=64k count=2048
+rm /tmp/empty-dir
+save tmpfs
+
+create "$container"
+create "$service"
+start_idle_process
+run "$service" 0 /tmp/backup-agent "${allocate[@]}"
+save bystander
+
+create "$container"
+echo 160 > /proc/sys/vm/nr_hugepages
+run "$container" 998 /tmp/worker "${allocate[@]}"
+echo 0 > /proc/sys/vm/nr_hugepages
+save hugepages
+
+# The kernel limits full reports to ten in five seconds.
+sleep 5
+create "$container" 16M
+run "$container" -1000 /tmp/worker if=/dev/zero of=/dev/null bs=32M count=1 &
+until busybox dmesg | grep -q 'no killable processes'; do sleep 0.1; done
+save nothing-killable
+sed -i '/no killable processes/q' nothing-killable.log

@@ -1,0 +1,27 @@
+"""explain-oom names the causes that are provoked on a real kernel."""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+import pytest
+
+from memqos.oom import explain_oom
+from tests.support.guest import Guest
+from tests.support.oom_logs import PROVOKED_CAUSES, certain_causes
+
+
+SCRIPT = Path(__file__).parent / "scripts" / "oom_causes.sh"
+
+
+@pytest.fixture(scope="module")
+def logs(guest: Guest) -> Mapping[str, bytes]:
+    result = guest.run(SCRIPT.read_text(), nodes=1, memory_mib=512)
+    assert result.status == 0, result.stderr
+    return result.files
+
+
+@pytest.mark.parametrize("scenario", PROVOKED_CAUSES)
+def test_provoked_cause_is_named_from_dmesg(logs: Mapping[str, bytes], scenario: str) -> None:
+    report = explain_oom(logs[f"{scenario}.log"].decode())
+
+    assert certain_causes(report.events[0]) == PROVOKED_CAUSES[scenario]

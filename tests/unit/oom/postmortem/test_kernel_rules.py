@@ -1,0 +1,154 @@
+"""The causes of kernel OOM kills."""
+
+import pytest
+
+from memqos.oom import explain_oom
+from tests.support.oom_logs import (
+    HEADER,
+    ID,
+    PROVOKED_CAUSES,
+    REAL_LOGS,
+    certain_causes,
+    cgroup_report,
+    explain,
+    group_line,
+    killed_line,
+    node_report,
+)
+
+
+GROUP_KILL = [group_line(), killed_line(6, "tini", 1)]
+# Each report, its diagnoses ("?" marks a possible one), and a word from the advice of the last.
+CASES = {
+    "own-limit": (cgroup_report(), "process-memory", "limits.memory"),
+    "own-limit-without-statistics": (
+        [*cgroup_report()[:3], *cgroup_report()[7:]],
+        "process-memory",
+        "limits.memory",
+    ),
+    "victim-fills-node": (node_report(7000), "process-memory", "requests.memory"),
+    "victim-siblings-fill-node": (
+        node_report(5, [("app", 700)] * 10),
+        "process-memory",
+        "requests.memory",
+    ),
+    "host-process": (node_report(5, [("leaker", 7000)]), "bystander", "leaker"),
+    "many-small-workers": (node_report(200, [("php", 70)] * 100), "bystander", "php"),
+    "larger-kill-follows": (
+        [node_report()[-1], killed_line(9, "leaker", 7000, by_limit=False)],
+        "bystander?",
+        "leaker",
+    ),
+    "larger-cgroup-kill-follows": (
+        [node_report()[-1], killed_line(9, "db", 7000)],
+        "undetermined?",
+        "kernel log",
+    ),
+    "no-dominant-process": (
+        node_report(5, [(f"p{n}", 700) for n in range(11)]),
+        "overcommitted",
+        "requests",
+    ),
+    "node-slab": (node_report(slab_unreclaimable=7500), "kernel-memory", "slab"),
+    "node-page-tables": (node_report(pagetables=7500), "kernel-memory", "hugepages"),
+    "cgroup-kernel": (cgroup_report(anon=9, kernel=500), "kernel-memory", "slab"),
+    "cgroup-sockets": (cgroup_report(anon=9, sock=500), "kernel-memory", "sockets"),
+    "node-tmpfs": (node_report(shmem=7500), "tmpfs", "size="),
+    "mapped-shmem": (
+        node_report(5, [("db", 7500)], shmem=7500, active_anon=7600),
+        "tmpfs",
+        "size=",
+    ),
+    "java-with-tmpfs": (
+        cgroup_report(name="java", anon=9, file=500, shmem=500),
+        "tmpfs",
+        "emptyDir",
+    ),
+    "even-split": (
+        cgroup_report(anon=250, file=250, shmem=250),
+        "tmpfs? process-memory?",
+        "limits.memory",
+    ),
+    "writeback": (
+        cgroup_report(anon=9, file=500, file_writeback=490),
+        "dirty-pages",
+        "direct I/O",
+    ),
+    "node-dirty": (node_report(active_file=7500, dirty=7400), "dirty-pages", "vm.dirty_bytes"),
+    "clean-cache": (cgroup_report(anon=9, file=500), "undetermined?", "memory.min"),
+    "balloon": (node_report(), "unaccounted?", "balloon"),
+    "numa": (node_report(constraint="CPUSET", free=7000), "numa-exhausted", "cpuset"),
+    "java": (cgroup_report(name="java"), "process-memory jvm-heap?", "-Xmx"),
+    "java-one-line": ([killed_line(name="java")], "undetermined? jvm-heap?", "-Xmx"),
+    "group": (
+        [*cgroup_report(), *GROUP_KILL],
+        "process-memory group-kill",
+        "singleProcessOOMKill",
+    ),
+    "group-of-one": ([*cgroup_report(), group_line()], "process-memory", "limits.memory"),
+    "group-outside-pods": (
+        [*cgroup_report("/a.service"), *GROUP_KILL],
+        "process-memory",
+        "MemoryMax=",
+    ),
+    "trustd": (cgroup_report("/system/trustd"), "talos-service", "Upgrade Talos"),
+    "dashboard": (cgroup_report("/system/dashboard")[7:], "talos-service", "Upgrade Talos"),
+    "reserved-slice": (cgroup_report("/podruntime.slice"), "process-memory", "kubeReserved"),
+    "podman": (cgroup_report(f"/libpod-{ID}.scope/container"), "process-memory", "--memory"),
+    "lxc": (cgroup_report("/lxc/39004"), "process-memory", "lxc.cgroup2.memory.max"),
+    "no-victim": (["Out of memory and no killable processes..."], "nothing-killable", "-1000"),
+    "sysrq": (
+        [HEADER.replace("order=0", "order=-1"), *node_report()[1:]],
+        "sysrq",
+        "sysrq-trigger",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_diagnosis_follows_the_evidence(name: str) -> None:
+    lines, expected, advice = CASES[name]
+
+    diagnoses = explain(*lines)[0].diagnoses
+
+    assert [item.code + ("" if item.certain else "?") for item in diagnoses] == expected.split()
+    assert advice in diagnoses[-1].advice.explanation
+
+
+def test_kill_an_hour_later_is_not_blamed() -> None:
+    later = killed_line(9, "leaker", 7000, by_limit=False)
+
+    first, _ = explain(f"[ 1.0] {node_report()[-1]}", f"[ 3601.0] {later}", prefix="")
+
+    assert first.diagnoses[0].code == "undetermined"
+
+
+def test_only_a_small_victim_is_called_a_bystander() -> None:
+    (small,) = explain(*node_report(5, [("leaker", 7000)]))
+    (large,) = explain(*node_report(7000))
+
+    assert "bystander, chosen because its oom_score_adj of 984" in small.message
+    assert "bystander" not in large.message
+
+
+@pytest.mark.parametrize("scenario", PROVOKED_CAUSES)
+def test_real_log_yields_the_provoked_cause(scenario: str) -> None:
+    report = explain_oom((REAL_LOGS / f"{scenario}.log").read_text())
+
+    assert certain_causes(report.events[0]) == PROVOKED_CAUSES[scenario]
+
+
+@pytest.mark.parametrize("scenario", PROVOKED_CAUSES)
+def test_truncated_real_log_yields_no_other_certain_cause(scenario: str) -> None:
+    lines = (REAL_LOGS / f"{scenario}.log").read_text().splitlines()
+    complete = explain(*lines, prefix="")
+    for cut in range(1, len(lines)):
+        head = explain(*lines[:cut], prefix="")
+        tail = explain(*lines[cut:], prefix="")
+        pairs = [
+            *zip(head, complete, strict=False),
+            *zip(tail[::-1], complete[::-1], strict=False),
+        ]
+        for partial, original in pairs:
+            assert set(certain_causes(partial)) <= set(certain_causes(original)), cut
+            assert partial.cause in (original.cause, "not-logged"), cut

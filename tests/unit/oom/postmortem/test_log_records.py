@@ -1,0 +1,113 @@
+"""The exports of log services."""
+
+import json
+from typing import Any
+
+import pytest
+import yaml
+
+from memqos.oom import explain_oom
+from tests.support.oom_logs import (
+    POD,
+    certain_causes,
+    cgroup_report,
+    explain,
+    log_text,
+    pids,
+)
+
+
+def exported(form: str, node: str, lines: list[str]) -> list[Any]:
+    """Convert messages to a log service's records, newest first."""
+    time = "2024-03-05T10:12:13.1Z"
+    forms: dict[str, Any] = {
+        "gcloud": lambda line: {
+            "jsonPayload": {"MESSAGE": line, "_HOSTNAME": node},
+            "timestamp": time,
+        },
+        "elasticsearch": lambda line: {
+            "_source": {"@timestamp": time, "host": {"name": node}, "message": line}
+        },
+        "datadog": lambda line: {
+            "id": "A",
+            "attributes": {"timestamp": time, "host": node, "message": line},
+        },
+        "grafana": lambda line: {
+            "line": line,
+            "timestamp": "1709633533100000000",
+            "fields": {"hostname": node},
+        },
+        "cloudwatch": lambda line: {
+            "timestamp": 1709633533100,
+            "message": json.dumps({"host": node, "ident": "kernel", "message": line}),
+        },
+        "loki": lambda line: {
+            "stream": {"hostname": node},
+            "values": [["1709633533100000000", line]],
+        },
+    }
+    return [forms[form](line) for line in reversed(lines)]
+
+
+@pytest.mark.parametrize("indent", [None, 2])
+@pytest.mark.parametrize(
+    "form", ["gcloud", "elasticsearch", "datadog", "grafana", "cloudwatch", "loki"]
+)
+def test_json_records_keep_their_node_and_time(form: str, indent: int | None) -> None:
+    pairs = zip(
+        exported(form, "a", cgroup_report()),
+        exported(form, "b", cgroup_report(POD, pid=8)),
+        strict=True,
+    )
+    text = json.dumps({"data": [record for pair in pairs for record in pair]}, indent=indent)
+
+    kills = explain_oom(text).events
+
+    assert [(kill.event.node, kill.cause, pids(kill)) for kill in kills] == [
+        ("b", "pod-limit", [8]),
+        ("a", "container-limit", [7]),
+    ]
+    assert {kill.event.when for kill in kills} == {"2024-03-05T10:12:13.1Z"}
+
+
+@pytest.mark.parametrize(
+    "document",
+    [
+        {"tables": [{"rows": [["t", line] for line in cgroup_report()]}]},
+        {"message": "OK", "data": [{"line": 7, "msg": line} for line in cgroup_report()]},
+    ],
+)
+def test_records_in_an_api_response_are_found(document: object) -> None:
+    (kill,) = explain_oom(json.dumps(document)).events
+
+    assert certain_causes(kill) == ["process-memory"]
+
+
+def test_console_in_json_uses_the_kernel_time() -> None:
+    document = {"Output": log_text(cgroup_report()), "Timestamp": "2024-03-05T10:20:00+00:00"}
+
+    assert explain_oom(json.dumps(document)).events[0].event.when == "123.456789"
+
+
+def test_folded_yaml_records_are_parsed() -> None:
+    (kill,) = explain_oom(yaml.safe_dump_all(exported("gcloud", "a", cgroup_report()))).events
+
+    assert (kill.event.node, kill.event.processes[0].oom_score_adj) == ("a", 984)
+
+
+@pytest.mark.parametrize(
+    "columns",
+    [
+        "TimeGenerated [UTC],Computer,SyslogMessage",  # Azure
+        "Date,Host,Message",  # Datadog
+        '"@timestamp","host.name",message',  # Kibana
+        "timestamp,resource.labels.node_name,jsonPayload.MESSAGE",  # Google
+    ],
+)
+def test_csv_columns_are_found_by_name(columns: str) -> None:
+    rows = [f'"5/3/2024, 10:12",a,"{line}"\r' for line in reversed(cgroup_report())]
+
+    (kill,) = explain(columns, *rows, prefix="")
+
+    assert (kill.event.node, kill.event.when) == ("a", "5/3/2024, 10:12")
+    assert certain_causes(kill) == ["process-memory"]

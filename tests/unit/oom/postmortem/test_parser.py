@@ -1,0 +1,124 @@
+"""Input that is inconclusive, unsupported or hostile."""
+
+import json
+from contextlib import suppress
+
+import pytest
+
+from memqos.errors import InputError
+from memqos.oom import explain_oom
+from tests.support.oom_logs import (
+    ID,
+    explain,
+    killed_line,
+    log_text,
+    talos_kill_line,
+)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "    Last State:  Terminated\n      Reason:  OOMKilled\n      Exit Code:  137\n",
+        "  Warning  SystemOOM  17m  kubelet  System OOM encountered, victim process: java, pid: 7",
+        '2020-05-20 12:00:00.1 +0000 UTC default /tasks/oom {"container_id":"foo"}',
+        'containerd[910]: level=info msg="TaskOOM event container_id:\\"4bcb\\""',
+        f"2019-05-04T18:05:45.01-05:00 container oom {ID} (image=a)",
+        "systemd[1]: a.service: A process of this unit has been killed by the OOM killer.",
+        'kubelet[4]: I1 oom_watcher_linux.go:79] "Got sys oom event" event={"Pid":1234}',
+        'kubelet[4]: I1 manager.go:1] Created an OOM event in container "/" at 2017-10-10 17:41',
+    ],
+)
+def test_kill_notice_asks_for_the_kernel_log(text: str) -> None:
+    with pytest.raises(InputError, match="not its cause; pass the node's kernel log"):
+        explain_oom(text)
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ('{"lastState": {"terminated": {"exitCode": 137, "reason": "Error"}}}', "any SIGKILL"),
+        ("container died 0201 (name=a, containerExitCode=137)\n", "any SIGKILL"),
+        ("exited with exit code 137(SIGKILL, possible container OOM)\n", "any SIGKILL"),
+        ('"OOMKilled": false,\n"ExitCode": 137\n', "any SIGKILL"),
+        ("shop   web-1   0/1   Evicted   0   5m\n", "kubectl get pods -o yaml"),
+        ("java.lang.OutOfMemoryError: Java heap space\n\tat a.b(c.java:1)\n", "its own limit"),
+        ("FATAL ERROR: Reached heap limit - JavaScript heap out of memory\n", "its own limit"),
+        ("fatal error: runtime: out of memory\n", "its own limit"),
+    ],
+)
+def test_symptom_that_resembles_a_kill_is_explained(text: str, message: str) -> None:
+    with pytest.raises(InputError, match=message):
+        explain_oom(text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *("", "hello\n", '{"MESSAGE": 1}\n', "{", "-- No entries --\n"),
+        json.dumps(
+            {
+                "metadata": {"namespace": "shop", "name": "web-0"},
+                "spec": {"nodeName": "node-a"},
+                "status": {"conditions": [{"message": "containers are not ready"}]},
+            }
+        ),
+    ],
+)
+def test_text_that_is_not_a_log_is_rejected(text: str) -> None:
+    with pytest.raises(InputError, match="dmesg or journalctl -k"):
+        explain_oom(text)
+
+
+def test_kill_with_an_unknown_prefix_is_never_dropped_silently() -> None:
+    unknown = f"[host=a] {killed_line(9)}"
+
+    with pytest.raises(InputError, match="unsupported format"):
+        explain(unknown)
+    assert "unsupported format: 1" in explain_oom(log_text([killed_line(), unknown])).notes[0]
+
+
+def test_reversed_talos_log_is_reported_oldest_first() -> None:
+    kills = explain(*(f"[ {time}.0] {talos_kill_line()}" for time in (4, 3, 2, 1)), prefix="")
+
+    assert [kill.event.when for kill in kills] == ["1.0", "2.0", "3.0", "4.0"]
+
+
+@pytest.mark.parametrize(
+    "part",
+    [
+        *(" ", "x: ", "=)", "Jan  1 00:00:00 a kernel: ", "pod", "[ 1.000000] "),
+        *("Killed process 1 (", ",task_memcg=/", "Memory cgroup stats for /", "anon-rss:1"),
+        *("oom-kill:constraint=CONSTRAINT_MEMCG,mems_allowed=0,oom_memcg=/", "Killed /a due to "),
+        *(
+            "message: a\n  ",
+            "message,a\n",
+            "apiVersion: ",
+            '{"log":"',
+            "Usage of EmptyDir volume ",
+        ),
+    ],
+)
+def test_megabyte_line_does_not_hang_a_pattern(part: str) -> None:
+    repeats = 10_000 if "\n" in part else 1_000_000 // len(part)
+    with suppress(InputError):
+        assert len(explain(part * repeats, "x")) <= 1
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"[ 1.000000] eviction manager: pod {'_(' * 200}{')' * 1_000_000}",
+        json.dumps({"n" * 500_000: dict.fromkeys(map(str, range(50_000)), 0)}),
+        json.dumps({f"{'TimeGenerated.' * 50_000}\n": 0}),
+        f"{'[' * 500}{json.dumps('n' * 500_000)}{',0]' * 500}",
+        "Tasks in /a are going to be killed due to memory.oom.group set\n"
+        + "".join(f"Killed process {pid} (a)\n" for pid in range(50_000)),
+        '{"MESSAGE": [65.0]}',
+        "apiVersion: v1\n1: x\n",
+    ],
+    ids=["eviction", "keys", "key", "lists", "group", "number", "yaml"],
+)
+def test_hostile_record_does_not_hang_or_crash(text: str) -> None:
+    with suppress(InputError):
+        assert len(explain_oom(text).events) <= 1

@@ -1,0 +1,228 @@
+"""Evictions, and kills by Talos and other userspace handlers."""
+
+import json
+from typing import Any
+
+import pytest
+import yaml
+
+from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
+from memqos.oom import explain_oom
+from memqos.quantity import NANO
+from tests.support.oom_logs import (
+    MIB,
+    POD,
+    TALOS_PREFIX,
+    UID,
+    explain,
+    killed_line,
+    pids,
+    talos_kill_line,
+)
+
+
+KLOG = "I1215 19:22:58.485565   77158 eviction_manager.go:350] "
+EVICTED = '"Eviction manager: pod is evicted successfully" pod="shop/web"'
+MESSAGE = (
+    "The node was low on resource: memory. Threshold quantity: 100Mi, available: 54Mi. "
+    "Container web was using 3180Mi, request is 256Mi, has larger consumption of memory. "
+)
+LIMIT = Resources(memory=512 * MIB * NANO)
+LIMITED = Container("main", ContainerRole.APP, LIMIT, LIMIT)
+
+
+@pytest.mark.parametrize(
+    ("lines", "evidence"),
+    [
+        (
+            ['"Eviction manager: attempting to reclaim" resourceName="memory"', EVICTED],
+            "eviction threshold",
+        ),
+        (
+            ['"Eviction manager: attempting to reclaim" resourceName="pids"', EVICTED],
+            "low on pids",
+        ),
+        ([EVICTED], "does not name the resource"),
+        (
+            [f'"Evicting pod" pod="shop/web" podUID="a" message="{MESSAGE}"', EVICTED],
+            "used 3180Mi",
+        ),
+        ([f'"Event occurred" object="shop/web" kind="Pod" message="{MESSAGE}"'], "requests 256Mi"),
+        (
+            [
+                "eviction manager: attempting to reclaim memory",
+                f"eviction manager: pod web_shop({UID}) is evicted successfully",
+            ],
+            "eviction threshold",
+        ),
+    ],
+)
+def test_eviction_is_reported_once_with_its_reason(lines: list[str], evidence: str) -> None:
+    (kill,) = explain(*lines, prefix=KLOG)
+
+    assert (kill.cause, kill.pod) == ("eviction", "shop/web")
+    assert evidence in kill.diagnoses[0].evidence
+
+
+@pytest.mark.parametrize(
+    ("reason", "advice"),
+    [
+        ('Usage of EmptyDir volume "cache" exceeds the limit "1Gi"', "Raise that storage limit"),
+        (
+            'Container web exceeded its local ephemeral storage limit "1Gi"',
+            "Raise that storage limit",
+        ),
+        (
+            "Pod ephemeral local storage usage exceeds the total limit of containers 1Gi",
+            "Raise that storage limit",
+        ),
+        ("The node had condition: [MemoryPressure]", "only BestEffort pods"),
+    ],
+)
+def test_event_table_row_gives_the_reason(reason: str, advice: str) -> None:
+    (kill,) = explain(f"5m  Warning  Evicted  pod/web-0  {reason}. ", prefix="")
+
+    assert (kill.cause, kill.pod) == ("eviction", "web-0")
+    assert advice in kill.diagnoses[0].advice.explanation
+
+
+@pytest.mark.parametrize("pod", ["shop/db$(touch marker)", "shop/--all", "`id`/db"])
+def test_invalid_pod_name_is_not_an_eviction(pod: str) -> None:
+    assert explain(EVICTED.replace("shop/web", pod), prefix=KLOG) == ()
+
+
+def pod_object(name: str, **status: object) -> dict[str, Any]:
+    return {"kind": "Pod", "metadata": {"namespace": "shop", "name": name}, "status": status}
+
+
+@pytest.mark.parametrize("dump", [json.dumps, yaml.safe_dump])
+@pytest.mark.parametrize("statuses", ["containerStatuses", "initContainerStatuses"])
+def test_evicted_pod_does_not_hide_an_oomkilled_one(statuses: str, dump: Any) -> None:
+    oom_killed = {"name": "main", "lastState": {"terminated": {"reason": "OOMKilled"}}}
+    forged = {"name": "main", "state": {"terminated": {"reason": "Error", "message": MESSAGE}}}
+    events = [
+        {
+            "involvedObject": {"namespace": "shop", "name": name},
+            "reason": "Evicted",
+            "message": MESSAGE,
+        }
+        for name in ("web", "deleted")
+    ]
+    pods = [
+        pod_object("web", reason="Evicted", message=MESSAGE),
+        pod_object("db", **{statuses: [oom_killed]}),
+        pod_object("hostile", **{statuses: [forged]}),
+    ]
+
+    report = explain_oom(dump({"apiVersion": "v1", "kind": "List", "items": [*pods, *events]}))
+
+    assert [(kill.pod, kill.cause) for kill in report.events] == [
+        ("shop/web", "eviction"),
+        ("shop/db", "not-logged"),
+        ("shop/deleted", "eviction"),
+    ]
+
+
+def test_node_problem_detector_event_names_the_process() -> None:
+    event = {
+        "involvedObject": {"name": "node-a"},
+        "reason": "OOMKilling",
+        "message": killed_line(),
+    }
+
+    (kill,) = explain_oom(json.dumps(event)).events
+
+    assert (kill.event.node, pids(kill)) == ("node-a", [7])
+
+
+@pytest.mark.parametrize(
+    ("line", "advice"),
+    [
+        (f"Killed {POD} due to memory pressure for /kubepods being 85.87% > 50.00%", "ManagedOOM"),
+        (f"Marked {POD} for killing due to memory pressure for /kubepods being 85%", "ManagedOOM"),
+        (f"trigger fired: killed /sys/fs/cgroup{POD} (score 2), 3 processes gone", "replay-oom"),
+    ],
+)
+def test_cgroup_handler_kill_names_the_pod(line: str, advice: str) -> None:
+    (kill,) = explain(line, prefix="Dec 17 12:00:00 node-a killer[22]: ")
+
+    assert (kill.cause, kill.pod) == ("oom-handler", UID)
+    assert advice in kill.diagnoses[0].advice.explanation
+
+
+@pytest.mark.parametrize(
+    ("killer", "lines"),
+    [
+        (
+            "earlyoom",
+            [
+                "sending SIGTERM when mem <= 10.00%",
+                'sending SIGTERM to process 7 uid 1 "app": badness 9',
+            ],
+        ),
+        ("nohang", ["PID: 7, name: app, badness: 849", "Sending SIGTERM to the victim"]),
+    ],
+)
+def test_repeated_signal_is_one_kill(killer: str, lines: list[str]) -> None:
+    (kill,) = explain(*lines, *lines)
+
+    assert (kill.event.killer, pids(kill)) == (killer, [7])
+
+
+@pytest.mark.parametrize(
+    ("containers", "evidence"),
+    [
+        ((Container("main", ContainerRole.APP),), "BestEffort"),
+        ((LIMITED, Container("proxy", ContainerRole.APP)), "no memory limit on container proxy."),
+        (
+            (LIMITED, Container("setup", ContainerRole.INIT)),
+            "no memory limit on init container setup.",
+        ),
+        ((LIMITED,), "default ranking does not choose this pod"),
+    ],
+)
+def test_talos_choice_is_explained_for_a_finished_pod(
+    containers: tuple[Container, ...], evidence: str
+) -> None:
+    pod = Pod(
+        kind="Pod", namespace="shop", name="web", uid=UID, containers=containers, active=False
+    )
+
+    report = explain_oom(TALOS_PREFIX + talos_kill_line(), [pod])
+
+    assert evidence in report.events[0].diagnoses[0].evidence
+    assert report.skipped == ()
+
+
+def test_talos_kill_without_pods_uses_the_class_and_skips_the_ranking() -> None:
+    report = explain_oom(TALOS_PREFIX + talos_kill_line(f"/kubepods/besteffort/pod{UID}"))
+
+    (diagnosis,) = report.events[0].diagnoses
+    assert "BestEffort" in diagnosis.evidence
+    assert diagnosis.advice.commands[0].argv[:5] == (
+        "talosctl",
+        "-n",
+        "10.0.0.1",
+        "get",
+        "oomactions",
+    )
+    assert "talos-ranking" in [skipped.check for skipped in report.skipped]
+
+
+def test_path_wrapped_by_the_talos_dashboard_is_joined() -> None:
+    line = talos_kill_line().replace("/kubepods/", f"/kubepods/{' ' * 9}\n ")
+
+    assert explain(line, prefix=TALOS_PREFIX)[0].event.cgroup == POD
+
+
+@pytest.mark.parametrize(
+    ("line", "code"),
+    [
+        ('WARN no eligible cgroup to kill {"ranked": 0}', "nothing-killable"),
+        ("INFO OOM controller triggered", "undetermined"),
+    ],
+)
+def test_talos_trigger_without_a_kill_is_reported(line: str, code: str) -> None:
+    (event,) = explain(line, prefix="10.0.0.1: 2026-08-04T23:41:30.1Z ")
+
+    assert event.diagnoses[0].code == code
