@@ -1,0 +1,198 @@
+"""Predict whether the Memory and Topology Managers admit a Guaranteed container.
+
+The model covers one container's memory and hugepages. CPUs and devices can narrow the result.
+Source: ``memorymanager/policy_static.go`` and ``topologymanager/policy.go`` in kubelet.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import combinations
+from typing import Final
+
+from attrs import evolve, frozen
+
+from memqos._util import StrEnum
+from memqos.errors import InputError
+from memqos.kubelet.config import KubeletConfig
+from memqos.memory_manager.allocation import Allocation, Holding, NUMAUsage
+from memqos.memory_manager.state import MEMORY
+
+
+TOPOLOGY_POLICIES: Final = ("none", "best-effort", "restricted", "single-numa-node")
+# Like kubelet, this module enumerates subsets of the NUMA nodes, which takes exponential time.
+_MAX_NUMA_NODES: Final = 16
+_MAX_MERGED_HINTS: Final = 1024
+
+#: A set of NUMA node IDs.
+_Affinity = frozenset[int]
+
+
+class Rejection(StrEnum):
+    """The ``status.reason`` of a pod that kubelet rejects."""
+
+    TOPOLOGY_AFFINITY = "TopologyAffinityError"
+    UNEXPECTED = "UnexpectedAdmissionError"
+
+
+@frozen(kw_only=True)
+class Admission:
+    """kubelet's decision on one container.
+
+    Attributes:
+        message: the placement, or why there is none.
+        numa_nodes: where its memory is pinned; empty if it is rejected or not pinned.
+        rejection: None if it is admitted.
+        blocked_by: the assignments on the NUMA nodes that could otherwise hold it. Empty if it
+            would be rejected on an idle machine too.
+        assumptions: the limits of this prediction.
+    """
+
+    message: str
+    numa_nodes: tuple[int, ...] = ()
+    rejection: Rejection | None = None
+    blocked_by: tuple[Holding, ...] = ()
+    assumptions: tuple[str, ...] = ()
+
+    @property
+    def admitted(self) -> bool:
+        """Whether the Memory and Topology Managers accept the container."""
+        return self.rejection is None
+
+
+def admit_container(
+    allocation: Allocation, requests: Mapping[str, int], config: KubeletConfig | None
+) -> Admission:
+    """Decide whether kubelet admits a Guaranteed pod with one container, and where.
+
+    Args:
+        allocation: the current assignments, from `summarize_allocation`.
+        requests: bytes of ``memory`` and, optionally, of each ``hugepages-SIZE``.
+        config: supplies the Topology Manager policy; None assumes the policy ``none``.
+
+    Raises:
+        InputError: no memory is requested, the policy is unknown, or more than 16 NUMA nodes
+            have memory.
+    """
+    policy = config.topology_manager_policy if config else "none"
+    if policy not in TOPOLOGY_POLICIES:
+        raise InputError(f"topologyManagerPolicy must be one of {', '.join(TOPOLOGY_POLICIES)}")
+    if requests.get(MEMORY, 0) <= 0:
+        raise InputError("a Guaranteed container must request memory")
+    if allocation.nodes:
+        admission = _decide(allocation, requests, policy)
+    else:
+        admission = Admission(
+            message="Without the Static policy, the Memory Manager neither pins nor rejects pods. "
+            "The pod must still fit the node's allocatable memory."
+        )
+    assumptions = ["CPUs and devices are not modeled.", *admission.assumptions]
+    if config is None:
+        assumptions.append("topologyManagerPolicy is assumed to be none.")
+    elif "prefer-closest-numa-nodes" in config.topology_manager_policy_options:
+        assumptions.append("NUMA distances are not modeled; kubelet may choose closer NUMA nodes.")
+    if admission.blocked_by:
+        assumptions.append(
+            "The listed pods are assumed to be running. kubelet releases the memory of deleted "
+            "pods before it admits the next one."
+        )
+    return evolve(admission, assumptions=tuple(assumptions))
+
+
+def _decide(allocation: Allocation, requests: Mapping[str, int], policy: str) -> Admission:
+    large_enough = [
+        nodes
+        for nodes in _subsets(allocation.nodes)
+        if _covers([node.allocatable_bytes for node in nodes], requests)
+    ]
+    if not large_enough:
+        message = "The request exceeds the allocatable memory of all NUMA nodes together."
+        return Admission(message=message, rejection=Rejection.UNEXPECTED)
+    # A hint is "preferred" if it has as few NUMA nodes as an idle machine would need.
+    preferred_width = len(large_enough[0])
+    free_enough = [
+        nodes for nodes in large_enough if _covers([node.free_bytes for node in nodes], requests)
+    ]
+    hints = [_affinity(nodes) for nodes in free_enough if _respects_groups(nodes)]
+    hints.sort(key=_narrowness)
+    max_widths = {"single-numa-node": 1, "restricted": preferred_width}
+    max_width = max_widths.get(policy, len(allocation.nodes))
+    if hints and len(hints[0]) <= max_width:
+        if policy == "best-effort" and len(hints[0]) > preferred_width:
+            return _admit_best_effort(hints, len(requests))
+        return _admit(hints[0])
+
+    # Without any hint the Topology Manager sees no preference, and allocation fails later.
+    rejection = Rejection.TOPOLOGY_AFFINITY if hints else Rejection.UNEXPECTED
+    if preferred_width > max_width:
+        message = f"The request needs {preferred_width} NUMA nodes, but {policy} allows only one."
+        return Admission(message=message, rejection=rejection)
+    if not free_enough:
+        message = "Other containers hold the memory that the request needs."
+    elif len(free_enough[0]) > max_width:
+        message = (
+            f"The free memory is spread over {len(free_enough[0])} NUMA nodes, but {policy} "
+            f"allows only {max_width} for this request."
+        )
+    else:
+        message = (
+            "Enough memory is free, but not within one NUMA group. A NUMA node that holds an "
+            "assignment cannot join or leave a group."
+        )
+    wanted = {node.id for nodes in large_enough if len(nodes) == preferred_width for node in nodes}
+    blockers = (item for item in allocation.holdings if not wanted.isdisjoint(item.numa_nodes))
+    return Admission(message=message, rejection=rejection, blocked_by=tuple(blockers))
+
+
+def _subsets(nodes: tuple[NUMAUsage, ...]) -> Iterator[tuple[NUMAUsage, ...]]:
+    """Yield all non-empty sets of NUMA nodes, smallest first."""
+    if len(nodes) > _MAX_NUMA_NODES:  # GPUs add many NUMA nodes without memory
+        nodes = tuple(node for node in nodes if any(node.allocatable_bytes.values()))
+    if len(nodes) > _MAX_NUMA_NODES:
+        raise InputError(f"admission is modeled for up to {_MAX_NUMA_NODES} NUMA nodes")
+    for width in range(1, len(nodes) + 1):
+        yield from combinations(nodes, width)
+
+
+def _covers(supplies: list[Mapping[str, int]], requests: Mapping[str, int]) -> bool:
+    return all(
+        sum(supply.get(resource, 0) for supply in supplies) >= size
+        for resource, size in requests.items()
+    )
+
+
+def _affinity(nodes: Iterable[NUMAUsage]) -> _Affinity:
+    return frozenset(node.id for node in nodes)
+
+
+def _respects_groups(nodes: tuple[NUMAUsage, ...]) -> bool:
+    """Return whether each NUMA node is unused or already grouped with exactly these nodes."""
+    affinity = _affinity(nodes)
+    return all(affinity == set(node.group) for node in nodes if node.group)
+
+
+def _narrowness(affinity: _Affinity) -> tuple[int, list[int]]:
+    """Order affinities as kubelet orders bit masks: by width, then by numeric value."""
+    return len(affinity), sorted(affinity, reverse=True)
+
+
+def _admit_best_effort(hints: list[_Affinity], resource_count: int) -> Admission:
+    """Place a container for which no hint is preferred.
+
+    The Topology Manager intersects one hint per resource, which can yield NUMA nodes without
+    enough memory. The Memory Manager then extends them to a hint.
+    """
+    if resource_count > 1 and len(hints) > _MAX_MERGED_HINTS:
+        return evolve(_admit(hints[0]), assumptions=("kubelet may choose different NUMA nodes.",))
+    merged = set(hints)
+    for _ in range(resource_count - 1):
+        merged = {affinity & hint for affinity in merged for hint in hints}
+    best = min((item for item in merged if len(item) == len(hints[0])), key=_narrowness)
+    return _admit(next(hint for hint in hints if best <= hint))
+
+
+def _admit(affinity: _Affinity) -> Admission:
+    numa_nodes = tuple(sorted(affinity))
+    noun = "NUMA node" if len(numa_nodes) == 1 else "NUMA nodes"
+    message = f"It fits on {noun} {', '.join(map(str, numa_nodes))}."
+    return Admission(message=message, numa_nodes=numa_nodes)

@@ -1,0 +1,97 @@
+"""Summarize a checkpoint: who holds memory on which NUMA nodes, and what is free."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from attrs import frozen
+
+from memqos.memory_manager.assignments import assignments
+from memqos.memory_manager.state import CheckpointContent, NUMANodeState
+
+
+@frozen(kw_only=True)
+class Holding:
+    """One resource that is assigned to a container.
+
+    Attributes:
+        pod_uid: the pod's UID.
+        pod: its ``namespace/name``, None if unknown.
+        container: the container's name, None for a pod-level assignment.
+        resource: ``memory`` or ``hugepages-SIZE``.
+        size_bytes: the amount, across all of `numa_nodes`.
+        numa_nodes: the NUMA nodes that it is pinned to.
+    """
+
+    pod_uid: str
+    pod: str | None
+    container: str | None
+    resource: str
+    size_bytes: int
+    numa_nodes: tuple[int, ...]
+
+
+@frozen(kw_only=True)
+class NUMAUsage:
+    """The Memory Manager's accounting of one NUMA node.
+
+    Attributes:
+        id: the NUMA node.
+        group: the NUMA nodes that its assignments span; empty if it has no assignment.
+        allocatable_bytes: what Guaranteed pods can hold, by resource.
+        free_bytes: the part of that which is not assigned.
+    """
+
+    id: int
+    group: tuple[int, ...]
+    allocatable_bytes: Mapping[str, int]
+    free_bytes: Mapping[str, int]
+
+
+@frozen
+class Allocation:
+    """The NUMA nodes and assignments of a machine. Both are empty without the Static policy."""
+
+    nodes: tuple[NUMAUsage, ...] = ()
+    holdings: tuple[Holding, ...] = ()
+
+    @property
+    def groups(self) -> tuple[tuple[int, ...], ...]:
+        """The NUMA groups that the assignments have formed."""
+        return tuple(sorted({node.group for node in self.nodes if node.group}))
+
+
+def summarize_allocation(
+    content: CheckpointContent, pod_names: Mapping[str, str] | None = None
+) -> Allocation:
+    """List the assignments and free memory that a checkpoint records.
+
+    Args:
+        content: the decoded checkpoint.
+        pod_names: ``namespace/name`` by pod UID, as far as known.
+    """
+    state = content.machine_state or {}
+    nodes = (_usage(node_id, node) for node_id, node in sorted(state.items()) if node)
+    holdings = (
+        Holding(
+            pod_uid=assignment.pod,
+            pod=(pod_names or {}).get(assignment.pod),
+            container=assignment.container or None,
+            resource=block.type,
+            size_bytes=block.size,
+            numa_nodes=block.numa_affinity or (),
+        )
+        for assignment in assignments(content.entries or {}, content.pod_entries)
+        for block in assignment.blocks
+    )
+    return Allocation(tuple(nodes), tuple(holdings))
+
+
+def _usage(node_id: int, node: NUMANodeState) -> NUMAUsage:
+    tables = {name: table for name, table in (node.memory_map or {}).items() if table}
+    return NUMAUsage(
+        id=node_id,
+        group=tuple(sorted(node.cells or ())) if node.number_of_assignments else (),
+        allocatable_bytes={name: table.allocatable for name, table in tables.items()},
+        free_bytes={name: table.free for name, table in tables.items()},
+    )
