@@ -6,18 +6,18 @@ checkpoint. State 1 is always the recorded one.
 
 from __future__ import annotations
 
-import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from html import unescape
 from typing import NamedTuple
 
 from attrs import frozen
 
 from memqos._util import parse_int
 from memqos.errors import InputError, require_type
-from memqos.formats.terminal import uncoloured
 from memqos.memory_manager.drift import Difference
 from memqos.memory_manager.iomem import KernelImage
+from memqos.memory_manager.log_lines import BOOT_MARKERS, is_json_line, startup_lines
 from memqos.memory_manager.reasons import Reason, Refusal, Verdict
 from memqos.memory_manager.remediation.advice import Action, Advice, explain_large_drift
 from memqos.memory_manager.result import NodeDrift, StartDecision
@@ -30,8 +30,6 @@ _HEADER = re.compile(
     r"[IWEF]\d{4} \d\d:\d\d:\d\d\.\d+ |\b\w+\.go:\d+\] |\bkubelet\[\d+\]: "
     r"|\"MESSAGE\"\s*:|\"msg\":"
 )
-_MESSAGES = {"MESSAGE", "log", "msg"}  # in JSON of journald, a container and kubelet
-_PRETTY = re.compile(r'\s*"MESSAGE"\s*:\s*(".*")\s*,?\s*')
 # A line can be long and hostile: none of these patterns goes over a part of it again and again.
 _PAIR = re.compile(r'\b(\w+)=("(?:[^"\\]|\\.)*"|\{[^{}]*\}|\[[^][]*\]|[^\s,]+)')
 _OTHER_FILE = re.compile(
@@ -48,16 +46,14 @@ _LAST_WORDS = re.compile(
 _SMALLEST_HUGEPAGE = 64 * 1024  # of arm64
 _WIDEST_MAIL = 78  # columns; RFC 5322
 _TIME = re.compile(r"(?<=[IWEF])\d{4} \d\d:\d\d:\d\d\.\d+(?= )")
-_ESCAPED = re.compile(r'(?<!\\)\\+"')  # JSON in JSON escapes it twice
 # OpenShift's kubelet is started by kubenswrapper or hyperkube; old syslogs have no PID.
 _HOST = re.compile(
     r"(?<!\S)(\S+) (?:[\w.-]{0,20}kubel\w+|kubenswrapper|hyperkube|k3s|rke2)"
     r"(?:\[\d*\]: |: (?=[IWEF]\d{4} ))"
 )
-_PRINTED_QUOTES = str.maketrans("“”„", '"""')  # as word processors and chats make them
 # kubelet starts this manager when the Memory Manager runs.
 _STARTED = "Starting Kubelet Plugin Manager"
-_BOOTS = ("-- Boot ", "-- Reboot")  # what journalctl writes between them
+_PID = re.compile(r"\d\.\d+ +(\d+) \w+\.go:\d+\] ")
 _VERSION = re.compile(r'kubeletVersion="?v1\.(\d+)')
 
 # Message to reason, the names of the two values, and the checkpoint's name of the field.
@@ -105,6 +101,7 @@ _ERRORS = (
     # The last line does not name the manager; the CPU Manager knows these two.
     (r'(?:^\W*|run [Kk]ubelet: )(unknown policy: "(?:static|none)")', Reason.UNKNOWN_POLICY),
     (_TOO_MUCH, Reason.CONFIG_INVALID),
+    (r"unrecognized feature gate: \w+", Reason.CONFIG_INVALID),
     (
         rf"(?:panic: failed to merge|failed to set feature gates) .{{0,200}}?({_BAD_GATE})",
         Reason.CONFIG_INVALID,
@@ -166,7 +163,7 @@ _ERRORS = (
     ),
 )
 # Each line that matters has one of these; most of a million lines have none.
-_TELLING = re.compile("emory|onfig|policy|reservation|checkpoint|Node |v1[.]|-- ")
+_TELLING = re.compile("emory|onfig|gate|policy|reservation|checkpoint|Node |v1[.]|-- ")
 _ASK_THERE = "memqos validate-checkpoint on {node} names what has changed, and the next step"
 _UNEXPLAINED = (
     "the expected machine state is different from the real one",
@@ -216,9 +213,12 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogAnswer:
     if (found.cause is None or _is_cut(found.cause)) and (mended := _mend(text)) != text.strip():
         again = _find(mended)
         found = again if again.cause else found
-    cause, drifts, release, host, messages = found
+    cause, drifts, release, host, messages, earlier_cause = found
     if cause is None:
-        raise InputError(f"a kubelet log{_why_no_answer(text, messages)}")
+        problem = f"a kubelet log{_why_no_answer(text, messages)}"
+        if earlier_cause is not None:
+            problem += f" (only an earlier start failed with {earlier_cause.reason})"
+        raise InputError(problem)
     refused = isinstance(cause, Refusal) and "(pod: " not in cause.message
     decision = StartDecision(
         verdict=Verdict.ERROR if refused else Verdict.REJECTED,
@@ -238,6 +238,7 @@ class _Found(NamedTuple):
     release: int | None
     host: str | None
     messages: Sequence[str]
+    earlier_cause: Difference | Refusal | None = None
 
 
 def _find(text: str) -> _Found:
@@ -246,16 +247,49 @@ def _find(text: str) -> _Found:
     drifts: dict[int, NodeDrift] = {}
     minor = None
     messages, host = _last_failures(text)
+    last_start = _last_start(messages)
+    if not any(map(_is_memory_failure, last_start)):
+        return _Found(None, {}, None, host, last_start, _last_cause(messages))
+    # Each attempt names one random NUMA node, so earlier attempts of this boot add to the drifts.
     for line in filter(_TELLING.search, messages):
         if version := _VERSION.search(line):
             minor = parse_int(version[1])
-        if line.startswith(_BOOTS):
+        if line.startswith(BOOT_MARKERS):
             drifts = {}
         found = _difference(line) or _error(line)
         cause = found or cause
         if isinstance(found, Difference) and (drift := _drift(found)):
             drifts[drift.numa_node] = drift
+    if cause is None or cause.reason is not Reason.TOTAL_DIFFERS:
+        drifts = {}
+    if isinstance(cause, Refusal) and _last_cause(last_start) is None:
+        cause = None  # the last start got further than the one that logged it
     return _Found(cause, drifts, minor, host, messages)
+
+
+def _last_start(messages: Sequence[str]) -> Sequence[str]:
+    """Return the lines of the last kubelet process."""
+    first = 0
+    last_pid = None
+    has_exited = False
+    for index, line in enumerate(messages):
+        pid = _PID.search(line)
+        is_fatal = _LAST_WORDS.search(line) is not None
+        is_new_process = pid is not None and last_pid not in (None, pid[1])
+        if is_new_process or _VERSION.search(line) or (is_fatal and has_exited):
+            first, has_exited = index, False
+        has_exited = has_exited or is_fatal
+        last_pid = pid[1] if pid else last_pid
+    return messages[first:]
+
+
+def _is_memory_failure(line: str) -> bool:
+    return any(words in line for words in _UNEXPLAINED) or _last_cause([line]) is not None
+
+
+def _last_cause(messages: Sequence[str]) -> Difference | Refusal | None:
+    lines = filter(_TELLING.search, reversed(messages))
+    return next(filter(None, (_difference(line) or _error(line) for line in lines)), None)
 
 
 def _is_cut(cause: Difference | Refusal) -> bool:
@@ -264,16 +298,18 @@ def _is_cut(cause: Difference | Refusal) -> bool:
 
 def _mend(text: str) -> str:
     """Undo what a terminal or a mail made of long lines, and a web page or a table of quotes."""
-    from html import unescape  # few logs need it
-
-    lines = unescape(text).replace('""', '"').splitlines()
+    lines = re.split("\r?\n", text)
+    # Joining or unescaping these lines could turn a pod's text into a message of its own.
+    if any(line.endswith("=<") or is_json_line(line) for line in lines):
+        return text.strip()
+    lines = [unescape(line).replace("\n", " ").replace('""', '"') for line in lines]
     widest = max(map(len, lines), default=0)
     pieces = []
     last = 0
     for line in lines:
         begins = (
             _HEADER.search(line)
-            or line.startswith(_BOOTS)
+            or line.startswith(BOOT_MARKERS)
             or any(words in line for words in _TABLES)  # two tables are never mixed
         )
         # A terminal breaks words, and may lose a space there; a mail does neither.
@@ -289,7 +325,7 @@ def _last_failures(text: str) -> tuple[list[str], str | None]:
     Raises:
         InputError: the lines are of several nodes.
     """
-    messages = list(_messages(text))
+    messages = list(startup_lines(text))
     times = [time[0] for line in messages if (time := _TIME.search(line))]
     steps = [before < after for before, after in zip(times, times[1:]) if before != after]
     if steps.count(False) > steps.count(True):  # the newest first, as with journalctl -r
@@ -317,11 +353,11 @@ def _why_no_answer(text: str, messages: Sequence[str]) -> str:
     if rejected := _REJECTED_POD.search(text):
         return (
             f" in which it runs, and its Memory Manager rejects a pod: {rejected[1]}; memqos "
-            "reserve-memory --pod-size says how many NUMA nodes a pod needs"
+            "reserve-memory --pod-size on that node shows which assignments block it"
         )
-    if _STARTED in text:
+    if any(_STARTED in line for line in startup_lines(text)):
         return ", in which the last start went well"
-    if any(line.endswith((">", "\N{HORIZONTAL ELLIPSIS}")) for line in messages):
+    if re.search("(?m)\\S[>\N{HORIZONTAL ELLIPSIS}]$", text):
         return " with cut lines; journalctl -u kubelet --no-pager has all of them"
     return " without an error of the Memory Manager"
 
@@ -348,41 +384,6 @@ def _unplaced_drift(cause: Difference | Refusal) -> int | None:
         return None
     drift = _drift(cause._replace(node=0))
     return drift.drift_bytes if drift and drift.drift_bytes % _SMALLEST_HUGEPAGE else None
-
-
-def _messages(text: str) -> Iterator[str]:
-    """Yield what kubelet wrote, out of whatever the line is wrapped in."""
-    for line in re.split("\r?\n", uncoloured(text).translate(_PRINTED_QUOTES)):
-        pretty = _PRETTY.fullmatch(line)
-        yield _message(str((pretty and _parse(pretty[1])) or line))
-
-
-def _message(line: str) -> str:
-    """Take a message out of JSON, which may be in other JSON, or behind what a tool printed."""
-    start = 0 if line[:1] == "{" else line.find(' {"') + 1
-    document = _parse(line[start:]) if line[start : start + 1] == "{" else None
-    if not isinstance(document, dict) or (start and _MESSAGES.isdisjoint(document)):
-        return _ESCAPED.sub('"', line) if '\\"' in line else line
-    message = document.get("MESSAGE", document.get("log"))
-    if isinstance(message, list):  # journalctl's way with bytes that are not UTF-8
-        octets = (item for item in message if isinstance(item, int) and 0 <= item < 256)
-        message = bytes(octets).decode("utf-8", "replace")
-    if message is None:  # kubelet's own --logging-format=json
-        pairs = " ".join(f"{key}={json.dumps(value)}" for key, value in document.items())
-        message = _ESCAPED.sub('"', f"{document.get('msg')} {pairs}")
-    else:
-        message = _message(str(message))
-    named = re.fullmatch(r"(\S+): ", line[:start])  # by talosctl
-    host = named[1] if named else document.get("_HOSTNAME")
-    return (f"{host} kubelet[]: " if host else line[:start]) + message
-
-
-def _parse(text: str) -> object:
-    """Read JSON, None where it is none."""
-    try:
-        return json.loads(text)
-    except (ValueError, RecursionError):
-        return None
 
 
 def _difference(line: str) -> Difference | None:
@@ -500,8 +501,8 @@ def _config_advice(cause: Refusal, node: str) -> Advice:
             "and kubelet restarts until then"
         )
         return Advice(action=Action.CONFIGURE, explanation=text)
-    if gate := re.match(r"(?:unrecognized|cannot set) feature gate:? (\w+)", cause.message):
-        text = f"remove {gate[1]} from featureGates and --feature-gates on {node}"
+    if gate := re.search(r"unrecognized feature gate: (\w+)", cause.message):
+        text = f"Remove {gate[1]} from featureGates on {node}. This kubelet does not know it."
         return Advice(action=Action.CONFIGURE, explanation=text)
     if cause.reason is Reason.CONFIG_INVALID:
         text = f"kubelet names the field itself: correct it in the configuration of {node}"

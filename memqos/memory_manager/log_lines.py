@@ -1,0 +1,116 @@
+"""Extract kubelet's startup messages from a log, without any text that a pod could have written.
+
+kubelet copies probe output, termination messages and object names into its log. They appear only
+in the values of other messages, so a line is kept only if its message is a known startup message.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from memqos.formats.terminal import uncoloured
+
+
+_STARTUP_MESSAGE = re.compile(
+    r'"*(?:Error: |error: |panic: )?(?:'
+    r"Kubelet version|Starting Kubelet Plugin Manager|Started kubelet|kubelet exited"
+    r"|Memory state|NUMA node and resource|Node state|Invalid state, please drain"
+    r"|Could not initialize checkpoint manager|Policy start error|command failed"
+    r"|\[memorymanager\]|unrecognized feature gate"
+    r"|Failed to (?:run kubelet|start ContainerManager|initialize memory manager"
+    r"|load kubelet config|validate kubelet config|set feature gates))",
+    re.IGNORECASE,
+)
+# The end of a klog header, or the beginning of a logrus message as k3s and RKE2 write it.
+_MESSAGE_START = re.compile(r"\.go:\d+\] |\blevel=\w+ msg=")
+_JOURNAL_PREFIX = re.compile(r"""[^"=\t]{0,200}?(?<!\S)([\w.-]+(?=\[)|kernel)(?:\[\d*\])?: """)
+_KUBELET_PROGRAM = re.compile(r"kubel|kubenswrapper|hyperkube|k3s|rke2|k0s|microshift")
+_POD_VALUE = re.compile(r"\b(?:pod|output|containerName)=")
+_MESSAGE_KEYS = {"MESSAGE", "log", "msg"}  # of journald, a container runtime and kubelet
+_PRETTY_MESSAGE = re.compile(r'\s*"MESSAGE"\s*:\s*(".*")\s*,?\s*')
+_ESCAPED_QUOTE = re.compile(r'(?<!\\)\\+"')
+_TYPOGRAPHIC_QUOTES = str.maketrans("“”„", '"""')
+
+#: The lines that journalctl prints between two boots.
+BOOT_MARKERS = ("-- Boot ", "-- Reboot")
+
+
+def startup_lines(text: str) -> Iterator[str]:
+    """Yield the lines of a log as plain text. Of other messages, only the header remains."""
+    in_value = False
+    follows_other_message = False
+    for raw_line in re.split("\r?\n", uncoloured(text)):
+        pretty = _PRETTY_MESSAGE.fullmatch(raw_line)
+        line = _unwrap(str((pretty and _parse_json(pretty[1])) or raw_line)).rstrip("\n")
+        prefix = _JOURNAL_PREFIX.match(line)
+        body = line[prefix.end() :] if prefix else line
+        if prefix and not _KUBELET_PROGRAM.search(prefix[1]):
+            continue
+        if _is_value_line(body, in_value=in_value, in_journal=prefix is not None):
+            continue
+        in_value = line.endswith("=<")
+        if header := _MESSAGE_START.search(line):
+            follows_other_message = not _STARTUP_MESSAGE.match(line, header.end())
+            yield line[: header.end()] if follows_other_message else line
+        elif _STARTUP_MESSAGE.match(body) or line.startswith(BOOT_MARKERS):
+            yield line
+        elif not follows_other_message and not _POD_VALUE.search(line):
+            yield line  # an error that was copied without its header
+
+
+def _is_value_line(body: str, *, in_value: bool, in_journal: bool) -> bool:
+    """Detect a line of a multi-line value, which klog prints indented after ``key=<``."""
+    if in_journal:  # also if grep has dropped the first line
+        return body.startswith(("\t", "  ", " >", "#011"))
+    return in_value and any(indent in body for indent in ("\t", " " * 8, "#011", " > "))
+
+
+def is_json_line(line: str) -> bool:
+    """Return whether a line is a complete JSON log record."""
+    return _split_json(line) is not None
+
+
+def _split_json(line: str) -> tuple[str, dict[str, Any]] | None:
+    """Split a JSON record from the prefix that a tool printed before it."""
+    start = 0 if line.startswith("{") else line.find(' {"') + 1
+    prefix = line[:start]
+    if line[start : start + 1] != "{" or _MESSAGE_START.search(prefix):
+        return None
+    record = _parse_json(line[start:])
+    if not isinstance(record, dict) or (prefix and _MESSAGE_KEYS.isdisjoint(record)):
+        return None
+    return prefix, record
+
+
+def _unwrap(line: str) -> str:
+    """Convert a JSON record, which may contain another one, to the text format."""
+    parts = _split_json(line)
+    if parts is None:
+        return _ESCAPED_QUOTE.sub('"', line.translate(_TYPOGRAPHIC_QUOTES))
+    prefix, record = parts
+    message = record.get("MESSAGE", record.get("log"))
+    if isinstance(message, list):  # journalctl prints invalid UTF-8 as a list of bytes
+        octets = (item for item in message if isinstance(item, int) and 0 <= item < 256)
+        message = bytes(octets).decode("utf-8", "replace")
+    if message is None:  # kubelet's --logging-format=json
+        keys = ["err"] if record.get("err") else [key for key in record if key != "msg"]
+        pairs = " ".join(f"{key}={json.dumps(record[key])}" for key in keys)
+        message = _ESCAPED_QUOTE.sub('"', f'kubelet.go:0] "{record.get("msg")}" {pairs}')
+    else:
+        message = _unwrap(str(message))
+    if talos_node := re.fullmatch(r"(\S+): ", prefix):
+        return f"{talos_node[1]} kubelet[]: {message}"
+    if not prefix and "_HOSTNAME" in record:
+        program = record.get("SYSLOG_IDENTIFIER", "kubelet")
+        return f"{record['_HOSTNAME']} {program}[]: {message}"
+    return prefix + message
+
+
+def _parse_json(text: str) -> object:
+    try:
+        return json.loads(text)
+    except (ValueError, RecursionError):
+        return None
