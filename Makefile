@@ -38,6 +38,7 @@ test-guest: $(STAMP) ## Run the tests on real kernels under QEMU
 conformance: $(STAMP) ## Compare memqos with the released kubelets; the first build takes an hour
 	$(BIN)/python hack/generate_gate_table.py
 	$(BIN)/python tests/conformance/compare.py
+	$(BIN)/python -m tests.conformance.admission_cases
 
 coverage: $(STAMP) ## Show which lines no test of `make test` runs
 	$(BIN)/python -m pytest -m "not tools and not guest and not cluster" --cov $(PYTEST_ARGS)

@@ -72,10 +72,12 @@ class Edit:
         target: `KUBELET_CONFIGURATION`, `KERNEL_COMMAND_LINE`, `NODE`, or a workload.
         fields: the new value of each field; None removes the field. In a workload, a field is a
             path such as ``containers[NAME].resources.requests.memory``.
+        as_flags: whether the target has kubelet's flags instead of configuration fields.
     """
 
     target: str
     fields: Mapping[str, object]
+    as_flags: bool = False
 
 
 @frozen

@@ -19,6 +19,7 @@ class Feature(Enum):
 
     OOM_GROUP = "containers get memory.oom.group"
     NO_UNLIMITED_SWAP = "swapBehavior UnlimitedSwap is rejected"
+    NUMA_LIMIT_OPTION = "the Topology Manager has the option max-allowable-numa-nodes"
     NUMA_GROUP_SUMS = "free and reserved memory are compared per NUMA group, not per node"
     MEMORY_QOS = "Memory QoS follows the rules that memqos models"
     FAIL_CGROUP_V1 = "failCgroupV1 defaults to true"
@@ -34,6 +35,7 @@ class Feature(Enum):
     QOS_CGROUP_RESET = "both protection files of the QoS class cgroups are reset"
     REQUEST_RESIZE = "a resize of only the requests updates the pod cgroup"
     RESERVED_HUGEPAGES = "systemReserved and kubeReserved accept hugepages"
+    OUT_OF_MEMORY_REASON = "the Memory Manager rejects pods with the reason OutOfmemory"
     POD_LEVEL_SWAP = "a pod with pod-level resources gets memory.swap.max"
     ZERO_LIMIT_IS_UNSET = "a container limit of 0 prevents a default pod-level limit"
     INIT_LIMIT_WITHIN_POD = "an init container limit cannot exceed the pod-level limit"
@@ -47,6 +49,7 @@ class _Row(NamedTuple):
 _KUBELET_VERSIONS = {
     28: _Row(None, (Feature.OOM_GROUP,)),  # kubernetes/kubernetes#117793
     30: _Row(None, (Feature.NO_UNLIMITED_SWAP,)),
+    31: _Row(None, (Feature.NUMA_LIMIT_OPTION,)),
     32: _Row(None, (Feature.NUMA_GROUP_SUMS,)),  # kubernetes/kubernetes#127074
     34: _Row("1.34.4", (Feature.MEMORY_QOS,)),
     35: _Row("1.35.4", (Feature.FAIL_CGROUP_V1,)),
@@ -69,6 +72,7 @@ _KUBELET_VERSIONS = {
             Feature.QOS_CGROUP_RESET,
             Feature.REQUEST_RESIZE,
             Feature.RESERVED_HUGEPAGES,
+            Feature.OUT_OF_MEMORY_REASON,
             Feature.POD_LEVEL_SWAP,
             Feature.ZERO_LIMIT_IS_UNSET,
             Feature.INIT_LIMIT_WITHIN_POD,

@@ -103,6 +103,7 @@ class KubeletConfig(NamedTuple):
         fail_swap_on: kubelet does not start on a node with swap.
         fail_cgroup_v1: the same for cgroup v1; None where it is missing.
         notes: what was assumed or left out when it was read.
+        is_partial: kubelet may have settings that the source does not show.
         unstated: fields about the Memory Manager that are assumed, as their source is only a part
             of what kubelet is told.
     """
@@ -134,6 +135,7 @@ class KubeletConfig(NamedTuple):
     fail_cgroup_v1: bool | None = None
     notes: tuple[str, ...] = ()
     unstated: tuple[str, ...] = ()
+    is_partial: bool = False
 
     @property
     def memory_available(self) -> str | None:

@@ -90,7 +90,7 @@ class Configuration(NamedTuple):
             for name in FIELDS:
                 require_literal(document.get(name), f"$.{name}", hint=CONFIGZ_HINT)
             config = parse_kubelet_config(document, notes=notes, validate=validate)
-            return config._replace(unstated=tuple(unstated))
+            return config._replace(unstated=tuple(unstated), is_partial=self.is_partial)
         except InputError as error:
             line = self.locate(error.path) if self.locate and error.path else None
             raise error.locate(source=source, line=line) from None

@@ -16,7 +16,9 @@ from memqos._util import StrEnum
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager.allocation import Allocation, Holding, NUMAUsage
-from memqos.memory_manager.state import MEMORY
+from memqos.memory_manager.state import MEMORY, is_hugepages
+from memqos.quantity import bytes_quantity, parse_quantity
+from memqos.versions import DEFAULT_KUBELET, Feature, kubelet_has
 
 
 TOPOLOGY_POLICIES: Final = ("none", "best-effort", "restricted", "single-numa-node")
@@ -33,6 +35,7 @@ class Rejection(StrEnum):
 
     TOPOLOGY_AFFINITY = "TopologyAffinityError"
     UNEXPECTED = "UnexpectedAdmissionError"
+    OUT_OF_MEMORY = "OutOfmemory"
 
 
 @frozen(kw_only=True)
@@ -60,8 +63,41 @@ class Admission:
         return self.rejection is None
 
 
+def parse_requests(text: str) -> dict[str, int]:
+    """Parse a container's size into bytes by resource.
+
+    Raises:
+        InputError: an amount is not positive, or a resource is unknown, repeated or missing.
+
+    >>> parse_requests("1Gi,hugepages-2048Ki=4Mi")
+    {'memory': 1073741824, 'hugepages-2Mi': 4194304}
+    """
+    invalid = InputError(
+        f"{text} is not the size of a pod, such as 20Gi or 20Gi,hugepages-1Gi=2Gi"
+    )
+    requests: dict[str, int] = {}
+    for item in text.split(","):
+        name, _, amount = item.rpartition("=")
+        resource = MEMORY
+        if is_hugepages(name):
+            page_bytes = parse_quantity(name.removeprefix("hugepages-")).value
+            resource = f"hugepages-{bytes_quantity(page_bytes)}"
+        elif name not in ("", MEMORY):
+            raise invalid
+        size_bytes = parse_quantity(amount).value
+        if size_bytes <= 0 or resource in requests:
+            raise invalid
+        requests[resource] = size_bytes
+    if MEMORY not in requests:
+        raise invalid
+    return requests
+
+
 def admit_container(
-    allocation: Allocation, requests: Mapping[str, int], config: KubeletConfig | None
+    allocation: Allocation,
+    requests: Mapping[str, int],
+    config: KubeletConfig | None,
+    minor: int = DEFAULT_KUBELET,
 ) -> Admission:
     """Decide whether kubelet admits a Guaranteed pod with one container, and where.
 
@@ -69,6 +105,7 @@ def admit_container(
         allocation: the current assignments, from `summarize_allocation`.
         requests: bytes of ``memory`` and, optionally, of each ``hugepages-SIZE``.
         config: supplies the Topology Manager policy; None assumes the policy ``none``.
+        minor: the kubelet version, such as 37 for 1.37.
 
     Raises:
         InputError: no memory is requested, the policy is unknown, or more than 16 NUMA nodes
@@ -83,9 +120,13 @@ def admit_container(
         admission = _decide(allocation, requests, policy)
     else:
         admission = Admission(
-            message="Without the Static policy, the Memory Manager neither pins nor rejects pods. "
+            message="Without the Static policy, the Memory Manager does not pin memory. "
             "The pod must still fit the node's allocatable memory."
         )
+    if admission.rejection is Rejection.UNEXPECTED and kubelet_has(
+        minor, Feature.OUT_OF_MEMORY_REASON
+    ):
+        admission = evolve(admission, rejection=Rejection.OUT_OF_MEMORY)
     assumptions = ["CPUs and devices are not modeled.", *admission.assumptions]
     if config is None:
         assumptions.append("topologyManagerPolicy is assumed to be none.")

@@ -16,7 +16,7 @@ from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, FeatureGates, res
 from memqos.kubelet.reservations import reservation_error, reserved_hugepages
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.iomem import KernelImage
-from memqos.memory_manager.machine import Machine, SystemReserved
+from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved
 from memqos.memory_manager.reasons import Reason, Refusal
 from memqos.memory_manager.state import MEMORY, is_hugepages
 from memqos.quantity import (
@@ -179,6 +179,14 @@ def _is_zero(text: str) -> bool:
         return parse_quantity(text).nanos == 0
     except QuantityError:
         return False
+
+
+def placeholder_machine(config: KubeletConfig | None) -> Machine:
+    """Return a machine with room for any reservation, for checking a configuration alone."""
+    node_ids = {item.numa_node for item in config.reserved_memory} if config else set()
+    size_bytes = 1 << 50
+    nodes = (NUMANode(node_id, size_bytes, None) for node_id in sorted(node_ids or {0}))
+    return Machine(tuple(nodes), size_bytes)
 
 
 def recorded_reservations(checkpoint: LoadedCheckpoint | LoadFailure | None) -> SystemReserved:

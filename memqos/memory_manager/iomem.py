@@ -18,6 +18,7 @@ _IMPLAUSIBLE_BYTES = 1024 * 1024 * 1024
 _NAMES = ("Kernel code", "Kernel data", "Kernel bss")
 _NOT_WHOLE = "save it on the node with 'cat /proc/iomem > FILE' or 'memqos snapshot'"
 _PARTS = (*_NAMES, "Kernel rodata")
+_CRASH_KERNEL = ("Crash kernel", "Crash kernel (low)")
 _RANGE = r"(?m)^[ \t]*[0-9a-fA-F]+-[0-9a-fA-F]+ : "
 _BEFORE_RANGE = r"(?m)^.*?\b(?=[0-9a-f]{8,16}-[0-9a-f]{8,16} : )"
 _HEX = re.compile(r"[0-9a-fA-F]+")
@@ -62,6 +63,7 @@ class KernelImage:
             have.
         parts_bytes: the sum of all named parts, the read-only data included. This much at least
             stays occupied, and at most `size_bytes`; None unless the status is `OK`.
+        crash_kernel_bytes: the memory that is reserved for kdump; 0 if none is visible.
     """
 
     #: KEP-6232's grace above the size, for the KiB-scale effects beside it.
@@ -72,6 +74,7 @@ class KernelImage:
     segments: tuple[Segment, ...]
     is_foreign: bool = False
     parts_bytes: int | None = None
+    crash_kernel_bytes: int = 0
 
     @property
     def tolerance_bytes(self) -> int | None:
@@ -130,7 +133,8 @@ def derive_tolerance(iomem: str) -> KernelImage:
         InputError: it has the kernels of several machines.
     """
     require_type(iomem, str, "iomem")
-    parts = [segment for line in iomem.split("\n") if (segment := _segment(line)) is not None]
+    entries = [segment for line in iomem.split("\n") if (segment := _segment(line)) is not None]
+    parts = [entry for entry in entries if entry.name in _PARTS]
     segments = tuple(segment for segment in parts if segment.name in _NAMES)
     kernels = sum(segment.name == _NAMES[0] for segment in segments)
     if kernels > 1 and ": System RAM" in iomem:  # their span would be a bound of any size
@@ -155,6 +159,9 @@ def derive_tolerance(iomem: str) -> KernelImage:
         size_bytes=highest - lowest + 1,
         segments=segments,
         parts_bytes=sum(part.size_bytes for part in parts),
+        crash_kernel_bytes=sum(
+            entry.size_bytes for entry in entries if entry.name in _CRASH_KERNEL
+        ),
     )
 
 
@@ -170,7 +177,7 @@ def _is_cut(iomem: str, names: set[str]) -> bool:
 
 def _segment(line: str) -> Segment | None:
     addresses, colon, name = line.rpartition(":")
-    if not colon or name.strip() not in _PARTS:
+    if not colon or name.strip() not in (*_PARTS, *_CRASH_KERNEL):
         return None
     low, dash, high = addresses.strip().partition("-")
     start, end = _address(low.strip()), _address(high.strip())

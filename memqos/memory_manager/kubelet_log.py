@@ -11,18 +11,20 @@ from collections.abc import Mapping, Sequence
 from html import unescape
 from typing import NamedTuple
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos._util import parse_int
 from memqos.errors import InputError, require_type
 from memqos.memory_manager.drift import Difference
+from memqos.memory_manager.drift_cause import BOOT_NOISE_BYTES, explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.log_lines import BOOT_MARKERS, is_json_line, startup_lines
 from memqos.memory_manager.reasons import Reason, Refusal, Verdict
-from memqos.memory_manager.remediation.advice import Action, Advice, explain_large_drift
+from memqos.memory_manager.remediation.advice import Action, Remedy, explain_large_drift
 from memqos.memory_manager.result import NodeDrift, StartDecision
 from memqos.memory_manager.state import MEMORY
 from memqos.quantity import mebibytes
+from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import Feature, first_kubelet
 
 
@@ -101,7 +103,6 @@ _ERRORS = (
     # The last line does not name the manager; the CPU Manager knows these two.
     (r'(?:^\W*|run [Kk]ubelet: )(unknown policy: "(?:static|none)")', Reason.UNKNOWN_POLICY),
     (_TOO_MUCH, Reason.CONFIG_INVALID),
-    (r"unrecognized feature gate: \w+", Reason.CONFIG_INVALID),
     (
         rf"(?:panic: failed to merge|failed to set feature gates) .{{0,200}}?({_BAD_GATE})",
         Reason.CONFIG_INVALID,
@@ -182,7 +183,7 @@ class LogAnswer:
     """
 
     decision: StartDecision
-    advice: Advice
+    advice: Remedy
     release: int | None
 
 
@@ -225,10 +226,14 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogAnswer:
         reason=cause.reason,
         cause=cause,
         drifts=tuple(drifts[node] for node in sorted(drifts)),
+        skipped=(SkippedCheck("node-state", MissingInput.NUMA_TOPOLOGY),),
     )
     moved = (drift.drift_bytes for drift in decision.drifts)
     worst = max(moved, key=abs, default=_unplaced_drift(cause))
     advice = _advice(cause, worst, image, host or "that node")
+    if is_crash_kernel_loss(decision.drifts, image):
+        advice = evolve(advice, explanation=explain_drift(decision.drifts, image))
+    advice = evolve(advice, needs_recheck=advice.action is Action.LOOK)
     return LogAnswer(decision=decision, advice=advice, release=release)
 
 
@@ -288,8 +293,10 @@ def _is_memory_failure(line: str) -> bool:
 
 
 def _last_cause(messages: Sequence[str]) -> Difference | Refusal | None:
-    lines = filter(_TELLING.search, reversed(messages))
-    return next(filter(None, (_difference(line) or _error(line) for line in lines)), None)
+    for line in filter(_TELLING.search, reversed(messages)):
+        if cause := _difference(line) or _error(line):
+            return cause
+    return None
 
 
 def _is_cut(cause: Difference | Refusal) -> bool:
@@ -446,17 +453,17 @@ def _error(line: str) -> Refusal | None:
 
 def _advice(
     cause: Difference | Refusal, worst: int | None, image: KernelImage | None, node: str
-) -> Advice:
+) -> Remedy:
     """Say what to do; `worst` is the largest drift of a NUMA node in bytes, where it is known."""
     if isinstance(cause, Refusal):
         return _config_advice(cause, node)
     if _is_cut(cause):
         text = "the line is cut, as journalctl does on a terminal; --no-pager gives all of it"
-        return Advice(action=Action.LOOK, explanation=text)
+        return Remedy(action=Action.LOOK, explanation=text)
     if cause.reason is not Reason.TOTAL_DIFFERS or worst is None:
-        return Advice(action=Action.LOOK, explanation=_ASK_THERE.format(node=node))
+        return Remedy(action=Action.LOOK, explanation=_ASK_THERE.format(node=node))
     if too_large := explain_large_drift(worst, image):
-        return Advice(action=Action.LOOK, explanation=too_large)
+        return Remedy(action=Action.LOOK, explanation=too_large)
     bound = image.tolerance_bytes if image else None
     moved = mebibytes(worst, sign=True)
     if bound is None:
@@ -464,19 +471,21 @@ def _advice(
             f"a moved kernel image may explain {moved}: it is tens of MiB large. To be sure, give "
             "/proc/iomem of that boot with --iomem; the re-baseline checks it before it writes"
         )
+    elif abs(worst) <= bound - KernelImage.GRACE_BYTES + BOOT_NOISE_BYTES:
+        text = f"a moved kernel image may explain {moved}; a log does not show every NUMA node"
     else:
-        text = f"a moved kernel image explains {moved}, which can be up to {mebibytes(bound)}"
-    return Advice(action=Action.REBASELINE, explanation=f"{text}. Run this on {node}")
+        text = f"{moved} exceeds the kernel image, and the cause is unknown"
+    return Remedy(action=Action.REBASELINE, explanation=f"{text}. Run this on {node}")
 
 
-def _config_advice(cause: Refusal, node: str) -> Advice:
+def _config_advice(cause: Refusal, node: str) -> Remedy:
     ask_there = _ASK_THERE.format(node=node)
     if cause.reason is Reason.UNKNOWN_POLICY:
         names = [
             name for name in ("Static", "None") if f'"{name.lower()}"' in cause.message.lower()
         ]
         if names:
-            return Advice(
+            return Remedy(
                 action=Action.CONFIGURE,
                 explanation=f"kubelet knows this policy as {names[0]}",
                 fields={"memoryManagerPolicy": names[0]},
@@ -484,13 +493,13 @@ def _config_advice(cause: Refusal, node: str) -> Advice:
     too_much = re.match(_TOO_MUCH, cause.message)
     if too_much and too_much[1] == MEMORY:
         reserved, capacity = (mebibytes(parse_int(too_much[n])) for n in (2, 3))
-        return Advice(
+        return Remedy(
             action=Action.LOOK,
             explanation=f"systemReserved, kubeReserved and evictionHard set aside {reserved}, and "
             f"{node} has {capacity}; memqos validate-checkpoint there gives fields that fit",
         )
     if policies := re.search(r'policy "(\w+)" differs from .* policy "(\w+)"', cause.message):
-        return Advice(
+        return Remedy(
             action=Action.LOOK,
             explanation=f"memoryManagerPolicy was changed from {policies[2]} to {policies[1]}; "
             f"set it back to keep the pinned memory. {ask_there}",
@@ -500,28 +509,28 @@ def _config_advice(cause: Refusal, node: str) -> Advice:
             f"{node} has no configuration for kubelet; kubeadm init or kubeadm join writes it, "
             "and kubelet restarts until then"
         )
-        return Advice(action=Action.CONFIGURE, explanation=text)
-    if gate := re.search(r"unrecognized feature gate: (\w+)", cause.message):
-        text = f"Remove {gate[1]} from featureGates on {node}. This kubelet does not know it."
-        return Advice(action=Action.CONFIGURE, explanation=text)
+        return Remedy(action=Action.CONFIGURE, explanation=text)
+    if gate := re.match(r"(?:unrecognized|cannot set) feature gate:? (\w+)", cause.message):
+        text = f"remove {gate[1]} from featureGates and --feature-gates on {node}"
+        return Remedy(action=Action.CONFIGURE, explanation=text)
     if cause.reason is Reason.CONFIG_INVALID:
         text = f"kubelet names the field itself: correct it in the configuration of {node}"
-        return Advice(action=Action.CONFIGURE, explanation=text)
+        return Remedy(action=Action.CONFIGURE, explanation=text)
     if cause.reason in (Reason.NO_SYSTEM_RESERVED_MEMORY, Reason.RESERVED_MEMORY_UNKNOWN_NODE):
         text = f"memqos validate-checkpoint on {node} gives a reservedMemory that fits it"
-        return Advice(action=Action.LOOK, explanation=text)
+        return Remedy(action=Action.LOOK, explanation=text)
     sums = re.search(r'of type "([^"]*)" is not equal to the value "([^"]*)"', cause.message)
     if sums is None:
-        return Advice(action=Action.LOOK, explanation=ask_there)
+        return Remedy(action=Action.LOOK, explanation=ask_there)
     resource, wanted = sums[1], sums[2]
     if resource != MEMORY:
-        return Advice(
+        return Remedy(
             action=Action.LOOK,
             explanation=f"{resource} in reservedMemory must add up to {wanted}, the amount in "
             "systemReserved and kubeReserved. Before kubelet "
             f"1.{first_kubelet(Feature.RESERVED_HUGEPAGES)}, remove {resource} instead",
         )
-    return Advice(
+    return Remedy(
         action=Action.CONFIGURE,
         explanation=f"reservedMemory must add up to {wanted}: systemReserved, kubeReserved and "
         "the hard eviction threshold, 100Mi by default. With several NUMA nodes, share it out",

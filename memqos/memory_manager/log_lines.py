@@ -19,9 +19,9 @@ _STARTUP_MESSAGE = re.compile(
     r"Kubelet version|Starting Kubelet Plugin Manager|Started kubelet|kubelet exited"
     r"|Memory state|NUMA node and resource|Node state|Invalid state, please drain"
     r"|Could not initialize checkpoint manager|Policy start error|command failed"
-    r"|\[memorymanager\]|unrecognized feature gate"
+    r"|\[memorymanager\]|unrecognized feature gate|err=|level=fatal msg="
     r"|Failed to (?:run kubelet|start ContainerManager|initialize memory manager"
-    r"|load kubelet config|validate kubelet config|set feature gates))",
+    r"|merge global|load kubelet config|validate kubelet config|set feature gates))",
     re.IGNORECASE,
 )
 # The end of a klog header, or the beginning of a logrus message as k3s and RKE2 write it.
@@ -45,7 +45,7 @@ def startup_lines(text: str) -> Iterator[str]:
     for raw_line in re.split("\r?\n", uncoloured(text)):
         pretty = _PRETTY_MESSAGE.fullmatch(raw_line)
         line = _unwrap(str((pretty and _parse_json(pretty[1])) or raw_line)).rstrip("\n")
-        prefix = _JOURNAL_PREFIX.match(line)
+        prefix = _JOURNAL_PREFIX.match(line) if ": " in line else None
         body = line[prefix.end() :] if prefix else line
         if prefix and not _KUBELET_PROGRAM.search(prefix[1]):
             continue
@@ -89,7 +89,8 @@ def _unwrap(line: str) -> str:
     """Convert a JSON record, which may contain another one, to the text format."""
     parts = _split_json(line)
     if parts is None:
-        return _ESCAPED_QUOTE.sub('"', line.translate(_TYPOGRAPHIC_QUOTES))
+        line = line if line.isascii() else line.translate(_TYPOGRAPHIC_QUOTES)
+        return _ESCAPED_QUOTE.sub('"', line) if "\\" in line else line
     prefix, record = parts
     message = record.get("MESSAGE", record.get("log"))
     if isinstance(message, list):  # journalctl prints invalid UTF-8 as a list of bytes

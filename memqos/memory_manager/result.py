@@ -10,9 +10,11 @@ from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadFailure, LoadFailureKind
 from memqos.memory_manager.config import DriftAssumption, Tolerance
 from memqos.memory_manager.drift import Difference
+from memqos.memory_manager.other_managers import StartupFailure
 from memqos.memory_manager.reasons import Reason, Refusal, Verdict
 from memqos.memory_manager.state import MachineState
 from memqos.quantity import mebibytes
+from memqos.results import SkippedCheck
 
 
 STARTING = (Verdict.EXACT, Verdict.TOLERATED)
@@ -55,6 +57,8 @@ class StartDecision(NamedTuple):
             order is random, and of many pods in joint NUMA groups not all orders were tried.
         other_order: a (verdict, reason) that another order gives, None if none was found.
         excess: why kubelet ends right after its Memory Manager has started, None if it does not.
+        other_failures: what the CPU and Topology Managers reject. It does not affect `verdict`.
+        skipped: the checks that lacked an input.
         assumption: why the verdict follows KEP-6232; None if it describes a released kubelet.
     """
 
@@ -69,11 +73,18 @@ class StartDecision(NamedTuple):
     order_dependent: bool = False
     other_order: tuple[Verdict, Reason] | None = None
     excess: str | None = None
+    other_failures: tuple[StartupFailure, ...] = ()
+    skipped: tuple[SkippedCheck, ...] = ()
     assumption: DriftAssumption | None = None
 
     @property
     def starts(self) -> bool:
-        """Whether kubelet starts, as far as memory decides it."""
+        """Whether all checks that ran pass. kubelet can still fail for another reason."""
+        return self.memory_checks_pass and not self.other_failures
+
+    @property
+    def memory_checks_pass(self) -> bool:
+        """Like `starts`, but without the CPU and Topology Managers."""
         return self.verdict in STARTING and self.excess is None
 
     @property
@@ -85,6 +96,11 @@ class StartDecision(NamedTuple):
     def message(self) -> str:
         """What kubelet does and why, in a sentence with the figures."""
         message = _message(self)
+        others = "; ".join(failure.message for failure in self.other_failures)
+        if others and self.memory_checks_pass:
+            message = f"kubelet refuses to start: {others}"
+        elif others:
+            message += f"; in addition, {others}"
         return f"{message}. {self.assumption.message}" if self.assumption else message
 
     @property
@@ -142,13 +158,15 @@ def _message(decision: StartDecision) -> str:
     reason = decision.reason
     if decision.excess is not None:
         return f"the Memory Manager starts, but kubelet does not: {decision.excess}"
+    if reason is Reason.INITIALIZED and decision.state_after is None:
+        return "the configuration checks pass"
     if decision.verdict is Verdict.EXACT:
         return {
-            Reason.INITIALIZED: "kubelet starts and writes a fresh machine state: "
-            "there is none to compare",
-            Reason.POLICY_NONE_NOT_VALIDATED: "kubelet starts: policy None does not compare the "
-            "machine state",
-        }.get(reason, "kubelet starts: the checkpoint matches this machine exactly")
+            Reason.INITIALIZED: "the startup checks pass: kubelet writes a fresh machine state, "
+            "as there is none to compare",
+            Reason.POLICY_NONE_NOT_VALIDATED: "the startup checks pass: policy None does not "
+            "compare the machine state",
+        }.get(reason, "the startup checks pass: the checkpoint matches this machine exactly")
     bound = decision.tolerance.bytes if decision.tolerance else 0
     if decision.verdict is Verdict.TOLERATED:
         worst = max(decision.drifts, key=lambda drift: abs(drift.drift_bytes), default=None)
@@ -159,8 +177,8 @@ def _message(decision: StartDecision) -> str:
             else "no total drifted, only the recorded split differs"
         )
         return (
-            f"kubelet starts and re-baselines the checkpoint: {drifted}, within the bound of "
-            f"{bound} bytes ({mebibytes(bound)})"
+            f"the startup checks pass, and kubelet re-baselines the checkpoint: {drifted}, "
+            f"within the bound of {bound} bytes ({mebibytes(bound)})"
         )
     return f"kubelet refuses to start: {_cause(decision, bound)}"
 

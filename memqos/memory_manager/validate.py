@@ -42,10 +42,16 @@ from memqos.memory_manager.config import (
 from memqos.memory_manager.drift import Difference, compare_exactly, compare_within
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Machine, default_state
+from memqos.memory_manager.other_managers import (
+    NUMA_LIMIT_CHECK,
+    StartupFailure,
+    check_cpu_state,
+    check_numa_limit,
+)
 from memqos.memory_manager.reasons import Reason, Refusal, Unknown, Verdict
 from memqos.memory_manager.result import CORRUPT, STARTING, NodeDrift, StartDecision
 from memqos.memory_manager.state import MEMORY, CheckpointContent, MachineState, is_hugepages
-from memqos.results import MissingInput
+from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import (
     DEFAULT_KUBELET,
     Feature,
@@ -295,6 +301,9 @@ class Start:
         release: NN of kubelet 1.NN. Pass None if it is unknown; the default is then assumed.
         drift_tolerance: sets ``memory-drift-tolerance`` and its gate, whatever the release, for
             the question "what if".
+        cpu_checkpoint: the content of ``cpu_manager_state``, None if unknown.
+        online_cpus: the IDs of the online CPUs, None if unknown.
+        machine_known: False if `machine` is a placeholder, for checking a configuration alone.
         missing_inputs: what a copy of the node lacks, so that it had to be assumed. While there
             are any, removing the checkpoint is never advised.
     """
@@ -306,6 +315,9 @@ class Start:
     feature_gates: Mapping[str, bool] = field(factory=dict)
     _release: int | None = field(default=None, validator=optional(instance_of(int)))
     drift_tolerance: str | None = None
+    cpu_checkpoint: bytes | None = None
+    online_cpus: frozenset[int] | None = None
+    machine_known: bool = True
     missing_inputs: tuple[MissingInput, ...] = ()
 
     @property
@@ -398,6 +410,26 @@ class Start:
             kep_6232=self.drift_assumption is not None,
         )
 
+    @property
+    def has_input(self) -> bool:
+        """Whether there is a configuration or a checkpoint to check."""
+        return self.config is not None or self.checkpoint is not None
+
+    @property
+    def content(self) -> CheckpointContent:
+        """What the checkpoint records; empty if there is none that kubelet can load."""
+        loaded = self.loaded
+        return loaded.content if isinstance(loaded, LoadedCheckpoint) else CheckpointContent()
+
+    @cached_property
+    def other_checks(self) -> tuple[StartupFailure | SkippedCheck, ...]:
+        """The checks of the Topology and CPU Managers that failed or were skipped."""
+        results = (
+            check_numa_limit(self.config, len(self.machine.nodes), self.release),
+            check_cpu_state(self.config, self.cpu_checkpoint, self.online_cpus),
+        )
+        return tuple(filter(None, results))
+
     def with_new_checkpoint(self) -> Start:
         """Return the start after one without a checkpoint: kubelet has written a new one.
 
@@ -466,10 +498,45 @@ def _is_tolerable(start: Start, decision: StartDecision) -> bool:
 def decide_with(start: Start, settings: Settings, machine: Machine | None = None) -> StartDecision:
     """Decide a start with other settings than its own, or on another machine."""
     machine = machine or start.machine
+    if _sum_needs_machine(start, settings):
+        settings = settings._replace(system_reserved={})
     decision = decide(settings, machine, start.loaded, start.kernel_image)
+    decision = decision._replace(
+        other_failures=tuple(
+            item for item in start.other_checks if isinstance(item, StartupFailure)
+        ),
+        skipped=tuple(_skipped_checks(start, decision)),
+    )
+    if not start.machine_known:
+        return decision._replace(state_after=None, expected=None, file_rewritten=False)
     if start.config is None or decision.verdict not in STARTING:
         return decision
     return decision._replace(excess=excess_reservation(start.config, machine))
+
+
+def _sum_needs_machine(start: Start, settings: Settings) -> bool:
+    """Return whether reservedMemory must match a percentage of an unknown capacity."""
+    if start.machine_known or start.config is None or not start.config.reserved_memory:
+        return False
+    threshold = start.config.memory_available or ""
+    is_relative = threshold.endswith("%") and threshold not in ("0%", "100%")
+    return is_relative and isinstance(settings.system_reserved, Refusal)
+
+
+def _skipped_checks(start: Start, decision: StartDecision) -> Iterator[SkippedCheck]:
+    if start.config is None:
+        yield SkippedCheck("configuration", MissingInput.KUBELET_CONFIG)
+    if start.checkpoint is None:
+        yield SkippedCheck("memory-manager-state", MissingInput.CHECKPOINT)
+    if _sum_needs_machine(start, start.settings):
+        yield SkippedCheck("reserved-memory-sum", MissingInput.NUMA_TOPOLOGY)
+    if not start.machine_known:
+        for check in ("reservation-fits-machine", NUMA_LIMIT_CHECK):
+            yield SkippedCheck(check, MissingInput.NUMA_TOPOLOGY)
+    image_bytes = start.kernel_image.size_bytes if start.kernel_image else None
+    if image_bytes is None and any(drift.drift_bytes for drift in decision.drifts):
+        yield SkippedCheck("drift-cause", MissingInput.IOMEM)
+    yield from (item for item in start.other_checks if isinstance(item, SkippedCheck))
 
 
 def _require_hugepages(start: Start) -> None:

@@ -23,11 +23,12 @@ from memqos.memory_manager.assignments import AssignmentFailure, apply_assignmen
 from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.machine import Hugepages, Machine, NUMANode, default_state
 from memqos.memory_manager.state import Block, CheckpointContent
+from memqos.versions import VERIFIED_KUBELETS
 from tests.conformance.build import build_admission
 
 
 RECORDS = Path(__file__).parents[1] / "data" / "conformance" / "admission"
-MINORS = (37, 38)
+MINORS = tuple(minor for minor in VERIFIED_KUBELETS if minor >= 37)  # older Go APIs differ
 GIB = 1 << 30
 _HUGEPAGES = ("hugepages-2Mi", "hugepages-1Gi")
 
@@ -84,10 +85,10 @@ def _random_requests(random: Random, scale: int) -> dict[str, int]:
     return requests
 
 
-def memqos_answer(case: Case) -> dict[str, Any]:
+def memqos_answer(case: Case, minor: int) -> dict[str, Any]:
     """Decide a case with memqos, in the format of kubelet's answer."""
     config = KubeletConfig(topology_manager_policy=case.policy)
-    admission = admit_container(summarize_allocation(case.content), case.requests, config)
+    admission = admit_container(summarize_allocation(case.content), case.requests, config, minor)
     return {"rejection": admission.rejection or "", "numaNodes": list(admission.numa_nodes)}
 
 
@@ -123,9 +124,10 @@ def compare_admission(minor: int) -> int:
     (RECORDS / f"1.{minor}.jsonl").write_text(output, encoding="utf-8")
     differences = 0
     for number, (case, line) in enumerate(zip(cases(), output.splitlines(), strict=True)):
-        if json.loads(line) != memqos_answer(case):
+        answer = memqos_answer(case, minor)
+        if json.loads(line) != answer:
             differences += 1
-            print(f"admission/{number}, {case.policy}: kubelet {line}, {memqos_answer(case)}")
+            print(f"admission/{number}, {case.policy}: kubelet {line}, memqos {answer}")
     total = len(cases())
     print(f"kubelet 1.{minor}, admission: {total - differences} of {total} cases agree")
     return differences

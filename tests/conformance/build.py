@@ -94,6 +94,25 @@ def _compile(release: str, texts: dict[Path, str], program: Path) -> None:
     _go(folder, *_BUILD, "-o", str(program), "./kubelet")
 
 
+def build_admission(minor: int) -> Path:
+    """Build the program that admits pods as kubelet 1.`minor` does, and return its path.
+
+    Raises:
+        UnavailableError: it cannot be built here.
+    """
+    source = (HERE / "admission" / "main.go").read_bytes()
+    directory = CACHE / VERIFIED_KUBELETS[minor]
+    program = directory / f"admission-{hashlib.sha256(source).hexdigest()[:12]}"
+    if not program.exists():
+        if not (directory / "go.mod").exists():
+            build(minor)
+        with _locked(directory):
+            (directory / "admission").mkdir(exist_ok=True)
+            (directory / "admission" / "main.go").write_bytes(source)
+            _go(directory, *_BUILD, "-o", str(program), "./admission")
+    return program
+
+
 def build_talos() -> Path:
     """Return the judge of expressions, built if it was not yet.
 

@@ -10,6 +10,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos import Driver, plan_cgroups
+from tests.conformance import admission_cases
 from tests.support.conformance import memqos_answer
 
 
@@ -33,6 +34,13 @@ def test_recorded_answers(path: Path) -> None:
 def test_each_release_is_recorded() -> None:
     """Those that judge/ knows."""
     assert [path.stem for path in RECORDS] == ["1.34", "1.35", "1.36", "1.37", "1.38"]
+
+
+@pytest.mark.parametrize("minor", admission_cases.MINORS)
+def test_admission_matches_the_recorded_kubelet(minor: int) -> None:
+    lines = (admission_cases.RECORDS / f"1.{minor}.jsonl").read_text(encoding="utf-8").splitlines()
+    for case, line in zip(admission_cases.cases(), lines, strict=True):
+        assert admission_cases.memqos_answer(case, minor) == json.loads(line), case
 
 
 def test_what_a_running_kubelet_wrote() -> None:

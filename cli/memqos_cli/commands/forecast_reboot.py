@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Any
 
 import click
@@ -20,6 +19,7 @@ from memqos_cli.options.cgroup import read_pods
 from memqos_cli.options.common import (
     debug_option,
     file_option,
+    kubelet_config_option,
     kubelet_version_option,
     output_option,
     root_option,
@@ -28,7 +28,6 @@ from memqos_cli.options.common import (
 )
 from memqos_cli.output import document
 from memqos_cli.output.memory_manager.forecast import fields, fleet_text, fleet_warnings, node_text
-from memqos_cli.output.memory_manager.next_step import config_step
 from memqos_cli.output.terminal import note, write
 
 
@@ -52,6 +51,7 @@ from memqos_cli.output.terminal import note, write
     "memqos-rebaseline.service is enabled there]",
 )
 @valid_drift_tolerance_option
+@kubelet_config_option
 @kubelet_version_option
 @output_option()
 @debug_option
@@ -76,6 +76,8 @@ def command(
     """
     if snapshots and host.root != "/":
         raise click.UsageError("--root and SNAPSHOT cannot be used together")
+    if snapshots and "-" in options["kubelet_config"]:
+        raise click.UsageError("with SNAPSHOT, --kubelet-config must be a file")
     asked = ForecastOptions(**options)
     if snapshots:
         fleet = Newest(forecast_fleet(snapshots, asked))
@@ -95,7 +97,7 @@ def command(
         write(fleet_text(reports))
     else:
         node = open_host(reports[0].name) if snapshots else host
-        write(node_text(reports[0], partial(config_step, host=node)))
+        write(node_text(reports[0], node))
     for text in fleet.warnings:
         note(text)
     for text in fleet_warnings(reports) if len(reports) > 1 else reports[0].warnings:

@@ -22,8 +22,8 @@ from memqos.adapters.node.checkpoint_writer import (
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import InputError, MachineError
 from memqos.memory_manager import (
-    Advice,
     Rebaselined,
+    Remedy,
     Start,
     advise,
     rebaseline,
@@ -36,7 +36,7 @@ from memqos_cli.options.kubelet import checkpoint_options, note_missing_inputs, 
 from memqos_cli.output import document
 from memqos_cli.output.memory_manager.checkpoint import Outcome, rebaseline_text, validation_fields
 from memqos_cli.output.memory_manager.metrics import validation_metrics
-from memqos_cli.output.memory_manager.next_step import CheckpointCommand, next_command, next_step
+from memqos_cli.output.memory_manager.next_step import CheckpointCommand
 from memqos_cli.output.terminal import note, write
 
 
@@ -168,12 +168,12 @@ def _publish(
 
 
 def _report(
-    inputs: StartInputs, made: Rebaselined, advice: Advice, outcome: Outcome, output: str
+    inputs: StartInputs, made: Rebaselined, advice: Remedy, outcome: Outcome, output: str
 ) -> None:
     if output == "text":
-        text = rebaseline_text(inputs, made, advice, next_step(inputs, advice), outcome)
+        text = rebaseline_text(inputs, made, advice, outcome)
     else:
-        fields = validation_fields(inputs, made.decision, advice, next_command(inputs, advice))
+        fields = validation_fields(inputs, made.decision, advice)
         fields |= {
             "written": outcome.written,
             "backup": outcome.backup,

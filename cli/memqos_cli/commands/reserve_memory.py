@@ -2,25 +2,44 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 import click
+from attrs import evolve
 
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.checkpoint_reader import (
+    read_node_access,
+    read_own_checkpoint,
+    read_pod_names,
+)
 from memqos.adapters.node.kubelet_version import read_release
+from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
-from memqos.memory_manager import reserve_memory
+from memqos.memory_manager import (
+    Reservation,
+    Start,
+    admit_container,
+    keep_reservation,
+    parse_requests,
+    reserve_memory,
+    summarize_allocation,
+)
 from memqos.quantity import mebibytes
-from memqos.versions import DEFAULT_KUBELET, kubelet_warning
+from memqos.results import MissingInput
+from memqos.versions import kubelet_warning
 from memqos_cli.exit_codes import NO, YES
-from memqos_cli.options.common import kubelet_version_option, output_option, size_option
+from memqos_cli.options.common import kubelet_version_option, output_option
 from memqos_cli.options.kubelet import read_reservations, reservation_options
 from memqos_cli.output import document
-from memqos_cli.output.memory_manager.next_step import config_step
+from memqos_cli.output.memory_manager.allocation import admission_fields, admission_text
+from memqos_cli.output.memory_manager.next_step import config_step, remedy_fields, remedy_text
 from memqos_cli.output.memory_manager.reservation import (
-    PodFit,
     reservation_fields,
     reservation_text,
 )
+from memqos_cli.output.results import HINTS, skipped_fields, skipped_text
 from memqos_cli.output.terminal import note, write
 
 
@@ -28,10 +47,15 @@ _NO_CONFIG = "no kubelet configuration found: defaults are assumed for what the 
 
 _NOT_STATIC = "memoryManagerPolicy is {}: kubelet uses reservedMemory only with Static"
 _NO_HUGEPAGES = "the hugepages of this machine are not known: pods get less where it has some"
-_CHANGED = (
-    "kubelet refuses a checkpoint that was written with another reservedMemory: drain the node, "
-    "and move memory_manager_state aside, before you restart it with this one"
-)
+_HINTS = HINTS | {MissingInput.CHECKPOINT: "Run on the node, or pass a snapshot with --root."}
+_STALE = "kubelet will fail at its next start; run memqos validate-checkpoint"
+
+
+def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int] | None:
+    try:
+        return None if value is None else parse_requests(value)
+    except InputError as error:
+        raise click.BadParameter(error.message) from None
 
 
 @click.command()
@@ -44,10 +68,12 @@ _CHANGED = (
     metavar="N",
     help="Reserve on this NUMA node; repeatable.  [default: the same on each that has CPUs]",
 )
-@size_option(
+@click.option(
     "--pod-size",
-    what="the size of a pod, such as 20Gi",
-    help_text="Also show how many NUMA nodes a Guaranteed pod of this size needs.",
+    "requests",
+    metavar="QUANTITY[,hugepages-SIZE=QUANTITY]",
+    callback=_parse_pod_size,
+    help="Show whether kubelet admits a Guaranteed pod with one container of this size.",
 )
 @kubelet_version_option
 @output_option()
@@ -57,7 +83,7 @@ def command(
     kube_reserved: dict[str, Any],
     eviction_hard: dict[str, Any],
     numa_nodes: tuple[int, ...],
-    pod_size: int | None,
+    requests: dict[str, int] | None,
     kubelet_version: int | None,
     output: str,
     **options: Any,
@@ -68,44 +94,97 @@ def command(
     kubeReserved and the hard eviction threshold. These come from the options, --kubelet-config or
     the node. The last column is what pods may have of a NUMA node, so that they still fit when the
     kernel image moves there at a boot; kubelet does not keep to it. Exits 1 when the machine is
-    too small, or a pod of --pod-size does not fit.
+    too small, or a pod of --pod-size is rejected.
+
+    --pod-size uses the current checkpoint and topology policy, and lists the assignments that
+    block the pod. With a new reservation, it assumes an idle machine. CPUs and devices are not
+    modeled.
 
     \b
     Examples:
+      memqos reserve-memory --pod-size 17Gi,hugepages-1Gi=2Gi
       memqos reserve-memory --system-reserved memory=2Gi --kube-reserved memory=1Gi
       memqos reserve-memory --machine-info machine.json --kube-reserved memory=4Gi --pod-size 9Gi
     """
-    found, machine, image = read_reservations(**options)
-    size = image.size_bytes if image else None
-    if kubelet_version is None:
-        detected = read_release(options["host"])
-        kubelet_version = detected[0] if detected else DEFAULT_KUBELET
-    made = reserve_memory(
-        found or KubeletConfig(),
-        machine,
-        reservations=system_reserved | kube_reserved | eviction_hard,
-        image_bytes=size,
-        numa_nodes=numa_nodes,
+    host = options["host"]
+    config, machine, image = read_reservations(**options)
+    if kubelet_version is None and (detected := read_release(host)):
+        kubelet_version = detected[0]
+    start = Start(
+        machine=machine,
+        checkpoint=None,
+        kernel_image=image,
+        config=config,
         release=kubelet_version,
     )
-    warnings = found.notes if found else (_NO_CONFIG,)
-    if found and found.memory_manager_policy != "Static":
-        warnings += (_NOT_STATIC.format(found.memory_manager_policy),)
-    elif found and found.reserved_memory and made.changes(found):
-        warnings += (_CHANGED,)
-    if warning := kubelet_warning(kubelet_version):
-        warnings += (warning,)
-    if size is None:
-        room = mebibytes(made.image_bytes)
-        warnings += (f"the size of the kernel image is not known: {room} is kept for it",)
-    if any(node.hugepages is None for node in machine.nodes):
-        warnings += (_NO_HUGEPAGES,)
-    pod = None if pod_size is None else PodFit(pod_size, made.fit_pod(pod_size))
+    overrides = system_reserved | kube_reserved | eviction_hard
+    reservation = None
+    if requests and not overrides and not numa_nodes:
+        if options["machine_info"] is None or host.root != "/":
+            start = evolve(start, checkpoint=read_own_checkpoint(host))
+        reservation = keep_reservation(start)
+    reservation = reservation or reserve_memory(
+        config or KubeletConfig(),
+        machine,
+        reservations=overrides,
+        image_bytes=image.size_bytes if image else None,
+        numa_nodes=numa_nodes,
+        release=start.release,
+    )
+    is_accepted = _report(host, start, reservation, requests, output)
+    click.get_current_context().exit(YES if is_accepted else NO)
+
+
+def _report(
+    host: Host,
+    start: Start,
+    reservation: Reservation,
+    requests: dict[str, int] | None,
+    output: str,
+) -> bool:
+    """Print the result, and return whether kubelet accepts the reservation and the pod."""
+    warnings = list(_warnings(start, reservation))
+    fields = reservation_fields(reservation) | {"pod": None, "next": None, "warnings": warnings}
+    fields["skippedChecks"] = skipped_fields(reservation.skipped, _HINTS)
+    parts = []
+    if reservation.fields:
+        parts.append(reservation_text(reservation, config_step(reservation.fields)))
+    if rollout := reservation.rollout(start.config):
+        node = read_node_access(host)
+        fields["next"] = remedy_fields(rollout, node)
+        parts.append(f"{rollout.explanation}.\n{remedy_text(rollout, node)}")
+    is_accepted = reservation.refusal is None
+    if requests and is_accepted:
+        allocation = summarize_allocation(reservation.state, read_pod_names(host))
+        admission = admit_container(allocation, requests, start.config, start.release)
+        is_accepted = admission.admitted
+        fields["pod"] = admission_fields(admission, requests)
+        scope = "With this reservation, on an idle machine:\n" if reservation.fields else ""
+        parts.append(scope + admission_text(admission, allocation))
     if output == "text":
-        write(reservation_text(made, pod, config_step(made.fields)))
+        write("\n".join(parts) + skipped_text(reservation.skipped, _HINTS))
     else:
-        fields = reservation_fields(made, pod) | {"warnings": list(warnings)}
         write(document.render("MemoryReservation", fields, output))
-    for text in warnings:
-        note(text)
-    click.get_current_context().exit(NO if made.refusal or (pod and not pod.numa_nodes) else YES)
+    for warning in warnings:
+        note(warning)
+    return is_accepted
+
+
+def _warnings(start: Start, reservation: Reservation) -> Iterator[str]:
+    config = start.config
+    yield from config.notes if config else ()
+    if warning := kubelet_warning(start.release):
+        yield warning
+    if not reservation.fields:
+        if not start.decision.starts:
+            yield _STALE
+        return
+    if config is None:
+        yield _NO_CONFIG
+    elif config.memory_manager_policy != "Static":
+        yield _NOT_STATIC.format(config.memory_manager_policy)
+    if start.kernel_image is None or start.kernel_image.size_bytes is None:
+        headroom = mebibytes(reservation.image_bytes)
+        yield f"the size of the kernel image is not known: {headroom} is kept for it"
+    if any(node.hugepages is None for node in start.machine.nodes):
+        yield _NO_HUGEPAGES

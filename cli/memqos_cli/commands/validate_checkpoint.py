@@ -19,19 +19,28 @@ from memqos_cli.output.memory_manager.checkpoint import (
     validation_fields,
     validation_text,
 )
-from memqos_cli.output.memory_manager.next_step import CheckpointCommand, next_command, next_step
+from memqos_cli.output.memory_manager.next_step import CheckpointCommand
 from memqos_cli.output.terminal import note, write
+
+
+_NOTHING_CHECKED = (
+    "no such file, and no kubelet configuration was found, so all checks were skipped; pass "
+    "CHECKPOINT or --kubelet-config"
+)
 
 
 @click.command(cls=CheckpointCommand)
 @checkpoint_options
-@output_option("prometheus")
+@output_option("wide", "prometheus")
 def command(output: str, textfile: str | None, **options: Any) -> None:
     """Show whether kubelet starts with its Memory Manager CHECKPOINT, or why not and what helps.
 
     CHECKPOINT defaults to memory_manager_state in kubelet's --root-dir. It can also be a kubelet
-    log, as journalctl prints it. Exits 0 when kubelet starts, 1 when it refuses. Writes only
-    --textfile.
+    log, as journalctl prints it. Also checks cpu_manager_state and the Topology Manager's NUMA
+    node limit. On a machine that is not a node, --kubelet-config checks the configuration alone.
+    -o wide lists which containers hold memory.
+
+    Exits 0 when the checks pass, and 1 when one fails. Writes only --textfile.
 
     \b
     Examples:
@@ -57,6 +66,8 @@ def command(output: str, textfile: str | None, **options: Any) -> None:
             # The metrics say that it is not known, and the error that follows says why.
             write_atomically(textfile, validation_metrics(inputs, None, results).encode())
         decision = validate_start(inputs.start)
+        if decision.starts and not inputs.start.has_input and not options["first_start"]:
+            raise InputError(_NOTHING_CHECKED, source=inputs.checkpoint_path)
         advice = advise(inputs.start, decision)
     else:
         from memqos.memory_manager import explain_log
@@ -68,13 +79,12 @@ def command(output: str, textfile: str | None, **options: Any) -> None:
         decision, advice = answer.decision, answer.advice
     if textfile is not None:
         write_atomically(textfile, validation_metrics(inputs, decision, results).encode())
-    if output == "text":
-        write(validation_text(inputs, decision, advice, next_step(inputs, advice)))
+    if output in ("text", "wide"):
+        write(validation_text(inputs, decision, advice, wide=output == "wide"))
     elif output == "prometheus":
         write(validation_metrics(inputs, decision, results))
     else:
-        step = next_command(inputs, advice)
-        fields = validation_fields(inputs, decision, advice, step)
+        fields = validation_fields(inputs, decision, advice)
         write(document.render("CheckpointValidation", fields, output))
     assumptions = inputs.start.assumptions if inputs.start else ()
     for text in (*assumptions, *inputs.warnings, *decision.warnings):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shlex
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
@@ -71,6 +72,8 @@ def edit_lines(edit: Edit) -> list[str]:
         return []
     if edit.target == KERNEL_COMMAND_LINE:
         return [f"{name}={value}" for name, value in edit.fields.items()]
+    if edit.as_flags:
+        return [_flag(name, value) for name, value in edit.fields.items()]
     return [f"{name}: {json.dumps(value)}" for name, value in edit.fields.items()]
 
 
@@ -153,3 +156,21 @@ def _edit_fields(edit: Edit | None) -> dict[str, Any]:
     if edit is None:
         return {"place": None, "fields": None}
     return {"place": edit.target, "fields": dict(edit.fields) or None}
+
+
+def _flag(name: str, value: Any) -> str:
+    """Write a field as the flag of kubelet that sets it."""
+    if isinstance(value, list):
+        nodes = [(item["numaNode"], item["limits"].items()) for item in value]
+        value = ";".join(f"{node}:{_pairs(limits, '=')}" for node, limits in nodes)
+    elif isinstance(value, dict):
+        value = _pairs(value.items(), "<" if name == "evictionHard" else "=")
+    flag = re.sub("([A-Z])", r"-\1", name).lower()
+    return f"{flag}={value}"
+
+
+def _pairs(items: Iterable[tuple[str, object]], sign: str) -> str:
+    return ",".join(
+        f"{key}{sign}{str(value).lower() if isinstance(value, bool) else value}"
+        for key, value in items
+    )

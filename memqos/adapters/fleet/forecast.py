@@ -18,16 +18,16 @@ from memqos.adapters.fleet.reader import (
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.boot_history import is_rebaselined, read_boots
-from memqos.adapters.node.cgroups import read_log_names
 from memqos.adapters.node.checkpoint_reader import read_start_inputs
+from memqos.errors import InputError
 from memqos.memory_manager import (
-    Advice,
     Forecast,
+    NodeAccess,
     NodeFailure,
+    Remedy,
     forecast_reboot,
     prepare_reboot,
 )
-from memqos.memory_qos import name_cgroups
 
 
 @frozen(kw_only=True)
@@ -36,6 +36,7 @@ class ForecastOptions:
 
     Attributes:
         kubelet_version: NN of kubelet 1.NN; None to find it out for each node.
+        kubelet_config: files to read instead of each node's own configuration.
         drift_tolerance: sets the option and its gate, for the question "what if".
         kernel_image_size: bytes of another kernel's image; None for the same kernel.
         rebaselined: whether the checkpoint is re-baselined before each start of kubelet; None to
@@ -43,6 +44,7 @@ class ForecastOptions:
     """
 
     kubelet_version: int | None = None
+    kubelet_config: tuple[str, ...] = ()
     drift_tolerance: str | None = None
     kernel_image_size: int | None = None
     rebaselined: bool | None = None
@@ -56,6 +58,7 @@ class NodeForecast:
         name: the root or snapshot.
         forecast: None when there is an error.
         steps: what to do before the reboot, so that kubelet starts.
+        access: how to carry out those steps on the node.
         error: why there is no forecast.
         kubelet_version: NN of the kubelet 1.NN whose rules were applied.
         rebaselined: the checkpoint is re-baselined before each start of kubelet.
@@ -66,7 +69,8 @@ class NodeForecast:
 
     name: str
     forecast: Forecast | None = None
-    steps: tuple[Advice, ...] = ()
+    steps: tuple[Remedy, ...] = ()
+    access: NodeAccess = field(factory=NodeAccess)
     error: str | None = None
     kubelet_version: int | None = None
     rebaselined: bool = False
@@ -110,10 +114,16 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         InputError: something cannot be understood, or is not known.
     """
     inputs = read_start_inputs(
-        host, kubelet_version=options.kubelet_version, drift_tolerance=options.drift_tolerance
+        host,
+        kubelet_config=options.kubelet_config,
+        kubelet_version=options.kubelet_version,
+        drift_tolerance=options.drift_tolerance,
     )
     start = inputs.start
     assert start is not None  # noqa: S101  # a root is not a log
+    if not start.has_input and start.decision.starts:
+        message = "found no checkpoint and no kubelet configuration, so all checks were skipped"
+        raise InputError(message, source=name)
     rebaselined = options.rebaselined
     if rebaselined is None:
         rebaselined = is_rebaselined(host)
@@ -127,9 +137,12 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         name=name,
         forecast=forecast,
         steps=steps,
+        access=NodeAccess(
+            checkpoint=inputs.node_checkpoint, unit=inputs.unit, is_local=host.root == "/"
+        ),
         kubelet_version=start.release,
         rebaselined=rebaselined,
-        pods=name_cgroups((), logs=read_log_names(host)).pods,
+        pods=inputs.pod_names,
         warnings=(
             *start.assumptions,
             *inputs.warnings,

@@ -7,6 +7,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
+from attrs import evolve
+
 from memqos.adapters.fs.files import (
     MAX_INPUT_BYTES,
     MAX_LOG_BYTES,
@@ -16,6 +18,7 @@ from memqos.adapters.fs.files import (
 )
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
+from memqos.adapters.node.cpus import read_cpu_checkpoint, read_online_cpus
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.adapters.node.kubelet_flags import (
     DEFAULT_ROOT_DIR,
@@ -39,15 +42,28 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager import (
     KernelImage,
     Machine,
+    NodeAccess,
     Start,
     parse_machine_info,
 )
+from memqos.memory_manager.checkpoint.detect import describe_other_file, restore_checkpoint
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
+from memqos.memory_manager.config import placeholder_machine
 from memqos.memory_manager.machine import find_logged_machine
 from memqos.memory_manager.reasons import Reason, Refusal
 from memqos.results import MissingInput
 
 
+_DISTRIBUTION_UNITS = (
+    "k3s",
+    "k3s-agent",
+    "rke2-server",
+    "rke2-agent",
+    "k0sworker",
+    "k0scontroller",
+    "microshift",
+    "snap.microk8s.daemon-kubelite",
+)
 _RESERVATION = (Reason.RESERVED_MEMORY_MISMATCH, Reason.NO_SYSTEM_RESERVED_MEMORY)
 
 
@@ -61,7 +77,8 @@ class StartInputs(NamedTuple):
         checkpoint_path: as the user would type it.
         checkpoint_file: the file to replace, None when it came from standard input.
         node_checkpoint: the absolute path of the checkpoint on its node.
-        unit: the systemd unit of kubelet where that runs on this machine, else None.
+        unit: the systemd unit of kubelet, None if unknown.
+        pod_names: ``namespace/name`` by pod UID, as far as known.
         release_source: how the release of kubelet is known, in words.
         warnings: what looked odd on the way.
     """
@@ -73,6 +90,7 @@ class StartInputs(NamedTuple):
     checkpoint_file: str | None
     node_checkpoint: str
     unit: str | None
+    pod_names: Mapping[str, str]
     release_source: str
     warnings: tuple[str, ...]
 
@@ -139,7 +157,8 @@ def read_start_inputs(
         checkpoint_path=path,
         checkpoint_file=file,
         node_checkpoint="/" + locate_checkpoint(read_recorded_root_dir(host) or root_dir),
-        unit=find_unit(host) if host.root == "/" and not elsewhere else None,
+        unit=None if elsewhere else find_unit(host),
+        pod_names=read_pod_names(host),
         release_source="",
         warnings=(image_warning,) if image_warning and (iomem or not is_log) else (),
     )
@@ -148,12 +167,21 @@ def read_start_inputs(
     if len(data or b"") > MAX_INPUT_BYTES:
         raise MachineError(path, f"larger than {MAX_INPUT_BYTES} bytes")
     found, notes = _check_checkpoint(
-        data, path, given=checkpoint is not None, may_miss=first_start
+        data,
+        path,
+        given=checkpoint is not None,
+        may_miss=first_start,
+        is_live=_is_live(host, checkpoint),
     )
     if found != data:  # it is only a part of the file
         inputs = inputs._replace(checkpoint_file=None)
     config = read_kubelet_config(kubelet_config, flags, host=host)
-    machine, machine_warnings = _read_machine(host, machine_info)
+    machine_known = machine_info is not None or _needs_machine(
+        host, root_dir, config, has_checkpoint=checkpoint is not None or data is not None
+    )
+    machine, machine_warnings = (
+        _read_machine(host, machine_info) if machine_known else (placeholder_machine(config), ())
+    )
     release, source = _release(host, kubelet_version)
     start = Start(
         machine=machine,
@@ -164,7 +192,12 @@ def read_start_inputs(
         release=release,
         drift_tolerance=drift_tolerance,
         missing_inputs=_missing_inputs(host, config, release),
+        machine_known=machine_known,
     )
+    if machine_info is None:
+        start = _add_cpu_inputs(start, host, root_dir, checkpoint)
+    if not machine_known:
+        notes, inputs = (), inputs._replace(warnings=())
     _refuse_part(start)
     place = _judged_for(host, checkpoint, machine_info, start)
     warnings = (
@@ -194,6 +227,62 @@ def _missing_inputs(
     return tuple(missing)
 
 
+def _is_live(host: Host, checkpoint: str | None) -> bool:
+    """Return whether a kubelet reads this very file. A copy has no pods directory next to it."""
+    if checkpoint is None:
+        return host.root == "/" or host.exists(f"{os.path.dirname(CHECKPOINT)}/pods")
+    return os.path.isdir(os.path.join(os.path.dirname(checkpoint), "pods"))
+
+
+def _needs_machine(
+    host: Host, root_dir: str, config: KubeletConfig | None, *, has_checkpoint: bool
+) -> bool:
+    """Return whether the host's NUMA nodes matter. Those of a CI runner do not."""
+    if config is None:
+        return True
+    has_topology = host.exists("sys/devices/system/node")
+    if has_checkpoint:
+        return has_topology or config.memory_manager_policy != "None"
+    return has_topology and (host.root != "/" or host.exists(root_dir.lstrip("/")))
+
+
+def _add_cpu_inputs(start: Start, host: Host, root_dir: str, checkpoint: str | None) -> Start:
+    """Add the online CPUs and the CPU Manager's state, which is next to the checkpoint."""
+    if checkpoint is None:
+        data = read_cpu_checkpoint(host, root_dir)
+    elif os.path.basename(checkpoint) == os.path.basename(CHECKPOINT):
+        data = read_cpu_checkpoint(Host(os.path.dirname(checkpoint) or "."), "")
+    else:
+        return start
+    online_cpus = read_online_cpus(host, (node.id for node in start.machine.nodes))
+    return evolve(start, cpu_checkpoint=data, online_cpus=online_cpus)
+
+
+def read_own_checkpoint(host: Host) -> bytes | None:
+    """Read the checkpoint in kubelet's root directory, None if there is none.
+
+    Raises:
+        MachineError: it cannot be read.
+    """
+    location = locate_checkpoint(find_root_dir(host))
+    return read_checkpoint(host, location=location, directory_required=False)
+
+
+def read_node_access(host: Host) -> NodeAccess:
+    """Find the checkpoint's path on the node, and the unit that runs kubelet."""
+    location = locate_checkpoint(read_recorded_root_dir(host) or find_root_dir(host))
+    return NodeAccess(checkpoint=f"/{location}", unit=find_unit(host), is_local=host.root == "/")
+
+
+def read_pod_names(host: Host) -> Mapping[str, str]:
+    """Read ``namespace/name`` by pod UID from the names of the log directories."""
+    try:
+        directories = [name.split("_") for name in host.list("var/log/pods")]
+    except MachineError:
+        return {}
+    return {parts[2]: f"{parts[0]}/{parts[1]}" for parts in directories if len(parts) == 3}
+
+
 def _is_log(data: bytes) -> bool:
     from memqos.memory_manager.kubelet_log import is_kubelet_log  # few checkpoints are named
 
@@ -201,7 +290,7 @@ def _is_log(data: bytes) -> bool:
 
 
 def _check_checkpoint(
-    data: bytes | None, path: str, *, given: bool, may_miss: bool
+    data: bytes | None, path: str, *, given: bool, may_miss: bool, is_live: bool
 ) -> tuple[bytes | None, tuple[str, ...]]:
     """Refuse a file that is not there or was never a checkpoint; return it, and what to know.
 
@@ -216,14 +305,16 @@ def _check_checkpoint(
     if given and os.path.basename(path) != name:
         if data[257:262] == b"ustar":  # the mark of tar
             raise InputError("a snapshot; --root reads a node from one", source=path)
-        from memqos.memory_manager.checkpoint.detect import describe_other_file, restore_checkpoint
-
         if (other := describe_other_file(data)) is not None:
             if (whole := restore_checkpoint(data)) is not None:
                 note = "the checkpoint in it is whole, as its checksum shows; the rest is left out"
                 return whole, (f"{path}: {note}",)
             wanted = f"expected kubelet's {name}; validate-checkpoint also reads its log"
             raise InputError(f"{other}; {wanted}", source=path)
+    # kubectl debug and ssh print their own lines before the file that they copy.
+    has_banner = not is_live and not data.lstrip().startswith(b"{") and b"\n{" in data
+    if has_banner and (whole := restore_checkpoint(data)) is not None:
+        return whole, (f"{path}: ignored the text before the checkpoint; its checksum is valid",)
     return data, ()
 
 
@@ -305,13 +396,18 @@ def read_description(
 
 
 def find_unit(host: Host) -> str | None:
-    """Find the unit that runs kubelet, ``kubelet`` while it is down; None without systemd."""
+    """Find the unit that runs kubelet, or is enabled to; None without systemd."""
     if not host.exists("run/systemd/system"):
         return None
     processes = find_kubelet(host).verified
     cgroup = processes[0].cgroup if processes else ""
     match = re.search(r"/([\w@.-]+)\.service", cgroup)
-    return match[1] if match else "kubelet"
+    if match:
+        return match[1]
+    for unit in _DISTRIBUTION_UNITS:
+        if host.is_link(f"etc/systemd/system/multi-user.target.wants/{unit}.service"):
+            return unit
+    return "kubelet"
 
 
 def _release(host: Host, requested: int | None) -> tuple[int | None, str]:

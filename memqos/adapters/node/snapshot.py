@@ -37,6 +37,7 @@ from memqos.adapters.node.cgroups import (
     read_page_size,
     read_tree,
 )
+from memqos.adapters.node.cpus import ONLINE_CPUS, read_cpu_checkpoint
 from memqos.adapters.node.kubelet_config import find_node_config
 from memqos.adapters.node.kubelet_flags import (
     DEFAULT_ROOT_DIR,
@@ -59,6 +60,7 @@ from memqos.adapters.node.memory import (
 from memqos.errors import InputError, MachineError, MemqosError
 from memqos.kubelet.config import FIELDS
 from memqos.memory_manager import derive_tolerance
+from memqos.memory_manager.other_managers import CPU_CHECKPOINT
 from memqos.memory_manager.reboot.history import encode_boots
 
 
@@ -171,6 +173,10 @@ def _add_checkpoint(host: Host, snapshot: Snapshot) -> None:
         snapshot.directories.add(os.path.dirname(CHECKPOINT))
     else:
         snapshot.files[CHECKPOINT] = checkpoint
+    if (cpu_checkpoint := read_cpu_checkpoint(host, root_dir)) is not None:
+        snapshot.files[f"{os.path.dirname(CHECKPOINT)}/{CPU_CHECKPOINT}"] = cpu_checkpoint
+    if online_cpus := host.find_text(ONLINE_CPUS):
+        snapshot.files[ONLINE_CPUS] = online_cpus.encode()
     root_dir = read_recorded_root_dir(host) or root_dir
     if root_dir != DEFAULT_ROOT_DIR:
         snapshot.files[ROOT_DIR_RECORD] = f"{root_dir}\n".encode()

@@ -29,11 +29,13 @@ from memqos.memory_manager.iomem import ImageStatus, KernelImage
 from memqos.memory_manager.machine import Machine, NUMANode, default_state
 from memqos.memory_manager.reasons import Reason, Refusal
 from memqos.memory_manager.reboot.history import Boot
-from memqos.memory_manager.remediation.advice import Action, Advice, advise
+from memqos.memory_manager.remediation.advice import Action, Remedy, advise, advise_failure
 from memqos.memory_manager.remediation.config_fixes import repair_config
+from memqos.memory_manager.remediation.rebaseline import rebaseline
 from memqos.memory_manager.result import StartDecision
 from memqos.memory_manager.state import MEMORY
 from memqos.memory_manager.validate import Start, decide_with, validate_start
+from memqos.results import AdviceType
 
 
 # A few pages come and go at any boot: 12 KiB were seen, and a page can have 64 KiB.
@@ -82,7 +84,7 @@ class Landing:
     memory: tuple[MemoryForecast, ...]
     reason: Reason
     misfits: tuple[AssignmentFailure, ...]
-    advice: Advice
+    advice: Remedy
 
 
 def decide_landing(
@@ -115,7 +117,7 @@ def decide_landing(
     outcome = Outcome.STARTS if all(up) else Outcome.UNCERTAIN if any(up) else Outcome.STAYS_DOWN
     worst = up.index(min(up))
     misfits = _misfits(start, machines[1])
-    advice = Advice(action=Action.NOTHING, explanation="nothing to do")
+    advice = Remedy(action=Action.NOTHING, explanation="nothing to do")
     if outcome is not Outcome.STARTS:
         then = evolve(start, machine=machines[worst])
         changes_config = any(item.reason is Reason.RESERVED_MEMORY_MISMATCH for item in decisions)
@@ -186,28 +188,28 @@ def _misfits(start: Start, machine: Machine) -> tuple[AssignmentFailure, ...]:
     return applied.misfits if isinstance(applied, Applied) else (applied,)
 
 
-def _fix_threshold(start: Start, config: KubeletConfig) -> Advice:
+def _fix_threshold(start: Start, config: KubeletConfig) -> Remedy:
     """Take an amount for a threshold that is a share of the memory: nothing else moves the sum."""
     text = (
         f"evictionHard memory.available of {config.memory_available} moves with MemTotal at each "
         "boot, while reservedMemory must match it to the byte: set an amount"
     )
-    return Advice(action=Action.CONFIGURE, explanation=text, fields=repair_config(start))
+    return Remedy(action=Action.CONFIGURE, explanation=text, fields=repair_config(start))
 
 
 def _advise(
     start: Start, decision: StartDecision, misfits: tuple[AssignmentFailure, ...], *, helps: bool
-) -> Advice:
+) -> Remedy:
     """Say what to do before the reboot."""
     if helps:
         text = "re-baseline the checkpoint before each start of kubelet"
-        return Advice(action=Action.REBASELINE, explanation=text)
+        return Remedy(action=Action.REBASELINE, explanation=text, at_every_boot=True)
     if misfits:
         text = (
             "too little memory is left for pinned pods: drain them from the node before the "
             "reboot, or make them smaller; reserve-memory says how much a NUMA node has for pods"
         )
-        return Advice(action=Action.RESET, explanation=text)
+        return Remedy(action=Action.RESET, explanation=text, type=AdviceType.WORKAROUND)
     return advise(start, decision)
 
 
@@ -299,7 +301,7 @@ class Forecast:
             )
         if uncertain:
             return "kubelet does not start if its memory changes by a single page"
-        return "kubelet starts, wherever the kernel image lies"
+        return "the startup checks pass, wherever the kernel image lies"
 
 
 def forecast_reboot(
@@ -337,7 +339,7 @@ def forecast_reboot(
     boots = boots if _is_of(start.machine, boots) else ()
     start = with_recorded_image(start, boots)
     now = validate_start(start)
-    if now.excess or now.expected is None:  # nothing is compared, now or then
+    if now.excess or now.other_failures or now.expected is None:  # the reboot changes nothing
         outcome = Outcome.STARTS if now.starts else Outcome.STAYS_DOWN
         return Forecast(outcome=outcome, decision=now)
     image_node = _image_node(start.machine, boots)
@@ -459,7 +461,7 @@ def prepare_reboot(
     *,
     next_image_bytes: int | None = None,
     rebaselined: bool = False,
-) -> tuple[Advice, ...]:
+) -> tuple[Remedy, ...]:
     """Name the steps after which kubelet starts, wherever the kernel image lies.
 
     Each step is taken on paper, kubelet is restarted, and the reboot forecast again. The last step
@@ -474,14 +476,19 @@ def prepare_reboot(
     ['reset']
     """
     start = with_recorded_image(start, boots)
-    steps: list[Advice] = []
+    steps: list[Remedy] = []
     while forecast.outcome is not Outcome.STARTS:
         step = _next_step(start, forecast)
-        if any(step.action is taken.action for taken in steps):  # once more does not help
+        if _kind(step) in map(_kind, steps):  # repeating it does not help
             break
         steps.append(step)
-        if step.action is Action.REBASELINE:
+        if step.tolerance is not None:
+            repaired = rebaseline(evolve(start, drift_tolerance=step.tolerance))
+            start = evolve(start, checkpoint=repaired.checkpoint)
+        elif step.action is Action.REBASELINE:
             rebaselined = True
+        elif step.action is Action.RESET and step.state_file is not None:
+            start = evolve(start, cpu_checkpoint=None)
         elif step.action is Action.RESET:
             start = start.with_new_checkpoint()
         elif step.action is Action.CONFIGURE and start.config is not None:
@@ -499,9 +506,17 @@ def prepare_reboot(
     return tuple(steps)
 
 
-def _next_step(start: Start, forecast: Forecast) -> Advice:
+def _kind(remedy: Remedy) -> tuple[object, ...]:
+    return remedy.action, remedy.state_file, remedy.tolerance, set(remedy.fields)
+
+
+def _next_step(start: Start, forecast: Forecast) -> Remedy:
     """Return what helps a kubelet that is down already, or else at the worst landing."""
+    if forecast.decision.other_failures:
+        return advise_failure(start, forecast.decision.other_failures[0])
     now = advise(start, forecast.decision)
+    if now.tolerance is not None:  # beyond what the boot-time unit accepts
+        return now
     if not forecast.landings or now.action not in (Action.NOTHING, Action.REBASELINE):
         return now
     return max(forecast.landings, key=lambda item: list(Outcome).index(item.outcome)).advice

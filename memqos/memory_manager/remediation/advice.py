@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from attrs import evolve
+from attrs import evolve, field, frozen
 
 from memqos._util import StrEnum
 from memqos.errors import require_type
@@ -15,14 +15,23 @@ from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.config import DRIFT_TOLERANCE, POD_LEVEL_GATE
 from memqos.memory_manager.drift import Difference
+from memqos.memory_manager.drift_cause import explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.iomem import ImageStatus, KernelImage
+from memqos.memory_manager.other_managers import CPU_CHECKPOINT, StartupFailure
 from memqos.memory_manager.reasons import Reason, Verdict
-from memqos.memory_manager.remediation.config_fixes import explain_reservation, repair_config
+from memqos.memory_manager.remediation.config_fixes import (
+    UNPINNED,
+    describe_side_effects,
+    explain_reservation,
+    loses_pinning,
+    repair_config,
+)
 from memqos.memory_manager.remediation.rebaseline import rebaseline
 from memqos.memory_manager.result import STARTING, StartDecision
 from memqos.memory_manager.state import MEMORY, is_hugepages
 from memqos.memory_manager.validate import Start, decide_with
-from memqos.quantity import mebibytes, parse_quantity
+from memqos.quantity import bytes_quantity, mebibytes, parse_quantity
+from memqos.results import AdviceType
 
 
 # A larger bound is none: it would hide a lost module. Kernel images have up to about 130 MiB.
@@ -73,8 +82,9 @@ class WhatIf(NamedTuple):
     reason: Reason
 
 
-class Advice(NamedTuple):
-    """What to do next.
+@frozen(kw_only=True)
+class Remedy:
+    """The cause of a result and the action that helps. `plan_steps` expands it for a node.
 
     Attributes:
         action: the step.
@@ -82,15 +92,29 @@ class Advice(NamedTuple):
         fields: for `CONFIGURE`, the fields of the KubeletConfiguration with their new values.
         what_if: what ``off``, ``auto`` and the smallest sufficient quantity would give; a value
             that cannot help, or that would turn the check off, is left out.
+        type: whether the action removes the cause.
+        side_effects: what else changes.
+        needs_drain: for `RESET`, whether pods may be pinned.
+        state_file: for `RESET`, the file's name if it is not the Memory Manager's.
+        tolerance: for `REBASELINE`, the tolerance to use if the automatic one is too small.
+        at_every_boot: for `REBASELINE`, whether the drift is still to come.
+        needs_recheck: whether running as root on the node would show more.
     """
 
     action: Action
     explanation: str
-    fields: Mapping[str, object] = {}
+    fields: Mapping[str, object] = field(factory=dict)
     what_if: tuple[WhatIf, ...] = ()
+    type: AdviceType = AdviceType.FIX
+    side_effects: tuple[str, ...] = ()
+    needs_drain: bool = True
+    state_file: str | None = None
+    tolerance: str | None = None
+    at_every_boot: bool = False
+    needs_recheck: bool = False
 
 
-def advise(start: Start, decision: StartDecision) -> Advice:
+def advise(start: Start, decision: StartDecision) -> Remedy:
     """Say what to do after the decision on a start.
 
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
@@ -101,27 +125,46 @@ def advise(start: Start, decision: StartDecision) -> Advice:
     """
     require_type(start, Start, "start")
     require_type(decision, StartDecision, "decision")
-    return _next(start, decision)._replace(what_if=_what_if(start))
+    remedy = _next(start, decision)
+    if remedy.action is Action.NOTHING and decision.other_failures:
+        remedy = advise_failure(start, decision.other_failures[0])
+    elif remedy.fields:
+        remedy = evolve(remedy, side_effects=describe_side_effects(start, remedy.fields))
+    return evolve(remedy, what_if=_what_if(start))
 
 
-def _next(start: Start, decision: StartDecision) -> Advice:
+def advise_failure(start: Start, failure: StartupFailure) -> Remedy:
+    """Return the remedy for a failure of the CPU or Topology Manager."""
+    if not failure.fields:
+        action = Action.LOOK if start.missing_inputs else Action.RESET
+        return Remedy(action=action, explanation=failure.message, state_file=CPU_CHECKPOINT)
+    return Remedy(
+        action=Action.CONFIGURE,
+        explanation=failure.message,
+        fields=failure.fields,
+        side_effects=describe_side_effects(start, failure.fields),
+    )
+
+
+def _next(start: Start, decision: StartDecision) -> Remedy:
     reason = decision.reason
     if decision.order_dependent:
-        return _reset(
+        remedy = _reset(
             start,
             "the pinned pods use overlapping NUMA groups, and kubelet re-derives them in random "
             "order: it may start at one attempt and fail at another",
         )
+        return evolve(remedy, type=AdviceType.WORKAROUND)
     if decision.excess is not None:
         fields = repair_config(start)
-        return Advice(action=Action.CONFIGURE, explanation=decision.excess, fields=fields)
-    if decision.starts:
-        text = "nothing to do"
+        return Remedy(action=Action.CONFIGURE, explanation=decision.excess, fields=fields)
+    if decision.memory_checks_pass:
+        text = "Other causes of a failed start are not checked."
         if decision.verdict is Verdict.TOLERATED:
-            text += " on a kubelet with this tolerance; others need a re-baseline"
+            text += " A kubelet without this tolerance needs a re-baseline."
         elif decision.expected is not None and decision.tolerance and not decision.tolerance.bytes:
-            text += " now; before a reboot, ask memqos forecast-reboot"
-        return Advice(action=Action.NOTHING, explanation=text)
+            text += " Before a reboot, run memqos forecast-reboot."
+        return Remedy(action=Action.NOTHING, explanation=text)
     if reason in _BEFORE_THE_FILE:
         return _configure(start, decision)
     if reason in _UNREADABLE:
@@ -136,23 +179,27 @@ def _next(start: Start, decision: StartDecision) -> Advice:
             "kubelet accepts a checkpoint only with the policy that wrote it; to keep this "
             f"one, set memoryManagerPolicy to {policy}",
         )
+    return _resolve_difference(start, decision)
+
+
+def _resolve_difference(start: Start, decision: StartDecision) -> Remedy:
+    """Prefer a remedy that keeps the assignments of a checkpoint that kubelet rejects."""
+    cause = explain_drift(decision.drifts, start.kernel_image)
     # A copy reads the checkpoint once more.
     untold = start if start.drift_tolerance is None else evolve(start, drift_tolerance=None)
     if rebaseline(untold).checkpoint is not None:
-        return Advice(
-            action=Action.REBASELINE,
-            explanation="a moved kernel image explains the drift; kubelet fails at each restart "
-            "until the checkpoint is re-baselined to this boot. To prevent this, enable "
-            "memqos-rebaseline.service",
-        )
+        return Remedy(action=Action.REBASELINE, explanation=cause)
+    if is_crash_kernel_loss(decision.drifts, start.kernel_image):
+        tolerance = str(bytes_quantity(max(abs(drift.drift_bytes) for drift in decision.drifts)))
+        if rebaseline(evolve(start, drift_tolerance=tolerance)).checkpoint is not None:
+            return Remedy(action=Action.REBASELINE, explanation=cause, tolerance=tolerance)
     auto = _with_tolerance(start, "auto")
     has_gate = untold.settings.drift_tolerance_gate
     if start.config is not None and has_gate and auto.verdict in STARTING:
         options = {**start.config.memory_manager_policy_options, DRIFT_TOLERANCE: "auto"}
-        return Advice(
+        return Remedy(
             action=Action.CONFIGURE,
-            explanation="a moved kernel image explains the drift, and the tolerance is too small "
-            "for that",
+            explanation=f"{cause}. The configured tolerance is too small for this drift",
             fields={
                 **(repair_config(start) if auto.excess else {}),
                 "memoryManagerPolicyOptions": options,
@@ -168,25 +215,28 @@ def _with_tolerance(start: Start, option: str) -> StartDecision:
     return decide_with(start, settings)
 
 
-def _reset(start: Start, why: str) -> Advice:
+def _reset(start: Start, why: str) -> Remedy:
     """Advise to do without the checkpoint: it was read, and kubelet cannot use it."""
     if start.missing_inputs:
         caution = "Confirm kubelet's configuration and version before you change the node"
-        return Advice(action=Action.LOOK, explanation=f"{why}. {caution}")
+        return Remedy(action=Action.LOOK, explanation=f"{why}. {caution}")
     loaded = start.loaded
     pinned = not isinstance(loaded, LoadedCheckpoint) or loaded.content.block_count
-    step = (
-        "Drain the node, then move the checkpoint aside"
-        if pinned
-        else "Move the checkpoint aside; no pod is pinned, so the node needs no drain"
+    effects = (UNPINNED,) if loses_pinning(start, start.settings.policy_name) else ()
+    return Remedy(
+        action=Action.RESET, explanation=why, needs_drain=bool(pinned), side_effects=effects
     )
-    return Advice(action=Action.RESET, explanation=f"{why}. {step}")
 
 
-def _configure(start: Start, decision: StartDecision) -> Advice:
+def _configure(start: Start, decision: StartDecision) -> Remedy:
     fields = repair_config(start)
     explanation = "kubelet refuses its configuration, before it reads the checkpoint"
     policy = fields.get("memoryManagerPolicy")
+    threshold = (start.config and start.config.memory_available) or ""
+    if not start.machine_known and threshold.endswith("%"):
+        return Remedy(
+            action=Action.CONFIGURE, explanation=explanation
+        )  # amounts need the capacity
     if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and start.config is not None:
         explanation = explain_reservation(start.config, start.machine)
     elif decision.reason is Reason.UNKNOWN_POLICY and policy:
@@ -194,22 +244,20 @@ def _configure(start: Start, decision: StartDecision) -> Advice:
     if "featureGates" in fields:
         explanation += f". {describe_gate_repair(start.gates, start.release)}"
     if not fields:
-        return Advice(action=Action.LOOK, explanation=explanation)
-    return Advice(
-        action=Action.CONFIGURE, explanation=f"{explanation}. Set these fields", fields=fields
-    )
+        return Remedy(action=Action.LOOK, explanation=explanation)
+    return Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
 
 
-def _unreadable(start: Start) -> Advice:
+def _unreadable(start: Start) -> Remedy:
     data = start.checkpoint or b""
     if b'"defaultCpuSet"' in data:
-        return Advice(
+        return Remedy(
             action=Action.LOOK,
             explanation="this is the state of the CPU Manager; that of the Memory Manager is in "
             "memory_manager_state beside it",
         )
     if data.strip(b"\0 \n{}") and b'"poli' not in data[:4096]:
-        return Advice(
+        return Remedy(
             action=Action.LOOK,
             explanation="this does not look like a file that kubelet's Memory Manager wrote: "
             "check the path, and change nothing on the node because of it",
@@ -225,7 +273,7 @@ def _unreadable(start: Start) -> Advice:
     )
 
 
-def _changed(start: Start, decision: StartDecision) -> Advice:
+def _changed(start: Start, decision: StartDecision) -> Remedy:
     """Name what has changed; find a configuration that fits the checkpoint, if there is one."""
     cause = decision.cause
     if not isinstance(cause, Difference):
@@ -234,19 +282,22 @@ def _changed(start: Start, decision: StartDecision) -> Advice:
         why = "reservedMemory has changed since the checkpoint was written"
         if fields := repair_config(start):
             why += "; these are the values from then"
-            return Advice(action=Action.CONFIGURE, explanation=why, fields=fields)
+            return Remedy(action=Action.CONFIGURE, explanation=why, fields=fields)
         return _reset(start, why)
     if cause.reason in _ASSIGNMENTS and not any(drift.drift_bytes for drift in decision.drifts):
         return _assignments_differ(start)
     worst = max((drift.drift_bytes for drift in decision.drifts), key=abs, default=0)
     too_large = explain_large_drift(worst, start.kernel_image)
+    if is_crash_kernel_loss(decision.drifts, start.kernel_image):
+        too_large = explain_drift(decision.drifts, start.kernel_image)
     bound = start.kernel_image.tolerance_bytes if start.kernel_image else None
     is_broken = cause.reason is Reason.MEMORY_TABLE_INCONSISTENT
     if cause.resource == MEMORY and bound is None and not is_broken and not too_large:
-        return Advice(
+        return Remedy(
             action=Action.LOOK,
-            explanation="whether a moved kernel image explains the drift is not known without the "
-            "addresses in /proc/iomem: run memqos as root on the node, or give them with --iomem",
+            explanation="the cause of the drift is not known without the kernel image's "
+            "addresses in /proc/iomem",
+            needs_recheck=True,
         )
     return _reset(start, _known_difference(cause, too_large))
 
@@ -259,7 +310,7 @@ def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> str | No
         return None
     return (
         f"{mebibytes(drift_bytes, sign=True)} is more than a moved kernel image explains "
-        f"({mebibytes(largest)}): memory was added, removed or has failed"
+        f"({mebibytes(largest)}): check whether memory was added, removed or has failed"
     )
 
 
@@ -276,7 +327,7 @@ def _lost_assignment(cause: object) -> str:
     return f"{holder} holds {cause.resource} on NUMA node {cause.node}, which has none"
 
 
-def _assignments_differ(start: Start) -> Advice:
+def _assignments_differ(start: Start) -> Remedy:
     """What pods hold depends on whether they are assigned memory as a whole."""
     on = start.settings.pod_level_gate
     loaded = start.loaded
@@ -289,8 +340,8 @@ def _assignments_differ(start: Start) -> Advice:
         )
     gates = {**start.gates, POD_LEVEL_GATE: not on}
     other = evolve(start, feature_gates=gates)
-    if other.decision.starts:
-        return Advice(action=Action.CONFIGURE, explanation=why, fields={"featureGates": gates})
+    if other.decision.memory_checks_pass:
+        return Remedy(action=Action.CONFIGURE, explanation=why, fields={"featureGates": gates})
     return _reset(start, why)
 
 

@@ -40,6 +40,38 @@ from memqos.versions import Feature, kubelet_has
 # What kubelet itself sets aside by default.
 _SMALLEST_RESERVATION = "100Mi"
 
+UNPINNED = "The memory of Guaranteed pods is no longer pinned to NUMA nodes."
+_ALLOCATABLE_CHANGES = "The node's allocatable resources change."
+_SIDE_EFFECTS = {
+    "systemReserved": _ALLOCATABLE_CHANGES,
+    "kubeReserved": _ALLOCATABLE_CHANGES,
+    "evictionHard": "The threshold at which kubelet evicts pods changes.",
+    "topologyManagerPolicy": "CPUs, memory and devices are no longer aligned to NUMA nodes.",
+    "topologyManagerPolicyOptions": "With more than 8 NUMA nodes, pod admission can be slow.",
+}
+
+
+def loses_pinning(start: Start, policy: str) -> bool:
+    """Return whether a Memory Manager policy ends the pinning that the checkpoint records."""
+    return start.content.policy_name == "Static" and policy != "Static"
+
+
+def describe_side_effects(start: Start, fields: Mapping[str, object]) -> tuple[str, ...]:
+    """Describe what else changes when fields are set, including a failure that then appears."""
+    if start.config is None:
+        return ()
+    effects = [_SIDE_EFFECTS[name] for name in fields if name in _SIDE_EFFECTS]
+    if fields.get("memoryManagerPolicy") == "None":
+        effects.append(UNPINNED)
+    gates = {} if "featureGates" in fields else start.feature_gates
+    decision = evolve(start, config=start.config.with_fields(fields), feature_gates=gates).decision
+    if not decision.memory_checks_pass:
+        effects.append(
+            f"kubelet then still fails, with {decision.reason}. Run this check again for the "
+            "next step."
+        )
+    return tuple(dict.fromkeys(effects))
+
 
 def repair_config(start: Start) -> dict[str, object]:
     """Return the fields to set, by name; none when no values were found that kubelet takes."""

@@ -11,15 +11,20 @@ from attrs import frozen
 from memqos.errors import InputError
 from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, eviction_threshold_bytes
 from memqos.kubelet.merge import DEFAULT_EVICTION_HARD
+from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.config import excess_reservation, node_reservation, reservation_refusal
-from memqos.memory_manager.machine import Machine
+from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved, default_state
+from memqos.memory_manager.reasons import Reason, Refusal
+from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.config_fixes import (
     build_reserved_memory,
     configured_reservations,
     explain_reservation,
 )
-from memqos.memory_manager.state import MEMORY
+from memqos.memory_manager.state import MEMORY, CheckpointContent
+from memqos.memory_manager.validate import Start
 from memqos.quantity import bytes_quantity, mebibytes
+from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET
 
 
@@ -55,6 +60,8 @@ class Reservation:
         config: the configuration with these fields.
         explanation: what adds up, part by part.
         refusal: why this cannot be reserved, else None.
+        state: the Memory Manager's state. With a new reservation, no pod is assigned.
+        skipped: the checks that lacked an input.
     """
 
     nodes: tuple[NodeShare, ...]
@@ -63,24 +70,24 @@ class Reservation:
     config: KubeletConfig
     explanation: str
     refusal: str | None
+    state: CheckpointContent
+    skipped: tuple[SkippedCheck, ...] = ()
 
     def changes(self, config: KubeletConfig) -> bool:
         """Tell whether a NUMA node had another share with this configuration."""
         return configured_reservations(config) != configured_reservations(self.config)
 
-    def fit_pod(self, size_bytes: int) -> tuple[int, ...]:
-        """Return the fewest NUMA nodes that hold a Guaranteed pod on an idle machine.
-
-        None of them when the whole machine is too small. The kernel image lies on one of them.
-        """
-        free = {node.numa_node: node.memory_bytes - node.reserved_bytes for node in self.nodes}
-        largest = sorted(free, key=lambda node: (-free[node], node))
-        held = -self.image_bytes
-        for count, node in enumerate(largest, 1):
-            held += free[node]
-            if held >= size_bytes:
-                return tuple(sorted(largest[:count]))
-        return ()
+    def rollout(self, current: KubeletConfig | None) -> Remedy | None:
+        """Return how to apply this to a node whose checkpoint it invalidates, else None."""
+        if current is None or current.memory_manager_policy != "Static" or self.refusal:
+            return None
+        if not self.fields or not current.reserved_memory or not self.changes(current):
+            return None
+        return Remedy(
+            action=Action.RESET,
+            explanation="kubelet refuses a checkpoint written with a different reservedMemory",
+            fields=self.fields,
+        )
 
 
 def reserve_memory(
@@ -138,10 +145,7 @@ def reserve_memory(
             fields["evictionHard"] = eviction
     reservation = node_reservation(config, machine).get(MEMORY)
     wanted = reservation.value if reservation else 0
-    available = {
-        node.id: node.memory_bytes - sum(size.total_bytes for size in node.hugepages or ())
-        for node in machine.nodes
-    }
+    available = {node.id: _regular_memory(node) for node in machine.nodes}
     chosen = numa_nodes or [node.id for node in machine.nodes if node.has_cpus] or known
     room = {node: max(0, size - image_bytes) for node, size in available.items() if node in chosen}
     shares = _share_out(wanted, room)
@@ -164,22 +168,76 @@ def reserve_memory(
         )
     else:
         refusal = excess_reservation(config, machine)
+    proposed = config.with_fields(fields)
+    reserved = {
+        item.numa_node: {name: quantity.value for name, quantity in item.limits.items()}
+        for item in proposed.reserved_memory
+    }
     return Reservation(
-        nodes=tuple(
-            NodeShare(
-                numa_node=node,
-                memory_bytes=size,
-                reserved_bytes=shares.get(node, 0),
-                pods_bytes=max(0, size - image_bytes - shares.get(node, 0)),
-            )
-            for node, size in available.items()
-        ),
+        nodes=_node_shares(machine, reserved, image_bytes),
         image_bytes=image_bytes,
         fields=fields,
-        config=config.with_fields(fields),
+        config=proposed,
         explanation=explain_reservation(config, machine),
         refusal=refusal,
+        state=CheckpointContent("Static", default_state(machine, reserved)),
     )
+
+
+def keep_reservation(start: Start) -> Reservation | None:
+    """Return the reservation and assignments in effect, with no field to change.
+
+    Returns:
+        None if kubelet rejects the configuration, or if there is neither a checkpoint nor a
+        configuration with the Static policy.
+
+    Raises:
+        InputError: kubelet cannot load the checkpoint, so the assignments are unknown.
+    """
+    cause = start.decision.cause
+    if isinstance(cause, LoadFailure):
+        raise InputError("the checkpoint is unreadable; run memqos validate-checkpoint")
+    is_static = start.config is not None and start.config.memory_manager_policy == "Static"
+    is_invalid = isinstance(cause, Refusal) and cause.reason is not Reason.POLICY_MISMATCH
+    if is_invalid or start.decision.excess or (start.checkpoint is None and not is_static):
+        return None
+    # A kubelet that is still running keeps using a state that its next start would reject.
+    state = start.decision.state_after or start.content.machine_state
+    image_bytes = (start.kernel_image and start.kernel_image.size_bytes) or _USUAL_IMAGE_BYTES
+    reserved = start.settings.system_reserved
+    skipped = []
+    if start.config is None:
+        skipped.append(SkippedCheck("topology-policy", MissingInput.KUBELET_CONFIG))
+    if start.checkpoint is None:
+        skipped.append(SkippedCheck("current-assignments", MissingInput.CHECKPOINT))
+    return Reservation(
+        nodes=_node_shares(
+            start.machine, {} if isinstance(reserved, Refusal) else reserved, image_bytes
+        ),
+        image_bytes=image_bytes,
+        fields={},
+        config=start.config or KubeletConfig(),
+        explanation="the current reservation is kept",
+        refusal=None,
+        state=start.content._replace(machine_state=state),
+        skipped=tuple(skipped),
+    )
+
+
+def _regular_memory(node: NUMANode) -> int:
+    return node.memory_bytes - sum(size.total_bytes for size in node.hugepages or ())
+
+
+def _node_shares(
+    machine: Machine, reserved: SystemReserved, image_bytes: int
+) -> tuple[NodeShare, ...]:
+    shares = []
+    for node in machine.nodes:
+        memory_bytes = _regular_memory(node)
+        reserved_bytes = reserved.get(node.id, {}).get(MEMORY, 0)
+        pods_bytes = max(0, memory_bytes - image_bytes - reserved_bytes)
+        shares.append(NodeShare(node.id, memory_bytes, reserved_bytes, pods_bytes))
+    return tuple(shares)
 
 
 def _changed_fields(

@@ -36,7 +36,9 @@ def test_a_tolerant_kubelet_starts_after_any_reboot(root: Path) -> None:
     answer = memqos("forecast-reboot", "--root", root)
 
     assert (answer.code, answer.err) == (0, "")
-    assert answer.out.startswith("STARTS: kubelet starts, wherever the kernel image lies\n")
+    assert answer.out.startswith(
+        "STARTS: the startup checks pass, wherever the kernel image lies\n"
+    )
 
 
 def test_an_exact_kubelet_holds_the_reboot_back(root: Path) -> None:
@@ -49,7 +51,7 @@ def test_an_exact_kubelet_holds_the_reboot_back(root: Path) -> None:
     assert "STAYS DOWN: kubelet does not start if the kernel image lies on NUMA node 1" in (
         answer.out
     )
-    assert "re-baseline the checkpoint before each start of kubelet" in answer.out
+    assert "Re-baseline the checkpoint before each start of kubelet" in answer.out
     assert memqos("forecast-reboot", "--root", root, "--rebaselined").code == 0
 
 
@@ -171,7 +173,7 @@ def test_a_fleet_is_one_line_a_node(root: Path, tmp_path: Path) -> None:
     lines = answer.out.splitlines()
     assert answer.code == 1
     assert lines[0] == (
-        "1 of 3 kubelets will certainly start after a reboot with the same kernel, and about 1 "
+        "1 of 3 kubelets will pass the checks after a reboot with the same kernel, and about 1 "
         "will stay down; of 1 it is not known"
     )
     update = memqos("forecast-reboot", folder, "--kernel-image-size", "60Mi")
@@ -205,7 +207,7 @@ def test_a_bug_is_one_failure(root: Path, tmp_path: Path, monkeypatch: pytest.Mo
     answer = memqos("forecast-reboot", root, tmp_path / "odd", "-o", "json")
 
     told = {Path(node["name"]).name: node["message"] for node in answer.json["nodes"]}
-    assert told["node"].startswith("kubelet starts")
+    assert told["node"].startswith("the startup checks pass")
     assert "internal error: ZeroDivisionError: what" in told["odd"]
 
 
@@ -258,7 +260,7 @@ def test_record_boot_says_what_it_wrote(root: Path) -> None:
 
 def test_a_healthy_node_is_told_to_ask_before_a_reboot(root: Path) -> None:
     """An exact match says nothing of the next boot; a tolerance does."""
-    hint = "before a reboot, ask memqos forecast-reboot\n"
+    hint = "forecast-reboot.\n"
     assert hint not in memqos("validate-checkpoint", "--root", root).out
     compare_exactly(root)
     assert hint in memqos("validate-checkpoint", "--root", root).out

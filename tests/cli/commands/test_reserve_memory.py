@@ -158,7 +158,5 @@ def test_a_change_needs_a_new_checkpoint(tmp_path: Path) -> None:
     unused.write_text("kind: KubeletConfiguration\nmemoryManagerPolicy: None\n")
     other = memqos("reserve-memory", "--root", EXAMPLE, "--kubelet-config", unused, *more)
 
-    assert changed.err.startswith(
-        "memqos: kubelet refuses a checkpoint that was written with anoth"
-    )
+    assert changed.out.index("kubectl drain") < changed.out.index(" mv /var/lib/kubelet/memory_")
     assert other.err.startswith("memqos: memoryManagerPolicy is None: ")

@@ -48,6 +48,7 @@ def follow(step: dict[str, Any], config: Path) -> None:
 def walk(command: list[str | Path], config: Path) -> list[str]:
     """Follow the next steps until kubelet starts; return the reasons on the way."""
     reasons: list[str] = []
+    step: dict[str, Any] = {}
     for _ in range(5):
         answer = memqos(*command, "--kubelet-config", config, "-o", "json")
         if answer.code == 3:
@@ -56,6 +57,8 @@ def walk(command: list[str | Path], config: Path) -> list[str]:
         document = answer.json
         if document["kubeletStarts"]:
             return reasons
+        if step.get("kubeletConfiguration"):  # an edit must announce the failure that follows it
+            assert document["reason"] in " ".join(step["sideEffects"])
         reasons.append(document["reason"])
         step = document["next"]
         assert step["action"] in STEPS[document["reason"]], document
@@ -229,7 +232,7 @@ def test_flags_of_a_distribution(tmp_path: Path) -> None:
 
     answer = memqos("validate-checkpoint", tmp_path / "state", "--first-start", *options)
 
-    assert f"set in {config}:\n              reserved-memory=0:memory=2Gi\n" in answer.out
+    assert f" {config}:\n       reserved-memory=0:memory=2Gi\n" in answer.out
 
 
 def test_a_misspelt_amount_is_kept(tmp_path: Path) -> None:
@@ -264,8 +267,8 @@ def test_where_to_change_it_after_a_log(head: str, place: str, tmp_path: Path) -
         "determined by Node Allocatable feature"
     )
     (tmp_path / "log").write_text(f"{head}{error}\n")
-    step = memqos("validate-checkpoint", tmp_path / "log").out.split("\nnext ")[1]
-    assert step.split("\n")[0].endswith(f"set in {place}")
+    step = memqos("validate-checkpoint", tmp_path / "log").out
+    assert f"1. Set in {place}\n" in step
 
 
 @pytest.mark.parametrize("is_root", [True, False])
@@ -322,8 +325,7 @@ def test_for_another_node(
 
     step = "validate-checkpoint" if given == "hidden" else "rebaseline-checkpoint --write"
     expected = f"memqos {step}" if is_root else f"sudo memqos {step}"
-    nothing = given == "hidden" and is_root  # who sees as much as anybody
-    assert answer.json["next"]["command"] == (None if nothing else expected)
+    assert answer.json["next"]["command"] == expected
 
 
 def test_hidden_addresses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -352,12 +354,8 @@ def test_a_flag_is_changed_where_it_stands(tmp_path: Path) -> None:
 
     answer = memqos("validate-checkpoint", "--root", root)
 
-    step = answer.out.split("\nnext ")[1]
-    assert step.split("\n") == [
-        "       set in kubelet's flags:",
-        "              reserved-memory=0:memory=150Mi;1:memory=150Mi",
-        "",
-    ]
+    step = "Set in kubelet's flags:\n       reserved-memory=0:memory=150Mi;1:memory=150Mi\n"
+    assert step in answer.out
 
 
 def test_of_an_archive_the_node_is_changed(tmp_path: Path) -> None:
@@ -367,5 +365,5 @@ def test_of_an_archive_the_node_is_changed(tmp_path: Path) -> None:
 
     ask = ("validate-checkpoint", "--drift-tolerance", "off", "--root")
 
-    assert "Run this on the node\nnext" in memqos(*ask, archive).out
-    assert "Run this on" not in memqos(*ask, node).out
+    assert "memqos rebaseline-checkpoint --write" in memqos(*ask, archive).out
+    assert f"rebaseline-checkpoint --root {node} --write" in memqos(*ask, node).out

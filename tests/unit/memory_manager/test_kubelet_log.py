@@ -129,13 +129,13 @@ def test_messages(line: str) -> None:
 @pytest.mark.parametrize(
     ("now", "action", "words"),
     [
-        (8 << 30, Action.REBASELINE, "explains"),
-        ((8 << 30) + (100 << 20), Action.REBASELINE, "explains"),
+        (8 << 30, Action.REBASELINE, "may explain"),
+        ((8 << 30) + (100 << 20), Action.REBASELINE, "cause is unknown"),
         ((8 << 30) - (109 << 20), Action.LOOK, "more than a moved kernel image explains"),
     ],
 )
 def test_kernel_image(now: int, action: Action, words: str) -> None:
-    """The image and 64 MiB are what it can explain."""
+    """A re-baseline tolerates 64 MiB more than the image can explain."""
     line = TOTAL.replace("8589930496", str(now)).replace("8589934592", str((8 << 30) - 1024))
 
     advice = explain_log(HEAD + line, IMAGE).advice

@@ -8,26 +8,33 @@ from memqos._util import counted
 from memqos.adapters.node.checkpoint_reader import StartInputs
 from memqos.memory_manager import (
     Action,
-    Advice,
+    Allocation,
     Rebaselined,
+    Remedy,
     Start,
     StartDecision,
     Verdict,
+    advise_failure,
+    summarize_allocation,
 )
 from memqos.quantity import mebibytes
 from memqos_cli.output import document
+from memqos_cli.output.memory_manager.allocation import allocation_fields, allocation_text
 from memqos_cli.output.memory_manager.assumptions import verdict_message
+from memqos_cli.output.memory_manager.next_step import node_access, remedy_fields, remedy_text
+from memqos_cli.output.results import skipped_fields, skipped_text
 from memqos_cli.output.terminal import colour, printable, table, wrap
 
 
 def validation_fields(
-    inputs: StartInputs, decision: StartDecision, advice: Advice, command: str | None
+    inputs: StartInputs, decision: StartDecision, advice: Remedy
 ) -> dict[str, Any]:
-    """Lay out a decision as the contract has it; `command` is the next step."""
+    """Lay out a decision as the contract has it."""
     tolerance = decision.tolerance
     other = decision.other_order
     difference = decision.difference
     start = inputs.start
+    node = node_access(inputs)
     return {
         "verdict": decision.verdict,
         "reason": decision.reason,
@@ -45,16 +52,37 @@ def validation_fields(
         "fileRewritten": decision.file_rewritten,
         "stateAfter": decision.state_document,
         "advice": [item._asdict() for item in advice.what_if],
-        "next": {
-            "action": advice.action,
-            "explanation": advice.explanation,
-            "command": command,
-            "kubeletConfiguration": dict(advice.fields) or None,
-        },
+        "next": remedy_fields(advice, node),
+        "otherFailures": [
+            {"check": check, "message": remedy.explanation, "next": remedy_fields(remedy, node)}
+            for check, remedy in _other_remedies(start, decision).items()
+        ],
+        "skippedChecks": skipped_fields(decision.skipped),
+        "allocation": allocation_fields(_allocation(inputs)),
         "kubeletVersion": f"1.{start.release}" if start else None,
         "assumptions": list(start.assumptions if start else ()),
         "warnings": [*inputs.warnings, *decision.warnings],
     }
+
+
+def _allocation(inputs: StartInputs) -> Allocation:
+    if inputs.start is None:
+        return Allocation()
+    return summarize_allocation(inputs.start.content, inputs.pod_names)
+
+
+def _other_remedies(start: Start | None, decision: StartDecision) -> dict[str, Remedy]:
+    """Return the remedy for each failed check of the CPU and Topology Managers."""
+    if start is None:
+        return {}
+    return {failure.check: advise_failure(start, failure) for failure in decision.other_failures}
+
+
+def _remedies_text(inputs: StartInputs, decision: StartDecision, first: Remedy) -> str:
+    others = _other_remedies(inputs.start, decision).values()
+    remedies = [first, *(other for other in others if other.explanation != first.explanation)]
+    node = node_access(inputs)
+    return "\n".join(remedy_text(remedy, node, log=inputs.log or "") for remedy in remedies)
 
 
 def _checkpoint_fields(start: Start | None) -> dict[str, Any]:
@@ -69,16 +97,20 @@ def _checkpoint_fields(start: Start | None) -> dict[str, Any]:
 
 
 def validation_text(
-    inputs: StartInputs, decision: StartDecision, advice: Advice, step: str
+    inputs: StartInputs, decision: StartDecision, advice: Remedy, *, wide: bool = False
 ) -> str:
-    """Write a decision for a person; `step` is what to do next, a line or more."""
-    verdict = decision.verdict.upper()
+    """Write a decision for a person; `wide` adds the assignments and free memory."""
+    # An accepted checkpoint must not head a failure.
+    fails_elsewhere = decision.state_after is not None and not decision.starts
+    verdict = "FAIL" if fails_elsewhere else decision.verdict.upper()
     message = verdict_message(decision.message, decision.assumption)
     sentence = wrap(f"{verdict}: {message}").removeprefix(verdict)
-    hue = {Verdict.EXACT: "green", Verdict.TOLERATED: "yellow"}.get(decision.verdict, "red")
+    hue = {"EXACT": "green", "TOLERATED": "yellow"}.get(verdict, "red")
     parts = [f"{colour(verdict, hue)}{sentence}\n"]
     if decision.drifts:
         parts.append(_drift_table(decision))
+    if wide and (allocation := _allocation(inputs)).nodes:
+        parts.append(allocation_text(allocation))
     facts = [("reason", _reason(decision))]
     if decision.order_dependent:
         other = decision.other_order
@@ -88,23 +120,15 @@ def validation_text(
     if inputs.start is not None:
         facts.append(("kubelet", f"1.{inputs.start.release}, {inputs.release_source}"))
         facts.append(("tolerance", _tolerance(inputs, decision)))
-    if advice.action is not Action.NOTHING and decision.excess is None:  # it is in the sentence
-        changes = advice.action in (Action.REBASELINE, Action.RESET)
-        is_copy = inputs.log is None and inputs.checkpoint_file is None
-        where = ". Run this on the node" if changes and is_copy else ""
-        facts.append(("why", f"{advice.explanation}{where}"))
-    lines = [f"{name:<11} {wrap(text, 12)}\n" for name, text in facts]
-    # A command or a line of YAML is pasted, and not to be broken.
-    step = step or (advice.explanation if decision.starts else "")
-    lines += [
-        f"{'' if number else 'next':<11} {printable(text)}\n"
-        for number, text in enumerate(step.splitlines())
-    ]
-    lines += [f"{name:<11} {text}\n" for name, text in _what_if(decision, advice)]
-    return "\n".join([*parts, "".join(lines)])
+    if advice.action is not Action.NOTHING and advice.explanation not in message:
+        facts.append(("why", advice.explanation))
+    facts += _what_if(decision, advice)
+    parts.append("".join(f"{name:<11} {wrap(text, 12)}\n" for name, text in facts))
+    parts.append(_remedies_text(inputs, decision, advice) + skipped_text(decision.skipped))
+    return "\n".join(parts)
 
 
-def _what_if(decision: StartDecision, advice: Advice) -> list[tuple[str, str]]:
+def _what_if(decision: StartDecision, advice: Remedy) -> list[tuple[str, str]]:
     """Name the tolerances that would let kubelet start; none where they do not matter."""
     if decision.verdict in (Verdict.EXACT, Verdict.TOLERATED) or decision.expected is None:
         return []
@@ -179,20 +203,16 @@ class Outcome(NamedTuple):
 def rebaseline_text(
     inputs: StartInputs,
     made: Rebaselined,
-    advice: Advice,
-    step: str,
+    advice: Remedy,
     outcome: Outcome,
 ) -> str:
-    """Write for a person what a re-baseline changes, or why there is none; `step` comes next."""
+    """Write for a person what a re-baseline changes, or why there is none."""
     path = printable(inputs.checkpoint_path)
     if outcome.refusal is not None:
         lines = [wrap(f"refused: {outcome.refusal}")]
         if made.refusal is not None:
             lines += [wrap(made.decision.message), "", f"why   {wrap(advice.explanation, 6)}"]
-            lines += [
-                f"{'' if number else 'next':<5} {printable(text)}"
-                for number, text in enumerate(step.splitlines())
-            ]
+            lines += _remedies_text(inputs, made.decision, advice).splitlines()
         return "".join(f"{line}\n" for line in lines)
     if made.checkpoint is None:
         return wrap(f"nothing to re-baseline: {made.decision.message}") + "\n"
@@ -207,7 +227,7 @@ def rebaseline_text(
         for change in made.changes
     ]
     text = f"{head}\n\n" + table(("FIELD", "RECORDED", "NOW", "CHANGE"), rows)
-    return text if made.decision.excess is None else f"{text}\n{wrap(made.decision.message)}\n"
+    return text if made.decision.starts else f"{text}\n{wrap(made.decision.message)}\n"
 
 
 def _delta(recorded: object, now: object) -> str:

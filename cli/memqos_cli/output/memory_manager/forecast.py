@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from memqos._util import counted
 from memqos.adapters.fleet.forecast import NodeForecast
-from memqos.memory_manager import Action, Advice, Forecast, Landing, Outcome
+from memqos.adapters.fs.host import Host
+from memqos.memory_manager import Forecast, Landing, NodeAccess, Outcome, Remedy
 from memqos.quantity import mebibytes
+from memqos.results import MissingInput
 from memqos_cli.output import document
 from memqos_cli.output.memory_manager.assumptions import verdict_message
+from memqos_cli.output.memory_manager.next_step import remedy_fields, remedy_text
+from memqos_cli.output.results import HINTS, skipped_fields, skipped_text
 from memqos_cli.output.terminal import colour, printable, table, wrap
 
 
@@ -24,6 +28,10 @@ _SOURCES = {
     "measured": "as an earlier boot shows",
     "iomem": "by /proc/iomem",
     "given": "as at least three quarters of the given size stay occupied",
+}
+_HINTS = HINTS | {
+    MissingInput.CHECKPOINT: "Needs the node's memory_manager_state file.",
+    MissingInput.IOMEM: "Run as root, or take the snapshot as root.",
 }
 _UNIT = "memqos-rebaseline.service in examples/systemd does it"
 
@@ -58,14 +66,8 @@ def _node_fields(report: NodeForecast) -> dict[str, Any]:
             _landing_fields(landing, report.pods)
             for landing in (forecast.landings if forecast else ())
         ],
-        "next": [
-            {
-                "action": step.action,
-                "explanation": step.explanation,
-                "kubeletConfiguration": dict(step.fields) or None,
-            }
-            for step in report.steps
-        ],
+        "next": [remedy_fields(step, report.access) for step in report.steps],
+        "skippedChecks": skipped_fields(forecast.decision.skipped if forecast else (), _HINTS),
         "warnings": list(report.warnings),
     }
 
@@ -114,7 +116,14 @@ def fleet_text(reports: Sequence[NodeForecast]) -> str:
     if steps:
         due = ((number, f"{steps[step]:,}", step) for step, number in numbers.items())
         text += table(("STEP", "NODES", "WHAT TO DO"), due) + "\n"
-    return text + table(("NODE", "KUBELET", "STEPS", "WHY"), rows)
+    text += table(("NODE", "KUBELET", "STEPS", "WHY"), rows)
+    skipped = Counter(
+        item for report in reports if report.forecast for item in report.forecast.decision.skipped
+    )
+    return text + "".join(
+        wrap(f"Skipped on {counted(count, 'node')}: {item.check}. {_HINTS[item.needs]}", 2) + "\n"
+        for item, count in skipped.items()
+    )
 
 
 def _fleet_head(reports: Sequence[NodeForecast]) -> str:
@@ -123,7 +132,7 @@ def _fleet_head(reports: Sequence[NodeForecast]) -> str:
     down = sum(forecast.chance_to_stay_down for forecast in known)
     is_other = any(forecast.image_source == "given" for forecast in known)
     text = (
-        f"{up:,} of {counted(len(reports), 'kubelet')} will certainly start after a reboot with "
+        f"{up:,} of {counted(len(reports), 'kubelet')} will pass the checks after a reboot with "
     )
     text += "the other kernel" if is_other else "the same kernel"
     if down:  # another kernel leaves other sizes everywhere, and hardly ever the same to the page
@@ -145,17 +154,18 @@ def fleet_warnings(reports: Sequence[NodeForecast]) -> Iterator[str]:
         yield f"{names[0]}{more}: {text}"
 
 
-def node_text(report: NodeForecast, config_step: Callable[[Mapping[str, object]], str]) -> str:
+def node_text(report: NodeForecast, host: Host) -> str:
     """Lay out one node for somebody who has to decide now.
 
-    `config_step` says where to set fields of kubelet's configuration.
+    `host` shows where kubelet's configuration is.
     """
     forecast = report.forecast
     assert forecast is not None  # noqa: S101  # the caller has raised the error
     word, shade = _WORDS[forecast.outcome]
     text = wrap(f"{word.upper()}: {_message(forecast)}") + "\n"
     text = text.replace(word.upper(), colour(word.upper(), shade), 1)
-    steps = "".join(_step(step, forecast.message, config_step) for step in report.steps)
+    steps = "".join(_step(step, forecast.message, report.access, host) for step in report.steps)
+    steps += skipped_text(forecast.decision.skipped, _HINTS)
     if not forecast.landings:
         return text + (f"\n{steps}" if steps else "")
     rows = [row for landing in forecast.landings for row in _rows(landing, forecast.image_node)]
@@ -212,13 +222,13 @@ def _range(lowest: int, highest: int, *, sign: bool = False) -> str:
     return f"{mebibytes(lowest, sign=sign)} to {mebibytes(highest, sign=sign)}"
 
 
-def _step(step: Advice, message: str, config_step: Callable[[Mapping[str, object]], str]) -> str:
-    is_said = step.fields and step.explanation in message
-    lines = [] if is_said else [wrap(_sentence(step), 12)]
-    lines += map(printable, config_step(step.fields).splitlines() if step.fields else ())
-    return "next        " + "\n            ".join(lines) + "\n"
+def _step(remedy: Remedy, message: str, node: NodeAccess, host: Host) -> str:
+    is_known = remedy.at_every_boot or remedy.explanation in message
+    cause = "" if is_known else f"why         {wrap(remedy.explanation, 12)}\n"
+    return cause + remedy_text(remedy, node, host=host)
 
 
-def _sentence(step: Advice) -> str:
-    unit = f"; {_UNIT}" if step.action is Action.REBASELINE else ""
-    return f"{step.explanation}{unit}"
+def _sentence(step: Remedy) -> str:
+    if step.at_every_boot:
+        return f"{step.explanation}; {_UNIT}"
+    return f"{step.explanation}; forecast this node alone for the steps"

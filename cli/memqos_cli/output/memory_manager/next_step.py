@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
-from shlex import join
 from typing import Any
 
 import click
+from attrs import evolve
 
 from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host
@@ -21,7 +20,9 @@ from memqos.adapters.node.memory import KUBELET_CONFIG
 from memqos.errors import MemqosError
 from memqos.kubelet.loader import find_configuration
 from memqos.kubelet.merge import Configuration
-from memqos.memory_manager import Action, Advice
+from memqos.memory_manager import Action, NodeAccess, Remedy, main_command, plan_steps
+from memqos.results import Edit, Step
+from memqos_cli.output.results import advice_fields, advice_text, command_line, edit_lines
 
 
 #: where sudo looks for programs on every system
@@ -40,39 +41,86 @@ class CheckpointCommand(click.Command):
         return super().parse_args(ctx, args)
 
 
-def next_step(inputs: StartInputs, advice: Advice) -> str:
-    """Give the command to run, or the lines to change and where; empty for neither."""
-    if advice.fields:
-        return config_step(advice.fields, log=inputs.log or "")
-    return next_command(inputs, advice) or ""
+def node_access(inputs: StartInputs) -> NodeAccess:
+    """Describe how the current user reaches the node that the inputs came from."""
+    path = inputs.checkpoint_file
+    if inputs.log is not None or path is None:  # the commands are for another machine
+        return NodeAccess(checkpoint=inputs.node_checkpoint, unit=inputs.unit)
+    is_hidden = inputs.image is not None and inputs.image.status == "hidden"
+    needs_root = is_hidden or not os.access(os.path.dirname(path) or ".", os.W_OK)
+    return NodeAccess(
+        checkpoint=path,
+        unit=inputs.unit,
+        is_local=click.get_current_context().params["host"].root == "/",
+        needs_root=needs_root,
+        recheck_helps=is_hidden and os.geteuid() != 0,
+        program=tuple(_program(as_root=needs_root and os.geteuid() != 0)),
+        options=tuple(_given_options()),
+    )
 
 
-def config_step(config: Mapping[str, object], *, host: Host | None = None, log: str = "") -> str:
-    """Give the lines to change in kubelet's configuration, as fields or as flags, and where.
+def remedy_fields(remedy: Remedy, node: NodeAccess) -> dict[str, Any]:
+    """Convert a remedy to JSON, as ``nextStep`` in the shared schema defines it."""
+    advice = plan_steps(remedy, node)
+    fields = advice_fields(advice)
+    command = main_command(remedy, node)
+    line = command_line(command) if command and command in advice.commands else None
+    if remedy.action is Action.REBASELINE and len(advice.commands) > 1:
+        stop, rebaseline, start = map(command_line, advice.commands)
+        line = f"{stop} && {rebaseline}; {start}"
+    return {
+        "action": remedy.action,
+        "explanation": remedy.explanation,
+        **{key: fields[key] for key in ("type", "steps", "sideEffects")},
+        "command": line,
+        "kubeletConfiguration": dict(remedy.fields) or None,
+    }
 
-    What a flag sets already must be changed there: it counts more than the file.
+
+def remedy_text(
+    remedy: Remedy, node: NodeAccess, *, host: Host | None = None, log: str = ""
+) -> str:
+    """Format the steps of a remedy, naming the file or flags that each edit belongs in."""
+    advice = plan_steps(remedy, node)
+    steps = []
+    for step in advice.steps:
+        if step.edit is None:
+            steps.append(step)
+            continue
+        edits = _locate_edits(step.edit.fields, host, log)
+        steps += [Step(f"Set in {edit.target}:", edit=edit) for edit in edits]
+    return advice_text(evolve(advice, steps=tuple(steps)))
+
+
+def config_step(fields: Mapping[str, object]) -> str:
+    """Format the lines to change in kubelet's configuration, and where."""
+    return "\n".join(
+        "\n  ".join([f"set in {edit.target}:", *edit_lines(edit)])
+        for edit in _locate_edits(fields, None, "")
+    )
+
+
+def _locate_edits(fields: Mapping[str, object], host: Host | None, log: str) -> list[Edit]:
+    """Split fields between the configuration file and the flags, which override the file.
 
     Args:
-        config: the fields to set.
-        host: whose configuration it is, None for that which the command's options name.
-        log: of kubelet, if that is what was given.
+        fields: the fields to set.
+        host: whose configuration it is, None for the one that the command's options name.
+        log: kubelet's log, if that was the input.
     """
-    place, found = _find_config(host, log)
-    has_file = found is None or found.fields is not None
-    steps: dict[str, list[str]] = {}
-    for name, value in config.items():
-        if has_file and not (found and name in found.flags):
-            steps.setdefault(place, []).append(f"{name}: {json.dumps(value)}")
-        else:
-            flags = "kubelet's flags" if has_file else place
-            steps.setdefault(flags, []).append(_flag(name, value))
-    return "\n".join("\n  ".join([f"set in {where}:", *steps[where]]) for where in steps)
+    source, config = _find_config(host, log)
+    if config is not None and config.fields is None:
+        return [Edit(source, fields, as_flags=True)]
+    in_flags = {name: value for name, value in fields.items() if config and name in config.flags}
+    in_file = {name: value for name, value in fields.items() if name not in in_flags}
+    edits = [Edit(source, in_file), Edit("kubelet's flags", in_flags, as_flags=True)]
+    return [edit for edit in edits if edit.fields]
 
 
 def _find_config(host: Host | None, log: str) -> tuple[str, Configuration | None]:
     """Name the file that has kubelet's configuration, and read it where that is possible."""
     params = click.get_current_context().params
-    names = () if host else params["kubelet_config"]
+    names = params["kubelet_config"]
     host = host or params["host"]
     if not names:
         if program := re.search(_RANCHER, log):  # they give kubelet flags
@@ -83,51 +131,6 @@ def _find_config(host: Host | None, log: str) -> tuple[str, Configuration | None
     with suppress(MemqosError):  # a folder, or standard input, which is read by now
         return names[0], find_configuration(read_input(names[0]), names[0])
     return " and ".join(names), None
-
-
-def _flag(name: str, value: Any) -> str:
-    """Write a field as the flag of kubelet that sets it."""
-    if isinstance(value, list):
-        nodes = [(item["numaNode"], item["limits"].items()) for item in value]
-        value = ";".join(f"{node}:{_pairs(limits, '=')}" for node, limits in nodes)
-    elif isinstance(value, dict):
-        value = _pairs(value.items(), "<" if name == "evictionHard" else "=")
-    flag = re.sub("([A-Z])", r"-\1", name).lower()
-    return f"{flag}={value}"
-
-
-def _pairs(items: Iterable[tuple[str, object]], sign: str) -> str:
-    return ",".join(
-        f"{key}{sign}{str(value).lower() if isinstance(value, bool) else value}"
-        for key, value in items
-    )
-
-
-def next_command(inputs: StartInputs, advice: Advice) -> str | None:
-    """Write a command that works as it stands, for the same user, with the same inputs."""
-    path = None if inputs.log is not None else inputs.checkpoint_file
-    file = path or inputs.node_checkpoint
-    is_root = os.geteuid() == 0
-    is_hidden = inputs.image is not None and inputs.image.status == "hidden" and not is_root
-    as_root = is_hidden or (not is_root and not os.access(os.path.dirname(file) or ".", os.W_OK))
-    # What is for another node has nothing of this machine.
-    program = _program(as_root=as_root) if path else ["memqos"]
-    options = _given_options() if path else []
-    if advice.action is Action.RESET:
-        command = join(["mv", file, f"{file}.old"])
-    elif advice.action is Action.REBASELINE:
-        command = join([*program, "rebaseline-checkpoint", *options, "--write"])
-        if inputs.unit is not None:  # or kubelet would overwrite the file
-            command = f"systemctl stop {inputs.unit} && {command}; systemctl start {inputs.unit}"
-    elif inputs.log is not None and advice.action is Action.LOOK:
-        command = join([*program, "validate-checkpoint"])
-    elif is_hidden:
-        command = join([*program, "validate-checkpoint", *options])
-    else:
-        return None
-    if not as_root:
-        return command
-    return join(["sudo", "sh", "-c", command]) if "&&" in command else f"sudo {command}"
 
 
 def _program(*, as_root: bool) -> list[str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from typing import Any
 
 from memqos.memory_manager import Reservation
 from memqos.quantity import mebibytes
@@ -10,14 +10,7 @@ from memqos_cli.output import document
 from memqos_cli.output.terminal import printable, table, wrap
 
 
-class PodFit(NamedTuple):
-    """The NUMA nodes that a pod needs; none when the machine is too small."""
-
-    size_bytes: int
-    numa_nodes: tuple[int, ...]
-
-
-def reservation_fields(made: Reservation, pod: PodFit | None) -> dict[str, Any]:
+def reservation_fields(made: Reservation) -> dict[str, Any]:
     """Lay out a reservation as the schema has it."""
     return {
         "kubeletConfiguration": dict(made.fields),
@@ -28,11 +21,10 @@ def reservation_fields(made: Reservation, pod: PodFit | None) -> dict[str, Any]:
             document.pick(node, "numa_node memory_bytes reserved_bytes pods_bytes")
             for node in made.nodes
         ],
-        "pod": pod and {"sizeBytes": pod.size_bytes, "numaNodes": list(pod.numa_nodes)},
     }
 
 
-def reservation_text(made: Reservation, pod: PodFit | None, step: str) -> str:
+def reservation_text(made: Reservation, step: str) -> str:
     """Write the step, which has the lines to set, why they are so, and what is left for pods."""
     if made.refusal is not None:
         return wrap(f"refused: {made.refusal}. {made.explanation}") + "\n"
@@ -43,14 +35,4 @@ def reservation_text(made: Reservation, pod: PodFit | None, step: str) -> str:
     text = "".join(f"{printable(line)}\n" for line in step.splitlines())
     text += f"\n{wrap(made.explanation)}\n\n"
     text += table(("NUMA NODE", "MEMORY", "RESERVED", "FOR PODS, AT LEAST"), rows)
-    return text + ("" if pod is None else f"\n{wrap(_pod_text(pod))}\n")
-
-
-def _pod_text(pod: PodFit) -> str:
-    name = f"on an idle machine, a Guaranteed pod of {mebibytes(pod.size_bytes)}"
-    if not pod.numa_nodes:
-        return f"{name} does not fit"
-    if len(pod.numa_nodes) == 1:
-        return f"{name} fits on one NUMA node"
-    nodes = " and ".join(map(str, pod.numa_nodes))
-    return f"{name} fits on no single NUMA node: it needs {len(pod.numa_nodes)}, such as {nodes}"
+    return text

@@ -124,11 +124,7 @@ def test_a_numa_node_without_memory_has_none_for_pods() -> None:
     assert reserve_memory(config(), machine(4 * GIB, 0)).nodes[1].pods_bytes == 0
 
 
-@pytest.mark.parametrize(
-    ("size", "nodes"),
-    [(5 * GIB, (0,)), (7 * GIB, (0, 2)), (14 * GIB + 128 * MIB, (0, 1, 2)), (15 * GIB, ())],
-)
-def test_a_pod_gets_the_fewest_nodes_that_hold_it(size: int, nodes: tuple[int, ...]) -> None:
+def test_memory_for_pods_excludes_the_reservation_and_the_image() -> None:
     """Of 6, 4 and 5 GiB, 1 GiB is reserved on the first, and the image needs 64 MiB on one."""
     made = reserve_memory(
         config(systemReserved="924Mi"),
@@ -138,7 +134,6 @@ def test_a_pod_gets_the_fewest_nodes_that_hold_it(size: int, nodes: tuple[int, .
     )
 
     assert [node.pods_bytes for node in made.nodes] == [5 * GIB, 4 * GIB, 5 * GIB]
-    assert made.fit_pod(size) == nodes
 
 
 @pytest.mark.parametrize(

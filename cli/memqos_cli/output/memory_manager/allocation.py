@@ -1,0 +1,93 @@
+"""Render memory assignments, free memory and admission decisions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from memqos.memory_manager import Admission, Allocation, Holding
+from memqos.quantity import format_bytes
+from memqos_cli.output import document
+from memqos_cli.output.terminal import table, wrap
+
+
+def allocation_fields(allocation: Allocation) -> dict[str, Any]:
+    """Convert an allocation to JSON."""
+    return {
+        "assignments": [_holding_fields(holding) for holding in allocation.holdings],
+        "groups": allocation.groups,
+        "numaNodes": [
+            {"numaNode": node.id, **document.pick(node, "allocatable_bytes free_bytes")}
+            for node in allocation.nodes
+        ],
+    }
+
+
+def allocation_text(allocation: Allocation) -> str:
+    """Format the assignments and the free memory as two tables."""
+    if not allocation.holdings:
+        return f"No memory is assigned to containers.\n\n{_free_table(allocation)}"
+    return f"{_holdings_table(allocation.holdings)}\n{_free_table(allocation)}"
+
+
+def admission_fields(admission: Admission, requests: Mapping[str, int]) -> dict[str, Any]:
+    """Convert an admission decision to JSON."""
+    return {
+        "sizeBytes": requests["memory"],
+        "requests": requests,
+        **document.pick(admission, "admitted numa_nodes rejection message assumptions"),
+        "blockedBy": [_holding_fields(holding) for holding in admission.blocked_by],
+    }
+
+
+def admission_text(admission: Admission, allocation: Allocation) -> str:
+    """Format an admission decision, the free memory, and the assignments that block the pod."""
+    verdict = "OK: the pod is admitted."
+    if not admission.admitted:
+        verdict = f"FAIL: the pod is rejected with {admission.rejection}."
+    parts = [f"{verdict}\n{wrap(admission.message)}\n"]
+    if allocation.nodes:
+        parts.append(_free_table(allocation))
+    if admission.blocked_by:
+        parts.append(f"Blocked by:\n{_holdings_table(admission.blocked_by)}")
+    parts.append("".join(f"{wrap(assumption)}\n" for assumption in admission.assumptions))
+    return "\n".join(parts)
+
+
+def _holding_fields(holding: Holding) -> dict[str, Any]:
+    names = "pod container resource size_bytes numa_nodes"
+    return {"uid": holding.pod_uid, **document.pick(holding, names)}
+
+
+def _holdings_table(holdings: Iterable[Holding]) -> str:
+    rows = (
+        (
+            holding.pod or holding.pod_uid,
+            holding.container or "(pod)",
+            holding.resource,
+            format_bytes(holding.size_bytes),
+            _format_nodes(holding.numa_nodes),
+        )
+        for holding in holdings
+    )
+    return table(("POD", "CONTAINER", "RESOURCE", "SIZE", "NUMA"), rows, figures=(3,))
+
+
+def _free_table(allocation: Allocation) -> str:
+    rows = (
+        (
+            str(node.id),
+            _format_nodes(node.group),
+            resource,
+            format_bytes(size),
+            format_bytes(node.free_bytes[resource]),
+        )
+        for node in allocation.nodes
+        for resource, size in sorted(node.allocatable_bytes.items(), reverse=True)
+        if size
+    )
+    return table(("NUMA NODE", "GROUP", "RESOURCE", "ALLOCATABLE", "FREE"), rows, figures=(3, 4))
+
+
+def _format_nodes(numa_nodes: Sequence[int]) -> str:
+    return ",".join(map(str, numa_nodes)) or "-"

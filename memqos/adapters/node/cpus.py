@@ -1,0 +1,37 @@
+"""Read the CPU Manager's inputs. memqos never writes them."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.memory import CHECKPOINT_LIMIT
+from memqos.errors import InputError, MachineError
+from memqos.memory_manager.other_managers import CPU_CHECKPOINT, parse_cpu_list
+
+
+ONLINE_CPUS = "sys/devices/system/cpu/online"
+
+
+def read_cpu_checkpoint(host: Host, root_dir: str) -> bytes | None:
+    """Read ``cpu_manager_state`` in kubelet's root directory; None if missing or unreadable."""
+    path = posixpath.join(root_dir, CPU_CHECKPOINT).lstrip("/")
+    try:
+        return host.read(path, limit=CHECKPOINT_LIMIT)
+    except MachineError:
+        return None
+
+
+def read_online_cpus(host: Host, numa_nodes: Iterable[int]) -> frozenset[int] | None:
+    """Read the online CPUs, or else those of all NUMA nodes; None if they are unknown."""
+    cpu_lists = [host.find_text(ONLINE_CPUS)]
+    if not all(cpu_lists):
+        paths = (f"sys/devices/system/node/node{node_id}/cpulist" for node_id in numa_nodes)
+        cpu_lists = [host.find_text(path) for path in paths]
+    if not all(cpu_lists):
+        return None
+    try:
+        return parse_cpu_list(",".join(cpu_lists)) or None
+    except InputError:
+        return None

@@ -1,0 +1,53 @@
+"""Name the cause of a memory drift, if the measured sizes support one."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from memqos.memory_manager.iomem import KernelImage
+from memqos.memory_manager.result import NodeDrift
+from memqos.quantity import format_bytes
+
+
+#: Early allocations differ between boots: by a few pages, or by 1Mi with a different kernel.
+BOOT_NOISE_BYTES: Final = 2 << 20
+
+
+def is_crash_kernel_loss(drifts: Sequence[NodeDrift], image: KernelImage | None) -> bool:
+    """Return whether the net loss equals the ``Crash kernel`` ranges in ``/proc/iomem``."""
+    if image is None or not image.crash_kernel_bytes:
+        return False
+    changes = [drift.drift_bytes for drift in drifts]
+    # The kernel image can move in the same boot, but nothing else adds memory to a NUMA node.
+    if max(changes, default=0) > (image.size_bytes or 0) + BOOT_NOISE_BYTES:
+        return False
+    return abs(sum(changes) + image.crash_kernel_bytes) <= BOOT_NOISE_BYTES
+
+
+def explain_drift(drifts: Sequence[NodeDrift], image: KernelImage | None) -> str:
+    """Describe the cause, given the drift of every NUMA node."""
+    net_bytes = sum(drift.drift_bytes for drift in drifts)
+    moved_bytes = sum(abs(drift.drift_bytes) for drift in drifts) // 2
+    largest_bytes = max((abs(drift.drift_bytes) for drift in drifts), default=0)
+    if not largest_bytes:
+        return "no NUMA node changed its size; only the recorded accounting differs"
+    if largest_bytes <= BOOT_NOISE_BYTES:
+        return f"a drift of {format_bytes(largest_bytes)} is normal variation between boots"
+    if is_crash_kernel_loss(drifts, image):
+        return (
+            f"the loss of {format_bytes(-net_bytes)} equals the Crash kernel reservation in "
+            "/proc/iomem, so kdump has been enabled since the checkpoint was written"
+        )
+    if abs(net_bytes) > BOOT_NOISE_BYTES:
+        return (
+            f"total memory {'fell' if net_bytes < 0 else 'grew'} by "
+            f"{format_bytes(abs(net_bytes))}, and the cause is unknown (KASLR leaves the total "
+            "unchanged); check for hardware, firmware, kernel or boot parameter changes"
+        )
+    if image and image.size_bytes and moved_bytes <= image.size_bytes + BOOT_NOISE_BYTES:
+        return (
+            f"a moved kernel image explains the drift (KASLR): {format_bytes(moved_bytes)} moved "
+            "between NUMA nodes, and total memory is unchanged"
+        )
+    return f"{format_bytes(moved_bytes)} moved between NUMA nodes, and the cause is unknown"

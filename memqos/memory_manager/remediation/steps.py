@@ -1,0 +1,117 @@
+"""Expand a remedy into ordered steps for one node."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterator
+
+from attrs import frozen
+
+from memqos.memory_manager.remediation.advice import Action, Remedy
+from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
+
+
+# While kubelet is down, nothing confirms that a pod is deleted, and a plain drain waits forever.
+_DRAIN = Step(
+    "Drain the node.",
+    Command(
+        ("kubectl", "drain", "NODE", "--ignore-daemonsets", "--skip-wait-for-delete-timeout=60")
+    ),
+)
+_UNCORDON = Step("Uncordon the node.", Command(("kubectl", "uncordon", "NODE")))
+_ENABLE_UNIT = Step("For future boots, enable memqos-rebaseline.service (examples/systemd).")
+
+
+@frozen(kw_only=True)
+class NodeAccess:
+    """How commands reach a node's kubelet.
+
+    Attributes:
+        checkpoint: the path of ``memory_manager_state``.
+        unit: the systemd unit that runs kubelet, None if unknown.
+        is_local: whether that unit runs on the machine where the commands will be typed.
+        needs_root: whether changing the checkpoint requires root.
+        recheck_helps: False if running as root on the node would read the same inputs again.
+        program: the argument list that runs memqos.
+        options: the arguments that select this node's inputs.
+    """
+
+    checkpoint: str = "/var/lib/kubelet/memory_manager_state"
+    unit: str | None = None
+    is_local: bool = False
+    needs_root: bool = True
+    recheck_helps: bool = True
+    program: tuple[str, ...] = ("memqos",)
+    options: tuple[str, ...] = ()
+
+
+def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
+    """Return the ordered steps and side effects of a remedy."""
+    if remedy.action is Action.NOTHING:
+        return Advice(AdviceType.NO_ACTION, remedy.explanation)
+    effects = remedy.side_effects
+    command = main_command(remedy, node)
+    if remedy.action is Action.LOOK:
+        summary = "Confirm the cause before you change the node."
+        steps = [Step("Run the check on the node as root.", command)] if command else []
+    elif remedy.action is Action.CONFIGURE:
+        summary = "Correct the kubelet configuration."
+        steps = [_edit(remedy), _control("restart", node)]
+    elif remedy.action is Action.RESET:
+        summary = "Let kubelet write a new state file."
+        steps = list(_reset_steps(remedy, node))
+        if remedy.needs_drain:
+            effects += ("All pods are evicted, and get new assignments when they are recreated.",)
+        else:
+            summary += " No pod is pinned, so the node needs no drain."
+    elif remedy.at_every_boot:
+        summary = "Re-baseline the checkpoint before each start of kubelet."
+        steps = [_ENABLE_UNIT]
+    else:
+        summary = "Re-baseline the checkpoint. Pods keep their NUMA assignments."
+        rebaseline = Step("Update the checkpoint. A backup is saved.", command)
+        steps = [_control("stop", node), rebaseline, _control("start", node), _ENABLE_UNIT]
+    return Advice(remedy.type, summary, tuple(steps), effects)
+
+
+def main_command(remedy: Remedy, node: NodeAccess) -> Command | None:
+    """Return the command at the center of a remedy, without the steps around it."""
+    if remedy.action is Action.RESET:
+        path = node.checkpoint
+        if remedy.state_file:
+            path = posixpath.join(posixpath.dirname(path), remedy.state_file)
+        if path.startswith("-"):
+            path = f"./{path}"
+        return Command(("mv", path, f"{path}.old"), node.needs_root)
+    if remedy.action is Action.REBASELINE:
+        tolerance = ("--drift-tolerance", remedy.tolerance) if remedy.tolerance else ()
+        argv = (*node.program, "rebaseline-checkpoint", *node.options, *tolerance, "--write")
+        return Command(argv, node.needs_root)
+    if remedy.needs_recheck and node.recheck_helps:
+        return Command((*node.program, "validate-checkpoint", *node.options), needs_root=True)
+    return None
+
+
+def _reset_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
+    if remedy.needs_drain:
+        yield _DRAIN
+    yield _control("stop", node)
+    if remedy.fields:
+        yield _edit(remedy)
+    yield Step("Move the state file aside.", main_command(remedy, node))
+    yield _control("start", node)
+    if remedy.needs_drain:
+        yield _UNCORDON
+
+
+def _edit(remedy: Remedy) -> Step:
+    if not remedy.fields:
+        return Step("Change the configuration as described.")
+    return Step("Set these fields.", edit=Edit(KUBELET_CONFIGURATION, remedy.fields))
+
+
+def _control(verb: str, node: NodeAccess) -> Step:
+    description = f"{verb.capitalize()} {node.unit or 'kubelet'} on the node."
+    if node.unit is None or not node.is_local:
+        return Step(description)
+    return Step(description, Command(("systemctl", verb, node.unit), needs_root=True))

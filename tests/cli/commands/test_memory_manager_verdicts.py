@@ -1,0 +1,274 @@
+"""Variants of the Memory Manager cases in tests/data/reports/verdicts."""
+
+import json
+import re
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from tests.support.program import Answer, memqos
+
+
+CASES = Path(__file__).parents[2] / "data/reports/verdicts"
+KUBELET = "var/lib/kubelet"
+
+
+def copy_node(case: str, directory: Path, **fields: object) -> Path:
+    root = shutil.copytree(CASES / case / "node", directory / "node")
+    configure(root, fields)
+    return root
+
+
+def configure(root: Path, fields: dict[str, Any]) -> None:
+    path = root / KUBELET / "config.yaml"
+    path.write_text(yaml.safe_dump(yaml.safe_load(path.read_text()) | fields))
+
+
+def resize(root: Path, *changes_mib: int) -> None:
+    for node, change in enumerate(changes_mib):
+        path = root / f"sys/devices/system/node/node{node}/meminfo"
+        (total,) = re.findall(r"MemTotal:\s*(\d+)", path.read_text())
+        path.write_text(f"Node {node} MemTotal: {int(total) + change * 1024} kB\n")
+
+
+def validate(root: Path) -> Answer:
+    return memqos("validate-checkpoint", "--root", root, "-o", "json")
+
+
+STRICT = {"cpuManagerPolicyOptions": {"strict-cpu-reservation": "true"}}
+
+
+@pytest.mark.parametrize(
+    ("fields", "shared", "problem"),
+    [
+        ({}, "0-5", None),
+        ({}, "0-3", "records CPUs 0-3,6-7, but CPUs 0-7"),
+        ({}, "0-5,8-9", "records CPUs 0-9, but CPUs 0-7"),
+        ({}, "x", "corrupted"),
+        ({"cpuManagerPolicy": "none"}, "0-5", "cpuManagerPolicy is now none"),
+        ({"reservedSystemCPUs": "0,7"}, "0-5", "assigns CPUs 7"),
+        (STRICT, "1-5", None),
+        (STRICT, "0-5", "but CPUs 1-7"),
+        (STRICT | {"reservedSystemCPUs": "", "kubeReserved": {"cpu": "1500m"}}, "1-3,5", None),
+    ],
+)
+def test_cpu_state_must_match_policy_and_cpus(
+    fields: dict[str, Any], shared: str, problem: str | None, tmp_path: Path
+) -> None:
+    root = copy_node("cpu-state", tmp_path, **fields)
+    state = {"policyName": "static", "defaultCpuSet": shared, "entries": {"uid": {"db": "6-7"}}}
+    (root / KUBELET / "cpu_manager_state").write_text(json.dumps(state))
+    answer = validate(root)
+    assert answer.code == (1 if problem else 0)
+    assert (problem or "checks pass") in answer.json["message"]
+
+
+def test_cpu_state_advice_drains_first_and_fixes_the_node(tmp_path: Path) -> None:
+    root = copy_node("cpu-state", tmp_path)
+    drain, move, uncordon = (
+        step["argv"] for step in validate(root).json["next"]["steps"] if step["argv"]
+    )
+    assert (drain[1], move[0], uncordon[1]) == ("drain", "mv", "uncordon")
+    Path(move[1]).rename(move[2])
+    answer = validate(root)
+    assert answer.code == 0
+    assert [item["needs"] for item in answer.json["skippedChecks"]] == ["cpu-checkpoint"]
+
+
+@pytest.mark.parametrize(
+    ("case", "text"),
+    [("cpu-state", "cpu_manager_state"), ("many-numa-nodes", "max-allowable-numa-nodes")],
+)
+def test_other_failure_is_reported_but_allows_a_rebaseline(
+    case: str, text: str, tmp_path: Path
+) -> None:
+    root = copy_node(case, tmp_path)
+    resize(root, -1)
+    assert text in validate(root).json["otherFailures"][0]["message"]
+    answer = memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json")
+    assert (answer.code, answer.json["written"], answer.json["kubeletStarts"]) == (0, True, False)
+
+    memqos("snapshot", "--root", root, tmp_path / "node.tar")
+    forecast = memqos("forecast-reboot", tmp_path / "node.tar", "--rebaselined", "-o", "json")
+    assert forecast.code == 1
+    assert text in forecast.json["nodes"][0]["message"]
+
+
+@pytest.mark.parametrize(
+    ("case", "fields", "side_effect"),
+    [
+        ("many-numa-nodes", {}, "admission can be slow"),
+        (
+            "many-numa-nodes",
+            {"topologyManagerPolicyOptions": {"max-allowable-numa-nodes": "4"}},
+            "slow",
+        ),
+        ("admission", {"systemReserved": {"memory": "2Gi"}}, "system_reserved_differs"),
+        ("admission", {"memoryManagerPolicy": "none"}, "no longer pinned"),
+        ("admission", {"systemReserved": {"memroy": "1Gi"}}, "allocatable"),
+    ],
+)
+def test_configuration_fix_works_and_announces_what_follows(
+    case: str, fields: dict[str, Any], side_effect: str, tmp_path: Path
+) -> None:
+    root = copy_node(case, tmp_path, **fields)
+    advice = validate(root).json["next"]
+    announced = " ".join(advice["sideEffects"])
+    configure(root, advice["steps"][0]["fields"])
+    after = validate(root)
+    assert side_effect in announced
+    assert after.code == 0 or after.json["reason"] in announced
+
+
+def test_numa_limit_does_not_apply_without_a_topology_policy(tmp_path: Path) -> None:
+    assert validate(copy_node("many-numa-nodes", tmp_path, topologyManagerPolicy="none")).code == 0
+
+
+@pytest.mark.parametrize(
+    ("drifts_mib", "cause"),
+    [
+        ((-37, 37), "a moved kernel image explains"),
+        ((-37, 0), "total memory fell by 37Mi"),
+        ((50, 50), "total memory grew by 100Mi"),
+        ((-90, 90), "cause is unknown"),
+        ((-1, 0), "normal variation"),
+    ],
+)
+def test_drift_cause_follows_the_sizes(
+    drifts_mib: tuple[int, int], cause: str, tmp_path: Path
+) -> None:
+    root = copy_node("loss-called-move", tmp_path)  # both NUMA nodes are 100Mi short
+    resize(root, *(drift + 100 for drift in drifts_mib))
+    assert cause in validate(root).json["next"]["explanation"]
+
+
+def test_kdump_is_not_blamed_for_a_loss_of_a_different_size(tmp_path: Path) -> None:
+    root = copy_node("crashkernel", tmp_path)
+    resize(root, -512)
+    assert "kdump has" not in validate(root).json["next"]["explanation"]
+
+
+def test_kdump_loss_in_two_ranges_is_repaired_by_the_advised_command(tmp_path: Path) -> None:
+    root = copy_node("crashkernel", tmp_path)
+    resize(root, -256)
+    with (root / "proc/iomem").open("a") as iomem:
+        iomem.write("  200000000-20fffffff : Crash kernel\n")
+    advice = validate(root).json["next"]
+    (argv,) = (step["argv"] for step in advice["steps"] if step["argv"])
+    assert "768Mi equals the Crash kernel" in advice["explanation"]
+    assert memqos(*argv[1:]).code == 0
+    assert validate(root).code == 0
+
+
+def test_advice_names_the_enabled_unit_while_kubelet_is_down(tmp_path: Path) -> None:
+    root = copy_node("loss-called-move", tmp_path)
+    wants = root / "etc/systemd/system/multi-user.target.wants"
+    for directory in (wants, root / "run/systemd/system"):
+        directory.mkdir(parents=True)
+    (wants / "k3s-agent.service").symlink_to("/etc/systemd/system/k3s-agent.service")
+    assert validate(root).json["next"]["steps"][0]["description"] == "Stop k3s-agent on the node."
+
+
+@pytest.mark.parametrize(("threshold", "code"), [("1Gi", 0), ("2Gi", 1), ("5%", 0)])
+def test_configuration_alone_skips_the_machine_checks(
+    threshold: str, code: int, tmp_path: Path
+) -> None:
+    config = {
+        "kind": "KubeletConfiguration",
+        "memoryManagerPolicy": "Static",
+        "evictionHard": {"memory.available": threshold},
+        "reservedMemory": [{"numaNode": 3, "limits": {"memory": "1Gi"}}],
+    }
+    options = ("--root", tmp_path, "--kubelet-config", "-", "-o", "json")
+    answer = memqos("validate-checkpoint", *options, stdin=json.dumps(config).encode())
+    skipped = {item["check"] for item in answer.json["skippedChecks"]}
+    assert (answer.code, answer.json["stateAfter"]) == (code, None)
+    assert {"memory-manager-state", "reservation-fits-machine"} <= skipped
+    assert ("reserved-memory-sum" in skipped) == (threshold == "5%")
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "forecast-reboot"])
+def test_node_without_static_passes_unless_all_checks_are_skipped(
+    command: str, tmp_path: Path
+) -> None:
+    root = copy_node("admission", tmp_path, memoryManagerPolicy="None")
+    (root / KUBELET / "memory_manager_state").unlink()
+    assert memqos(command, "--root", root).code == 0
+    (root / KUBELET / "config.yaml").unlink()
+    assert memqos(command, "--root", root).code == 3
+
+
+@pytest.mark.parametrize(("is_live", "code"), [(False, 0), (True, 1)])
+def test_banner_before_the_checkpoint_is_ignored_only_in_a_copy(
+    is_live: bool, code: int, tmp_path: Path
+) -> None:
+    root = copy_node("admission", tmp_path)
+    path = root / KUBELET / "memory_manager_state"
+    path.write_text("Authorized use only\r\n" + path.read_text())
+    if is_live:
+        (root / KUBELET / "pods").mkdir()
+    assert validate(root).code == code
+
+
+@pytest.mark.parametrize(
+    ("size", "numa_nodes", "blockers"),
+    [
+        ("1Gi", [0], 0),
+        ("15Gi", [1], 0),
+        ("17Gi", [], 1),
+        ("40Gi", [], 0),
+        ("1Gi,hugepages-1Gi=1Gi", [], 0),
+    ],
+)
+def test_pod_size_uses_the_checkpoint_and_changes_nothing(
+    size: str, numa_nodes: list[int], blockers: int
+) -> None:
+    root = CASES / "admission/node"
+    answer = memqos("reserve-memory", "--root", root, "--pod-size", size, "-o", "json")
+    pod = answer.json["pod"]
+    assert answer.code == (0 if numa_nodes else 1)
+    assert (pod["numaNodes"], len(pod["blockedBy"])) == (numa_nodes, blockers)
+    assert answer.json["kubeletConfiguration"] == {}
+    assert "CPUs and devices are not modeled." in pod["assumptions"]
+
+
+def test_wide_output_names_the_holder_if_its_log_directory_exists(tmp_path: Path) -> None:
+    root, uid = copy_node("who-holds", tmp_path), "50c1f58b-e7f5-447e-8f53-d64c094783c2"
+    command = ("validate-checkpoint", "--root", root, "-o", "wide")
+    assert re.search(rf"{uid} +\S+ +memory +8Gi +0\n", memqos(*command).out)
+    (root / f"var/log/pods/shop_db_{uid}").mkdir(parents=True)
+    assert re.search(r"shop/db +\S+ +memory +8Gi +0\n", memqos(*command).out)
+
+
+DRIFT = (CASES / "stale-log-error/log.txt").read_text().splitlines()[0]
+JOURNAL = "Mar 03 10:30:00 node-1 kubelet[990]: "
+HEADER = "E0303 10:30:00.000001 990 run.go:72] "
+FORGED = f'{HEADER}"command failed" err="you should specify the system reserved memory"'
+
+
+@pytest.mark.parametrize("message", ['"command failed" err="no runtime"', '"Started kubelet"'])
+def test_log_error_of_an_earlier_process_is_not_current(message: str) -> None:
+    log = f"{DRIFT}\n{JOURNAL}{HEADER}{message}\n"
+    answer = memqos("validate-checkpoint", "-", stdin=log.encode())
+    assert answer.code == 3
+    assert "only an earlier start failed" in answer.err
+
+
+@pytest.mark.parametrize(
+    "log",
+    [
+        f'{HEADER}"Probe failed" output={json.dumps(FORGED)}',
+        f'{HEADER}"Probe failed" output="&#10;{FORGED}"',
+        f'{HEADER}"Probe failed" output=<\n\t >\n\t{FORGED}\n >',
+        f'{JOURNAL}{HEADER}"Probe failed" output=<\n{JOURNAL}        {FORGED}\n{JOURNAL} >',
+        f'{HEADER}"Probe failed" output=<\n\t {json.dumps({"MESSAGE": FORGED, "_HOSTNAME": "a"})}',
+        f"Mar 03 10:30:00 node-1 containerd[7]: {FORGED}",
+        json.dumps({"msg": "Error syncing pod, skipping", "err": FORGED}),
+    ],
+)
+def test_log_text_written_by_a_pod_is_not_a_kubelet_error(log: str) -> None:
+    assert memqos("validate-checkpoint", "-", stdin=FORGED.encode()).code == 1
+    assert memqos("validate-checkpoint", "-", stdin=log.encode()).code == 3
