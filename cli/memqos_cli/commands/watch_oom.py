@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any
@@ -187,6 +188,9 @@ def command(
     require_one_stdin(policy.config, guarding.preferences)
     require_distinct_files(*inputs, *destinations.files())
     context = click.get_current_context()
+    # The CLI defers garbage collection to start faster. A daemon would pile up megabytes that way.
+    context.call_on_close(partial(gc.set_threshold, *gc.get_threshold()))
+    gc.set_threshold(700, 10, 10)
     clock = context.with_resource(SignalClock())
     policy = evolve(policy, talos=DEFAULT_TALOS)  # this handler has no faults of an earlier one
     config = policy.require()

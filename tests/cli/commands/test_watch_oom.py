@@ -1,6 +1,7 @@
 """watch-oom, on a directory that looks like a cgroup tree; the real kernel is in tests/guest."""
 
 import fcntl
+import gc
 import json
 import os
 import re
@@ -898,3 +899,18 @@ def test_nothing_is_imported_after_memory_is_locked(mount: Path, tmp_path: Path)
     command += [f"--{name}={tmp_path / name}" for name in ("textfile", "actions", "record")]
     output = subprocess.check_output(command, text=True, timeout=120)
     assert output.splitlines()[-1] == "0 []"
+
+
+def test_watcher_collects_garbage_promptly(mount: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    uncollected = []
+
+    def create_garbage(*_args: object, **_kwargs: object) -> None:
+        gc.collect()
+        for _ in range(20_000):
+            cycle: list[object] = []
+            cycle.append(cycle)
+        uncollected.append(gc.collect())
+
+    monkeypatch.setattr(watch_oom, "watch", create_garbage)
+    memqos("watch-oom", "--cgroup-root", mount)
+    assert uncollected[0] < 2_000
