@@ -55,7 +55,7 @@ def make_start(chance: Random, minor: int = 36) -> Start:
         "kind": "KubeletConfiguration",
         "memoryManagerPolicy": asked["policy"],
         "systemReserved": asked["reservation"],
-        "evictionHard": {"memory.available": "0"},
+        "evictionHard": {"memory.available": "0%"},
         "reservedMemory": asked["reserved"],
     }
     return Start(

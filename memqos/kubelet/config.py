@@ -27,6 +27,9 @@ FIELDS = (
     "systemReserved",
     "kubeReserved",
     "evictionHard",
+    "evictionSoft",
+    "evictionSoftGracePeriod",
+    "evictionMinimumReclaim",
     "mergeDefaultEvictionSettings",
     "featureGates",
     "memoryThrottlingFactor",
@@ -88,6 +91,9 @@ class KubeletConfig(NamedTuple):
         system_reserved: resource name to quantity text.
         kube_reserved: the same.
         eviction_hard: signal to threshold text, None when the map is missing.
+        eviction_soft: signal to threshold text.
+        eviction_soft_grace_period: signal to duration text.
+        eviction_minimum_reclaim: signal to quantity or percentage text.
         merge_default_eviction_settings: signals missing in `eviction_hard` get their default.
         feature_gates: gate name to value, as far as configured.
         memory_throttling_factor: None where it is missing or null.
@@ -119,6 +125,9 @@ class KubeletConfig(NamedTuple):
     system_reserved: Mapping[str, str] = {}
     kube_reserved: Mapping[str, str] = {}
     eviction_hard: Mapping[str, str] | None = None
+    eviction_soft: Mapping[str, str] = {}
+    eviction_soft_grace_period: Mapping[str, str] = {}
+    eviction_minimum_reclaim: Mapping[str, str] = {}
     merge_default_eviction_settings: bool = False
     feature_gates: Mapping[str, bool] = {}
     memory_throttling_factor: float | None = None
@@ -144,6 +153,12 @@ class KubeletConfig(NamedTuple):
             return _DEFAULT_EVICTION_HARD
         default = _DEFAULT_EVICTION_HARD if self.merge_default_eviction_settings else None
         return self.eviction_hard.get(MEMORY_AVAILABLE, default)
+
+    @property
+    def has_relative_threshold(self) -> bool:
+        """Whether the hard eviction threshold depends on the node's capacity."""
+        threshold = self.memory_available or ""
+        return threshold.endswith("%") and threshold not in ("0%", "100%")
 
     def with_fields(self, fields: Mapping[str, object]) -> KubeletConfig:
         """Set fields by their names in a KubeletConfiguration, as `advise` gives them.
@@ -222,6 +237,13 @@ def parse_kubelet_config(
         system_reserved=fields.string_map(config.get("systemReserved"), "$.systemReserved"),
         kube_reserved=fields.string_map(config.get("kubeReserved"), "$.kubeReserved"),
         eviction_hard=None if eviction is None else fields.string_map(eviction, "$.evictionHard"),
+        eviction_soft=fields.string_map(config.get("evictionSoft"), "$.evictionSoft"),
+        eviction_soft_grace_period=fields.string_map(
+            config.get("evictionSoftGracePeriod"), "$.evictionSoftGracePeriod"
+        ),
+        eviction_minimum_reclaim=fields.string_map(
+            config.get("evictionMinimumReclaim"), "$.evictionMinimumReclaim"
+        ),
         merge_default_eviction_settings=_flag(config, "mergeDefaultEvictionSettings") is True,
         feature_gates={
             name: fields.boolean(value, fields.member("$.featureGates", name))

@@ -5,12 +5,18 @@ Source: parseResourceList in kubelet's server.go.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from memqos._util import nearest
-from memqos.errors import InputError
-from memqos.kubelet.config import RESERVABLE, KubeletConfig
-from memqos.quantity import bytes_quantity, nearest_quantity, parse_quantity
+from memqos.errors import InputError, QuantityError
+from memqos.kubelet.config import RESERVABLE, KubeletConfig, eviction_threshold_bytes
+from memqos.quantity import (
+    Quantity,
+    QuantityFormat,
+    bytes_quantity,
+    nearest_quantity,
+    parse_quantity,
+)
 from memqos.versions import Feature, first_kubelet, kubelet_has
 
 
@@ -76,6 +82,39 @@ def reserved_hugepages(config: KubeletConfig) -> dict[str, int]:
         if resource.startswith(_HUGEPAGES):
             totals[resource] = totals.get(resource, 0) + parse_quantity(amount).value
     return {resource: total for resource, total in totals.items() if total}
+
+
+def allocatable_reservation(
+    config: KubeletConfig, capacity_bytes: int, hugepages: Collection[str] | None
+) -> Mapping[str, Quantity]:
+    """Sum both reservations and the hard eviction threshold, by resource name.
+
+    `hugepages` has the node's hugepage resource names, or is None if they are unknown.
+
+    Raises:
+        InputError: an amount is not a quantity.
+    """
+    nanos = 0
+    format_ = QuantityFormat.BINARY
+    for name, amounts in (("system", config.system_reserved), ("kube", config.kube_reserved)):
+        if "memory" in amounts:
+            quantity = _quantity(f"{name}Reserved.memory", amounts["memory"])
+            nanos += quantity.nanos
+            format_ = quantity.format
+    threshold = eviction_threshold_bytes(config.memory_available, capacity_bytes)
+    nanos += bytes_quantity(threshold).nanos
+    reservation = {"memory": Quantity(nanos, format_)} if nanos else {}
+    for resource, amount in reserved_hugepages(config).items():
+        if hugepages is None or resource in hugepages:  # kubelet skips sizes that the node lacks.
+            reservation[resource] = bytes_quantity(amount)
+    return reservation
+
+
+def _quantity(name: str, text: str) -> Quantity:
+    try:
+        return parse_quantity(text)
+    except QuantityError as error:
+        raise QuantityError(f"{name}: {error.message}") from None
 
 
 def without_reservation(config: KubeletConfig, resource: str) -> KubeletConfig:

@@ -10,18 +10,21 @@ from memqos.errors import InputError, QuantityError
 from memqos.kubelet.config import (
     KubeletConfig,
     MemoryReservation,
-    eviction_threshold_bytes,
 )
-from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, FeatureGates, resolve_gates
-from memqos.kubelet.reservations import reservation_error, reserved_hugepages
+from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
+from memqos.kubelet.reservations import (
+    allocatable_reservation,
+    reservation_error,
+)
+from memqos.kubelet.validation import validate_config
+from memqos.kubelet.validation.memory_manager import NO_RESERVED_MEMORY, totals_error
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved
 from memqos.memory_manager.reasons import Reason, Refusal
-from memqos.memory_manager.state import MEMORY, is_hugepages
+from memqos.memory_manager.state import MEMORY
 from memqos.quantity import (
     Quantity,
-    QuantityFormat,
     bytes_quantity,
     mebibytes,
     parse_quantity,
@@ -114,7 +117,7 @@ def settings_from_config(
         options[DRIFT_TOLERANCE] = drift_tolerance
     reserved: SystemReserved | Refusal
     try:
-        refusal = _config_refusal(config, gates, release)
+        refusal = _config_refusal(config, release, kep_6232=kep_6232)
         reservation = node_reservation(config, machine)
         reserved = check_reserved_memory(config.reserved_memory, reservation, machine)
     except (InputError, QuantityError) as error:
@@ -152,7 +155,7 @@ def assume_settings(
         drift_tolerance_gate=drift_tolerance is not None or GATE in gates.on,
         pod_level_gate=POD_LEVEL_GATE in gates.on,
         system_reserved=recorded_reservations(checkpoint),
-        config_refusal=_config_refusal(config, gates, release),
+        config_refusal=_config_refusal(config, release, kep_6232=kep_6232),
         release=release,
     )
 
@@ -166,19 +169,7 @@ def config_warnings(config: KubeletConfig) -> list[str]:
             f"evictionHard memory.available of {threshold} moves with MemTotal at each boot, "
             "while reservedMemory must match it to the byte: use an absolute threshold"
         )
-    if threshold and not threshold.endswith("%") and _is_zero(threshold):
-        found.append(
-            f"kubelet itself refuses an evictionHard memory.available of {threshold}; memqos "
-            "treats it as no threshold; use 0%"
-        )
     return found
-
-
-def _is_zero(text: str) -> bool:
-    try:
-        return parse_quantity(text).nanos == 0
-    except QuantityError:
-        return False
 
 
 def placeholder_machine(config: KubeletConfig | None) -> Machine:
@@ -203,24 +194,10 @@ def recorded_reservations(checkpoint: LoadedCheckpoint | LoadFailure | None) -> 
     }
 
 
-def _config_refusal(config: KubeletConfig, gates: FeatureGates, release: int) -> Refusal | None:
-    """Give the first thing that kubelet refuses while it reads its configuration."""
-    if gates.errors:
-        return Refusal(Reason.CONFIG_INVALID, gates.errors[0])
-    seen = set()
-    for item in config.reserved_memory:
-        for resource, quantity in item.limits.items():
-            place = f"reservedMemory of {resource!r} on NUMA node {item.numa_node}"
-            if resource != MEMORY and not is_hugepages(resource):
-                return Refusal(
-                    Reason.CONFIG_INVALID, f"{place}: only memory and hugepages-* can be reserved"
-                )
-            if quantity.nanos == 0:
-                return Refusal(Reason.CONFIG_INVALID, f"{place} is zero")
-            if (item.numa_node, resource) in seen:
-                return Refusal(Reason.CONFIG_INVALID, f"{place} is given twice")
-            seen.add((item.numa_node, resource))
-    return reservation_refusal(config, release)
+def _config_refusal(config: KubeletConfig, release: int, *, kep_6232: bool) -> Refusal | None:
+    """Return the first error that kubelet finds in its configuration."""
+    errors = validate_config(config, release, kep_6232=kep_6232)
+    return Refusal(Reason.CONFIG_INVALID, errors[0].message) if errors else None
 
 
 def reservation_refusal(config: KubeletConfig, release: int) -> Refusal | None:
@@ -242,21 +219,7 @@ def node_reservation(config: KubeletConfig, machine: Machine) -> Mapping[str, Qu
     Raises:
         InputError: an amount is not a quantity.
     """
-    nanos = 0
-    format_ = QuantityFormat.BINARY
-    for name, amounts in (("system", config.system_reserved), ("kube", config.kube_reserved)):
-        if MEMORY in amounts:
-            quantity = _quantity(f"{name}Reserved.memory", amounts[MEMORY])
-            nanos += quantity.nanos
-            format_ = quantity.format
-    threshold = eviction_threshold_bytes(config.memory_available, machine.capacity_bytes)
-    nanos += bytes_quantity(threshold).nanos
-    reservation = {MEMORY: Quantity(nanos, format_)} if nanos else {}
-    capacity = machine.hugepages_bytes
-    for resource, amount in reserved_hugepages(config).items():
-        if capacity is None or resource in capacity:  # kubelet skips sizes that the node lacks.
-            reservation[resource] = bytes_quantity(amount)
-    return reservation
+    return allocatable_reservation(config, machine.capacity_bytes, machine.hugepages_bytes)
 
 
 def excess_reservation(config: KubeletConfig, machine: Machine) -> str | None:
@@ -283,13 +246,6 @@ def excess_reservation(config: KubeletConfig, machine: Machine) -> str | None:
     )
 
 
-def _quantity(name: str, text: str) -> Quantity:
-    try:
-        return parse_quantity(text)
-    except QuantityError as error:
-        raise QuantityError(f"{name}: {error.message}") from None
-
-
 def check_reserved_memory(
     reserved_memory: tuple[MemoryReservation, ...],
     reservation: Mapping[str, Quantity],
@@ -313,45 +269,15 @@ def check_reserved_memory(
                 "the reserved memory configuration references a NUMA node "
                 f"{item.numa_node} that does not exist on this machine",
             )
-    totals: dict[str, int] = {}
+    if message := totals_error(reserved_memory, reservation):
+        return Refusal(Reason.RESERVED_MEMORY_MISMATCH, message)
     reserved: dict[int, dict[str, int]] = {}
     for item in reserved_memory:
         for resource, quantity in item.limits.items():
-            totals[resource] = totals.get(resource, 0) + quantity.nanos
             reserved.setdefault(item.numa_node, {})[resource] = quantity.value
-    resources = {name for name in reservation if name == MEMORY or is_hugepages(name)}
-    for resource in sorted(resources | set(totals)):
-        total = totals.get(resource, 0)
-        wanted = reservation.get(resource, Quantity(0))
-        if total != wanted.nanos:
-            found = _sum_like(total, resource, reserved_memory)
-            return Refusal(
-                Reason.RESERVED_MEMORY_MISMATCH,
-                f'the total amount "{found}" of type "{resource}" is not equal to the value '
-                f'"{wanted}" determined by Node Allocatable feature',
-            )
-    for item in reserved_memory:
-        for resource, quantity in item.limits.items():
-            if not quantity.is_integer:
-                return Refusal(
-                    Reason.RESERVED_MEMORY_MISMATCH,
-                    f"could not covert a variable of type Quantity to int64: {resource} "
-                    f"{quantity} on NUMA node {item.numa_node} is not a whole number of bytes",
-                )
     if sum(amounts.get(MEMORY, 0) for amounts in reserved.values()) <= 0:
-        return Refusal(
-            Reason.NO_SYSTEM_RESERVED_MEMORY,
-            "[memorymanager] you should specify the system reserved memory",
-        )
+        return Refusal(Reason.NO_SYSTEM_RESERVED_MEMORY, NO_RESERVED_MEMORY)
     return reserved
-
-
-def _sum_like(nanos: int, resource: str, items: tuple[MemoryReservation, ...]) -> Quantity:
-    """Give a sum the notation of its first summand, as Go's Quantity.Add does."""
-    for item in items:
-        if resource in item.limits:
-            return Quantity(nanos, item.limits[resource].format)
-    return Quantity(nanos)
 
 
 # --- memory-drift-tolerance ----------------------------------------------------------------------

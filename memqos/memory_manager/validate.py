@@ -15,6 +15,7 @@ from attrs.validators import instance_of, optional
 from memqos.errors import InputError, require_type
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import resolve_gates
+from memqos.kubelet.validation.memory_manager import policy_error
 from memqos.memory_manager.assignments import (
     Assignment,
     AssignmentFailure,
@@ -111,19 +112,16 @@ def _policy_refusal(settings: Settings) -> Refusal | None:
     name = settings.policy_name
     if settings.config_refusal is not None:
         return settings.config_refusal
-    if name not in ("None", "Static", "BestEffort"):
-        return Refusal(Reason.UNKNOWN_POLICY, f'unknown policy: "{name}"')
+    error = policy_error(name)
+    if error and name != "BestEffort":
+        return Refusal(Reason.UNKNOWN_POLICY, error)
     if name != "Static" and settings.policy_options:
         options = " ".join(sorted(settings.policy_options))
         return Refusal(
             Reason.OPTION_UNSUPPORTED_FOR_POLICY,
             f'policy "{name}" does not support policy options: {options}',
         )
-    if name == "BestEffort":
-        return Refusal(
-            Reason.POLICY_UNAVAILABLE, 'policy "BestEffort" is not available on this platform'
-        )
-    return None
+    return Refusal(Reason.POLICY_UNAVAILABLE, error) if error else None
 
 
 def _load(

@@ -16,6 +16,7 @@ from attrs import frozen
 from memqos._util import StrEnum, parse_int
 from memqos.errors import InputError, require_type
 from memqos.kubelet.config import eviction_threshold_bytes
+from memqos.kubelet.validation.features import ALPHA_FACTOR, GATED_POLICIES, Policy
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import (
     NO_DRA_MEMORY,
@@ -28,7 +29,7 @@ from memqos.manifests.pod import (
     qos_class,
     to_bytes,
 )
-from memqos.memory_qos.config import ALPHA_FACTOR, GATED_POLICIES, MemoryQOSConfig, Policy
+from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.findings import FindingCode
 from memqos.memory_qos.model import (
     BESTEFFORT,
@@ -240,7 +241,7 @@ def node_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
     reserved = config.system_reserved_bytes + config.kube_reserved_bytes
     if capacity is None:
         return Allocatable(reservation=None, status=None, absolute=None, kubepods_max=None)
-    refused = any(error.code is FindingCode.EVICTION_INVALID for error in config.errors)
+    refused = any(error.code == FindingCode.EVICTION_INVALID for error in config.errors)
     threshold = None if refused else config.kubelet.memory_available
     reservation = reserved + eviction_threshold_bytes(threshold, capacity)
     absolute = max(0, capacity - reserved)

@@ -84,6 +84,8 @@ class FindingCode(StrEnum):
     RESERVATION_INVALID = "reservation-invalid"
     EVICTION_INVALID = "eviction-invalid"
     SWAP_BEHAVIOR_UNKNOWN = "swap-behavior-unknown"
+    MANAGER_POLICY_INVALID = "manager-policy-invalid"
+    RESERVED_MEMORY_INVALID = "reserved-memory-invalid"
     CGROUP_V1_REFUSED = "cgroup-v1-refused"
     # of an audit
     CGROUP_HYBRID = "cgroup-hybrid"
@@ -187,6 +189,8 @@ _REFUSALS = frozenset(
         FindingCode.RESERVATION_INVALID,
         FindingCode.EVICTION_INVALID,
         FindingCode.SWAP_BEHAVIOR_UNKNOWN,
+        FindingCode.MANAGER_POLICY_INVALID,
+        FindingCode.RESERVED_MEMORY_INVALID,
         FindingCode.CGROUP_V1_REFUSED,
     }
 )

@@ -7,9 +7,10 @@ from typing import NamedTuple
 
 from attrs import frozen
 
+from memqos.kubelet.validation.features import Policy
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import QOSClass
-from memqos.memory_qos.config import MemoryQOSConfig, Policy
+from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.findings import Finding
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.updates import When

@@ -5,6 +5,7 @@ Source: kubelet's cm/helpers.go and kuberuntime_container_linux.go.
 
 from __future__ import annotations
 
+from memqos.kubelet.validation.features import LIMITED_SWAP, WORKLOAD_SWAP
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import (
     Container,
@@ -16,7 +17,7 @@ from memqos.manifests.pod import (
     pod_request,
     to_bytes,
 )
-from memqos.memory_qos.config import LIMITED_SWAP, WORKLOAD_SWAP, MemoryQOSConfig
+from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.versions import Feature, kubelet_has
 
 

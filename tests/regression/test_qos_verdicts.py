@@ -15,6 +15,7 @@ from memqos.memory_qos.advice import no_action, pod_command
 from tests.cli.commands.test_audit_cgroups import audit, pod_list, pods_of, rolled_back
 from tests.support.cgroups import captured, changed, scenario, write_tree
 from tests.support.program import Answer, memqos
+from tests.unit.memory_qos.plan.test_planner import REFUSED
 
 
 CASES = Path(__file__).parents[1] / "data" / "reports" / "verdicts"
@@ -346,3 +347,17 @@ def test_finding_that_needs_no_action_cannot_be_a_warning() -> None:
 @pytest.mark.parametrize("name", ["--all", "db$(touch marker)"])
 def test_invalid_pod_name_gets_no_command(name: str) -> None:
     assert pod_command("delete", "shop", name) is None
+
+
+@pytest.mark.parametrize(("config", "codes"), REFUSED)
+def test_validate_checkpoint_rejects_the_same_configurations(
+    config: Any, codes: list[str]
+) -> None:
+    machine = {"memory_capacity": 16 << 30, "topology": [{"node_id": 0, "memory": 16 << 30}]}
+    Path("machine.json").write_text(json.dumps(machine))
+    inputs = ("--root=.", "--machine-info=machine.json", "--kubelet-config=kubelet.json")
+
+    planned = plan(config, None, "--capacity=memory=16Gi")
+    validated = memqos("validate-checkpoint", "--first-start", *inputs)
+
+    assert planned.code == validated.code == (1 if codes else 0)

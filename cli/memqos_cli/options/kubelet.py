@@ -35,10 +35,14 @@ def _flag(help_text: str, *, metavar: str, repeatable: bool = False) -> dict[str
             return {}
         name = str(param.name).replace("_", "-")
         try:
-            return parse_flags({name: value if repeatable else [value]})
+            fields = parse_flags({name: value if repeatable else [value]})
         except InputError as error:
             message = error.message.removeprefix(f"--{name}: ")
             raise click.BadParameter(message) from None
+        if fields.get("evictionHard", {}).get("memory.available") == "0":
+            note("--eviction-hard: treating 0 as no threshold; kubelet itself requires 0%")
+            fields["evictionHard"]["memory.available"] = "0%"
+        return fields
 
     return {"metavar": metavar, "multiple": repeatable, "callback": convert, "help": help_text}
 

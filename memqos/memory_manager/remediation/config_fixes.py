@@ -9,7 +9,6 @@ from typing import Any
 from attrs import evolve
 
 from memqos._util import nearest, parse_int
-from memqos.errors import InputError
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
@@ -17,8 +16,8 @@ from memqos.kubelet.config import (
     eviction_threshold_bytes,
     smaller_reservations,
 )
-from memqos.kubelet.feature_gates import repair_gates, resolve_gates
-from memqos.kubelet.reservations import repair_reservation, reserved_hugepages, without_reservation
+from memqos.kubelet.reservations import reserved_hugepages, without_reservation
+from memqos.kubelet.validation import validate_config
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.config import (
     DRIFT_TOLERANCE,
@@ -33,7 +32,7 @@ from memqos.memory_manager.machine import Machine, SystemReserved
 from memqos.memory_manager.reasons import Reason, Refusal
 from memqos.memory_manager.state import MEMORY
 from memqos.memory_manager.validate import Start
-from memqos.quantity import bytes_quantity, nearest_quantity
+from memqos.quantity import bytes_quantity
 from memqos.versions import Feature, kubelet_has
 
 
@@ -79,14 +78,19 @@ def repair_config(start: Start) -> dict[str, object]:
     if config is None:
         return {}
     fixed = config._replace(feature_gates=start.gates)
-    for repair in (_gates, _policy, _options, _reservations, _hugepages, _reserved_memory):
+    corrections: dict[str, object] = {}
+    has_kep = start.configured_assumption is not None
+    for error in validate_config(fixed, start.release, kep_6232=has_kep):
+        corrections.update(error.fields)
+    fixed = fixed.with_fields(corrections)
+    for repair in (_policy, _options, _reservations, _hugepages, _reserved_memory):
         fixed = repair(start, fixed)
     again = evolve(start, config=fixed, feature_gates={}, drift_tolerance=None)
     cause = again.decision.cause
     if isinstance(cause, Refusal) and cause.reason is not Reason.POLICY_MISMATCH:
         return {}
     before, after = _fields(config), _fields(fixed)
-    return {name: value for name, value in after.items() if value != before[name]}
+    return corrections | {name: value for name, value in after.items() if value != before[name]}
 
 
 def _fields(config: KubeletConfig) -> dict[str, object]:
@@ -102,13 +106,6 @@ def _fields(config: KubeletConfig) -> dict[str, object]:
             for item in config.reserved_memory
         ],
     }
-
-
-def _gates(start: Start, config: KubeletConfig) -> KubeletConfig:
-    has_kep = start.configured_assumption is not None
-    if not resolve_gates(config.feature_gates, start.release, kep_6232=has_kep).errors:
-        return config
-    return config._replace(feature_gates=repair_gates(config.feature_gates, start.release))
 
 
 def _policy(start: Start, config: KubeletConfig) -> KubeletConfig:
@@ -146,16 +143,7 @@ def _nearest_tolerance(value: str) -> str:
 
 
 def _reservations(start: Start, config: KubeletConfig) -> KubeletConfig:
-    """Correct names, leave out what cannot be reserved; set something aside where nothing is."""
-    system = repair_reservation(config.system_reserved, start.release)
-    kube = repair_reservation(config.kube_reserved, start.release)
-    eviction = config.eviction_hard
-    try:
-        eviction_threshold_bytes(config.memory_available, start.machine.capacity_bytes)
-    except InputError:
-        near = nearest_quantity(config.memory_available or "") or _SMALLEST_RESERVATION
-        eviction = {**(eviction or {}), MEMORY_AVAILABLE: near}
-    config = config._replace(system_reserved=system, kube_reserved=kube, eviction_hard=eviction)
+    """Fit the reservations to the machine, and reserve some memory if Static has none."""
     hugepages = reserved_hugepages(config)
     for resource, capacity in (start.machine.hugepages_bytes or {}).items():
         if hugepages.get(resource, 0) > capacity:

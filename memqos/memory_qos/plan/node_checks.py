@@ -7,6 +7,8 @@ from collections.abc import Iterator, Sequence
 
 from memqos.kubelet.config import smaller_reservations
 from memqos.kubelet.reservations import reserved_hugepages, without_reservation
+from memqos.kubelet.validation import memory_manager_errors
+from memqos.kubelet.validation.features import DRA_GATE
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod, pod_request, to_bytes
 from memqos.memory_qos.advice import (
@@ -17,7 +19,6 @@ from memqos.memory_qos.advice import (
     no_action,
     while_drained,
 )
-from memqos.memory_qos.config import DRA_GATE
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver, kubepods_path
@@ -52,7 +53,7 @@ def kernel_livelock(node: NodeFacts, severity: Severity) -> Finding | None:
 
 def refusals(plan: Plan) -> Iterator[Finding]:
     """Yield the reasons why kubelet does not start on this node."""
-    yield from plan.config.errors or _check_reserved_hugepages(plan)
+    yield from _config_errors(plan)
     release = plan.config.release
     fails = plan.config.kubelet.fail_cgroup_v1
     if plan.node.cgroup_version == 1 and (
@@ -64,12 +65,20 @@ def refusals(plan: Plan) -> Iterator[Finding]:
             f"kubelet 1.{release} does not start on cgroup v1 unless failCgroupV1 is false.",
             enable_cgroup_v2(plan.node.name),
         )
+    elif plan.node.cgroup_version == 1 and plan.config.kubelet.single_process_oom_kill is False:
+        yield _finding(
+            FindingCode.CGROUP_V1_REFUSED,
+            Severity.ERROR,
+            "kubelet does not start on cgroup v1 if singleProcessOOMKill is false.",
+            configure("Remove the field.", singleProcessOOMKill=None),
+        )
     reservation, capacity = plan.allocatable.reservation, plan.node.capacity_bytes
     if reservation is not None and capacity is not None and reservation > capacity:
         yield _finding(
             FindingCode.RESERVATION_EXCEEDS_CAPACITY,
             Severity.ERROR,
-            f"{reservation} bytes are reserved of {capacity}; kubelet refuses to start",
+            f"kubelet refuses to start: {format_bytes(reservation)} is reserved, but the node "
+            f"has {format_bytes(capacity)}.",
             configure("Reserve less.", **smaller_reservations(plan.config.kubelet, capacity)),
         )
     if plan.driver is not Driver.SYSTEMD:
@@ -97,6 +106,23 @@ def refusals(plan: Plan) -> Iterator[Finding]:
                     enforceNodeAllocatable=_enforced_without(plan, cgroup.role),
                 ),
             )
+
+
+def _config_errors(plan: Plan) -> Iterator[Finding]:
+    errors = plan.config.errors
+    if not errors:
+        yield from _check_reserved_hugepages(plan)
+        hugepages = dict(plan.node.hugepages_by_size or ()) or None
+        errors = tuple(
+            memory_manager_errors(plan.config.kubelet, plan.node.capacity_bytes, hugepages)
+        )
+    for error in errors:
+        yield _finding(
+            FindingCode(error.code),
+            Severity.ERROR,
+            f"kubelet refuses to start: {error.message}",
+            configure(error.fix, *error.side_effects, **error.fields),
+        )
 
 
 def _check_reserved_hugepages(plan: Plan) -> Iterator[Finding]:

@@ -110,6 +110,12 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
         yield SkippedCheck("kernel-livelock", MissingInput.KERNEL_VERSION)
     if config.allows_swap and not config.kubelet.fail_swap_on and node.swap_bytes is None:
         yield SkippedCheck("swap-limits", MissingInput.SWAP_CAPACITY)
+    if config.kubelet.memory_manager_policy == "Static":
+        yield SkippedCheck("reserved-memory-nodes", MissingInput.NUMA_TOPOLOGY)
+        if config.kubelet.unstated:
+            yield SkippedCheck("reserved-memory-total", MissingInput.KUBELET_CONFIG)
+        elif config.kubelet.has_relative_threshold and node.capacity_bytes is None:
+            yield SkippedCheck("reserved-memory-total", MissingInput.NODE_CAPACITY)
     has_unbound_pods = any(not pod.node and pod.kind != "DaemonSet" for pod in pods)
     if config.protects and has_unbound_pods and not colocated:
         yield SkippedCheck("node-totals", MissingInput.POD_PLACEMENT)

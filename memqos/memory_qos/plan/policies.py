@@ -11,10 +11,10 @@ from memqos._util import parse_int
 from memqos.cgroup import MAX
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.validation.features import GATED_POLICIES, Policy
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod, QOSClass
 from memqos.memory_qos.calculator import plan_files
-from memqos.memory_qos.config import GATED_POLICIES, Policy
 from memqos.memory_qos.findings import Finding, FindingCode
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, Plan, PlannedCgroup
 from memqos.memory_qos.plan.planner import plan_cgroups

@@ -397,7 +397,8 @@ def test_captures_to_compare_with(kind: str, message: str | None, tmp_path: Path
     if message is None:
         assert measured.code == 0
         # The host's configuration enables no Memory QoS, so its values are stale.
-        assert all(item["code"].startswith("stale-") for item in audited.json["findings"])
+        codes = {item["code"] for item in audited.json["findings"] if item["severity"] != "info"}
+        assert {code.partition("-")[0] for code in codes} == {"stale"}
         return
     for answer in (audited, measured):
         assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)

@@ -78,4 +78,4 @@ def test_a_misspelt_flag() -> None:
     """Kubelet stops at it, so it is not passed over; flags that say nothing of memory are."""
     with pytest.raises(InputError, match="--memory-manager-polcy; did you mean --memory-manager-"):
         parse_flags({"memory-manager-polcy": ["Static"]})
-    assert parse_flags({"cpu-cfs-quota": ["true"], "eviction-soft": ["a<1"]}) == {}
+    assert parse_flags({"max-pods": ["9"], "node-labels": ["a=1"]}) == {}

@@ -27,7 +27,11 @@ from memqos_cli.output.terminal import printable, table
 
 
 CI_FORMATS = ("junit", "sarif", "github")
-PLAN_HINTS = HINTS | {MissingInput.PODS: "Pass manifests with -f."}
+PLAN_HINTS = HINTS | {
+    MissingInput.PODS: "Pass manifests with -f.",
+    MissingInput.NUMA_TOPOLOGY: "Run validate-checkpoint on a node.",
+    MissingInput.KUBELET_CONFIG: "Pass the complete configuration with --kubelet-config.",
+}
 
 _FILES = (
     "memory.min",

@@ -25,6 +25,7 @@ FACTOR: dict[str, Any] = {"memoryThrottlingFactor": 0.9}
 ON: dict[str, Any] = {"featureGates": {"MemoryQoS": True}}
 OFF: dict[str, Any] = {"featureGates": {"MemoryQoS": False}}
 SWAP: dict[str, Any] = {"memorySwap": {"swapBehavior": "LimitedSwap"}, "failSwapOn": False}
+STATIC: dict[str, Any] = {"memoryManagerPolicy": "Static"}
 SYSTEM: dict[str, Any] = {
     "enforceNodeAllocatable": ["pods", "system-reserved"],
     "systemReserved": {"memory": "1Gi"},
@@ -548,6 +549,22 @@ REFUSED: list[Any] = [
     ({"kubeReserved": {"cpu": "100m", "pid": "1000", "ephemeral-storage": "1Gi"}}, []),
     ({"memorySwap": {"swapBehavior": "UnlimitedSwap"}}, ["swap-behavior-unknown"]),
     ({"memorySwap": {"swapBehavior": "LimitedSwap"}}, []),
+    ({"evictionSoft": {"memory.available": "1Gi"}}, ["eviction-invalid"]),
+    ({"evictionSoft": {"memory.available": "0%"}}, []),
+    ({"evictionSoftGracePeriod": {"memory.available": "90"}}, ["eviction-invalid"]),
+    ({"evictionMinimumReclaim": {"memory.available": "0%"}}, ["eviction-invalid"]),
+    ({"evictionMinimumReclaim": {"memory.available": "0Mi"}}, []),
+    (SYSTEM | {"reservedSystemCPUs": "0"}, ["reservation-invalid"]),
+    ({"memoryManagerPolicy": "static"}, ["manager-policy-invalid"]),
+    ({"memoryManagerPolicy": "BestEffort"}, ["manager-policy-invalid"]),
+    ({"topologyManagerPolicy": "SingleNUMANode"}, ["manager-policy-invalid"]),
+    ({"reservedMemory": [{"limits": {"memory": "0"}}]}, ["reserved-memory-invalid"]),
+    ({"reservedMemory": [{"limits": {"memory": "1Gi"}}]}, []),
+    (STATIC | {"reservedMemory": [{"limits": {"memory": "100Mi"}}]}, []),
+    (STATIC, ["reserved-memory-invalid"]),
+    (STATIC | {"evictionHard": {}}, ["reserved-memory-invalid"]),
+    (STATIC | {"evictionHard": {"memory.available": "5%"}}, ["reserved-memory-invalid"]),
+    (STATIC | {"kubeReserved": {"memory": "1.1Gi"}}, ["reserved-memory-invalid"]),
     # each is reported, not only the first
     (
         {"memoryThrottlingFactor": 0, "memoryReservationPolicy": "tiered"},

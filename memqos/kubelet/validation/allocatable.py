@@ -1,0 +1,120 @@
+"""Validate the Node Allocatable settings: reservations and their enforcement."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from memqos._util import nearest
+from memqos.kubelet.config import (
+    KubeletConfig,
+)
+from memqos.kubelet.reservations import repair_reservation, reservation_error
+from memqos.kubelet.validation.error import INVALID, ConfigError, reject
+
+
+_ENFORCE_KEYS = (
+    "pods",
+    "system-reserved",
+    "system-reserved-compressible",
+    "kube-reserved",
+    "kube-reserved-compressible",
+    "none",
+)
+
+
+def enforce_errors(config: KubeletConfig) -> Iterator[ConfigError]:
+    """Validate ``enforceNodeAllocatable``."""
+    keys = config.enforce_node_allocatable
+    if config.reserved_system_cpus and (
+        config.system_reserved_cgroup or config.kube_reserved_cgroup
+    ):
+        fields = dict.fromkeys(("systemReservedCgroup", "kubeReservedCgroup"))
+        yield reject(
+            "reservation-invalid",
+            f"{INVALID}can't use reservedSystemCPUs with systemReservedCgroup or "
+            "kubeReservedCgroup",
+            enforceNodeAllocatable=_enforceable(config.with_fields(fields)),
+            **fields,
+        )
+    refused = False
+    for code, message in _enforce_problems(config):
+        refused = True
+        yield reject(code, INVALID + message, enforceNodeAllocatable=_enforceable(config))
+    if refused:
+        return
+    # What follows stops kubelet after its configuration was accepted.
+    for name, amounts in (
+        ("system-reserved", config.system_reserved),
+        ("kube-reserved", config.kube_reserved),
+    ):
+        if {name, f"{name}-compressible"} & set(keys) and not amounts:
+            yield reject(
+                "enforce-nothing-reserved",
+                f'{INVALID}"{name}" in enforceNodeAllocatable needs a reservation, and there is '
+                "none",
+                enforceNodeAllocatable=_enforceable(config),
+            )
+
+
+def _enforce_problems(config: KubeletConfig) -> Iterator[tuple[str, str]]:
+    keys = config.enforce_node_allocatable
+    for key in sorted(set(keys) - set(_ENFORCE_KEYS)):
+        yield "enforce-unknown", f'option "{key}" for enforceNodeAllocatable'
+    for key in sorted({key for key in keys if keys.count(key) > 1}):
+        yield "enforce-duplicate", f'enforceNodeAllocatable has "{key}" twice'
+    if "none" in keys and len(set(keys)) > 1:
+        yield (
+            "enforce-none-exclusive",
+            'enforceNodeAllocatable may not contain others beside "none"',
+        )
+    for name, cgroup, code in (
+        (
+            "system-reserved",
+            config.system_reserved_cgroup,
+            "system-reserved-cgroup-missing",
+        ),
+        ("kube-reserved", config.kube_reserved_cgroup, "kube-reserved-cgroup-missing"),
+    ):
+        both = {name, f"{name}-compressible"}
+        if both & set(keys) and not cgroup:
+            yield code, f'"{name}" in enforceNodeAllocatable needs its cgroup field'
+        if both <= set(keys):
+            yield (
+                "enforce-compressible-conflict",
+                f'enforceNodeAllocatable has both "{name}" and "{name}-compressible"',
+            )
+    if not config.cgroups_per_qos and set(keys) - {"none"}:
+        yield (
+            "enforce-needs-cgroups-per-qos",
+            "enforceNodeAllocatable needs cgroupsPerQOS",
+        )
+
+
+def _enforceable(config: KubeletConfig) -> list[str]:
+    """Return what of ``enforceNodeAllocatable`` kubelet can enforce, names spelt right."""
+    keys: list[str] = []
+    for key in config.enforce_node_allocatable if config.cgroups_per_qos else ():
+        near = nearest(key, _ENFORCE_KEYS)
+        if near and near not in ("none", *keys):
+            keys.append(near)
+    for name, cgroup, amounts in (
+        ("system-reserved", config.system_reserved_cgroup, config.system_reserved),
+        ("kube-reserved", config.kube_reserved_cgroup, config.kube_reserved),
+    ):
+        if not cgroup or not amounts:
+            keys = [key for key in keys if not key.startswith(name)]
+        elif name in keys and f"{name}-compressible" in keys:
+            keys.remove(name)
+    return keys or ["none"]
+
+
+def reservation_errors(config: KubeletConfig, release: int) -> Iterator[ConfigError]:
+    """Validate every amount of ``systemReserved`` and ``kubeReserved``."""
+    for name, amounts in (
+        ("systemReserved", config.system_reserved),
+        ("kubeReserved", config.kube_reserved),
+    ):
+        errors = (reservation_error(resource, text, release) for resource, text in amounts.items())
+        if message := "; ".join(filter(None, errors)):
+            fields = {name: repair_reservation(amounts, release)}
+            yield reject("reservation-invalid", f"{name}: {message}", **fields)

@@ -1,0 +1,102 @@
+"""Validate the eviction settings (ParseThresholdConfig in kubelet)."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+
+from memqos._util import nearest
+from memqos.errors import InputError
+from memqos.formats.duration import parse_duration
+from memqos.kubelet.config import (
+    EVICTION_SIGNALS,
+    MEMORY_AVAILABLE,
+    KubeletConfig,
+    eviction_threshold_bytes,
+)
+from memqos.kubelet.validation.error import ConfigError, reject
+from memqos.quantity import nearest_quantity
+
+
+_CODE = "eviction-invalid"
+_DEFAULT_THRESHOLD = "100Mi"
+_ADVISED_GRACE_PERIOD = "1m30s"
+_DISABLED = ("0%", "100%")
+
+
+def eviction_errors(config: KubeletConfig) -> Iterator[ConfigError]:
+    """Yield at most one error per eviction field, and one for missing grace periods."""
+    periods = config.eviction_soft_grace_period
+    errors = [
+        *_field_errors(
+            "evictionHard", config.eviction_hard or {}, _check_threshold, _DEFAULT_THRESHOLD
+        ),
+        *_field_errors("evictionSoft", config.eviction_soft, _check_threshold, _DEFAULT_THRESHOLD),
+        *_field_errors("evictionSoftGracePeriod", periods, _check_period, _ADVISED_GRACE_PERIOD),
+        *_field_errors(
+            "evictionMinimumReclaim", config.eviction_minimum_reclaim, _check_reclaim, "0"
+        ),
+    ]
+    yield from errors
+    missing = [
+        signal
+        for signal, threshold in config.eviction_soft.items()
+        if threshold not in _DISABLED and signal not in periods
+    ]
+    if missing and not errors:
+        yield reject(
+            _CODE,
+            f"grace period must be specified for the soft eviction threshold {missing[0]}",
+            evictionSoftGracePeriod={**periods, **dict.fromkeys(missing, _ADVISED_GRACE_PERIOD)},
+        )
+
+
+def _field_errors(
+    field: str, values: Mapping[str, str], check: Callable[[str], None], fallback: str
+) -> Iterator[ConfigError]:
+    """Validate a map of signals. `fallback` replaces a memory value that cannot be corrected."""
+    problems = []
+    repaired = {}
+    for name, text in values.items():
+        signal = name if name in EVICTION_SIGNALS else nearest(name, EVICTION_SIGNALS)
+        if signal != name:
+            hint = f"; did you mean {signal}?" if signal else ""
+            problems.append(f"unsupported eviction signal {name}{hint}")
+        if problem := _problem(check, text):
+            problems.append(problem)
+        valid = [
+            value
+            for value in (text, nearest_quantity(text))
+            if value and not _problem(check, value)
+        ]
+        if signal and valid and (signal == name or signal not in values):
+            repaired[signal] = valid[0]
+    if MEMORY_AVAILABLE in values:
+        repaired.setdefault(MEMORY_AVAILABLE, fallback)
+    if problems:
+        yield ConfigError(_CODE, f"{field}: {'; '.join(problems)}", {field: repaired})
+
+
+def _problem(check: Callable[[str], None], text: str) -> str | None:
+    try:
+        check(text)
+    except InputError as error:
+        return error.message
+    return None
+
+
+def _check_threshold(text: str) -> None:
+    if eviction_threshold_bytes(text, 0) == 0 and not text.endswith("%"):
+        raise InputError(f"the eviction threshold {text} must be positive; use 0% to disable it")
+
+
+def _check_period(text: str) -> None:
+    if parse_duration(text) < 0:
+        raise InputError(f"the grace period {text} is negative")
+
+
+def _check_reclaim(text: str) -> None:
+    if not re.fullmatch(r"[0-9]+(\.[0-9]*)?%", text):
+        eviction_threshold_bytes(text, 0)
+    elif float(text[:-1]) == 0:
+        raise InputError(f"the minimum reclaim {text} must be positive")

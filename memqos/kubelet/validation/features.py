@@ -1,0 +1,160 @@
+"""Validate feature gates and the Memory QoS and swap settings that depend on them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+
+from memqos._util import StrEnum, nearest
+from memqos.formats.fields import number_text
+from memqos.kubelet.config import (
+    KubeletConfig,
+)
+from memqos.kubelet.feature_gates import (
+    describe_gate_repair,
+    repair_gates,
+    resolve_gates,
+)
+from memqos.kubelet.validation.error import INVALID, ConfigError, reject
+from memqos.versions import (
+    Feature,
+    first_kubelet,
+    kubelet_has,
+)
+
+
+class Policy(StrEnum):
+    """``memoryReservationPolicy``."""
+
+    NONE = "None"
+    TIERED = "TieredReservation"
+    HARD = "Hard"
+    SOFT = "Soft"
+
+
+QOS_GATE = "MemoryQoS"
+POLICY_GATE = "NodeMemoryReservationPolicy"
+#: The policies that need `POLICY_GATE`.
+GATED_POLICIES = (Policy.HARD, Policy.SOFT)
+DRA_GATE = "DRANodeAllocatableResources"
+LIMITED_SWAP = "LimitedSwap"
+#: The name of both a swap behavior and its feature gate.
+WORKLOAD_SWAP = "WorkloadControlledSwap"
+
+
+#: The default of memoryThrottlingFactor as long as MemoryQoS was alpha.
+ALPHA_FACTOR = 0.9
+
+
+def gate_errors(
+    config: KubeletConfig, errors: tuple[str, ...], release: int
+) -> Iterator[ConfigError]:
+    """Yield the errors of ``featureGates``. The fix also covers fields that need those gates."""
+    gates = repair_gates(config.feature_gates, release)
+    fields: dict[str, object] = {"featureGates": gates}
+    for error in gated_field_errors(config._replace(feature_gates=gates), release):
+        fields.update(error.fields)
+    explanation = f"{describe_gate_repair(config.feature_gates, release)}."
+    for text in errors:
+        yield ConfigError("gate-invalid", text, fields, explanation)
+
+
+def gated_field_errors(config: KubeletConfig, release: int) -> Iterator[ConfigError]:
+    """Validate the fields that depend on the MemoryQoS gate."""
+    gates = resolve_gates(config.feature_gates, release).on
+    beta = kubelet_has(release, Feature.MEMORY_QOS_BETA)
+    yield from factor_errors(config, enabled=QOS_GATE in gates, beta=beta)
+    if kubelet_has(release, Feature.RESERVATION_POLICY):
+        yield from policy_errors(config, gates, release)
+
+
+def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterator[ConfigError]:
+    """Validate ``memoryThrottlingFactor`` against the state and stage of the MemoryQoS gate."""
+    factor = config.memory_throttling_factor
+    if factor is None:
+        return
+    if not 0 < factor <= 1:
+        # Somebody may have meant a percentage.
+        usable = factor / 100 if 1 < factor <= 100 else ALPHA_FACTOR
+        yield reject(
+            "factor-range",
+            f"{INVALID}memoryThrottlingFactor {number_text(factor)} must be greater than 0 and "
+            "less than or equal to 1.0",
+            memoryThrottlingFactor=None if beta and not enabled else usable,
+        )
+    elif beta and not enabled and factor != ALPHA_FACTOR:
+        # 0.9 is let through, so that files written for 1.36 still start.
+        yield reject(
+            "factor-gate-off",
+            f"{INVALID}memoryThrottlingFactor {number_text(factor)} requires MemoryQoS feature "
+            "gate to be enabled",
+            memoryThrottlingFactor=None,
+        )
+
+
+def policy_errors(
+    config: KubeletConfig, gates: Collection[str], release: int
+) -> Iterator[ConfigError]:
+    """Validate ``memoryReservationPolicy`` against the enabled feature gates."""
+    policy = config.memory_reservation_policy or Policy.NONE
+    has_gated_policies = kubelet_has(release, Feature.HARD_AND_SOFT)
+    if policy not in tuple(Policy) or (policy in GATED_POLICIES and not has_gated_policies):
+        yield _unknown_policy(policy, gates, release)
+        return
+    gate = POLICY_GATE if policy in GATED_POLICIES else QOS_GATE
+    if policy == Policy.NONE or gate in gates:
+        return
+    fields: dict[str, object] = {"memoryReservationPolicy": str(Policy.NONE)}
+    if QOS_GATE in gates:
+        fields = {"featureGates": {**config.feature_gates, gate: True}}
+    message = f'memoryReservationPolicy "{policy}" requires {gate} feature gate to be enabled'
+    yield reject("policy-gate-off", INVALID + message, **fields)
+
+
+def _unknown_policy(policy: str, gates: Collection[str], release: int) -> ConfigError:
+    valid = [Policy.NONE, Policy.TIERED]
+    if POLICY_GATE in gates:
+        valid += [Policy.SOFT, Policy.HARD]
+    prefix = "" if kubelet_has(release, Feature.HARD_AND_SOFT) else "option "
+    message = (
+        f'{INVALID}{prefix}"{policy}" specified for memoryReservationPolicy. Valid options are '
+        f"{_alternatives(valid)}"
+    )
+    if policy in GATED_POLICIES:
+        message += f"; {policy} requires kubelet 1.{first_kubelet(Feature.HARD_AND_SOFT)}"
+    names = {name.lower(): name for name in valid}
+    similar = nearest(policy.lower(), names, 0.5)
+    replacement = names[similar] if similar and QOS_GATE in gates else Policy.NONE
+    return reject("policy-unknown", message, memoryReservationPolicy=str(replacement))
+
+
+def _alternatives(values: Iterable[str]) -> str:
+    *others, last = (f'"{value}"' for value in values)
+    return f"{', '.join(others)} or {last}"
+
+
+def swap_errors(
+    config: KubeletConfig, gates: Collection[str], release: int
+) -> Iterator[ConfigError]:
+    """Validate ``memorySwap.swapBehavior`` against the enabled feature gates."""
+    behavior = config.swap_behavior
+    valid = ["", LIMITED_SWAP, "NoSwap"]
+    if kubelet_has(release, Feature.WORKLOAD_SWAP):
+        valid.append(WORKLOAD_SWAP)
+    usable = [name for name in valid if name != WORKLOAD_SWAP or WORKLOAD_SWAP in gates]
+    if behavior in usable or not kubelet_has(release, Feature.NO_UNLIMITED_SWAP):
+        return
+    subject = f'{INVALID}memorySwap.swapBehavior "{behavior}"'
+    if behavior in valid:
+        yield reject(
+            "swap-behavior-unknown",
+            f"{subject} requires feature gate {WORKLOAD_SWAP}",
+            featureGates={**repair_gates(config.feature_gates, release), WORKLOAD_SWAP: True},
+        )
+        return
+    names = {name.lower(): name for name in usable}
+    similar = nearest(behavior.lower(), names, 0.5)
+    yield reject(
+        "swap-behavior-unknown",
+        f"{subject} must be one of: {_alternatives(valid)}",
+        memorySwap={"swapBehavior": names[similar] if similar else "NoSwap"},
+    )
