@@ -108,6 +108,7 @@ class KubeletConfig(NamedTuple):
         swap_behavior: of ``memorySwap``, empty where it is missing.
         fail_swap_on: kubelet does not start on a node with swap.
         fail_cgroup_v1: the same for cgroup v1; None where it is missing.
+        root_dir: the value of ``--root-dir`` in a parsed file of flags, or None.
         notes: what was assumed or left out when it was read.
         is_partial: kubelet may have settings that the source does not show.
         unstated: fields about the Memory Manager that are assumed, as their source is only a part
@@ -142,6 +143,7 @@ class KubeletConfig(NamedTuple):
     swap_behavior: str = ""
     fail_swap_on: bool = True
     fail_cgroup_v1: bool | None = None
+    root_dir: str | None = None
     notes: tuple[str, ...] = ()
     unstated: tuple[str, ...] = ()
     is_partial: bool = False

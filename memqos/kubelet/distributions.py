@@ -22,6 +22,7 @@ from memqos.kubelet.flags import (
     group_literal_flags,
     list_flags,
     parse_flags,
+    root_dir_flag,
     split_words,
     typed_fields,
 )
@@ -129,6 +130,7 @@ def parse_rancher_arguments(arguments: object) -> Configuration:
         defaults={"evictionHard": {"imagefs.available": "5%", "nodefs.available": "5%"}},
         notes=(_NO_THRESHOLD_NOTE.format("k3s and RKE2"),),
         also_reads=files,
+        root_dir=root_dir_flag(values),
         # A list with reserved-memory is taken to hold the other reservations too.
         is_partial=bool(files) or "reservedMemory" not in flags,
     )
@@ -192,7 +194,10 @@ def _loose_config(field: Field) -> Configuration:
 def _flags(field: Field) -> Configuration:
     values = list_flags(field.value)
     return Configuration(
-        flags=parse_flags(values), also_reads=config_paths(values), is_partial=True
+        flags=parse_flags(values),
+        also_reads=config_paths(values),
+        root_dir=root_dir_flag(values),
+        is_partial=True,
     )
 
 

@@ -249,6 +249,11 @@ def config_paths(flags: Mapping[str, Sequence[str]]) -> tuple[str, ...]:
     return tuple(filter(None, paths))
 
 
+def root_dir_flag(flags: Mapping[str, Sequence[str]]) -> str | None:
+    """Return the value of ``--root-dir``, or None if it is not set."""
+    return flags["root-dir"][-1] if "root-dir" in flags else None
+
+
 def list_flags(value: object) -> dict[str, list[str]]:
     """Take flags out of plain data: a text, a list of texts or of names with values, an object."""
     if isinstance(value, dict):

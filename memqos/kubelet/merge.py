@@ -44,6 +44,7 @@ class Configuration(NamedTuple):
         defaults: what the distribution sets where the others do not.
         notes: what was assumed.
         also_reads: files that kubelet reads beside what is given.
+        root_dir: the value of ``--root-dir``, or None if it is not set.
         locate: maps a path such as ``$.evictionHard`` to its line in the file.
         is_merged: with drop-ins.
         is_partial: kubelet may have settings that do not stand there.
@@ -54,6 +55,7 @@ class Configuration(NamedTuple):
     defaults: Mapping[str, Any] = {}
     notes: tuple[str, ...] = ()
     also_reads: tuple[str, ...] = ()
+    root_dir: str | None = None
     locate: Callable[[str], int | None] | None = None
     is_merged: bool = False
     is_partial: bool = False
@@ -90,7 +92,9 @@ class Configuration(NamedTuple):
             for name in FIELDS:
                 require_literal(document.get(name), f"$.{name}", hint=CONFIGZ_HINT)
             config = parse_kubelet_config(document, notes=notes, validate=validate)
-            return config._replace(unstated=tuple(unstated), is_partial=self.is_partial)
+            return config._replace(
+                unstated=tuple(unstated), root_dir=self.root_dir, is_partial=self.is_partial
+            )
         except InputError as error:
             line = self.locate(error.path) if self.locate and error.path else None
             raise error.locate(source=source, line=line) from None
@@ -107,12 +111,14 @@ def lay_over(below: Configuration, above: Configuration) -> Configuration:
             defaults={**below.defaults, **above.defaults},
             notes=(*below.notes, *above.notes),
             also_reads=(*below.also_reads, *above.also_reads),
+            root_dir=above.root_dir or below.root_dir,
         )
     return below._replace(
         fields=_patched(below.fields if below.is_merged else _written(below.fields), above.fields),
         flags={**below.flags, **above.flags},
         notes=(*below.notes, *above.notes),
         also_reads=(*below.also_reads, *above.also_reads),
+        root_dir=above.root_dir or below.root_dir,
         locate=None,
         is_merged=True,
         is_partial=below.is_partial and above.is_partial,

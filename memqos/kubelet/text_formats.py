@@ -19,6 +19,7 @@ from memqos.kubelet.flags import (
     group_literal_flags,
     has_flag,
     parse_flags,
+    root_dir_flag,
     split_command,
     split_words,
 )
@@ -84,7 +85,12 @@ def _parse_kubelet_flags(flags: Mapping[str, list[str]]) -> Configuration:
         return _parse_rancher_flags(flags)
     if not has_flag(flags):
         raise InputError(_NO_KUBELET_FLAGS)
-    return Configuration(flags=parse_flags(flags), also_reads=config_paths(flags), is_partial=True)
+    return Configuration(
+        flags=parse_flags(flags),
+        also_reads=config_paths(flags),
+        root_dir=root_dir_flag(flags),
+        is_partial=True,
+    )
 
 
 def _parse_rancher_flags(flags: Mapping[str, list[str]]) -> Configuration:

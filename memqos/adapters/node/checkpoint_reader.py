@@ -142,7 +142,9 @@ def read_start_inputs(
     if not kubelet_config and flags.keys() == {"featureGates"}:
         flags = {}  # gates alone do not describe a kubelet
     described = bool(kubelet_config or flags)
-    root_dir = find_root_dir(host) if checkpoint is None else DEFAULT_ROOT_DIR
+    config = read_kubelet_config(kubelet_config, flags) if kubelet_config else None
+    configured_dir = config.root_dir if config else None
+    root_dir = find_root_dir(host, configured_dir) if checkpoint is None else DEFAULT_ROOT_DIR
     data, path, file = _read_checkpoint(
         host, checkpoint, root_dir, directory_required=not described
     )
@@ -171,11 +173,11 @@ def read_start_inputs(
         path,
         given=checkpoint is not None,
         may_miss=first_start,
-        is_live=_is_live(host, checkpoint),
+        is_live=_is_live(host, checkpoint, root_dir),
     )
     if found != data:  # it is only a part of the file
         inputs = inputs._replace(checkpoint_file=None)
-    config = read_kubelet_config(kubelet_config, flags, host=host)
+    config = config or read_kubelet_config(flags=flags, host=host)
     machine_known = machine_info is not None or _needs_machine(
         host, root_dir, config, has_checkpoint=checkpoint is not None or data is not None
     )
@@ -227,10 +229,10 @@ def _missing_inputs(
     return tuple(missing)
 
 
-def _is_live(host: Host, checkpoint: str | None) -> bool:
+def _is_live(host: Host, checkpoint: str | None, root_dir: str) -> bool:
     """Return whether a kubelet reads this very file. A copy has no pods directory next to it."""
     if checkpoint is None:
-        return host.root == "/" or host.exists(f"{os.path.dirname(CHECKPOINT)}/pods")
+        return host.root == "/" or host.exists(f"{root_dir}/pods".lstrip("/"))
     return os.path.isdir(os.path.join(os.path.dirname(checkpoint), "pods"))
 
 

@@ -114,13 +114,20 @@ def read_k0s_flags(host: Host) -> Flags:
     return read_unit_flags(host, "k0sworker") or read_unit_flags(host, "k0scontroller")
 
 
-def find_root_dir(host: Host) -> str:
+def find_root_dir(host: Host, configured: str | None = None) -> str:
     """Return kubelet's ``--root-dir``, the absolute path of the directory with its checkpoints.
+
+    Args:
+        host: The node.
+        configured: The value in a configuration that the user supplied. It takes precedence,
+            except in a snapshot, which always uses the default directory.
 
     Raises:
         InputError: The directory is ambiguous, or is not a literal absolute path.
         MachineError: A k3s or RKE2 configuration file cannot be read.
     """
+    if configured is not None and read_recorded_root_dir(host) is None:
+        return _resolve_root_dir(host, {"root-dir": [configured]})
     flag_sets = [_split_argv(process.argv) for process in find_kubelet(host).verified]
     directories = {_resolve_root_dir(host, flags) for flags in flag_sets or [{}]}
     if len(directories) > 1:

@@ -143,3 +143,30 @@ def test_root_dir_is_honored_beside_a_hostile_pod(uid: int, root: Path, tmp_path
     assert memqos("validate-checkpoint", "--root", root).code == 1
     assert boot(root).code == 0
     assert memqos("validate-checkpoint", "--root", root).code == 0
+
+
+@pytest.mark.parametrize(
+    "flags",
+    ["KUBELET_EXTRA_ARGS=--root-dir=/data", "[Service]\nExecStart=/bin/kubelet --root-dir /data"],
+)
+def test_root_dir_in_a_supplied_file_is_honored(flags: str, root: Path) -> None:
+    (root / "data").mkdir()
+    (root / STATE).rename(root / "data/memory_manager_state")
+    (root / "flags").write_text(flags)
+    options = [f"--kubelet-config={root / name}" for name in (CONFIG, "flags")]
+
+    answer = memqos("validate-checkpoint", "--root", root, *options, "-ojson")
+
+    assert answer.json["reason"] == "total_differs"
+
+
+def test_kubelets_that_disagree_require_a_configuration(root: Path) -> None:
+    add_process(root, 7, "kubelet", f"--config=/{CONFIG}")
+    add_process(root, 8, "kubelet", "--v=2")
+    command = ("validate-checkpoint", f"--root={root}")
+
+    answer = memqos(*command)
+
+    assert answer.code == 3
+    assert "--kubelet-config" in answer.err
+    assert memqos(*command, "--kubelet-config", root / CONFIG).code == 1
