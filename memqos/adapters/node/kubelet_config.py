@@ -1,4 +1,4 @@
-"""Reading kubelet's configuration: files that are named, or those of a node."""
+"""Read kubelet's configuration from the specified files, or discover it on a node."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from memqos.kubelet.merge import Configuration, lay_over
 
 StrPath = Union[str, "os.PathLike[str]"]
 
-#: Where distributions keep the file that kubelet reads, and the folder of its drop-ins.
+#: The default configuration file and drop-in directory of each distribution.
 KUBELET_CONFIGS = (
     ("var/lib/kubelet/config.yaml", ""),  # kubeadm
     ("etc/kubernetes/kubelet/config.json", "etc/kubernetes/kubelet/config.json.d"),  # EKS
@@ -41,7 +41,7 @@ KUBELET_CONFIGS = (
     ("var/lib/k0s/kubelet-config.yaml", ""),
 )
 _DROP_IN = ".conf"
-#: the drop-ins of k3s and of RKE2, which have them since 1.32
+#: k3s and RKE2 use kubelet drop-ins since 1.32.
 _RANCHER_DROP_INS = (
     "var/lib/rancher/k3s/agent/etc/kubelet.conf.d",
     "var/lib/rancher/rke2/agent/etc/kubelet.conf.d",
@@ -55,41 +55,41 @@ def read_kubelet_config(
     *,
     host: Host | None = None,
 ) -> KubeletConfig | None:
-    """Read files in the order in which kubelet merges them; None without any file or flag.
+    """Read and merge kubelet's configuration; return None if there is no file and no flag.
 
     Args:
-        names: one, or several: a file of any form that `find_configuration` knows, then drop-ins,
-            their folders, and flags; ``-`` is standard input.
-        flags: the fields that kubelet's flags set, see `parse_flags`.
-        validate: what comes of unknown fields.
-        host: the node whose own configuration is read where no file is named.
+        names: One or more files or drop-in directories, in the order that kubelet merges them.
+            ``-`` is standard input. See `find_configuration` for the formats.
+        flags: The fields that kubelet's flags set. See `parse_flags`.
+        validate: How to treat unknown fields.
+        host: The node to discover the configuration on if `names` is empty.
 
     Raises:
-        MachineError: one cannot be read, or a folder has no drop-in.
-        InputError: one cannot be understood.
+        MachineError: A file cannot be read, or a directory has no drop-ins.
+        InputError: A file is malformed or in an unsupported format.
     """
-    given = [names] if isinstance(names, (str, os.PathLike)) else [*names]
-    files = [file for name in given for file in _files(os.fspath(name))]
+    paths = [names] if isinstance(names, (str, os.PathLike)) else [*names]
+    files = [file for name in paths for file in _files(os.fspath(name))]
     source = " and ".join(files)
-    found = _merge(find_configuration(read_input(file), file) for file in files)
-    if found is not None:
-        known = {os.path.basename(os.path.normpath(name)) for name in given}
-        missing = (file for file in found.also_reads if os.path.basename(file) not in known)
-        found = found._replace(also_reads=tuple(missing))
+    config = _merge(find_configuration(read_input(file), file) for file in files)
+    if config is not None:
+        base_names = {os.path.basename(os.path.normpath(name)) for name in paths}
+        missing = (file for file in config.also_reads if os.path.basename(file) not in base_names)
+        config = config._replace(also_reads=tuple(missing))
     if not files and host is not None:
-        source, found = find_node_config(host) or ("", None)
+        source, config = find_node_config(host) or ("", None)
     if not flags:
-        return None if found is None else found.parse(source, validate)
+        return None if config is None else config.parse(source, validate)
     note = "no kubelet configuration found: defaults are assumed for what the options do not set"
-    # Who names the policy gives all options of a kubelet that has no file.
+    # Flags that include the policy are taken as the complete configuration.
     is_partial = "memoryManagerPolicy" not in flags
-    below = found or Configuration(notes=(note,), is_partial=is_partial)
-    return lay_over(below, Configuration(flags=flags)).parse(source, validate)
+    base = config or Configuration(notes=(note,), is_partial=is_partial)
+    return lay_over(base, Configuration(flags=flags)).parse(source, validate)
 
 
-def _merge(found: Iterable[Configuration]) -> Configuration | None:
-    """Lay each configuration over those before it."""
-    parts = [*found]
+def _merge(configs: Iterable[Configuration]) -> Configuration | None:
+    """Merge configurations; later ones take precedence."""
+    parts = [*configs]
     return reduce(lay_over, parts) if parts else None
 
 
@@ -97,27 +97,25 @@ def _files(name: str) -> Iterator[str]:
     if name == "-" or not os.path.isdir(name):
         yield name
         return
-    found = False
+    has_drop_ins = False
     for file in files_below(name, (_DROP_IN,)):
-        found = True
+        has_drop_ins = True
         yield file
-    if not found:
+    if not has_drop_ins:
         raise MachineError(
             name, f"a directory without drop-ins: kubelet reads files that end in {_DROP_IN}"
         )
 
 
 def find_node_config(host: Host) -> tuple[str, Configuration] | None:
-    """Find what a node's kubelet runs with, or is started with while it is down.
-
-    That is its command line, or that of its unit; else what is in the known places.
+    """Discover kubelet's configuration from its process, its unit, or known paths, in that order.
 
     Returns:
-        Where it is, and what it says; None where nothing is found.
+        The source, for messages, and the configuration; None if there is none.
 
     Raises:
-        MachineError: it cannot be read.
-        InputError: it cannot be understood.
+        MachineError: A file cannot be read.
+        InputError: A file is malformed, or running kubelets disagree.
     """
     flags = read_process_flags(host)
     if "kubelet-arg" in flags:
@@ -137,34 +135,40 @@ def find_node_config(host: Host) -> tuple[str, Configuration] | None:
 
 def _read_known_paths(host: Host) -> tuple[str, Configuration] | None:
     """Read the first configuration file that exists in a distribution's default location."""
-    for file, folder in KUBELET_CONFIGS:
-        whole = _read_rancher(host, file) if "rancher" in file else _read_place(host, file, folder)
-        if whole is not None:
+    for file, directory in KUBELET_CONFIGS:
+        config = (
+            _read_rancher(host, file)
+            if "rancher" in file
+            else _read_if_present(host, file, directory)
+        )
+        if config is not None:
             if "k0s" in file:
-                whole = lay_over(whole, _k0s_arguments(host))
-            place = host.display(file)
+                config = lay_over(config, _k0s_arguments(host))
+            source = host.display(file)
             if file != KUBELET_CONFIGS[0][0]:
-                whole = whole._replace(notes=(f"kubelet's configuration is {place}", *whole.notes))
-            return place, whole._replace(is_partial=False)  # there is no more on the node
+                config = config._replace(
+                    notes=(f"kubelet's configuration is {source}", *config.notes)
+                )
+            return source, config._replace(is_partial=False)  # the node has no other source
     return None
 
 
-def _read_place(host: Host, file: str, folder: str) -> Configuration | None:
+def _read_if_present(host: Host, file: str, directory: str) -> Configuration | None:
     if not host.has_file(file):
         return None
-    return _read_places(host, _with_drop_ins(host, [file], folder))
+    return _read_files(host, _with_drop_ins(host, [file], directory))
 
 
 def _read_command(host: Host, flags: Mapping[str, list[str]]) -> tuple[str, Configuration]:
-    """Read the files that a command line of kubelet names, and its flags, which count more."""
+    """Read the files in ``--config`` and ``--config-dir``, then apply the other flags."""
     files = [value.lstrip("/") for value in flags.get("config", ())[-1:]]
-    folders = [value.lstrip("/") for value in flags.get("config-dir", ())[-1:]]
-    places = _with_drop_ins(host, files, folders[0] if folders else "")
-    whole = _read_places(host, places)
-    own = Configuration(flags=parse_flags(flags))
-    if whole is None:
-        return "kubelet's command line", own
-    return host.display(places[-1]), lay_over(whole, own)  # the last file counts most
+    directories = [value.lstrip("/") for value in flags.get("config-dir", ())[-1:]]
+    paths = _with_drop_ins(host, files, directories[0] if directories else "")
+    config = _read_files(host, paths)
+    overrides = Configuration(flags=parse_flags(flags))
+    if config is None:
+        return "kubelet's command line", overrides
+    return host.display(paths[-1]), lay_over(config, overrides)  # the last file wins
 
 
 def _k0s_arguments(host: Host) -> Configuration:
@@ -175,19 +179,19 @@ def _k0s_arguments(host: Host) -> Configuration:
     return Configuration()
 
 
-def _read_arguments(host: Host, arguments: Iterable[object], place: str) -> Configuration:
-    """Read what k3s or RKE2 gives its kubelet: a file, drop-ins of its own, and arguments."""
+def _read_arguments(host: Host, arguments: Iterable[object], source: str) -> Configuration:
+    """Merge the file, drop-ins and arguments that k3s or RKE2 passes to kubelet."""
     flags = split_flags("".join(f"--{str(text).removeprefix('--')}\0" for text in arguments))
     files = [value.lstrip("/") for value in flags.pop("config", ())[-1:]]
-    folders = flags.pop("config-dir", [_RANCHER_DROP_INS[1 if "rke2" in place else 0]])
-    whole = _read_places(host, _with_drop_ins(host, files, folders[-1].lstrip("/")))
-    others = [f"{name}={value}" for name, values in flags.items() for value in values]
-    own = find_configuration(json.dumps({"kubelet-arg": others}).encode(), place)
-    if whole is not None:
-        merged = lay_over(whole, own)
-        # What is to be changed is changed in the arguments, which count more than the files.
-        own = own._replace(flags={}, defaults=merged.document(), notes=merged.notes)
-    return own._replace(is_partial=False)
+    directories = flags.pop("config-dir", [_RANCHER_DROP_INS[1 if "rke2" in source else 0]])
+    config = _read_files(host, _with_drop_ins(host, files, directories[-1].lstrip("/")))
+    other_flags = [f"{name}={value}" for name, values in flags.items() for value in values]
+    overrides = find_configuration(json.dumps({"kubelet-arg": other_flags}).encode(), source)
+    if config is not None:
+        merged = lay_over(config, overrides)
+        # Advice must edit the arguments, because they override the files.
+        overrides = overrides._replace(flags={}, defaults=merged.document(), notes=merged.notes)
+    return overrides._replace(is_partial=False)
 
 
 def _read_rancher(host: Host, file: str) -> Configuration | None:
@@ -199,16 +203,16 @@ def _read_rancher(host: Host, file: str) -> Configuration | None:
     return _read_arguments(host, arguments, host.display(file))
 
 
-def _with_drop_ins(host: Host, files: Iterable[str], folder: str) -> list[str]:
-    """Name files and the drop-ins in a folder, which need not exist, in kubelet's order."""
+def _with_drop_ins(host: Host, files: Iterable[str], directory: str) -> list[str]:
+    """Return the files, followed by any drop-ins in the directory, in kubelet's order."""
     try:
-        names = host.list(folder) if folder else []
+        names = host.list(directory) if directory else []
     except MachineError as error:
         if error.errno != errno.ENOENT:
             raise
         names = []
-    return [*files, *(f"{folder}/{name}" for name in names if name.endswith(_DROP_IN))]
+    return [*files, *(f"{directory}/{name}" for name in names if name.endswith(_DROP_IN))]
 
 
-def _read_places(host: Host, places: Iterable[str]) -> Configuration | None:
-    return _merge(find_configuration(host.read(place), host.display(place)) for place in places)
+def _read_files(host: Host, paths: Iterable[str]) -> Configuration | None:
+    return _merge(find_configuration(host.read(source), host.display(source)) for source in paths)
