@@ -134,7 +134,7 @@ def test_no_whole_answer(reply: Reply, words: str, monkeypatch: pytest.MonkeyPat
         ("localhost:9090", "is not the URL of a Prometheus"),
         ("http://", "is not the URL of a Prometheus"),
         ("http://[", "is not the URL of a Prometheus"),
-        ("http://name:password@localhost", "is not the URL of a Prometheus"),
+        ("http://name:password@localhost", "credentials are not supported"),
         ("http://localhost/graph?g0.expr=up", "is not the URL of a Prometheus"),
     ],
 )

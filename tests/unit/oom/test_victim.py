@@ -65,7 +65,7 @@ class TestParse:
     )
     def test_malformed(self, line: str) -> None:
         """The line is named: a pod that was to be spared must not be killed for a slip."""
-        expected = "expected a pod's UID and prefer, avoid, never, found "
+        expected = r"expected a pod's UID and prefer, avoid, never$"
         with pytest.raises(InputError, match=expected) as caught:
             parse_preferences(f"{B} never\n# next\n{line}\n")
         assert caught.value.line == 3
