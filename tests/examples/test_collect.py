@@ -264,7 +264,9 @@ def test_unpacked_archive_can_be_rebaselined_without_options(node: Path, tmp_pat
     copy.mkdir()
     subprocess.run(["tar", "-C", copy, "-xf", "-"], input=archive, check=True)
 
-    assert memqos("validate-checkpoint", "--root", copy).code == 1
+    answer = memqos("validate-checkpoint", "--root", copy)
+    assert answer.code == 1
+    assert "to /data/memory_manager_state on the node" in " ".join(answer.out.split())
     assert memqos("rebaseline-checkpoint", "--root", copy, "--write").code == 0
     assert memqos("validate-checkpoint", "--root", copy).code == 0
 

@@ -204,6 +204,12 @@ def _advise(
     if helps:
         text = "re-baseline the checkpoint before each start of kubelet"
         return Remedy(action=Action.REBASELINE, explanation=text, at_every_boot=True)
+    if misfits and start.missing_inputs:
+        text = (
+            "too little memory may be left for pinned pods. Confirm kubelet's configuration and "
+            "version before you change the node"
+        )
+        return Remedy(action=Action.LOOK, explanation=text)
     if misfits:
         text = (
             "too little memory is left for pinned pods: drain them from the node before the "

@@ -28,6 +28,7 @@ class NodeAccess:
 
     Attributes:
         checkpoint: the path of ``memory_manager_state``.
+        local_copy: the copy of that file that `options` select, if the inputs were collected.
         unit: the systemd unit that runs kubelet, None if unknown.
         is_local: whether that unit runs on the machine where the commands will be typed.
         needs_root: whether changing the checkpoint requires root.
@@ -37,6 +38,7 @@ class NodeAccess:
     """
 
     checkpoint: str = "/var/lib/kubelet/memory_manager_state"
+    local_copy: str | None = None
     unit: str | None = None
     is_local: bool = False
     needs_root: bool = True
@@ -70,7 +72,10 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
     else:
         summary = "Re-baseline the checkpoint. Pods keep their NUMA assignments."
         rebaseline = Step("Update the checkpoint. A backup is saved.", command)
-        steps = [_control("stop", node), rebaseline, _control("start", node), _ENABLE_UNIT]
+        steps = [_control("stop", node), rebaseline]
+        if node.local_copy is not None:
+            steps.append(Step(f"Copy {node.local_copy} to {node.checkpoint} on the node."))
+        steps += [_control("start", node), _ENABLE_UNIT]
     return Advice(remedy.type, summary, tuple(steps), effects)
 
 

@@ -16,6 +16,7 @@ from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import StartInputs
 from memqos.adapters.node.kubelet_config import find_node_config
+from memqos.adapters.node.kubelet_flags import read_recorded_root_dir
 from memqos.adapters.node.memory import KUBELET_CONFIG
 from memqos.errors import MemqosError
 from memqos.kubelet.loader import find_configuration
@@ -48,10 +49,13 @@ def node_access(inputs: StartInputs) -> NodeAccess:
         return NodeAccess(checkpoint=inputs.node_checkpoint, unit=inputs.unit)
     is_hidden = inputs.image is not None and inputs.image.status == "hidden"
     needs_root = is_hidden or not os.access(os.path.dirname(path) or ".", os.W_OK)
+    host = click.get_current_context().params["host"]
+    is_collected = read_recorded_root_dir(host) is not None
     return NodeAccess(
-        checkpoint=path,
+        checkpoint=inputs.node_checkpoint if is_collected else path,
+        local_copy=path if is_collected else None,
         unit=inputs.unit,
-        is_local=click.get_current_context().params["host"].root == "/",
+        is_local=host.root == "/",
         needs_root=needs_root,
         recheck_helps=is_hidden and os.geteuid() != 0,
         program=tuple(_program(as_root=needs_root and os.geteuid() != 0)),

@@ -20,6 +20,7 @@ from memqos.memory_manager import (
     derive_tolerance,
     forecast_reboot,
 )
+from memqos.results import MissingInput
 from tests.support import vectors as of
 
 
@@ -179,6 +180,14 @@ def test_a_pod_that_fills_its_node_no_longer_fits() -> None:
     assert 25 * MIB <= missing <= 25 * MIB + 64 * 1024
     assert "drain" in moved.advice.explanation
     assert landing(forecast, 0).outcome is Outcome.STARTS
+
+
+def test_forecast_from_assumed_configuration_advises_no_drain() -> None:
+    full = start(pinned=3 * GIB - 10 * MIB, missing_inputs=(MissingInput.KUBELET_CONFIG,))
+
+    forecast = forecast_reboot(full, [EARLIER, BOOT], rebaselined=True)
+
+    assert landing(forecast, 1).advice.action == "look"
 
 
 def test_a_reboot_can_bring_a_kubelet_back() -> None:
