@@ -5,7 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
+from attrs import evolve
+
 from memqos.cgroup import MOUNT
+from memqos.manifests.names import is_object_name
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.results import (
     KERNEL_COMMAND_LINE,
@@ -28,7 +31,6 @@ _UNIT_PROPERTIES = {
     "memory.max": "MemoryMax",
     "memory.swap.max": "MemorySwapMax",
 }
-_OBJECT_NAME = re.compile(r"[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?")
 
 
 def fix(explanation: str, *steps: Step, side_effects: Iterable[str] = ()) -> Advice:
@@ -68,12 +70,17 @@ def enable_cgroup_v2(node: str | None) -> Advice:
     """Build the fix for a node that uses cgroup v1."""
     edit = Edit(KERNEL_COMMAND_LINE, {"systemd.unified_cgroup_hierarchy": 1})
     reboot = Step("Reboot with this kernel parameter:", edit=edit)
-    return while_drained("Switch the node to cgroup v2.", node, reboot)
+    advice = while_drained("Switch the node to cgroup v2.", node, reboot)
+    effect = (
+        "Memory QoS takes effect as configured, including on enforced reserved cgroups "
+        "(reserved-protected). Plan for cgroup v2 first."
+    )
+    return evolve(advice, side_effects=(*advice.side_effects, effect))
 
 
 def while_drained(explanation: str, node: str | None, *steps: Step) -> Advice:
     """Build a fix that drains the node before `steps`, and uncordons it afterward."""
-    name = node if node and _OBJECT_NAME.fullmatch(node) else "NODE"
+    name = node if node and is_object_name(node) else "NODE"
     drain = Step("Drain the node.", Command(("kubectl", "drain", name, "--ignore-daemonsets")))
     # No command: a script that chains the commands would uncordon before the manual steps.
     uncordon = Step("Uncordon the node.")
@@ -82,7 +89,7 @@ def while_drained(explanation: str, node: str | None, *steps: Step) -> Advice:
 
 def pod_command(verb: str, namespace: str, name: str, *options: str) -> Command | None:
     """Build a kubectl command for a pod; return None if a name is not a valid object name."""
-    if not (_OBJECT_NAME.fullmatch(namespace) and _OBJECT_NAME.fullmatch(name)):
+    if not (is_object_name(namespace) and is_object_name(name)):
         return None
     return Command(("kubectl", "-n", namespace, verb, "pod", name, *options))
 

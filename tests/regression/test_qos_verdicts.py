@@ -361,3 +361,28 @@ def test_validate_checkpoint_rejects_the_same_configurations(
     validated = memqos("validate-checkpoint", "--first-start", *inputs)
 
     assert planned.code == validated.code == (1 if codes else 0)
+
+
+def test_rollback_audit_without_kubepods_exits_3(tmp_path: Path) -> None:
+    tree = write_tree(tmp_path / "tree", {"/init.scope": {"memory.current": "4096"}})
+
+    assert audit(tree, "--rollback").code == 3
+
+
+def test_audit_does_not_blame_a_gate_on_an_assumed_version(tmp_path: Path) -> None:
+    tree = write_tree(tmp_path / "tree", {"/kubepods": {"memory.current": "4096"}})
+    config = {"featureGates": {"NodeMemoryReservationPolicy": True}}  # new in 1.38
+
+    answer = audit(tree, config=config)
+
+    assert answer.code == 0
+    assert "Skipped: cgroup-values. Pass --kubelet-version." in answer.out
+    assert audit(tree, "--kubelet-version=1.37", config=config).code == 1
+
+
+def test_compare_policies_needs_pods_and_lists_skipped_checks() -> None:
+    assert memqos("compare-policies", "-f", "-", stdin=pod_list()).code == 3
+    assert (
+        "Skipped: node-allocatable"
+        in memqos("compare-policies", "-f", "-", stdin=pod_list(workload())).out
+    )

@@ -16,10 +16,16 @@ from memqos.adapters.node.cgroups import (
 )
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.cgroup import CgroupTree
+from memqos.errors import InputError
 from memqos.formats.api_fields import Validation
 from memqos.memory_qos import Severity, apply_suppressions, audit_cgroups
 from memqos_cli.exit_codes import NO, YES
-from memqos_cli.options.cgroup import PartOptions, part_options, recursiveprot_option
+from memqos_cli.options.cgroup import (
+    PAGE_SIZE_ASSUMED,
+    PartOptions,
+    part_options,
+    recursiveprot_option,
+)
 from memqos_cli.options.common import (
     cgroup_root_option,
     debug_option,
@@ -84,11 +90,10 @@ def command(
     """Find values in a live cgroup tree that are wrong, stale, or without effect.
 
     With --pods, compares each value with what kubelet writes for the pods on this node; --node
-    says which node it is. Without --pods, checks the tree alone: protection that an ancestor
-    voids, over-commitment, memory.min equal to memory.max, values that contradict one another, and
-    pressure. --rollback shows what is left after Memory QoS was turned off, whether it is still in
-    force, and what clears it. --before adds the throttling and the OOM kills since an earlier
-    capture. Writes only --textfile.
+    says which node it is. Without --pods, finds stale values of disabled features and checks the
+    tree alone: ineffective or overcommitted protection, contradictory values, and pressure.
+    --rollback lists only the stale values, whether each is active, and what clears it. --before
+    adds the throttling and the OOM kills since an earlier capture. Writes only --textfile.
 
     \b
     Examples:
@@ -124,8 +129,7 @@ def command(
         reread=read,
     )
     if part.pods is not None and not (node.page_size or tree.page_size):
-        assumption = "the page size is unknown, so 4Ki is assumed; override it with --page-size"
-        found = evolve(found, notes=(*found.notes, assumption))
+        found = evolve(found, notes=(*found.notes, PAGE_SIZE_ASSUMED))
     tops = part.tops(host, names)
     if tops is not None:
         found = found.below(tops)
@@ -149,5 +153,7 @@ def command(
     is_copy = cgroup_root is not None or host.root != "/"
     if output == "text" and is_copy and any(finding.advice.commands for finding in found.findings):
         note("run the commands on the node that these files came from")
+    if found.all_skipped:
+        raise InputError("nothing was checked; run memqos on the node, or pass its root as --root")
     is_bad = any(finding.matches((severity,)) for finding in found.findings)
     click.get_current_context().exit(NO if is_bad else YES)

@@ -83,6 +83,11 @@ def command(
     usage, tree, recursive = None, None, True
     if host is None:
         pods = replicate(list(reader.workloads(facts)))
+        if not pods:
+            raise InputError(
+                "the manifests yield no pod to compare; render them with 'helm template' or "
+                "'kustomize build'"
+            )
     else:
         tree = _read_tree(host)
         usage, recursive = _usage(tree), tree.recursive is not False
@@ -99,6 +104,8 @@ def command(
     warnings = [*(kubelet.notes if kubelet else (_NO_CONFIG,)), *reader.notes(), *found.notes]
     if usage is None:
         warnings.append(_ASSUMED)
+    if usage is None and any(not pod.node for pod in pods):
+        warnings.append("the totals assume that one pod of each workload runs on the same node")
     if tree is not None and tree.mglru:
         warnings.append(_MGLRU)
     if output == "text":

@@ -12,7 +12,12 @@ from memqos.adapters.node.cgroups import PROTECTION_FILES, check_v2, read_cgroup
 from memqos.cgroup import DEFAULT_PAGE_SIZE, is_below
 from memqos.memory_qos import effective_protection
 from memqos_cli.exit_codes import YES
-from memqos_cli.options.cgroup import PartOptions, part_options, recursiveprot_option
+from memqos_cli.options.cgroup import (
+    PAGE_SIZE_ASSUMED,
+    PartOptions,
+    part_options,
+    recursiveprot_option,
+)
 from memqos_cli.options.common import (
     cgroup_root_option,
     debug_option,
@@ -76,6 +81,9 @@ def command(
     tree = read_cgroups(host, PROTECTION_FILES, root=cgroup_root)
     if recursive is not None:
         tree = evolve(tree, recursive=recursive)
+    assumptions = [*tree.notes]
+    if not (page_size or tree.page_size):
+        assumptions.append(PAGE_SIZE_ASSUMED)
     page_size = page_size or tree.page_size or DEFAULT_PAGE_SIZE
     reclaim_root = tree.locate(reclaim_root)
     found = effective_protection(tree, page_size=page_size, reclaim_root=reclaim_root)
@@ -99,6 +107,7 @@ def command(
             "reclaimRoot": reclaim_root,
             "pageSize": page_size,
             "memoryRecursiveprot": tree.recursive,
+            "assumptions": assumptions,
             "cgroups": [protection_fields(item) for item in found],
         }
         write(document.render("EffectiveProtection", fields, output))

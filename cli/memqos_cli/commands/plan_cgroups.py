@@ -39,9 +39,8 @@ from memqos_cli.options.suppressions import (
     suppression_options,
 )
 from memqos_cli.output.memory_qos import plan as plan_report
-from memqos_cli.output.memory_qos.plan import CI_FORMATS, PLAN_HINTS
+from memqos_cli.output.memory_qos.plan import CI_FORMATS
 from memqos_cli.output.memory_qos.state import version_warnings
-from memqos_cli.output.results import skipped_text
 from memqos_cli.output.terminal import note, write
 
 
@@ -168,8 +167,8 @@ def command(
     config = next((name for name in (diff, *kubelet_config) if name not in (None, "-")), None)
     sources = Sources(workloads=workloads, config=config, root=source_dir)
     write(plan_report.render(found, sources, output, (began, now())))
-    if lines or output == "table":  # These formats have no place for skipped checks.
-        for text in skipped_text(found.skipped, PLAN_HINTS).splitlines():
+    if lines or output == "table":
+        for text in plan_report.context_lines(found):
             note(text)
     if node.kubelet_version is None and facts.kubelet_version is not None:
         odd = "" if facts.release else "; that is not a release, so the newest is assumed"

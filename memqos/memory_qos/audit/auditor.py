@@ -31,9 +31,7 @@ from memqos.memory_qos.audit.value_checks import value_findings
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.hierarchy import Identity, identify, is_kubepods, pods_of_node
-from memqos.memory_qos.model import (
-    KUBEPODS,
-)
+from memqos.memory_qos.model import KUBEPODS, Plan
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import UNKNOWN_NODE, draft
 from memqos.memory_qos.plan.resize_checks import resize_findings
@@ -76,6 +74,7 @@ class Audit:
         notes: assumptions, and details about the skipped checks.
         containers: the usage and settings of each container.
         skipped: the checks that lacked their input.
+        all_skipped: whether the tree had nothing to check.
         has_config: whether `config` is the node's, and not assumed.
         version_assumed: whether the kubelet version is the default instead of the node's.
     """
@@ -86,6 +85,7 @@ class Audit:
     notes: tuple[str, ...] = ()
     containers: tuple[ContainerMemory, ...] = ()
     skipped: tuple[SkippedCheck, ...] = ()
+    all_skipped: bool = False
     has_config: bool = False
     version_assumed: bool = False
 
@@ -214,6 +214,10 @@ def _audit(
         notes += _pod_notes(pods, own, sandboxed, identities, node)
     audited = audited_node(tree, plan, cgroups, own, has_config=is_comparable)
     findings = list(_judge(audited, before))
+    if not rollback and _needs_version(plan):
+        notes += [f"assuming 1.{config.release}, {item.message}" for item in plan.findings]
+        needs_version = SkippedCheck("cgroup-values", MissingInput.KUBELET_VERSION)
+        plan = evolve(plan, findings=(), skipped=(needs_version,))
     skipped = list(plan.skipped)
     if rollback:
         findings = [item for item in findings if _is_left(item)]
@@ -224,7 +228,8 @@ def _audit(
             has_pods=pods is not None,
             has_before=before is not None,
         )
-    if not any(item.role == KUBEPODS for item in identities.values()):
+    has_kubepods = any(item.role == KUBEPODS for item in identities.values())
+    if not has_kubepods:
         notes.append("there is no kubepods cgroup: no kubelet manages pods in this tree")
         skipped.append(SkippedCheck("pod-cgroups", MissingInput.POD_CGROUPS))
     return Audit(
@@ -234,7 +239,14 @@ def _audit(
         notes=(*notes, *tree.notes),
         containers=tuple(_containers(audited)),
         skipped=tuple(skipped),
+        all_skipped=not (has_kubepods or findings or plan.findings) and (rollback or not cgroups),
     )
+
+
+def _needs_version(plan: Plan) -> bool:
+    """Return whether only feature gates are rejected, which the node's real version may know."""
+    codes = {finding.code for finding in plan.findings}
+    return plan.config.version_assumed and codes == {FindingCode.GATE_INVALID}
 
 
 def _containers(node: AuditedNode) -> Iterator[ContainerMemory]:

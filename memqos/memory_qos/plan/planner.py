@@ -110,6 +110,8 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
         yield SkippedCheck("kernel-livelock", MissingInput.KERNEL_VERSION)
     if config.allows_swap and not config.kubelet.fail_swap_on and node.swap_bytes is None:
         yield SkippedCheck("swap-limits", MissingInput.SWAP_CAPACITY)
+        if config.throttles:
+            yield SkippedCheck("throttled-without-swap", MissingInput.SWAP_CAPACITY)
     if config.kubelet.memory_manager_policy == "Static":
         yield SkippedCheck("reserved-memory-nodes", MissingInput.NUMA_TOPOLOGY)
         if config.kubelet.unstated:

@@ -19,6 +19,7 @@ from memqos.memory_qos.findings import Finding, FindingCode
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, Plan, PlannedCgroup
 from memqos.memory_qos.plan.planner import plan_cgroups
 from memqos.memory_qos.protection import CgroupMemory, protect
+from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import (
     DEFAULT_KUBELET,
     Feature,
@@ -86,6 +87,7 @@ class PolicyComparison:
             memory.high; the same under each policy.
         refusals: why kubelet does not start; there is nothing else then.
         notes: assumptions, and why no policy protects anything.
+        skipped: the checks that lacked their input.
     """
 
     release: int
@@ -93,6 +95,7 @@ class PolicyComparison:
     throttled: tuple[str, ...] = ()
     refusals: tuple[Finding, ...] = ()
     notes: tuple[str, ...] = ()
+    skipped: tuple[SkippedCheck, ...] = ()
 
 
 def compare_policies(
@@ -130,7 +133,7 @@ def compare_policies(
     kubelet = kubelet._replace(memory_reservation_policy=Policy.TIERED, feature_gates=gates)
     tiered = plan_cgroups(kubelet, node, pods, release=known_release)
     if not tiered.kubelet_starts:
-        return PolicyComparison(release=release, refusals=tiered.findings)
+        return PolicyComparison(release=release, refusals=tiered.findings, skipped=tiered.skipped)
     void = [item for item in tiered.findings if item.code is FindingCode.CGROUP_ROOT_UNPROTECTED]
     used = _assumed_usage(tiered) if usage is None else _measured_usage(pods, usage)
     effects = []
@@ -156,6 +159,7 @@ def compare_policies(
         release=release,
         effects=tuple(effects),
         throttled=tuple(throttled),
+        skipped=tuple(item for item in tiered.skipped if item.needs is MissingInput.NODE_CAPACITY),
         notes=(*tiered.config.warnings, *(item.message for item in void)),
     )
 

@@ -111,8 +111,8 @@ def test_more_protection_than_memory_is_said() -> None:
     )
 
     assert (
-        "Hard: 256.00 MiB of the node's 128.00 MiB can never be reclaimed: these pods do not fit, "
-        "and some are killed\n"
+        "Hard: 256.00 MiB of the node's 128.00 MiB can never be reclaimed: these pods do not fit "
+        "on one node\n"
     ) in answer.out
 
 

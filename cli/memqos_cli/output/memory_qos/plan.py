@@ -103,9 +103,19 @@ def render(plan: Plan, sources: Sources, output: str, times: tuple[float, float]
     body = _tree(plan) if output == "tree" else _table(plan.cgroups)
     if output == "table":
         return body
-    state = state_text(plan.config, plan.node.cgroup_version, version_assumed=plan.version_assumed)
+    state = _state(plan)
     parts = [state, body, _changes(plan.changes, plan.node.runtime), findings + _summary(plan)]
     return "\n".join(part for part in parts if part)
+
+
+def context_lines(plan: Plan) -> list[str]:
+    """Return the state and the skipped checks, for formats that have no place for them."""
+    state = _state(plan) if plan.kubelet_starts else ""
+    return (state + skipped_text(plan.skipped, PLAN_HINTS)).splitlines()
+
+
+def _state(plan: Plan) -> str:
+    return state_text(plan.config, plan.node.cgroup_version, version_assumed=plan.version_assumed)
 
 
 def _label(cgroup: PlannedCgroup) -> str:

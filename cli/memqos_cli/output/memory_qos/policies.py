@@ -7,7 +7,9 @@ from typing import Any
 from memqos.memory_qos import PolicyComparison
 from memqos.quantity import mebibytes
 from memqos.versions import Feature, first_kubelet
-from memqos_cli.output.terminal import printable, table, wrap
+from memqos_cli.output.memory_qos.findings import grouped
+from memqos_cli.output.results import skipped_fields, skipped_text
+from memqos_cli.output.terminal import printable, table
 
 
 def comparison_fields(found: PolicyComparison) -> dict[str, Any]:
@@ -31,6 +33,7 @@ def comparison_fields(found: PolicyComparison) -> dict[str, Any]:
             for effect in found.effects
         ],
         "throttled": list(found.throttled),
+        "skippedChecks": skipped_fields(found.skipped),
         "refusals": [finding.message for finding in found.refusals],
     }
 
@@ -38,7 +41,7 @@ def comparison_fields(found: PolicyComparison) -> dict[str, Any]:
 def comparison_text(found: PolicyComparison, capacity_bytes: int | None, *, measured: bool) -> str:
     """Show who is protected by which policy, and what that costs the others."""
     if found.refusals:
-        return "".join(f"{wrap(finding.message)}\n" for finding in found.refusals)
+        return grouped(found.refusals, {}) + skipped_text(found.skipped)
     suffix = f" (1.{first_kubelet(Feature.HARD_AND_SOFT)}+)"
     rows = [
         (
@@ -58,11 +61,11 @@ def comparison_text(found: PolicyComparison, capacity_bytes: int | None, *, meas
         of = "" if capacity_bytes is None else f" of the node's {mebibytes(capacity_bytes)}"
         text += f"{effect.policy}: {size}{of} can never be reclaimed"
         too_much = capacity_bytes is not None and effect.hard_bytes > capacity_bytes
-        text += ": these pods do not fit, and some are killed\n" if too_much else "\n"
+        text += ": these pods do not fit on one node\n" if too_much else "\n"
     if found.throttled:
         when = "throttled" if measured else "would be throttled before their limit"
         text += f"{when}, whatever the policy: {', '.join(map(printable, found.throttled))}\n"
-    return text
+    return text + skipped_text(found.skipped)
 
 
 def _size(value: int) -> str:

@@ -133,7 +133,7 @@ def test_fix_removes_its_finding_and_announces_every_change(case: Any) -> None:
             new_codes = Counter(item.code for item in after.findings)
             assert new_codes[finding.code] < old_codes[finding.code]
             # A rejected configuration lists all other checks as skipped instead.
-            if before.kubelet_starts and finding.code != "cgroup-v1":
+            if before.kubelet_starts:
                 classes = {item.qos for item in after.cgroups} - {
                     item.qos for item in before.cgroups
                 }
@@ -170,10 +170,11 @@ def test_nothing_is_left_behind(code: str, before: Any, after: Any) -> None:
     for item in found:
         if item.advice.edits:
             settings, _ = follow(item.advice, after[1], {})
-            assert code not in {
-                item.code
-                for item in compare_plans(now, planned(settings, SMALL, release=after[0])).findings
-            }
+            fixed = compare_plans(now, planned(settings, SMALL, release=after[0]))
+            fixed_codes = {finding.code for finding in fixed.findings}
+            assert code not in fixed_codes
+            for new_code in fixed_codes - {finding.code for finding in compared.findings}:
+                assert new_code in " ".join(item.advice.side_effects)
         elif item.advice.commands[0].argv[:2] == ("kubectl", "drain"):
             drained = [planned(settings, release=release) for release, settings in (before, after)]
             assert code not in {item.code for item in compare_plans(*drained).findings}
