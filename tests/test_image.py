@@ -31,8 +31,7 @@ ctr --connect-timeout 60s images import --snapshotter native "$1/image.tar" >&2
 run() {{ ctr run --rm --cgroup "" --snapshotter native --read-only "$@"; }}
 run {NAME} own
 run --mount "type=bind,src=$1/host,dst=/host,options=rbind:ro" \
-    --mount "type=bind,src=$1/run,dst=/run/memqos,options=rbind:rw" \
-    --mount "type=bind,src=$1/textfile,dst=/textfile,options=rbind:rw" {NAME} loop sh -c "$2"
+    --mount "type=bind,src=$1/run,dst=/run/memqos,options=rbind:rw" {NAME} pod sh -c "$2"
 """
 
 
@@ -82,8 +81,8 @@ def test_same_files_give_the_same_bytes(tmp_path: Path) -> None:
 
 
 @pytest.mark.tools
-def test_containerd_runs_the_daemonset_in_it(tmp_path: Path) -> None:
-    """The archive has all that the DaemonSet calls: the shell, its programs, and memqos."""
+def test_containerd_runs_the_image(tmp_path: Path) -> None:
+    """The image has a shell, cp and memqos. tests/cluster runs the DaemonSet itself."""
     environment = tool_environment("containerd")
     if subprocess.run([*ALONE, "true"], capture_output=True, check=False).returncode != 0:
         pytest.skip("this machine lets nobody make a container")
@@ -91,16 +90,14 @@ def test_containerd_runs_the_daemonset_in_it(tmp_path: Path) -> None:
         make_root(tmp_path / "root")
     write_image(tmp_path / "root", tmp_path / "image.tar")
     host = make_cgroup_host(tmp_path / "host")
-    for name in ("run", "textfile"):
-        (tmp_path / name).mkdir()
+    (tmp_path / "run").mkdir()
     pods = next(
         item["spec"]["template"]["spec"]
-        for item in documents(KUBERNETES / "daemonset.yaml")
+        for item in documents(KUBERNETES / "base/daemonset.yaml")
         if item["kind"] == "DaemonSet"
     )
-    copy, loop = pods["initContainers"][0]["command"], pods["containers"][0]["args"][0]
-    once = loop.replace('sleep 300 & wait "$!"', "exit")
-    assert once != loop
+    copy = pods["initContainers"][0]["command"]
+    once = "memqos validate-checkpoint --root /host --iomem /run/memqos/iomem -o prometheus"
     script = f"{shlex.join(copy).replace('/proc/', '/host/proc/')}\n{once}"
 
     done = subprocess.run(
@@ -110,7 +107,4 @@ def test_containerd_runs_the_daemonset_in_it(tmp_path: Path) -> None:
 
     assert done.returncode == 0, done.stderr
     assert done.stdout.startswith("Usage: memqos ")
-    assert {path.name: path.read_text() for path in (tmp_path / "textfile").iterdir()} == {
-        "memqos.prom": memqos("validate-checkpoint", "--root", host, "-o", "prometheus").out,
-        "memqos-audit.prom": memqos("audit-cgroups", "--root", host, "-o", "prometheus").out,
-    }
+    assert done.stdout.endswith(memqos("validate-checkpoint", "--root", host, "-oprometheus").out)

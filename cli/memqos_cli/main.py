@@ -28,6 +28,7 @@ JOBS = {
         "compare-policies": "What would each reservation policy protect?",
         "audit-cgroups": "Which values are wrong, stale, or without effect?",
         "effective-protection": "How much do memory.min and memory.low protect?",
+        "serve-metrics": "Serve checkpoint and audit metrics for Prometheus.",
         "measure-events": "Which cgroups were throttled or OOM-killed?",
     },
     "Userspace OOM handling": {
@@ -54,6 +55,7 @@ WITHOUT_SETTINGS = (
     "rebaseline-checkpoint",
     "record-boot",
     "report-drift",
+    "serve-metrics",
     "validate-checkpoint",
     "watch-oom",
 )
@@ -133,6 +135,8 @@ class _LazyGroup(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
+        if args[:1] == ["status"]:
+            ctx.fail("status reads a cluster; run 'kubectl memqos status'")
         if args and args[0] not in COMMANDS and not args[0].startswith("-"):
             ctx.fail(f"no command {args[0]!r}; {did_you_mean(args[0], COMMANDS)}".rstrip("; "))
         name, command, rest = super().resolve_command(ctx, args)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from typing import TextIO
 
@@ -17,12 +18,35 @@ from memqos_cli.exit_codes import BROKEN_PIPE, INTERRUPTED, NO_ANSWER, USAGE, YE
 from memqos_cli.output.terminal import printable
 
 
-def run(arguments: list[str], name: str = "memqos") -> int:
-    """Run memqos with its command-line arguments, called `name`; return the exit status."""
+def invoke(command: click.Command, arguments: list[str], name: str, obj: object = None) -> int:
+    """Run a click command with `obj` in its context, and return its exit status."""
+    try:
+        # Not command.main(): it turns a closed pipe into exit status 1, which means "no" here.
+        with command.make_context(name, list(arguments), obj=obj) as context:
+            command.invoke(context)
+    except Exit as end:
+        return end.exit_code
+    return YES
+
+
+def _dispatch(arguments: list[str], name: str) -> int:
+    from memqos_cli.main import cli
+
+    if "_MEMQOS_COMPLETE" in os.environ:
+        cli.main(arguments, prog_name="memqos")
+    return invoke(cli, arguments, name)
+
+
+def run(
+    arguments: list[str],
+    name: str = "memqos",
+    dispatch: Callable[[list[str], str], int] = _dispatch,
+) -> int:
+    """Call `dispatch` with the arguments and the program name; map errors to an exit status."""
     if not has_output():
         return _fail("memqos: standard output is closed", NO_ANSWER)
     try:
-        return _run(arguments, name)
+        return _run(arguments, name, dispatch)
     finally:
         drop_unwritten(sys.stdout)
         drop_unwritten(sys.stderr)
@@ -35,24 +59,14 @@ def has_output() -> bool:
     return sys.stdout is not None
 
 
-def _run(arguments: list[str], name: str) -> int:
+def _run(arguments: list[str], name: str, dispatch: Callable[[list[str], str], int]) -> int:
     if "\0" in "".join(arguments):  # from another program: a shell cannot pass one
         return _fail("memqos: an argument cannot have a NUL", USAGE)
-    from memqos_cli.main import cli
-
-    if "_MEMQOS_COMPLETE" in os.environ:
-        cli.main(arguments, prog_name="memqos")
     try:
-        try:
-            # Not cli.main(): it turns a closed pipe into exit status 1, which means "no" here.
-            with cli.make_context(name, list(arguments)) as context:
-                cli.invoke(context)
-            code = YES
-        except Exit as end:
-            code = end.exit_code
+        code = dispatch(arguments, name)
         sys.stdout.flush()
     except click.UsageError as error:
-        command = error.ctx.command_path if error.ctx else "memqos"
+        command = error.ctx.command_path if error.ctx else name
         if not arguments and error.ctx is not None:
             sys.stderr.write(f"{error.ctx.get_help()}\n")
             return USAGE

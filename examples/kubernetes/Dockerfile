@@ -21,6 +21,6 @@ COPY --from=build /opt/memqos /opt/memqos
 RUN ln -s /opt/memqos/bin/memqos /usr/local/bin/memqos
 
 # No USER: kubelet's checkpoint is readable by root alone. Take capabilities away instead, as
-# daemonset.yaml does.
+# base/daemonset.yaml does.
 ENTRYPOINT ["memqos"]
 CMD ["--help"]

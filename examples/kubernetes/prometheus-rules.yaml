@@ -1,4 +1,4 @@
-# Rules for Prometheus on what memqos writes for node_exporter. In a PrometheusRule of the
+# Rules for Prometheus on the checkpoint metrics of memqos. In a PrometheusRule of the
 # Prometheus Operator, "groups" goes below "spec".
 groups:
   - name: memqos

@@ -29,8 +29,8 @@ _UNUSED = ("usr/share/locale", "usr/share/man", "usr/share/info", "usr/share/zon
 _OCI = "application/vnd.oci.image"
 #: What a pod names as its image on a node that has loaded the archive.
 NAME = f"docker.io/library/memqos:{__version__}"
-#: Python, the C++ runtime for google-re2, and what the scripts of the DaemonSets call.
-_PACKAGES = ("python3-minimal", "python3", "libstdc++6", "dash", "coreutils", "findutils")
+#: Python, the C++ runtime for google-re2, and what the init container and reader pod call.
+_PACKAGES = ("python3-minimal", "python3", "libstdc++6", "dash", "coreutils")
 _PROGRAM = """\
 #!/usr/bin/python3
 from memqos_cli.__main__ import main
@@ -87,7 +87,7 @@ def pack_layer(folder: Path) -> bytes:
     return buffer.getvalue()
 
 
-def write_image(folder: Path, target: Path) -> None:
+def write_image(folder: Path, target: Path, compresslevel: int = 9) -> None:
     """Write a root as an image of one layer, in an OCI archive."""
     layer = pack_layer(folder)
     config = {
@@ -108,7 +108,7 @@ def write_image(folder: Path, target: Path) -> None:
         "schemaVersion": 2,
         "mediaType": f"{_OCI}.manifest.v1+json",
         "config": blob("config.v1+json", json.dumps(config).encode()),
-        "layers": [blob("layer.v1.tar+gzip", gzip.compress(layer, mtime=0))],
+        "layers": [blob("layer.v1.tar+gzip", gzip.compress(layer, compresslevel, mtime=0))],
     }
     config_path, layer_path = blobs
     entry = blob("manifest.v1+json", json.dumps(manifest).encode())

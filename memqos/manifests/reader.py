@@ -289,7 +289,7 @@ class ManifestReader:
             self.repeated.add(name)
         self._workloads[workload.pod.path] = workload
 
-    def notes(self) -> Iterator[str]:
+    def notes(self, *, has_totals: bool = True) -> Iterator[str]:
         """Say what was left out and assumed; complete once `workloads` has ended."""
         if not self._workloads:
             yield "no pods and no workloads among the manifests"
@@ -332,7 +332,7 @@ class ManifestReader:
             yield f"left out what has finished, has no pods, or is for Windows: {number}"
         if self.elsewhere:
             yield f"left out {counted(self.elsewhere, 'pod')} of other nodes than {self.node.name}"
-        elif self.node.name is None and len(self.pod_nodes) > 1:
+        elif has_totals and self.node.name is None and len(self.pod_nodes) > 1:
             yield (
                 f"the pods run on {len(self.pod_nodes)} nodes and count as if on one: "
                 "give those of one node"

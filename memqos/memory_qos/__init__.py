@@ -7,10 +7,12 @@ The jobs, in the order in which people need them:
 | `plan_cgroups` | What will kubelet write for these pods, and what is wrong with that? |
 | `compare_plans` | What changes with another configuration or release, and when? |
 | `compare_policies` | What does each reservation policy protect, and for whom? |
+| `cluster_status` | What are the settings and findings of every node in a cluster? |
 | `audit_cgroups` | Is a live tree what it should be? |
 | `effective_protection` | What are memory.min and memory.low of each cgroup worth? |
 | `measure_events` | What happened in each cgroup between two readings? |
 | `event_findings` | Which of it is a problem? |
+| `throttled_pods` | Which pods have exceeded memory.high? |
 | `name_cgroups` | Which cgroup is which pod's or container's? |
 
 Sizes are bytes. Input that cannot be understood raises `memqos.errors.InputError`; what kubelet
@@ -26,7 +28,20 @@ if TYPE_CHECKING:
     from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
     from memqos.memory_qos.audit.event_checks import event_findings
     from memqos.memory_qos.audit.events import CgroupState, EventDelta, measure_events, pod_events
+    from memqos.memory_qos.audit.throttling import ThrottledPod, throttled_pods
     from memqos.memory_qos.calculator import ContainerMemory, container_memory
+    from memqos.memory_qos.cluster import (
+        ClusterStatus,
+        FindingGroup,
+        Health,
+        NodeChange,
+        NodeProtection,
+        NodeSettings,
+        NodeStatus,
+        Proposal,
+        SettingDifference,
+        cluster_status,
+    )
     from memqos.memory_qos.config import MemoryQOSConfig
     from memqos.memory_qos.findings import PLAN_CODES, Finding, FindingCode, Severity
     from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
@@ -52,24 +67,35 @@ __all__ = [
     "Audit",
     "CgroupNames",
     "CgroupState",
+    "ClusterStatus",
     "ContainerMemory",
     "Driver",
     "EventDelta",
     "Finding",
     "FindingCode",
+    "FindingGroup",
+    "Health",
     "IgnoreRule",
     "MemoryQOSConfig",
+    "NodeChange",
+    "NodeProtection",
+    "NodeSettings",
+    "NodeStatus",
     "Plan",
     "PlanChange",
     "PlannedCgroup",
     "PolicyComparison",
+    "Proposal",
     "Protected",
+    "SettingDifference",
     "Severity",
     "SuppressedFinding",
     "Suppressions",
+    "ThrottledPod",
     "When",
     "apply_suppressions",
     "audit_cgroups",
+    "cluster_status",
     "compare_plans",
     "compare_policies",
     "container_memory",
@@ -83,6 +109,7 @@ __all__ = [
     "parse_ignore_rules",
     "plan_cgroups",
     "pod_events",
+    "throttled_pods",
 ]
 
 if not TYPE_CHECKING:  # or every name would pass
@@ -93,6 +120,9 @@ if not TYPE_CHECKING:  # or every name would pass
             "audit.auditor": "Audit audit_cgroups",
             "audit.event_checks": "event_findings",
             "audit.events": "CgroupState EventDelta measure_events pod_events",
+            "audit.throttling": "ThrottledPod throttled_pods",
+            "cluster": "ClusterStatus FindingGroup Health NodeChange NodeProtection NodeSettings "
+            "NodeStatus Proposal SettingDifference cluster_status",
             "findings": "PLAN_CODES Finding FindingCode Severity",
             "hierarchy": "CgroupNames name_cgroups",
             "model": "Plan PlanChange PlannedCgroup",

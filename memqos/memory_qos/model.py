@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.kubelet.validation.features import Policy
 from memqos.manifests import NodeFacts
@@ -137,6 +137,17 @@ class Plan:
     changes: tuple[PlanChange, ...] | None = None
     skipped: tuple[SkippedCheck, ...] = ()
     version_assumed: bool = False
+
+    def without_pods(self, pods: Collection[str]) -> Plan:
+        """Omit pods by ``Kind/namespace/name``. They still count toward the node's totals."""
+        roles = {cgroup.role for cgroup in self.cgroups if cgroup.pod in pods}
+        return evolve(
+            self,
+            cgroups=tuple(cgroup for cgroup in self.cgroups if cgroup.role not in roles),
+            findings=tuple(finding for finding in self.findings if finding.pod not in pods),
+            changes=self.changes
+            and tuple(each for each in self.changes if each.role not in roles),
+        )
 
     @property
     def kubelet_starts(self) -> bool:

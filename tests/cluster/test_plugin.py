@@ -1,11 +1,341 @@
-"""kubectl memqos against a real API server."""
+"""kubectl memqos against a real API server, with simulated kubelets."""
 
-from tests.support.control_plane import ControlPlane
+import json
+import os
+import pty
+import re
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from threading import Event
+from typing import Any
+
+import pytest
+import yaml
+
+from memqos.adapters.cluster.kubectl import Kubectl
+from memqos.adapters.cluster.proxy import open_proxy
+from memqos.errors import MachineError
+from tests.support.cluster import (
+    TIERED,
+    bind_shipped_roles,
+    create_pod,
+    documented_commands,
+    node_object,
+    plugin,
+    pod_object,
+)
+from tests.support.control_plane import ControlPlane, wait_for
 
 
-def test_empty_namespace_exits_3(control_plane: ControlPlane) -> None:
-    """A misspelled namespace does not produce an empty plan."""
-    result = control_plane.kubectl("memqos", "plan-cgroups", "-n", "typo", check=False)
+GIB = 1 << 30
+READERS = "/api/v1/namespaces/memqos-reader/pods"
+READ_NODE = "validate-checkpoint --on node-1 -n memqos-reader --image memqos"
 
-    assert result.returncode == 3
-    assert "no pods found" in result.stderr
+
+@pytest.fixture(scope="module")
+def cluster(control_plane: ControlPlane) -> ControlPlane:
+    """Create the cluster that the documentation shows."""
+    bind_shipped_roles(control_plane)
+    nodes: list[tuple[str, str, dict[str, Any]]] = [
+        ("v1.37.0", "web", TIERED),
+        ("v1.37.0", "web", TIERED),
+        ("v1.36.3", "batch", {"memoryThrottlingFactor": 0.9, "memoryManagerPolicy": "Static"}),
+    ]
+    reserved = {"reservedMemory": [{"numaNode": 0, "limits": {"memory": "100Mi"}}]}
+    for number, (version, pool, config) in enumerate(nodes, start=1):
+        node = node_object(f"node-{number}", version, f"10.1.0.{number}")
+        node["metadata"]["labels"] = {"pool": pool}
+        control_plane.call("POST", "/api/v1/nodes", node)
+        control_plane.kubelets.configs[f"10.1.0.{number}"] = config | reserved
+    create_pod(control_plane, pod_object("shop/web-a", "node-1", "1Gi", "1Gi", "web"))
+    create_pod(control_plane, pod_object("shop/web-b", "node-2", "1Gi", "1Gi", "web"))
+    create_pod(control_plane, pod_object("batch/db", "node-1", "12Gi", "14Gi"))
+    return control_plane
+
+
+@pytest.fixture
+def hanging(cluster: ControlPlane) -> Iterator[Event]:
+    """Make the kubelet of node-3 hang. The event is set when it gets a request."""
+    cluster.kubelets.hanging["10.1.0.3"] = Event()
+    yield cluster.kubelets.hanging["10.1.0.3"]
+    cluster.kubelets.hanging.clear()
+
+
+@contextmanager
+def restricted_to(plane: ControlPlane, verbs: str, resources: str) -> Iterator[None]:
+    """Grant permissions to the user restricted."""
+    plane.kubectl("create", "clusterrole", "test", f"--verb={verbs}", f"--resource={resources}")
+    plane.kubectl(
+        "create", "clusterrolebinding", "test", "--clusterrole=test", "--user=restricted"
+    )
+    try:
+        yield
+    finally:
+        plane.kubectl("delete", "clusterrole,clusterrolebinding", "test")
+
+
+@contextmanager
+def running(
+    plane: ControlPlane, arguments: str, stderr: int = subprocess.PIPE, **variables: str
+) -> Iterator[subprocess.Popen[str]]:
+    """Start the plugin in its own process group, as a shell does."""
+    with subprocess.Popen(
+        ["kubectl", "memqos", *arguments.split(), "--context=node-reader"],
+        env=plane.environment | variables,
+        stdout=subprocess.DEVNULL,
+        stderr=stderr,
+        text=True,
+        start_new_session=True,
+    ) as process:
+        try:
+            yield process
+        finally:
+            process.terminate()
+    plane.call("DELETE", f"{READERS}?gracePeriodSeconds=0")  # no kubelet completes a deletion
+
+
+def live_readers(plane: ControlPlane) -> list[Any]:
+    pods = plane.call("GET", READERS)["items"]
+    return [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
+
+
+@pytest.mark.parametrize("arguments", documented_commands(with_image=False))
+def test_documented_command_works_with_the_viewer_role(
+    cluster: ControlPlane, arguments: str
+) -> None:
+    answer = plugin(cluster, arguments)
+
+    assert answer.code == 0, answer.out + answer.err
+    assert not re.search(r"forbidden|/memqos-\w+/", answer.out + answer.err)
+    shown = documented_commands(with_image=False)[arguments] or "…\n"
+    assert re.fullmatch(re.escape(shown).replace("…\\\n", r"(?:.*\n)*"), answer.out), answer.out
+
+
+def test_status_sums_all_namespaces_and_groups_by_workload(cluster: ControlPlane) -> None:
+    status = plugin(cluster, "status -o json").json
+
+    protection = status["nodes"][0]["protection"]
+    assert (protection["minBytes"], protection["lowBytes"]) == (GIB, 12 * GIB)
+    (group,) = [group for group in status["findings"] if group["code"] == "min-equals-max"]
+    assert (group["workload"], group["nodes"]) == ("Deployment/shop/web", ["node-1", "node-2"])
+    assert yaml.safe_load(plugin(cluster, "status -o yaml").out) == status
+
+
+@pytest.mark.parametrize("selector", ["-l pool=batch", "--field-selector metadata.name=node-3"])
+def test_status_selects_nodes(cluster: ControlPlane, selector: str) -> None:
+    nodes = plugin(cluster, f"status {selector} -o json").json["nodes"]
+
+    assert [node["name"] for node in nodes] == ["node-3"]
+
+
+def test_status_diff_fails_nodes_whose_kubelet_would_not_start(cluster: ControlPlane) -> None:
+    patch = "kind: KubeletConfiguration\nfeatureGates: {MemoryQoS: false}"
+
+    answer = plugin(cluster, "status --diff - -o json", stdin=patch)
+
+    assert answer.code == 1, answer.err
+    assert [node["status"] for node in answer.json["nodes"]] == ["FAIL", "FAIL", "OK"]
+
+
+@pytest.mark.parametrize(("options", "code"), [("", 3), ("--fail-on warning", 1)])
+def test_status_continues_after_an_unreachable_node(
+    cluster: ControlPlane, monkeypatch: pytest.MonkeyPatch, options: str, code: int
+) -> None:
+    monkeypatch.delitem(cluster.kubelets.configs, "10.1.0.1")
+
+    answer = plugin(cluster, f"status -o json {options}")
+
+    assert answer.code == code
+    assert [node["settings"] is None for node in answer.json["nodes"]] == [True, False, False]
+
+
+@pytest.mark.usefixtures("hanging")
+def test_status_times_out_on_a_hanging_kubelet(cluster: ControlPlane) -> None:
+    (node,) = plugin(cluster, "status -l pool=batch --timeout 500ms -o json").json["nodes"]
+
+    assert (node["status"], node["reason"]) == ("UNKNOWN", "configz: timed out after 0.5s")
+
+
+@pytest.mark.parametrize(
+    ("granted", "missing"), [("nodes,pods", "nodes/proxy"), ("nodes,nodes/proxy", "pods")]
+)
+def test_status_names_a_missing_permission_once(
+    cluster: ControlPlane, granted: str, missing: str
+) -> None:
+    with restricted_to(cluster, "get,list", granted):
+        answer = plugin(cluster, "status", user="restricted")
+
+    assert answer.code == 3
+    assert len(re.findall(r"^node-\d .* - +UNKNOWN$", answer.out, re.MULTILINE)) == 3
+    assert answer.out.count(f'"{missing}"') == 1
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_interrupted_status_stops_its_proxy_without_waiting_for_kubelets(
+    cluster: ControlPlane, hanging: Event, tmp_path_factory: pytest.TempPathFactory, number: int
+) -> None:
+    directory = tmp_path_factory.mktemp("tmp")
+    with running(cluster, "status --timeout 1h", TMPDIR=str(directory)) as process:
+        assert hanging.wait(300)
+        (proxy,) = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
+        assert [path.stat().st_mode & 0o777 for path in directory.iterdir()] == [0o700]
+        os.killpg(process.pid, number)
+
+        assert process.communicate(timeout=120)[1] == ""
+    assert process.returncode == 128 + number
+    assert not Path("/proc", proxy).exists()
+    assert list(directory.iterdir()) == []
+
+
+def test_status_shows_progress_on_a_terminal(cluster: ControlPlane) -> None:
+    screen, terminal = pty.openpty()
+    with running(cluster, "status", stderr=terminal) as process:
+        process.wait(300)
+    os.close(terminal)
+
+    with os.fdopen(screen, "rb", buffering=0) as output:
+        assert b"3/3" in output.read(4096)
+
+
+def test_proxy_lists_every_page_and_no_other_resource(
+    cluster: ControlPlane, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, value in cluster.environment.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setattr("memqos.adapters.cluster.api._PAGE_SIZE", 1)
+
+    with open_proxy(Kubectl()) as api:
+        assert [pod["metadata"]["name"] for pod in api.list("pods")] == ["db", "web-a", "web-b"]
+        with pytest.raises(MachineError, match="Forbidden"):
+            list(api.list("secrets"))
+
+
+@pytest.mark.parametrize(
+    ("selection", "shown"),
+    [
+        ("--on node/node-1", {"Pod/shop/web-a", "Pod/batch/db"}),
+        ("--on node-1 -n shop", {"Pod/shop/web-a"}),
+        ("--on node-1 -A -l app=web", {"Pod/shop/web-a"}),
+        ("--on node-1 --field-selector metadata.name=db", {"Pod/batch/db"}),
+        ("-nbatch", {"Pod/batch/db"}),
+    ],
+)
+def test_plan_shows_the_selection_but_sums_all_pods(
+    cluster: ControlPlane, selection: str, shown: set[str]
+) -> None:
+    cgroups = plugin(cluster, f"plan-cgroups {selection} -ojson").json["cgroups"]
+
+    assert cgroups[0]["files"]["memory.min"] == str(13 * GIB)
+    assert {cgroup["pod"] for cgroup in cgroups} == {None, *shown}
+
+
+def test_compare_policies_counts_all_namespaces(cluster: ControlPlane) -> None:
+    command = "compare-policies --on node-1 -o json"
+
+    assert plugin(cluster, f"{command} -n shop").json == plugin(cluster, f"{command} -A").json
+
+
+def test_plan_without_all_pods_reports_unknown_totals(cluster: ControlPlane) -> None:
+    with restricted_to(cluster, "get", "nodes"):
+        answer = plugin(cluster, "plan-cgroups -n shop --on node-1", user="restricted")
+
+    assert (answer.code, answer.out) == (3, "")
+    assert "totals are unknown" in answer.err
+    assert "cannot read the running kubelet configuration" in answer.err
+
+
+def test_plan_adds_manifests_to_a_node_without_pods(cluster: ControlPlane) -> None:
+    pod = {"apiVersion": "v1", "kind": "Pod"} | pod_object("shop/new", "node-3", "1Gi", "2Gi")
+
+    plan = plugin(cluster, "plan-cgroups -f - --on node-3 -ojson", stdin=json.dumps(pod)).json
+
+    assert plan["kubeletVersion"] == "1.36"
+    assert {cgroup["pod"] for cgroup in plan["cgroups"]} == {None, "Pod/shop/new"}
+
+
+def test_list_killable_shows_nodes_and_a_total(cluster: ControlPlane) -> None:
+    options = "--all-namespaces=true --as nobody --as-group system:masters"
+
+    answer = plugin(cluster, f"list-killable {options}", user="admin")
+
+    assert re.search(r"shop/web-b +node-2 ", answer.out)
+    assert "0 of 3 pods on 2 nodes can be killed." in answer.out
+    assert answer.err == ""
+
+
+@pytest.mark.parametrize(
+    ("arguments", "code", "message"),
+    [
+        ("plan-cgroups -A", 2, "kubectl memqos status"),
+        ("plan-cgroups -n typo", 3, "no pods found"),
+        ("list-killable -A --on typo", 3, 'nodes "typo" not found'),
+        ("status -l pool=typo", 3, "no nodes found"),
+        ("status --server https://127.0.0.1:1", 3, "cannot connect to the cluster"),
+        ("status --as nobody", 3, "cannot impersonate"),
+    ],
+)
+def test_error_names_its_cause(
+    cluster: ControlPlane, arguments: str, code: int, message: str
+) -> None:
+    answer = plugin(cluster, arguments)
+
+    assert (answer.code, answer.out) == (code, "")
+    assert message in answer.err
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+def test_reader_pod_is_deleted_on_a_signal(cluster: ControlPlane, number: int) -> None:
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)  # in case the tests run under nohup
+    with running(cluster, READ_NODE) as process:
+        wait_for("the reader pod", lambda: live_readers(cluster))
+        os.killpg(process.pid, number)
+
+        assert process.wait(120) == 128 + number
+        assert live_readers(cluster) == []
+
+
+def test_concurrent_reader_pods_have_a_deadline_and_requests(cluster: ControlPlane) -> None:
+    with running(cluster, READ_NODE), running(cluster, READ_NODE):
+        (second,) = wait_for("two reader pods", lambda: live_readers(cluster)[1:])
+
+    assert second["spec"]["activeDeadlineSeconds"] == 600
+    assert second["spec"]["containers"][0]["resources"]["requests"].keys() == {"cpu", "memory"}
+
+
+PULL_FAILURE = {"name": "memqos", "state": {"waiting": {"reason": "ErrImagePull", "message": "x"}}}
+
+
+@pytest.mark.parametrize(
+    ("status", "message"),
+    [
+        ({"containerStatuses": [PULL_FAILURE]}, "ErrImagePull: x"),
+        ({"phase": "Failed", "reason": "OutOfpods", "message": "full"}, "OutOfpods: full"),
+        ({"phase": "Running"}, "did not send a complete snapshot"),
+    ],
+)
+def test_failed_reader_pod_is_explained_and_deleted(
+    cluster: ControlPlane, status: object, message: str
+) -> None:
+    with running(cluster, READ_NODE) as process:
+        (pod,) = wait_for("the reader pod", lambda: live_readers(cluster))
+        cluster.call("PATCH", f"{READERS}/{pod['metadata']['name']}/status", {"status": status})
+
+        assert message in process.communicate(timeout=120)[1]
+        assert (process.returncode, live_readers(cluster)) == (3, [])
+
+
+def test_reader_pod_without_a_status_blames_kubelet(cluster: ControlPlane) -> None:
+    with running(cluster, f"{READ_NODE} --pod-running-timeout 1ms") as process:
+        assert "no response from kubelet" in process.communicate(timeout=120)[1]
+        assert live_readers(cluster) == []
+
+
+def test_reader_pod_is_not_created_without_all_permissions(cluster: ControlPlane) -> None:
+    with restricted_to(cluster, "get,create", "nodes,pods"):
+        answer = plugin(cluster, READ_NODE, user="restricted")
+
+    assert "you cannot delete pods, create pods/attach" in answer.err
+    assert cluster.call("GET", READERS)["items"] == []

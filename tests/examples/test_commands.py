@@ -30,10 +30,9 @@ def test_wrong_command_line_is_noticed(words: list[str]) -> None:
 
 
 def test_command_lines_are_found() -> None:
-    """The demo, the units and the DaemonSet are among what the test above looks at."""
+    """The demo and the units are among what the test above looks at."""
     assert {name for name, _ in LINES} >= {
         "demo.sh",
-        "kubernetes/daemonset.yaml",
         "systemd/kubelet.service.d/10-memqos.conf",
         "systemd/memqos-rebaseline.service",
         "systemd/memqos-validate.service",

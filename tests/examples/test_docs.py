@@ -82,7 +82,9 @@ def test_command_parses(command: str) -> None:
 
 def test_other_commands() -> None:
     """No other command has output on a page, as no test would compare it."""
-    assert [item for item in FOUND if item.output] == ANSWERED
+    # tests/cluster compares the output of the plugin.
+    local = [item for item in FOUND if not item.command.startswith("kubectl memqos ")]
+    assert [item for item in local if item.output] == ANSWERED
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.relative_to(ROOT).as_posix())

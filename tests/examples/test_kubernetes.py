@@ -9,27 +9,25 @@ from typing import Any
 
 import pytest
 
+from memqos_cli.collectors import MetricsCache
 from memqos_cli.output.oom.watch import Counters
 from tests.support.cgroups import POD as POD_UID
 from tests.support.cgroups import make_cgroup_host
-from tests.support.examples import EXAMPLES, KUBERNETES, commands, documents
+from tests.support.examples import EXAMPLES, KUBERNETES, documents
 from tests.support.kubernetes import validator
 from tests.support.program import memqos
 from tests.support.tools import run_tool
 
 
-MANIFESTS = documents(KUBERNETES / "daemonset.yaml")
-WATCH_MANIFESTS = documents(KUBERNETES / "watch-oom-daemonset.yaml")
+MANIFESTS = [
+    item
+    for name in ("namespace", "network-policy", "daemonset")
+    for item in documents(KUBERNETES / "base" / f"{name}.yaml")
+]
+WATCH_MANIFESTS = documents(KUBERNETES / "components/oom-watcher/daemonset.yaml")
 POD = next(item for item in MANIFESTS if item["kind"] == "DaemonSet")["spec"]["template"]["spec"]
 CONTAINERS = [*POD["initContainers"], *POD["containers"]]
 BY_NAME = [pytest.param(container, id=container["name"]) for container in CONTAINERS]
-
-
-def script(container: dict[str, Any]) -> str:
-    """Return the program text of a container that runs a shell."""
-    assert container["command"] == ["/bin/sh", "-c"]
-    (text,) = container["args"]
-    return str(text)
 
 
 @pytest.mark.parametrize(
@@ -47,7 +45,9 @@ def test_manifest_fits_the_kubernetes_schema(manifest: dict[str, Any]) -> None:
 def test_schema_is_strict() -> None:
     """A misspelt field deep in the pod is found, so the test above means something."""
     broken = next(
-        item for item in documents(KUBERNETES / "daemonset.yaml") if item["kind"] == "DaemonSet"
+        item
+        for item in documents(KUBERNETES / "base/daemonset.yaml")
+        if item["kind"] == "DaemonSet"
     )
     broken["spec"]["template"]["spec"]["containers"][0]["securityContext"]["privilged"] = True
 
@@ -58,7 +58,7 @@ def test_schema_is_strict() -> None:
 @pytest.mark.parametrize("manifests", [MANIFESTS, WATCH_MANIFESTS])
 def test_a_quota_admits_critical_pods(manifests: list[dict[str, Any]]) -> None:
     """GKE refuses system-node-critical pods in a namespace without such a quota."""
-    found = {item["kind"]: item for item in manifests}
+    found = {item["kind"]: item for item in (*MANIFESTS, *manifests)}
     quota, pods = found["ResourceQuota"], found["DaemonSet"]
     (expression,) = quota["spec"]["scopeSelector"]["matchExpressions"]
 
@@ -85,12 +85,12 @@ def test_container_has_resources(container: dict[str, Any]) -> None:
     requests, limits = container["resources"]["requests"], container["resources"]["limits"]
 
     assert set(requests) == set(limits) == {"cpu", "memory"}
-    assert requests["memory"] == limits["memory"]
+    assert requests["memory"] != limits["memory"]
     assert requests["cpu"] != limits["cpu"]
 
 
 def test_pod_shares_nothing_with_the_host_but_volumes() -> None:
-    """No host namespaces, no API token, the runtime's seccomp profile, on every node."""
+    """No host namespaces, no automatic API token, the runtime's seccomp profile, on every node."""
     assert not {"hostPID", "hostIPC", "hostNetwork"} & set(POD)
     assert POD["automountServiceAccountToken"] is False
     assert POD["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}
@@ -98,8 +98,7 @@ def test_pod_shares_nothing_with_the_host_but_volumes() -> None:
     assert POD["priorityClassName"] == "system-node-critical"
 
 
-def test_only_the_metrics_directory_of_the_host_is_writable() -> None:
-    """Of what comes from the host, one directory can be written."""
+def test_no_host_mount_is_writable() -> None:
     host = {volume["name"] for volume in POD["volumes"] if "hostPath" in volume}
     writable = {
         mount["name"]
@@ -108,7 +107,7 @@ def test_only_the_metrics_directory_of_the_host_is_writable() -> None:
         if not mount.get("readOnly")
     }
 
-    assert host & writable == {"textfile"}
+    assert host & writable == set()
 
 
 def test_secrets_below_the_kubelet_directory_are_covered() -> None:
@@ -136,32 +135,29 @@ print(*sorted(seen), sep="\\n", file=sys.stderr)
 # Kubelet's flags, its own or a unit's, which the manifest's comment asks for; names of pods, which
 # metrics do not have; and what only a snapshot has.
 NOT_MOUNTED = re.compile(
-    r"/host/(proc(/1/\w+)?|(etc|run|lib|usr/(local/)?lib)/systemd/system/.*|etc/default/kubelet"
+    r"/host/(proc(/1/\w+)?|proc/self/smaps"
+    r"|(etc|run|lib|usr/(local/)?lib)/systemd/system/.*|etc/default/kubelet"
     r"|etc/sysconfig/kubelet|var/log/(pods|containers)|memqos/kubelet-(release|root-dir)"
     r"|etc/rancher/.*|var/snap/microk8s/.*)"
 )
 
 
-def watch_arguments() -> list[str]:
-    """Return the arguments of the OOM handler's container, for one round."""
-    pod = next(item for item in WATCH_MANIFESTS if item["kind"] == "DaemonSet")["spec"]["template"]
-    arguments = pod["spec"]["containers"][0]["args"]
-    kept = [item for item in arguments if not item.startswith("--listen")]
-    return [item.replace("$(POD_UID)", POD_UID) for item in kept] + ["--once"]
-
-
-@pytest.mark.parametrize("command", ["validate-checkpoint", "audit-cgroups", "watch-oom"])
+@pytest.mark.parametrize("command", ["serve-metrics", "watch-oom"])
 def test_each_file_that_is_read_is_mounted(command: str, tmp_path: Path) -> None:
     """On a node that has everything, the command looks at nothing that the pod would not have."""
     host = make_cgroup_host(tmp_path / "host")
     (tmp_path / "run/memqos").mkdir(parents=True)
     shutil.copy(host / "proc/iomem", tmp_path / "run/memqos/iomem")
-    (tmp_path / "textfile").mkdir()
     manifests = WATCH_MANIFESTS if command == "watch-oom" else MANIFESTS
     manifest = next(item for item in manifests if item["kind"] == "DaemonSet")
     (container,) = manifest["spec"]["template"]["spec"]["containers"]
-    lines = [watch_arguments()] if command == "watch-oom" else commands(script(container))
-    (arguments,) = (words for words in lines if words[0] == command)
+    arguments = [
+        argument.replace("$(POD_UID)", POD_UID)
+        for argument in container["args"]
+        if not argument.startswith(("--listen", "--node-name"))
+    ]
+    # serve-metrics collects once, then exits because it cannot bind this address.
+    arguments.append("--once" if command == "watch-oom" else "--listen=192.0.2.1:0")
     here = [re.sub("(^|=)/", rf"\1{tmp_path}/", argument) for argument in arguments]
 
     done = subprocess.run(
@@ -176,58 +172,29 @@ def test_each_file_that_is_read_is_mounted(command: str, tmp_path: Path) -> None
     }
     mounts = tuple(mount["mountPath"] for mount in container["volumeMounts"])
     assert read
+    assert "collector failed" not in done.stderr
     missing = [path for path in read if not path.startswith(mounts)]
     assert [path for path in missing if not NOT_MOUNTED.fullmatch(path)] == []
-
-
-def test_loop_runs_memqos_on_the_mounts(tmp_path: Path) -> None:
-    """The command line parses, and answers on a root that holds just what is mounted."""
-    arguments, _ = commands(script(POD["containers"][0]))
-    mounts = [mount["mountPath"] for mount in POD["containers"][0]["volumeMounts"]]
-    node = EXAMPLES / "nodes" / "drifted"
-    for path in mounts:
-        source = node / path.removeprefix("/host/")
-        target = tmp_path / path.removeprefix("/")
-        if path.startswith("/host/") and source.exists():
-            target.parent.mkdir(parents=True, exist_ok=True)
-            (shutil.copytree if source.is_dir() else shutil.copy)(source, target)
-    (tmp_path / "textfile").mkdir()
-    (tmp_path / "run/memqos").mkdir(parents=True)
-    shutil.copy(node / "proc/iomem", tmp_path / "run/memqos/iomem")
-    here = [str(tmp_path) + item if item.startswith("/") else item for item in arguments]
-
-    answer = memqos(*here)
-
-    assert (answer.code, answer.err) == (0, "")
-    expected = memqos("validate-checkpoint", "--root", node, "-o", "prometheus").out
-    assert (tmp_path / "textfile/memqos.prom").read_text() == expected
-
-
-def test_shell_scripts_parse() -> None:
-    """`sh -n` takes the loop and the readiness probe."""
-    container = POD["containers"][0]
-    probe = container["readinessProbe"]["exec"]["command"]
-    assert probe[:2] == ["/bin/sh", "-c"]
-    for text in (script(container), probe[2]):
-        done = subprocess.run(
-            ["/bin/sh", "-n"], input=text, capture_output=True, text=True, check=False, timeout=60
-        )
-        assert (done.returncode, done.stderr) == (0, "")
 
 
 def test_rules_use_metrics_that_memqos_writes(tmp_path: Path) -> None:
     """Every memqos and kubelet metric in the rules is one that a command exports."""
     host = make_cgroup_host(tmp_path / "host")
+    for usage in host.glob("sys/fs/cgroup/**/memory.current"):
+        usage.with_name("memory.events").write_text("high 1\n")
+        pressure = "some avg10=0.00 avg60=0.00 avg300=0.00 total=1\n"
+        usage.with_name("memory.pressure").write_text(pressure)
     texts = [
         memqos(name, "--root", host, "-o", "prometheus").out
         for name in ("validate-checkpoint", "audit-cgroups")
     ]
+    texts.append(MetricsCache({"audit": str}, int, max_age_ns=0).render())
     lines = "\n".join([*texts, Counters().render()]).splitlines()
     exported = {line.split()[2] for line in lines if line.startswith("# TYPE")}
     used = {
         word
-        for name in ("prometheus-rules.yaml", "prometheus-fleet-rules.yaml")
-        for rule in documents(KUBERNETES / name)[0]["groups"][0]["rules"]
+        for path in KUBERNETES.glob("prometheus*-rules.yaml")
+        for rule in documents(path)[0]["groups"][0]["rules"]
         for word in re.findall(r"(?<![:\w])(?:memqos|kubelet)_\w+", rule["expr"])
     }
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from hack import generate_prometheus_rule
 from memqos_cli.output.oom.watch import Counters
 from tests.support.examples import KUBERNETES, documents
 from tests.support.tools import run_tool
@@ -25,8 +26,21 @@ def test_prometheus_accepts_the_rules() -> None:
     assert (done.returncode, done.stderr) == (0, "")
 
 
+def test_generated_prometheus_rule_is_current() -> None:
+    """If this fails, run hack/generate_prometheus_rule.py."""
+    assert generate_prometheus_rule.TARGET.read_text() == generate_prometheus_rule.generate()
+
+
 # What can be changed in each file of rules, and a test of the rules must notice.
 CHANGES = {
+    "prometheus-qos-rules": [
+        ("< 0.05", "< 0.02"),
+        ("< 0.05", "< 0.1"),
+        ("for: 15m", "for: 5m"),
+        ("stale-high|", ""),
+        ("protection-effective", ".*"),
+        (', severity!="info"', ""),
+    ],
     "prometheus-rules": [
         ("== 0", "== 1"),
         ("for: 10m", "for: 9m"),

@@ -11,7 +11,7 @@ from tests.support.kubernetes import validator
 from tests.support.program import memqos
 
 
-FILE = KUBERNETES / "watch-oom-daemonset.yaml"
+FILE = KUBERNETES / "components/oom-watcher/daemonset.yaml"
 MANIFESTS = {item["kind"]: item for item in documents(FILE)}
 POD = MANIFESTS["DaemonSet"]["spec"]["template"]["spec"]
 (CONTAINER,) = POD["containers"]
@@ -80,19 +80,18 @@ def test_pod_shares_the_processes_of_the_host_and_nothing_else() -> None:
 
 
 def test_pod_survives() -> None:
-    """Guaranteed, critical, on every node."""
+    """Limited, critical, on every node."""
     resources = CONTAINER["resources"]
 
-    assert resources["requests"] == resources["limits"]
-    assert set(resources["limits"]) == {"cpu", "memory"}
+    assert set(resources["requests"]) == set(resources["limits"]) == {"cpu", "memory"}
     assert POD["priorityClassName"] == "system-node-critical"
     assert POD["tolerations"] == [{"operator": "Exists"}]
 
 
 def test_probe_and_scrape_reach_what_is_served() -> None:
-    """One port, on the pod's own addresses, open to Prometheus and to nobody else."""
+    """One port, on the pod's own addresses, is all that the NetworkPolicy allows."""
     (port,) = CONTAINER["ports"]
-    policy = MANIFESTS["NetworkPolicy"]["spec"]
+    policy = documents(KUBERNETES / "base/network-policy.yaml")[0]["spec"]
     (rule,) = policy["ingress"]
     probe = CONTAINER["livenessProbe"]
 
@@ -100,24 +99,9 @@ def test_probe_and_scrape_reach_what_is_served() -> None:
     assert probe["httpGet"] == {"path": "/metrics", "port": port["name"]}
     assert probe["periodSeconds"] * probe["failureThreshold"] >= 180
     assert rule["ports"] == [{"port": port["name"]}]
-    assert rule["from"]
+    assert policy["podSelector"] == {}
     assert policy["policyTypes"] == ["Ingress", "Egress"]
     assert "egress" not in policy
-
-
-def test_namespace_is_its_own() -> None:
-    """Every object is in the file's namespace, so deleting it deletes nothing else."""
-    namespace = MANIFESTS["Namespace"]["metadata"]["name"]
-    others = {
-        item["metadata"]["name"]
-        for item in documents(KUBERNETES / "daemonset.yaml")
-        if item["kind"] == "Namespace"
-    }
-
-    assert {
-        item["metadata"]["namespace"] for kind, item in MANIFESTS.items() if kind != "Namespace"
-    } == {namespace}
-    assert namespace not in others
 
 
 def test_pod_never_chooses_itself(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ import ssl
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPSConnection
 from pathlib import Path
@@ -74,16 +74,31 @@ class ControlPlane:
 
     def request(self, method: str, path: str, body: object = None) -> tuple[int, Any]:
         """Call the API as admin. Return the HTTP status and the decoded JSON response."""
+        with self._connect() as connection:
+            return self._send(connection, method, path, body)
+
+    def create_all(self, path: str, objects: Iterable[object]) -> None:
+        """Create many objects over one connection."""
+        with self._connect() as connection:
+            for body in objects:
+                status, response = self._send(connection, "POST", path, body)
+                assert status == 201, response
+
+    def _connect(self) -> closing[HTTPSConnection]:
         context = ssl.create_default_context(cafile=self.directory / "server.crt")
+        return closing(HTTPSConnection("127.0.0.1", self.port, context=context))
+
+    def _send(
+        self, connection: HTTPSConnection, method: str, path: str, body: object
+    ) -> tuple[int, Any]:
         subtype = "merge-patch+json" if method == "PATCH" else "json"
         headers = {
             "Authorization": f"Bearer admin-{self._secret}",
             "Content-Type": f"application/{subtype}",
         }
-        with closing(HTTPSConnection("127.0.0.1", self.port, context=context)) as connection:
-            connection.request(method, path, None if body is None else json.dumps(body), headers)
-            response = connection.getresponse()
-            content = response.read()
+        connection.request(method, path, None if body is None else json.dumps(body), headers)
+        response = connection.getresponse()
+        content = response.read()
         is_json = response.getheader("Content-Type") == "application/json"
         return response.status, json.loads(content) if is_json else content.decode()
 
@@ -130,7 +145,8 @@ class ControlPlane:
     def start_controllers(self) -> None:
         """Start the scheduler and the controllers that a DaemonSet needs."""
         flags = ("--kubeconfig=kubeconfig", "--secure-port=0", "--leader-elect=false")
-        self._launch("kube-controller-manager", *flags, "--controllers=daemonset,resourcequota")
+        controllers = "--controllers=daemonset,resourcequota,root-ca-cert-publisher"
+        self._launch("kube-controller-manager", *flags, controllers, "--root-ca-file=server.crt")
         self._launch("kube-scheduler", *flags)
 
     def _start(self, flags: tuple[str, ...]) -> None:
@@ -213,7 +229,7 @@ def run_control_plane(*apiserver_flags: str) -> Iterator[ControlPlane]:
         run_tool(
             *("openssl", "req", "-x509", "-nodes", "-subj", "/CN=test"),
             *("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"),
-            *("-addext", f"subjectAltName=IP:127.0.0.1,IP:{HOST_FROM_GUEST}"),
+            *("-addext", f"subjectAltName=IP:127.0.0.1,IP:10.96.0.1,IP:{HOST_FROM_GUEST}"),
             *("-keyout", "server.key", "-out", "server.crt"),
             cwd=directory,
         ).check_returncode()

@@ -90,6 +90,7 @@ class Guest:
         cgroup_options: str = "memory_recursiveprot",
         systemd: bool = False,
         files: Mapping[str, bytes] | None = None,
+        ports: Mapping[int, int] | None = None,
         scratch_mib: int = 0,
         scratch_mib_per_second: int = 0,
         counted: bool = False,
@@ -112,6 +113,7 @@ class Guest:
             cgroup_options: mount options of cgroup v2.
             systemd: whether systemd is the first process, and runs the script as a service.
             files: what the script finds in /job/in, by path.
+            ports: adds a network, and forwards these loopback ports to those of the guest.
             scratch_mib: the size of an empty disk at /scratch, 0 for none.
             scratch_mib_per_second: how fast it is read, 0 for as fast as it goes.
             counted: whether time is counted in instructions, `NS_PER_INSTRUCTION` each, so that a
@@ -139,6 +141,7 @@ class Guest:
         machine = [
             *self.image.qemu,
             *_machine(nodes, memory_mib, counted=counted),
+            *(_network(ports) if ports else ()),
             *("-kernel", str(self.image.kernel)),
             *("-initrd", str(self.image.initrd)),
             *("-append", parameters),
@@ -209,6 +212,11 @@ def _machine(nodes: int, memory_mib: int, *, counted: bool) -> list[str]:
         words += ["-object", f"memory-backend-ram,id=m{node},size={memory_mib // nodes}M"]
         words += ["-numa", f"node,nodeid={node},cpus={first}-{last},memdev=m{node}"]
     return words
+
+
+def _network(ports: Mapping[int, int]) -> list[str]:
+    rules = "".join(f",hostfwd=tcp:127.0.0.1:{host}-:{guest}" for host, guest in ports.items())
+    return ["-netdev", f"user,id=net{rules}", "-device", "virtio-net-pci,netdev=net,romfile="]
 
 
 def _boot(command: list[str], work: Path, timeout: int) -> None:

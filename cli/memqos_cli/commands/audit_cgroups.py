@@ -35,6 +35,7 @@ from memqos_cli.options.common import (
     root_option,
     validate_option,
 )
+from memqos_cli.options.hidden_pods import hidden_pods
 from memqos_cli.options.node import GivenNode, node_options
 from memqos_cli.options.suppressions import (
     load_suppressions,
@@ -133,6 +134,7 @@ def command(
     tops = part.tops(host, names)
     if tops is not None:
         found = found.below(tops)
+    found = found.without_pods(hidden_pods().uids)
     labels = names.labels
     suppressions = load_suppressions(
         part.pods or (), baseline, no_ignores=no_ignores, are_live=True

@@ -6,6 +6,7 @@ from fnmatch import fnmatchcase
 
 import click
 
+from memqos._util import counted
 from memqos.adapters.manifests import read_manifests
 from memqos.errors import InputError
 from memqos.manifests import ManifestReader
@@ -58,13 +59,15 @@ def command(
     if not workloads:
         raise InputError(next(reader.notes()), source=filenames[0])
     pods = find_killable(checked, workloads)
+    nodes = {pod.path: pod.node for pod in workloads if pod.node}
     if output == "text":
-        write(_text(pods))
+        write(_text(pods, nodes))
     else:
         fields = {
             "pods": [
                 {
                     "pod": pod.pod,
+                    "node": nodes.get(pod.pod),
                     "class": pod.oom_class.label,
                     **document.pick(pod, "memory_max eligible order reason remedy"),
                 }
@@ -72,7 +75,7 @@ def command(
             ]
         }
         write(document.render("KillablePods", fields, output))
-    for text in reader.notes():
+    for text in reader.notes(has_totals=False):
         note(text)
     for pattern in fail_on:
         if not any(_matches(pod, (pattern,)) for pod in pods):
@@ -95,13 +98,14 @@ def _goes(pod: KillablePod) -> str:
     return "never" if pod.order is None else str(pod.order)
 
 
-def _text(pods: tuple[KillablePod, ...]) -> str:
+def _text(pods: tuple[KillablePod, ...], nodes: dict[str, str]) -> str:
     def order(pod: KillablePod) -> tuple[bool, bool, int, str]:
         return (pod.eligible is False, pod.eligible is None, pod.order or 0, pod.pod)
 
     rows = [
         (
             pod.pod,
+            *([nodes.get(pod.pod, "-")] if nodes else []),
             pod.oom_class.label,
             "-" if pod.memory_max is None else str(pod.memory_max),
             _goes(pod),
@@ -110,4 +114,9 @@ def _text(pods: tuple[KillablePod, ...]) -> str:
         )
         for pod in sorted(pods, key=order)
     ]
-    return table(("POD", "CLASS", "LIMIT", "GOES", "WHY", "REMEDY"), rows)
+    columns = ("CLASS", "LIMIT", "GOES", "WHY", "REMEDY")
+    if not nodes:
+        return table(("POD", *columns), rows)
+    killable = sum(pod.eligible is True for pod in pods)
+    total = f"{counted(len(pods), 'pod')} on {counted(len(set(nodes.values())), 'node')}"
+    return table(("POD", "NODE", *columns), rows) + f"\n{killable} of {total} can be killed.\n"

@@ -32,6 +32,7 @@ from memqos_cli.options.common import (
     require_one_stdin,
     validate_option,
 )
+from memqos_cli.options.hidden_pods import hidden_pods
 from memqos_cli.options.node import GivenNode, node_options
 from memqos_cli.options.suppressions import (
     load_suppressions,
@@ -160,7 +161,9 @@ def command(
         for text in reader.notes():
             note(text)
         raise InputError(_NO_PODS)
-    suppressions = load_suppressions(pods, baseline, no_ignores=no_ignores)
+    found = found.without_pods(hidden_pods().names)
+    are_live = any(pod.uid for pod in pods)
+    suppressions = load_suppressions(pods, baseline, no_ignores=no_ignores, are_live=are_live)
     active, suppressed = apply_suppressions(found.findings, suppressions)
     report_suppressed(suppressed)
     found = evolve(found, findings=active)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shlex
 from collections.abc import Callable
 from functools import partial
@@ -11,15 +10,12 @@ from typing import Any, NamedTuple
 import click
 from attrs import frozen
 
-from memqos._util import parse_int
 from memqos.adapters.oom.hooks import run_hook
 from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos_cli.options.common import duration_option, option_group, size_option
+from memqos_cli.options.listen import listen_option
 from memqos_cli.output.oom.watch import WatchOutputs, announce
 from memqos_cli.output.terminal import note
-
-
-_ADDRESS = re.compile(r"(?:\[([^][]+)\]|([^][:]*)):([0-9]{1,5})")
 
 
 @frozen(kw_only=True)
@@ -69,15 +65,6 @@ class Destinations:
         return outputs
 
 
-def _address(_ctx: Any, _param: Any, value: str | None) -> tuple[str, int] | None:
-    if value is None:
-        return None
-    match = _ADDRESS.fullmatch(value)
-    if match is None or not value.isascii() or parse_int(match[3]) > 65535:
-        raise click.BadParameter(f"{value!r} is not of the form ADDR:PORT, [IPV6]:PORT or :PORT")
-    return match[1] or match[2] or "127.0.0.1", parse_int(match[3])
-
-
 #: A command takes `destinations`, a `Destinations`.
 destination_options = option_group(
     "destinations",
@@ -92,12 +79,7 @@ destination_options = option_group(
         "actions": click.option(
             "--actions", metavar="FILE", help="Keep the last 50 actions, as JSON Lines."
         ),
-        "listen": click.option(
-            "--listen",
-            metavar="[ADDR]:PORT",
-            callback=_address,
-            help="Serve Prometheus metrics. ADDR defaults to 127.0.0.1; write IPv6 in brackets.",
-        ),
+        "listen": listen_option(),
         "textfile": click.option(
             "--textfile", metavar="FILE", help="Write metrics for node_exporter."
         ),

@@ -373,7 +373,7 @@ def _result(option: str | None, name: str, told: Mapping[str, Sequence[Sample]])
         order_dependent=labels["order_dependent"] == "true",
         assumed=info.get("configuration") == "assumed",
         kubelet_release=parse_int(info["kubelet"].removeprefix("1."))
-        if "kubelet" in info
+        if info.get("kubelet", "unknown") != "unknown"
         else None,
         kernel_release=info.get("kernel"),
         reboots=next((int(value) for _, value in told["reboots"]), 0),

@@ -91,15 +91,20 @@ class Audit:
 
     def below(self, tops: Collection[str]) -> Audit:
         """Return the part about some cgroups, what is below them, and the node."""
+        return self._select(lambda path: is_below(path, tops))
+
+    def without_pods(self, uids: Collection[str]) -> Audit:
+        """Omit the cgroups of some pods. They still count toward the sums of their parents."""
+        identities = identify(sorted(self.protected)) if uids else {}
+        omitted = {path for path, identity in identities.items() if identity.uid in uids}
+        return self._select(lambda path: not is_below(path, omitted))
+
+    def _select(self, keep: Callable[[str], bool]) -> Audit:
         return evolve(
             self,
-            findings=tuple(
-                item for item in self.findings if item.path is None or is_below(item.path, tops)
-            ),
-            containers=tuple(item for item in self.containers if is_below(item.path, tops)),
-            protected={
-                path: item for path, item in self.protected.items() if is_below(path, tops)
-            },
+            findings=tuple(item for item in self.findings if item.path is None or keep(item.path)),
+            containers=tuple(item for item in self.containers if keep(item.path)),
+            protected={path: item for path, item in self.protected.items() if keep(path)},
         )
 
 

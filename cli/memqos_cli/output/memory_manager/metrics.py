@@ -53,7 +53,7 @@ def validation_metrics(
         gauge(
             "memqos_node_info",
             "The node's kubelet and kernel, and whether a kubelet configuration was found.",
-            ((_info(node), 1),) if node else (),
+            ((_info(node, inputs), 1),) if node else (),
         ),
         gauge(
             "memqos_recorded_reboots",
@@ -107,9 +107,10 @@ def _decision(option: str, result: NodeResult) -> dict[str, str]:
     }
 
 
-def _info(result: NodeResult) -> dict[str, str]:
+def _info(result: NodeResult, inputs: StartInputs) -> dict[str, str]:
+    is_assumed = inputs.start is None or inputs.start.version_assumed
     return {
-        "kubelet": f"1.{result.kubelet_release}",
+        "kubelet": "unknown" if is_assumed else f"1.{result.kubelet_release}",
         "kernel": result.kernel_release or "",
         "configuration": "assumed" if result.assumed else "found",
     }

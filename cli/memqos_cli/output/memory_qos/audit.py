@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Mapping
 from typing import Any
 
 from memqos._util import counted, parse_int
 from memqos.cgroup import CgroupTree, parent_of
-from memqos.memory_qos import Audit, Finding, FindingCode, Protected, When, pod_events
+from memqos.memory_qos import Audit, Finding, FindingCode, Protected, When
 from memqos_cli.output import document
 from memqos_cli.output.memory_qos.findings import grouped, severity_counts
 from memqos_cli.output.memory_qos.labels import short_name, short_size
+from memqos_cli.output.memory_qos.metrics import audit_metrics
 from memqos_cli.output.memory_qos.protection import protection_fields
 from memqos_cli.output.memory_qos.state import state_fields, state_text, version_text
-from memqos_cli.output.prometheus import counter, gauge
-from memqos_cli.output.prometheus import render as render_metrics
 from memqos_cli.output.results import advice_fields, skipped_fields, skipped_text
 from memqos_cli.output.terminal import table
 
@@ -45,7 +43,7 @@ def render(
         body = _rollback(found, labels) if rollback else _text(found, labels)
         return f"{_state(found, tree)}\n{body}"
     if output == "prometheus":
-        return _prometheus(found, tree)
+        return audit_metrics(found, tree)
     fields: dict[str, Any] = {
         "kubeletVersion": f"1.{found.config.release}",
         "kubeletVersionAssumed": found.version_assumed,
@@ -174,29 +172,3 @@ def _in_force(finding: Finding, protected: Protected | None) -> str:
         return "throttles"
     is_min = finding.file == "memory.min"
     return f"keeps {short_size(protected.effective_min if is_min else protected.effective_low)}"
-
-
-def _prometheus(report: Audit, tree: CgroupTree) -> str:
-    counts = Counter((str(item.code), str(item.severity)) for item in report.findings)
-    return render_metrics(
-        [
-            gauge(
-                "memqos_cgroup_findings",
-                "Findings of the last audit of the cgroup tree.",
-                tuple(
-                    ({"code": code, "severity": severity}, count)
-                    for (code, severity), count in sorted(counts.items())
-                ),
-            ),
-            gauge(
-                "memqos_audited_cgroups",
-                "Cgroups that the last audit judged.",
-                (({}, len(report.protected)),),
-            ),
-            counter(
-                "memqos_pod_memory_events_total",
-                "Events of memory.events in all pods: high is a throttled allocation.",
-                tuple(({"event": event}, count) for event, count in pod_events(tree).items()),
-            ),
-        ]
-    )

@@ -1,52 +1,6 @@
-# Publishes on every node, through node_exporter's textfile collector, whether kubelet would get
-# past its Memory Manager if it started now, and what is wrong with its cgroups. It reads the host
-# and writes two files.
+# Serves checkpoint and cgroup audit metrics on every node. All host mounts are read-only.
 #
-# node_exporter must be started with
-#   --collector.textfile.directory=/var/lib/node_exporter/textfile_collector
-# (with the prefix under which it sees the host's root, if any).
-#
-# It does not re-baseline: when a pod runs, kubelet has passed that check already. See README.md.
-apiVersion: v1
-kind: Namespace
-metadata:
-  name: memqos
-  labels:
-    # hostPath volumes are not allowed below this level.
-    pod-security.kubernetes.io/enforce: privileged
----
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: memqos
-  namespace: memqos
-automountServiceAccountToken: false
----
-# The pods can read files of the node and have no use for a network.
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: memqos
-  namespace: memqos
-spec:
-  podSelector: {}
-  policyTypes: [Ingress, Egress]
----
-# Some clusters, those of GKE among them, admit system-node-critical pods only where a quota is set.
-apiVersion: v1
-kind: ResourceQuota
-metadata:
-  name: memqos
-  namespace: memqos
-spec:
-  hard:
-    pods: 1G
-  scopeSelector:
-    matchExpressions:
-      - scopeName: PriorityClass
-        operator: In
-        values: [system-node-critical]
----
+# No pod starts while kubelet is down, so repair checkpoints with the units in examples/systemd.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -75,8 +29,8 @@ spec:
       tolerations:
         - operator: Exists
       securityContext:
-        # kubelet's files are readable by root alone, and node_exporter's directory must be root's.
-        # On SELinux nodes, container_t may read neither: add seLinuxOptions with type spc_t.
+        # Only root can read kubelet's files.
+        # On SELinux nodes, container_t cannot read them: add seLinuxOptions with type spc_t.
         runAsUser: 0
         runAsGroup: 0
         seccompProfile:
@@ -86,7 +40,7 @@ spec:
         # until the next boot, so this container copies them once, into memory, and ends; the one
         # that keeps running needs no capability at all. (/proc/iomem is the same in a container.)
         - name: iomem
-          image: &image registry.example.com/memqos:0.1.0
+          image: memqos
           command: [cp, --force, /proc/iomem, /run/memqos/iomem]
           securityContext:
             allowPrivilegeEscalation: false
@@ -96,43 +50,39 @@ spec:
               # Spelt CAP_SYS_ADMIN, the API would refuse it beside allowPrivilegeEscalation: false.
               add: [SYS_ADMIN]
           resources: &resources
-            # The CPU request is smaller than its limit on purpose: a Guaranteed pod would get
-            # memory assigned by the very Memory Manager that is watched.
+            # Burstable, so that the Memory Manager assigns it nothing and memory.min stays below
+            # the limit.
             requests:
               cpu: 10m
-              memory: 128Mi
+              memory: 64Mi
             limits:
               cpu: 200m
-              memory: 128Mi
+              memory: 192Mi
           volumeMounts:
             - name: run
               mountPath: /run/memqos
       containers:
-        - name: validate
-          image: *image
-          # Whatever kubelet gets as flags and not in its configuration (--reserved-memory,
-          # --system-reserved, --feature-gates, ...) is added to the command line of memqos.
-          # Exit status 1, "kubelet would refuse" or a finding, is an answer like 0; the metrics
-          # carry it.
-          command: [/bin/sh, -c]
+        - name: serve-metrics
+          image: memqos
+          # If kubelet gets settings as flags, such as --reserved-memory, repeat them here.
           args:
-            - |
-              trap 'exit 0' TERM INT
-              pause() { sleep 300 & wait "$!"; }
-              # What a unit of systemd wrote just before kubelet started, the drift of this boot,
-              # has to be scraped before it is overwritten.
-              if [ -n "$(find /textfile -name memqos.prom -mmin -10)" ]; then pause; fi
-              while :; do
-                memqos validate-checkpoint --root /host --iomem /run/memqos/iomem --textfile /textfile/memqos.prom
-                # Where Memory QoS was turned off, --rollback counts what it left behind.
-                memqos audit-cgroups --root /host -o prometheus > /textfile/memqos-audit.new
-                if [ -s /textfile/memqos-audit.new ]; then mv /textfile/memqos-audit.new /textfile/memqos-audit.prom; fi
-                pause
-              done
+            - serve-metrics
+            - --root=/host
+            - --iomem=/run/memqos/iomem
+            - --node-name=$(NODE_NAME)
+            - --listen=0.0.0.0:9811  # use [::]:9811 in an IPv6 cluster
+          env:
+            - name: NODE_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
+          ports:
+            - name: metrics
+              containerPort: 9811
           readinessProbe:
-            exec:
-              command: [/bin/sh, -c, 'test -n "$(find /textfile -name memqos.prom -mmin -15)"']
-            periodSeconds: 60
+            httpGet:
+              path: /metrics
+              port: metrics
             timeoutSeconds: 5
           securityContext:
             allowPrivilegeEscalation: false
@@ -184,8 +134,9 @@ spec:
             - name: memqos
               mountPath: /host/var/lib/memqos
               readOnly: true
-            - name: textfile
-              mountPath: /textfile
+            - name: token
+              mountPath: /var/run/secrets/kubernetes.io/serviceaccount
+              readOnly: true
       volumes:
         - name: run
           emptyDir:
@@ -228,7 +179,11 @@ spec:
           hostPath:
             path: /var/lib/memqos
             type: DirectoryOrCreate
-        - name: textfile
-          hostPath:
-            path: /var/lib/node_exporter/textfile_collector
-            type: DirectoryOrCreate
+        # Mounted explicitly, so that the init container does not get the token.
+        - name: token
+          projected:
+            sources:
+              - serviceAccountToken:
+                  path: token
+              - configMap:
+                  name: kube-root-ca.crt

@@ -6,58 +6,17 @@
 # The same as a unit, systemd/memqos-watch-oom.service, needs fewer rights and does not depend on
 # kubelet. Use one of the two.
 apiVersion: v1
-kind: Namespace
-metadata:
-  # One of its own, so that deleting this file leaves daemonset.yaml alone.
-  name: memqos-oom
-  labels:
-    # hostPath volumes and hostPID are not allowed below this level.
-    pod-security.kubernetes.io/enforce: privileged
----
-apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: memqos-watch-oom
-  namespace: memqos-oom
+  namespace: memqos
 automountServiceAccountToken: false
----
-# Metrics go out, on request of Prometheus, and nothing else in or out. Name its namespace here.
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: memqos-watch-oom
-  namespace: memqos-oom
-spec:
-  podSelector: {}
-  policyTypes: [Ingress, Egress]
-  ingress:
-    - from:
-        - namespaceSelector:
-            matchLabels:
-              kubernetes.io/metadata.name: monitoring
-      ports:
-        - port: metrics
----
-# Some clusters, those of GKE among them, admit system-node-critical pods only where a quota is set.
-apiVersion: v1
-kind: ResourceQuota
-metadata:
-  name: memqos-watch-oom
-  namespace: memqos-oom
-spec:
-  hard:
-    pods: 1G
-  scopeSelector:
-    matchExpressions:
-      - scopeName: PriorityClass
-        operator: In
-        values: [system-node-critical]
 ---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
   name: memqos-watch-oom
-  namespace: memqos-oom
+  namespace: memqos
   labels: &labels
     app.kubernetes.io/name: memqos-watch-oom
 spec:
@@ -98,7 +57,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: watch-oom
-          image: registry.example.com/memqos:0.1.0
+          image: memqos
           args:
             - watch-oom
             - --cgroup-root=/host/sys/fs/cgroup
@@ -136,14 +95,14 @@ spec:
               # A container may lock less memory than memqos uses.
               add: [IPC_LOCK]
           resources:
-            # memqos uses about 35 MiB; the rest is room for a large node. Equal, so that the pod is
-            # Guaranteed: memory.min protects it where Memory QoS is on, and the default ranking
-            # gives this class 0, and each pod with a limit too. The price: where the policy of the
-            # Memory Manager is Static, it assigns memory of a NUMA node to the pod.
-            requests: &amounts
+            # The request covers normal usage. It is below the limit, because memory.min at the
+            # limit can cause an OOM kill. The default ranking never selects a pod with a limit.
+            requests:
               cpu: 200m
               memory: 128Mi
-            limits: *amounts
+            limits:
+              cpu: 200m
+              memory: 256Mi
           volumeMounts:
             # Not at /sys/fs/cgroup, where the runtime mounts the container's own. /proc/meminfo
             # needs no mount: it is the node's in a container, too.

@@ -1,0 +1,129 @@
+"""The collectors of ``serve-metrics``, and the cache between them and the HTTP server."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, Final
+
+from attrs import define, evolve, field, frozen
+
+from memqos.adapters.cluster.api import in_cluster_client
+from memqos.adapters.node.boot_history import read_boots
+from memqos.adapters.node.cgroups import AUDIT_FILES, EVENT_FILES, read_cgroups, read_facts
+from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.memory import read_kernel
+from memqos.errors import InputError, MemqosError
+from memqos.manifests import parse_node
+from memqos.memory_manager import validate_start, what_if
+from memqos.memory_qos import audit_cgroups
+from memqos_cli.options.kubelet import read_node
+from memqos_cli.output.memory_manager.metrics import validation_metrics
+from memqos_cli.output.memory_qos.metrics import audit_metrics
+from memqos_cli.output.prometheus import counter, gauge, render
+from memqos_cli.output.terminal import note
+
+
+_API_TIMEOUT_SECONDS: Final = 15
+
+
+@define
+class NodeCollectors:
+    """Reads one node. Each collector returns metrics in the Prometheus text format.
+
+    Attributes:
+        options: the values of `checkpoint_options`.
+    """
+
+    options: dict[str, Any]
+
+    def version(self, node_name: str) -> str:
+        """Update the kubelet version, which can change without restarting this pod."""
+        node = parse_node(in_cluster_client().get_node(node_name, _API_TIMEOUT_SECONDS))
+        if node.release is None:
+            raise InputError("the Node has no kubelet version", source=node_name)
+        self.options["kubelet_version"] = node.release
+        return ""
+
+    def checkpoint(self) -> str:
+        """Validate the Memory Manager checkpoint."""
+        host = self.options["host"]
+        inputs = read_node(**self.options)
+        if inputs.start is None:
+            raise InputError("expected a checkpoint, not a log", source=inputs.checkpoint_path)
+        boots, _ = read_boots(host)
+        results = what_if(inputs.start, kernel_release=read_kernel(host), boots=boots)
+        # An unknown verdict is a result too: report-drift counts such nodes.
+        is_known = results["configured"].verdict is not None
+        decision = validate_start(inputs.start) if is_known else None
+        return validation_metrics(inputs, decision, results)
+
+    def audit(self) -> str:
+        """Audit the cgroup tree."""
+        host = self.options["host"]
+        config = read_kubelet_config(self.options["kubelet_config"], host=host)
+        if config and (flag := self.options["feature_gates"]):
+            gates = {**config.feature_gates, **flag["featureGates"]}
+            config = config.with_fields({"featureGates": gates})
+        read_tree = partial(read_cgroups, host, {*AUDIT_FILES, *EVENT_FILES})
+        tree = read_tree()
+        version = self.options["kubelet_version"]
+        audit = audit_cgroups(tree, config, read_facts(host), release=version, reread=read_tree)
+        return audit_metrics(audit, tree)
+
+
+@frozen
+class _Collection:
+    metrics: str | None = None
+    finished_ns: int = 0
+    failures: int = 0
+
+
+@define
+class MetricsCache:
+    """Holds the latest output of each collector, and never serves it after a failure.
+
+    Attributes:
+        collectors: by name, in the order in which they run.
+        now_ns: a monotonic clock.
+        max_age_ns: output older than this counts as failed, because its collector hangs.
+    """
+
+    collectors: Mapping[str, Callable[[], str]]
+    now_ns: Callable[[], int]
+    max_age_ns: int
+    _latest: dict[str, _Collection] = field(init=False, factory=dict)
+
+    def collect(self) -> None:
+        """Run every collector, and log those that fail."""
+        for name, collector in self.collectors.items():
+            previous = self._latest.get(name, _Collection())
+            try:
+                metrics = collector()
+            except Exception as error:  # noqa: BLE001  # even a bug must not stop the other collectors
+                self._latest[name] = _Collection(failures=previous.failures + 1)
+                reason = str(error) if isinstance(error, MemqosError) else repr(error)
+                note(f"{name} collector failed: {reason}")
+            else:
+                self._latest[name] = evolve(previous, metrics=metrics, finished_ns=self.now_ns())
+
+    def render(self) -> str:
+        """Return all current metrics. Another thread may call this during `collect`."""
+        latest = {name: self._latest.get(name, _Collection()) for name in self.collectors}
+        oldest_ns = self.now_ns() - self.max_age_ns
+        current = {
+            name: collection.metrics
+            for name, collection in latest.items()
+            if collection.metrics is not None and collection.finished_ns >= oldest_ns
+        }
+        success = gauge(
+            "memqos_collection_success",
+            "Whether the latest collection succeeded. If not, its metrics are omitted.",
+            [({"collector": name}, name in current) for name in latest],
+        )
+        failures = counter(
+            "memqos_collection_failures_total",
+            "Collections that ended with an error.",
+            [({"collector": name}, collection.failures) for name, collection in latest.items()],
+        )
+        return "".join(current.values()) + render([success, failures])

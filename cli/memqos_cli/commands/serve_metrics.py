@@ -1,0 +1,68 @@
+"""``memqos serve-metrics``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import closing
+from functools import partial
+from typing import Any, Final
+
+import click
+
+from memqos.adapters.metrics_server import MetricsServer
+from memqos.adapters.process import SignalClock
+from memqos_cli.collectors import MetricsCache, NodeCollectors
+from memqos_cli.options.common import duration_option
+from memqos_cli.options.kubelet import checkpoint_options
+from memqos_cli.options.listen import listen_option
+from memqos_cli.output.terminal import note
+
+
+_MAX_COLLECTION_NS: Final = 120 * 10**9
+
+
+@click.command()
+@listen_option(default=":9811", show_default=True)
+@duration_option(
+    "--interval",
+    "interval_ns",
+    default="1m",
+    above_zero=True,
+    help_text="The time between collections.",
+)
+@click.option(
+    "--node-name",
+    metavar="NAME",
+    help="In a pod: read the kubelet version from this Node, using the service account.",
+)
+@checkpoint_options
+def command(
+    listen: tuple[str, int], interval_ns: int, node_name: str | None, **options: Any
+) -> None:
+    """Serve the metrics of validate-checkpoint and audit-cgroups on /metrics.
+
+    Collects on a timer and on SIGHUP, and writes nothing. If a collection fails, its metrics are
+    omitted and memqos_collection_success is 0.
+
+    \b
+    Examples:
+      memqos serve-metrics
+      memqos serve-metrics --root /host --listen 0.0.0.0:9811
+    """
+    files = (options["checkpoint"], options["iomem"], options["machine_info"])
+    if "-" in (*files, *options["kubelet_config"]):
+        raise click.UsageError("standard input cannot be read repeatedly; pass a file")
+    options["host"].check()
+    node = NodeCollectors(options)
+    collectors: dict[str, Callable[[], str]] = {}
+    if node_name and options["kubelet_version"] is None:
+        collectors["version"] = partial(node.version, node_name)
+    collectors |= {"checkpoint": node.checkpoint, "audit": node.audit}
+    with SignalClock() as clock:
+        cache = MetricsCache(collectors, clock.now_ns, interval_ns + _MAX_COLLECTION_NS)
+        cache.collect()
+        with closing(MetricsServer(*listen, cache.render)) as server:
+            note(f"serving metrics on {server.place}")
+            while True:
+                clock.wait(clock.now_ns() + interval_ns)
+                cache.collect()

@@ -1,0 +1,31 @@
+"""Pods that the kubectl plugin counts in node totals but omits from the output."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import click
+from attrs import frozen
+
+
+@frozen
+class HiddenPods:
+    """A set of pods, identified both by ``Pod/namespace/name`` and by UID."""
+
+    names: frozenset[str] = frozenset()
+    uids: frozenset[str] = frozenset()
+
+    @classmethod
+    def from_objects(cls, pods: Sequence[Any]) -> HiddenPods:
+        """Build the set from v1 Pod objects."""
+        metadata = [pod["metadata"] for pod in pods]
+        return cls(
+            frozenset(f"Pod/{pod['namespace']}/{pod['name']}" for pod in metadata),
+            frozenset(pod["uid"] for pod in metadata),
+        )
+
+
+def hidden_pods() -> HiddenPods:
+    """Return the pods to omit; there are none unless the plugin runs the command."""
+    return click.get_current_context().find_object(HiddenPods) or HiddenPods()

@@ -1,0 +1,32 @@
+"""The --listen option of the commands that serve metrics."""
+
+from __future__ import annotations
+
+import re
+from functools import partial
+from typing import Any
+
+import click
+
+from memqos._util import parse_int
+
+
+_ADDRESS = re.compile(r"(?:\[([^][]+)\]|([^][:]*)):([0-9]{1,5})")
+
+
+def _address(_ctx: Any, _param: Any, value: str | None) -> tuple[str, int] | None:
+    if value is None:
+        return None
+    match = _ADDRESS.fullmatch(value)
+    if match is None or not value.isascii() or parse_int(match[3]) > 65535:
+        raise click.BadParameter(f"{value!r} is not of the form ADDR:PORT, [IPV6]:PORT or :PORT")
+    return match[1] or match[2] or "127.0.0.1", parse_int(match[3])
+
+
+listen_option = partial(
+    click.option,
+    "--listen",
+    metavar="[ADDR]:PORT",
+    callback=_address,
+    help="Serve Prometheus metrics. ADDR defaults to 127.0.0.1; write IPv6 in brackets.",
+)

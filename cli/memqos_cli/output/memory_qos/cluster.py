@@ -1,0 +1,269 @@
+"""Render the status of a cluster."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from memqos._util import counted
+from memqos.memory_qos import (
+    ClusterStatus,
+    FindingGroup,
+    Health,
+    NodeChange,
+    NodeProtection,
+    NodeSettings,
+    NodeStatus,
+    Severity,
+    When,
+)
+from memqos.quantity import format_bytes
+from memqos_cli.output.document import pick
+from memqos_cli.output.results import advice_fields, advice_text
+from memqos_cli.output.terminal import colour, table, wrap
+
+
+_MAX_NAMES: Final = 3
+_MAX_GROUPS_PER_CODE: Final = 10
+_COLUMNS: Final = ("NODE", "KUBELET", "KERNEL", "FACTOR", "POLICY", "MANAGER", "PROTECTED")
+_WIDE_COLUMNS: Final = ("PODS", "MIN", "LOW", "ALLOCATABLE", "SWAP", "RUNTIME", "STATUS")
+_HEALTH_COLORS: Final = {Health.OK: "green", Health.FAIL: "red", Health.UNKNOWN: "yellow"}
+_SEVERITY_COLORS: Final = {
+    Severity.ERROR: "red",
+    Severity.WARNING: "yellow",
+    Severity.INFO: "cyan",
+}
+
+
+def status_text(status: ClusterStatus, *, wide: bool, verbose: bool) -> str:
+    """Format the verdict, the node table, findings, differences and a summary."""
+    header = (*_COLUMNS, *(_WIDE_COLUMNS if wide else ()), "FINDINGS")
+    sections = [
+        _verdict(status),
+        table(header, [_row(node, wide=wide) for node in status.nodes]),
+        _paragraphs(*_legend(status)),
+        _proposal_table(status, wide=wide) if status.proposal else "",
+        *_unchecked_nodes(status),
+        *_findings(status, verbose=verbose),
+        _differences(status, wide=wide),
+        _paragraphs(*status.assumptions, _summary(status, verbose=verbose)),
+    ]
+    return "\n".join(filter(None, sections))
+
+
+def status_fields(status: ClusterStatus) -> dict[str, Any]:
+    """Convert the status to the fields of a ClusterStatus document."""
+    return {
+        "status": status.health,
+        "nodes": [_node_fields(node) for node in status.nodes],
+        "findings": [
+            {
+                **pick(group, "workload nodes pods"),
+                **pick(group.example, "container code severity message"),
+                "next": advice_fields(group.example.advice),
+            }
+            for group in status.findings
+        ],
+        "differences": [pick(item, "setting value common nodes") for item in status.differences],
+        "assumptions": status.assumptions,
+    }
+
+
+def _verdict(status: ClusterStatus) -> str:
+    counts = Counter(node.health for node in status.nodes)
+    words = {Health.OK: "passed", Health.FAIL: "failed"}
+    parts = [f"{counts[each]} {words.get(each, each.lower())}" for each in Health if counts[each]]
+    verdict = colour(status.health, _HEALTH_COLORS[status.health])
+    scope = " with the proposed change" if status.proposal else ""
+    return f"{verdict}: {counted(len(status.nodes), 'node')}{scope}: {', '.join(parts)}\n"
+
+
+def _row(status: NodeStatus, *, wide: bool) -> list[str]:
+    node = status.node
+    versions = [node.kubelet_version or "-", node.kernel or "-"]
+    if not wide:
+        versions = [re.sub(r"(?<=\d)[-+].*", "", version) for version in versions]
+    row = [node.name or "", *versions, *_state_cells(status, wide=wide)]
+    if wide:
+        totals: Sequence[int | None] = [None] * 3
+        if protection := status.protection:
+            totals = (protection.min_bytes, protection.low_bytes, protection.allocatable_bytes)
+        row.append("-" if status.pods is None else str(status.pods))
+        row += ["-" if size is None else format_bytes(size) for size in totals]
+        row.append(status.settings.swap_behavior if status.settings else "-")
+        row += [node.runtime or "-", status.health]
+    return [*row, _findings_cell(status)]
+
+
+def _state_cells(state: NodeStatus | NodeChange, *, wide: bool) -> list[str]:
+    """Format the FACTOR, POLICY, MANAGER and PROTECTED cells."""
+    settings = state.settings
+    if settings is None:
+        return ["-"] * 4
+    mark = "*" if settings.factor_is_old_default else ""
+    policy = settings.memory_reservation_policy
+    share = state.protection.share if state.protection else None
+    return [
+        f"{settings.memory_throttling_factor or 'off'}{mark}",
+        policy if wide else policy.removesuffix("Reservation"),
+        settings.memory_manager_policy,
+        "-" if share is None else f"{share:.0%}",
+    ]
+
+
+def _findings_cell(status: NodeStatus) -> str:
+    """Count the findings of the highest severity."""
+    if status.reason:
+        return status.health
+    counts = Counter(finding.severity for finding in status.findings)
+    for severity in (Severity.ERROR, Severity.WARNING):
+        if counts[severity]:
+            return counted(counts[severity], severity)
+    return f"{counts[Severity.INFO]} info" if status.health is Health.FAIL else "none"
+
+
+def _legend(status: ClusterStatus) -> Iterator[str]:
+    states = [state for node in status.nodes for state in (node, node.proposed) if state]
+    settings = [state.settings for state in states if state.settings]
+    policies = {each.memory_reservation_policy for each in settings}
+    if any(each.factor_is_old_default for each in settings):
+        yield "*: kubelet reports 0.9, the default before 1.37. It may not be set explicitly."
+    if "TieredReservation" in policies:
+        yield "Tiered: TieredReservation protects requests with memory.min and memory.low."
+    if "Legacy" in policies:
+        yield "Legacy: Before 1.36, Memory QoS protects all requests with memory.min."
+    if any(each.memory_manager_policy == "Static" for each in settings):
+        yield "Static: The Memory Manager is exposed to reboot drift; see forecast-reboot."
+
+
+def _proposal_table(status: ClusterStatus, *, wide: bool) -> str:
+    rows = []
+    for node in status.nodes:
+        if change := node.proposed:
+            total = sum(change.changed_values.values())
+            delayed = total - change.changed_values.get(When.KUBELET_START, 0)
+            values = f"{total} ({delayed} delayed)" if delayed else str(total)
+            cells = [change.settings.kubelet_version, *_state_cells(change, wide=wide), values]
+        else:
+            cells = [*["-"] * 5, node.health if node.reason else "will not start"]
+        rows.append([node.node.name or "", *cells])
+    header = [*(column for column in _COLUMNS if column != "KERNEL"), "CHANGED VALUES"]
+    return f"With the proposed change (all findings refer to this state):\n{table(header, rows)}"
+
+
+def _unchecked_nodes(status: ClusterStatus) -> Iterator[str]:
+    """Explain UNKNOWN and SKIPPED nodes, once for reasons that differ only in name or address."""
+    groups = defaultdict(list)
+    for node in status.nodes:
+        if node.reason:
+            cause = node.reason.replace(f'"{node.node.name}"', "")
+            groups[re.sub(r"(\d+\.){3}\d+", "", cause)].append(node)
+    for nodes in groups.values():
+        names = _names([node.node.name or "" for node in nodes])
+        yield _paragraphs(f"{names}: {nodes[0].health}") + _indented(nodes[0].reason or "")
+
+
+def _findings(status: ClusterStatus, *, verbose: bool) -> Iterator[str]:
+    """Format one section for each code: its workloads, then one example with its advice."""
+    by_code = defaultdict(list)
+    for group in status.findings:
+        finding = group.example
+        if verbose or finding.severity is not Severity.INFO or finding.matches(status.fail_on):
+            by_code[finding.severity, finding.code].append(group)
+    for (severity, code), groups in by_code.items():
+        title = colour(f"{severity}[{code}]", _SEVERITY_COLORS[severity])
+        if verbose:
+            yield from (f"{title}\n{_details(group)}" for group in groups)
+            continue
+        first, *others = groups
+        text = f"{title}\n{_details(first)}"
+        if others:
+            text += _indented(f"{len(others)} more (show details with -v):")
+            text += "".join(_indented(_subject(each), 4) for each in others[:_MAX_GROUPS_PER_CODE])
+        if len(others) > _MAX_GROUPS_PER_CODE:
+            text += _indented("...", 4)
+        yield text
+
+
+def _details(group: FindingGroup) -> str:
+    message = group.example.message
+    if group.workload is None and len(group.nodes) > 1:
+        message = f"On {group.nodes[0]}: {message}"
+    return _indented(_subject(group)) + _indented(message) + advice_text(group.example.advice, 2)
+
+
+def _subject(group: FindingGroup) -> str:
+    if group.workload is None:
+        return _names(group.nodes)
+    container = f", container {group.example.container}" if group.example.container else ""
+    nodes = group.nodes[0] if len(group.nodes) == 1 else f"{len(group.nodes)} nodes"
+    return f"{group.workload}{container} ({counted(group.pods, 'pod')} on {nodes})"
+
+
+def _differences(status: ClusterStatus, *, wide: bool) -> str:
+    if not status.differences:
+        return ""
+    rows = [
+        (item.setting, item.common, item.value, (", ".join if wide else _names)(item.nodes))
+        for item in status.differences
+    ]
+    header = ("SETTING", "MOST COMMON", "VALUE", "NODES")
+    return f"Nodes that differ from the rest:\n{table(header, rows)}"
+
+
+def _summary(status: ClusterStatus, *, verbose: bool) -> str:
+    counts = Counter(group.example.severity for group in status.findings)
+    hint = "" if verbose or not counts[Severity.INFO] else " (show with -v)"
+    parts = [
+        f"{counted(sum(node.pods or 0 for node in status.nodes), 'pod')} checked",
+        counted(counts[Severity.ERROR], "error"),
+        counted(counts[Severity.WARNING], "warning"),
+        f"{counts[Severity.INFO]} info{hint}",
+    ]
+    if ignored := sum(node.ignored for node in status.nodes):
+        parts.append(f"{ignored} ignored by annotations")
+    return ", ".join(parts)
+
+
+def _names(names: Sequence[str]) -> str:
+    more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
+    return ", ".join(names[:_MAX_NAMES]) + more
+
+
+def _paragraphs(*texts: str) -> str:
+    return "".join(f"{wrap(text)}\n" for text in texts)
+
+
+def _indented(text: str, indent: int = 2) -> str:
+    return f"{' ' * indent}{wrap(text, indent)}\n"
+
+
+def _node_fields(status: NodeStatus) -> dict[str, Any]:
+    proposed = None
+    if change := status.proposed:
+        proposed = _state_fields(change.settings, change.protection)
+        proposed["changedValues"] = dict(change.changed_values)
+    return {
+        **pick(status.node, "name kubelet_version kernel runtime"),
+        "status": status.health,
+        **pick(status, "reason pods ignored"),
+        **_state_fields(status.settings, status.protection),
+        "proposed": proposed,
+        "findings": dict(Counter(finding.code for finding in status.findings)),
+    }
+
+
+def _state_fields(
+    settings: NodeSettings | None, protection: NodeProtection | None
+) -> dict[str, Any]:
+    setting_names = (
+        "kubelet_version memory_throttling_factor factor_is_old_default "
+        "memory_reservation_policy memory_manager_policy swap_behavior"
+    )
+    protection_names = "min_bytes low_bytes allocatable_bytes share"
+    return {
+        "settings": pick(settings, setting_names) if settings else None,
+        "protection": pick(protection, protection_names) if protection else None,
+    }

@@ -1,0 +1,50 @@
+"""Render a cgroup audit as Prometheus metrics."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from memqos.cgroup import CgroupTree
+from memqos.memory_qos import Audit, pod_events, throttled_pods
+from memqos_cli.output.prometheus import counter, gauge, render
+
+
+def audit_metrics(audit: Audit, tree: CgroupTree) -> str:
+    """Return the finding counts of an audit and the event counters of its tree."""
+    counts = Counter((str(finding.code), str(finding.severity)) for finding in audit.findings)
+    throttled = throttled_pods(tree)
+    metrics = [
+        gauge(
+            "memqos_cgroup_findings",
+            "Findings of the last audit of the cgroup tree.",
+            [
+                ({"code": code, "severity": severity}, count)
+                for (code, severity), count in sorted(counts.items())
+            ],
+        ),
+        gauge(
+            "memqos_audited_cgroups",
+            "Cgroups that the last audit checked.",
+            [({}, len(audit.protected))],
+        ),
+        counter(
+            "memqos_pod_memory_events_total",
+            "Events of memory.events in all pods: high is a throttled allocation.",
+            [({"event": event}, count) for event, count in pod_events(tree).items()],
+        ),
+        counter(
+            "memqos_pod_throttling_events_total",
+            "Times that a pod exceeded memory.high. Pods that never did are omitted.",
+            [({"uid": pod.uid}, pod.high_events) for pod in throttled],
+        ),
+        counter(
+            "memqos_pod_memory_stall_seconds_total",
+            "Time in which a task of such a pod was waiting for memory.",
+            [
+                ({"uid": pod.uid}, pod.stall_us / 1e6)
+                for pod in throttled
+                if pod.stall_us is not None
+            ],
+        ),
+    ]
+    return render(metrics)

@@ -1,0 +1,105 @@
+"""Separate the plugin's options from those of the command that it runs.
+
+click cannot do this: with unknown options ignored, it would find ``-n`` inside ``-ojson``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from typing import Final
+
+import click
+from attrs import frozen
+
+from memqos.errors import InputError
+from memqos.formats.duration import parse_duration
+
+
+#: The options of ``kubectl options`` that select a cluster and an identity.
+CONNECTION_OPTIONS: Final = (
+    "--as",
+    "--as-group",
+    "--as-uid",
+    "--cache-dir",
+    "--certificate-authority",
+    "--client-certificate",
+    "--client-key",
+    "--cluster",
+    "--context",
+    "--disable-compression",
+    "--insecure-skip-tls-verify",
+    "--kubeconfig",
+    "--request-timeout",
+    "--server",
+    "--tls-server-name",
+    "--token",
+    "--user",
+)
+SELECTORS: Final = ("--selector", "--field-selector")
+NODE_OPTIONS: Final = ("--namespace", "--on", "--image", "--pod-running-timeout")
+_ALL_OPTIONS: Final = (*CONNECTION_OPTIONS, *SELECTORS, *NODE_OPTIONS, "--all-namespaces")
+_FLAGS: Final = ("--all-namespaces", "--disable-compression", "--insecure-skip-tls-verify")
+_SHORT_NAMES: Final = {
+    "-A": "--all-namespaces",
+    "-l": "--selector",
+    "-n": "--namespace",
+    "-s": "--server",
+}
+
+
+@frozen
+class PluginArguments:
+    """A command line of the plugin.
+
+    Attributes:
+        options: the long name and the value of each plugin option, in order.
+        rest: the command and its own arguments.
+    """
+
+    options: tuple[tuple[str, str], ...]
+    rest: tuple[str, ...]
+
+    def value(self, name: str) -> str | None:
+        """Return the last value of an option, or None."""
+        return dict(self.options).get(name)
+
+    def forward(self, names: Collection[str]) -> tuple[str, ...]:
+        """Return the given options as ``--name=value`` arguments."""
+        return tuple(f"{name}={value}" for name, value in self.options if name in names)
+
+    @property
+    def all_namespaces(self) -> bool:
+        """Whether -A is in effect."""
+        return bool(click.BOOL(self.value("--all-namespaces")))
+
+    @property
+    def pod_running_timeout(self) -> float:
+        """How long to wait for the reader pod, in seconds."""
+        try:
+            return parse_duration(self.value("--pod-running-timeout") or "2m") / 1e9
+        except InputError as error:
+            raise click.UsageError(f"--pod-running-timeout: {error}") from None
+
+
+def parse_arguments(arguments: Sequence[str]) -> PluginArguments:
+    """Extract the plugin's options, in any of the spellings that kubectl accepts.
+
+    Raises:
+        click.UsageError: an option has no value.
+    """
+    options = []
+    rest = []
+    words = iter(arguments)
+    for word in words:
+        name, equals, value = re.sub("^(-[lns])(?=[^=])", r"\1=", word).partition("=")
+        name = _SHORT_NAMES.get(name, name)
+        if name not in _ALL_OPTIONS:
+            rest.append(word)
+            continue
+        if not equals:
+            value = "true" if name in _FLAGS else next(words, "")
+        if not value or (value.startswith("-") and name in NODE_OPTIONS):
+            raise click.UsageError(f"{name} requires a value")
+        options.append((name, value))
+    return PluginArguments(tuple(options), tuple(rest))

@@ -1,0 +1,230 @@
+"""Fetch the inputs of a memqos command from the cluster."""
+
+from __future__ import annotations
+
+import io
+import json
+import sys
+from pathlib import Path
+from typing import Any, Final
+
+import click
+from attrs import frozen
+
+from memqos._util import counted
+from memqos.adapters.cluster.kubectl import Kubectl
+from memqos.adapters.cluster.reader_pod import reader_pod, remove_pod
+from memqos.errors import MachineError
+from memqos.manifests import parse_node
+from memqos_cli.options.hidden_pods import HiddenPods
+from memqos_cli.output.terminal import note
+from memqos_cli.plugin.arguments import CONNECTION_OPTIONS, SELECTORS, PluginArguments
+
+
+@frozen(kw_only=True)
+class CommandInputs:
+    """The option through which a command takes each input; None if it does not take it."""
+
+    pods: str | None = None
+    node: str | None = None
+    config: str | None = None
+    version: str | None = None
+    snapshot: str | None = None
+    reads_cgroups: bool = False
+
+    @property
+    def options(self) -> list[str]:
+        """The options that the plugin supplies."""
+        return list(filter(None, (self.pods, self.node, self.config, self.version, self.snapshot)))
+
+
+# The checkpoint commands read the configuration on disk, which applies at kubelet's next start.
+COMMAND_INPUTS: Final = {
+    "audit-cgroups": CommandInputs(
+        pods="--pods",
+        node="--node",
+        config="--kubelet-config",
+        snapshot="--root",
+        reads_cgroups=True,
+    ),
+    "compare-policies": CommandInputs(
+        pods="--filename",
+        node="--node",
+        config="--kubelet-config",
+        snapshot="--root",
+        reads_cgroups=True,
+    ),
+    "derive-tolerance": CommandInputs(snapshot="--root"),
+    "effective-protection": CommandInputs(pods="--pods", snapshot="--root", reads_cgroups=True),
+    "forecast-reboot": CommandInputs(
+        pods="--pods", version="--kubelet-version", snapshot="--root"
+    ),
+    "list-killable": CommandInputs(pods="--filename"),
+    "plan-cgroups": CommandInputs(pods="--filename", node="--node", config="--kubelet-config"),
+    "reserve-memory": CommandInputs(snapshot="--root"),
+    "select-victim": CommandInputs(snapshot="--root", reads_cgroups=True),
+    "validate-checkpoint": CommandInputs(version="--kubelet-version", snapshot="--root"),
+}
+_CONFIGZ_TIMEOUT_SECONDS: Final = 60
+
+
+def fetch_inputs(
+    command: str, arguments: PluginArguments, directory: Path
+) -> tuple[list[str], HiddenPods]:
+    """Save a command's inputs in `directory`; a snapshot replaces standard input.
+
+    Returns:
+        The options that name the inputs, and the pods to omit from the output.
+
+    Raises:
+        MachineError: a required input cannot be read.
+        click.UsageError: the node or the image is not specified.
+    """
+    inputs = COMMAND_INPUTS[command]
+    image = _image(command, arguments)
+    kubectl = Kubectl(arguments.forward((*CONNECTION_OPTIONS, "--namespace")))
+    kubectl.connect()
+
+    def save(option: str | None, name: str, document: object) -> list[str]:
+        if option is None or document is None:
+            return []
+        path = directory / f"{name}.json"
+        path.write_text(json.dumps(document), encoding="utf-8")
+        return [option, str(path)]
+
+    if command == "list-killable":  # has no node totals, so any selection of pods will do
+        name = _get_node(kubectl, arguments)["metadata"]["name"] if arguments.value("--on") else ""
+        pods = _require_pods(_selected_pods(kubectl, arguments, name))
+        return save(inputs.pods, "pods", _pod_list(pods)), HiddenPods()
+
+    node = _get_node(kubectl, arguments)
+    name = node["metadata"]["name"]
+    options = save(inputs.node, "node", node)
+    if inputs.config:
+        options += save(inputs.config, "configz", _get_configz(kubectl, name))
+    if inputs.version and (version := parse_node(node).kubelet_version):
+        options += [inputs.version, version]
+    if image and inputs.snapshot:
+        _require_live_kubelet(node)
+        snapshot, pods, hidden = _read_node(kubectl, command, arguments, name, image)
+        # On standard input, so that results show the node's paths instead of a temporary file.
+        sys.stdin = io.TextIOWrapper(io.BytesIO(snapshot))
+        options += [inputs.snapshot, "-"]
+    else:
+        pods = _pods_on_node(kubectl, name)
+        note(f"totals for {name} count {counted(len(pods), 'pod')} in all namespaces")
+        hidden = []
+    if command == "plan-cgroups":
+        hidden = _unselected(kubectl, arguments, name, pods)
+        options.append("--allow-empty")
+    elif arguments.forward(SELECTORS):
+        note(f"{command} covers all pods on {name}; selectors only choose the node")
+    options += save(inputs.pods, "pods", _pod_list(pods))
+    return options, HiddenPods.from_objects(hidden)
+
+
+def _image(command: str, arguments: PluginArguments) -> str | None:
+    image = arguments.value("--image")
+    takes_snapshot = COMMAND_INPUTS[command].snapshot is not None
+    if image and not takes_snapshot:
+        raise click.UsageError(f"{command} does not read the node's files; remove --image")
+    if not image and takes_snapshot and command != "compare-policies":
+        raise click.UsageError(
+            f"{command} reads the node's files; pass a memqos image with --image, "
+            "or run memqos on the node"
+        )
+    return image
+
+
+def _get_node(kubectl: Kubectl, arguments: PluginArguments) -> Any:
+    """Return the node named by --on, or else the only node of the selected pods."""
+    if name := arguments.value("--on"):
+        return kubectl.get(f"node/{name.removeprefix('node/').removeprefix('nodes/')}")
+    pods = _require_pods(_selected_pods(kubectl, arguments, ""))
+    names = {pod["spec"].get("nodeName") for pod in pods} - {None}
+    if len(names) != 1:
+        raise click.UsageError(
+            f"the selected pods run on {len(names)} nodes; select one with --on, "
+            "or run 'kubectl memqos status' for the whole cluster"
+        )
+    return kubectl.get(f"node/{names.pop()}")
+
+
+def _get_configz(kubectl: Kubectl, node: str) -> object:
+    """Return kubelet's running configuration, or None; the command then states its fallback."""
+    url = f"/api/v1/nodes/{node}/proxy/configz"
+    try:
+        return json.loads(kubectl.read("get", "--raw", url, timeout=_CONFIGZ_TIMEOUT_SECONDS))
+    except (MachineError, ValueError) as error:
+        note(f"cannot read the running kubelet configuration of {node}: {error}")
+        return None
+
+
+def _pods_on_node(kubectl: Kubectl, node: str) -> list[Any]:
+    try:
+        return _get_pods(kubectl, "--all-namespaces", f"--field-selector=spec.nodeName={node}")
+    except MachineError as error:
+        message = f"totals are unknown without the pods of all namespaces: {error}"
+        raise MachineError(f"node {node}", message) from None
+
+
+def _selected_pods(kubectl: Kubectl, arguments: PluginArguments, node: str) -> list[Any]:
+    """Return the pods that -n, -A and the selectors match, on `node` unless it is empty."""
+    fields = (arguments.value("--field-selector"), node and f"spec.nodeName={node}")
+    options = [f"--field-selector={','.join(filter(None, fields))}"]
+    if arguments.all_namespaces or (node and not arguments.value("--namespace")):
+        options.append("--all-namespaces")
+    return _get_pods(kubectl, *options, *arguments.forward(["--selector"]))
+
+
+def _unselected(
+    kubectl: Kubectl, arguments: PluginArguments, node: str, pods: list[Any]
+) -> list[Any]:
+    if not arguments.forward(("--namespace", *SELECTORS)):
+        return []
+    selected = {pod["metadata"]["uid"] for pod in _selected_pods(kubectl, arguments, node)}
+    if not selected:
+        note(f"no pod on {node} matches the namespace and selectors")
+    return [pod for pod in pods if pod["metadata"]["uid"] not in selected]
+
+
+def _read_node(
+    kubectl: Kubectl, command: str, arguments: PluginArguments, node: str, image: str
+) -> tuple[bytes, list[Any], list[Any]]:
+    """Run a reader pod. Return the snapshot, the node's pods, and the pods to hide."""
+    inputs = COMMAND_INPUTS[command]
+    timeout = arguments.pod_running_timeout
+    # The cgroup commands work without a checkpoint, and the others without cgroups.
+    snapshot_option = "--allow-incomplete" if inputs.reads_cgroups else "--no-cgroups"
+    with reader_pod(kubectl, node, image, [snapshot_option], note) as reader:
+        reader.wait_until_running(timeout)
+        pods = _pods_on_node(kubectl, node) if inputs.pods else []
+        snapshot = reader.read_snapshot()
+    if command == "audit-cgroups":
+        # kubelet has added the reader's request to its parent cgroups, so the audit must count it.
+        return snapshot, pods, [pod for pod in pods if pod["metadata"]["uid"] == reader.uid]
+    others = [pod for pod in pods if pod["metadata"]["uid"] != reader.uid]
+    return remove_pod(snapshot, reader.uid), others, []
+
+
+def _require_live_kubelet(node: Any) -> None:
+    for condition in node["status"].get("conditions", ()):
+        if (condition["type"], condition["status"]) == ("Ready", "Unknown"):
+            raise MachineError(
+                f"node {node['metadata']['name']}",
+                "kubelet has stopped reporting, so no pod can start; run memqos on the node",
+            )
+
+
+def _get_pods(kubectl: Kubectl, *options: str) -> list[Any]:
+    return list(kubectl.get("pods", *options)["items"])
+
+
+def _require_pods(pods: list[Any]) -> list[Any]:
+    if not pods:
+        raise MachineError("kubectl get pods", "no pods found; select them with -n, -A or --on")
+    return pods
+
+
+def _pod_list(pods: list[Any]) -> dict[str, Any]:
+    return {"apiVersion": "v1", "kind": "List", "items": pods}

@@ -1,0 +1,131 @@
+"""``kubectl memqos status``."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from functools import partial
+from typing import Final
+
+import click
+
+from memqos.adapters.cluster.api import APIClient
+from memqos.adapters.cluster.kubectl import Kubectl
+from memqos.adapters.cluster.proxy import open_proxy
+from memqos.adapters.fs.files import read_input
+from memqos.errors import InputError, MachineError
+from memqos.kubelet.loader import find_configuration
+from memqos.manifests import NodeFacts, parse_node
+from memqos.memory_qos import PLAN_CODES, Health, Proposal, Severity, cluster_status
+from memqos_cli.exit_codes import NO, NO_ANSWER, YES
+from memqos_cli.options.common import KubeletVersion, duration_option, file_option, output_option
+from memqos_cli.output import document
+from memqos_cli.output.memory_qos.cluster import status_fields, status_text
+from memqos_cli.output.terminal import note, write
+
+
+_EXIT_CODES: Final = {Health.OK: YES, Health.FAIL: NO, Health.UNKNOWN: NO_ANSWER}
+_ACTIVE_PODS: Final = "status.phase!=Succeeded,status.phase!=Failed"
+
+
+@click.command(context_settings={"help_option_names": ["-h", "--help"]})
+@click.option("-l", "--selector", default="", help="Select nodes by label, such as pool=batch.")
+@click.option("--field-selector", default="", help="Select nodes by field, such as metadata.name.")
+@file_option("--diff", help="Preview merging this KubeletConfiguration into each node's.")
+@click.option("--diff-version", type=KubeletVersion(), help="Preview this kubelet version.")
+@click.option(
+    "--fail-on",
+    type=click.Choice([*sorted(map(str, PLAN_CODES)), *map(str, Severity)]),
+    multiple=True,
+    default=[str(Severity.ERROR)],
+    show_default=True,
+    metavar="CODE|SEVERITY",
+    help="Exit 1 for findings with this code, or at or above this severity; repeatable.",
+)
+@click.option("--no-ignores", is_flag=True, help="Disregard memqos/ignore annotations.")
+@click.option(
+    "--concurrency",
+    type=click.IntRange(1, 128),
+    default=16,
+    show_default=True,
+    metavar="N",
+    help="How many kubelets to query at once.",
+)
+@duration_option(
+    "--timeout",
+    "timeout_ns",
+    default="10s",
+    above_zero=True,
+    help_text="How long to wait for each kubelet.",
+)
+@output_option("wide")
+@click.option("-v", "--verbose", is_flag=True, help="Show all findings, including info.")
+@click.option(
+    "--debug", is_flag=True, expose_value=False, help="Show a traceback on internal errors."
+)
+@click.pass_obj
+def command(
+    kubectl: Kubectl,
+    selector: str,
+    field_selector: str,
+    diff: str | None,
+    diff_version: int | None,
+    fail_on: tuple[str, ...],
+    no_ignores: bool,
+    concurrency: int,
+    timeout_ns: int,
+    output: str,
+    verbose: bool,
+) -> None:
+    """Show memory settings and findings for every node.
+
+    Reads nodes, pods and each kubelet's running configuration. Nothing needs to be installed in
+    the cluster. Accepts kubectl's connection options, such as --context. Exits 1 for findings
+    that match --fail-on, and otherwise 3 if a node is UNKNOWN.
+
+    \b
+    Examples:
+      kubectl memqos status
+      kubectl memqos status -l pool=batch -o wide
+      kubectl memqos status --diff-version 1.37 --diff kubelet-next.yaml
+    """
+    proposal = _read_proposal(diff, diff_version)
+    with open_proxy(kubectl) as api:
+        nodes = list(map(parse_node, api.list("nodes", labels=selector, fields=field_selector)))
+        if not nodes:
+            raise InputError("no nodes found; check the context and the selectors")
+        configz = _fetch_configz(api, nodes, concurrency, timeout_ns / 1e9)
+        evaluate = partial(
+            cluster_status, proposal=proposal, fail_on=fail_on, use_annotations=not no_ignores
+        )
+        try:
+            status = evaluate(nodes, configz, api.list("pods", fields=_ACTIVE_PODS))
+        except MachineError as error:
+            status = evaluate(nodes, configz, error)
+    if output in ("text", "wide"):
+        write(status_text(status, wide=output == "wide", verbose=verbose))
+    else:
+        write(document.render("ClusterStatus", status_fields(status), output))
+    click.get_current_context().exit(_EXIT_CODES[status.health])
+
+
+def _read_proposal(path: str | None, minor_version: int | None) -> Proposal | None:
+    if path is None:
+        return None if minor_version is None else Proposal(minor_version=minor_version)
+    config = find_configuration(read_input(path), path)
+    for warning in config.parse(path).notes:
+        note(warning)
+    return Proposal(patch=config.document(), minor_version=minor_version)
+
+
+def _fetch_configz(
+    api: APIClient, nodes: Sequence[NodeFacts], concurrency: int, timeout: float
+) -> dict[str, object]:
+    names = [node.name for node in nodes if node.name]
+    responses = api.fetch_configz(names, concurrency=concurrency, timeout=timeout)
+    if not sys.stderr.isatty():
+        return dict(responses)
+    with click.progressbar(
+        responses, length=len(names), label="Querying kubelets", show_pos=True, file=sys.stderr
+    ) as progress:
+        return dict(progress)

@@ -1,0 +1,17 @@
+# Permissions for "kubectl memqos" without --image. Bind with a ClusterRoleBinding.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: memqos-viewer
+rules:
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [list]
+  # WARNING: nodes/proxy is a powerful permission. memqos reads only /configz, but even "get" opens
+  # kubelet's API, which can read the logs of any container and run commands in it.
+  - apiGroups: [""]
+    resources: [nodes/proxy]
+    verbs: [get]

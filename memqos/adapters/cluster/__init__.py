@@ -1,0 +1,1 @@
+"""Read a cluster through the Kubernetes API."""

@@ -1,0 +1,143 @@
+"""A minimal read-only client for the Kubernetes API."""
+
+from __future__ import annotations
+
+import json
+import os
+import ssl
+import time
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from contextlib import closing, suppress
+from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import quote, urlencode
+
+from attrs import field, frozen
+
+from memqos._util import parse_int
+from memqos.adapters.fs.files import machine_error
+from memqos.errors import MachineError
+
+
+_PAGE_SIZE: Final = 500
+_PAGE_TIMEOUT_SECONDS: Final = 90  # longer than the API server's own limit
+_MAX_PAGE_BYTES: Final = 1 << 30
+_MAX_OBJECT_BYTES: Final = 4 << 20
+_MAX_RETRIES: Final = 5
+_SERVICE_ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
+
+
+@frozen
+class APIClient:
+    """Makes GET requests. A failed request raises `MachineError`.
+
+    Attributes:
+        connect: returns a new connection, given a timeout in seconds.
+        headers: sent with every request.
+    """
+
+    connect: Callable[[float], HTTPConnection]
+    headers: dict[str, str] = field(factory=dict, repr=False)
+
+    def list(self, resource: str, *, labels: str = "", fields: str = "") -> Iterator[Any]:
+        """Yield the matching objects in all namespaces, fetching one page at a time."""
+        query = {"limit": _PAGE_SIZE, "labelSelector": labels, "fieldSelector": fields}
+        while True:
+            path = f"/api/v1/{resource}?{urlencode(query)}"
+            page = self._get(f"list {resource}", path, _PAGE_TIMEOUT_SECONDS, _MAX_PAGE_BYTES)
+            yield from page["items"]
+            query["continue"] = page["metadata"].get("continue")
+            if not query["continue"]:
+                return
+
+    def get_node(self, name: str, timeout: float) -> Any:
+        """Return a v1 Node."""
+        return self._get("get node", f"/api/v1/nodes/{quote(name)}", timeout, _MAX_OBJECT_BYTES)
+
+    def fetch_configz(
+        self, nodes: Iterable[str], *, concurrency: int, timeout: float
+    ) -> Iterator[tuple[str, object]]:
+        """Yield each node's name with its /configz response or the error, as they arrive."""
+
+        def fetch(node: str) -> tuple[str, object]:
+            path = f"/api/v1/nodes/{quote(node)}/proxy/configz"
+            try:
+                return node, self._get("configz", path, timeout, _MAX_OBJECT_BYTES)
+            except MachineError as error:
+                return node, error
+
+        pool = ThreadPoolExecutor(concurrency)
+        try:
+            for future in as_completed([pool.submit(fetch, node) for node in nodes]):
+                yield future.result()
+        finally:
+            pool.shutdown(wait=False, cancel_futures=True)
+
+    def _get(self, action: str, path: str, timeout: float, max_bytes: int) -> Any:
+        deadline = time.monotonic() + timeout
+        try:
+            status, body = self._request(path, deadline, max_bytes)
+            for _ in range(_MAX_RETRIES):
+                if status != HTTPStatus.TOO_MANY_REQUESTS:
+                    break
+                time.sleep(1)
+                status, body = self._request(path, deadline, max_bytes)
+        except (OSError, HTTPException) as error:
+            reason = f"timed out after {timeout:g}s" if time.monotonic() >= deadline else error
+            raise MachineError(action, str(reason)) from None
+        if status != HTTPStatus.OK:
+            raise MachineError(action, _error_message(status, body))
+        try:
+            return json.loads(body)
+        except (ValueError, RecursionError):
+            raise MachineError(action, "the response is not valid JSON") from None
+
+    def _request(self, path: str, deadline: float, max_bytes: int) -> tuple[int, bytearray]:
+        with closing(self.connect(_seconds_until(deadline))) as connection:
+            connection.request("GET", path, headers=self.headers)
+            response = connection.getresponse()
+            body = bytearray()
+            while chunk := response.read1(1 << 18):
+                _seconds_until(deadline)  # the socket's timeout does not stop a slow sender
+                body += chunk
+                if len(body) > max_bytes:
+                    raise HTTPException("the response is too large")
+            return response.status, body
+
+
+def in_cluster_client() -> APIClient:
+    """Return a client with this pod's current service account token, which expires.
+
+    Raises:
+        MachineError: this process is not in a pod that has a token.
+    """
+    host = os.environ.get("KUBERNETES_SERVICE_HOST")
+    if not host:
+        raise MachineError("KUBERNETES_SERVICE_HOST", "not set; memqos is not running in a pod")
+    port = parse_int(os.environ.get("KUBERNETES_SERVICE_PORT", "443"))
+    try:
+        token = Path(_SERVICE_ACCOUNT, "token").read_text(encoding="ascii").strip()
+        tls = ssl.create_default_context(cafile=f"{_SERVICE_ACCOUNT}/ca.crt")
+    except OSError as error:
+        raise machine_error(_SERVICE_ACCOUNT, error) from error
+    return APIClient(
+        lambda timeout: HTTPSConnection(host, port, timeout=timeout, context=tls),
+        {"Authorization": f"Bearer {token}"},
+    )
+
+
+def _seconds_until(deadline: float) -> float:
+    """Return the remaining time, or raise TimeoutError if there is none."""
+    seconds = deadline - time.monotonic()
+    if seconds <= 0:
+        raise TimeoutError
+    return seconds
+
+
+def _error_message(status: int, body: bytearray) -> str:
+    with suppress(ValueError, RecursionError, KeyError, TypeError):
+        return str(json.loads(body)["message"])
+    return f"HTTP {status} {body[:200].decode('utf-8', 'replace')}".strip()

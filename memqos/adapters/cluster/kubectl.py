@@ -1,0 +1,71 @@
+"""Run the user's kubectl, which handles all authentication."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from typing import Any, Final
+
+from attrs import frozen
+
+from memqos.errors import MachineError
+
+
+_TIMEOUT_SECONDS: Final = 300
+
+
+@frozen
+class Kubectl:
+    """The kubectl on PATH. All methods raise `MachineError` if it is missing or times out.
+
+    Attributes:
+        options: passed to every call, such as ``("--context=prod",)``.
+    """
+
+    options: tuple[str, ...] = ()
+
+    def command(self, *arguments: str) -> list[str]:
+        """Return the command line for a call."""
+        return ["kubectl", *self.options, *arguments]
+
+    def connect(self) -> None:
+        """Check that the API server responds, and let a credential plugin prompt the user."""
+        if self.run("get", "--raw=/version", stderr=None).returncode:
+            raise MachineError("kubectl", "cannot connect to the cluster; check your kubeconfig")
+
+    def get(self, *arguments: str) -> Any:
+        """Return the decoded output of ``kubectl get``."""
+        return json.loads(self.read("get", *arguments, "--output=json"))
+
+    def read(self, *arguments: str, **process_options: Any) -> bytes:
+        """Return the output of a call.
+
+        Raises:
+            MachineError: kubectl failed; the message is kubectl's.
+        """
+        result = self.run(*arguments, **process_options)
+        if result.returncode:
+            raise MachineError(f"kubectl {arguments[0]}", last_line(result.stderr))
+        return result.stdout
+
+    def run(self, *arguments: str, **process_options: Any) -> subprocess.CompletedProcess[bytes]:
+        """Run a call that may fail. `process_options` go to `subprocess.run`."""
+        process_options.setdefault("stderr", subprocess.PIPE)
+        timeout = process_options.setdefault("timeout", _TIMEOUT_SECONDS)
+        try:
+            return subprocess.run(  # noqa: S603  # the user's own program and arguments
+                self.command(*arguments),
+                stdout=subprocess.PIPE,
+                check=False,
+                **process_options,
+            )
+        except FileNotFoundError:
+            raise MachineError("kubectl", "not found on PATH") from None
+        except subprocess.TimeoutExpired:
+            message = f"timed out after {timeout}s"
+            raise MachineError(f"kubectl {arguments[0]}", message) from None
+
+
+def last_line(stderr: bytes) -> str:
+    """Return a program's error message without the warnings that precede it."""
+    return stderr.decode("utf-8", "replace").strip().rpartition("\n")[2] or "no error message"

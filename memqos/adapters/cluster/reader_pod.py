@@ -1,0 +1,195 @@
+"""Read a node's files with a short-lived privileged pod."""
+
+from __future__ import annotations
+
+import io
+import json
+import secrets
+import signal
+import tarfile
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any, Final
+
+from attrs import frozen
+
+from memqos.adapters.cluster.kubectl import Kubectl, last_line
+from memqos.errors import MachineError
+
+
+#: kubelet stops the pod after this time, even if memqos was killed and could not delete it.
+DEADLINE_SECONDS: Final = 600
+_PERMISSIONS: Final = (("create", ""), ("get", ""), ("delete", ""), ("create", "attach"))
+_TRANSIENT_REASONS: Final = ("ContainerCreating", "PodInitializing")
+_END_OF_ARCHIVE: Final = bytes(2 * tarfile.BLOCKSIZE)
+
+
+@frozen
+class ReaderPod:
+    """A pod that waits to send a snapshot of its node. Methods raise `MachineError`."""
+
+    kubectl: Kubectl
+    name: str
+    uid: str
+
+    def wait_until_running(self, timeout: float) -> None:
+        """Wait for the container. Fail as soon as kubelet reports that it cannot start."""
+        deadline = time.monotonic() + timeout
+        while True:
+            status = self.kubectl.get("pod", self.name)["status"]
+            if reason := _start_failure(status):
+                raise MachineError(f"pod {self.name}", reason)
+            if status.get("phase") == "Running":
+                return
+            if time.monotonic() >= deadline:
+                break
+            time.sleep(1)
+        if status.get("containerStatuses"):
+            reason = f"still starting after {timeout:g}s; raise --pod-running-timeout"
+        else:
+            reason = f"no response from kubelet in {timeout:g}s; check that kubelet is running"
+        raise MachineError(f"pod {self.name}", reason)
+
+    def read_snapshot(self) -> bytes:
+        """Return the snapshot as a tar archive. The pod exits afterward."""
+        result = self.kubectl.run("attach", self.name, "--stdin", "--quiet", input=b"\n")
+        archive = result.stdout
+        # kubectl attach does not return the container's exit status.
+        if len(archive) % tarfile.RECORDSIZE or not archive.endswith(_END_OF_ARCHIVE):
+            reason = f"did not send a complete snapshot: {last_line(result.stderr)}"
+            raise MachineError(f"pod {self.name}", reason)
+        return archive
+
+
+@contextmanager
+def reader_pod(
+    kubectl: Kubectl,
+    node: str,
+    image: str,
+    snapshot_options: Sequence[str],
+    warn: Callable[[str], None],
+) -> Iterator[ReaderPod]:
+    """Create a reader pod in kubectl's namespace, and delete it however the block ends.
+
+    Args:
+        kubectl: the user's kubectl.
+        node: the name of the node to read.
+        image: a container image that has memqos and a shell.
+        snapshot_options: options of ``memqos snapshot``.
+        warn: called with a message if the pod cannot be deleted.
+
+    Raises:
+        MachineError: a permission is missing, or the API server rejects the pod.
+    """
+    _require_permissions(kubectl)
+    # Unlike generateName, this lets us delete the pod even if the response to create is lost.
+    name = f"memqos-reader-{secrets.token_hex(5)}"
+    manifest = json.dumps(_manifest(name, node, image, snapshot_options)).encode()
+    try:
+        create = ("create", "--filename=-", "--validate=false", "--output=json")
+        pod = json.loads(_run_to_completion(kubectl, create, manifest))
+        yield ReaderPod(kubectl, name, pod["metadata"]["uid"])
+    finally:
+        try:
+            delete = ("delete", "pod", name, "--now", "--wait=false", "--ignore-not-found")
+            _run_to_completion(kubectl, delete)
+        except MachineError as error:
+            warn(f"could not delete the privileged pod {name}; delete it manually: {error}")
+
+
+def remove_pod(snapshot: bytes, uid: str) -> bytes:
+    """Return a snapshot archive without a pod's cgroups.
+
+    Raises:
+        MachineError: the archive is damaged.
+    """
+    # The systemd cgroup driver replaces dashes with underscores.
+    names = (f"pod{uid}", f"pod{uid.replace('-', '_')}")
+    output = io.BytesIO()
+    try:
+        with (
+            tarfile.open(fileobj=io.BytesIO(snapshot), mode="r:") as source,
+            tarfile.open(fileobj=output, mode="w") as target,
+        ):
+            for member in source:
+                if member.issparse() or not (member.isfile() or member.isdir()):
+                    raise MachineError("snapshot", f"{member.name} is not a regular file")
+                if not any(name in member.name for name in names):
+                    target.addfile(member, source.extractfile(member))
+    except tarfile.TarError as error:
+        raise MachineError("snapshot", str(error)) from None
+    return output.getvalue()
+
+
+def _require_permissions(kubectl: Kubectl) -> None:
+    """Check first, so that we never create a pod that we cannot use or delete."""
+    missing = []
+    for verb, subresource in _PERMISSIONS:
+        result = kubectl.run("auth", "can-i", verb, "pods", f"--subresource={subresource}")
+        if result.stdout.startswith(b"no"):
+            missing.append(f"{verb} pods/{subresource}".rstrip("/"))
+    if missing:
+        raise MachineError(
+            "reader pod",
+            f"you cannot {', '.join(missing)} in this namespace; "
+            "use one in which you have the memqos-node-reader role",
+        )
+
+
+def _run_to_completion(kubectl: Kubectl, arguments: Sequence[str], stdin: bytes = b"") -> bytes:
+    """Defer Ctrl-C during a call, so that a deletion never overtakes a creation or is aborted."""
+    signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+    previous = signal.pthread_sigmask(signal.SIG_BLOCK, signals)
+    try:
+        return kubectl.read(*arguments, input=stdin, start_new_session=True, timeout=40)
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, previous)
+
+
+def _start_failure(status: Any) -> str | None:
+    """Return why a pod will not run, or None if it still may."""
+    states = [container.get("state", {}) for container in status.get("containerStatuses", ())]
+    causes = [state.get("waiting") or state.get("terminated") for state in states]
+    if status.get("phase") == "Failed" and "reason" in status:
+        causes = [status]  # kubelet rejected or evicted the pod
+    for cause in causes:
+        if cause and cause.get("reason") not in _TRANSIENT_REASONS:
+            return f"{cause.get('reason')}: {cause.get('message', 'the container did not run')}"
+    return None
+
+
+def _manifest(name: str, node: str, image: str, snapshot_options: Sequence[str]) -> dict[str, Any]:
+    container = {
+        "name": "memqos",
+        "image": image,
+        # Wait for a line first: output from before kubectl attaches would be lost.
+        "command": ["sh", "-c", 'read -r _ && exec "$@"', "sh"],
+        "args": ["memqos", "snapshot", "--root=/host", *snapshot_options, "-"],
+        "stdin": True,
+        "stdinOnce": True,
+        # Small requests fit on a full node; quotas can require both requests and limits.
+        "resources": {
+            "requests": {"cpu": "10m", "memory": "32Mi"},
+            "limits": {"cpu": "1", "memory": "256Mi"},
+        },
+        "securityContext": {"privileged": True, "runAsUser": 0, "readOnlyRootFilesystem": True},
+        "volumeMounts": [{"name": "host", "mountPath": "/host", "readOnly": True}],
+    }
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "labels": {"app.kubernetes.io/name": "memqos-reader"}},
+        "spec": {
+            "nodeName": node,
+            "hostPID": True,
+            "restartPolicy": "Never",
+            "activeDeadlineSeconds": DEADLINE_SECONDS,
+            "terminationGracePeriodSeconds": 1,
+            "automountServiceAccountToken": False,
+            "enableServiceLinks": False,
+            "tolerations": [{"operator": "Exists"}],
+            "containers": [container],
+            "volumes": [{"name": "host", "hostPath": {"path": "/"}}],
+        },
+    }

@@ -1,0 +1,49 @@
+"""Find the pods that memory.high has throttled."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from attrs import frozen
+
+from memqos.cgroup import CgroupTree, parse_flat, parse_pressure
+from memqos.memory_qos.hierarchy import identify
+
+
+@frozen
+class ThrottledPod:
+    """A pod's cumulative throttling counters.
+
+    Attributes:
+        uid: the pod's UID.
+        high_events: how often the pod or one of its containers exceeded memory.high.
+        stall_us: microseconds in which some task waited for memory; None without PSI.
+    """
+
+    uid: str
+    high_events: int
+    stall_us: int | None
+
+
+def throttled_pods(tree: CgroupTree) -> tuple[ThrottledPod, ...]:
+    """Return the pods that have exceeded memory.high at least once.
+
+    Raises:
+        InputError: a memory.events or memory.pressure file is malformed.
+    """
+    identities = identify(cgroup.path for cgroup in tree.cgroups)
+    events: Counter[str] = Counter()
+    stalls = {}
+    for cgroup in tree.cgroups:
+        identity = identities[cgroup.path]
+        if identity.uid is None:
+            continue
+        is_pod = identity.role.startswith("pod:")
+        # With memory_localevents, a pod's counters do not include those of its containers.
+        if is_pod or tree.local_events:
+            counters = cgroup.value("memory.events", parse_flat) or {}
+            events[identity.uid] += counters.get("high", 0)
+        pressure = cgroup.value("memory.pressure", parse_pressure) if is_pod else None
+        if pressure and pressure.some:
+            stalls[identity.uid] = pressure.some.total_us
+    return tuple(ThrottledPod(uid, high, stalls.get(uid)) for uid, high in events.items() if high)

@@ -1,0 +1,464 @@
+"""Evaluate the memory settings of every node in a cluster."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, Final
+
+from attrs import evolve, field, frozen
+
+from memqos._util import StrEnum, parse_int
+from memqos.errors import InputError, MemqosError
+from memqos.formats import fields
+from memqos.formats.api_fields import Validation
+from memqos.formats.documents import Document
+from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.merge import Configuration, lay_over
+from memqos.kubelet.validation.features import ALPHA_FACTOR
+from memqos.manifests.node import NodeFacts
+from memqos.manifests.pod import Pod
+from memqos.manifests.workload import Workload, parse_workload
+from memqos.memory_qos.config import MemoryQOSConfig
+from memqos.memory_qos.findings import Finding, Severity
+from memqos.memory_qos.model import Plan
+from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
+from memqos.memory_qos.suppressions import (
+    Suppressions,
+    apply_suppressions,
+    parse_ignore_annotations,
+)
+from memqos.memory_qos.updates import When
+from memqos.versions import kubelet_warning
+
+
+#: Stands in for the policy before kubelet 1.36, which protects all requests with memory.min.
+LEGACY_POLICY: Final = "Legacy"
+_NO_SOURCE: Final = Document(None, 1, 1, lambda _path: None)
+
+
+class Health(StrEnum):
+    """The verdict on a node or a cluster. Windows nodes have no cgroups and are SKIPPED."""
+
+    OK = "OK"
+    FAIL = "FAIL"
+    UNKNOWN = "UNKNOWN"
+    SKIPPED = "SKIPPED"
+
+
+@frozen(kw_only=True)
+class Proposal:
+    """A change to evaluate on every node.
+
+    Attributes:
+        patch: KubeletConfiguration fields, merged over each node's own as a drop-in file is.
+            A value of None removes the field.
+        minor_version: NN of the kubelet 1.NN to move to; None keeps each node's version.
+    """
+
+    patch: Mapping[str, Any] = field(factory=dict)
+    minor_version: int | None = None
+
+
+@frozen(kw_only=True)
+class NodeSettings:
+    """The effective memory settings of a kubelet.
+
+    Attributes:
+        kubelet_version: such as ``1.37``.
+        memory_throttling_factor: None if throttling is off.
+        factor_is_old_default: the configured factor is 0.9, the default before 1.37. configz
+            does not show whether it was set explicitly.
+        memory_reservation_policy: the policy in effect, or ``Legacy``.
+        memory_manager_policy: only ``Static`` is exposed to drift across reboots.
+        swap_behavior: ``NoSwap`` or ``LimitedSwap``.
+    """
+
+    kubelet_version: str
+    memory_throttling_factor: float | None
+    factor_is_old_default: bool
+    memory_reservation_policy: str
+    memory_manager_policy: str
+    swap_behavior: str
+
+
+@frozen(kw_only=True)
+class NodeProtection:
+    """The sums of memory.min and memory.low over a node's pods, and its allocatable memory."""
+
+    min_bytes: int
+    low_bytes: int
+    allocatable_bytes: int | None
+
+    @property
+    def share(self) -> float | None:
+        """The protected fraction of allocatable memory, or None if that is unknown or zero."""
+        if not self.allocatable_bytes:
+            return None
+        return (self.min_bytes + self.low_bytes) / self.allocatable_bytes
+
+
+@frozen(kw_only=True)
+class NodeChange:
+    """The state of a node after a `Proposal`.
+
+    Attributes:
+        settings: the new settings.
+        protection: the protection once all pods have been recreated.
+        changed_values: the number of cgroup files that change, by when they do.
+    """
+
+    settings: NodeSettings
+    protection: NodeProtection
+    changed_values: Mapping[When, int]
+
+
+@frozen(kw_only=True)
+class NodeStatus:
+    """The result for one node. What could not be determined is None, never a default.
+
+    Attributes:
+        node: the facts from the Node object.
+        health: the verdict.
+        reason: why the node is UNKNOWN or SKIPPED.
+        settings: the current settings.
+        protection: the current protection.
+        pods: the number of pods that have not finished.
+        proposed: None without a proposal, or if kubelet would reject it.
+        findings: for the proposed state if there is a proposal, else for the current one.
+        ignored: the number of findings that ``memqos/ignore`` annotations suppress.
+    """
+
+    node: NodeFacts
+    health: Health
+    reason: str | None = None
+    settings: NodeSettings | None = None
+    protection: NodeProtection | None = None
+    pods: int | None = None
+    proposed: NodeChange | None = None
+    findings: tuple[Finding, ...] = ()
+    ignored: int = 0
+
+
+@frozen(kw_only=True)
+class FindingGroup:
+    """The findings that share a workload, container, code and severity.
+
+    Attributes:
+        workload: ``Kind/namespace/name`` of the controller or bare pod; None for node findings.
+        example: one of the findings, from the first of `nodes`.
+        nodes: the names of the affected nodes, sorted.
+        pods: the number of affected pods.
+    """
+
+    workload: str | None
+    example: Finding
+    nodes: tuple[str, ...]
+    pods: int
+
+
+@frozen(kw_only=True)
+class SettingDifference:
+    """The `nodes` on which a `setting` has another `value` than its most `common` one."""
+
+    setting: str
+    value: str
+    common: str
+    nodes: tuple[str, ...]
+
+
+@frozen(kw_only=True)
+class ClusterStatus:
+    """The result of `cluster_status`.
+
+    Attributes:
+        nodes: sorted by name.
+        findings: the most severe first, then by workload.
+        differences: between the nodes' current settings.
+        assumptions: what the result relies on but the API does not show, one sentence each.
+        proposal: the change that was evaluated, if any.
+        fail_on: the codes and severities that fail a node.
+    """
+
+    nodes: tuple[NodeStatus, ...]
+    findings: tuple[FindingGroup, ...]
+    differences: tuple[SettingDifference, ...]
+    assumptions: tuple[str, ...]
+    proposal: Proposal | None
+    fail_on: tuple[str, ...]
+
+    @property
+    def health(self) -> Health:
+        """FAIL if a node fails; otherwise UNKNOWN if a node is unknown or none was checked."""
+        verdicts = {node.health for node in self.nodes} - {Health.SKIPPED}
+        if Health.FAIL in verdicts:
+            return Health.FAIL
+        return Health.OK if verdicts == {Health.OK} else Health.UNKNOWN
+
+
+def cluster_status(
+    nodes: Iterable[NodeFacts],
+    configz: Mapping[str, object],
+    pods: Iterable[Mapping[str, Any]] | MemqosError,
+    *,
+    proposal: Proposal | None = None,
+    fail_on: Collection[str] = (Severity.ERROR,),
+    use_annotations: bool = True,
+) -> ClusterStatus:
+    """Plan the cgroups of every node and summarize the results.
+
+    Missing or unreadable input makes the affected node UNKNOWN; it does not raise.
+
+    Args:
+        nodes: the nodes to evaluate; see `memqos.manifests.parse_node`.
+        configz: by node name, the decoded response of kubelet's /configz, or the `MemqosError`
+            that prevented reading it.
+        pods: the v1 Pod objects of all namespaces, or the error that prevented listing them.
+            They are iterated once and not kept.
+        proposal: a configuration change or upgrade to evaluate.
+        fail_on: the finding codes and minimum severities that fail a node. A configuration that
+            kubelet rejects always does.
+        use_annotations: whether a pod's ``memqos/ignore`` annotation suppresses its findings.
+
+    Example:
+        >>> node = NodeFacts(name="node-1", kubelet_version="v1.37.0", capacity_bytes=8 << 30)
+        >>> print(cluster_status([node], {"node-1": {"kubeletconfig": {"maxPods": 9}}}, []).health)
+        OK
+        >>> print(cluster_status([node], {}, []).health)
+        UNKNOWN
+    """
+    by_name = {node.name or "": node for node in nodes}
+    workloads, pod_errors = _pods_by_node(pods, by_name)
+    results = []
+    for name, node in sorted(by_name.items()):
+        node_pods = pod_errors.get(name) or workloads[name]
+        result = _evaluate_node(node, configz.get(name), node_pods, proposal)
+        if use_annotations:
+            result = _apply_annotations(result, workloads[name])
+        if any(finding.is_refusal or finding.matches(fail_on) for finding in result.findings):
+            result = evolve(result, health=Health.FAIL)
+        results.append(result)
+    return ClusterStatus(
+        nodes=tuple(results),
+        findings=_group_findings(results, workloads),
+        differences=_differences(results),
+        assumptions=_assumptions(results, proposal),
+        proposal=proposal,
+        fail_on=tuple(fail_on),
+    )
+
+
+def _pods_by_node(
+    pods: Iterable[Mapping[str, Any]] | MemqosError, nodes: Collection[str]
+) -> tuple[dict[str, list[Workload]], dict[str, MemqosError]]:
+    """Return each node's active pods, and an error for each node whose list is incomplete."""
+    workloads: dict[str, list[Workload]] = {node: [] for node in nodes}
+    if isinstance(pods, MemqosError):
+        return workloads, dict.fromkeys(nodes, pods)
+    errors: dict[str, MemqosError] = {}
+    for pod in pods:
+        node = pod.get("spec", {}).get("nodeName")
+        if node not in workloads:
+            continue
+        try:
+            workload = parse_workload("Pod", pod, "$", "", _NO_SOURCE, lines=False)
+        except InputError as error:
+            metadata = pod.get("metadata", {})
+            source = f"pod {metadata.get('namespace')}/{metadata.get('name')}"
+            errors[node] = error.locate(source=source)
+            continue
+        if workload.pod.active:
+            workloads[node].append(workload)
+    return workloads, errors
+
+
+def _evaluate_node(
+    node: NodeFacts,
+    configz: object,
+    workloads: Sequence[Workload] | MemqosError,
+    proposal: Proposal | None,
+) -> NodeStatus:
+    if node.system == "windows":
+        return NodeStatus(node=node, health=Health.SKIPPED, reason="Windows has no cgroups")
+    unknown = NodeStatus(node=node, health=Health.UNKNOWN)
+    if isinstance(configz, MemqosError):
+        return evolve(unknown, reason=str(configz))
+    pods = [] if isinstance(workloads, MemqosError) else [workload.pod for workload in workloads]
+    try:
+        config = _parse_configz(configz)
+        plan = _plan_running_node(config, node, pods)
+        unknown = evolve(unknown, settings=_settings(plan.config))
+        if isinstance(workloads, MemqosError):
+            return evolve(unknown, reason=str(workloads))
+        result = evolve(unknown, health=Health.OK, protection=_protection(plan), pods=len(pods))
+        if proposal is not None:
+            kubelet = _proposed_config(config, plan.config, proposal)
+            proposed = plan_cgroups(kubelet, node, pods, release=proposal.minor_version)
+            plan = compare_plans(_without_default_factor(plan), proposed)
+            result = evolve(result, proposed=_change(plan))
+    except InputError as error:
+        return evolve(unknown, reason=str(error))
+    return evolve(result, findings=plan.findings)
+
+
+def _apply_annotations(result: NodeStatus, workloads: Iterable[Workload]) -> NodeStatus:
+    # An invalid annotation suppresses nothing.
+    rules, _ = parse_ignore_annotations(workload.pod for workload in workloads)
+    active, suppressed = apply_suppressions(result.findings, Suppressions(annotations=rules))
+    return evolve(result, findings=active, ignored=len(suppressed))
+
+
+def _parse_configz(response: object) -> Configuration:
+    config = response.get("kubeletconfig") if isinstance(response, Mapping) else None
+    if not config:
+        raise InputError("no kubelet configuration in the response", source="configz")
+    # kubelet has already merged its flags, drop-ins and defaults.
+    return Configuration(fields=fields.mapping(config, "$.kubeletconfig"), is_merged=True)
+
+
+def _plan_running_node(config: Configuration, node: NodeFacts, pods: Sequence[Pod]) -> Plan:
+    if node.release is None or node.capacity_bytes is None:
+        raise InputError("the node does not report its kubelet version and memory capacity")
+    plan = plan_cgroups(config.parse("configz", Validation.IGNORE), node, pods)
+    if not plan.kubelet_starts:
+        # It evidently did start, so it follows rules that we do not know.
+        reason = plan.findings[0].message
+        raise InputError(f"upstream kubelet would not run with this configuration ({reason})")
+    return plan
+
+
+def _has_default_factor(config: MemoryQOSConfig) -> bool:
+    """Return whether kubelet may have filled in the factor that configz shows."""
+    return not config.is_beta and config.kubelet.memory_throttling_factor == ALPHA_FACTOR
+
+
+def _without_default_factor(plan: Plan) -> Plan:
+    if not _has_default_factor(plan.config):
+        return plan
+    kubelet = plan.config.kubelet.with_fields({"memoryThrottlingFactor": None})
+    return evolve(plan, config=evolve(plan.config, kubelet=kubelet))
+
+
+def _proposed_config(
+    config: Configuration, current: MemoryQOSConfig, proposal: Proposal
+) -> KubeletConfig:
+    patch = dict(proposal.patch)
+    if _has_default_factor(current):
+        patch.setdefault("memoryThrottlingFactor", None)
+    return lay_over(config, Configuration(fields=patch)).parse("proposal", Validation.IGNORE)
+
+
+def _change(plan: Plan) -> NodeChange | None:
+    if not plan.kubelet_starts:
+        return None
+    return NodeChange(
+        settings=_settings(plan.config),
+        protection=_protection(plan),
+        changed_values=Counter(change.when for change in plan.changes or ()),
+    )
+
+
+def _settings(config: MemoryQOSConfig) -> NodeSettings:
+    policy = str(config.policy) if config.has_policy else LEGACY_POLICY
+    return NodeSettings(
+        kubelet_version=f"1.{config.release}",
+        memory_throttling_factor=config.factor if config.enabled else None,
+        factor_is_old_default=config.factor == ALPHA_FACTOR,
+        memory_reservation_policy=policy if config.enabled else "None",
+        memory_manager_policy=config.kubelet.memory_manager_policy,
+        swap_behavior=config.kubelet.swap_behavior or "NoSwap",
+    )
+
+
+def _protection(plan: Plan) -> NodeProtection:
+    pod_files = [cgroup.files for cgroup in plan.cgroups if cgroup.pod and not cgroup.container]
+    return NodeProtection(
+        min_bytes=sum(parse_int(files.get("memory.min", "0")) for files in pod_files),
+        low_bytes=sum(parse_int(files.get("memory.low", "0")) for files in pod_files),
+        allocatable_bytes=plan.allocatable.status,
+    )
+
+
+def _group_findings(
+    results: Iterable[NodeStatus], workloads: Mapping[str, Sequence[Workload]]
+) -> tuple[FindingGroup, ...]:
+    occurrences = defaultdict(list)
+    for result in results:
+        node = result.node.name or ""
+        owners = {workload.pod.path: _controller(workload) for workload in workloads[node]}
+        for finding in result.findings:
+            owner = owners.get(finding.pod or "")
+            key = (owner, finding.container, finding.code, finding.severity)
+            occurrences[key].append((node, finding))
+    groups = [
+        FindingGroup(
+            workload=owner,
+            example=_retarget(members[0][1], owner),
+            nodes=tuple(dict.fromkeys(node for node, _ in members)),
+            pods=len({finding.pod for _, finding in members} - {None}),
+        )
+        for (owner, *_), members in occurrences.items()
+    ]
+    rank = list(reversed(Severity)).index
+    groups.sort(key=lambda group: (rank(group.example.severity), group.workload or ""))
+    return tuple(groups)
+
+
+def _controller(workload: Workload) -> str:
+    if workload.owner is None or workload.owner.startswith("Node/"):  # a bare or static pod
+        return workload.pod.path
+    return workload.indirect_owner or workload.owner
+
+
+def _retarget(finding: Finding, workload: str | None) -> Finding:
+    """Point a pod's manifest edits at its controller, where they have a lasting effect."""
+    steps = [
+        evolve(step, edit=evolve(step.edit, target=workload))
+        if workload and step.edit and step.edit.target == finding.pod
+        else step
+        for step in finding.advice.steps
+    ]
+    return evolve(finding, advice=evolve(finding.advice, steps=tuple(steps)))
+
+
+def _differences(results: Iterable[NodeStatus]) -> tuple[SettingDifference, ...]:
+    nodes: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
+    for result in results:
+        if settings := result.settings:
+            # Reservations are not compared, because they normally vary with the machine type.
+            values = {
+                "kubeletVersion": settings.kubelet_version,
+                "memoryThrottlingFactor": str(settings.memory_throttling_factor or "off"),
+                "memoryReservationPolicy": settings.memory_reservation_policy,
+                "memoryManagerPolicy": settings.memory_manager_policy,
+                "swapBehavior": settings.swap_behavior,
+            }
+            for setting, value in values.items():
+                nodes[setting][value].append(result.node.name or "")
+    differences = []
+    for setting, by_value in nodes.items():
+        (common, _), *others = sorted(by_value.items(), key=lambda item: -len(item[1]))
+        differences += [
+            SettingDifference(setting=setting, value=value, common=common, nodes=tuple(names))
+            for value, names in others
+        ]
+    return tuple(differences)
+
+
+def _assumptions(results: Sequence[NodeStatus], proposal: Proposal | None) -> tuple[str, ...]:
+    assumptions = ["Values are calculated for cgroup v2 and 4Ki pages, not read from nodes."]
+    versions = {result.node.release for result in results}
+    versions.add(proposal.minor_version if proposal else None)
+    warnings = map(kubelet_warning, sorted(filter(None, versions)))
+    assumptions += [f"{warning}." for warning in warnings if warning]
+    if proposal is None:
+        return tuple(assumptions)
+    if proposal.patch:
+        assumptions.append("Fields that the proposal omits keep their values; null removes one.")
+    is_ambiguous = any(node.settings and node.settings.factor_is_old_default for node in results)
+    if is_ambiguous and proposal.minor_version and "memoryThrottlingFactor" not in proposal.patch:
+        assumptions.append(
+            "Before 1.37, a factor of 0.9 is assumed to be the default, which 1.37 removes. If "
+            "you set it explicitly, 1.37 throttles: add it to the proposal to see the effect."
+        )
+    return tuple(assumptions)

@@ -1,0 +1,42 @@
+"""The API client, on responses that a healthy API server does not give."""
+
+import io
+from http.client import HTTPConnection
+from unittest.mock import Mock
+
+import pytest
+
+from memqos.adapters.cluster.api import APIClient
+
+
+def fetch(*responses: bytes) -> object:
+    """Fetch configz over connections that return these raw responses in turn."""
+    remaining = iter(responses)
+
+    def connect(_timeout: float) -> HTTPConnection:
+        connection = HTTPConnection("localhost")
+        connection.sock = Mock(makefile=lambda _mode: io.BytesIO(b"HTTP/1.1 " + next(remaining)))
+        return connection
+
+    return dict(APIClient(connect).fetch_configz(["a"], concurrency=1, timeout=300))["a"]
+
+
+def test_throttled_request_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("time.sleep", lambda _seconds: None)
+
+    assert fetch(b"429\r\n\r\n", b"200\r\n\r\n{}") == {}
+    assert str(fetch(*[b"429\r\n\r\n"] * 6)) == "configz: HTTP 429"
+
+
+@pytest.mark.parametrize(
+    ("response", "message"),
+    [
+        (b"200\r\n\r\n<html>", "the response is not valid JSON"),
+        (b"200\r\n\r\n" + b"[" * 100_000, "the response is not valid JSON"),
+        (b"200\r\n\r\n" + bytes(5 << 20), "the response is too large"),
+        (b"405\r\n\r\nDebug endpoints are disabled.", "HTTP 405 Debug endpoints are disabled."),
+    ],
+    ids=["html", "nested", "large", "disabled"],
+)
+def test_bad_response_is_returned_as_an_error(response: bytes, message: str) -> None:
+    assert str(fetch(response)) == f"configz: {message}"

@@ -1,0 +1,69 @@
+"""memqos serve-metrics."""
+
+import subprocess
+from contextlib import closing
+from http.client import HTTPConnection
+from pathlib import Path
+
+import pytest
+
+from memqos_cli.collectors import MetricsCache
+from tests.support.cgroups import make_cgroup_host
+from tests.support.control_plane import wait_for
+from tests.support.network import needs_loopback
+from tests.support.program import PROGRAM, memqos
+
+
+def scrape(address: str) -> str:
+    with closing(HTTPConnection(address)) as connection:
+        connection.request("GET", "/metrics")
+        return connection.getresponse().read().decode()
+
+
+@needs_loopback
+def test_failed_collector_drops_its_metrics_until_it_recovers(tmp_path: Path) -> None:
+    host = make_cgroup_host(tmp_path / "host")
+    checkpoint = memqos("validate-checkpoint", "--root", host, "-o", "prometheus").out
+    audit = memqos("audit-cgroups", "--root", host, "-o", "prometheus").out
+    options = [f"--root={host}", "--listen=:0", "--interval=100ms"]
+
+    with subprocess.Popen([PROGRAM, "serve-metrics", *options], stderr=subprocess.PIPE) as server:
+        try:
+            assert server.stderr
+            address = server.stderr.readline().decode().split()[-1]
+            assert scrape(address).startswith(checkpoint + audit)
+
+            (host / "sys/devices").rename(host / "moved")
+            wait_for("a failure", lambda: 'success{collector="checkpoint"} 0' in scrape(address))
+            assert scrape(address).startswith(audit)
+
+            (host / "moved").rename(host / "sys/devices")
+            wait_for("the recovery", lambda: scrape(address).startswith(checkpoint + audit))
+            assert 'failures_total{collector="checkpoint"} 0' not in scrape(address)
+        finally:
+            server.terminate()
+
+    assert server.returncode == 0
+
+
+@pytest.mark.parametrize(("age_ns", "is_served"), [(100, True), (101, False)])
+def test_metrics_expire_when_the_next_collection_hangs(age_ns: int, is_served: bool) -> None:
+    clock = iter([0, age_ns])
+    cache = MetricsCache({"audit": lambda: "example 1\n"}, lambda: next(clock), max_age_ns=100)
+    cache.collect()
+
+    metrics = cache.render()
+
+    assert ("example 1" in metrics) == is_served
+    assert f'memqos_collection_success{{collector="audit"}} {is_served:d}' in metrics
+
+
+def test_assumed_kubelet_version_is_published_as_unknown(tmp_path: Path) -> None:
+    host = make_cgroup_host(tmp_path / "host")
+    (host / "memqos/kubelet-release").unlink(missing_ok=True)
+
+    assert 'kubelet="unknown"' in memqos("validate-checkpoint", "--root", host, "-oprometheus").out
+
+
+def test_standard_input_is_rejected() -> None:
+    assert memqos("serve-metrics", "--iomem", "-").code == 2

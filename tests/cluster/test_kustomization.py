@@ -1,0 +1,72 @@
+"""The kustomization in examples/kubernetes, with all of its components."""
+
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from tests.support.control_plane import ControlPlane
+from tests.support.examples import KUBERNETES
+from tests.support.program import memqos
+
+
+@pytest.fixture(scope="module")
+def objects(control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> list[Any]:
+    """Render a copy that has a different image and the components enabled."""
+    directory = shutil.copytree(KUBERNETES, tmp_path_factory.mktemp("kustomize") / "memqos")
+    file = directory / "kustomization.yaml"
+    file.write_text(file.read_text().replace("# - ", "- ").replace("registry.", "mirror."))
+    return list(yaml.safe_load_all(control_plane.kubectl("kustomize", directory).stdout))
+
+
+def test_one_setting_changes_every_image(objects: list[Any]) -> None:
+    pods = [item["spec"]["template"]["spec"] for item in objects if item["kind"] == "DaemonSet"]
+    containers = [
+        each for pod in pods for each in pod["containers"] + pod.get("initContainers", [])
+    ]
+
+    assert [each["image"] for each in containers] == ["mirror.example.com/memqos:0.1.0"] * 3
+
+
+def test_api_server_accepts_the_built_in_kinds_without_warnings(
+    control_plane: ControlPlane, objects: list[Any]
+) -> None:
+    built_in = [item for item in objects if item["kind"] not in ("PodMonitor", "PrometheusRule")]
+
+    result = control_plane.kubectl("apply", "-f", "-", stdin=yaml.safe_dump_all(built_in))
+
+    assert result.stderr == ""
+
+
+def test_pod_monitor_selects_both_daemonsets(objects: list[Any]) -> None:
+    (monitor,) = [item["spec"] for item in objects if item["kind"] == "PodMonitor"]
+    (selector,) = monitor["selector"]["matchExpressions"]
+    pods = [item["spec"]["template"] for item in objects if item["kind"] == "DaemonSet"]
+
+    assert [pod["metadata"]["labels"][selector["key"]] for pod in pods] == selector["values"]
+    ports = {pod["spec"]["containers"][0]["ports"][0]["name"] for pod in pods}
+    assert ports == {monitor["podMetricsEndpoints"][0]["port"]}
+
+
+@pytest.mark.parametrize(
+    ("version", "settings"),
+    [
+        ("1.34", "featureGates: {MemoryQoS: true}"),
+        ("1.37", "memoryReservationPolicy: TieredReservation\nmemoryThrottlingFactor: 0.9"),
+    ],
+)
+def test_daemonsets_have_no_findings_with_memory_qos_on(
+    objects: list[Any], tmp_path: Path, version: str, settings: str
+) -> None:
+    (tmp_path / "kubelet.yaml").write_text(f"kind: KubeletConfiguration\n{settings}")
+
+    answer = memqos(
+        *("plan-cgroups", "-f", "-", "--kubelet-config", tmp_path / "kubelet.yaml"),
+        *("--kubelet-version", version, "--capacity", "memory=8Gi", "-o", "json"),
+        stdin=yaml.safe_dump_all(objects).encode(),
+    )
+
+    assert answer.code == 0, answer.err
+    assert [finding for finding in answer.json["warnings"] if finding["pod"]] == []

@@ -1,0 +1,145 @@
+"""End to end: the kustomization and the plugin on a real node, which is the QEMU guest."""
+
+import shutil
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+from hack.release.image import make_root, write_image
+from tests.support.cluster import (
+    bind_shipped_roles,
+    create_pod,
+    documented_commands,
+    plugin,
+    pod_object,
+)
+from tests.support.control_plane import ControlPlane, wait_for
+from tests.support.debian import debian_packages
+from tests.support.examples import KUBERNETES
+from tests.support.guest import prepare_guest
+from tests.support.guest_node import PATIENCE_SECONDS, GuestNode, join_guest
+from tests.support.program import Answer
+
+
+pytestmark = pytest.mark.usefixtures("node")
+
+IMAGE = "registry.example.com/memqos:0.1.0"
+READER = f"--on node-1 -n memqos-reader --image {IMAGE}"
+MIB = 1 << 20
+
+
+@pytest.fixture(scope="module")
+def node(
+    control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[GuestNode]:
+    """Join a node that runs the DaemonSet and the pod shop/web."""
+    image = build_image(tmp_path_factory.mktemp("image"))
+    control_plane.start_controllers()
+    bind_shipped_roles(control_plane)
+    with join_guest(prepare_guest(), control_plane, image) as node:
+        node.shell(f"ctr -n k8s.io images tag docker.io/library/memqos:0.1.0 {IMAGE}")
+        control_plane.kubectl("apply", "-k", KUBERNETES)
+        create_pod(control_plane, pod_object("shop/web", "node-1", "32Mi", "96Mi"))
+        wait_for("both pods", lambda: ready_pods(control_plane) == 2, PATIENCE_SECONDS)
+        yield node
+
+
+def build_image(directory: Path) -> bytes:
+    """Build the release image without compression, which is slow to undo under emulation."""
+    with debian_packages():
+        make_root(directory / "root")
+    write_image(directory / "root", directory / "image.tar", compresslevel=0)
+    image = (directory / "image.tar").read_bytes()
+    shutil.rmtree(directory)
+    return image
+
+
+def ready_pods(plane: ControlPlane) -> int:
+    pods = plane.call("GET", "/api/v1/pods")["items"]
+    return sum(
+        each["ready"] for pod in pods for each in pod["status"].get("containerStatuses", ())
+    )
+
+
+@cache
+def read_node(plane: ControlPlane, arguments: str) -> Answer:
+    """Run a command once, and wait until kubelet has removed its reader pod."""
+    options = f"--pod-running-timeout={PATIENCE_SECONDS}s -o json"
+    answer = plugin(plane, f"{arguments} {options}", user="node-reader")
+    path = "/api/v1/namespaces/memqos-reader/pods"
+    wait_for("the deletion of the reader pod", lambda: not plane.call("GET", path)["items"])
+    assert answer.code in (0, 1), answer.err
+    return answer
+
+
+def test_daemonset_serves_metrics_with_the_real_kubelet_version(
+    control_plane: ControlPlane, node: GuestNode
+) -> None:
+    (pod,) = control_plane.call("GET", "/api/v1/namespaces/memqos/pods")["items"]
+
+    def scrape() -> str | None:
+        text = node.shell(f"wget -qO- http://{pod['status']['podIP']}:9811/metrics")
+        # On a busy machine, the first request to the API server can time out.
+        return text if 'kubelet="unknown"' not in text else None
+
+    families = text_string_to_metric_families(wait_for("the kubelet version", scrape))
+    metrics = {family.name: family.samples for family in families}
+
+    assert [sample.value for sample in metrics["memqos_collection_success"]] == [1, 1, 1]
+    assert metrics["memqos_node_info"][0].labels["kubelet"] == "1.34"
+    assert metrics["memqos_kubelet_starts"][0].value == 1
+    assert metrics["memqos_kernel_image_bytes"][0].value > 0
+    assert metrics["memqos_pod_memory_events"]
+    findings = metrics.get("memqos_cgroup_findings", [])
+    assert [sample for sample in findings if sample.labels["severity"] != "info"] == []
+
+
+def test_status_agrees_with_the_real_cgroups(control_plane: ControlPlane, node: GuestNode) -> None:
+    (status,) = plugin(control_plane, "status -o json").json["nodes"]
+    allocatable = control_plane.call("GET", "/api/v1/nodes/node-1")["status"]["allocatable"]
+
+    assert status["status"] == "OK"
+    assert status["settings"]["memoryManagerPolicy"] == "Static"
+    assert status["protection"]["minBytes"] == (64 + 32) * MIB
+    assert node.shell("cat /sys/fs/cgroup/kubepods/memory.min") == str((64 + 32) * MIB)
+    assert f"{status['protection']['allocatableBytes'] // 1024}Ki" == allocatable["memory"]
+
+
+def test_audit_finds_only_the_planted_value(control_plane: ControlPlane, node: GuestNode) -> None:
+    uid = control_plane.call("GET", "/api/v1/namespaces/shop/pods/web")["metadata"]["uid"]
+    path = f"/kubepods/burstable/pod{uid}"
+    node.shell(f"echo {200 * MIB} >/sys/fs/cgroup{path}/memory.max")
+
+    answer = read_node(control_plane, f"audit-cgroups {READER}")
+
+    assert [
+        (finding["code"], finding["path"], finding["expected"], finding["actual"])
+        for finding in answer.json["findings"]
+        if finding["severity"] != "info"
+    ] == [("value-differs", path, str(96 * MIB), str(200 * MIB))]
+    assert answer.json["skippedChecks"] == []
+    names = [cgroup["path"].rpartition("/")[2] for cgroup in answer.json["effective"]]
+    assert sum(name.startswith("pod") for name in names) == 2, "the reader pod is excluded"
+
+
+def test_select_victim_excludes_the_reader_pod(control_plane: ControlPlane) -> None:
+    candidates = read_node(control_plane, f"select-victim {READER}").json["candidates"]
+    pods = control_plane.call("GET", "/api/v1/pods")["items"]
+
+    assert {candidate["path"].rpartition("/pod")[2] for candidate in candidates} == {
+        pod["metadata"]["uid"] for pod in pods
+    }
+
+
+def test_validate_checkpoint_uses_the_node_version(control_plane: ControlPlane) -> None:
+    result = read_node(control_plane, f"validate-checkpoint {READER}").json
+
+    assert (result["kubeletVersion"], result["verdict"]) == ("1.34", "exact")
+
+
+@pytest.mark.parametrize("arguments", documented_commands(with_image=True))
+def test_documented_command_gives_a_result(control_plane: ControlPlane, arguments: str) -> None:
+    assert read_node(control_plane, arguments).json["apiVersion"] == "memqos/v1"

@@ -1,0 +1,82 @@
+"""Build Kubernetes objects, and run the kubectl plugin against a control plane."""
+
+import re
+import shlex
+from pathlib import Path
+from typing import Any
+
+from tests.support.control_plane import ControlPlane
+from tests.support.program import Answer
+
+
+ROOT = Path(__file__).parents[2]
+TIERED = {"memoryReservationPolicy": "TieredReservation"}
+
+
+def node_object(name: str, version: str = "v1.37.0", address: str = "10.1.0.1") -> dict[str, Any]:
+    """Return a Node with 16Gi of memory."""
+    return {
+        "metadata": {"name": name},
+        "status": {
+            "capacity": {"memory": "16Gi"},
+            "addresses": [{"type": "InternalIP", "address": address}],
+            "nodeInfo": {"kubeletVersion": version, "kernelVersion": "6.12.9-cloud-amd64"},
+        },
+    }
+
+
+def pod_object(
+    path: str, node: str, request: str, limit: str, deployment: str | None = None
+) -> dict[str, Any]:
+    """Return the pod ``namespace/name``. It is Guaranteed if the request equals the limit."""
+    namespace, name = path.split("/")
+    metadata: dict[str, Any] = {"namespace": namespace, "name": name}
+    if deployment:
+        owner = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "uid": "1", "controller": True}
+        metadata["ownerReferences"] = [owner | {"name": f"{deployment}-5d8f7c9b6"}]
+        metadata["labels"] = {"app": deployment, "pod-template-hash": "5d8f7c9b6"}
+    resources = {
+        "requests": {"cpu": "100m", "memory": request},
+        "limits": {"cpu": "100m", "memory": limit},
+    }
+    container = {"name": "app", "image": "memqos.example/busybox:1", "resources": resources}
+    return {"metadata": metadata, "spec": {"nodeName": node, "containers": [container]}}
+
+
+def create_pod(plane: ControlPlane, pod: dict[str, Any]) -> Any:
+    """Create a pod, and its namespace if necessary."""
+    namespace = pod["metadata"]["namespace"]
+    plane.request("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
+    return plane.call("POST", f"/api/v1/namespaces/{namespace}/pods", pod)
+
+
+def bind_shipped_roles(plane: ControlPlane) -> None:
+    """Give the user viewer one of the shipped roles, and node-reader both."""
+    plane.kubectl("apply", "-f", ROOT / "examples/kubernetes/rbac")
+    plane.kubectl(
+        *("create", "clusterrolebinding", "memqos-viewer", "--clusterrole=memqos-viewer"),
+        *("--user=viewer", "--user=node-reader"),
+    )
+    plane.kubectl(
+        *("create", "rolebinding", "memqos-node-reader", "--role=memqos-node-reader"),
+        *("--namespace=memqos-reader", "--user=node-reader"),
+    )
+
+
+def plugin(plane: ControlPlane, arguments: str, user: str = "viewer", stdin: str = "") -> Answer:
+    """Run ``kubectl memqos``."""
+    words = shlex.split(arguments)
+    result = plane.kubectl("memqos", *words, f"--context={user}", stdin=stdin, check=False)
+    return Answer(result.returncode, result.stdout, result.stderr)
+
+
+def documented_commands(*, with_image: bool) -> dict[str, str]:
+    """Return the arguments of the plugin commands in the docs, with the output that they show."""
+    pages = [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
+    pattern = re.compile(r"^\$ kubectl memqos (.+)\n((?:(?![$#] |```).*\n)*)", re.MULTILINE)
+    commands: dict[str, str] = {}
+    for page in pages:
+        for arguments, output in pattern.findall(page.read_text(encoding="utf-8")):
+            if ("--image" in arguments) == with_image:
+                commands[arguments] = output or commands.get(arguments, "")
+    return commands

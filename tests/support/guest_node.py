@@ -1,0 +1,71 @@
+"""Join the QEMU guest to a control plane as the node node-1."""
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from typing import cast
+from xmlrpc.client import ServerProxy
+
+from attrs import frozen
+
+from tests.support.control_plane import HOST_FROM_GUEST, VERSION, ControlPlane, free_port, wait_for
+from tests.support.guest import Guest
+from tests.support.tools import conda_program
+
+
+#: Only a failure waits this long, even under emulation on a busy machine.
+PATIENCE_SECONDS = 1200
+_SCRIPT = Path(__file__).parents[1] / "guest" / "scripts" / "join.py"
+
+
+@frozen
+class GuestNode:
+    """A running node."""
+
+    port: int
+
+    def shell(self, command: str) -> str:
+        """Run a command as root on the node, and return its output."""
+        with ServerProxy(f"http://127.0.0.1:{self.port}") as server:
+            status, output = cast("tuple[int, str]", server.shell(command))
+        assert status == 0, output
+        return output
+
+
+@contextmanager
+def join_guest(guest: Guest, plane: ControlPlane, image: bytes) -> Iterator[GuestNode]:
+    """Boot the guest with a container image loaded, and wait until its Node is ready."""
+    node = GuestNode(free_port())
+    kubelet_port = plane.kubelets.forwards["10.0.2.15:10250"] = free_port()
+    files = {
+        "kubelet": conda_program("kubelet", f"kubernetes-server={VERSION}").read_bytes(),
+        "kubeconfig": plane.kubeconfig(HOST_FROM_GUEST).encode(),
+        "server.crt": (plane.directory / "server.crt").read_bytes(),
+        "memqos.tar": image,
+    }
+    with ThreadPoolExecutor() as pool:
+        run = pool.submit(
+            guest.run,
+            _SCRIPT,
+            str(plane.port),
+            files=files,
+            ports={kubelet_port: 10250, node.port: 8000},
+            scratch_mib=2048,
+            timeout=3 * PATIENCE_SECONDS,
+        )
+
+        def is_ready() -> bool:
+            assert not run.done(), run.result().stderr
+            return any(
+                (condition["type"], condition["status"]) == ("Ready", "True")
+                for item in plane.call("GET", "/api/v1/nodes")["items"]
+                for condition in item["status"].get("conditions", ())
+            )
+
+        try:
+            wait_for("node-1", is_ready, PATIENCE_SECONDS)
+            yield node
+        finally:
+            if not run.done():
+                node.shell("touch /tmp/stop")
