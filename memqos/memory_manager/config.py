@@ -164,7 +164,7 @@ def config_warnings(config: KubeletConfig) -> list[str]:
     """Say what kubelet reads otherwise than one may think."""
     found = []
     threshold = config.memory_available or ""
-    if threshold.endswith("%") and config.memory_manager_policy == "Static":
+    if config.has_relative_threshold and config.memory_manager_policy == "Static":
         found.append(
             f"evictionHard memory.available of {threshold} moves with MemTotal at each boot, "
             "while reservedMemory must match it to the byte: use an absolute threshold"

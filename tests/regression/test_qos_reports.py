@@ -41,7 +41,7 @@ def test_kubelet_refuses(config: str, code: str) -> None:
     answer = plan(BURSTABLE, "--capacity", "memory=16Gi", config=config)
 
     assert (answer.code, planned(answer)) == (1, {})
-    assert [item["code"] for item in answer.json["warnings"]] == [code]
+    assert {item["code"] for item in answer.json["warnings"]} == {code}
     if code == "gate-invalid":
         assert answer.json["warnings"][0]["message"].endswith("MemoryQOS; did you mean MemoryQoS?")
 

@@ -45,7 +45,6 @@ _SIDE_EFFECTS = {
     "systemReserved": _ALLOCATABLE_CHANGES,
     "kubeReserved": _ALLOCATABLE_CHANGES,
     "evictionHard": "The threshold at which kubelet evicts pods changes.",
-    "topologyManagerPolicy": "CPUs, memory and devices are no longer aligned to NUMA nodes.",
     "topologyManagerPolicyOptions": "With more than 8 NUMA nodes, pod admission can be slow.",
 }
 
@@ -60,6 +59,8 @@ def describe_side_effects(start: Start, fields: Mapping[str, object]) -> tuple[s
     if start.config is None:
         return ()
     effects = [_SIDE_EFFECTS[name] for name in fields if name in _SIDE_EFFECTS]
+    if fields.get("topologyManagerPolicy") == "none":
+        effects.append("CPUs, memory and devices are no longer aligned to NUMA nodes.")
     if fields.get("memoryManagerPolicy") == "None":
         effects.append(UNPINNED)
     gates = {} if "featureGates" in fields else start.feature_gates
@@ -245,7 +246,7 @@ def _reserved_memory(start: Start, config: KubeletConfig) -> KubeletConfig:
         if item.numa_node in given and MEMORY in item.limits:
             given[item.numa_node] += max(0, item.limits[MEMORY].value)
     threshold = config.memory_available or ""
-    if threshold.endswith("%"):  # it moves with MemTotal, at each boot
+    if config.has_relative_threshold:  # it moves with MemTotal, at each boot
         share = eviction_threshold_bytes(threshold, start.machine.capacity_bytes)
         difference = sum(given.values()) - wanted
         if abs(difference) <= wanted // 100 and share + difference > 0:
@@ -284,7 +285,7 @@ def explain_reservation(config: KubeletConfig, machine: Machine) -> str:
         parts.append(f"{amount} {name}{'' if given else ' (kubelet default)'}")
     total = node_reservation(config, machine).get(MEMORY, 0)
     text = f"reservedMemory must add up to {total}: {' + '.join(parts) or 'nothing is reserved'}"
-    if threshold is not None and threshold.endswith("%"):
+    if config.has_relative_threshold:
         text += (
             f"; {threshold} is a share of MemTotal, which moves at each boot, and no drift "
             "tolerance covers that: use an absolute threshold"
