@@ -32,6 +32,7 @@ class Feature(Enum):
     HARD_AND_SOFT = "the reservation policies Hard and Soft exist"
     DRA_MEMORY = "status.extraNodeAllocatableResources adds to requests and limits"
     WORKLOAD_SWAP = "limits.swap and swapBehavior WorkloadControlledSwap exist"
+    POD_PIDS_LIMIT = "pod-level limits.pids exists"
     QOS_CGROUP_RESET = "both protection files of the QoS class cgroups are reset"
     REQUEST_RESIZE = "a resize of only the requests updates the pod cgroup"
     RESERVED_HUGEPAGES = "systemReserved and kubeReserved accept hugepages"
@@ -69,6 +70,7 @@ _KUBELET_VERSIONS = {
             Feature.HARD_AND_SOFT,
             Feature.DRA_MEMORY,
             Feature.WORKLOAD_SWAP,
+            Feature.POD_PIDS_LIMIT,
             Feature.QOS_CGROUP_RESET,
             Feature.REQUEST_RESIZE,
             Feature.RESERVED_HUGEPAGES,

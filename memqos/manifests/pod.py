@@ -120,6 +120,7 @@ class Pod:
         requests: pod-level requests, None without pod-level resources.
         limits: pod-level limits, None without pod-level resources.
         swap_limit_bytes: pod-level ``limits.swap``, or None.
+        has_pids_limit: whether pod-level ``limits.pids`` is set.
         dra: the total of ``status.extraNodeAllocatableResources``.
         overhead: RuntimeClass overhead.
         runtime_class: ``spec.runtimeClassName``.
@@ -147,6 +148,7 @@ class Pod:
     requests: Resources | None = None
     limits: Resources | None = None
     swap_limit_bytes: int | None = None
+    has_pids_limit: bool = False
     dra: DRAMemory = NO_DRA_MEMORY
     overhead: Resources = NOTHING
     runtime_class: str | None = None

@@ -116,6 +116,8 @@ def parse_pod(
         requests=requests,
         limits=limits,
         swap_limit_bytes=_swap_limit(own, f"{path}.spec.resources"),
+        has_pids_limit="pids"
+        in fields.mapping(own.get("limits"), f"{path}.spec.resources.limits"),
         dra=dra.get("", NO_DRA_MEMORY),
         overhead=parse_amounts(body.get("overhead"), f"{path}.spec.overhead"),
         runtime_class=_optional_name(

@@ -179,6 +179,26 @@ def test_fix_for_wrong_hugepages_keeps_the_checkpoint(tmp_path: Path, amount: st
     assert validate(root)["reason"] == "equal"
 
 
+def test_recorded_hugepages_are_not_removed_for_an_assumed_version(tmp_path: Path) -> None:
+    root = shutil.copytree(CASES / "k138-hugepages-reserved" / "node", tmp_path / "node")
+    (root / "memqos/kubelet-release").unlink()
+
+    result = validate(root)
+
+    assert "before kubelet 1.38" in result["message"]
+    assert result["next"]["kubeletConfiguration"] is None
+
+
+@pytest.mark.parametrize("case", ["k138-workload-swap", "k138-pod-pids-limit"])
+def test_swap_and_pids_limits_are_rejected_before_1_38(tmp_path: Path, case: str) -> None:
+    new_pods = tmp_path / "pods.yaml"
+    new_pods.write_text(re.sub(r"uid: \S+", "", (CASES / case / "pods.yaml").read_text()))
+
+    _, output = run("plan-cgroups", "-f", new_pods, "--kubelet-version=1.37")
+
+    assert "requires Kubernetes 1.38" in output
+
+
 def plan(policy: str, release: int = 38) -> Plan:
     """Plan one Guaranteed and one Burstable pod."""
     resources = {
@@ -233,6 +253,8 @@ def test_audit_under_soft_accepts_only_memory_low(tmp_path: Path) -> None:
     inputs = ("--root", case / "node", "--pods", case / "pods.yaml", "--kubelet-config", config)
     command = ("audit-cgroups", *inputs, "--capacity=memory=8Gi", "--kubelet-version=1.38")
     assert run(*command)[0] == 1
+    without_pods = ("--root", case / "node", "--kubelet-config", config, "--kubelet-version=1.38")
+    assert "stale-protection" in run("audit-cgroups", *without_pods)[1]
 
     for path in case.rglob("memory.min"):
         path.with_name("memory.low").write_text(path.read_text())

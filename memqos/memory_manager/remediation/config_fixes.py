@@ -78,6 +78,11 @@ def repair_config(start: Start) -> dict[str, object]:
     config = start.config
     if config is None:
         return {}
+    recorded = recorded_reservations(start.loaded).values()
+    has_hugepages = any(size for node in recorded for name, size in node.items() if name != MEMORY)
+    if has_hugepages and start.version_assumed:
+        # A fix for the assumed version would remove them, and invalidate the checkpoint.
+        return {}
     fixed = config._replace(feature_gates=start.gates)
     corrections: dict[str, object] = {}
     has_kep = start.configured_assumption is not None

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Mapping
 from attrs import evolve, frozen
 
 from memqos.cgroup import MAX, CgroupFiles, CgroupTree, parent_of, parse_size
+from memqos.kubelet.validation.features import GATED_POLICIES, Policy
 from memqos.manifests.pod import Container, ContainerRole, Pod
 from memqos.memory_qos.calculator import plan_files
 from memqos.memory_qos.hierarchy import PARTITION, Identity, stray_containers
@@ -312,6 +313,10 @@ def _expect_disabled(
         disabled = {"memory.min"} - written.keys()
     elif role and not plan.config.protects:
         disabled = set(PROTECTION)
+    elif role and plan.config.policy in GATED_POLICIES:
+        disabled = {"memory.low" if plan.config.policy is Policy.HARD else "memory.min"}
+        if cgroup.kind == "container":
+            written = {}  # kubelet does not zero the other file of a container with a request.
     if cgroup.kind in ("pod", "container") and not plan.config.throttles:
         disabled.add("memory.high")
     disabled &= item.files.keys()
