@@ -68,6 +68,7 @@ class CgroupTree:
         mglru: whether the multi-generational LRU is on, None if unknown.
         swap_bytes: what the node has, None if unknown.
         page_size: the node's page size in bytes, None if unknown.
+        captured_at: when it was read, in seconds since the epoch; None if unknown.
         mount: the directory in which its files can be written.
     """
 
@@ -79,6 +80,7 @@ class CgroupTree:
     mglru: bool | None = None
     swap_bytes: int | None = None
     page_size: int | None = None
+    captured_at: float | None = None
     mount: str = MOUNT
 
     def ordered(self) -> CgroupTree:

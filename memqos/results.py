@@ -125,6 +125,7 @@ class Advice:
 class MissingInput(StrEnum):
     """An input that a check needs. The CLI maps each to the option that supplies it."""
 
+    CAPTURE_TIME = "capture-time"
     CEL_ENGINE = "cel-engine"
     CHECKPOINT = "checkpoint"
     CPU_CHECKPOINT = "cpu-checkpoint"
@@ -136,6 +137,8 @@ class MissingInput(StrEnum):
     NODE_CAPACITY = "node-capacity"
     NUMA_TOPOLOGY = "numa-topology"
     PODS = "pods"
+    PRESSURE = "pressure"
+    QUERIES = "queries"
     POD_PLACEMENT = "pod-placement"
     POD_CGROUPS = "pod-cgroups"
     EARLIER_SNAPSHOT = "earlier-snapshot"

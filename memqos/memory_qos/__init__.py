@@ -11,6 +11,7 @@ The jobs, in the order in which people need them:
 | `audit_cgroups` | Is a live tree what it should be? |
 | `effective_protection` | What are memory.min and memory.low of each cgroup worth? |
 | `measure_events` | What happened in each cgroup between two readings? |
+| `compare_measurements` | Did a change help, according to two `measure_workloads` results? |
 | `event_findings` | Which of it is a problem? |
 | `throttled_pods` | Which pods have exceeded memory.high? |
 | `name_cgroups` | Which cgroup is which pod's or container's? |
@@ -26,10 +27,31 @@ from memqos._util import load_on_demand
 
 if TYPE_CHECKING:
     from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
-    from memqos.memory_qos.audit.event_checks import event_findings
-    from memqos.memory_qos.audit.events import CgroupState, EventDelta, measure_events, pod_events
+    from memqos.memory_qos.audit.event_checks import event_findings, merge_stall_findings
+    from memqos.memory_qos.audit.events import (
+        CgroupState,
+        EventDelta,
+        Window,
+        measure_events,
+        pod_events,
+    )
     from memqos.memory_qos.audit.throttling import ThrottledPod, throttled_pods
     from memqos.memory_qos.calculator import ContainerMemory, container_memory
+    from memqos.memory_qos.canary.comparison import (
+        Change,
+        ContainerComparison,
+        ContainerRates,
+        MeasurementComparison,
+        QueryComparison,
+        compare_measurements,
+        require_window,
+    )
+    from memqos.memory_qos.canary.measurement import (
+        ContainerSample,
+        Measurement,
+        measure_workloads,
+    )
+    from memqos.memory_qos.canary.saved import parse_measurement
     from memqos.memory_qos.cluster import (
         ClusterStatus,
         FindingGroup,
@@ -67,8 +89,12 @@ __all__ = [
     "Audit",
     "CgroupNames",
     "CgroupState",
+    "Change",
     "ClusterStatus",
+    "ContainerComparison",
     "ContainerMemory",
+    "ContainerRates",
+    "ContainerSample",
     "Driver",
     "EventDelta",
     "Finding",
@@ -76,6 +102,8 @@ __all__ = [
     "FindingGroup",
     "Health",
     "IgnoreRule",
+    "Measurement",
+    "MeasurementComparison",
     "MemoryQOSConfig",
     "NodeChange",
     "NodeProtection",
@@ -87,15 +115,18 @@ __all__ = [
     "PolicyComparison",
     "Proposal",
     "Protected",
+    "QueryComparison",
     "SettingDifference",
     "Severity",
     "SuppressedFinding",
     "Suppressions",
     "ThrottledPod",
     "When",
+    "Window",
     "apply_suppressions",
     "audit_cgroups",
     "cluster_status",
+    "compare_measurements",
     "compare_plans",
     "compare_policies",
     "container_memory",
@@ -103,12 +134,16 @@ __all__ = [
     "effective_protection",
     "event_findings",
     "measure_events",
+    "measure_workloads",
+    "merge_stall_findings",
     "name_cgroups",
     "parse_baseline",
     "parse_ignore_annotations",
     "parse_ignore_rules",
+    "parse_measurement",
     "plan_cgroups",
     "pod_events",
+    "require_window",
     "throttled_pods",
 ]
 
@@ -118,11 +153,15 @@ if not TYPE_CHECKING:  # or every name would pass
         {
             "calculator": "ContainerMemory container_memory",
             "audit.auditor": "Audit audit_cgroups",
-            "audit.event_checks": "event_findings",
-            "audit.events": "CgroupState EventDelta measure_events pod_events",
             "audit.throttling": "ThrottledPod throttled_pods",
             "cluster": "ClusterStatus FindingGroup Health NodeChange NodeProtection NodeSettings "
             "NodeStatus Proposal SettingDifference cluster_status",
+            "audit.event_checks": "merge_stall_findings event_findings",
+            "audit.events": "Window CgroupState EventDelta measure_events pod_events",
+            "canary.comparison": "Change ContainerComparison ContainerRates "
+            "MeasurementComparison QueryComparison compare_measurements require_window",
+            "canary.measurement": "ContainerSample Measurement measure_workloads",
+            "canary.saved": "parse_measurement",
             "findings": "PLAN_CODES Finding FindingCode Severity",
             "hierarchy": "CgroupNames name_cgroups",
             "model": "Plan PlanChange PlannedCgroup",

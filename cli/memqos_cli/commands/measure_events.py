@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import time
-from functools import partial
+from collections.abc import Iterator
+from itertools import islice
 from pathlib import Path
 
 import click
+from attrs import evolve
 
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
@@ -20,7 +22,7 @@ from memqos.adapters.node.cgroups import (
 )
 from memqos.cgroup import CgroupTree, is_below
 from memqos.errors import InputError
-from memqos.memory_qos import measure_events
+from memqos.memory_qos import measure_events, measure_workloads
 from memqos_cli.exit_codes import YES
 from memqos_cli.options.cgroup import Part, PartOptions, part_options
 from memqos_cli.options.common import (
@@ -30,7 +32,8 @@ from memqos_cli.options.common import (
     live_root_option,
     output_option,
 )
-from memqos_cli.output.memory_qos.events import render
+from memqos_cli.options.comparison import ComparisonOptions, comparison_options
+from memqos_cli.output.memory_qos.events import EventReport, render
 from memqos_cli.output.terminal import write
 
 
@@ -59,6 +62,7 @@ _TREE = click.Path(readable=False)
     metavar="DIR|TAR",
     help="With --before: the later capture. Does not wait for --interval.",
 )
+@comparison_options
 @output_option("prometheus")
 @debug_option
 def command(
@@ -70,6 +74,7 @@ def command(
     watch: bool,
     before: str | None,
     after: str | None,
+    comparing: ComparisonOptions,
     output: str,
     textfile: str | None,
 ) -> None:
@@ -79,46 +84,61 @@ def command(
     whole tree. A cgroup's own events (memory.events.local) are shown apart from those of its
     subtree. A restarted container does not count as growth. With -o json, --watch prints one
     document per line. --before and --after compare two snapshots, or two copies of the cgroup
-    tree.
+    tree. --diff compares this measurement with an earlier one, by workload and container.
 
     \b
     Examples:
       memqos measure-events --interval 10s
       memqos measure-events --pod default/web --container nginx --watch
       memqos measure-events --before monday.tar --after tuesday.tar -o json
+      memqos measure-events --interval 10m --diff off.json
     """
     if (before is None) != (after is None):
         raise click.UsageError("give both --before and --after")
+    if comparing.diff is not None and output == "prometheus":
+        raise click.UsageError("--diff does not support -o prometheus")
+    baseline = comparing.read_baseline()
     if before is not None and after is not None:
         if watch or asked.pid is not None or cgroup_root is not None:
             raise click.UsageError(
                 "--before and --after need neither --watch, --pid nor --cgroup-root"
             )
         part = asked.read(open_host(after), None, paths)
-        old, new = (
-            tree.below(_tops(host, tree, paths, part))
-            for tree in (read_capture(before), read_capture(after))
-        )
-        _report(old, new, None, part, output, textfile, stream=False)
-        click.get_current_context().exit(YES)
-    part = asked.read(host, cgroup_root, paths)
+        readings: Iterator[CgroupTree] = map(read_capture, (before, after))
+    else:
+        part = asked.read(host, cgroup_root, paths)
+        readings = _read_live(host, cgroup_root, interval / 1e9)
+    old = next(readings)
+    first_tops = _tops(host, old, paths, part)
+    for new in islice(readings, None if watch else 1):
+        tops = first_tops if after is None else (*first_tops, *_tops(host, new, paths, part))
+        if after is None and asked.pods is None:
+            part = asked.read(host, cgroup_root, paths)  # Restarted containers have new IDs.
+        report = _measure(old, new, part, tops)
+        if after is None:
+            report = evolve(report, interval_seconds=interval / 1e9)
+        if baseline is not None:
+            report = evolve(report, comparison=comparing.compare(baseline, report.measurement))
+        if textfile is not None:
+            write_atomically(textfile, render(report, "prometheus", stream=False).encode())
+        write(render(report, output, stream=watch))
+        old = new
+    click.get_current_context().exit(YES)
+
+
+def _read_live(host: Host, cgroup_root: str | None, interval: float) -> Iterator[CgroupTree]:
+    """Read the whole tree, which node pressure depends on, every `interval` seconds."""
     if cgroup_root is None:
         host.check()
     check_v2(host, root=cgroup_root)
-    place = Path(host.resolve(CGROUP_MOUNT))
-    if cgroup_root is None and place.is_dir() and not place.is_mount():
-        raise click.UsageError(f"{place} is a copy; {_COMPARE}")
-    tops = _tops(host, read_cgroups(host, (), root=cgroup_root), paths, part)
-    read = partial(read_cgroups, host, EVENT_FILES, root=cgroup_root, tops=tops)
-    old = read()
+    mount = Path(host.resolve(CGROUP_MOUNT))
+    if cgroup_root is None and mount.is_dir() and not mount.is_mount():
+        raise click.UsageError(f"{mount} is a copy; {_COMPARE}")
+    epoch = time.time() - time.monotonic()  # Adjusting the clock must not distort a window.
     while True:
-        time.sleep(interval / 1e9)
-        new = read()
-        _report(old, new, interval / 1e9, part, output, textfile, stream=watch)
-        old = new
-        if not watch:
-            break
-    click.get_current_context().exit(YES)
+        tree = read_cgroups(host, EVENT_FILES, root=cgroup_root)
+        yield evolve(tree, captured_at=epoch + time.monotonic())
+        time.sleep(interval)
 
 
 def _tops(host: Host, tree: CgroupTree, paths: tuple[str, ...], part: Part) -> tuple[str, ...]:
@@ -135,21 +155,15 @@ def _tops(host: Host, tree: CgroupTree, paths: tuple[str, ...], part: Part) -> t
     )
 
 
-def _report(
-    old: CgroupTree,
-    new: CgroupTree,
-    interval: float | None,
-    part: Part,
-    output: str,
-    textfile: str | None,
-    *,
-    stream: bool,
-) -> None:
-    deltas = measure_events(old, new)
+def _measure(old: CgroupTree, new: CgroupTree, part: Part, tops: tuple[str, ...]) -> EventReport:
+    deltas = measure_events(old.below(tops), new.below(tops))
     if not deltas:
         raise InputError("no cgroup in it has memory.events, memory.pressure or memory.current")
-    labels = part.names(deltas).labels
-    if textfile is not None:
-        metrics = render(deltas, interval, "prometheus", labels=labels, stream=False)
-        write_atomically(textfile, metrics.encode())
-    write(render(deltas, interval, output, labels=labels, stream=stream))
+    names = part.names(cgroup.path for tree in (old, new) for cgroup in tree.cgroups)
+    measurement = measure_workloads(old, new, names, part.pods or (), tops)
+    return EventReport(
+        deltas=deltas,
+        labels=names.labels,
+        measurement=measurement,
+        interval_seconds=round(measurement.window.seconds, 6) if measurement.window else None,
+    )

@@ -25,6 +25,7 @@ from memqos_cli.output.terminal import escape, wrap
 
 #: How to supply each input. A command with different options passes ``HINTS | {...}``.
 HINTS: Final = {
+    MissingInput.CAPTURE_TIME: "Needs two snapshots of the node, taken at different times.",
     MissingInput.CEL_ENGINE: "Needs cel-python: use the wheel, the binary or the image.",
     MissingInput.CHECKPOINT: "Pass the node's memory_manager_state file.",
     MissingInput.CPU_CHECKPOINT: "Needs the node's cpu_manager_state file.",
@@ -37,6 +38,8 @@ HINTS: Final = {
     MissingInput.NODE_CAPACITY: "Pass --capacity or --node.",
     MissingInput.NUMA_TOPOLOGY: "Run on the node, or pass a snapshot with --root.",
     MissingInput.PODS: "Pass --pods.",
+    MissingInput.PRESSURE: "Needs memory.pressure; boot the kernel with psi=1.",
+    MissingInput.QUERIES: "Latency was not measured. Pass --prometheus and --query.",
     MissingInput.POD_PLACEMENT: "Pass --replicas to place all pods on one node.",
     MissingInput.POD_CGROUPS: "Needs the node's kubepods cgroup, which is not in this tree.",
     MissingInput.EARLIER_SNAPSHOT: "Pass an earlier snapshot with --before.",

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import http.client
 import json
+import math
 import re
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 from urllib.error import HTTPError
 from urllib.parse import urlencode
@@ -24,6 +26,8 @@ _SECONDS = 300  # for an answer
 _SILENT_SECONDS = 60  # without a byte
 _MAX_BYTES = 256 * 1024 * 1024  # three times the drift of 100,000 nodes
 _STEP = 1024 * 1024
+_RANGE_POINTS = 600
+_MIN_STEP_SECONDS = 0.1
 _TOKEN = re.compile("[!-~]+")
 _URL = re.compile(r"https?://([\w.-]+|\[[\da-f:]+\])(:\d+)?(/[^?#\s]*)?", re.IGNORECASE)
 
@@ -77,20 +81,45 @@ class Prometheus:
         parameters = {"query": expression}
         if self.time is not None:
             parameters["time"] = str(self.time)
-        answer = self._post(urlencode(parameters).encode())
+        with self._expect_api_format():
+            series = self._query("query", parameters)
+            return [Sample(item["metric"], float(item["value"][1])) for item in series]
+
+    def mean(self, expression: str, start: float, end: float) -> float | None:
+        """Return the mean of an expression over a window and over all of its series.
+
+        NaN and infinite values, such as a quantile without requests, are ignored. Returns None if
+        no value remains. `start` and `end` are seconds since the epoch.
+
+        Raises:
+            MachineError: the server is unreachable or rejects the expression.
+        """
+        step = max((end - start) / _RANGE_POINTS, _MIN_STEP_SECONDS)
+        # A value at the start describes the time before the window.
+        times = {"start": min(start + step, end), "end": end, "step": step}
+        parameters = {name: f"{seconds:.3f}" for name, seconds in times.items()}
+        with self._expect_api_format():
+            series = self._query("query_range", {"query": expression, **parameters})
+            values = [float(value) for item in series for _, value in item["values"]]
+        finite = list(filter(math.isfinite, values))
+        return sum(finite) / len(finite) if finite else None
+
+    @contextmanager
+    def _expect_api_format(self) -> Iterator[None]:
         try:
-            if answer["status"] != "success":
-                raise MachineError(self.url, f"{answer['errorType']}: {answer['error']}")
-            if answer.get("warnings"):  # a Thanos without some of its stores
-                raise MachineError(self.url, f"an incomplete answer: {answer['warnings'][0]}")
-            return [
-                Sample(item["metric"], float(item["value"][1]))
-                for item in answer["data"]["result"]
-            ]
+            yield
         except (KeyError, TypeError, ValueError, IndexError, AttributeError):
             raise MachineError(self.url, "this is not an answer of Prometheus") from None
 
-    def _post(self, form: bytes) -> Any:
+    def _query(self, endpoint: str, parameters: dict[str, str]) -> Any:
+        response = self._post(endpoint, urlencode(parameters).encode())
+        if response["status"] != "success":
+            raise MachineError(self.url, f"{response['errorType']}: {response['error']}")
+        if response.get("warnings"):  # Thanos warns when some of its stores are unavailable.
+            raise MachineError(self.url, f"an incomplete answer: {response['warnings'][0]}")
+        return response["data"]["result"]
+
+    def _post(self, endpoint: str, form: bytes) -> Any:
         if not _URL.fullmatch(self.url):
             text = "is not the URL of a Prometheus, such as http://HOST:9090"
             if "@" in self.url:  # a malformed URL can have a password anywhere
@@ -98,7 +127,7 @@ class Prometheus:
                     "Prometheus URL", "credentials are not supported; use a token file"
                 )
             raise MachineError(self.url, text)
-        request = Request(f"{self.url.rstrip('/')}/api/v1/query", data=form)  # noqa: S310  # see above
+        request = Request(f"{self.url.rstrip('/')}/api/v1/{endpoint}", data=form)  # noqa: S310  # see above
         if self.token_file is not None:
             token = read_input(self.token_file).decode("utf-8", "replace").strip()
             if not _TOKEN.fullmatch(token):  # http.client would quote it in its error

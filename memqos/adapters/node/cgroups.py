@@ -12,6 +12,7 @@ from attrs import evolve
 from memqos.adapters.fs.files import machine_error
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
+from memqos.adapters.node.capture_time import read_capture_time
 from memqos.cgroup import (
     DEFAULT_PAGE_SIZE,
     MGLRU,
@@ -276,6 +277,7 @@ def read_cgroups(
         mglru=None if root is not None else read_mglru(host),
         swap_bytes=None if root is not None else read_meminfo(host, "SwapTotal"),
         page_size=None if root is not None else read_page_size(host),
+        captured_at=read_capture_time(host, root),
         mount=_mount_point(host) if root is None else root,
     )
 

@@ -25,6 +25,7 @@ from memqos.adapters.fs.files import MAX_INPUT_BYTES, atomic_writer, machine_err
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import compression_of
 from memqos.adapters.node.boot_history import BOOTS, REBASELINED, is_rebaselined, read_boots
+from memqos.adapters.node.capture_time import CAPTURE_TIME, encode_capture_time
 from memqos.adapters.node.cgroups import (
     CGROUP_MARKERS,
     CGROUP_MOUNT,
@@ -220,6 +221,8 @@ def _add_cgroups(host: Host, snapshot: Snapshot) -> None:
         location = host.display(CGROUP_MOUNT)
         snapshot.missing.append(f"{location}: no cgroup2 mount and no cgroup tree")
     if version == 2:
+        if capture_time := encode_capture_time(host):
+            snapshot.files[CAPTURE_TIME] = capture_time
         try:
             _add_tree(host, snapshot)
         except MachineError as error:

@@ -1,316 +1,311 @@
-"""Which of the things that happened in a tree is a problem, and whose."""
+"""Turn the events and stalls of a measurement window into findings."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from typing import NamedTuple
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+
+from attrs import frozen
 
 from memqos._util import counted
-from memqos.cgroup import MAX, MOUNT, PressureLine, parent_of
-from memqos.memory_qos.advice import fix, workaround, write_file
+from memqos.cgroup import DEFAULT_PAGE_SIZE, MAX, MOUNT, parent_of
+from memqos.memory_qos.advice import fix, no_action, workaround, write_file
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
-from memqos.results import Advice, Command, Step
+from memqos.quantity import format_bytes
+from memqos.results import Advice, AdviceType, Command, Step
 
 
-#: KEP-2570: "significant throttling", and what it suspects a livelock from.
+#: The stall percentages at which KEP-2570 reports significant throttling and suspects a livelock.
 PRESSURE_SIGNIFICANT = 5.0
 PRESSURE_LIVELOCK = 10.0
-_AVG10_US = 10 * 10**6
+# A negligible stall is below both bounds, because a long window can hide an outage.
+_NEGLIGIBLE_PERCENT = 1.0
+_NEGLIGIBLE_SECONDS = 10.0
+_AVG10_SECONDS = 10
+_TEMPORARY = "The command's effect ends when the container restarts."
+# Each of these findings describes the same stall as the later ones, and says more about it.
+_STALL_CODES = (FindingCode.LIVELOCK_SUSPECTED, FindingCode.THROTTLED, FindingCode.PRESSURE)
 
 
-class _Cgroup(NamedTuple):
-    """One cgroup with what its own counters do not tell.
+@frozen(kw_only=True)
+class _Cgroup:
+    """A cgroup's activity, in the context of its tree.
 
     Attributes:
         path: absolute within the mount.
-        delta: what happened in it.
-        counts: growth of its own counters, so that nothing counts twice.
-        killed: processes killed in it and below it.
-        above: the nearest ancestor that met its own limit, None for none.
-        limits: memory.max of each cgroup in bytes, None if unknown.
+        delta: what changed during the window.
+        own_events: the growth of its counters, without those of its descendants.
+        subtree_kills: the processes killed in it and its descendants.
+        oom_ancestor: the nearest ancestor that ran out of memory.
+        limits: memory.max of every cgroup, in bytes.
         mount: the directory of the tree.
     """
 
     path: str
     delta: EventDelta
-    counts: Mapping[str, int]
-    killed: int
-    above: str | None
+    own_events: Mapping[str, int]
+    subtree_kills: int
+    oom_ancestor: str | None
     limits: Mapping[str, int | None]
     mount: str
 
-    def grown(self, key: str) -> int:
-        """Return how much a counter has grown."""
-        return self.counts.get(key, 0)
-
-    @property
-    def full(self) -> PressureLine | None:
-        """The pressure that all tasks feel."""
-        return None if self.delta.pressure is None else self.delta.pressure.full
+    def count(self, event: str) -> int:
+        """Return how often an event occurred in this cgroup itself."""
+        return self.own_events.get(event, 0)
 
     def finding(
-        self, code: FindingCode, severity: Severity, message: str, value: object, step: Advice
+        self, code: FindingCode, severity: Severity, message: str, value: object, advice: Advice
     ) -> Finding:
-        """Make a finding about it."""
+        """Build a finding about this cgroup. One that needs no action is informational."""
         return Finding(
             code=code,
-            severity=severity,
+            severity=Severity.INFO if advice.type is AdviceType.NO_ACTION else severity,
             path=self.path,
             message=message,
             actual=str(value),
-            advice=step,
+            advice=advice,
         )
 
 
 def event_findings(deltas: Mapping[str, EventDelta], *, mount: str = MOUNT) -> Iterator[Finding]:
-    """Judge what happened in a tree: each thing once, at the cgroup responsible.
+    """Report throttling, limit hits, OOM kills and stalls at the cgroup responsible for each.
 
-    Where there is no memory.events.local, own counters are estimated: a parent's less its
-    children's. Pressure and reclaim below memory.low are reported for the lowest cgroups with it.
+    Stalls are evaluated as the time stalled over the window. If the window's length is unknown,
+    the final 10-second average can show a problem, but never that there was none.
 
     Args:
-        deltas: by path, absolute within the mount.
-        mount: the directory of the tree, for the commands.
+        deltas: the result of `measure_events`.
+        mount: the directory of the tree, for suggested commands.
     """
-    children: dict[str, list[str]] = {}
+    children: dict[str, list[str]] = defaultdict(list)
     for path in deltas:
-        children.setdefault(parent_of(path), []).append(path)
-    local = {path: _own(path, deltas, children.get(path, ())) for path in deltas}
-    killed: dict[str, int] = {}
-    for path in sorted(deltas, key=_depth, reverse=True):
-        total = local[path].get("oom_kill", 0) + sum(
-            killed[child] for child in children.get(path, ())
-        )
-        killed[path] = max(total, (deltas[path].events or {}).get("oom_kill", 0))
+        children[parent_of(path)].append(path)
+    own_events = {
+        path: _own_events(delta, [deltas[child] for child in children[path]])
+        for path, delta in deltas.items()
+    }
+    kills: dict[str, int] = {}
+    for path in sorted(deltas, key=len, reverse=True):
+        total = own_events[path].get("oom_kill", 0) + sum(kills[child] for child in children[path])
+        kills[path] = max(total, (deltas[path].events or {}).get("oom_kill", 0))
     limits = {path: delta.limit for path, delta in deltas.items()}
     for path, delta in deltas.items():
-        above = parent_of(path)
-        while above and not local.get(above, {}).get("oom"):
-            above = parent_of(above)
-        cgroup = _Cgroup(path, delta, local[path], killed[path], above or None, limits, mount)
-        inner = children.get(path, ())
-        below = set()
-        if any(_is_pressed(deltas[child]) for child in inner):
-            below.add(FindingCode.PRESSURE)
-        if any(local[child].get("low") for child in inner):
-            below.add(FindingCode.LOW_BREACHED)  # reclaim counts each level that it passes
-        for finding in _findings(cgroup):
-            if finding.code not in below:
-                yield finding
+        ancestor = parent_of(path)
+        while ancestor and not own_events.get(ancestor, {}).get("oom"):
+            ancestor = parent_of(ancestor)
+        cgroup = _Cgroup(
+            path=path,
+            delta=delta,
+            own_events=own_events[path],
+            subtree_kills=kills[path],
+            oom_ancestor=ancestor or None,
+            limits=limits,
+            mount=mount,
+        )
+        for check in (_check_reset, _check_throttling, _check_limit_hits, _check_oom):
+            yield from check(cgroup)
+        # The kernel counts the next two at every level, so only the lowest level is reported.
+        if not any(own_events[child].get("low") for child in children[path]):
+            yield from _check_low(cgroup)
+        if not any(_is_under_pressure(deltas[child]) for child in children[path]):
+            yield from _check_pressure(cgroup)
 
 
-def _depth(path: str) -> int:
-    return path.rstrip("/").count("/")
+def merge_stall_findings(findings: Sequence[Finding]) -> list[Finding]:
+    """Keep only the most specific of the findings that describe one cgroup's stall."""
+    present = {(finding.path, finding.code) for finding in findings}
+
+    def is_repeated(finding: Finding) -> bool:
+        rank = _STALL_CODES.index(finding.code) if finding.code in _STALL_CODES else 0
+        return any((finding.path, code) in present for code in _STALL_CODES[:rank])
+
+    return [finding for finding in findings if not is_repeated(finding)]
 
 
-def _own(path: str, deltas: Mapping[str, EventDelta], inner: Iterable[str]) -> Mapping[str, int]:
-    delta = deltas[path]
+def _own_events(delta: EventDelta, children: Sequence[EventDelta]) -> Mapping[str, int]:
+    """Return memory.events.local, or estimate it by subtracting the children's events."""
     if delta.local is not None or delta.events is None:
         return delta.local or {}
     return {
-        key: max(0, value - sum((deltas[child].events or {}).get(key, 0) for child in inner))
-        for key, value in delta.events.items()
+        event: max(0, count - sum((child.events or {}).get(event, 0) for child in children))
+        for event, count in delta.events.items()
     }
 
 
-def _is_pressed(delta: EventDelta) -> bool:
-    full = delta.pressure.full if delta.pressure is not None else None
-    return full is not None and full.avg10 > PRESSURE_SIGNIFICANT
+def _final_avg10(delta: EventDelta) -> float:
+    return delta.pressure.full.avg10 if delta.pressure and delta.pressure.full else 0.0
 
 
-def _findings(cgroup: _Cgroup) -> Iterator[Finding]:
+def _stall_level(delta: EventDelta) -> float:
+    """Return the stall percentage of the window, or of its last 10 seconds if that is higher."""
+    recent = _final_avg10(delta)
+    if delta.stall_seconds is not None:
+        # The average decays slowly, so it can still reflect a stall from before the window.
+        recent = min(recent, 100 * delta.stall_seconds / _AVG10_SECONDS)
+    return round(max(delta.stall_percent or 0.0, recent), 2)
+
+
+def _pressure_level(delta: EventDelta) -> float:
+    return _final_avg10(delta) if delta.stall_percent is None else _stall_level(delta)
+
+
+def _is_under_pressure(delta: EventDelta) -> bool:
+    return _pressure_level(delta) > PRESSURE_SIGNIFICANT
+
+
+def _is_negligible(delta: EventDelta) -> bool:
+    if delta.stall_percent is None or delta.stall_seconds is None:
+        return False
+    return _stall_level(delta) < _NEGLIGIBLE_PERCENT and delta.stall_seconds < _NEGLIGIBLE_SECONDS
+
+
+def _check_reset(cgroup: _Cgroup) -> Iterator[Finding]:
     if cgroup.delta.state is CgroupState.RESET:
-        yield cgroup.finding(
-            FindingCode.COUNTER_RESET,
-            Severity.INFO,
-            "the cgroup was replaced (a container restart): its counters began at 0",
-            "reset",
-            _measure(cgroup, "count from here on"),
-        )
-    yield from _throttled(cgroup)
-    yield from _limited(cgroup)
-    if cgroup.grown("low"):
-        folder = f"{cgroup.mount}{cgroup.path}"
-        yield cgroup.finding(
-            FindingCode.LOW_BREACHED,
-            Severity.WARNING,
-            f"reclaimed below memory.low {_times(cgroup.grown('low'))}: it is not a hard limit, "
-            "least of all with the multi-generational LRU, or more is promised than there is",
-            cgroup.grown("low"),
-            workaround(
-                "protect what must stay with memory.min; for good, make it a Guaranteed pod under "
-                "TieredReservation",
-                Step(
-                    command=Command(
-                        ("cat", f"{folder}/memory.low"),
-                        needs_root=True,
-                        output_file=f"{folder}/memory.min",
-                    )
-                ),
-            ),
-        )
-    full, stall = cgroup.full, cgroup.delta.stall_full_us
-    if full is not None and full.avg10 > PRESSURE_SIGNIFICANT:
-        yield cgroup.finding(
-            FindingCode.PRESSURE,
-            Severity.WARNING,
-            f"all tasks stalled for memory {full.avg10:g} % of the last 10 s"
-            + ("" if stall is None else f", {stall / 1e6:.2f} s between the readings"),
-            full.avg10,
-            _relieve(cgroup),
-        )
+        message = "The cgroup was recreated during the window."
+        advice = no_action("Its counts cover only the time since then.")
+        yield cgroup.finding(FindingCode.COUNTER_RESET, Severity.INFO, message, "reset", advice)
 
 
-def _throttled(cgroup: _Cgroup) -> Iterator[Finding]:
-    """Judge memory.high."""
-    high, full, delta = cgroup.grown("high"), cgroup.full, cgroup.delta
-    if not high:
+def _check_throttling(cgroup: _Cgroup) -> Iterator[Finding]:
+    count, delta = cgroup.count("high"), cgroup.delta
+    if not count:
         return
-    # Averages outlive what caused them: they must come from between the readings.
-    stall = delta.stall_full_us
-    recent = stall is None or stall >= PRESSURE_LIVELOCK / 100 * _AVG10_US
-    flat = not any(map(cgroup.grown, ("max", "oom", "oom_kill")))
-    if full is not None and full.avg10 > PRESSURE_LIVELOCK and recent and flat:
-        yield cgroup.finding(
-            FindingCode.LIVELOCK_SUSPECTED,
-            Severity.ERROR,
-            f"all tasks stall ({full.avg10:g} % of 10 s) at memory.high, and neither its limit "
-            f"nor the OOM killer is ever reached{_rest(delta)}",
-            full.avg10,
-            _lift(cgroup, "for good, raise memoryThrottlingFactor, the limit or the request"),
+    message = f"Throttled at memory.high {counted(count, 'time')}. {_describe_stall(delta)}"
+    advice = no_action("The stalls were negligible.")
+    if not _is_negligible(delta):
+        message += _describe_reclaim(delta)
+        advice = _stop_throttling(cgroup)
+    level = _stall_level(delta)
+    reached_limit = any(map(cgroup.count, ("max", "oom", "oom_kill")))
+    if level > PRESSURE_LIVELOCK and not reached_limit:
+        livelock = (
+            f"{message} The cgroup never reached its limit, so no OOM kill ends such a stall."
         )
-    yield cgroup.finding(
-        FindingCode.THROTTLED,
-        Severity.WARNING,
-        f"throttled at memory.high {_times(high)}{_harm(delta)}{_rest(delta)}",
-        high,
-        _lift(cgroup, "nothing to do while pressure is low; else raise the limit or the factor"),
+        yield cgroup.finding(
+            FindingCode.LIVELOCK_SUSPECTED, Severity.ERROR, livelock, level, advice
+        )
+    yield cgroup.finding(FindingCode.THROTTLED, Severity.WARNING, message, count, advice)
+
+
+def _check_limit_hits(cgroup: _Cgroup) -> Iterator[Finding]:
+    count = cgroup.count("max")
+    if not count:
+        return
+    message = f"Reached memory.max {counted(count, 'time')}. {_describe_stall(cgroup.delta)}"
+    advice = _raise_limit(cgroup)
+    if _is_negligible(cgroup.delta) and not (cgroup.count("oom") or cgroup.subtree_kills):
+        advice = no_action("The kernel reclaimed enough memory each time.")
+    yield cgroup.finding(FindingCode.MAX_HIT, Severity.WARNING, message, count, advice)
+
+
+def _check_oom(cgroup: _Cgroup) -> Iterator[Finding]:
+    kills, failures = cgroup.count("oom_kill"), cgroup.count("oom")
+    if kills:
+        advice = _raise_limit(cgroup)
+        if failures:
+            reason = "The cgroup reached its own limit."
+        elif cgroup.oom_ancestor:
+            reason = f"Its ancestor {cgroup.oom_ancestor} reached its limit."
+        else:
+            reason = "No measured cgroup reached its limit; the node may have run out of memory."
+            explain = Command(("journalctl", "-k"), pipe_to=("memqos", "explain-oom", "-"))
+            advice = fix("Find the cause in the kernel log.", Step(command=explain))
+        scope = " (the whole cgroup)" if cgroup.count("oom_group_kill") else ""
+        message = f"The OOM killer killed {counted(kills, 'process')}{scope}. {reason}"
+        yield cgroup.finding(FindingCode.OOM_KILL, Severity.ERROR, message, kills, advice)
+    elif failures:
+        result = "nothing was killed. Processes with oom_score_adj -1000 hang until you kill them"
+        if cgroup.subtree_kills:
+            result = f"the OOM killer killed {counted(cgroup.subtree_kills, 'process')} below it"
+        message = f"{counted(failures, 'allocation')} failed at its memory.max, and {result}."
+        yield cgroup.finding(
+            FindingCode.OOM, Severity.ERROR, message, failures, _raise_limit(cgroup)
+        )
+
+
+def _check_low(cgroup: _Cgroup) -> Iterator[Finding]:
+    count = cgroup.count("low")
+    if not count:
+        return
+    directory = f"{cgroup.mount}{cgroup.path}"
+    copy = Command(
+        ("cat", f"{directory}/memory.low"), needs_root=True, output_file=f"{directory}/memory.min"
+    )
+    advice = workaround(
+        "Use memory.min, which Guaranteed pods get under TieredReservation. For now, run:",
+        Step(command=copy),
+        side_effects=[_TEMPORARY, "The kernel OOM-kills instead of reclaiming below memory.min."],
+    )
+    message = f"Memory protected by memory.low was reclaimed {counted(count, 'time')}."
+    yield cgroup.finding(FindingCode.LOW_BREACHED, Severity.WARNING, message, count, advice)
+
+
+def _check_pressure(cgroup: _Cgroup) -> Iterator[Finding]:
+    if not _is_under_pressure(cgroup.delta):
+        return
+    if cgroup.count("high"):
+        advice = _stop_throttling(cgroup)
+    elif cgroup.count("max"):
+        advice = _raise_limit(cgroup)
+    else:
+        advice = _measure(cgroup, "Check whether a limit or the node's memory causes the stalls.")
+    message, level = _describe_stall(cgroup.delta), _pressure_level(cgroup.delta)
+    yield cgroup.finding(FindingCode.PRESSURE, Severity.WARNING, message, level, advice)
+
+
+def _stop_throttling(cgroup: _Cgroup) -> Advice:
+    return workaround(
+        "Raise the memory limit or memoryThrottlingFactor. To stop the throttling now, run:",
+        write_file(f"{cgroup.mount}{cgroup.path}/memory.high", "max"),
+        side_effects=[f"The container can then reach its limit and be OOM-killed. {_TEMPORARY}"],
     )
 
 
-def _limited(cgroup: _Cgroup) -> Iterator[Finding]:
-    """Judge memory.max and OOM kills."""
-    hit, killed, failed = map(cgroup.grown, ("max", "oom_kill", "oom"))
-    if hit:
-        yield cgroup.finding(
-            FindingCode.MAX_HIT,
-            Severity.WARNING,
-            f"ran into memory.max {_times(hit)}; reclaim that then succeeds counts, too",
-            hit,
-            _raise_limit(cgroup),
-        )
-    if killed:
-        group = cgroup.grown("oom_group_kill")
-        whole = f", the whole cgroup {_times(group)}" if group else ""
-        yield cgroup.finding(
-            FindingCode.OOM_KILL,
-            Severity.ERROR,
-            f"the OOM killer struck {_times(killed)} here{whole}; "
-            + _limit_met(failed, cgroup.above),
-            killed,
-            _raise_limit(cgroup)
-            if failed or cgroup.above
-            else fix(
-                "Find the cause in the kernel log.",
-                Step(
-                    command=Command(("journalctl", "-k"), pipe_to=("memqos", "explain-oom", "-"))
-                ),
-            ),
-        )
-    elif failed:
-        below = (
-            f"the OOM killer struck {_times(cgroup.killed)} below"
-            if cgroup.killed
-            else "nothing was killed: processes with oom_score_adj -1000 look like that"
-        )
-        yield cgroup.finding(
-            FindingCode.OOM,
-            Severity.ERROR,
-            f"{_failed(failed)} at its memory.max, and {below}",
-            failed,
-            _raise_limit(cgroup, "" if cgroup.killed else "or write 1 to its cgroup.kill; "),
-        )
-
-
-# --- what to do -------------------------------------------------------------------------------
-
-
-def _lift(cgroup: _Cgroup, why: str) -> Advice:
-    return workaround(why, write_file(f"{cgroup.mount}{cgroup.path}/memory.high", "max"))
-
-
-def _raise_limit(cgroup: _Cgroup, more: str = "") -> Advice:
-    """Raise the limit that was met by a quarter, if it was read; a pod's with its container's."""
-    is_own = cgroup.grown("max") or cgroup.grown("oom")
-    path = cgroup.path if is_own else cgroup.above or cgroup.path
+def _raise_limit(cgroup: _Cgroup) -> Advice:
+    """Raise the limit that was reached by a quarter, along with the limit of its pod."""
+    is_own_limit = cgroup.count("max") or cgroup.count("oom")
+    path = cgroup.path if is_own_limit else cgroup.oom_ancestor or cgroup.path
     limit = cgroup.limits.get(path)
     if limit is None or limit >= MAX:
-        return _measure(cgroup, f"{more}raise the limit, or find what fills it")
-    size = limit * 5 // 4 // 4096 * 4096
-    raised, above = [path], parent_of(path)
-    while parent_of(above) not in ("", "/"):  # what lies at the top is the node's
-        if (cgroup.limits.get(above) or MAX) < size:
-            raised.insert(0, above)
-        above = parent_of(above)
+        return _measure(cgroup, "Reduce memory usage or raise the limit, then measure again.")
+    new_limit = limit * 5 // 4 // DEFAULT_PAGE_SIZE * DEFAULT_PAGE_SIZE
+    paths, ancestor = [path], parent_of(path)
+    while parent_of(ancestor) not in ("", "/"):  # A top-level limit protects the node.
+        if (cgroup.limits.get(ancestor) or MAX) < new_limit:
+            paths.insert(0, ancestor)
+        ancestor = parent_of(ancestor)
     return workaround(
-        f"{more}or find what fills it; for good, raise the limit in the manifest",
-        *(write_file(f"{cgroup.mount}{item}/memory.max", size) for item in raised),
+        "Reduce memory usage or raise the limit in the manifest. To raise it now, run:",
+        *(write_file(f"{cgroup.mount}{target}/memory.max", new_limit) for target in paths),
+        side_effects=[_TEMPORARY],
     )
 
 
-def _relieve(cgroup: _Cgroup) -> Advice:
-    """End pressure, as far as the counters say where it comes from."""
-    if cgroup.grown("high"):
-        return _lift(cgroup, "memory.high throttles it: raise the limit or the factor")
-    if cgroup.grown("max"):
-        return _raise_limit(cgroup)
-    return _measure(cgroup, "see what throttles or limits it, and give it memory")
+def _measure(cgroup: _Cgroup, explanation: str) -> Advice:
+    return fix(explanation, Step(command=Command(("memqos", "measure-events", cgroup.path))))
 
 
-def _measure(cgroup: _Cgroup, why: str) -> Advice:
-    return fix(why, Step(command=Command(("memqos", "measure-events", cgroup.path))))
-
-
-# --- sentences --------------------------------------------------------------------------------
-
-
-def _times(count: int) -> str:
-    return "once" if count == 1 else f"{count} times"
-
-
-def _failed(count: int) -> str:
-    return f"{counted(count, 'allocation')} failed"
-
-
-def _harm(delta: EventDelta) -> str:
-    """Say what a count of memory.high means: by itself nothing, with PSI a lot."""
-    full = delta.pressure.full if delta.pressure is not None else None
-    stall = (
-        "" if delta.stall_full_us is None else f" and stalled {delta.stall_full_us / 1e6:.2f} s"
+def _describe_stall(delta: EventDelta) -> str:
+    parts = []
+    if delta.stall_percent is not None:
+        parts.append(f"{delta.stall_seconds:.2f}s ({delta.stall_percent:.1f}% of the window)")
+    elif delta.stall_seconds is not None:
+        parts.append(f"{delta.stall_seconds:.2f}s in a window of unknown length")
+    if _is_under_pressure(delta) and _final_avg10(delta) > PRESSURE_SIGNIFICANT:
+        parts.append(f"{_final_avg10(delta):g}% of the last 10s")
+    return (
+        f"All tasks stalled for {', and for '.join(parts)}."
+        if parts
+        else "Stalls were not measured."
     )
-    if full is None:
-        return f"{stall}; without pressure (PSI) that says little of harm"
-    if full.avg10 > PRESSURE_SIGNIFICANT:
-        return f"{stall}, with full pressure at {full.avg10:g} %"
-    return f"{stall}, with little harm: full pressure is {full.avg10:g} %"
 
 
-def _rest(delta: EventDelta) -> str:
-    """Say whether throttling can end by itself: only what can be reclaimed makes room."""
+def _describe_reclaim(delta: EventDelta) -> str:
     if delta.reclaimable is None or delta.usage is None:
         return ""
     if delta.reclaimable < delta.usage / 100:
-        return "; next to nothing in it can be reclaimed, so it stalls until it frees memory"
-    return f"; {delta.reclaimable} of its {delta.usage} bytes can be reclaimed"
-
-
-def _limit_met(own: int, above: str | None) -> str:
-    if own:
-        return f"its own limit was met ({_failed(own)})"
-    if above is not None:
-        return (
-            f"the limit that was met is that of {above} (with one container the pod, which pays "
-            "for its sandbox as well, meets the limit first)"
-        )
-    return "neither its own limit nor one seen above it was met: the node, or more, ran short"
+        return " Almost none of its memory can be reclaimed."
+    return (
+        f" {format_bytes(delta.reclaimable)} of its {format_bytes(delta.usage)} can be reclaimed."
+    )

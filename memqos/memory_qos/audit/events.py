@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from attrs import evolve
+from attrs import evolve, frozen
 
 from memqos._util import StrEnum
 from memqos.cgroup import (
@@ -20,8 +20,47 @@ from memqos.cgroup import (
     parse_pressure,
     parse_size,
 )
+from memqos.errors import InputError
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import KUBEPODS
+
+
+# Copying a large tree takes time, so a stall can be somewhat longer than the recorded window.
+_CAPTURE_SKEW_SECONDS = 60
+
+
+@frozen
+class Window:
+    """The times of two readings, in seconds since the epoch."""
+
+    start: float
+    end: float
+
+    @property
+    def seconds(self) -> float:
+        """The length of the window."""
+        return self.end - self.start
+
+    def percent(self, stall_us: int) -> float | None:
+        """Return a stall as a percentage of the window, or None if it cannot fit into it."""
+        stall_seconds = stall_us / 1e6
+        if stall_seconds > self.seconds + _CAPTURE_SKEW_SECONDS:
+            return None
+        return min(100 * stall_seconds / self.seconds, 100.0)
+
+
+def measurement_window(before: CgroupTree, after: CgroupTree) -> Window | None:
+    """Return the time between two readings, or None unless they have different capture times.
+
+    Raises:
+        InputError: `before` was captured later than `after`.
+    """
+    start, end = before.captured_at, after.captured_at
+    if start is None or end is None or start == end:
+        return None
+    if end < start:
+        raise InputError("the captures are in the wrong order; pass the older one first")
+    return Window(start, end)
 
 
 class Reading(NamedTuple):
@@ -72,6 +111,7 @@ class EventDelta(NamedTuple):
         reclaimable: bytes of page cache that the kernel can take from it at the later reading;
             None if unknown, or where it may swap as well.
         limit: memory.max at the later reading, bytes; None if unknown.
+        window: the times of the two readings; None if unknown.
     """
 
     state: CgroupState
@@ -84,6 +124,19 @@ class EventDelta(NamedTuple):
     usage_change: int | None
     reclaimable: int | None = None
     limit: int | None = None
+    window: Window | None = None
+
+    @property
+    def stall_seconds(self) -> float | None:
+        """How long all tasks waited for memory."""
+        return None if self.stall_full_us is None else self.stall_full_us / 1e6
+
+    @property
+    def stall_percent(self) -> float | None:
+        """The share of the window in which all tasks waited for memory."""
+        if self.window is None or self.stall_full_us is None:
+            return None
+        return self.window.percent(self.stall_full_us)
 
 
 def measure_events(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventDelta]:
@@ -95,7 +148,7 @@ def measure_events(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventD
         after: the same, later.
 
     Raises:
-        InputError: a file cannot be understood.
+        InputError: a file is malformed, or `before` was captured later than `after`.
 
     Example:
         >>> from memqos.cgroup import CgroupFiles, CgroupTree
@@ -114,7 +167,8 @@ def measure_events(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventD
         for tree in (before, after)
     )
     paths = sorted({*old, *new}, key=lambda path: path.split("/"))
-    return {path: event_delta(old.get(path), new.get(path)) for path in paths}
+    window = measurement_window(before, after)
+    return {path: event_delta(old.get(path), new.get(path), window) for path in paths}
 
 
 def pod_events(tree: CgroupTree) -> Mapping[str, int]:
@@ -148,7 +202,9 @@ def reading_of(cgroup: CgroupFiles, tree: CgroupTree) -> Reading:
 _EMPTY = Reading(events={}, local={})
 
 
-def event_delta(before: Reading | None, after: Reading | None) -> EventDelta:
+def event_delta(
+    before: Reading | None, after: Reading | None, window: Window | None = None
+) -> EventDelta:
     """Compare two readings of one path; None where the cgroup was not there.
 
     A different id, or any counter that went down, is a reset: the later values are the growth.
@@ -175,6 +231,7 @@ def event_delta(before: Reading | None, after: Reading | None) -> EventDelta:
         else after.usage - before.usage,
         _reclaimable(after),
         after.limit,
+        window,
     )
 
 

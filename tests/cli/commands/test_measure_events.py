@@ -73,7 +73,7 @@ def test_idle(tmp_path: Path) -> None:
     root = capture(tmp_path, "idle-systemd", "t0")
     answer = memqos("measure-events", "--before", root, "--after", root)
 
-    assert answer.out == "nothing happened in 26 cgroups\n"
+    assert answer.out.startswith("nothing happened in 26 cgroups\n")
 
 
 def test_text(tmp_path: Path) -> None:
@@ -85,19 +85,23 @@ def test_text(tmp_path: Path) -> None:
     )  # fmt: skip
 
     assert answer.out.startswith("CGROUP")
-    assert (
-        "error oom: 496 allocations failed at its memory.max, and nothing was killed" in answer.out
-    )
-    assert "-> or write 1 to its cgroup.kill" in answer.out
-    sentences = [line for line in answer.out.splitlines() if line[:5].strip()]
+    assert "496 allocations failed at its memory.max, and nothing was killed" in answer.out
+    assert "Workaround: Reduce memory usage" in answer.out
+    sentences = [
+        line for line in answer.out.splitlines() if line[:4].strip() and "/kubepods" not in line
+    ]
     assert all(len(line) <= 120 for line in sentences)
 
 
 @pytest.mark.parametrize(
     ("stat", "swap", "expected"),
     [
-        ("anon 1000000\nfile 4096\nshmem 4096\n", "0", "next to nothing in it can be reclaimed"),
-        ("anon 500000\nfile 500000\n", "0", "; 500000 of its 1000000 bytes can be reclaimed"),
+        (
+            "anon 1000000\nfile 4096\nshmem 4096\n",
+            "0",
+            "Almost none of its memory can be reclaimed",
+        ),
+        ("anon 500000\nfile 500000\n", "0", "488.3Ki of its 976.6Ki can be reclaimed"),
         ("anon 1000000\nfile 0\n", "max", None),  # what swap would take is not known
     ],
 )
@@ -137,7 +141,9 @@ def test_a_node_without_swap(tmp_path: Path) -> None:
         (root / "sys/fs/cgroup/cgroup.controllers").touch()
     captures = ("--before", tmp_path / "1", "--after", tmp_path / "2")
 
-    assert "next to nothing in it can be reclaimed" in memqos("measure-events", *captures).out
+    assert "Almost none of its memory can be reclaimed" in " ".join(
+        memqos("measure-events", *captures).out.split()
+    )
 
 
 def test_part_of_a_capture(tmp_path: Path) -> None:

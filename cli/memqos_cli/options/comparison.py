@@ -1,0 +1,111 @@
+"""Options that compare a measurement with an earlier one."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+import click
+from attrs import frozen
+
+from memqos.adapters.fs.files import read_input
+from memqos.errors import MachineError
+from memqos.memory_qos import (
+    Measurement,
+    MeasurementComparison,
+    QueryComparison,
+    compare_measurements,
+    parse_measurement,
+    require_window,
+)
+from memqos_cli.options.common import file_option, option_group
+
+
+_NAMED_QUERY = re.compile(r"(\w[\w .%/-]*)=(?![=~])\s*(\S.*)", re.DOTALL)
+
+
+def _parse_queries(_context: Any, _parameter: Any, values: tuple[str, ...]) -> dict[str, str]:
+    queries: dict[str, str] = {}
+    for value in values:
+        match = _NAMED_QUERY.fullmatch(value)
+        if match is None:
+            raise click.BadParameter(f"{value!r} is not of the form NAME=PROMQL")
+        if match[1] in queries:
+            raise click.BadParameter(f"the name {match[1]!r} is used twice")
+        queries[match[1]] = match[2]
+    return queries
+
+
+@frozen
+class Baseline:
+    """The earlier measurement, and the mean of each query over its window."""
+
+    measurement: Measurement
+    means: Mapping[str, float | None]
+
+
+@frozen(kw_only=True)
+class ComparisonOptions:
+    """The values of --diff, --prometheus, --query and --bearer-token-file."""
+
+    diff: str | None
+    prometheus: str | None
+    query: Mapping[str, str]
+    bearer_token_file: str | None
+
+    def read_baseline(self) -> Baseline | None:
+        """Read and query the earlier window, so that mistakes show before a long measurement."""
+        if self.query and not (self.diff and self.prometheus):
+            raise click.UsageError("--query needs --diff and --prometheus")
+        if self.diff is None:
+            return None
+        measurement = parse_measurement(read_input(self.diff), self.diff)
+        return Baseline(measurement, self._query_means(measurement))
+
+    def compare(self, baseline: Baseline, current: Measurement) -> MeasurementComparison:
+        """Query the current window, and compare it with the baseline."""
+        queries = [
+            QueryComparison(name, self.query[name], baseline.means[name], mean)
+            for name, mean in self._query_means(current).items()
+        ]
+        return compare_measurements(baseline.measurement, current, queries)
+
+    def _query_means(self, measurement: Measurement) -> dict[str, float | None]:
+        if self.prometheus is None:
+            return {}
+        from memqos.adapters.fleet.prometheus import Prometheus  # Loading OpenSSL is slow.
+
+        server = Prometheus(url=self.prometheus, token_file=self.bearer_token_file)
+        window = require_window(measurement)
+        means = {}
+        for name, expression in self.query.items():
+            try:
+                means[name] = server.mean(expression, window.start, window.end)
+            except MachineError as error:  # one request per iteration
+                raise MachineError(f"--query {name}", str(error)) from None
+        return means
+
+
+comparison_options = option_group(
+    "comparing",
+    ComparisonOptions,
+    {
+        "diff": file_option(
+            "--diff", help="Compare with an earlier measurement, saved with -o json."
+        ),
+        "prometheus": click.option(
+            "--prometheus", metavar="URL", help="The Prometheus server that evaluates --query."
+        ),
+        "query": click.option(
+            "--query",
+            multiple=True,
+            metavar="NAME=PROMQL",
+            callback=_parse_queries,
+            help="With --diff: show this query's mean over both windows; repeatable.",
+        ),
+        "bearer_token_file": file_option(
+            "--bearer-token-file", help="A file with the token for Prometheus."
+        ),
+    },
+)

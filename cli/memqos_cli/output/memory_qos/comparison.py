@@ -1,0 +1,142 @@
+"""Render the comparison of two measurements."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from typing import Any
+
+from memqos._util import counted
+from memqos.formats.timestamps import format_timestamp
+from memqos.memory_qos import (
+    Change,
+    ContainerComparison,
+    ContainerRates,
+    MeasurementComparison,
+    QueryComparison,
+    Window,
+)
+from memqos.quantity import format_bytes
+from memqos_cli.output import document
+from memqos_cli.output.memory_qos.labels import short_text
+from memqos_cli.output.terminal import printable, table, utc, wrap
+
+
+_HEADER = ("WINDOW", "PODS", "THROTTLED/MIN", "LIMIT HITS/MIN", "KILLS/MIN", "STALL", "USAGE")
+_RATE_FIELDS = (
+    "replicas throttles_per_minute limit_hits_per_minute oom_kills_per_minute stall_percent "
+    "usage_bytes request_bytes limit_bytes partial"
+)
+
+
+def comparison_text(comparison: MeasurementComparison) -> str:
+    """Format the verdict, both windows of each container, the caveats and the queries."""
+    windows = (("Earlier", comparison.earlier_window), ("Current", comparison.current_window))
+    heading = f"{wrap(_verdict(comparison.containers))}\n" + "".join(
+        f"{name}: {window.seconds:.1f}s from {utc(window.start, '%Y-%m-%d %H:%M:%S')} UTC\n"
+        for name, window in windows
+    )
+    sections = (
+        heading,
+        _container_table(comparison.containers),
+        _caveats(comparison.containers),
+        _query_table(comparison.queries),
+    )
+    return "\n".join(filter(None, sections))
+
+
+def comparison_fields(comparison: MeasurementComparison) -> dict[str, Any]:
+    """Convert a comparison to JSON."""
+    return {
+        "earlier": window_fields(comparison.earlier_window),
+        "containers": [
+            {
+                **document.pick(item, "workload container change caveats"),
+                "earlier": item.earlier and document.pick(item.earlier, _RATE_FIELDS),
+                "current": item.current and document.pick(item.current, _RATE_FIELDS),
+            }
+            for item in comparison.containers
+        ],
+        "queries": [
+            document.pick(query, "name query earlier current") for query in comparison.queries
+        ],
+    }
+
+
+def window_fields(window: Window | None) -> dict[str, str | None]:
+    """Convert a window to RFC 3339 times with microseconds."""
+    if window is None:
+        return {"startTime": None, "endTime": None}
+    times = {"startTime": window.start, "endTime": window.end}
+    return {key: format_timestamp(round(seconds * 1e6) * 1000) for key, seconds in times.items()}
+
+
+def _verdict(containers: Sequence[ContainerComparison]) -> str:
+    counts = Counter(item.change for item in containers)
+    if counts.keys() <= {Change.UNMATCHED}:
+        return "UNKNOWN: no container appears in both measurements."
+    summary = ", ".join(f"{counts[change]} {change}" for change in Change if counts[change])
+    return f"Compared {counted(len(containers), 'container')}: {summary}."
+
+
+def _name(item: ContainerComparison) -> str:
+    return printable(f"{short_text(item.workload)} {item.container}")
+
+
+def _container_table(containers: Sequence[ContainerComparison]) -> str:
+    """Put each name above its two rows, so that long names do not widen the table."""
+    if not containers:
+        return ""
+    ordered = sorted(containers, key=lambda item: item.change is Change.UNCHANGED)
+    rows = [
+        row
+        for item in ordered
+        for row in (_row("  earlier", item.earlier), _row("  current", item.current))
+    ]
+    header, *lines = table(_HEADER, rows, figures=range(1, len(_HEADER))).splitlines(keepends=True)
+    return header + "".join(
+        f"{_name(item)}: {item.change}\n{earlier}{current}"
+        for item, earlier, current in zip(ordered, lines[::2], lines[1::2])
+    )
+
+
+def _row(window: str, rates: ContainerRates | None) -> tuple[str, ...]:
+    if rates is None:
+        return (window, "0", *["-"] * (len(_HEADER) - 2))
+    return (
+        window,
+        str(rates.replicas),
+        *("-" if rate is None else _number(rate) for rate in rates.event_rates),
+        "-" if rates.stall_percent is None else f"{rates.stall_percent:.1f}%",
+        "-" if rates.usage_bytes is None else format_bytes(rates.usage_bytes),
+    )
+
+
+def _caveats(containers: Sequence[ContainerComparison]) -> str:
+    affected: dict[str, list[str]] = defaultdict(list)
+    for item in containers:
+        for caveat in item.caveats:
+            affected[caveat].append(_name(item))
+    text = ""
+    for caveat, names in affected.items():
+        subject = "all containers" if len(names) == len(containers) > 1 else ", ".join(names)
+        text += wrap(f"Not a fair comparison for {subject}: {caveat}", 2) + "\n"
+    return text
+
+
+def _query_table(queries: Sequence[QueryComparison]) -> str:
+    rows = []
+    for query in queries:
+        means = [
+            "no data" if mean is None else _number(mean) for mean in (query.earlier, query.current)
+        ]
+        change = "-"
+        if query.earlier and query.current is not None:
+            change = f"{(query.current - query.earlier) / abs(query.earlier):+.1%}"
+        rows.append((query.name, *means, change))
+    header = ("QUERY (MEAN)", "EARLIER", "CURRENT", "CHANGE")
+    return table(header, rows, figures=(1, 2, 3)) if rows else ""
+
+
+def _number(value: float) -> str:
+    return f"{value:.0f}" if abs(value) >= 1000 else f"{value:.4g}"

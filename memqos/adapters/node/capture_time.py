@@ -1,0 +1,45 @@
+"""Determine when a node's cgroup counters were read."""
+
+from __future__ import annotations
+
+import os
+import re
+import time
+
+from memqos.adapters.fs.host import Host
+from memqos.cgroup import MOUNT
+
+
+#: The file in which a snapshot records its time, in seconds since the epoch.
+CAPTURE_TIME = "memqos/captured-at"
+
+_SECONDS = re.compile(r"[0-9]{1,10}(?:\.[0-9]{1,9})?(?!\S)")
+_BOOT_TIME = re.compile(r"^btime ([0-9]{1,10})$", re.MULTILINE)
+
+
+def read_capture_time(host: Host, cgroup_root: str | None = None) -> float | None:
+    """Return the current time for a live cgroup tree, and the recorded time for a copy.
+
+    The result is in seconds since the epoch, or None if a copy does not record its time.
+    """
+    if cgroup_root is not None:
+        return time.time() if os.path.ismount(cgroup_root) else None
+    if recorded := _SECONDS.match(host.find_text(CAPTURE_TIME)):
+        return float(recorded[0])
+    if not host.is_packed and os.path.ismount(host.resolve(MOUNT.lstrip("/"))):
+        return time.time()
+    # collect.sh copies these two files.
+    boot_time = _BOOT_TIME.search(host.find_text("proc/stat"))
+    uptime = _SECONDS.match(host.find_text("proc/uptime"))
+    return float(boot_time[1]) + float(uptime[0]) if boot_time and uptime else None
+
+
+def encode_capture_time(host: Host) -> bytes:
+    """Return the content of `CAPTURE_TIME` for a new snapshot, which is empty if it is unknown.
+
+    A directory without a recorded time is assumed to be current. An archive is not.
+    """
+    seconds = read_capture_time(host)
+    if seconds is None and not host.is_packed:
+        seconds = time.time()
+    return b"" if seconds is None else f"{seconds:.3f}\n".encode()

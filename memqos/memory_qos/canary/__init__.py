@@ -1,0 +1,1 @@
+"""Measure workloads over a time window, and compare two windows."""

@@ -1,0 +1,275 @@
+"""Compare two measurements by workload and container."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+
+from attrs import evolve, frozen
+
+from memqos._util import StrEnum
+from memqos.errors import InputError
+from memqos.memory_qos.audit.events import Window
+from memqos.memory_qos.canary.measurement import POD_LEVEL, ContainerSample, Measurement
+from memqos.quantity import format_bytes
+from memqos.results import MissingInput, SkippedCheck
+
+
+#: Rates, requests and limits within this fraction of the larger value count as equal.
+RELATIVE_TOLERANCE = 0.1
+#: Stalls within this many percentage points count as equal.
+STALL_TOLERANCE = 1.0
+NODE_STALL_TOLERANCE = 5.0
+
+
+class Change(StrEnum):
+    """How a container's memory behavior changed. Usage and latency are not evaluated.
+
+    Attributes:
+        BETTER: throttling, limit hits, OOM kills or stalls fell, and none rose.
+        WORSE: at least one rose, and none fell.
+        TRADE_OFF: some fell and others rose. Any rise in the workload's throttling counts.
+        UNCHANGED: all are within their tolerance.
+        NOT_COMPARABLE: the conditions differ too much, or counters are missing.
+        UNMATCHED: the container is in only one measurement.
+    """
+
+    BETTER = "better"
+    WORSE = "worse"
+    TRADE_OFF = "trade-off"
+    UNCHANGED = "unchanged"
+    NOT_COMPARABLE = "not-comparable"
+    UNMATCHED = "unmatched"
+
+
+@frozen(kw_only=True)
+class ContainerRates:
+    """The mean of a container's samples over its replicas. Unmeasured values are None."""
+
+    replicas: int
+    throttles_per_minute: float | None
+    limit_hits_per_minute: float | None
+    oom_kills_per_minute: float | None
+    stall_percent: float | None
+    usage_bytes: int | None
+    request_bytes: int | None
+    limit_bytes: int | None
+    partial: bool
+
+    @property
+    def event_rates(self) -> tuple[float | None, ...]:
+        """The rates of throttling, limit hits and OOM kills."""
+        return self.throttles_per_minute, self.limit_hits_per_minute, self.oom_kills_per_minute
+
+
+@frozen(kw_only=True)
+class ContainerComparison:
+    """One container of a workload in both windows, with the reasons that it is not comparable."""
+
+    workload: str
+    container: str
+    earlier: ContainerRates | None
+    current: ContainerRates | None
+    change: Change
+    caveats: tuple[str, ...] = ()
+
+
+@frozen
+class QueryComparison:
+    """The mean of a named query over each window; None for a window without data."""
+
+    name: str
+    query: str
+    earlier: float | None
+    current: float | None
+
+
+@frozen(kw_only=True)
+class MeasurementComparison:
+    """Two windows side by side, with containers sorted by workload and name."""
+
+    earlier_window: Window
+    current_window: Window
+    containers: tuple[ContainerComparison, ...]
+    queries: tuple[QueryComparison, ...]
+    skipped: tuple[SkippedCheck, ...]
+
+
+def compare_measurements(
+    earlier: Measurement, current: Measurement, queries: Sequence[QueryComparison] = ()
+) -> MeasurementComparison:
+    """Compare throttling, limit hits, OOM kills, stalls and usage between two windows.
+
+    Containers are matched by workload and name, so their pods may have been recreated.
+
+    Args:
+        earlier: the baseline, from `measure_workloads` or `parse_measurement`.
+        current: the measurement after the change.
+        queries: application metrics, such as latency, to include in the result.
+
+    Raises:
+        InputError: a measurement has no window times.
+    """
+    earlier_window, current_window = require_window(earlier), require_window(current)
+    old = _rates_by_container(earlier.containers, earlier_window)
+    new = _rates_by_container(current.containers, current_window)
+    node_caveats = tuple(_node_caveats(earlier.node_stall_percent, current.node_stall_percent))
+    containers = [
+        _compare(*key, old.get(key), new.get(key), node_caveats) for key in sorted({*old, *new})
+    ]
+    return MeasurementComparison(
+        earlier_window=earlier_window,
+        current_window=current_window,
+        containers=tuple(
+            item for item in _account_for_throttling(containers) if not _is_idle_pod(item)
+        ),
+        queries=tuple(queries),
+        skipped=tuple(_skipped_checks(earlier, current, queries)),
+    )
+
+
+def require_window(measurement: Measurement) -> Window:
+    """Return a measurement's window.
+
+    Raises:
+        InputError: it has none.
+    """
+    if measurement.window is None:
+        raise InputError(
+            "the captures have no window times, so rates cannot be compared; "
+            "use two snapshots taken at different times"
+        )
+    return measurement.window
+
+
+def _rates_by_container(
+    samples: Iterable[ContainerSample], window: Window
+) -> dict[tuple[str, str], ContainerRates]:
+    replicas: dict[tuple[str, str], list[ContainerSample]] = defaultdict(list)
+    for sample in samples:
+        replicas[sample.workload, sample.container].append(sample)
+    return {key: _rates(group, window.seconds / 60) for key, group in replicas.items()}
+
+
+def _rates(samples: Sequence[ContainerSample], minutes: float) -> ContainerRates:
+    return ContainerRates(
+        replicas=len(samples),
+        throttles_per_minute=_mean((sample.throttles for sample in samples), minutes),
+        limit_hits_per_minute=_mean((sample.limit_hits for sample in samples), minutes),
+        oom_kills_per_minute=_mean((sample.oom_kills for sample in samples), minutes),
+        stall_percent=_mean(sample.stall_percent for sample in samples),
+        usage_bytes=_mean_bytes(sample.usage_bytes for sample in samples),
+        request_bytes=_mean_bytes(sample.request_bytes for sample in samples),
+        limit_bytes=_mean_bytes(sample.limit_bytes for sample in samples),
+        partial=any(sample.partial for sample in samples),
+    )
+
+
+def _mean(values: Iterable[float | None], divisor: float = 1) -> float | None:
+    known = [value for value in values if value is not None]
+    return sum(known) / len(known) / divisor if known else None
+
+
+def _mean_bytes(values: Iterable[int | None]) -> int | None:
+    mean = _mean(values)
+    return None if mean is None else round(mean)
+
+
+def _compare(
+    workload: str,
+    container: str,
+    earlier: ContainerRates | None,
+    current: ContainerRates | None,
+    node_caveats: tuple[str, ...],
+) -> ContainerComparison:
+    change = Change.UNMATCHED
+    caveats: tuple[str, ...] = ()
+    if earlier and current:
+        caveats = (*_container_caveats(earlier, current), *node_caveats)
+        change = Change.NOT_COMPARABLE if caveats else _classify(earlier, current)
+    return ContainerComparison(
+        workload=workload,
+        container=container,
+        earlier=earlier,
+        current=current,
+        change=change,
+        caveats=caveats,
+    )
+
+
+def _classify(earlier: ContainerRates, current: ContainerRates) -> Change:
+    differences = [
+        new - old
+        for old, new in zip(earlier.event_rates, current.event_rates)
+        if old is not None and new is not None and _differ(old, new)
+    ]
+    if earlier.stall_percent is not None and current.stall_percent is not None:
+        stall_difference = current.stall_percent - earlier.stall_percent
+        if abs(stall_difference) > STALL_TOLERANCE:
+            differences.append(stall_difference)
+    if not differences:
+        return Change.UNCHANGED
+    if min(differences) > 0:
+        return Change.WORSE
+    return Change.TRADE_OFF if max(differences) > 0 else Change.BETTER
+
+
+def _account_for_throttling(
+    containers: Sequence[ContainerComparison],
+) -> Iterator[ContainerComparison]:
+    """Turn an improvement into a trade-off if any container of the workload is throttled more."""
+    throttled = {
+        item.workload
+        for item in containers
+        if item.earlier
+        and item.current
+        and (item.current.throttles_per_minute or 0) > (item.earlier.throttles_per_minute or 0)
+    }
+    for item in containers:
+        has_cost = item.change is Change.BETTER and item.workload in throttled
+        yield evolve(item, change=Change.TRADE_OFF) if has_cost else item
+
+
+def _differ(old: float, new: float) -> bool:
+    return not math.isclose(old, new, rel_tol=RELATIVE_TOLERANCE)
+
+
+def _container_caveats(earlier: ContainerRates, current: ContainerRates) -> Iterator[str]:
+    for name, old, new in (
+        ("request", earlier.request_bytes, current.request_bytes),
+        ("limit", earlier.limit_bytes, current.limit_bytes),
+    ):
+        if old is not None and new is not None and _differ(old, new):
+            old_text, new_text = (format_bytes(size) if size else "none" for size in (old, new))
+            yield f"The memory {name} changed from {old_text} to {new_text}."
+    if earlier.partial or current.partial:
+        yield "A container started or stopped during a window, so its counts are incomplete."
+    elif earlier.throttles_per_minute is None or current.throttles_per_minute is None:
+        yield "Throttling was not measured in both windows."
+
+
+def _node_caveats(earlier: float | None, current: float | None) -> Iterator[str]:
+    if (
+        earlier is not None
+        and current is not None
+        and abs(current - earlier) > NODE_STALL_TOLERANCE
+    ):
+        yield f"Node memory pressure changed from {earlier:.1f}% to {current:.1f}%."
+
+
+def _is_idle_pod(item: ContainerComparison) -> bool:
+    has_events = any(any(rates.event_rates) for rates in (item.earlier, item.current) if rates)
+    return item.container == POD_LEVEL and not has_events
+
+
+def _skipped_checks(
+    earlier: Measurement, current: Measurement, queries: Sequence[QueryComparison]
+) -> Iterator[SkippedCheck]:
+    samples = (*earlier.containers, *current.containers)
+    if any(sample.request_bytes is None and sample.container != POD_LEVEL for sample in samples):
+        yield SkippedCheck("equal-requests", MissingInput.PODS)
+    if earlier.node_stall_percent is None or current.node_stall_percent is None:
+        yield SkippedCheck("equal-node-pressure", MissingInput.PRESSURE)
+    if not queries:
+        yield SkippedCheck("latency", MissingInput.QUERIES)

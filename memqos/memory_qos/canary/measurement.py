@@ -1,0 +1,214 @@
+"""Attribute the memory events of a time window to workloads and their containers."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+
+from attrs import evolve, frozen
+
+from memqos.cgroup import MAX, CgroupTree, is_below
+from memqos.manifests.owners import workload_name
+from memqos.manifests.pod import Pod, to_bytes
+from memqos.memory_qos.audit.events import (
+    CgroupState,
+    EventDelta,
+    Window,
+    measure_events,
+    measurement_window,
+)
+from memqos.memory_qos.hierarchy import CgroupNames
+from memqos.results import MissingInput, SkippedCheck
+
+
+#: The container name for events that the kernel counted only for the pod as a whole.
+POD_LEVEL = "(pod)"
+_SHORT_ID_LENGTH = 12
+
+
+@frozen(kw_only=True)
+class ContainerSample:
+    """One container of one pod during a window. Values that were not measured are None.
+
+    Attributes:
+        workload: the workload's ``namespace/name``, or the pod's UID if it has no known name.
+        container: the container's name, its short ID, or `POD_LEVEL`.
+        request_bytes: its memory request; 0 if it has none.
+        limit_bytes: its memory.max; 0 if it is unlimited.
+        throttles: how often it exceeded memory.high.
+        limit_hits: how often it reached memory.max.
+        oom_kills: how many of its processes the kernel killed.
+        stall_percent: the share of the window in which all of its tasks waited for memory.
+        usage_bytes: its usage at the end of the window.
+        partial: whether its counters cover only a part of the window.
+    """
+
+    workload: str
+    container: str
+    request_bytes: int | None = None
+    limit_bytes: int | None = None
+    throttles: int | None = None
+    limit_hits: int | None = None
+    oom_kills: int | None = None
+    stall_percent: float | None = None
+    usage_bytes: int | None = None
+    partial: bool = False
+
+
+@frozen(kw_only=True)
+class Measurement:
+    """The containers of a node during a window.
+
+    Attributes:
+        window: the start and end, or None if the capture times are unknown.
+        node_stall_percent: the share of the window in which some task waited for memory, less the
+            stalls of pods at their own memory.high or memory.max. None without PSI or a window.
+        containers: one sample per pod and container.
+        skipped: the checks that lacked an input.
+    """
+
+    window: Window | None
+    node_stall_percent: float | None = None
+    containers: tuple[ContainerSample, ...] = ()
+    skipped: tuple[SkippedCheck, ...] = ()
+
+
+def measure_workloads(
+    before: CgroupTree,
+    after: CgroupTree,
+    names: CgroupNames,
+    pods: Iterable[Pod] = (),
+    tops: Collection[str] = ("/",),
+) -> Measurement:
+    """Summarize what happened to each container between two readings of a node's cgroups.
+
+    Args:
+        before: the earlier reading of the whole tree.
+        after: the later reading.
+        names: the result of `name_cgroups` for the paths of both readings.
+        pods: the node's pods, for their requests and owners.
+        tops: report only the containers in these subtrees.
+
+    Raises:
+        InputError: a cgroup file is malformed, or the readings are in the wrong order.
+    """
+    deltas = measure_events(before, after)
+    window = measurement_window(before, after)
+    manifests = {pod.uid: pod for pod in pods}
+    pod_paths: dict[str, str] = {}
+    container_paths: dict[str, list[str]] = defaultdict(list)
+    for path in deltas:
+        identity = names.identities[path]
+        if identity.role and identity.uid and identity.container_id:
+            container_paths[identity.uid].append(path)
+        elif identity.role and identity.uid:
+            pod_paths[identity.uid] = path
+    samples = []
+    for uid, pod_path in pod_paths.items():
+        manifest = manifests.get(uid)
+        owner = manifest.owner if manifest else None
+        workload = workload_name(names.pods[uid], owner) if uid in names.pods else uid
+        paths = _current_containers(container_paths[uid], deltas, names, manifest)
+        containers = {name: deltas[path] for name, path in paths.items()}
+        samples += [
+            evolve(sample, request_bytes=_request(manifest, sample.container))
+            for sample in _pod_samples(workload, deltas[pod_path], containers, after.local_events)
+            if is_below(paths.get(sample.container, pod_path), tops)
+        ]
+    skipped = []
+    if window is None:
+        skipped.append(SkippedCheck("stall-percentage", MissingInput.CAPTURE_TIME))
+    if not any(delta.pressure for delta in deltas.values()):
+        skipped.append(SkippedCheck("stalls", MissingInput.PRESSURE))
+    if pod_paths and not names.pods:
+        skipped.append(SkippedCheck("pod-names", MissingInput.PODS))
+    pod_deltas = [deltas[path] for path in pod_paths.values()]
+    return Measurement(
+        window=window,
+        node_stall_percent=_node_stall_percent(deltas.get("/"), pod_deltas, window),
+        containers=tuple(samples),
+        skipped=tuple(skipped),
+    )
+
+
+def _current_containers(
+    paths: Sequence[str],
+    deltas: Mapping[str, EventDelta],
+    names: CgroupNames,
+    manifest: Pod | None,
+) -> dict[str, str]:
+    """Map each container name to its latest cgroup. The unnamed sandbox is omitted."""
+    ended = {identifier: name for name, identifier in manifest.ended_ids} if manifest else {}
+    named, unnamed = {}, {}
+    for path in sorted(paths, key=lambda path: deltas[path].state is not CgroupState.VANISHED):
+        identifier = names.identities[path].container_id or ""
+        if name := names.containers.get(identifier) or ended.get(identifier):
+            named[name] = path
+        else:
+            unnamed[identifier[:_SHORT_ID_LENGTH]] = path
+    return named or unnamed
+
+
+def _pod_samples(
+    workload: str, pod: EventDelta, containers: Mapping[str, EventDelta], local_events: bool
+) -> Iterator[ContainerSample]:
+    """Yield a pod's containers, including the events that only the pod's cgroup retains.
+
+    The counters of an OOM-killed container vanish with its cgroup, and a pod with one container
+    usually reaches the pod's limit before the container's.
+    """
+    remainder = {}
+    for event, count in (pod.events or {}).items():
+        counted = sum((delta.events or {}).get(event, 0) for delta in containers.values())
+        remainder[event] = count if local_events else max(count - counted, 0)
+    is_pod_partial = pod.state is not CgroupState.SAME
+    if len(containers) == 1:
+        ((name, delta),) = containers.items()
+        own = delta.events or {}
+        events = {key: own.get(key, 0) + remainder.get(key, 0) for key in {*own, *remainder}}
+        sample = _sample(workload, name, delta, events)
+        if delta.state is not CgroupState.SAME and not local_events:
+            sample = evolve(sample, stall_percent=pod.stall_percent, partial=is_pod_partial)
+        yield sample
+        return
+    for name, delta in containers.items():
+        yield _sample(workload, name, delta, delta.events or {})
+    yield evolve(_sample(workload, POD_LEVEL, pod, remainder), stall_percent=None)
+
+
+def _sample(
+    workload: str, container: str, delta: EventDelta, events: Mapping[str, int]
+) -> ContainerSample:
+    return ContainerSample(
+        workload=workload,
+        container=container,
+        limit_bytes=0 if delta.limit == MAX else delta.limit,
+        throttles=events.get("high"),
+        limit_hits=events.get("max"),
+        oom_kills=events.get("oom_kill"),
+        stall_percent=delta.stall_percent,
+        usage_bytes=delta.usage,
+        partial=delta.state is not CgroupState.SAME,
+    )
+
+
+def _request(pod: Pod | None, name: str) -> int | None:
+    containers = pod.containers if pod else ()
+    return next((to_bytes(item.requests.memory) for item in containers if item.name == name), None)
+
+
+def _node_stall_percent(
+    root: EventDelta | None, pods: Iterable[EventDelta], window: Window | None
+) -> float | None:
+    """Estimate the pressure that comes from the node, rather than from throttling and limits.
+
+    Throttling raises the root's PSI too, which would make every comparison of it look unfair.
+    """
+    if window is None or root is None or root.stall_some_us is None:
+        return None
+    self_inflicted_us = sum(
+        pod.stall_some_us or 0
+        for pod in pods
+        if pod.events and (pod.events.get("high") or pod.events.get("max"))
+    )
+    return window.percent(max(root.stall_some_us - self_inflicted_us, 0))
