@@ -33,7 +33,7 @@ _YAML_KEY = re.compile(r"^(?:- )?(?:apiVersion|insertId|jsonPayload):\s", re.MUL
 _YAML_START = re.compile(r"\s*(?:#|---|- |\w+:\s)")
 _JSON_START = re.compile(r'[\s\x1e]*(?=\{\s*"|\[\s*[\[{])')
 _JOURNAL_FIELD = re.compile(r"(?: {4})?([A-Z_]{1,64})=(.*)")
-_JOURNAL_MESSAGE = re.compile(r"^(?: {4})?MESSAGE=", re.MULTILINE)
+_JOURNAL_START = re.compile(r"(?:-- .*\n)?(?:[^\n[]*\[s=.*\n)?(?: {4})?[A-Z_]{1,64}=")
 
 
 def parse_records(text: str) -> tuple[list[Any], str]:
@@ -50,7 +50,7 @@ def parse_records(text: str) -> tuple[list[Any], str]:
     if _YAML_START.match(text) and _YAML_KEY.search(text):
         documents = read_documents(text.encode(errors="replace"), "")
         return [document.data for document in documents], ""
-    records = _parse_journal_fields(text) if _JOURNAL_MESSAGE.search(text) else _parse_csv(text)
+    records = _parse_journal_fields(text) if _JOURNAL_START.match(text) else _parse_csv(text)
     return records, "" if records else text
 
 

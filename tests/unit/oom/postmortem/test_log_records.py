@@ -89,6 +89,18 @@ def test_console_in_json_uses_the_kernel_time() -> None:
     assert explain_oom(json.dumps(document)).events[0].event.when == "123.456789"
 
 
+def test_verbose_journal_record_has_its_time() -> None:
+    text = f"Tue 2024-03-05 10:12:13 UTC [s=1;i=2]\n    MESSAGE={cgroup_report()[-1]}\n"
+
+    assert explain_oom(text).events[0].event.when == "Tue 2024-03-05 10:12:13 UTC"
+
+
+def test_injected_journal_field_does_not_change_the_format() -> None:
+    (kill,) = explain(*cgroup_report(), "name\nMESSAGE=x")
+
+    assert certain_causes(kill) == ["process-memory"]
+
+
 def test_folded_yaml_records_are_parsed() -> None:
     (kill,) = explain_oom(yaml.safe_dump_all(exported("gcloud", "a", cgroup_report()))).events
 

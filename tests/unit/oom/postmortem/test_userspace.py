@@ -2,10 +2,12 @@
 
 import json
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import yaml
 
+from memqos.errors import MissingDependencyError
 from memqos.manifests.pod import Container, ContainerRole, Pod, Resources
 from memqos.oom import explain_oom
 from memqos.quantity import NANO
@@ -207,6 +209,16 @@ def test_talos_kill_without_pods_uses_the_class_and_skips_the_ranking() -> None:
         "oomactions",
     )
     assert "talos-ranking" in [skipped.check for skipped in report.skipped]
+
+
+def test_ranking_is_skipped_without_celpy(monkeypatch: pytest.MonkeyPatch) -> None:
+    missing = Mock(side_effect=MissingDependencyError("cel-python"))
+    monkeypatch.setattr("memqos.oom.config.parse_config", missing)
+    pod = Pod(kind="Pod", namespace="shop", name="web", uid=UID)
+
+    (skipped,) = explain_oom(TALOS_PREFIX + talos_kill_line(), [pod]).skipped
+
+    assert (skipped.check, skipped.needs) == ("talos-ranking", "cel-engine")
 
 
 def test_path_wrapped_by_the_talos_dashboard_is_joined() -> None:
