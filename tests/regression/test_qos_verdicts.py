@@ -386,3 +386,13 @@ def test_compare_policies_needs_pods_and_lists_skipped_checks() -> None:
         "Skipped: node-allocatable"
         in memqos("compare-policies", "-f", "-", stdin=pod_list(workload())).out
     )
+
+
+def test_side_effects_of_one_pod_are_not_reused_for_a_different_one() -> None:
+    ordinary = workload(name="a", resources=GUARANTEED)
+    critical = workload(name="b", resources=GUARANTEED, priorityClassName="system-node-critical")
+
+    answer = plan(TIERED | SWAP, [ordinary, critical], "--capacity=memory=16Gi,swap=8Gi")
+
+    effects = [item["next"]["sideEffects"] for item in findings(answer, "min-equals-max")]
+    assert ["The pod can be swapped out." in item for item in effects] == [True, False]

@@ -18,7 +18,7 @@ from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.diff import change_findings, changes_between
 from memqos.memory_qos.plan.node_checks import node_findings, refusals
 from memqos.memory_qos.plan.pod_checks import pod_findings
-from memqos.memory_qos.plan.side_effects import with_side_effects
+from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects
 from memqos.results import MissingInput, SkippedCheck
 
 
@@ -88,6 +88,7 @@ def _check_pods(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
     for cgroup in plan.cgroups:
         cgroups.setdefault(cgroup.pod, []).append(cgroup)
     templates = set()
+    cache: SideEffectCache = {}
     for pod in pods:
         name, _, replica = pod.name.partition("#")
         template = (pod.kind, pod.namespace, name, pod.containers)
@@ -95,7 +96,7 @@ def _check_pods(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
             continue
         templates.add(template)
         for finding in pod_findings(plan, pod, cgroups[pod.path]):
-            yield evolve(finding, advice=with_side_effects(finding.advice, plan, pod))
+            yield evolve(finding, advice=with_side_effects(finding.advice, plan, pod, cache))
 
 
 def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iterator[SkippedCheck]:

@@ -16,12 +16,25 @@ from memqos.memory_qos.plan.pod_edits import apply_edit
 from memqos.results import Advice
 
 
-def with_side_effects(advice: Advice, plan: Plan, pod: Pod) -> Advice:
-    """Add to the advice what else changes when its edit is applied to the pod."""
+#: Side effects under one plan, by the pod before and after an edit.
+SideEffectCache = dict[tuple[Pod, Pod], tuple[str, ...]]
+
+
+def with_side_effects(
+    advice: Advice, plan: Plan, pod: Pod, cache: SideEffectCache | None = None
+) -> Advice:
+    """Add to the advice what else changes when its edit is applied to the pod.
+
+    With a `cache`, pods that differ only in their names are planned once.
+    """
     if not advice.edits or advice.edits[0].target != pod.path:
         return advice
+    cache = {} if cache is None else cache
     edited = apply_edit(pod, advice.edits[0])
-    return evolve(advice, side_effects=(*advice.side_effects, *_side_effects(plan, pod, edited)))
+    change = (_anonymous(pod), _anonymous(edited))
+    if change not in cache:
+        cache[change] = tuple(_side_effects(plan, pod, edited))
+    return evolve(advice, side_effects=(*advice.side_effects, *cache[change]))
 
 
 def guaranteed_losses(kubelet: KubeletConfig) -> Iterator[str]:
@@ -30,6 +43,11 @@ def guaranteed_losses(kubelet: KubeletConfig) -> Iterator[str]:
         yield "The pod loses its NUMA memory pinning (memoryManagerPolicy: Static)."
     if kubelet.cpu_manager_policy == "static":
         yield "The pod loses any exclusive, pinned CPUs (cpuManagerPolicy: static)."
+
+
+def _anonymous(pod: Pod) -> Pod:
+    containers = tuple(container._replace(name="") for container in pod.containers)
+    return evolve(pod, namespace="", name="", uid=None, containers=containers, container_ids=())
 
 
 def _side_effects(plan: Plan, pod: Pod, edited: Pod) -> Iterator[str]:
