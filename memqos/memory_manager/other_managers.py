@@ -114,6 +114,9 @@ def check_cpu_state(
         return _stale("is corrupted")
     if config is None or (config.is_partial and config.cpu_manager_policy == "none"):
         return _check_without_config(state, online_cpus)
+    if config.cpu_manager_policy not in ("none", "static"):
+        message = "cpuManagerPolicy must be none or static"
+        return StartupFailure(CPU_STATE_CHECK, message, {"cpuManagerPolicy": state.policy})
     if state.policy != config.cpu_manager_policy:
         return _stale(
             f"was written with the policy {state.policy}, but cpuManagerPolicy is now "

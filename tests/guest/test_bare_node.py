@@ -79,6 +79,7 @@ def test_the_collected_node_gets_the_same_answer(
         "validate-checkpoint", "--root", archive, "--kubelet-config", config, "-o", "json"
     )
     here = answer["before"]["out"].replace("/usr/bin/python3 /job/in/memqos.pyz", "memqos")
+    here = here.replace('"/usr/bin/python3",', "").replace("/job/in/memqos.pyz", "memqos")  # argv
     assert there.json == json.loads(here)
 
 

@@ -67,6 +67,8 @@ def command(output: str, textfile: str | None, **options: Any) -> None:
             write_atomically(textfile, validation_metrics(inputs, None, results).encode())
         decision = validate_start(inputs.start)
         if decision.starts and not inputs.start.has_input and not options["first_start"]:
+            if textfile is not None:
+                write_atomically(textfile, b"")  # do not leave an earlier verdict
             raise InputError(_NOTHING_CHECKED, source=inputs.checkpoint_path)
         advice = advise(inputs.start, decision)
     else:

@@ -19,7 +19,7 @@ from memqos.adapters.fs.files import (
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.cpus import read_cpu_checkpoint, read_online_cpus
-from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_config import find_node_config, read_kubelet_config
 from memqos.adapters.node.kubelet_flags import (
     DEFAULT_ROOT_DIR,
     find_root_dir,
@@ -178,6 +178,8 @@ def read_start_inputs(
     if found != data:  # it is only a part of the file
         inputs = inputs._replace(checkpoint_file=None)
     config = config or read_kubelet_config(flags=flags, host=host)
+    if config is not None and flags and not kubelet_config and find_node_config(host) is None:
+        config = config._replace(is_partial=True)  # the options cover only the Memory Manager
     machine_known = machine_info is not None or _needs_machine(
         host, root_dir, config, has_checkpoint=checkpoint is not None or data is not None
     )
@@ -243,9 +245,9 @@ def _needs_machine(
     if config is None:
         return True
     has_topology = host.exists("sys/devices/system/node")
-    if has_checkpoint:
+    if has_checkpoint or host.exists(root_dir.lstrip("/")):
         return has_topology or config.memory_manager_policy != "None"
-    return has_topology and (host.root != "/" or host.exists(root_dir.lstrip("/")))
+    return has_topology and host.root != "/"
 
 
 def _add_cpu_inputs(start: Start, host: Host, root_dir: str, checkpoint: str | None) -> Start:

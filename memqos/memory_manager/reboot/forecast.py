@@ -345,6 +345,8 @@ def forecast_reboot(
     boots = boots if _is_of(start.machine, boots) else ()
     start = with_recorded_image(start, boots)
     now = validate_start(start)
+    if now.starts and not start.machine_known and start.settings.policy_name == "Static":
+        raise InputError("the NUMA nodes are unknown; run memqos on the node, or on its snapshot")
     if now.excess or now.other_failures or now.expected is None:  # the reboot changes nothing
         outcome = Outcome.STARTS if now.starts else Outcome.STAYS_DOWN
         return Forecast(outcome=outcome, decision=now)

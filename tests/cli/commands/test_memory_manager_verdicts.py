@@ -50,6 +50,7 @@ STRICT = {"cpuManagerPolicyOptions": {"strict-cpu-reservation": "true"}}
         ({}, "x", "corrupted"),
         ({"cpuManagerPolicy": "none"}, "0-5", "cpuManagerPolicy is now none"),
         ({"reservedSystemCPUs": "0,7"}, "0-5", "assigns CPUs 7"),
+        ({"cpuManagerPolicy": "Static"}, "0-5", "must be none or static"),
         (STRICT, "1-5", None),
         (STRICT, "0-5", "but CPUs 1-7"),
         (STRICT | {"reservedSystemCPUs": "", "kubeReserved": {"cpu": "1500m"}}, "1-3,5", None),
@@ -121,6 +122,15 @@ def test_configuration_fix_works_and_announces_what_follows(
     after = validate(root)
     assert side_effect in announced
     assert after.code == 0 or after.json["reason"] in announced
+
+
+def test_memory_options_alone_do_not_imply_a_cpu_policy(tmp_path: Path) -> None:
+    root = copy_node("cpu-state", tmp_path)
+    (root / KUBELET / "config.yaml").unlink()
+    options = ("--root", root, "--memory-manager-policy", "Static", "-o", "json")
+    result = memqos("validate-checkpoint", *options).json
+    assert result["otherFailures"] == []
+    assert [item["check"] for item in result["skippedChecks"]] == ["cpu-manager-state"]
 
 
 def test_numa_limit_does_not_apply_without_a_topology_policy(tmp_path: Path) -> None:

@@ -157,6 +157,8 @@ def _drift_table(decision: StartDecision) -> str:
 
 
 def _reason(decision: StartDecision) -> str:
+    if decision.memory_checks_pass and decision.other_failures:
+        return ", ".join(failure.check for failure in decision.other_failures)
     if decision.where is None:
         return decision.reason
     place = ", ".join(f"{key} {value}" for key, value in decision.where.items())
