@@ -180,15 +180,11 @@ def read_start_inputs(
     config = config or read_kubelet_config(flags=flags, host=host)
     if config is not None and flags and not kubelet_config and find_node_config(host) is None:
         config = config._replace(is_partial=True)  # the options cover only the Memory Manager
-    machine_known = machine_info is not None or _needs_machine(
-        host, root_dir, config, has_checkpoint=checkpoint is not None or data is not None
-    )
-    machine, machine_warnings = (
-        _read_machine(host, machine_info) if machine_known else (placeholder_machine(config), ())
-    )
+    is_node = checkpoint is not None or host.exists(root_dir.lstrip("/"))
+    machine, machine_warnings = _find_machine(host, machine_info, config, is_node=is_node)
     release, source = _release(host, kubelet_version)
     start = Start(
-        machine=machine,
+        machine=machine or placeholder_machine(config),
         checkpoint=found,
         kernel_image=image,
         config=config,
@@ -196,11 +192,11 @@ def read_start_inputs(
         release=release,
         drift_tolerance=drift_tolerance,
         missing_inputs=_missing_inputs(host, config, release),
-        machine_known=machine_known,
+        machine_known=machine is not None,
     )
     if machine_info is None:
         start = _add_cpu_inputs(start, host, root_dir, checkpoint)
-    if not machine_known:
+    if machine is None:
         notes, inputs = (), inputs._replace(warnings=())
     _refuse_part(start)
     place = _judged_for(host, checkpoint, machine_info, start)
@@ -238,16 +234,20 @@ def _is_live(host: Host, checkpoint: str | None, root_dir: str) -> bool:
     return os.path.isdir(os.path.join(os.path.dirname(checkpoint), "pods"))
 
 
-def _needs_machine(
-    host: Host, root_dir: str, config: KubeletConfig | None, *, has_checkpoint: bool
-) -> bool:
-    """Return whether the host's NUMA nodes matter. Those of a CI runner do not."""
-    if config is None:
-        return True
-    has_topology = host.exists("sys/devices/system/node")
-    if has_checkpoint or host.exists(root_dir.lstrip("/")):
-        return has_topology or config.memory_manager_policy != "None"
-    return has_topology and host.root != "/"
+def _find_machine(
+    host: Host, machine_info: str | None, config: KubeletConfig | None, *, is_node: bool
+) -> tuple[Machine | None, tuple[str, ...]]:
+    """Read the NUMA nodes and any warnings; None if the configuration is checked without them."""
+    if config is None or machine_info is not None:
+        return _read_machine(host, machine_info)
+    if host.root == "/" and not is_node:  # the NUMA nodes of a CI runner are irrelevant
+        return None, ()
+    try:
+        return read_machine(host)
+    except MachineError:
+        if is_node and config.memory_manager_policy != "None":
+            raise
+        return None, ()
 
 
 def _add_cpu_inputs(start: Start, host: Host, root_dir: str, checkpoint: str | None) -> Start:

@@ -45,7 +45,7 @@ def test_read_start() -> None:
     """A saved node is read with its own configuration, which tells the release."""
     start = read_start(str(DRIFTED))
 
-    assert start.release == 38
+    assert (start.release, start.version_assumed) == (37, True)
     assert validate_start(start).starts
 
 

@@ -37,7 +37,7 @@ def test_a_tolerant_kubelet_starts_after_any_reboot(root: Path) -> None:
 
     assert (answer.code, answer.err) == (0, "")
     assert answer.out.startswith(
-        "STARTS: the startup checks pass, wherever the kernel image lies\n"
+        "STARTS: the startup checks pass, wherever the kernel image lies. This verdict assumes"
     )
 
 
@@ -181,7 +181,8 @@ def test_a_fleet_is_one_line_a_node(root: Path, tmp_path: Path) -> None:
         "after a reboot with the other kernel, and at least about 1 will stay down" in update.out
     )
     assert lines[3].startswith("1      1       re-baseline the checkpoint before each start of ")
-    assert [line.split()[0].rpartition("/")[2] for line in lines[6:]] == ["b.tar", "c", "a.tar"]
+    assert [line.split()[0].rpartition("/")[2] for line in lines[6:9]] == ["b.tar", "c", "a.tar"]
+    assert lines[9].startswith("Skipped on 2 nodes: cpu-manager-state.")
     assert [re.split(" {3,}", line)[2] for line in lines[6:]] == ["1", "-", "-"]
     assert "the kernel image of that boot, which is not known" in lines[7]
 
