@@ -121,6 +121,13 @@ def test_expression_command_exits_3_and_names_the_alternatives(archive: Path) ->
     assert all(word in done.stderr for word in ("cel-python", "binary", "image", "wheel"))
 
 
+def test_explain_oom_lists_the_ranking_as_skipped(archive: Path) -> None:
+    case = ROOT / "tests/data/reports/oom-causes/why-this-pod"
+    done = python(archive, "explain-oom", case / "log.txt", "-f", case / "pods.json", "-o", "json")
+    assert done.returncode == 0, done.stderr
+    assert '"talos-ranking"' in done.stdout
+
+
 def test_same_input_gives_the_same_bytes(
     archive: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
