@@ -13,7 +13,7 @@ from attrs import evolve
 
 from memqos._util import parse_int
 from memqos.formats.documents import read_documents
-from memqos.formats.timestamps import format_timestamp
+from memqos.formats.timestamps import format_timestamp, parse_timestamp
 from memqos.oom.postmortem.log_lines import LogLine, parse_text_log, split_message
 
 
@@ -120,7 +120,7 @@ def _is_record_list(value: object) -> bool:
 def _row_as_record(row: Sequence[object]) -> dict[str, str] | None:
     """Convert a row of Loki or Azure Monitor, which starts with the time."""
     cells = [cell for cell in row if isinstance(cell, str)]
-    if len(cells) < 2:
+    if len(cells) < 2 or parse_timestamp(_format_time(cells[0])) is None:
         return None
     return {"time": cells[0], "message": max(cells[1:], key=len)}
 

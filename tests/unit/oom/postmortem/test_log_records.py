@@ -73,7 +73,7 @@ def test_json_records_keep_their_node_and_time(form: str, indent: int | None) ->
 @pytest.mark.parametrize(
     "document",
     [
-        {"tables": [{"rows": [["t", line] for line in cgroup_report()]}]},
+        {"tables": [{"rows": [["2024-03-05T10:12:13Z", line] for line in cgroup_report()]}]},
         {"message": "OK", "data": [{"line": 7, "msg": line} for line in cgroup_report()]},
     ],
 )
