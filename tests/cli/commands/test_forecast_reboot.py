@@ -183,7 +183,7 @@ def test_a_fleet_is_one_line_a_node(root: Path, tmp_path: Path) -> None:
     assert lines[3].startswith("1      1       re-baseline the checkpoint before each start of ")
     assert [line.split()[0].rpartition("/")[2] for line in lines[6:9]] == ["b.tar", "c", "a.tar"]
     assert lines[9].startswith("Skipped on 2 nodes: cpu-manager-state.")
-    assert [re.split(" {3,}", line)[2] for line in lines[6:]] == ["1", "-", "-"]
+    assert [re.split(" {3,}", line)[2] for line in lines[6:9]] == ["1", "-", "-"]
     assert "the kernel image of that boot, which is not known" in lines[7]
 
 

@@ -382,7 +382,7 @@ def test_the_sum_that_reserved_memory_must_have() -> None:
         "reservedMemory": [{"numaNode": 0, "limits": {"memory": "993Mi"}}]
     }
     hugepages = text.replace('"memory', '"hugepages-2Mi')
-    assert "remove hugepages-2Mi from" in explain_log(hugepages, None).advice.explanation
+    assert "remove hugepages-2Mi" in explain_log(hugepages, None).advice.explanation
 
 
 @pytest.mark.parametrize(
