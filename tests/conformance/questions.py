@@ -347,6 +347,9 @@ def _pod(chance: Random, number: int) -> dict[str, Any]:
         spec["resources"] = _resources(chance, "3Gi") or {"requests": {"memory": "1Gi"}}
     if chance.random() < 0.15:
         spec["overhead"] = {"memory": "120Mi"}
+        # Use the canonical form, as the API server does. With a fraction, 1.37 adds the overhead
+        # to the pod's own request again each time it reads the request.
+        spec = json.loads(json.dumps(spec).replace('"1.5Gi"', '"1536Mi"'))
     if chance.random() < 0.1:
         spec["priorityClassName"] = "system-node-critical"
         spec["priority"] = 2000001000

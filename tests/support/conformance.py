@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from functools import reduce
 from typing import Any, TypeAlias
 
-from memqos.errors import InputError
 from memqos.kubelet.config import MemoryReservation, parse_kubelet_config
 from memqos.kubelet.loader import find_configuration
 from memqos.kubelet.merge import lay_over
@@ -173,10 +172,7 @@ def plan_question(question: Question, minor: int) -> Plan:
 
 
 def _cgroups(question: Question, minor: int) -> Answer:
-    try:
-        planned = plan_question(question, minor)
-    except InputError:
-        return {"refused": True}
+    planned = plan_question(question, minor)
     if not planned.kubelet_starts:
         return {"refused": True}
     found = {}

@@ -30,6 +30,11 @@ DRIFTED, LOST = 38559744, -547006464
 BOUND = 113246208
 
 
+def problems(stderr: str) -> str:
+    """Remove the note that every node in NODES assumes KEP-6232."""
+    return "".join(line for line in stderr.splitlines(keepends=True) if "KEP-6232" not in line)
+
+
 def results(count: int, **changes: Any) -> str:
     """Write result lines of nodes that start."""
     document = {
@@ -71,7 +76,8 @@ def test_json() -> None:
     report = answer.json
 
     assert answer.code == 1
-    assert answer.err == ""
+    assert "3 of 3 nodes: This verdict assumes a kubelet with KEP-6232" in answer.err
+    assert problems(answer.err) == ""
     assert [Path(node["name"]).name for node in report["nodes"]] == [
         "corrupt",
         "drifted",
@@ -189,7 +195,7 @@ def test_csv(tmp_path: Path) -> None:
         ["n00000", "tolerated", "drift_within_bound", "1", "", "4096", "", bound, "", ""],
     ]  # fmt: skip
     assert answer.code == 1
-    assert answer.err == f"memqos: {tmp_path}/no: No such file or directory\n"
+    assert problems(answer.err) == f"memqos: {tmp_path}/no: No such file or directory\n"
 
 
 @pytest.mark.parametrize(
@@ -225,7 +231,7 @@ def test_odd_names(output: str, tmp_path: Path) -> None:
 
     answer = memqos(COMMAND, tmp_path, "-o", output)
 
-    assert (answer.code, answer.err) == (0, "")
+    assert (answer.code, problems(answer.err)) == (0, "")
     assert f"{tmp_path}/" in answer.out
 
 
@@ -392,7 +398,7 @@ def test_exit_status(names: list[str], code: int, output: str) -> None:
     answer = memqos(COMMAND, *(NODES / name for name in names), "-o", output)
 
     assert answer.code == code
-    assert answer.err.count("\n") == names.count("no")
+    assert problems(answer.err).count("\n") == names.count("no")
     assert answer.out.count("NOT READ") == (output == "text" and "no" in names)
 
 
@@ -542,7 +548,7 @@ def test_plot(ending: str, output: str, tmp_path: Path) -> None:
     picture = file.read_text("utf-8")
 
     assert answer.out == memqos(COMMAND, NODES, "-o", output).out
-    assert (answer.code, answer.err) == (1, "")
+    assert (answer.code, problems(answer.err)) == (1, "")
     for words in (
         "Memory drift of 4 NUMA nodes in 3 snapshots",
         "0 exact, 1 tolerated, 1 rejected, 1 error",

@@ -130,7 +130,9 @@ def _node(result: NodeResult) -> dict[str, Any]:
         "name": _utf8(result.name),
         "verdict": result.verdict,
         "reason": result.reason,
-        "message": None if result.message is None else _utf8(result.message),
+        "message": None
+        if result.message is None
+        else _utf8(verdict_message(result.message, result.drift_assumption)),
         "kubeletStarts": result.starts,
         "orderDependent": result.order_dependent,
         "toleranceBytes": result.tolerance_bytes,
