@@ -15,6 +15,7 @@ __all__ = [
     "MemqosError",
     "MissingDependencyError",
     "QuantityError",
+    "YAMLSyntaxError",
     "redact_urls",
     "require_type",
 ]
@@ -91,6 +92,10 @@ class QuantityError(InputError):
 
 class JSONSyntaxError(InputError):
     """Text that Go's ``encoding/json`` refuses before it looks at any type."""
+
+
+class YAMLSyntaxError(InputError):
+    """The text is not valid YAML."""
 
 
 def require_type(value: object, expected: type[object], name: str) -> None:

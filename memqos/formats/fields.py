@@ -13,6 +13,8 @@ from memqos.errors import InputError, QuantityError
 from memqos.quantity import Quantity, parse_quantity
 
 
+#: The deepest nesting that a document may have.
+MAX_DEPTH = 200
 #: The start of a variable or an action in shell, Go template, Jinja, Terraform or ERB syntax.
 _TEMPLATE = r"\$[{(\w]|\{[{%]|%\{|<%|`"
 HELM_HINT = "render it first, for example with 'helm template' or envsubst"

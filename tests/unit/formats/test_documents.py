@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from memqos.errors import InputError
-from memqos.formats import documents
+from memqos.formats import documents, goyaml
 from memqos.formats.documents import iterate_documents, read_documents
 
 
@@ -57,6 +57,11 @@ def refused(text: str | bytes) -> InputError:
         ("18446744073709551615", 2**64 - 1),
         ("2026-09-14", "2026-09-14"),
         ("2026-09-14T10:00:00Z", "2026-09-14T10:00:00Z"),
+        ("!!binary UG9k", "Pod"),
+        ('!!float "0.5"', 0.5),
+        ('!!bool "false"', False),
+        ("!Ref 5", "5"),
+        ("! 5", "5"),
         ("'off'", "off"),
         ('"1e3"', "1e3"),
         ("'~'", "~"),
@@ -104,16 +109,16 @@ def test_duplicate_keys(text: str, line: int) -> None:
     """A repeated key is an error with its line, in YAML and in JSON."""
     error = refused(text)
 
-    assert "given twice" in error.message
+    assert "duplicate key" in error.message
     assert error.line == line
 
 
-def test_merge_keys() -> None:
-    """`<<` merges: own keys win, then the first source; a quoted one is a key."""
+def test_merge_key_overrides_only_the_keys_before_it() -> None:
+    """Source: ``kubectl label --local`` 1.34.3, which differs from the YAML specification."""
     base = "x: &x {a: 1, b: 1}\ny: &y {b: 2, c: 2}\n"
 
     assert data(f"{base}z: {{<<: [*x, *y], c: 3}}")[0]["z"] == {"a": 1, "b": 1, "c": 3}
-    assert data(f"{base}z: {{c: 3, <<: *y}}")[0]["z"] == {"b": 2, "c": 3}
+    assert data(f"{base}z: {{c: 3, <<: *y}}")[0]["z"] == {"b": 2, "c": 2}
     assert data("z: {'<<': 1}")[0]["z"] == {"<<": 1}
     assert "mapping" in refused("z: {<<: 1}").message
 
@@ -285,10 +290,10 @@ def test_not_utf8_far_into_a_stream() -> None:
 
 def test_too_many_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     """A document that would need too much memory is refused while it is read."""
-    monkeypatch.setattr(documents, "_MAX_NODES", 10)
+    monkeypatch.setattr(goyaml, "_MAX_EVENTS", 10)
 
     assert data("\n---\n".join(["[1, 2, 3, 4, 5]"] * 5))
-    assert "more than 10 nodes" in refused("a: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]").message
+    assert "more than 10 elements" in refused("a: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]").message
 
 
 @pytest.mark.parametrize("text", ["a: {{ .Values.a }}\n", "{{- if .a }}\na: 1\n", "a: {{b}}: c\n"])
@@ -299,7 +304,7 @@ def test_templates(text: str) -> None:
 
 def test_what_packs_well(monkeypatch: pytest.MonkeyPatch) -> None:
     """A small file can unpack to millions of lines or values; they are not held one by one."""
-    assert "blanks" in refused(b"\n" * (17 << 20)).message
+    assert "whitespace" in refused(b"\n" * (17 << 20)).message
     monkeypatch.setattr(documents, "_MAX_VALUES", 5)
     assert data("[[], [], 1]") == [[[], [], 1]]
     assert refused("[[], [], 1, 2]").message == "more than 5 values"

@@ -1,0 +1,247 @@
+"""Decode YAML as Kubernetes does, with the rules of go-yaml v2.
+
+``y`` and ``off`` are booleans, ``0644`` is 420, ``1e3`` is a number, and ``1:30`` and dates are
+strings. PyYAML does the parsing. Its object loader is not used, because that has different rules
+for scalars and merge keys, rejects a redefined anchor, and does not limit alias expansion.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from binascii import a2b_base64
+from collections.abc import Container, Iterator
+from functools import lru_cache
+from itertools import islice
+from typing import Any
+
+import yaml
+from yaml import AliasEvent, MappingEndEvent, MappingStartEvent, ScalarEvent, SequenceEndEvent
+
+from memqos._util import parse_int
+from memqos.errors import InputError, YAMLSyntaxError
+from memqos.formats.fields import HELM_HINT, MAX_DEPTH, is_field_name
+
+
+#: The limit for all aliases of a stream. Each value counts as its text plus `_VALUE_BYTES`.
+_MAX_ALIAS_BYTES = 32 * 1024 * 1024
+_VALUE_BYTES = 32
+_MAX_EVENTS = 7_000_000
+_TAG_PREFIX = "tag:yaml.org,2002:"
+_RESOLVED_TAGS = tuple(_TAG_PREFIX + name for name in ("bool", "float", "int", "null"))
+#: The value of an anchor while its collection is still being decoded.
+_UNFINISHED = object()
+
+_TRUE = ("y", "Y", "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON")
+_FALSE = ("n", "N", "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF")
+_NULL = ("", "~", "null", "Null", "NULL")
+_KEYWORDS = {**dict.fromkeys(_TRUE, True), **dict.fromkeys(_FALSE, False), **dict.fromkeys(_NULL)}
+_INTEGER = r"[-+]?(?:0[xX][0-9a-fA-F]+|0[bB][01]+|0[oO]?[0-7]+|0|[1-9][0-9]*)"
+_FLOAT = r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?"
+_PATH_STEP = r"\.([^.\[\]]+)|\[([0-9]+)\]|\['((?:[^'\\]|\\.)*)'\]"
+
+
+def decode_stream(text: Any, raw_keys: Container[str] = ()) -> Iterator[YAMLDocument]:
+    """Yield every document in a string or a text stream, including empty ones.
+
+    Args:
+        text: The YAML.
+        raw_keys: Keys whose values stay strings, even if they look like booleans or numbers.
+
+    Raises:
+        YAMLSyntaxError: The text is not YAML.
+        InputError: A key or an alias is invalid, or a size limit is exceeded.
+    """
+    number = 0
+    alias_bytes = 0
+    try:
+        parser = getattr(yaml, "CSafeLoader", yaml.SafeLoader)(text)
+        events = iter(parser.get_event, None)
+        for event in events:
+            if isinstance(event, yaml.DocumentStartEvent):
+                number += 1
+                document = YAMLDocument(events, raw_keys, alias_bytes)
+                alias_bytes = document.alias_bytes
+                yield document
+    except yaml.YAMLError as error:
+        # The full message quotes the line, which could contain a secret.
+        problem = getattr(error, "problem", None) or str(error).partition("\n")[0]
+        mark = getattr(error, "problem_mark", None)
+        line = None if mark is None else mark.line + 1
+        raise YAMLSyntaxError(problem, document=number or None, line=line) from None
+    except InputError as error:
+        raise error.locate(document=number or None) from None
+
+
+class YAMLDocument:
+    """One document, decoded from parser events in a single pass.
+
+    Attributes:
+        data: The content, as plain data.
+        line: The 1-based line on which the content starts.
+        alias_bytes: The expanded size of the aliases in this and all earlier documents.
+    """
+
+    def __init__(self, events: Iterator[Any], raw_keys: Container[str], alias_bytes: int) -> None:
+        self.alias_bytes = alias_bytes
+        self._events = islice(events, _MAX_EVENTS)
+        self._raw_keys = raw_keys
+        self._anchors: dict[str, list[Any]] = {}
+        # The line of each key or index, by the id() of its collection.
+        self._lines: dict[int, dict[Any, int]] = {}
+        first_event = next(self._events)
+        self.line = _line(first_event)
+        try:
+            self.data = self._value(first_event, 0)
+        except StopIteration:
+            raise InputError(f"the document has more than {_MAX_EVENTS} elements") from None
+
+    def locate(self, path: str) -> int:
+        """Return the line of a JSON path, or of its nearest ancestor that is written out."""
+        value = self.data
+        line = self.line
+        for key in _split_path(path):
+            lines = self._lines.get(id(value), {})
+            if not isinstance(value, (dict, list)) or key not in lines:
+                break
+            line = lines[key]
+            value = value[key]
+        return line
+
+    def _value(self, event: Any, depth: int) -> Any:
+        """Decode the value that starts with an event."""
+        if event.anchor:
+            if type(event) is AliasEvent:
+                return self._alias(event, depth)
+            return self._anchored(event, depth)
+        if type(event) is ScalarEvent:
+            if event.tag:
+                return _tagged_scalar(event)
+            return event.value if event.style else _plain_scalar(event.value)
+        if depth > MAX_DEPTH:
+            raise InputError(f"nested more than {MAX_DEPTH} levels deep", line=_line(event))
+        if type(event) is MappingStartEvent:
+            return self._mapping(depth + 1)
+        return self._sequence(depth + 1)
+
+    def _sequence(self, depth: int) -> list[Any]:
+        items: list[Any] = []
+        lines = {}
+        while type(event := next(self._events)) is not SequenceEndEvent:
+            lines[len(items)] = _line(event)
+            items.append(self._value(event, depth))
+        self._lines[id(items)] = lines
+        return items
+
+    def _mapping(self, depth: int) -> dict[Any, Any]:
+        mapping: dict[Any, Any] = {}
+        lines: dict[Any, int] = {}
+        while type(key_event := next(self._events)) is not MappingEndEvent:
+            line = key_event.start_mark.line + 1
+            key = self._value(key_event, depth)
+            if type(key) is not str or key in lines:
+                _check_key(key, lines, line)
+            value_event = next(self._events)
+            value = self._value(value_event, depth)
+            if key == "<<" and _is_merge_key(key_event):
+                _merge(mapping, value, line)
+                continue
+            if key in self._raw_keys and isinstance(value, (int, float)):
+                value = getattr(value_event, "value", value)
+            mapping[key] = value
+            lines[key] = line
+        self._lines[id(mapping)] = lines
+        return mapping
+
+    def _anchored(self, event: Any, depth: int) -> Any:
+        # Each definition has its own slot, because a child can redefine the anchor.
+        slot = self._anchors[event.anchor] = [_UNFINISHED]
+        event.anchor = None
+        slot[0] = self._value(event, depth)
+        return slot[0]
+
+    def _alias(self, event: Any, depth: int) -> Any:
+        if event.anchor not in self._anchors:
+            raise YAMLSyntaxError("found undefined alias", line=_line(event))
+        (value,) = self._anchors[event.anchor]
+        if value is _UNFINISHED:
+            raise InputError("an alias is inside its own anchor", line=_line(event))
+        self._count_expansion(value, depth, _line(event))
+        return value
+
+    def _count_expansion(self, value: Any, depth: int, line: int) -> None:
+        """Apply the size and depth limits to an aliased value, as if it were written out."""
+        self.alias_bytes += _VALUE_BYTES
+        if isinstance(value, str):
+            self.alias_bytes += len(value.encode("utf-8", "replace"))
+        elif isinstance(value, (dict, list)):
+            if depth > MAX_DEPTH:
+                raise InputError(f"nested more than {MAX_DEPTH} levels deep", line=line)
+            children = [*value, *value.values()] if isinstance(value, dict) else value
+            for child in children:
+                self._count_expansion(child, depth + 1, line)
+        if self.alias_bytes > _MAX_ALIAS_BYTES:
+            raise InputError(f"aliases expand to more than {_MAX_ALIAS_BYTES} bytes", line=line)
+
+
+def _line(event: Any) -> int:
+    line: int = event.start_mark.line
+    return line + 1
+
+
+@lru_cache(maxsize=256)
+def _split_path(path: str) -> tuple[str | int, ...]:
+    steps = re.findall(_PATH_STEP, path)
+    return tuple(parse_int(index) if index else name or quoted for name, index, quoted in steps)
+
+
+def _check_key(key: object, earlier_keys: Container[object], line: int) -> None:
+    if isinstance(key, (dict, list)):
+        raise InputError(f"a key is not a scalar; {HELM_HINT}", line=line)
+    if key in earlier_keys:
+        name = f" {key!r}" if is_field_name(key) else ""
+        raise InputError(f"duplicate key{name}; a key cannot appear twice", line=line)
+
+
+def _is_merge_key(event: Any) -> bool:
+    if type(event) is not ScalarEvent:
+        return False
+    return bool(event.implicit[0] or event.tag == f"{_TAG_PREFIX}merge")
+
+
+def _merge(mapping: dict[Any, Any], value: object, line: int) -> None:
+    """Apply ``<<``. Unlike the YAML specification, go-yaml v2 overwrites the keys before it."""
+    sources = value if isinstance(value, list) else [value]
+    for source in reversed(sources):
+        if not isinstance(source, dict):
+            raise InputError("'<<' needs a mapping", line=line)
+        mapping.update(source)
+
+
+def _tagged_scalar(event: Any) -> Any:
+    if event.tag in _RESOLVED_TAGS:
+        return _plain_scalar(event.value)
+    if event.tag != f"{_TAG_PREFIX}binary":
+        return event.value
+    try:
+        return a2b_base64(event.value).decode("utf-8", "replace")
+    except ValueError:
+        raise InputError("a !!binary value is not valid base64", line=_line(event)) from None
+
+
+@lru_cache(maxsize=256)  # Most keys and values repeat.
+def _plain_scalar(text: str) -> Any:
+    """Resolve an unquoted scalar to null, a boolean, a number or a string."""
+    if text in _KEYWORDS:
+        return _KEYWORDS[text]
+    if text[0] not in "+-.0123456789":
+        return text
+    digits = text.replace("_", "")
+    if len(digits) <= 66 and re.fullmatch(_INTEGER, digits):
+        is_octal = re.match("[-+]?0[0-7]", digits)
+        integer = parse_int(digits, 8 if is_octal else 0)
+        if -(2**63) <= integer < 2**64:
+            return integer
+    if re.fullmatch(_FLOAT, digits) and math.isfinite(float(digits)):
+        return float(digits)
+    return text
