@@ -298,9 +298,8 @@ def _karpenter_node_class(document: Field) -> Configuration:
     return _node_pool("EC2NodeClass", _config(document.get("spec", "kubelet")))
 
 
-def _karpenter_node_pool(document: Field) -> Configuration | None:
-    kubelet = document.get("spec", "template", "spec", "kubelet")
-    return _node_pool("NodePool", _config(kubelet)) if kubelet.value else None
+def _karpenter_node_pool(document: Field) -> Configuration:
+    return _node_pool("NodePool", _config(document.get("spec", "template", "spec", "kubelet")))
 
 
 def _eksctl(document: Field) -> Configuration | None:
@@ -359,13 +358,18 @@ def _kops(document: Field) -> Configuration | None:
     spec = document.get("spec")
     if not spec.get("kubelet").value:
         return None
-    _reject_user_data(spec, "additionalUserData", "hooks")
-    _reject_kubelet_files(spec.get("fileAssets"))
+    _reject_kops_user_data(spec)
     sections = map(spec.get, ("kubelet", "masterKubelet", "controlPlaneKubelet"))
     return _node_pool("kOps object", *(_loose_config(item) for item in sections if item.value))
 
 
+def _reject_kops_user_data(spec: Field) -> None:
+    _reject_user_data(spec, "additionalUserData", "hooks")
+    _reject_kubelet_files(spec.get("fileAssets"))
+
+
 def _kops_instance_group(document: Field) -> Configuration:
+    _reject_kops_user_data(document.get("spec"))
     # A group without settings is still a node pool.
     return _kops(document) or _node_pool("kOps object", Configuration())
 

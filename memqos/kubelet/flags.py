@@ -45,9 +45,13 @@ def _boolean(text: str) -> bool:
     return _BOOLEANS[text]
 
 
+def _list(text: str) -> list[str]:
+    return text.split(",") if text else []
+
+
 def _pairs(text: str, form: str, sign: str = "=") -> dict[str, str]:
     pairs: dict[str, str] = {}
-    for item in text.split(",") if text else ():
+    for item in filter(None, text.split(",")):  # kubelet skips empty items
         name, found, value = item.partition(sign)
         if not found or not name.strip():
             raise InputError(f"an item is not of the form {form}")
@@ -109,7 +113,7 @@ FLAGS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "cgroups-per-qos": ("cgroupsPerQOS", _boolean),
     "cpu-manager-policy": ("cpuManagerPolicy", str),
     "cpu-manager-policy-options": ("cpuManagerPolicyOptions", _options),
-    "enforce-node-allocatable": ("enforceNodeAllocatable", lambda text: text.split(",")),
+    "enforce-node-allocatable": ("enforceNodeAllocatable", _list),
     "eviction-hard": ("evictionHard", _thresholds),
     "eviction-minimum-reclaim": ("evictionMinimumReclaim", _options),
     "eviction-soft": ("evictionSoft", _thresholds),
@@ -267,7 +271,9 @@ def list_flags(value: object) -> dict[str, list[str]]:
         if isinstance(item, dict):
             name, text = str(item.get("name")), str(item.get("value"))
         else:
-            name, _, text = str(item).partition("=")
+            name, equals, text = str(item).partition("=")
+            if not equals and re.fullmatch(_BOOLEAN_FLAG, name.removeprefix("--")):
+                text = "true"
         flags.setdefault(name.removeprefix("--").replace("_", "-"), []).append(text)
     return flags
 

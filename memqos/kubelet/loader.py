@@ -7,7 +7,6 @@ documents. Input without such documents goes to `text_formats`. Anything else is
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from typing import Any, Final
 
 from memqos._util import nearest
@@ -33,6 +32,8 @@ _CONFIG_MAP_KEYS: Final = (
     "kubelet.conf",
     "kubelet-config.yaml",
 )
+#: Node pools whose kubelet settings can be in an object of another kind.
+_INHERITING_KINDS: Final = ("EC2NodeClass", "InstanceGroup", "NodePool")
 #: Top-level keys of unsupported formats that are valid YAML.
 _UNSUPPORTED_KEYS: Final = {
     "write_files": "cloud-init user data",
@@ -114,7 +115,7 @@ def _parse(data: bytes, source: str) -> Configuration:
 
 def _extract_all(documents: Sequence[Document]) -> Configuration | None:
     """Combine the settings in the documents of one file; None if there are none."""
-    configs: list[Configuration] = []
+    by_kind: dict[str, list[Configuration]] = {}
     config_maps: list[Field] = []
     for document in documents:
         if isinstance(document.data, str):  # a prompt or a script above a document separator
@@ -124,9 +125,13 @@ def _extract_all(documents: Sequence[Document]) -> Configuration | None:
                 if item.value.get("kind") == "ConfigMap":
                     config_maps.append(item)
                 elif (config := extract(item)) is not None:
-                    configs.append(config)
+                    by_kind.setdefault(str(item.value.get("kind")), []).append(config)
         except InputError as error:
             raise error.locate(line=document.locate(error.path or "$")) from None
+    configs = []
+    for kind, pools in by_kind.items():
+        if kind not in _INHERITING_KINDS or any(pool.fields for pool in pools):
+            configs += pools
     return _select(configs, config_maps)
 
 
@@ -159,9 +164,13 @@ def _objects(document: Document) -> list[Field]:
 
 def _extract_config_map(config_map: Field) -> Iterator[Configuration]:
     for key in _CONFIG_MAP_KEYS:
-        documents: list[Field] = []
-        with suppress(InputError):  # absent, or the configuration of another program
-            documents = config_map.get("data", key).documents()
+        text = config_map.get("data", key)
+        try:
+            documents = text.documents() if text.value else []
+        except InputError:
+            if key.startswith("kubelet"):
+                raise
+            continue  # the configuration of another program
         for document in documents:
             is_typed = isinstance(document.value, dict) and "kind" in document.value
             if is_typed and (config := extract(document)) is not None:

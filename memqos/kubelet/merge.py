@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from memqos.errors import InputError
 from memqos.formats.api_fields import Validation
-from memqos.formats.fields import require_literal
+from memqos.formats.fields import mapping, require_literal
 from memqos.kubelet.config import FIELDS, KubeletConfig, parse_kubelet_config
 
 
@@ -144,7 +144,7 @@ def _written(fields: Mapping[str, Any]) -> dict[str, Any]:
     """
     hard = fields.get("evictionHard")
     if hard is None or fields.get("mergeDefaultEvictionSettings") is True:
-        hard = {**DEFAULT_EVICTION_HARD, **(hard or {})}
+        hard = {**DEFAULT_EVICTION_HARD, **mapping(hard, "$.evictionHard")}
     kept = {name: value for name, value in fields.items() if value != []}
     return {**kept, "evictionHard": hard}
 

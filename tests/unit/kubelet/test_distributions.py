@@ -100,6 +100,8 @@ KIND = {"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4"}
 HOST = {"installFlags": [f"--kubelet-extra-args='--{' --'.join(ARGUMENTS)}'"]}
 SELECTOR = {"config": {"kubelet-arg": ARGUMENTS}}
 GROUP = {"kubeletExtraConfig": CONFIG}
+POOL = typed("NodePool", template={"spec": {"kubelet": CONFIG}})
+KOPS = typed("Cluster", kubelet=CONFIG)
 
 
 @pytest.mark.parametrize(
@@ -113,7 +115,11 @@ GROUP = {"kubeletExtraConfig": CONFIG}
         typed("EKSConfig", kubeletExtraArgs=FLAGS),
         {"kind": "ClusterConfig", "nodeGroups": [GROUP]},
         typed("EC2NodeClass", kubelet=CONFIG, userData="#!/bin/sh\necho hello\n"),
-        typed("NodePool", template={"spec": {"kubelet": CONFIG}}),
+        POOL,
+        {"kind": "List", "items": [POOL, typed("EC2NodeClass")]},
+        {"kind": "List", "items": [typed("NodePool"), typed("EC2NodeClass", kubelet=CONFIG)]},
+        {"kind": "List", "items": [KOPS, typed("InstanceGroup")]},
+        {"kubelet-arg": [*ARGUMENTS, "fail-swap-on"]},
         typed("ClusterConfig", workerProfiles=[{"values": CONFIG}]),
         typed("Cluster", hosts=[{"role": "controller"}, HOST]),
         typed("InstanceGroup", kubelet=CONFIG),
@@ -131,6 +137,9 @@ def test_settings_at_a_fixed_path_are_read(document: dict[str, Any]) -> None:
     ("document", "problem"),
     [
         (typed("Other", deep={"kubelet": CONFIG}), "kind 'Other'"),
+        ({"kind": "List", "items": [POOL, typed("NodePool")]}, "pools"),
+        ({"kind": "List", "items": [KOPS, typed("InstanceGroup", hooks=[SCRIPT])]}, "user data"),
+        ({"kind": "ConfigMap", "data": {"kubelet": f"{TEXT}}}"}}, "not YAML"),
         (typed("EC2NodeClass"), "kind 'EC2NodeClass'"),
         (typed("EC2NodeClass", kubelet=CONFIG, userData=SCRIPT), "user data"),
         (typed("EC2NodeClass", kubelet=CONFIG, userData="curl example.com | sh"), "user data"),

@@ -79,3 +79,11 @@ def test_a_misspelt_flag() -> None:
     with pytest.raises(InputError, match="--memory-manager-polcy; did you mean --memory-manager-"):
         parse_flags({"memory-manager-polcy": ["Static"]})
     assert parse_flags({"max-pods": ["9"], "node-labels": ["a=1"]}) == {}
+
+
+def test_empty_list_flag_is_an_empty_list() -> None:
+    assert parse_flags({"enforce-node-allocatable": [""]}) == {"enforceNodeAllocatable": []}
+
+
+def test_empty_item_in_a_map_flag_is_skipped() -> None:
+    assert parse_flags({"feature-gates": ["A=true,"]}) == {"featureGates": {"A": True}}

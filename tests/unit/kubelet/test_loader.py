@@ -491,3 +491,10 @@ def test_parse_kubelet_accepts_mappings() -> None:
         assert parse_kubelet(mapping) == parse_kubelet(TEXT)
     with pytest.raises(InputError, match="kind 'Pod'"):
         parse_kubelet({"kind": "Pod"})
+
+
+def test_drop_in_over_mistyped_eviction_thresholds_raises() -> None:
+    text = f"{TEXT}evictionHard: 5\nmergeDefaultEvictionSettings: true"
+    base = find_configuration(text.encode(), "f")
+    with pytest.raises(InputError, match="evictionHard"):
+        lay_over(base, base)
