@@ -1,4 +1,4 @@
-"""Reading manifests: files, directories, standard input."""
+"""Read manifests from files, directories and standard input."""
 
 from __future__ import annotations
 
@@ -21,107 +21,112 @@ from memqos.errors import InputError, MachineError
 from memqos.formats.documents import Stream, iterate_documents
 from memqos.manifests import ManifestReader
 from memqos.manifests.kinds import resembles_manifest
+from memqos.manifests.objects import is_manifest
 from memqos.manifests.reader import FORMAT_HINT
 
 
-#: Ten thousand pods are some 20 MiB of YAML.
+#: Ten thousand pods take about 20 MiB of YAML.
 MAX_STREAM_BYTES = 256 * 1024 * 1024
-_ENDINGS = (".yaml", ".yml", ".json")
+_EXTENSIONS = (".yaml", ".yml", ".json")
 KUSTOMIZATIONS = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 
 
 def read_manifests(
     names: Iterable[str], reader: ManifestReader, *, directories: bool = True
 ) -> None:
-    """Feed a reader with every document of files, directories (recursively) and ``-``.
+    """Add every document in files and directories to a reader.
 
-    In a directory, documents that are no Kubernetes objects, such as a chart's values, are left
-    out and counted; in a file that is named they are an error.
+    Directories are searched recursively. Files in them that are not manifests, such as a chart's
+    values, are skipped and counted. Naming such a file explicitly is an error.
 
     Args:
-        names: where the manifests are.
-        reader: takes them.
-        directories: whether a name may be that of a directory.
+        names: The paths, or ``-`` for standard input.
+        reader: Receives the documents.
+        directories: Whether a path may be a directory.
 
     Raises:
-        MachineError: a file cannot be read, or a directory has no manifest.
-        InputError: a document cannot be understood; file, document, line and path say where.
+        MachineError: A file cannot be read, or a directory has no manifests.
+        InputError: A document is invalid.
     """
     for name in names:
-        for source, found in _files(name) if directories else [(name, False)]:
-            if os.path.basename(source) in KUSTOMIZATIONS:
-                if not found:
-                    raise InputError(
-                        f"a kustomization; pipe kustomize build {os.path.dirname(source) or '.'} "
-                        "into -f -",
-                        source=source,
-                    )
-                reader.kustomizations.append(source)
-                continue
-            if found:
-                _scan(source, reader)
-                continue
-            with _opened(source) as stream:
-                _read(stream, source, reader, lenient=False)
+        if directories and name != "-" and os.path.isdir(name):
+            _read_directory(name, reader)
+        else:
+            _read_named_file(name, reader)
 
 
-def _scan(source: str, reader: ManifestReader) -> None:
+def _read_named_file(name: str, reader: ManifestReader) -> None:
+    if os.path.basename(name) in KUSTOMIZATIONS:
+        raise InputError(
+            "a kustomization is not a manifest; pass the output of 'kustomize build'", source=name
+        )
+    is_empty = True
+    with _open_stream(name) as stream:
+        for document in iterate_documents(stream, name, hint=FORMAT_HINT):
+            is_empty = False
+            reader.add(document, source=name)
+    if is_empty:
+        raise InputError("empty; expected Kubernetes objects", source=name)
+
+
+def _read_directory(directory: str, reader: ManifestReader) -> None:
+    paths = list(files_below(directory, ("",)))
+    if not any(path.endswith(_EXTENSIONS) for path in paths):
+        raise MachineError(directory, f"no manifest files ({', '.join(_EXTENSIONS)})")
+    for path in paths:
+        if os.path.basename(path) in KUSTOMIZATIONS:
+            reader.kustomizations.append(path)
+        elif path.endswith(_EXTENSIONS):
+            _read_discovered_file(path, reader)
+        elif "/." not in path.removeprefix(directory.rstrip("/")):  # do not count files in .git
+            reader.skipped_files.append(path)
+
+
+def _read_discovered_file(path: str, reader: ManifestReader) -> None:
     """Read a file in a directory. Skip other formats, but never a broken manifest."""
-    if not source.endswith(_ENDINGS):
-        reader.skipped_files.append(source)
-        return
-    with _opened(source) as stream:
-        content = b"".join(iter(partial(stream.read, 1 << 20), b""))
+    with _open_stream(path) as stream:
+        content = _read_all(stream)
+    has_manifests = False
     try:
-        _read(BytesIO(content), source, reader, lenient=True)
+        for document in iterate_documents(BytesIO(content), path, hint=FORMAT_HINT):
+            if reader.strict or is_manifest(document.data):
+                has_manifests = True
+                reader.add(document, source=path)
+            else:
+                reader.skipped_documents.append(path)
     except InputError:
-        if reader.strict or resembles_manifest(content):
+        if reader.strict or has_manifests or resembles_manifest(content):
             raise
-        reader.skipped_files.append(source)
+        reader.skipped_files.append(path)
 
 
-def _read(stream: Stream, source: str, reader: ManifestReader, *, lenient: bool) -> None:
-    found = lenient
-    for document in iterate_documents(stream, source, hint=FORMAT_HINT):
-        found = True
-        if lenient and reader.is_foreign(document.data):
-            reader.foreign.append(source)
-            continue
-        try:
-            reader.add(document, source=source)
-        except InputError as error:
-            line = document.locate(error.path) if error.path else None
-            raise error.locate(
-                source=source, document=document.number, line=line or document.line
-            ) from None
-    if not found:
-        raise InputError("empty; expected Kubernetes objects", source=source)
+def _read_all(stream: Stream) -> bytes:
+    return b"".join(iter(partial(stream.read, 1 << 20), b""))
 
 
-class _Bounded:
-    """A file that is read up to `MAX_STREAM_BYTES`."""
+class _BoundedStream:
+    """An input stream that fails after `MAX_STREAM_BYTES`."""
 
     def __init__(self, read: Callable[[int], bytes], name: str) -> None:
-        self.read_some = read
+        self.read_chunk = read
         self.name = name
         self.size = 0
-        self.start = b""
+        self.lookahead = b""
 
     def decode_input(self) -> Stream:
-        """Return the stream itself, or what it packs, which is held as a whole."""
-        self.start = self.read(2)
-        if is_plain(self.start):
+        """Return the content as UTF-8. Compressed and UTF-16 input is decoded in memory."""
+        self.lookahead = self.read(2)
+        if is_plain(self.lookahead):
             return self
-        chunks = iter(partial(self.read, 1 << 20), b"")
-        return BytesIO(decode_input(b"".join(chunks), self.name, limit=MAX_STREAM_BYTES))
+        return BytesIO(decode_input(_read_all(self), self.name, limit=MAX_STREAM_BYTES))
 
     def read(self, size: int, /) -> bytes:
-        """Return at most `size` bytes, none at the end."""
-        if self.start:
-            start, self.start = self.start, b""
-            return start
+        """Return up to `size` bytes, or no bytes at the end of the input."""
+        if self.lookahead:
+            lookahead, self.lookahead = self.lookahead, b""
+            return lookahead
         try:
-            chunk = self.read_some(size)
+            chunk = self.read_chunk(size)
         except OSError as error:
             raise machine_error(self.name, error) from error
         self.size += len(chunk)
@@ -131,26 +136,10 @@ class _Bounded:
 
 
 @contextmanager
-def _opened(name: str) -> Iterator[Stream]:
+def _open_stream(name: str) -> Iterator[Stream]:
     if name == "-":
-        yield _Bounded(
-            cast("BufferedReader", standard_input()).read1, "standard input"
-        ).decode_input()
+        stdin = cast("BufferedReader", standard_input())
+        yield _BoundedStream(stdin.read1, "standard input").decode_input()
         return
     with open_file(name) as file:
-        yield _Bounded(partial(os.read, file.fileno()), name).decode_input()
-
-
-def _files(name: str) -> Iterator[tuple[str, bool]]:
-    """Yield files, and whether each was found in a directory."""
-    if name == "-" or not os.path.isdir(name):
-        yield name, False
-        return
-    found = False
-    for file in files_below(name, ("",)):
-        found = found or file.endswith(_ENDINGS)
-        is_hidden = "/." in file.removeprefix(name.rstrip("/"))  # do not count the files in .git
-        if file.endswith(_ENDINGS) or not is_hidden:
-            yield file, True
-    if not found:
-        raise MachineError(name, f"no manifest in it ({', '.join(_ENDINGS)})")
+        yield _BoundedStream(partial(os.read, file.fileno()), name).decode_input()

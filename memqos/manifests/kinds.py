@@ -1,15 +1,14 @@
-"""The kinds of objects: which are read, and which bring no pods."""
+"""Classify Kubernetes kinds as supported, irrelevant to pods, or misspelled."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
 
 from memqos._util import nearest
 
 
 _CORE = ""
-_READ_KINDS = {
+_SUPPORTED_KINDS = {
     "Pod": (_CORE,),
     "PodTemplate": (_CORE,),
     "ReplicationController": (_CORE,),
@@ -26,8 +25,8 @@ _READ_KINDS = {
     "DeploymentConfig": ("apps.openshift.io",),
 }
 
-# Kubernetes' own kinds that bring no pods are passed over without a word.
-_WITHOUT_PODS = {
+# Built-in kinds that create no pods. They are skipped silently.
+_KINDS_WITHOUT_PODS = {
     _CORE: frozenset(
         {
             "Binding",
@@ -47,8 +46,8 @@ _WITHOUT_PODS = {
     "apps": frozenset({"ControllerRevision"}),
     "extensions": frozenset({"Ingress", "NetworkPolicy", "PodSecurityPolicy"}),
 }
-# Whatever else has one of these groups does not exist.
-_OWN_GROUPS = (_CORE, "apps", "batch", "extensions")
+# These groups have no custom resources, so an unknown kind in them is a mistake.
+_BUILTIN_GROUPS = (_CORE, "apps", "batch", "extensions")
 _GROUPS_WITHOUT_PODS = frozenset(
     {
         "admissionregistration.k8s.io",
@@ -76,7 +75,7 @@ _GROUPS_WITHOUT_PODS = frozenset(
 )
 
 
-#: Their operators make pods of the templates within their objects.
+#: The groups of custom resources that contain pod templates.
 GROUPS_WITH_TEMPLATES = (
     "apps.kruise.io",
     "batch.volcano.sh",
@@ -86,45 +85,31 @@ GROUPS_WITH_TEMPLATES = (
 )
 
 
-def missing_kind(body: Mapping[str, object]) -> str | None:
-    """Return the kind of an API server's object that was saved without, as Go's client does.
-
-    Other manifests need theirs: the API server refuses them.
-    """
-    # In YAML of kubectl, kind and metadata follow the items: a list without both was cut off.
-    if isinstance(body.get("items"), list) and "metadata" in body:
-        return "List"
-    meta, spec, status = (body.get(name) for name in ("metadata", "spec", "status"))
-    if isinstance(meta, dict) and "uid" in meta:
-        if isinstance(spec, dict) and "containers" in spec:
-            return "Pod"
-        if isinstance(status, dict) and "nodeInfo" in status:
-            return "Node"
-    return None
+def is_supported(kind: str, group: str | None) -> bool:
+    """Return whether memqos parses a kind. A group of None matches any group."""
+    return kind in _SUPPORTED_KINDS and (group is None or group in _SUPPORTED_KINDS[kind])
 
 
-def is_read(kind: str, group: str | None) -> bool:
-    """Return whether objects of a kind are read; its group is None where it is not given."""
-    return kind in _READ_KINDS and (group is None or group in _READ_KINDS[kind])
-
-
-def brings_no_pods(kind: str, group: str | None) -> bool:
-    """Return whether this is one of Kubernetes' own kinds that bring no pods."""
+def creates_no_pods(kind: str, group: str | None) -> bool:
+    """Return whether a kind is built in and never creates pods."""
     group = group or _CORE
-    return group in _GROUPS_WITHOUT_PODS or kind in _WITHOUT_PODS.get(group, ())
+    return group in _GROUPS_WITHOUT_PODS or kind in _KINDS_WITHOUT_PODS.get(group, ())
 
 
 def nearest_kind(kind: str, group: str | None) -> str | None:
-    """Name the kind that is meant by one that Kubernetes does not have, None for any other."""
-    if group is not None and group not in _OWN_GROUPS:
+    """Suggest a correction for a misspelled built-in kind or a wrong group, or return None."""
+    if group is not None and group not in _BUILTIN_GROUPS:
         return None
-    if kind in _READ_KINDS:
-        return None if group is None else f"{_READ_KINDS[kind][0]}/v1 {kind}".lstrip("/")
-    known = {name.lower(): name for name in _READ_KINDS}
-    near = nearest(kind.lower(), known, 0.8)
-    return known[near] if near else None
+    if kind in _SUPPORTED_KINDS:
+        return None if group is None else f"{_SUPPORTED_KINDS[kind][0]}/v1 {kind}".lstrip("/")
+    known = {name.lower(): name for name in _SUPPORTED_KINDS}
+    similar = nearest(kind.lower(), known, 0.8)
+    return known[similar] if similar else None
 
 
 def resembles_manifest(content: bytes) -> bool:
     """Return whether a file that cannot be parsed has a key that is typical of manifests."""
-    return re.search(rb"""\b(?:apiVersion|kind|containers)["']?[ \t]*:""", content) is not None
+    return (
+        re.search(rb"""(?m)^[^#\n]*?\b(?:apiVersion|kind|containers)["']?[ \t]*:""", content)
+        is not None
+    )

@@ -1,11 +1,13 @@
-"""Reading a pod from plain data."""
+"""Parse the metadata, spec and status of a pod."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from typing import Any
+
+from attrs import evolve
 
 from memqos._util import nearest
 from memqos.errors import InputError
@@ -26,7 +28,7 @@ from memqos.manifests.pod import (
     Resources,
     to_bytes,
 )
-from memqos.manifests.resource_lists import is_hugepages
+from memqos.manifests.resource_lists import Requirements, ResourceList, is_hugepages
 
 
 NULL_AMOUNT_HINT = (
@@ -35,8 +37,8 @@ NULL_AMOUNT_HINT = (
 )
 #: The API server rounds every amount up to a thousandth, which is this many 10^-9 units.
 _MILLI = 10**6
-_MIRROR = "kubernetes.io/config.mirror"
-_SOURCE = "kubernetes.io/config.source"
+_MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
+_SOURCE_ANNOTATION = "kubernetes.io/config.source"
 _CRITICAL_PRIORITY = 2_000_000_000
 _CRITICAL_CLASSES = ("system-node-critical", "system-cluster-critical")
 _STATUS_FIELDS = (
@@ -59,102 +61,104 @@ _CONTAINER_FIELDS = (
 def parse_pod(
     kind: str, metadata: object, spec: object, status: object = None, path: str = "$"
 ) -> Pod:
-    """Read a pod from plain data.
+    """Parse a pod from plain data, without applying defaults.
 
     Args:
-        kind: the kind of the object that has it.
-        metadata: of the object, not of its template.
-        spec: the PodSpec.
-        status: the PodStatus, where there is one.
-        path: JSON path of the object that holds `spec`, for errors.
+        kind: The kind of the pod or its controller.
+        metadata: The metadata of that object.
+        spec: The PodSpec.
+        status: The PodStatus, if any.
+        path: The JSON path of the mapping that contains `spec`, for error messages.
 
     Raises:
-        InputError: a field has the wrong type, or a quantity is malformed.
+        InputError: A field has the wrong type, or a name or quantity is invalid.
     """
-    meta = fields.mapping(metadata, f"{path}.metadata")
-    body = fields.mapping(spec, f"{path}.spec")
-    state = fields.mapping(status, f"{path}.status")
-    annotations = meta.get("annotations") or {}
-    own = fields.mapping(body.get("resources"), f"{path}.spec.resources")
-    requests, limits = _pod_resources(own, f"{path}.spec.resources")
-    _check_pod_level_names(own, f"{path}.spec.resources")
-    containers: list[Container] = []
-    for name, role in _CONTAINER_FIELDS:
-        if body.get(name):
-            containers += _containers(body[name], role, f"{path}.spec.{name}")
-    if not any(container.role is ContainerRole.APP for container in containers):
-        hint = (
-            "only a status is there"
-            if state and not body
-            else "build a patch first, as kustomize does"
-        )
-        raise InputError(f"no containers; {hint}", path=f"{path}.spec")
-    names = [container.name for container in containers]
-    if repeated := [name for name in names if names.count(name) > 1]:
-        raise InputError(f"two containers are called {repeated[0]}", path=f"{path}.spec")
-    resize = None
-    if states := _resize_states(state, f"{path}.status"):
-        resize = Resize(
-            states=states, containers=tuple(containers), requests=requests, limits=limits
-        )
-        containers = _as_they_run(containers, state, f"{path}.status")
-        if requests is not None and state.get("resources"):
-            requests, limits = _resources(state.get("resources"), f"{path}.status.resources")
-    dra = _dra_memory(state, f"{path}.status")
-    if dra:
-        containers = [item._replace(dra=dra.get(item.name, NO_DRA_MEMORY)) for item in containers]
-    qos = state.get("qosClass")
-    running, ended = _container_ids(state, f"{path}.status")
-    return Pod(
+    metadata = fields.mapping(metadata, f"{path}.metadata")
+    spec = fields.mapping(spec, f"{path}.spec")
+    status = fields.mapping(status, f"{path}.status")
+    if status and not spec:
+        raise InputError("no containers; the object has only a status", path=f"{path}.spec")
+    annotations = metadata.get("annotations")
+    resources = _parse_pod_requirements(spec.get("resources"), f"{path}.spec.resources")
+    # Hugepages alone count as pod-level resources, but swap and pids do not.
+    has_pod_level = bool(resources.requests or resources.limits.keys() - _POD_LIMITS_ONLY)
+    is_empty = not resources.requests and not resources.limits
+    pod = Pod(
         kind=kind,
-        namespace=namespace_of(meta, path),
-        name=_name(meta, path),
-        owner=owner_name(meta),
-        node=_optional_name(body.get("nodeName"), f"{path}.spec.nodeName"),
-        uid=_uid(meta, annotations, path),
-        containers=tuple(containers),
-        requests=requests,
-        limits=limits,
-        swap_limit_bytes=_swap_limit(own, f"{path}.spec.resources"),
-        has_pids_limit="pids"
-        in fields.mapping(own.get("limits"), f"{path}.spec.resources.limits"),
-        dra=dra.get("", NO_DRA_MEMORY),
-        overhead=parse_amounts(body.get("overhead"), f"{path}.spec.overhead"),
+        containers=_parse_containers(spec, f"{path}.spec"),
+        namespace=namespace_of(metadata, path),
+        name=_name(metadata, path),
+        owner=owner_name(metadata),
+        node=_optional_name(spec.get("nodeName"), f"{path}.spec.nodeName"),
+        uid=_uid(metadata, annotations, path),
+        requests=_cpu_and_memory(resources.requests) if has_pod_level else None,
+        limits=_cpu_and_memory(resources.limits) if has_pod_level else None,
+        swap_limit_bytes=_swap_bytes(resources.limits),
+        has_pids_limit="pids" in resources.limits,
+        overhead=parse_amounts(spec.get("overhead"), f"{path}.spec.overhead"),
         runtime_class=_optional_name(
-            body.get("runtimeClassName"), f"{path}.spec.runtimeClassName"
+            spec.get("runtimeClassName"), f"{path}.spec.runtimeClassName"
         ),
+        active=status.get("phase") not in ("Succeeded", "Failed") and not _is_for_windows(spec),
+        critical=_is_critical(spec, annotations),
+        hugepage_requests=_hugepages(resources.requests),
+        hugepage_limits=_hugepages(resources.limits),
+        has_empty_resources=is_empty and spec.get("resources") is not None,
+        has_null_amount=_has_null_amount(spec),
+    )
+    return _apply_status(pod, status, f"{path}.status") if status else pod
+
+
+def _apply_status(pod: Pod, status: Mapping[str, object], path: str) -> Pod:
+    pod = _apply_resize(pod, status, path)
+    containers = pod.containers
+    if dra := _dra_memory(status, path):
+        containers = tuple(
+            container._replace(dra=dra.get(container.name, NO_DRA_MEMORY))
+            for container in containers
+        )
+    qos = status.get("qosClass")
+    running_ids, ended_ids = _container_ids(status, path)
+    return evolve(
+        pod,
+        containers=containers,
+        dra=dra.get("", NO_DRA_MEMORY),
         status_qos=QOSClass(str(qos)) if qos in _QOS_CLASSES else None,
-        active=state.get("phase") not in ("Succeeded", "Failed") and not _is_for_windows(body),
-        critical=_is_critical(body, annotations),
-        resize=resize,
-        runtime=_runtime(state, f"{path}.status"),
-        container_ids=tuple(running),
-        ended_ids=tuple(ended),
-        hugepage_requests=_hugepages(own, "requests", f"{path}.spec.resources"),
-        hugepage_limits=_hugepages(own, "limits", f"{path}.spec.resources"),
-        has_empty_resources=body.get("resources") is not None
-        and not (own.get("requests") or own.get("limits")),
-        has_null_amount=_has_null_amount(body),
+        runtime=_runtime(status, path),
+        container_ids=tuple(running_ids),
+        ended_ids=tuple(ended_ids),
     )
 
 
-def _pod_resources(
-    resources: Mapping[str, object], path: str
-) -> tuple[Resources, Resources] | tuple[None, None]:
-    """Return pod-level requests and limits. Hugepages alone count, but swap and pids do not."""
-    if not resources:
-        return None, None
-    amounts = _checked_resources(resources, path, _POD_LIMITS_ONLY)
-    limits = fields.mapping(resources.get("limits"), f"{path}.limits")
-    if resources.get("requests") or limits.keys() - _POD_LIMITS_ONLY:
-        return amounts
-    return None, None
+def _apply_resize(pod: Pod, status: Mapping[str, object], path: str) -> Pod:
+    """Use the resources in the status while a resize is unfinished, as kubelet does."""
+    states = _resize_states(status, path)
+    if not states:
+        return pod
+    resize = Resize(
+        states=states, containers=pod.containers, requests=pod.requests, limits=pod.limits
+    )
+    containers = {container.name: container for container in pod.containers}
+    for entry, entry_path in _container_statuses(status, path):
+        if entry.get("resources"):
+            name = parse_name(entry.get("name"), f"{entry_path}.name")
+            requests, limits = _status_resources(entry["resources"], f"{entry_path}.resources")
+            if name in containers:
+                containers[name] = containers[name]._replace(requests=requests, limits=limits)
+    if pod.requests is not None and status.get("resources"):
+        requests, limits = _status_resources(status["resources"], f"{path}.resources")
+        pod = evolve(pod, requests=requests, limits=limits)
+    return evolve(pod, containers=tuple(containers.values()), resize=resize)
 
 
-def _swap_limit(resources: object, path: str) -> int | None:
-    limits = fields.mapping(fields.mapping(resources, path).get("limits"), f"{path}.limits")
-    amount = _amount(limits, "swap", f"{path}.limits")
-    return None if amount is None else to_bytes(amount)
+def _container_statuses(
+    status: Mapping[str, object], path: str
+) -> Iterator[tuple[Mapping[str, object], str]]:
+    """Yield each ContainerStatus with its JSON path."""
+    for field in _STATUS_FIELDS:
+        for index, entry in enumerate(fields.items(status.get(field), f"{path}.{field}")):
+            entry_path = f"{path}.{field}[{index}]"
+            yield fields.mapping(entry, entry_path), entry_path
 
 
 def _dra_memory(status: Mapping[str, object], path: str) -> dict[str, DRAMemory]:
@@ -165,50 +169,46 @@ def _dra_memory(status: Mapping[str, object], path: str) -> dict[str, DRAMemory]
         location = f"{path}.{field}[{index}]"
         entry = fields.mapping(item, location)
         name = fields.string(entry.get("containerName") or "", f"{location}.containerName")
-        requests, limits = _resources(entry, location)
+        requests, limits = _status_resources(entry, location)
         memory.setdefault(name, DRAMemory(requests.memory or 0, limits.memory or 0))
     return memory
 
 
 def _container_ids(
-    state: Mapping[str, object], path: str
+    status: Mapping[str, object], path: str
 ) -> tuple[list[tuple[str, str]], list[tuple[str, str]]]:
-    """Return names and IDs of the containers that run, and of those that have ended."""
+    """Return the (name, ID) pairs of running containers, and those of terminated ones."""
     running: list[tuple[str, str]] = []
     ended: list[tuple[str, str]] = []
-    for name in _STATUS_FIELDS:
-        for index, item in enumerate(fields.items(state.get(name), f"{path}.{name}")):
-            place = f"{path}.{name}[{index}]"
-            status = fields.mapping(item, place)
-            now = status.get("state")
-            has_ended = isinstance(now, dict) and bool(now) and "running" not in now
-            found = [
-                (ended if has_ended else running, status.get("containerID")),
-                # A container that was restarted has another ID.
-                (ended, _last_id(now)),
-                (ended, _last_id(status.get("lastState"))),
-            ]
-            for ids, full in found:
-                if isinstance(full, str) and full:
-                    owner = parse_name(status.get("name"), f"{place}.name")
-                    ids.append((owner, full.rpartition("/")[2]))
+    for entry, entry_path in _container_statuses(status, path):
+        state = entry.get("state")
+        has_ended = isinstance(state, dict) and bool(state) and "running" not in state
+        for pairs, container_id in (
+            (ended if has_ended else running, entry.get("containerID")),
+            # A container gets a new ID on every restart.
+            (ended, _terminated_id(state)),
+            (ended, _terminated_id(entry.get("lastState"))),
+        ):
+            if isinstance(container_id, str) and container_id:
+                name = parse_name(entry.get("name"), f"{entry_path}.name")
+                pairs.append((name, container_id.rpartition("/")[2]))
     return running, ended
 
 
-def _last_id(state: object) -> object:
+def _terminated_id(state: object) -> object:
     terminated = state.get("terminated") if isinstance(state, dict) else None
     return terminated.get("containerID") if isinstance(terminated, dict) else None
 
 
 def namespace_of(metadata: Mapping[str, object], path: str) -> str:
-    """Return the namespace in an object's metadata; `path` is the object's, for errors."""
+    """Return the namespace in the metadata of the object at a JSON path, or ``default``."""
     return _optional_name(metadata.get("namespace"), f"{path}.metadata.namespace") or "default"
 
 
-def _name(meta: Mapping[str, object], path: str) -> str:
-    name = meta.get("name")
-    if not name and "generateName" in meta:
-        return parse_name(meta["generateName"], f"{path}.metadata.generateName") + "*"
+def _name(metadata: Mapping[str, object], path: str) -> str:
+    name = metadata.get("name")
+    if not name and "generateName" in metadata:
+        return parse_name(metadata["generateName"], f"{path}.metadata.generateName") + "*"
     return parse_name(name, f"{path}.metadata.name")
 
 
@@ -216,12 +216,12 @@ def _optional_name(value: object, path: str) -> str | None:
     return None if value in (None, "") else parse_name(value, path)
 
 
-def _uid(meta: Mapping[str, object], annotations: object, path: str) -> str | None:
-    mirror = annotations.get(_MIRROR) if isinstance(annotations, dict) else None
+def _uid(metadata: Mapping[str, object], annotations: object, path: str) -> str | None:
+    mirror = annotations.get(_MIRROR_ANNOTATION) if isinstance(annotations, dict) else None
     # Anyone who can create a pod can set this annotation, and it becomes part of a path.
     if isinstance(mirror, str) and re.fullmatch("[0-9A-Za-z-]{1,64}", mirror):
         return mirror
-    return _optional_name(meta.get("uid"), f"{path}.metadata.uid")
+    return _optional_name(metadata.get("uid"), f"{path}.metadata.uid")
 
 
 def _resize_states(status: Mapping[str, object], path: str) -> tuple[tuple[ResizeState, str], ...]:
@@ -251,78 +251,65 @@ def _runtime(status: Mapping[str, object], path: str) -> str | None:
     return None
 
 
-def _as_they_run(
-    containers: list[Container], state: Mapping[str, object], path: str
-) -> list[Container]:
-    """Take the resources of ``containerStatuses``: kubelet works with what it has allocated."""
-    running = {}
-    for field in ("containerStatuses", "initContainerStatuses"):
-        for index, item in enumerate(fields.items(state.get(field), f"{path}.{field}")):
-            place = f"{path}.{field}[{index}]"
-            body = fields.mapping(item, place)
-            if body.get("resources"):
-                name = parse_name(body.get("name"), f"{place}.name")
-                running[name] = _resources(body["resources"], f"{place}.resources")
-    return [
-        item._replace(requests=running[item.name][0], limits=running[item.name][1])
-        if item.name in running
-        else item
-        for item in containers
-    ]
-
-
-def _is_for_windows(body: Mapping[str, object]) -> bool:
-    """Return whether a pod never runs on a node that has cgroups."""
-    system, selector = body.get("os"), body.get("nodeSelector")
+def _is_for_windows(spec: Mapping[str, object]) -> bool:
+    system, selector = spec.get("os"), spec.get("nodeSelector")
     return (isinstance(system, dict) and system.get("name") == "windows") or (
         isinstance(selector, dict) and selector.get("kubernetes.io/os") == "windows"
     )
 
 
-def _is_critical(body: Mapping[str, object], annotations: object) -> bool:
-    priority = body.get("priority")
+def _is_critical(spec: Mapping[str, object], annotations: object) -> bool:
+    priority = spec.get("priority")
     if isinstance(priority, int) and priority >= _CRITICAL_PRIORITY:
         return True
-    if body.get("priorityClassName") in _CRITICAL_CLASSES:
+    if spec.get("priorityClassName") in _CRITICAL_CLASSES:
         return True
     return isinstance(annotations, dict) and (
-        _MIRROR in annotations or annotations.get(_SOURCE, "api") != "api"
+        _MIRROR_ANNOTATION in annotations or annotations.get(_SOURCE_ANNOTATION, "api") != "api"
     )
 
 
-def _containers(value: object, role: ContainerRole, path: str) -> list[Container]:
-    found = []
-    for index, item in enumerate(fields.items(value, path)):
-        place = f"{path}[{index}]"
-        body = fields.mapping(item, place)
-        actual = role
-        if role is ContainerRole.INIT and body.get("restartPolicy") == "Always":
-            actual = ContainerRole.SIDECAR
-        requests, limits = _checked_resources(body.get("resources"), f"{place}.resources")
-        swap_limit = _swap_limit(body.get("resources"), f"{place}.resources")
-        found.append(
-            Container(
-                parse_name(body.get("name"), f"{place}.name"),
-                actual,
-                requests,
-                limits,
-                swap_limit_bytes=swap_limit,
-                hugepage_requests=_hugepages(
-                    body.get("resources"), "requests", f"{place}.resources"
-                ),
-                hugepage_limits=_hugepages(body.get("resources"), "limits", f"{place}.resources"),
-            )
-        )
-    return found
+def _parse_containers(spec: Mapping[str, object], path: str) -> tuple[Container, ...]:
+    containers: dict[str, Container] = {}
+    for field, role in _CONTAINER_FIELDS:
+        for index, item in enumerate(fields.items(spec.get(field) or None, f"{path}.{field}")):
+            container = _parse_container(item, role, f"{path}.{field}[{index}]")
+            if container.name in containers:
+                raise InputError(f"duplicate container name {container.name}", path=path)
+            containers[container.name] = container
+    if not spec.get("containers"):
+        raise InputError("no containers; if this is a patch, apply it with kustomize", path=path)
+    return tuple(containers.values())
 
 
-def _hugepages(resources: object, side: str, path: str) -> Hugepages:
-    """Return the hugepages in the ``requests`` or ``limits`` of validated resources."""
-    amounts = resources.get(side) if isinstance(resources, dict) else None
-    if not amounts:
-        return ()
-    names = filter(is_hugepages, amounts)
-    return tuple((name, _amount(amounts, name, f"{path}.{side}") or 0) for name in names)
+def _parse_container(value: object, role: ContainerRole, path: str) -> Container:
+    container = fields.mapping(value, path)
+    if role is ContainerRole.INIT and container.get("restartPolicy") == "Always":
+        role = ContainerRole.SIDECAR
+    resources = _parse_requirements(
+        container.get("resources"), f"{path}.resources", _CONTAINER_LIMITS_ONLY
+    )
+    return Container(
+        name=parse_name(container.get("name"), f"{path}.name"),
+        role=role,
+        requests=_cpu_and_memory(resources.requests),
+        limits=_cpu_and_memory(resources.limits),
+        swap_limit_bytes=_swap_bytes(resources.limits),
+        hugepage_requests=_hugepages(resources.requests),
+        hugepage_limits=_hugepages(resources.limits),
+    )
+
+
+def _cpu_and_memory(amounts: ResourceList) -> Resources:
+    return Resources(amounts.get("cpu"), amounts.get("memory"))
+
+
+def _swap_bytes(limits: ResourceList) -> int | None:
+    return to_bytes(limits["swap"]) if "swap" in limits else None
+
+
+def _hugepages(amounts: ResourceList) -> Hugepages:
+    return tuple((name, amount) for name, amount in amounts.items() if is_hugepages(name))
 
 
 def _has_null_amount(spec: Mapping[str, Any]) -> bool:
@@ -334,17 +321,19 @@ def _has_null_amount(spec: Mapping[str, Any]) -> bool:
     return False
 
 
-def _check_pod_level_names(resources: Mapping[str, object], path: str) -> None:
-    for side in ("requests", "limits"):
-        for name in fields.mapping(resources.get(side), f"{path}.{side}"):
+def _parse_pod_requirements(value: object, path: str) -> Requirements:
+    resources = _parse_requirements(value, path, _POD_LIMITS_ONLY)
+    for field, amounts in (("requests", resources.requests), ("limits", resources.limits)):
+        for name in amounts:
             if name == "ephemeral-storage" or "/" in name:
                 raise InputError(
                     "not supported at the pod level; set it on a container",
-                    path=fields.member(f"{path}.{side}", name),
+                    path=fields.member(f"{path}.{field}", name),
                 )
+    return resources
 
 
-def _resources(value: object, path: str) -> tuple[Resources, Resources]:
+def _status_resources(value: object, path: str) -> tuple[Resources, Resources]:
     if not value:
         return NOTHING, NOTHING
     body = fields.mapping(value, path)
@@ -354,15 +343,15 @@ def _resources(value: object, path: str) -> tuple[Resources, Resources]:
     )
 
 
-def _checked_resources(
-    value: object, path: str, limits_only: tuple[str, ...] = _CONTAINER_LIMITS_ONLY
-) -> tuple[Resources, Resources]:
-    """Read requests and limits; refuse what the API server does, as far as memory and names go."""
+def _parse_requirements(value: object, path: str, limits_only: tuple[str, ...]) -> Requirements:
+    """Parse ``resources``, rejecting unknown resource names and requests above their limits."""
+    if value is None:
+        return Requirements({}, {})
     body = fields.mapping(value, path)
     requests = fields.mapping(body.get("requests"), f"{path}.requests")
     limits = fields.mapping(body.get("limits"), f"{path}.limits")
-    requested = _checked_amounts(requests, f"{path}.requests")
-    limited = _checked_amounts(limits, f"{path}.limits", _RESOURCES + limits_only)
+    requested = _parse_resource_list(requests, f"{path}.requests")
+    limited = _parse_resource_list(limits, f"{path}.limits", _RESOURCES + limits_only)
     for name, amount in requested.items():
         if amount > limited.get(name, amount):
             limit = f"0; {NULL_AMOUNT_HINT}" if limits[name] is None else limits[name]
@@ -370,29 +359,26 @@ def _checked_resources(
                 f"{requests[name]} is more than the {name} limit of {limit}",
                 path=fields.member(f"{path}.requests", name),
             )
-    return (
-        Resources(requested.get("cpu"), requested.get("memory")),
-        Resources(limited.get("cpu"), limited.get("memory")),
-    )
+    return Requirements(requested, limited)
 
 
-def _checked_amounts(
+def _parse_resource_list(
     body: Mapping[str, object], path: str, known: tuple[str, ...] = _RESOURCES
 ) -> dict[str, int]:
-    found = {}
+    amounts = {}
     for name in body:
-        if name not in known and "/" not in name and not name.startswith("hugepages-"):
-            near = nearest(name, known)
-            hint = f"; did you mean {near}?" if near else ""
-            message = f"not a resource that Kubernetes knows{hint}"
+        if name not in known and "/" not in name and not is_hugepages(name):
+            similar = nearest(name, known)
+            hint = f"; did you mean {similar}?" if similar else ""
+            message = f"unknown resource name{hint}"
             raise InputError(message, path=fields.member(path, name))
         if (amount := _amount(body, name, path)) is not None:
-            found[name] = amount
-    return found
+            amounts[name] = amount
+    return amounts
 
 
 def parse_amounts(value: object, path: str) -> Resources:
-    """Read requests, limits or others of their kind: resource name to quantity."""
+    """Parse the CPU and memory of a ResourceList, such as ``requests`` or ``overhead``."""
     if not value:
         return NOTHING
     body = fields.mapping(value, path)
@@ -403,7 +389,7 @@ def _amount(body: Mapping[str, object], name: str, path: str) -> int | None:
     value = body.get(name)
     if value is None:
         return 0 if name in body else None
-    nanos = _parse(value.strip(" ")) if isinstance(value, str) else None
+    nanos = _cached_nanos(value.strip(" ")) if isinstance(value, str) else None
     if nanos is None:  # not a string, or not a quantity, which raises with the path
         nanos = fields.quantity(value, fields.member(path, name)).nanos
     if nanos < 0:
@@ -412,8 +398,8 @@ def _amount(body: Mapping[str, object], name: str, path: str) -> int | None:
 
 
 @lru_cache(maxsize=4096)
-def _parse(text: str) -> int | None:
-    """Parse a quantity; manifests repeat a few of them thousands of times."""
+def _cached_nanos(text: str) -> int | None:
+    """Return a quantity in 10^-9 units, or None if it is invalid. Manifests repeat quantities."""
     try:
         return fields.quantity(text, "").nanos
     except InputError:

@@ -1,13 +1,12 @@
-"""Reading a stream of objects, and putting together what they say of one another."""
+"""Collect the objects in manifests, and resolve them to the pods that would run."""
 
 from __future__ import annotations
 
-import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, NamedTuple
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Any
 
-from attrs import Factory, define, evolve
+from attrs import Factory, define, evolve, frozen
 
 from memqos._util import counted
 from memqos.errors import InputError
@@ -22,42 +21,35 @@ from memqos.manifests.admission import (
     parse_overhead,
 )
 from memqos.manifests.kinds import (
-    GROUPS_WITH_TEMPLATES,
-    brings_no_pods,
-    is_read,
-    missing_kind,
+    creates_no_pods,
+    is_supported,
     nearest_kind,
 )
 from memqos.manifests.node import NodeFacts, parse_node
+from memqos.manifests.objects import APIObject, iterate_objects
 from memqos.manifests.pod import NOTHING, Pod, Resources
 from memqos.manifests.pod_spec import NULL_AMOUNT_HINT, namespace_of
-from memqos.manifests.workload import Workload, owners_of_templates, parse_workload
-from memqos.versions import (
-    DEFAULT_KUBELET,
-)
+from memqos.manifests.workload import Workload, parse_workload, split_custom_resource
+from memqos.versions import DEFAULT_KUBELET
 
 
-#: of which nothing is known
+#: A node about which nothing is known.
 ANY_NODE = NodeFacts()
 FORMAT_HINT = "pass the output of 'kubectl get -o yaml' or 'helm template'"
-_MAX_LIST_DEPTH = 10
-_SHOWN = 5
-# The command that renders a Compose file, a Helm release or chart values, by top-level key.
-_MAKERS = {
-    "services": "kompose convert --stdout",
-    "REVISION": "helm template",
-    "image": "helm template",
-    "replicaCount": "helm template",
-}
+_MAX_LISTED = 5
+# A workload can stand for objects of a lower rank. Every other kind has the highest rank.
+_OWNER_RANKS = {"Pod": 0, "Job": 1, "ReplicaSet": 1, "ReplicationController": 1}
+_HIGHEST_RANK = 2
 
 
-class Manifests(NamedTuple):
-    """What manifests say.
+@frozen
+class Manifests:
+    """The pods and nodes in a set of manifests.
 
     Attributes:
-        pods: as the API server would store them, one for each workload.
-        nodes: the v1 Node objects.
-        notes: what was left out and assumed.
+        pods: One pod per workload, as the API server would store it.
+        nodes: The Node objects.
+        notes: Assumptions and skipped input.
     """
 
     pods: tuple[Pod, ...]
@@ -68,14 +60,14 @@ class Manifests(NamedTuple):
 def parse_manifests(
     text: str | Mapping[str, Any] | Iterable[Mapping[str, Any]], *, node: str | None = None
 ) -> Manifests:
-    """Read pods, workloads and nodes from YAML or JSON.
+    """Parse pods, workloads and nodes, and apply the API server's defaults.
 
     Args:
         text: YAML or JSON text, one decoded object, or several decoded objects.
-        node: leave out the pods that run on another node than this.
+        node: The name of a node. Pods that are bound to a different node are skipped.
 
     Raises:
-        InputError: a document cannot be understood; document, line and path say where.
+        InputError: A document is invalid, or the API server would reject a pod's resources.
     """
     reader = ManifestReader()
     if isinstance(text, str):
@@ -86,40 +78,27 @@ def parse_manifests(
             wrap_mapping(item)._replace(number=number) for number, item in enumerate(objects, 1)
         ]
     for document in documents:
-        try:
-            reader.add(document, source="text")
-        except InputError as error:
-            line = document.locate(error.path) if error.path else None
-            raise error.locate(document=document.number, line=line or document.line) from None
+        reader.add(document, source="text")
     pods = tuple([workload.pod for workload in reader.workloads(NodeFacts(name=node))])
     return Manifests(pods, tuple(reader.nodes), tuple(reader.notes()))
 
 
 @define
 class ManifestReader:
-    """Takes objects one by one, and gives the workloads once all are in.
+    """Collects objects from any number of files. Call `add` for each document, then `workloads`.
 
     Attributes:
-        replicas: whether `workloads` multiplies a workload by its replicas.
-        strict: whether an object of an unknown kind is an error.
-        validate: what comes of unknown fields.
-        lines: whether workloads say in which line each container has its resources.
-        objects: how many there were, of whatever kind; a list is none.
-        nodes: the v1 Node objects.
-        unknown: kind (with its group, if any) to the number of objects that were left out.
-        templated: the same of those whose pod templates were taken.
-        unknown_fields: how many fields their objects do not have.
-        first_unknown_fields: the first of them, with their places.
-        configurations: the files with a configuration of kubelet, which is no manifest.
-        repeated: ``Kind/namespace/name`` of what was given more than once; the last one counts.
-        owned: how many workloads `workloads` left out, as their controller is there too.
-        foreign: the files with documents that are not Kubernetes objects, once for each.
-        skipped_files: the files in directories that are not YAML or JSON.
-        kustomizations: files that say how kustomize changes the others, which nobody did here.
-        node: what `workloads` was given.
-        elsewhere: how many `workloads` left out, as they run on another node.
-        finished: how many it left out, as they have ended.
-        missing_classes: RuntimeClasses that new pods name and nobody gave; they may add overhead.
+        replicas: Keep the replica count of each workload instead of setting it to 1.
+        strict: Treat an unknown kind as an error.
+        validate: How to handle unknown fields.
+        lines: Record the line of each container's resources.
+        objects: The number of objects of any kind, not counting lists.
+        nodes: The Node objects.
+        unknown_kinds: The number of skipped objects, by qualified kind.
+        kubelet_config_files: The files in which a kubelet configuration was skipped.
+        skipped_documents: The file of each skipped document that is not a Kubernetes object.
+        skipped_files: The files in directories that are not manifests.
+        kustomizations: The kustomization files in directories. They are not applied.
     """
 
     replicas: bool = False
@@ -128,323 +107,280 @@ class ManifestReader:
     lines: bool = False
     objects: int = 0
     nodes: list[NodeFacts] = Factory(list)
-    unknown: Counter[str] = Factory(Counter)
-    templated: Counter[str] = Factory(Counter)
-    unknown_fields: int = 0
-    first_unknown_fields: list[str] = Factory(list)
-    configurations: set[str] = Factory(set)
-    repeated: set[str] = Factory(set)
-    owned: int = 0
-    foreign: list[str] = Factory(list)
+    unknown_kinds: Counter[str] = Factory(Counter)
+    kubelet_config_files: set[str] = Factory(set)
+    skipped_documents: list[str] = Factory(list)
     skipped_files: list[str] = Factory(list)
     kustomizations: list[str] = Factory(list)
-    node: NodeFacts = ANY_NODE
-    elsewhere: int = 0
-    finished: int = 0
-    missing_classes: set[str] = Factory(set)
     _workloads: dict[str, Workload] = Factory(dict)
-    _limit_ranges: dict[str, list[LimitRangeItem]] = Factory(dict)
+    _limit_ranges: dict[str, dict[str, tuple[LimitRangeItem, ...]]] = Factory(dict)
     _overheads: dict[str, Resources] = Factory(dict)
-
-    def is_foreign(self, data: object) -> bool:
-        """Tell whether a document is no Kubernetes object at all, and `strict` permits it."""
-        return not self.strict and not (
-            isinstance(data, dict) and isinstance(data.get("kind") or missing_kind(data), str)
-        )
+    _generated_names: Counter[str] = Factory(Counter)
+    # The rest is kept for `notes`.
+    _custom_kinds: Counter[str] = Factory(Counter)
+    _unknown_field_count: int = 0
+    _unknown_field_notes: list[str] = Factory(list)
+    _duplicates: set[str] = Factory(set)
+    _skip_reasons: Counter[str] = Factory(Counter)
+    _missing_runtime_classes: set[str] = Factory(set)
+    _node: NodeFacts = ANY_NODE
 
     def add(self, document: Document, *, source: str) -> None:
-        """Take one document: an object or a list of them.
+        """Add the objects in one document of the file named `source`.
 
         Raises:
-            InputError: it is no Kubernetes object, or a field cannot be understood; `path` says
-                where.
+            InputError: The document is not a Kubernetes object, or has an invalid field.
         """
-        self._add(document.data, "$", source, document, 0)
-
-    def _add(self, data: object, path: str, source: str, document: Document, depth: int) -> None:
-        if depth > _MAX_LIST_DEPTH:
-            raise InputError("lists are nested too deeply", path=path)
-        if isinstance(data, list):  # as jq prints them
-            for index, item in enumerate(data):
-                self._add(item, f"{path}[{index}]", source, document, depth + 1)
-            return
-        found = data if isinstance(data, dict) else {}
-        kind = found.get("kind") or missing_kind(found)
-        if kind is None:
-            if found and all(isinstance(item, dict) and "kind" in item for item in found.values()):
-                for name, item in found.items():  # as jsonnet prints them
-                    self._add(item, fields.member(path, str(name)), source, document, depth + 1)
-                return
-            why = "missing kind" if isinstance(data, dict) else "no mapping"
-            tool = next((_MAKERS[key] for key in found if key in _MAKERS), "kubectl get -o yaml")
-            raise InputError(f"not a Kubernetes object: {why}; '{tool}' prints some", path=path)
-        body = fields.mapping(data, path)
-        kind = fields.string(kind, f"{path}.kind")
-        version = body.get("apiVersion")
-        if version is not None:
-            version = fields.string(version, f"{path}.apiVersion")
-        fields.require_literal([kind, version], f"{path}.kind", hint=fields.HELM_HINT)
-        if "items" in body and kind.endswith("List"):
-            common = {"apiVersion": version, "kind": kind.removesuffix("List")}
-            for index, item in enumerate(fields.items(body["items"], f"{path}.items")):
-                inner = item
-                if isinstance(item, dict) and "kind" not in item and kind != "List":
-                    inner = {**common, **item}  # as in kubelet's /pods
-                self._add(inner, f"{path}.items[{index}]", source, document, depth + 1)
-            return
-        self.objects += 1
-        group = version.rpartition("/")[0] if version is not None else None
-        spec = body.get("spec")
-        refers = kind == "Rollout" and isinstance(spec, dict) and "template" not in spec
-        if group in GROUPS_WITH_TEMPLATES and self._take_templates(
-            f"{kind}.{group}", body, path, source, document
-        ):
-            return
-        if refers or not is_read(kind, group):  # such a Rollout refers to a Deployment
-            if kind in ("KubeletConfiguration", "KubeletConfig"):
-                self.configurations.add(source)
-            self._leave_out(kind, group, path, body)
-            return
-        self._check_fields(kind, body, path, source, document)
-        self._take(kind, body, path, source, document)
-
-    def _take_templates(
-        self, kind: str, body: Mapping[str, object], path: str, source: str, document: Document
-    ) -> bool:
-        """Take the pod templates of a custom resource; one of a cluster has its pods there."""
-        meta = fields.mapping(body.get("metadata"), f"{path}.metadata")
-        found = [] if "uid" in meta else [*owners_of_templates(body.get("spec"), f"{path}.spec")]
-        for place, name, owner in found:
-            names = {key: meta[key] for key in ("name", "generateName") if key in meta}
-            if len(found) > 1:
-                suffix = "-".join(re.findall("[A-Za-z0-9]+", str(name)))
-                names = {key: f"{value}-{suffix}" for key, value in names.items()}
-            part = {**owner, "metadata": {**meta, **names}}
-            self._keep(parse_workload(kind, part, place, source, document, lines=self.lines))
-        if found:
-            self.templated[kind] += 1
-        return bool(found)
-
-    def _take(
-        self, kind: str, body: Mapping[str, object], path: str, source: str, document: Document
-    ) -> None:
-        meta = fields.mapping(body.get("metadata"), f"{path}.metadata")
-        if kind == "LimitRange":
-            self._limit_ranges.setdefault(namespace_of(meta, path), []).extend(
-                parse_limit_range(body.get("spec"), f"{path}.spec")
-            )
-        elif kind == "RuntimeClass":
-            name = fields.string(meta.get("name"), f"{path}.metadata.name")
-            self._overheads[name] = parse_overhead(body, path)
-        elif kind == "Node":
-            self.nodes.append(parse_node(body, path))
-        else:
-            self._keep(parse_workload(kind, body, path, source, document, lines=self.lines))
-
-    def _check_fields(
-        self, kind: str, body: Mapping[str, object], path: str, source: str, document: Document
-    ) -> None:
-        """Refuse an object without any field of its kind; note the others that it has not."""
-        if not has_type(kind):
-            return
-        if not knows_any(kind, body):
-            raise InputError(f"no field of a {kind} in it", path=path)
-        if self.validate is Validation.IGNORE:
-            return
-        for error in unknown_fields(kind, body, path):
-            if self.validate is Validation.STRICT:
-                raise error
-            self.unknown_fields += 1
-            if len(self.first_unknown_fields) < _SHOWN:
-                line = document.locate(error.path or path)
-                self.first_unknown_fields.append(str(error.locate(source=source, line=line)))
-
-    def _leave_out(
-        self, kind: str, group: str | None, path: str, body: Mapping[str, object]
-    ) -> None:
-        if brings_no_pods(kind, group):
-            return
-        if kind == "Status" and "message" in body:
-            message = str(body["message"])[:80]
-            raise InputError(f"an error in place of objects: {message!r}", path=path)
-        if kind != "Template" and (meant := nearest_kind(kind, group)):  # that is OpenShift's
-            raise InputError(
-                f"Kubernetes has no {kind!r} in {body.get('apiVersion', 'v1')}; did you mean "
-                f"{meant}?",
-                path=f"{path}.kind",
-            )
-        name = f"{kind}.{group}" if group else kind
-        if self.strict:
-            raise InputError(f"memqos does not know the kind {name}", path=f"{path}.kind")
-        self.unknown[name] += 1
-
-    def _keep(self, workload: Workload) -> None:
-        name = workload.pod.path
-        if name.endswith("*"):  # of generateName: each object is another pod
-            number = sum(1 for path in self._workloads if path.partition("#")[0] == name)
-            if number:
-                pod = evolve(workload.pod, name=f"{workload.pod.name}#{number + 1}")
-                workload = evolve(workload, pod=pod)
-        elif name in self._workloads:
-            self.repeated.add(name)
-        self._workloads[workload.pod.path] = workload
-
-    def notes(self, *, has_totals: bool = True) -> Iterator[str]:
-        """Say what was left out and assumed; complete once `workloads` has ended."""
-        if not self._workloads:
-            yield "no pods and no workloads among the manifests"
-        if self.templated:
-            yield f"planned without what operators add to the pods: {_counts(self.templated)}"
-        if self.unknown:
-            yield (
-                "left out kinds that memqos does not know: "
-                f"{_counts(self.unknown)}; if they make pods, add what "
-                "'kubectl get pods -o yaml' or 'oc process' prints"
-            )
-        if self.configurations:
-            files = _some(self.configurations)
-            yield f"kubelet's configuration in {files} counts only with --kubelet-config"
-        yield from self.first_unknown_fields
-        if self.unknown_fields > _SHOWN:
-            yield counted(self.unknown_fields - _SHOWN, "more unknown field")
-        if self.foreign:
-            yield (
-                f"skipped {counted(len(self.foreign), 'document')} without a Kubernetes object, "
-                f"the first in {self.foreign[0]}"
-            )
-        if self.skipped_files:
-            yield (
-                f"skipped {counted(len(self.skipped_files), 'file')} without Kubernetes "
-                f"manifests: {_some(self.skipped_files)}"
-            )
-        if self.kustomizations:
-            yield (
-                f"not applied: {_some(self.kustomizations)}; to plan what kustomize makes, pipe "
-                "kustomize build into -f -"
-            )
-        if self.repeated:
-            yield f"given more than once, the last one counts: {_some(self.repeated)}"
-        if self.owned:
-            number = counted(self.owned, "object")
-            yield f"left out {number} whose controller is among the manifests"
-        if self.finished:
-            number = counted(self.finished, "object")
-            yield f"left out what has finished, has no pods, or is for Windows: {number}"
-        if self.elsewhere:
-            yield f"left out {counted(self.elsewhere, 'pod')} of other nodes than {self.node.name}"
-        elif has_totals and self.node.name is None and len(self.pod_nodes) > 1:
-            yield (
-                f"the pods run on {len(self.pod_nodes)} nodes and count as if on one: "
-                "give those of one node"
-            )
-        yield from self._admission_notes()
-
-    def _admission_notes(self) -> Iterator[str]:
-        pods = [item.pod for item in self._workloads.values() if item.pod.uid is None]
-        if paths := [pod.path for pod in pods if pod.has_null_amount]:
-            yield f"{_some(paths)}: {NULL_AMOUNT_HINT}"
-        if paths := [
-            pod.path for pod in pods if pod.overhead != NOTHING and not pod.runtime_class
-        ]:
-            yield (
-                f"{_some(paths)}: the API server rejects overhead without a RuntimeClass; "
-                "assuming a static pod, or a webhook that sets runtimeClassName"
-            )
-        if self.missing_classes:
-            yield (
-                "not given, so their overhead is not counted: RuntimeClass "
-                f"{_some(self.missing_classes)}"
-            )
-
-    @property
-    def pod_nodes(self) -> set[str]:
-        """The nodes on which the pods run."""
-        pods = (workload.pod for workload in self._workloads.values())
-        return {pod.node for pod in pods if pod.active and pod.node is not None}
-
-    @property
-    def pod_node(self) -> str | None:
-        """The node of the pods; None if they run on several, or on none yet."""
-        names = self.pod_nodes
-        return names.pop() if len(names) == 1 else None
-
-    def running(self) -> tuple[Pod, ...]:
-        """Return the pods that an API server or a kubelet has, whoever controls them."""
-        pods = [workload.pod for workload in self._workloads.values()]
-        return tuple(
-            default_requests(pod) for pod in pods if pod.kind == "Pod" and pod.uid is not None
-        )
+        try:
+            for item in iterate_objects(document.data):
+                self.objects += 1
+                self._add_object(item, source, document)
+        except InputError as error:
+            line = document.locate(error.path or "$") or document.line
+            raise error.locate(source=source, document=document.number, line=line) from None
 
     def workloads(self, node: NodeFacts = ANY_NODE) -> Iterator[Workload]:
-        """Yield every workload as the API server stores it, defaults filled in.
+        """Yield each active workload, with the API server's defaults applied.
 
-        Of a workload and the objects that it controls, as in a dump of a cluster, only the
-        workload counts; with a node's name, its pods count, as they say where they run. Pods that
-        have ended have no cgroups, and are left out.
+        If the manifests have both a controller and its pods, only the controller is yielded. For
+        a named node, the pods are yielded instead, because only they record where they run.
 
         Args:
-            node: with a name, the pods of others are left out; its release is the API server's.
+            node: The target node. The API server is assumed to have its kubelet's version.
 
         Raises:
-            InputError: the API server refuses a new one, see `admit`.
+            InputError: The API server would reject a pod; see `admit`.
         """
-        self.node = node
-        self.owned = self.finished = self.elsewhere = 0
+        self._node = node
+        self._skip_reasons.clear()
         release = node.release or DEFAULT_KUBELET
-        placed = self._owners_of_placed() if node.name is not None else set()
+        replaced_by_pods = set() if node.name is None else self._controllers_of_bound_pods()
         for workload in self._workloads.values():
-            if not workload.pod.active:
-                self.finished += 1
+            if reason := self._skip_reason(workload, replaced_by_pods):
+                self._skip_reasons[reason] += 1
                 continue
-            if workload.pod.node is not None and node.name not in (None, workload.pod.node):
-                self.elsewhere += 1
-                continue
-            owner = self._owner(workload)
-            if workload.pod.path in placed or (owner in self._workloads and owner not in placed):
-                self.owned += 1
-                continue
-            if workload.pod.uid is None or workload.pod.kind != "Pod":
-                pod = self._admit(workload, release)
-            else:
-                pod = default_requests(workload.pod, release=release)
+            pod = self._admit(workload, release)
             replicas = workload.replicas if self.replicas else 1
             if pod is workload.pod and replicas == workload.replicas:
                 yield workload
             else:
                 yield evolve(workload, pod=pod, replicas=replicas)
 
-    def _owner(self, workload: Workload) -> str | None:
-        """Return the controller, or its controller if the manifests omit the one in between."""
-        return workload.owner if workload.owner in self._workloads else workload.indirect_owner
+    def running(self) -> tuple[Pod, ...]:
+        """Return the pods that exist in a cluster, which are those with a UID."""
+        pods = (workload.pod for workload in self._workloads.values())
+        return tuple(default_requests(pod) for pod in pods if _is_stored(pod))
 
-    def _owners_of_placed(self) -> set[str]:
-        """Return what controls pods that have a node, and what controls that."""
-        found: set[str] = set()
+    @property
+    def pod_nodes(self) -> set[str]:
+        """The names of the nodes that active pods are bound to."""
+        pods = (workload.pod for workload in self._workloads.values())
+        return {pod.node for pod in pods if pod.active and pod.node is not None}
+
+    @property
+    def pod_node(self) -> str | None:
+        """The only node in `pod_nodes`; None if there are several or none."""
+        names = self.pod_nodes
+        return names.pop() if len(names) == 1 else None
+
+    def notes(self, *, has_totals: bool = True) -> Iterator[str]:
+        """Describe assumptions and skipped input. Call this after exhausting `workloads`.
+
+        Args:
+            has_totals: Whether the caller adds up the pods as if they were on one node.
+        """
+        if not self._workloads:
+            yield "no pods or workloads in the manifests"
+        yield from self._object_notes()
+        yield from self._file_notes()
+        for reason, count in self._skip_reasons.items():
+            yield f"skipped {counted(count, 'object')}: {reason}"
+        if has_totals and self._node.name is None and len(self.pod_nodes) > 1:
+            yield (
+                f"the pods run on {len(self.pod_nodes)} nodes but are planned as if on one; "
+                "select one node"
+            )
+        yield from self._admission_notes()
+
+    def _add_object(self, item: APIObject, source: str, document: Document) -> None:
+        if templates := split_custom_resource(item):
+            self._custom_kinds[item.qualified_kind] += 1
+            for template in templates:
+                self._add_workload(template, source, document)
+            return
+        if not is_supported(item.kind, item.group) or _is_rollout_reference(item):
+            self._skip_object(item, source)
+            return
+        self._check_fields(item, source, document)
+        if item.kind == "LimitRange":
+            by_name = self._limit_ranges.setdefault(namespace_of(item.metadata, item.path), {})
+            name = str(item.metadata.get("name") or f"#{len(by_name)}")
+            by_name[name] = parse_limit_range(item.body.get("spec"), f"{item.path}.spec")
+        elif item.kind == "RuntimeClass":
+            name = fields.string(item.metadata.get("name"), f"{item.path}.metadata.name")
+            self._overheads[name] = parse_overhead(item.body, item.path)
+        elif item.kind == "Node":
+            self.nodes.append(parse_node(item.body, item.path))
+        else:
+            self._add_workload(item, source, document)
+
+    def _add_workload(self, item: APIObject, source: str, document: Document) -> None:
+        workload = parse_workload(item, source, document, lines=self.lines)
+        pod = workload.pod
+        if pod.name.endswith("*"):  # With generateName, each object is a different pod.
+            self._generated_names[pod.path] += 1
+            if (number := self._generated_names[pod.path]) > 1:
+                workload = evolve(workload, pod=evolve(pod, name=f"{pod.name}#{number}"))
+        elif pod.path in self._workloads:
+            self._duplicates.add(pod.path)
+        self._workloads[workload.pod.path] = workload
+
+    def _check_fields(self, item: APIObject, source: str, document: Document) -> None:
+        if not has_type(item.kind):
+            return
+        if not knows_any(item.kind, item.body):
+            raise InputError(f"the object has no {item.kind} fields", path=item.path)
+        if self.validate is Validation.IGNORE:
+            return
+        for error in unknown_fields(item.kind, item.body, item.path):
+            if self.validate is Validation.STRICT:
+                raise error
+            self._unknown_field_count += 1
+            if self._unknown_field_count <= _MAX_LISTED:
+                line = document.locate(error.path or item.path)
+                self._unknown_field_notes.append(str(error.locate(source=source, line=line)))
+
+    def _skip_object(self, item: APIObject, source: str) -> None:
+        """Count an object of an unsupported kind; raise InputError if it looks like a mistake."""
+        if item.kind in ("KubeletConfiguration", "KubeletConfig"):
+            self.kubelet_config_files.add(source)
+        if creates_no_pods(item.kind, item.group):
+            return
+        if item.kind == "Status" and "message" in item.body:
+            message = str(item.body["message"])[:80]
+            raise InputError(f"the input is an API server error: {message!r}", path=item.path)
+        path = f"{item.path}.kind"
+        suggestion = nearest_kind(item.kind, item.group)
+        if suggestion and item.kind != "Template":  # OpenShift has this kind in v1.
+            problem = f"no kind {item.kind!r} in the {item.group or 'core'} API group"
+            raise InputError(f"{problem}; did you mean {suggestion}?", path=path)
+        if self.strict:
+            raise InputError(f"unknown kind {item.qualified_kind}", path=path)
+        self.unknown_kinds[item.qualified_kind] += 1
+
+    def _skip_reason(self, workload: Workload, replaced_by_pods: set[str]) -> str | None:
+        pod = workload.pod
+        if not pod.active:
+            return "finished, scaled to zero, or for Windows"
+        if pod.node is not None and self._node.name not in (None, pod.node):
+            return f"on nodes other than {self._node.name}"
+        if pod.path in replaced_by_pods:
+            return "controllers whose pods are in the manifests"
+        controller = self._controller(workload)
+        if controller is not None and controller.pod.path not in replaced_by_pods:
+            return "owned by a controller in the manifests"
+        return None
+
+    def _controller(self, workload: Workload) -> Workload | None:
+        """Return the nearest owner in the manifests whose pod template covers a workload."""
+        for path in (workload.owner, workload.indirect_owner):
+            owner = self._workloads.get(path or "")
+            # The rank rules out cycles, and pods that own other pods, as Spark drivers do.
+            if owner is not None and _rank(owner) > _rank(workload):
+                return owner
+        return None
+
+    def _controllers_of_bound_pods(self) -> set[str]:
+        paths = set()
         for workload in self._workloads.values():
-            owner = self._owner(workload) if workload.pod.node is not None else None
-            while owner in self._workloads and owner not in found:
-                found.add(owner)
-                owner = self._workloads[owner].owner
-        return found
+            controller = self._controller(workload) if workload.pod.node else None
+            while controller is not None:
+                paths.add(controller.pod.path)
+                controller = self._controller(controller)
+        return paths
 
     def _admit(self, workload: Workload, release: int) -> Pod:
-        """Change a new pod as admission does; one that has a UID is past it."""
         pod = workload.pod
-        limit_ranges = self._limit_ranges.get(pod.namespace, ())
+        if _is_stored(pod):
+            return default_requests(pod, release=release)
         if pod.runtime_class is not None and pod.runtime_class not in self._overheads:
-            self.missing_classes.add(pod.runtime_class)
+            self._missing_runtime_classes.add(pod.runtime_class)
+        limit_ranges = self._limit_ranges.get(pod.namespace, {}).values()
+        items = [item for limit_range in limit_ranges for item in limit_range]
         try:
-            return admit(pod, limit_ranges, self._overheads, release=release)
+            return admit(pod, items, self._overheads, release=release)
         except InputError as error:
             raise error.locate(
                 source=workload.source, document=workload.document, line=workload.line
             ) from None
 
+    def _object_notes(self) -> Iterator[str]:
+        if self._custom_kinds:
+            kinds = _format_counts(self._custom_kinds)
+            yield f"used the pod templates of {kinds}; their operators may change the pods"
+        if self.unknown_kinds:
+            yield (
+                f"skipped unknown kinds: {_format_counts(self.unknown_kinds)}; if they create "
+                "pods, pass the output of 'kubectl get pods -o yaml' or 'oc process'"
+            )
+        yield from self._unknown_field_notes
+        if self._unknown_field_count > _MAX_LISTED:
+            yield counted(self._unknown_field_count - _MAX_LISTED, "more unknown field")
+        if self._duplicates:
+            names = _format_names(self._duplicates)
+            yield f"using the last definition of objects that appear more than once: {names}"
 
-def _counts(kinds: Counter[str]) -> str:
+    def _file_notes(self) -> Iterator[str]:
+        if self.kubelet_config_files:
+            files = _format_names(self.kubelet_config_files)
+            yield f"ignored the kubelet configuration in {files}, which was passed as a manifest"
+        if self.skipped_documents:
+            documents = counted(len(self.skipped_documents), "document")
+            files = _format_names(set(self.skipped_documents))
+            yield f"skipped {documents} without a Kubernetes object in {files}"
+        if self.skipped_files:
+            yield (
+                f"skipped {counted(len(self.skipped_files), 'file')} without Kubernetes "
+                f"manifests: {_format_names(self.skipped_files)}"
+            )
+        if self.kustomizations:
+            files = _format_names(self.kustomizations)
+            yield f"not applied: {files}; pass the output of 'kustomize build' instead"
+
+    def _admission_notes(self) -> Iterator[str]:
+        pods = [item.pod for item in self._workloads.values() if item.pod.uid is None]
+        if paths := [pod.path for pod in pods if pod.has_null_amount]:
+            yield f"{_format_names(paths)}: {NULL_AMOUNT_HINT}"
+        paths = [pod.path for pod in pods if pod.overhead != NOTHING and not pod.runtime_class]
+        if paths:
+            yield (
+                f"{_format_names(paths)}: the API server rejects overhead without a RuntimeClass; "
+                "assuming a static pod, or a webhook that sets runtimeClassName"
+            )
+        if self._missing_runtime_classes:
+            names = _format_names(self._missing_runtime_classes)
+            yield f"assuming no overhead for RuntimeClass {names}; add it to the manifests"
+
+
+def _is_stored(pod: Pod) -> bool:
+    return pod.kind == "Pod" and pod.uid is not None
+
+
+def _rank(workload: Workload) -> int:
+    return _OWNER_RANKS.get(workload.pod.kind, _HIGHEST_RANK)
+
+
+def _is_rollout_reference(item: APIObject) -> bool:
+    """Return whether an object is an Argo Rollout that uses the template of a Deployment."""
+    spec = item.body.get("spec")
+    return item.kind == "Rollout" and isinstance(spec, dict) and "template" not in spec
+
+
+def _format_counts(kinds: Counter[str]) -> str:
     return ", ".join(f"{kind} ({count})" for kind, count in sorted(kinds.items()))
 
 
-def _some(names: Iterable[str]) -> str:
-    first, *rest = [", ".join(sorted(names)[:_SHOWN]), *sorted(names)[_SHOWN:]]
-    return f"{first} and {len(rest)} more" if rest else first
+def _format_names(names: Collection[str]) -> str:
+    listed = ", ".join(sorted(names)[:_MAX_LISTED])
+    omitted = len(names) - _MAX_LISTED
+    return f"{listed} and {omitted} more" if omitted > 0 else listed

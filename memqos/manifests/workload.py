@@ -1,20 +1,23 @@
-"""Pods and the workloads that make them."""
+"""Parse workloads: pods, and the controllers that have a pod template."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
 
 from attrs import Factory, evolve, frozen
 
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.formats.documents import Document
+from memqos.manifests.kinds import GROUPS_WITH_TEMPLATES
+from memqos.manifests.objects import APIObject
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
 
 
-#: kustomize sets it with ``buildMetadata: [originAnnotations]``
+#: Set by kustomize with ``buildMetadata: [originAnnotations]``.
 _ORIGIN_ANNOTATION = "config.kubernetes.io/origin"
 _IGNORE_ANNOTATION = "memqos/ignore"
 _MAX_INT32 = 2**31 - 1
@@ -23,18 +26,18 @@ _MAX_PODS = 100_000
 
 @frozen(kw_only=True)
 class Workload:
-    """A pod, or a workload's pod template.
+    """A pod or a controller's pod template, with its position in the manifests.
 
     Attributes:
-        pod: as the API server stores it.
-        replicas: how many of it the manifest asks for; 1 for a DaemonSet, which has one a node.
-        source: file name, ``-`` for standard input.
-        document: 1-based number in the stream.
-        line: 1-based line of the document.
-        owner: ``Kind/namespace/name`` of the object that controls it, None without one.
-        indirect_owner: the controller of `owner`, inferred from its generated name, or None.
-        lines: the line of each container's resources, if the reader has `lines`.
-        origin: the file that Helm or kustomize made it of, None if they do not say.
+        pod: The pod.
+        replicas: The number of pods that the manifest requests; 1 for a DaemonSet.
+        source: The name of the file, or ``-`` for standard input.
+        document: The 1-based position of the document in the file.
+        line: The 1-based line on which the object starts.
+        owner: The ``Kind/namespace/name`` of the object's controller, or None.
+        indirect_owner: The controller of `owner`, inferred from its generated name, or None.
+        lines: The line of each container's resources by container name, if recorded.
+        origin: The file that Helm or kustomize rendered the object from, or None.
     """
 
     pod: Pod
@@ -49,14 +52,14 @@ class Workload:
 
 
 def replicate(workloads: Sequence[Workload]) -> list[Pod]:
-    """Return a pod for each replica; the second of a workload is called ``NAME#2``.
+    """Return one pod per replica. Additional replicas are named ``NAME#2``, ``NAME#3`` and so on.
 
     Raises:
-        InputError: they are more than any node can have.
+        InputError: There are far more replicas than a node can run.
     """
     if sum(workload.replicas for workload in workloads) > _MAX_PODS:
         raise InputError(
-            f"the replicas are more than {_MAX_PODS} pods", source=workloads[0].source
+            f"the replicas add up to more than {_MAX_PODS} pods", source=workloads[0].source
         )
     return [
         workload.pod if number == 1 else evolve(workload.pod, name=f"{workload.pod.name}#{number}")
@@ -65,156 +68,150 @@ def replicate(workloads: Sequence[Workload]) -> list[Pod]:
     ]
 
 
-def _template(spec: Mapping[str, object], path: str) -> tuple[Mapping[str, object], str]:
-    return fields.mapping(spec.get("template"), f"{path}.template"), f"{path}.template"
+def split_custom_resource(item: APIObject) -> list[APIObject]:
+    """Return one object per pod template in a supported custom resource.
+
+    A resource that is already in a cluster yields none, because its real pods can be listed.
+    """
+    if item.group not in GROUPS_WITH_TEMPLATES or "uid" in item.metadata:
+        return []
+    specs = list(_find_template_specs(item.body.get("spec"), f"{item.path}.spec"))
+    objects = []
+    for path, spec in specs:
+        metadata = dict(item.metadata)
+        if len(specs) > 1:
+            label = spec.get("name") or spec.get("groupName") or path.rpartition(".")[2]
+            suffix = "-".join(re.findall("[A-Za-z0-9]+", str(label)))
+            for key in metadata.keys() & {"name", "generateName"}:
+                metadata[key] = f"{metadata[key]}-{suffix}"
+        body = {**spec, "metadata": metadata}
+        objects.append(APIObject(item.qualified_kind, item.group, body, path))
+    return objects
 
 
-def _cron_template(spec: Mapping[str, object], path: str) -> tuple[Mapping[str, object], str]:
-    job = fields.mapping(spec.get("jobTemplate"), f"{path}.jobTemplate")
-    inner = fields.mapping(job.get("spec"), f"{path}.jobTemplate.spec")
-    return _template(inner, f"{path}.jobTemplate.spec")
-
-
-_TEMPLATES: Mapping[
-    str, Callable[[Mapping[str, object], str], tuple[Mapping[str, object], str]]
-] = {
-    "Deployment": _template,
-    "StatefulSet": _template,
-    "DaemonSet": _template,
-    "ReplicaSet": _template,
-    "ReplicationController": _template,
-    "Job": _template,
-    "CronJob": _cron_template,
-    "Rollout": _template,
-    "DeploymentConfig": _template,
-}
-
-
-def owners_of_templates(
-    body: object, path: str
-) -> Iterator[tuple[str, object, Mapping[str, object]]]:
-    """Find what has a pod template, at any depth: its JSON path, its name, and itself."""
-    todo = [(path, body)]  # JSON can be nested deeper than Python calls functions
-    while todo:
-        path, body = todo.pop()
-        inner: list[tuple[str, object]] = []
-        if isinstance(body, list):
-            inner = [(f"{path}[{index}]", item) for index, item in enumerate(body)]
-        elif isinstance(body, dict):
-            template = body.get("template")
+def _find_template_specs(root: object, path: str) -> Iterator[tuple[str, Mapping[str, object]]]:
+    """Yield the JSON path and value of every mapping that has a pod template, at any depth."""
+    pending = [(path, root)]  # JSON can be nested deeper than Python's recursion limit.
+    while pending:
+        path, value = pending.pop()
+        children: list[tuple[str, object]] = []
+        if isinstance(value, list):
+            children = [(f"{path}[{index}]", item) for index, item in enumerate(value)]
+        elif isinstance(value, dict):
+            template = value.get("template")
             spec = template.get("spec") if isinstance(template, dict) else None
             if isinstance(spec, dict) and "containers" in spec:
-                key = path.rpartition(".")[2]
-                yield path, body.get("name") or body.get("groupName") or key, body
+                yield path, value
                 continue
-            inner = [(fields.member(path, str(key)), item) for key, item in body.items()]
-        todo += reversed(inner)
+            children = [(fields.member(path, str(key)), item) for key, item in value.items()]
+        pending += reversed(children)
 
 
-def parse_workload(
-    kind: str,
-    body: Mapping[str, object],
-    path: str,
-    source: str,
-    document: Document,
-    *,
-    lines: bool,
-) -> Workload:
-    """Read a pod, or the object that makes pods.
+def parse_workload(item: APIObject, source: str, document: Document, *, lines: bool) -> Workload:
+    """Parse a pod or a controller.
 
     Args:
-        kind: of the object.
-        body: the object.
-        path: its JSON path in the document.
-        source: the document's file.
-        document: where it stands.
-        lines: whether to say in which line each container has its resources.
+        item: The object.
+        source: The name of its file.
+        document: The document that contains it.
+        lines: Record the line of each container's resources.
 
     Raises:
-        InputError: a field cannot be understood.
+        InputError: A field is invalid.
     """
-    spec: Mapping[str, object] = {}
-    spec_path = f"{path}.spec"
-    if kind == "Pod":
-        template, inner_path = body, path
-        pod = parse_pod(kind, body.get("metadata"), body.get("spec"), body.get("status"), path)
-    else:
-        if kind in _TEMPLATES:
-            spec = fields.mapping(body.get("spec"), spec_path)
-        else:  # a PodTemplate, or a part of a custom resource
-            spec, spec_path = body, path
-        template, inner_path = _TEMPLATES.get(kind, _template)(spec, spec_path)
-        # The metadata is the workload's, which has the name.
-        meta = fields.mapping(body.get("metadata"), f"{path}.metadata")
-        try:
-            pod = parse_pod(kind, {**meta, "uid": None}, template.get("spec"), path=inner_path)
-        except InputError as error:
-            if error.path is not None and error.path.startswith(f"{inner_path}.metadata"):
-                error.path = path + error.path.removeprefix(inner_path)
-            raise
-        is_idle = meta.get("uid") is not None and spec.get("replicas") == 0
-        if is_idle or (kind == "Job" and _has_ended(body.get("status"), f"{path}.status")):
-            pod = evolve(pod, active=False)
-    # Those of the template are the pods' own, which an API server has.
+    kind, _, body, path = item
     ignores = [_annotation(body, path, _IGNORE_ANNOTATION)]
-    if template is not body:
-        ignores.append(_annotation(template, inner_path, _IGNORE_ANNOTATION))
+    if kind == "Pod":
+        template, template_path = body, path
+        pod = parse_pod(kind, body.get("metadata"), body.get("spec"), body.get("status"), path)
+        replicas = 1
+    else:
+        spec, spec_path = _controller_spec(item)
+        template, template_path = _nested(spec, spec_path, "template")
+        pod = _parse_template(item, template, template_path)
+        replicas = _replicas(kind, spec, spec_path)
+        is_scaled_to_zero = spec.get("replicas") == 0 and item.metadata.get("uid") is not None
+        if is_scaled_to_zero or _is_finished_job(item):
+            pod = evolve(pod, active=False)
+        ignores.append(_annotation(template, template_path, _IGNORE_ANNOTATION))
     if ignore := "\n".join(filter(None, ignores)):
         pod = evolve(pod, ignore=ignore)
     owner = _owner(body.get("metadata"), pod.namespace, f"{path}.metadata")
+    line = document.locate(path) if lines else None
     return Workload(
         pod=pod,
-        replicas=_replicas(kind, spec, spec_path),
+        replicas=replicas,
         source=source,
         document=document.number,
-        line=(document.locate(path) if lines else None) or document.line,
+        line=line or document.line,
         owner=owner,
         indirect_owner=owner and _indirect_owner(owner, body.get("metadata"), f"{path}.metadata"),
-        lines=_lines(template.get("spec"), f"{inner_path}.spec", document) if lines else {},
+        lines=_lines(template.get("spec"), f"{template_path}.spec", document) if lines else {},
         origin=_origin(_annotation(body, path, _ORIGIN_ANNOTATION)) or document.template,
     )
 
 
+def _nested(body: Mapping[str, object], path: str, *keys: str) -> tuple[Mapping[str, object], str]:
+    for key in keys:
+        path = f"{path}.{key}"
+        body = fields.mapping(body.get(key), path)
+    return body, path
+
+
+def _controller_spec(item: APIObject) -> tuple[Mapping[str, object], str]:
+    """Return the mapping that contains a controller's ``template``, and its JSON path."""
+    if item.kind == "PodTemplate" or item.group in GROUPS_WITH_TEMPLATES:
+        return item.body, item.path
+    if item.kind == "CronJob":
+        return _nested(item.body, item.path, "spec", "jobTemplate", "spec")
+    return _nested(item.body, item.path, "spec")
+
+
+def _parse_template(item: APIObject, template: Mapping[str, object], path: str) -> Pod:
+    """Parse a pod template as a pod with the name and namespace of its controller."""
+    metadata = {**item.metadata, "uid": None, "annotations": None}
+    try:
+        return parse_pod(item.kind, metadata, template.get("spec"), path=path)
+    except InputError as error:
+        if error.path is not None and error.path.startswith(f"{path}.metadata"):
+            error.path = item.path + error.path.removeprefix(path)
+        raise
+
+
 def _annotation(body: Mapping[str, object], path: str, name: str) -> str | None:
-    """Return the text of an annotation, None without one.
-
-    Raises:
-        InputError: it is no text.
-    """
-    path = f"{path}.metadata"
-    annotations = fields.mapping(body.get("metadata"), path).get("annotations")
-    value = annotations.get(name) if isinstance(annotations, dict) else None
-    return (
-        None if value is None else fields.string(value, fields.member(f"{path}.annotations", name))
-    )
+    annotations = fields.mapping(body.get("metadata"), f"{path}.metadata").get("annotations")
+    if not isinstance(annotations, dict) or annotations.get(name) is None:
+        return None
+    return fields.string(annotations[name], fields.member(f"{path}.metadata.annotations", name))
 
 
-def _lines(spec: object, path: str, document: Document) -> dict[str, int]:
-    """Return the line of each container's resources, else that of the container."""
-    body = fields.mapping(spec, path)
-    return {
-        str(container.get("name")): document.locate(f"{path}.{name}[{index}].resources")
-        or document.line
-        for name in ("initContainers", "containers", "ephemeralContainers")
-        for index, container in enumerate(fields.items(body.get(name), f"{path}.{name}"))
-        if isinstance(container, dict)
-    }
+def _lines(spec: Any, path: str, document: Document) -> dict[str, int]:
+    """Return the line of each container's resources in a validated PodSpec."""
+    lines = {}
+    for field in ("initContainers", "containers", "ephemeralContainers"):
+        for index, container in enumerate(spec.get(field) or ()):
+            line = document.locate(f"{path}.{field}[{index}].resources")
+            lines[container["name"]] = line or document.line
+    return lines
 
 
-def _origin(text: str | None) -> str | None:
-    """Read kustomize's annotation: the file, None for one of another repository."""
-    found = dict(re.findall(r"^(\w+): (.+)$", text, re.MULTILINE)) if text else {}
-    return None if "repo" in found else found.get("path") or found.get("configuredIn")
+def _origin(annotation: str | None) -> str | None:
+    """Return the file in kustomize's origin annotation, unless it is in a remote repository."""
+    if not annotation:
+        return None
+    origin = dict(re.findall(r"^(\w+): (.+)$", annotation, re.MULTILINE))
+    return None if "repo" in origin else origin.get("path") or origin.get("configuredIn")
 
 
-def _has_ended(status: object, path: str) -> bool:
-    """Tell whether a Job makes no more pods."""
-    body = fields.mapping(status, path)
+def _is_finished_job(item: APIObject) -> bool:
+    if item.kind != "Job":
+        return False
+    status, path = _nested(item.status, item.path, "status")
     return any(
         isinstance(condition, dict)
         and condition.get("type") in ("Complete", "Failed")
         and condition.get("status") == "True"
-        for condition in fields.items(body.get("conditions"), f"{path}.conditions")
+        for condition in fields.items(status.get("conditions"), f"{path}.conditions")
     )
 
 
@@ -242,7 +239,7 @@ def _indirect_owner(owner: str, metadata: object, path: str) -> str | None:
 
 
 def _replicas(kind: str, spec: Mapping[str, object], path: str) -> int:
-    name = {"Job": "parallelism"}.get(kind, "replicas")
+    name = "parallelism" if kind == "Job" else "replicas"
     value = spec.get(name)
     if value is None or kind in ("DaemonSet", "CronJob", "PodTemplate"):
         return 1

@@ -33,7 +33,7 @@ def test_what_is_no_file(tmp_path: Path) -> None:
     for name in ("/dev/zero", "/dev/full", tmp_path / "pipe.yaml", tmp_path, "", "a\0b"):
         with pytest.raises(MachineError):
             names(name)
-    with pytest.raises(MachineError, match="no manifest in it"):
+    with pytest.raises(MachineError, match="no manifest files"):
         names(tmp_path / "empty")
     with pytest.raises(MachineError, match=r"broken\.yaml: No such file"):
         names(tmp_path / "broken.yaml")

@@ -7,6 +7,7 @@ import pytest
 from memqos.errors import InputError
 from memqos.formats.documents import Document
 from memqos.manifests import ManifestReader, NodeFacts, parse_node
+from memqos.manifests.objects import is_manifest
 from memqos.manifests.pod import to_bytes
 
 
@@ -56,7 +57,7 @@ def test_kinds_of_others(kind: str, version: str, name: str) -> None:
     reader = read(item, item)
 
     assert paths(reader) == []
-    assert reader.unknown == {name: 2}
+    assert reader.unknown_kinds == {name: 2}
     with pytest.raises(InputError) as caught:
         read(item, strict=True)
     assert caught.value.path == "$.kind"
@@ -68,8 +69,8 @@ def test_deep_custom_resources() -> None:
     for _ in range(5000):
         spec = {"items": [spec]}
     reader = read({"apiVersion": "ray.io/v1", "kind": "RayJob", "metadata": {}, "spec": spec})
-    assert reader.unknown == {"RayJob.ray.io": 1}
-    assert reader.is_foreign(spec)
+    assert reader.unknown_kinds == {"RayJob.ray.io": 1}
+    assert not is_manifest(spec)
 
 
 @pytest.mark.parametrize("version", ["v1", "template.openshift.io/v1"])
@@ -78,7 +79,7 @@ def test_templates_of_openshift(version: str) -> None:
     reader = read({"kind": "Template", "apiVersion": version, "objects": [POD]})
 
     assert paths(reader) == []
-    assert any("'oc process' prints" in note for note in reader.notes())
+    assert any("'oc process'" in note for note in reader.notes())
 
 
 def test_templates_of_operators() -> None:
@@ -94,7 +95,7 @@ def test_templates_of_operators() -> None:
         ("RayCluster.ray.io/default/a-gpu", 2),
         ("CloneSet.apps.kruise.io/default/a", 2),
     ]
-    assert any("what operators add" in note for note in reader.notes())
+    assert any("operators may change" in note for note in reader.notes())
     # Whoever lists a cluster's has its pods, too.
     assert paths(read({**ray, "metadata": {"name": "a", "uid": "u"}})) == []
     assert paths(read({**ray, "metadata": {"generateName": "b"}})) == [
@@ -150,7 +151,7 @@ def test_workloads_without_pods() -> None:
     reader = read(old, new, *windows)
 
     assert paths(reader) == ["Deployment/default/new"]
-    note = "left out what has finished, has no pods, or is for Windows: 3 objects"
+    note = "skipped 3 objects: finished, scaled to zero, or for Windows"
     assert note in reader.notes()
 
 
@@ -158,8 +159,7 @@ def test_configuration_among_manifests() -> None:
     """It is no manifest, and whoever keeps it there may expect it to count."""
     kubelet = {"kind": "KubeletConfiguration", "apiVersion": "kubelet.config.k8s.io/v1beta1"}
     notes = " ".join(read(kubelet).notes())
-    assert "kubelet's configuration in " in notes
-    assert "counts only with --kubelet-config" in notes
+    assert "ignored the kubelet configuration in f" in notes
 
 
 def test_named_objects() -> None:
@@ -182,7 +182,6 @@ def test_objects_without_a_kind() -> None:
     assert [each.name for each in read(node).nodes] == ["n"]
     written: Any
     for written in ({**pod, "metadata": {"name": "p"}}, {"apiVersion": "v1", "items": [POD]}):
-        assert ManifestReader().is_foreign(written)
         with pytest.raises(InputError, match="missing kind"):
             read(written)
 
@@ -197,7 +196,7 @@ def test_objects_without_a_kind() -> None:
 )
 def test_what_makes_manifests(item: Any, tool: str) -> None:
     """The tool that prints manifests is named after what was given in their place."""
-    with pytest.raises(InputError, match=f"missing kind; '{tool}"):
+    with pytest.raises(InputError, match=f"missing kind; pass the output of '{tool}"):
         read(item)
 
 
@@ -209,7 +208,7 @@ def test_items_inherit() -> None:
     theirs = read({"apiVersion": "example.com/v1", "kind": "PodList", "items": [item]})
 
     assert paths(ours) == ["Pod/default/p"]
-    assert theirs.unknown == {"Pod.example.com": 1}
+    assert theirs.unknown_kinds == {"Pod.example.com": 1}
 
 
 @pytest.mark.parametrize(
@@ -267,13 +266,41 @@ def test_replicas(item: Any, expected: int) -> None:
     assert (every.replicas, each.replicas) == (expected, 1)
 
 
-def test_foreign_documents() -> None:
-    """What has no kind is no object of Kubernetes; a strict reader wants to hear of it."""
-    data: Any
-    for data in (None, 5, [], {}, {"apiVersion": "v2"}, {True: "push"}, {"kind": None}):
-        assert ManifestReader().is_foreign(data)
-        assert not ManifestReader(strict=True).is_foreign(data)
-    assert not ManifestReader().is_foreign(POD)
+@pytest.mark.parametrize(
+    "data",
+    [None, 5, [], {}, {"apiVersion": "v2"}, {True: "push"}, {"kind": None}, {"kind": "DaemonSet"}],
+)
+def test_chart_files_and_other_documents_are_not_manifests(data: object) -> None:
+    assert not is_manifest(data)
+
+
+@pytest.mark.parametrize(
+    "data", [POD, [POD], {"web": POD}, {**POD, "kind": None}, {"apiVersion": "v1", "items": [POD]}]
+)
+def test_lists_and_broken_objects_are_manifests(data: object) -> None:
+    """A directory scan that skipped them would weaken a CI gate."""
+    assert is_manifest(data)
+
+
+def test_items_of_any_kind_are_read() -> None:
+    """Source: ``kubectl label --local`` 1.34.3 prints the pod."""
+    assert paths(read({"kind": "ConfigMap", "items": [POD]})) == ["Pod/default/p"]
+
+
+@pytest.mark.parametrize("owner", ["p", "executor"])
+def test_pod_owned_by_a_pod_or_by_itself_is_kept(owner: str) -> None:
+    reference = {"kind": "Pod", "name": owner, "controller": True}
+    executor = {**POD, "metadata": {"name": "executor", "ownerReferences": [reference]}}
+
+    assert paths(read(POD, executor)) == ["Pod/default/p", "Pod/default/executor"]
+
+
+def test_redefined_limit_range_replaces_the_earlier_one() -> None:
+    ranges = [{**limit_range(max=size), "metadata": {"name": "limits"}} for size in ("1", "2")]
+
+    (item,) = read(POD, *ranges).workloads()
+
+    assert to_bytes(item.pod.containers[0].limits.memory) == 2
 
 
 def test_owners() -> None:
@@ -293,9 +320,9 @@ def test_owners() -> None:
     reader = read(owned, elsewhere, workload("Deployment"))
 
     assert paths(reader) == ["Pod/other/p", "Deployment/default/w"]
-    assert reader.owned == 1
+    assert [*reader.notes()] == ["skipped 1 object: owned by a controller in the manifests"]
     assert paths(reader) == ["Pod/other/p", "Deployment/default/w"]
-    assert reader.owned == 1
+    assert [*reader.notes()] == ["skipped 1 object: owned by a controller in the manifests"]
 
 
 def test_admission_is_for_new_pods() -> None:
@@ -372,7 +399,7 @@ def test_what_the_api_server_refuses(objects: Any, message: str | None) -> None:
 
 def test_two_containers_of_one_name() -> None:
     """Neither could be told from the other; the API server refuses them."""
-    with pytest.raises(InputError, match="two containers are called c"):
+    with pytest.raises(InputError, match="duplicate container name c"):
         read({**POD, "spec": {"containers": [{"name": "c"}], "initContainers": [{"name": "c"}]}})
 
 

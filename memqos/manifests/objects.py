@@ -1,0 +1,144 @@
+"""Find the Kubernetes objects in a document, which may be a list of them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from memqos.errors import InputError
+from memqos.formats import fields
+
+
+_MAX_LIST_DEPTH = 10
+# The command that renders a Compose file, a Helm release or chart values, by top-level key.
+_RENDER_COMMANDS = {
+    "services": "kompose convert --stdout",
+    "REVISION": "helm template",
+    "image": "helm template",
+    "replicaCount": "helm template",
+}
+
+
+class APIObject(NamedTuple):
+    """A Kubernetes object in a document.
+
+    Attributes:
+        kind: Its kind.
+        group: Its API group; empty for the core group, None without an ``apiVersion``.
+        body: All of its fields.
+        path: Its JSON path in the document.
+    """
+
+    kind: str
+    group: str | None
+    body: Mapping[str, object]
+    path: str
+
+    @property
+    def qualified_kind(self) -> str:
+        """The kind with its group, such as ``RayJob.ray.io``."""
+        return f"{self.kind}.{self.group}" if self.group else self.kind
+
+    @property
+    def metadata(self) -> Mapping[str, object]:
+        """The ``metadata`` field; empty if absent."""
+        return fields.mapping(self.body.get("metadata"), f"{self.path}.metadata")
+
+
+def iterate_objects(data: object, path: str = "$", depth: int = 0) -> Iterator[APIObject]:
+    """Yield the object in a document, or each object of a list.
+
+    Raises:
+        InputError: The document or one of its items is not a Kubernetes object.
+    """
+    if depth > _MAX_LIST_DEPTH:
+        raise InputError("lists are nested too deeply", path=path)
+    children = _children(data, path)
+    if children is None:
+        yield _parse_object(data, path)
+        return
+    for child_path, child in children.items():
+        yield from iterate_objects(child, child_path, depth + 1)
+
+
+def is_manifest(data: object) -> bool:
+    """Return whether a document is meant to contain Kubernetes objects, even invalid ones."""
+    if isinstance(data, list):
+        return any(map(_looks_like_object, data))
+    if isinstance(data, dict) and _is_jsonnet_output(data):
+        return any(map(_looks_like_object, data.values()))
+    return _looks_like_object(data)
+
+
+def _looks_like_object(data: object) -> bool:
+    # One key is not enough: Chart.yaml has an apiVersion, and a chart's values can have a kind.
+    if not isinstance(data, dict):
+        return False
+    if isinstance(data.get("kind"), str):
+        return bool(data.keys() & {"apiVersion", "metadata", "spec", "items"})
+    if "apiVersion" in data:
+        return "spec" in data or "items" in data
+    return _infer_kind(data) is not None
+
+
+def _children(data: object, path: str) -> dict[str, object] | None:
+    """Return the items of a list by JSON path, or None if the data is not a list."""
+    if isinstance(data, list):  # the output of jq
+        return {f"{path}[{index}]": item for index, item in enumerate(data)}
+    if not isinstance(data, dict):
+        return None
+    if _is_jsonnet_output(data):
+        return {fields.member(path, str(name)): item for name, item in data.items()}
+    if "items" not in data:
+        return None
+    kind = _parse_object(data, path).kind
+    # kubectl applies the items of any kind, so a ConfigMap could hide a pod from a CI gate.
+    if not kind.endswith("List") and not is_manifest(data["items"]):
+        return None
+    # The items of a typed list, such as kubelet's /pods, have no kind of their own.
+    item_type = {"apiVersion": data.get("apiVersion"), "kind": kind.removesuffix("List")}
+    children = {}
+    for index, item in enumerate(fields.items(data["items"], f"{path}.items")):
+        child = item
+        if isinstance(item, dict) and "kind" not in item and kind != "List":
+            child = {**item_type, **item}
+        children[f"{path}.items[{index}]"] = child
+    return children
+
+
+def _is_jsonnet_output(data: Mapping[str, object]) -> bool:
+    """Return whether every value of a mapping is an object with a kind."""
+    return bool(data) and all(isinstance(item, dict) and "kind" in item for item in data.values())
+
+
+def _parse_object(data: object, path: str) -> APIObject:
+    body = data if isinstance(data, dict) else {}
+    kind = body.get("kind") or _infer_kind(body)
+    if kind is None:
+        problem = "missing kind" if isinstance(data, dict) else "expected a mapping"
+        commands = (_RENDER_COMMANDS[key] for key in body if key in _RENDER_COMMANDS)
+        fix = f"pass the output of '{next(commands, 'kubectl get -o yaml')}'"
+        raise InputError(f"not a Kubernetes object: {problem}; {fix}", path=path)
+    kind = fields.string(kind, f"{path}.kind")
+    version = body.get("apiVersion")
+    group = None
+    if version is not None:
+        group = fields.string(version, f"{path}.apiVersion").rpartition("/")[0]
+    fields.require_literal([kind, version], f"{path}.kind", hint=fields.HELM_HINT)
+    if not fields.is_field_name(kind):  # Kinds appear in messages.
+        raise InputError("invalid kind; expected a name such as Deployment", path=f"{path}.kind")
+    return APIObject(kind, group, fields.mapping(body, path), path)
+
+
+def _infer_kind(body: Mapping[str, object]) -> str | None:
+    """Infer the kind of a stored object that client-go serialized without one."""
+    # kubectl prints kind and metadata after the items, so a list without both is truncated.
+    if isinstance(body.get("items"), list) and "metadata" in body:
+        return "List"
+    metadata, spec, status = map(body.get, ("metadata", "spec", "status"))
+    if isinstance(metadata, dict) and "uid" in metadata:
+        if isinstance(spec, dict) and "containers" in spec:
+            return "Pod"
+        if isinstance(status, dict) and "nodeInfo" in status:
+            return "Node"
+    return None
