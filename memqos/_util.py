@@ -11,7 +11,7 @@ from memqos.errors import InputError
 
 
 class StrEnum(str, Enum):
-    """An enumeration whose members are texts, as in Python 3.11."""
+    """A backport of `enum.StrEnum` from Python 3.11."""
 
     __str__ = str.__str__
 
@@ -19,67 +19,68 @@ class StrEnum(str, Enum):
 def load_on_demand(
     package: str, exports: Mapping[str, str]
 ) -> tuple[Callable[[str], Any], Callable[[], list[str]]]:
-    """Make a package's ``__getattr__`` and ``__dir__``: PEP 562.
+    """Return the ``__getattr__`` and ``__dir__`` of a package with lazy exports (PEP 562).
 
     Args:
-        package: its name.
-        exports: module of the package to the names from it, separated by spaces.
+        package: The name of the package.
+        exports: The space-separated names to export, by submodule.
     """
-    homes = {name: module for module, names in exports.items() for name in names.split()}
+    modules = {name: module for module, names in exports.items() for name in names.split()}
 
     def load(name: str) -> Any:
-        if name not in homes:
+        if name not in modules:
             raise AttributeError(f"module {package!r} has no attribute {name!r}")
-        return getattr(import_module(f"{package}.{homes[name]}"), name)
+        return getattr(import_module(f"{package}.{modules[name]}"), name)
 
-    return load, lambda: sorted(homes)
+    return load, lambda: sorted(modules)
 
 
-# Every number here fits 64 bits. Beyond 4,300 digits Python's own int() raises a ValueError.
-_LONGEST = 1000
+# Valid input fits in 64 bits. Beyond 4,300 digits, int() raises a ValueError.
+_MAX_DIGITS = 1000
 
 
 def parse_int(text: str | bytes, base: int = 10) -> int:
-    """Read a whole number as `int` does, which nothing else calls on text.
+    """Parse an integer like `int`, with a length limit. Use this for all untrusted text.
 
     Raises:
-        InputError: it is far too long.
-        ValueError: it is no number, which callers rule out.
+        InputError: The text is too long.
+        ValueError: The text is not an integer. Callers check the syntax first.
     """
-    if len(text) > _LONGEST:
-        raise InputError(f"a number of {len(text)} characters")
+    if len(text) > _MAX_DIGITS:
+        raise InputError(f"a number of {len(text)} characters is too long")
     return int(text, base)
 
 
 def counted(number: int, noun: str) -> str:
-    """Give a number with its noun: ``1 pod``, ``2,000 pods``, ``3 processes``."""
-    ending = "" if number == 1 else "es" if noun.endswith("s") else "s"
-    return f"{number:,} {noun}{ending}"
+    """Format a count with its noun: ``1 pod``, ``2,000 pods``, ``3 processes``."""
+    if number == 1:
+        return f"1 {noun}"
+    suffix = "es" if noun.endswith("s") else "s"
+    return f"{number:,} {noun}{suffix}"
 
 
-_MOST = 3
+_MAX_SUGGESTIONS = 3
 
 
 def nearest(word: str, words: Iterable[str], cutoff: float = 0.6) -> str | None:
-    """Return the word that is most like this one, None if none is.
+    """Return the closest match for a misspelled word, or None if nothing is close.
 
     Args:
-        word: as it was written.
-        words: those that are known.
-        cutoff: how much alike they must be, from 0 to 1.
+        word: The misspelled word.
+        words: The valid words.
+        cutoff: The minimum similarity, from 0 to 1.
     """
-    from difflib import get_close_matches  # only mistakes need it
+    from difflib import get_close_matches  # noqa: PLC0415 - slow, and only needed for errors
 
     return next(iter(get_close_matches(word, list(words), 1, cutoff)), None)
 
 
 def did_you_mean(word: str, words: Iterable[str]) -> str:
-    """Ask for the words that have this one in them, else for the nearest; empty without any."""
-    from difflib import get_close_matches
-
+    """Return "did you mean ...?" with the words that contain or resemble `word`, or ""."""
     known = list(dict.fromkeys(map(str, words)))
-    found = [name for name in known if len(word) > 2 and word.lower() in name.lower()]
-    found = (found or get_close_matches(word, known, 1))[:_MOST]
-    if not found:
-        return ""
-    return f"did you mean {' or '.join(filter(None, [', '.join(found[:-1]), found[-1]]))}?"
+    matches = [name for name in known if len(word) > 2 and word.lower() in name.lower()]
+    if len(matches) > 1:
+        *others, last = matches[:_MAX_SUGGESTIONS]
+        return f"did you mean {', '.join(others)} or {last}?"
+    match = matches[0] if matches else nearest(word, known)
+    return f"did you mean {match}?" if match else ""

@@ -1,7 +1,7 @@
-"""The texts of cgroup v2 memory files as values.
+"""Parse the memory interface files of cgroup v2.
 
-Source: the kernel's cgroup-v2.rst and mm/memcontrol.c. Unknown keys are kept, missing ones are
-unknown, never 0.
+Unknown keys are kept. A missing key means that the value is unknown, not 0.
+Source: cgroup-v2.rst and mm/memcontrol.c in the Linux kernel.
 """
 
 from __future__ import annotations
@@ -20,20 +20,23 @@ from memqos.errors import InputError
 
 Value = TypeVar("Value")
 
-#: Where a node has its cgroups.
+#: The standard mount point.
 MOUNT = "/sys/fs/cgroup"
-#: Whether the multi-generational LRU is on: bit 0 of a hexadecimal number.
+#: A file with a hexadecimal mask. Bit 0 is set if the multi-generational LRU is enabled.
 MGLRU = "sys/kernel/mm/lru_gen/enabled"
-#: What ``max`` stands for; the kernel reads anything from here on back as ``max``.
+#: The numeric value of ``max``.
 MAX = 2**63 - 1
 #: The page size that is assumed if the node's is unknown.
 DEFAULT_PAGE_SIZE = 4096
 
 
 class CgroupFiles(NamedTuple):
-    """One cgroup: its path (absolute within the mount), inode, and the texts of its files.
+    """The interface files of one cgroup.
 
-    The inode differs for a later cgroup of the same path; 0 where it says nothing, as in a copy.
+    Attributes:
+        path: The absolute path within the cgroup mount.
+        inode: Identifies a recreated cgroup with the same path; 0 if unknown, as in a snapshot.
+        files: The content of each file, by name.
     """
 
     path: str
@@ -41,10 +44,10 @@ class CgroupFiles(NamedTuple):
     files: Mapping[str, str]
 
     def value(self, name: str, parser: Callable[[str], Value]) -> Value | None:
-        """Parse one of the files; None where it is missing or empty.
+        """Parse one file, or return None if it is missing or empty.
 
         Raises:
-            InputError: it cannot be understood; `source` is its path within the mount.
+            InputError: The content is invalid.
         """
         text = self.files.get(name)
         if not text:
@@ -57,19 +60,19 @@ class CgroupFiles(NamedTuple):
 
 @frozen(kw_only=True)
 class CgroupTree:
-    """A tree as it was read in one pass, and what is known of its mount.
+    """The cgroups of a node at one point in time, with the properties of their mount.
 
     Attributes:
-        cgroups: with all their ancestors; the root's path is ``/`` and may be left out.
-        version: 1 or 2; a tree of cgroup v1 has no cgroups here.
-        hybrid: cgroup v1 with a cgroup2 mount beside it.
-        recursive: mount option memory_recursiveprot, None if unknown.
-        local_events: mount option memory_localevents: memory.events counts a cgroup alone.
-        mglru: whether the multi-generational LRU is on, None if unknown.
-        swap_bytes: what the node has, None if unknown.
+        cgroups: the cgroups, including all ancestors. The root, ``/``, is optional.
+        version: 1 or 2. With cgroup v1, `cgroups` is empty.
+        hybrid: whether cgroup v1 and v2 are both mounted.
+        recursive: whether the mount option memory_recursiveprot is set; None if unknown.
+        local_events: whether the mount option memory_localevents is set.
+        mglru: whether the multi-generational LRU is enabled; None if unknown.
+        swap_bytes: the node's swap capacity; None if unknown.
         page_size: the node's page size in bytes, None if unknown.
         captured_at: when it was read, in seconds since the epoch; None if unknown.
-        mount: the directory in which its files can be written.
+        mount: the mount point, for use in suggested commands.
     """
 
     cgroups: tuple[CgroupFiles, ...] = ()
@@ -100,25 +103,25 @@ class CgroupTree:
         for path in paths:
             parent = path.rpartition("/")[0] or "/"
             if parent not in paths:
-                raise InputError(f"the tree lacks {parent}, in which {path} lies")
+                raise InputError(f"missing cgroup {parent}, the parent of {path}")
         by_path = sorted(self.cgroups, key=lambda cgroup: cgroup.path.split("/"))
         return evolve(self, cgroups=tuple(by_path))
 
     def locate(self, path: str) -> str:
-        """Return a cgroup's path within the mount; one below the mount is taken as well."""
-        inner = path.removeprefix(self.mount) if is_below(path, [self.mount]) else path
-        return "/" + inner.strip("/")
+        """Normalize a cgroup path, which may start with the mount point."""
+        relative = path.removeprefix(self.mount) if is_below(path, [self.mount]) else path
+        return "/" + relative.strip("/")
 
-    def below(self, tops: Collection[str]) -> CgroupTree:
-        """Return the part that is made of some cgroups and all below them."""
-        inner = (cgroup for cgroup in self.cgroups if is_below(cgroup.path, tops))
-        return evolve(self, cgroups=tuple(inner))
+    def below(self, roots: Collection[str]) -> CgroupTree:
+        """Return a tree with only the cgroups in `roots` and their descendants."""
+        cgroups = (cgroup for cgroup in self.cgroups if is_below(cgroup.path, roots))
+        return evolve(self, cgroups=tuple(cgroups))
 
     @property
     def is_part(self) -> bool:
-        """Whether its top has ancestors that cannot be seen, as in a container.
+        """Whether the top cgroup has hidden ancestors, as in a cgroup namespace.
 
-        The kernel gives the root of all cgroups no memory.current.
+        The real root cgroup has no memory.current.
         """
         return any(
             item.path == "/" and "memory.current" in item.files for item in self.cgroups[:1]
@@ -126,34 +129,34 @@ class CgroupTree:
 
     @property
     def notes(self) -> tuple[str, ...]:
-        """What is not known of the tree, and what is assumed."""
-        found = []
+        """The assumptions that results based on this tree depend on."""
+        notes = []
         if self.recursive is None:
-            found.append("the mount's options are not known: memory_recursiveprot counts as set")
+            notes.append("mount options are unknown; assuming memory_recursiveprot")
         if self.is_part:
-            found.append(
-                "this tree is part of a larger one, as in a container: the cgroups above it "
-                "cannot be seen, and may leave it less protection than is shown"
+            notes.append(
+                "only part of the cgroup tree is visible, as in a container; hidden ancestors "
+                "may reduce the protection shown"
             )
-        return tuple(found)
+        return tuple(notes)
 
 
-def is_below(path: str, tops: Iterable[str]) -> bool:
-    """Return whether a cgroup is one of some, or below one."""
-    return any(top in (path, "/") or path.startswith(f"{top}/") for top in tops)
+def is_below(path: str, roots: Iterable[str]) -> bool:
+    """Return whether a cgroup is one of `roots` or a descendant of one."""
+    return any(root in (path, "/") or path.startswith(f"{root}/") for root in roots)
 
 
 def parent_of(path: str) -> str:
-    """Return the parent's path; the root's is empty."""
+    """Return the path of a cgroup's parent, or "" for the root."""
     return path.rpartition("/")[0] or ("/" if path != "/" else "")
 
 
-@lru_cache(maxsize=4096)  # a node has tens of thousands, and most are one of a few
+@lru_cache(maxsize=4096)  # most of a node's files have one of a few values
 def parse_size(text: str) -> int:
-    """Read ``memory.min``, ``memory.current`` and their like: bytes, or ``max`` as `MAX`.
+    """Parse a single-value file such as ``memory.min`` to bytes. ``max`` becomes `MAX`.
 
     Raises:
-        InputError: neither.
+        InputError: The text is neither a number nor ``max``.
     """
     value = text.strip()
     if value == "max":
@@ -168,7 +171,7 @@ def _is_number(text: str) -> bool:
 
 
 def parse_flat(text: str) -> Mapping[str, int]:
-    """Read a flat-keyed file such as ``memory.events`` or ``memory.stat``.
+    """Parse a flat-keyed file such as ``memory.events`` or ``memory.stat``.
 
     Raises:
         InputError: a line is not a key and a number.
@@ -184,7 +187,7 @@ def parse_flat(text: str) -> Mapping[str, int]:
 
 
 class PressureLine(NamedTuple):
-    """One line of a pressure file: percentages, and microseconds since the cgroup was made."""
+    """One line of a PSI file: average stall percentages, and the total in microseconds."""
 
     avg10: float
     avg60: float
@@ -193,7 +196,7 @@ class PressureLine(NamedTuple):
 
 
 class Pressure(NamedTuple):
-    """``memory.pressure``; None where the kernel gives no such line."""
+    """The content of ``memory.pressure``. A line that the kernel omits is None."""
 
     some: PressureLine | None
     full: PressureLine | None
@@ -201,17 +204,17 @@ class Pressure(NamedTuple):
 
 @lru_cache(maxsize=4096)  # most are all zeros
 def parse_pressure(text: str) -> Pressure:
-    """Read a PSI file.
+    """Parse a pressure stall information (PSI) file.
 
     Raises:
-        InputError: not of the kernel's form.
+        InputError: A line is malformed.
     """
     lines: dict[str, PressureLine] = {}
     for line in text.splitlines():
-        match = re.fullmatch(_PRESSURE, line)
-        fields = {} if match is None else dict(pair.split("=") for pair in match[2].split())
+        kind, *pairs = line.split() if re.fullmatch(_PRESSURE, line) else [""]
+        fields = dict(pair.split("=") for pair in pairs)
         try:
-            lines["" if match is None else match[1]] = PressureLine(
+            lines[kind] = PressureLine(
                 float(fields["avg10"]),
                 float(fields["avg60"]),
                 float(fields["avg300"]),
@@ -226,63 +229,68 @@ _PRESSURE = r"([a-z]+)((?: [a-z0-9_]+=[0-9.]{1,20})+)"
 
 
 def meminfo_bytes(text: str, name: str) -> int | None:
-    """Read a line of ``/proc/meminfo``, such as MemAvailable; None where there is none."""
+    """Return a ``/proc/meminfo`` value such as MemAvailable in bytes, or None if absent."""
     match = re.search(rf"^{name}:\s+([0-9]{{1,15}}) kB$", text, re.MULTILINE)
     return None if match is None else parse_int(match[1]) * 1024
 
 
 def has_mglru(text: str) -> bool | None:
-    """Tell from the text of `MGLRU` whether it is on, None where it is not known."""
+    """Return whether the content of the `MGLRU` file means enabled, or None if it is invalid."""
     match = re.fullmatch(r"0x([0-9a-f]{1,8})\s*", text)
     return None if match is None else bool(parse_int(match[1], 16) & 1)
 
 
-# How `talosctl cgroups` calls the files.
-_COLUMNS = {
+# The file behind each column of `talosctl cgroups`.
+_TALOSCTL_COLUMNS = {
     f"Mem{name.capitalize()}": f"memory.{name}"
     for name in ("current", "peak", "low", "high", "min", "max")
 }
-# What grep prints of a file, with the number of the line or without.
-_LISTED = r"((?:\S*/)?)(memory\.(?!numa)[\w.]+|cgroup\.events):(?:[0-9]+:)?(.*)"
-_ROW = r"((?:│   |    ){0,99})[├└]──(\S+)\s+(\S.*)"
+# DIRECTORY/FILE:CONTENT, with an optional line number.
+_GREP_LINE = r"((?:\S*/)?)(memory\.(?!numa)[\w.]+|cgroup\.events):(?:[0-9]+:)?(.*)"
+_TALOSCTL_ROW = r"((?:│   |    ){0,99})[├└]──(\S+)\s+(\S.*)"
 
 
 def read_listing(text: str) -> dict[str, str]:
-    """Read what ``grep -r . /sys/fs/cgroup`` prints, or ``tail -n +1`` with files of cgroups.
+    """Parse the output of ``grep -r . /sys/fs/cgroup``, or of ``tail -n +1`` on cgroup files.
 
     Returns:
-        The content of each file by its path below the mount, and an empty one that tells cgroup v2
-        from v1.
+        The content of each file by its path within the mount. An additional empty file marks the
+        cgroup version.
     """
     files: dict[str, list[str]] = defaultdict(list)
-    above = ""
+    prefix = ""
     for line in text.splitlines():
-        if line.startswith("==> "):  # a name above the lines of its file, as tail has it
-            above = f"{line[4:].removesuffix(' <==')}:"
-        elif match := re.match(_LISTED, above + line):
+        if line.startswith("==> "):  # tail's file header
+            prefix = f"{line[4:].removesuffix(' <==')}:"
+        elif match := re.match(_GREP_LINE, prefix + line):
             files[f"{match[1].rpartition(MOUNT[1:])[2]}/{match[2]}"].append(match[3].strip())
     files["memory/cgroup.procs" if "_in_bytes" in text else "cgroup.controllers"] = []
     return {name: "\n".join(lines) for name, lines in files.items()}
 
 
 def list_table(text: str) -> str:
-    """Turn what ``talosctl cgroups --preset memory`` prints into the lines that grep would.
+    """Convert the output of ``talosctl cgroups --preset memory`` to the format of grep.
 
-    Its sizes are rounded. A pod is there by its name; the slash in it becomes ``_``.
+    The table has rounded sizes, and pod names instead of UIDs. A slash in a name becomes ``_``.
     """
     columns: list[str | None] = []
     path: list[str] = []
     lines = []
     for line in text.splitlines():
         if "MemCurrent" in line:
-            columns = [_COLUMNS.get(name) for name in line.split()[1:]]
-        elif row := re.match(_ROW, line):
+            columns = [_TALOSCTL_COLUMNS.get(name) for name in line.split()[1:]]
+        elif row := re.match(_TALOSCTL_ROW, line):
             path[len(row[1]) // 4 :] = [row[2].replace("/", "_")]
             for name, cell in zip(columns, re.split(r"\s{2,}", row[3])):
-                size = re.fullmatch(r"([0-9]{1,9}(?:\.[0-9]{1,9})?) ([KMGTPE]?)i?B", cell)
-                if name and (size or cell == "max"):
-                    value = (
-                        round(float(size[1]) * 1024 ** " KMGTPE".find(size[2])) if size else cell
-                    )
+                if name and (value := _parse_table_cell(cell)):
                     lines.append(f"{'/'.join(path)}/{name}:{value}")
     return "\n".join(lines)
+
+
+def _parse_table_cell(cell: str) -> str | None:
+    """Convert a cell such as ``1.5 MiB`` to the content of a cgroup file."""
+    size = re.fullmatch(r"([0-9]{1,9}(?:\.[0-9]{1,9})?) ([KMGTPE]?)i?B", cell)
+    if size is None:
+        return cell if cell == "max" else None
+    unit_bytes = 1024 ** " KMGTPE".find(size[2])
+    return str(round(float(size[1]) * unit_bytes))

@@ -1,6 +1,6 @@
-"""The exceptions of memqos: one small tree, for input that cannot be understood.
+"""Exceptions for invalid input and failed I/O.
 
-A decision ("kubelet would refuse") is a value, never an exception.
+A negative verdict, such as "kubelet will not start", is a return value and never an exception.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ def redact_urls(text: str) -> str:
 
 
 class MemqosError(Exception):
-    """Base of everything that memqos raises on purpose."""
+    """The base class of all memqos exceptions."""
 
 
 class InputError(MemqosError):
-    """Data that cannot be understood.
+    """The input is invalid or in an unsupported format.
 
     Attributes:
-        message: what was found and what was expected.
-        source: the file it came from, ``-`` for standard input, or None.
-        document: 1-based number of the document in a stream, or None.
-        line: 1-based line, or None.
-        path: JSON path such as ``$.reservedMemory[0].numaNode``, or None.
+        message: The problem, and how to fix it.
+        source: The name of the file, ``-`` for standard input, or None.
+        document: The 1-based position of the document in the file, or None.
+        line: The 1-based line, or None.
+        path: A JSON path such as ``$.reservedMemory[0].numaNode``, or None.
     """
 
     def __init__(
@@ -63,19 +63,19 @@ class InputError(MemqosError):
         self.path = path
 
     def __str__(self) -> str:
-        """Give one line: the place, then the message."""
-        place = [
+        """Return the location and the message on one line."""
+        location = [
             self.source,
             None if self.document is None else f"document {self.document}",
             None if self.line is None else f"line {self.line}",
             self.path,
         ]
-        return redact_urls(": ".join([part for part in place if part] + [self.message]))
+        return redact_urls(": ".join([part for part in location if part] + [self.message]))
 
     def locate(
         self, *, source: str | None = None, document: int | None = None, line: int | None = None
     ) -> InputError:
-        """Fill in the parts of the place that are not known yet, and return the error itself."""
+        """Set the parts of the location that are still unknown, and return this error."""
         self.source = self.source or source
         self.document = self.document or document
         self.line = self.line or line
@@ -87,11 +87,11 @@ class MissingDependencyError(MemqosError):
 
 
 class QuantityError(InputError):
-    """Text that is not a ``resource.Quantity``."""
+    """The text is not a valid Kubernetes quantity."""
 
 
 class JSONSyntaxError(InputError):
-    """Text that Go's ``encoding/json`` refuses before it looks at any type."""
+    """The text is not valid JSON according to Go's ``encoding/json``."""
 
 
 class YAMLSyntaxError(InputError):
@@ -99,22 +99,18 @@ class YAMLSyntaxError(InputError):
 
 
 def require_type(value: object, expected: type[object], name: str) -> None:
-    """Refuse an argument of another type at once; it would fail deep inside.
-
-    Raises:
-        TypeError: it is no `expected`.
-    """
+    """Raise TypeError unless the argument called `name` has the expected type."""
     if not isinstance(value, expected):
-        found = type(value).__name__
-        raise TypeError(f"{name} is of type {found}; expected {expected.__name__}")
+        actual = type(value).__name__
+        raise TypeError(f"{name} is of type {actual}; expected {expected.__name__}")
 
 
 class MachineError(MemqosError):
-    """A file of the machine that cannot be read or written; raised by adapters only.
+    """A file cannot be read or written. Only adapters raise this error.
 
     Attributes:
-        path: the file.
-        errno: the operating system's error number, or None.
+        path: The path of the file.
+        errno: The operating system's error number, or None.
     """
 
     def __init__(self, path: str, message: str, errno: int | None = None) -> None:

@@ -1,6 +1,6 @@
-"""Kubernetes ``resource.Quantity``: parsing, byte value, canonical form.
+"""Parse and format Kubernetes quantities (``resource.Quantity``).
 
-The grammar is apimachinery's with its oddities: ``Mi`` is zero, ``1E`` is exa, ``1K`` is refused.
+The grammar is that of apimachinery, quirks included: ``Mi`` is zero, and ``1K`` is invalid.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from memqos.errors import QuantityError
 
 
 MAX_INT64 = 2**63 - 1
-#: units of `Quantity.nanos` in one
+#: The value of `Quantity.nanos` for a quantity of 1.
 NANO = 10**9
 
-_FORM = r"([+-]?)([0-9]*)(?:\.([0-9]*))?([eEinumkKMGTP]*[+-]?[0-9]*)"
+_QUANTITY = r"([+-]?)([0-9]*)(?:\.([0-9]*))?([eEinumkKMGTP]*[+-]?[0-9]*)"
 _EXPONENT = r"[eE]([+-]?[0-9]+)"
 _DECIMAL_SUFFIXES = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15}
 _DECIMAL_SUFFIXES["E"] = 18
@@ -25,12 +25,12 @@ _BINARY_SUFFIXES = {"Ki": 10, "Mi": 20, "Gi": 30, "Ti": 40, "Pi": 50, "Ei": 60}
 _SUFFIX_OF_EXPONENT = {exponent: suffix for suffix, exponent in _DECIMAL_SUFFIXES.items()}
 
 # More digits than this on either side of the point cannot change a value that saturates at
-# 2^63-1 and is cut at 10^-9; they are only looked at for being zero or not.
-_DIGITS_THAT_MATTER = 60
+# 2^63-1 and has a precision of 10^-9. Further digits only affect rounding.
+_SIGNIFICANT_DIGITS = 60
 
 
 class QuantityFormat(StrEnum):
-    """How a quantity is written back."""
+    """The notation in which a quantity is printed."""
 
     BINARY = "BinarySI"
     DECIMAL = "DecimalSI"
@@ -43,9 +43,9 @@ class Quantity:
 
     Attributes:
         nanos: the value in 10^-9 units; anything finer was rounded away from zero.
-        format: the notation family it was written in.
-        saturated: True when a decimal form above 2^63-1 was cut to it. kubelet's own conversion
-            is undefined there, so callers should warn.
+        format: the notation of the original text.
+        saturated: whether a decimal value above 2^63-1 was clamped. kubelet's behavior is
+            undefined for such values, so callers should warn.
     """
 
     nanos: int
@@ -54,12 +54,12 @@ class Quantity:
 
     @property
     def value(self) -> int:
-        """The value in whole units (bytes for memory), rounded away from zero as Go's Value()."""
+        """The integer value (bytes for memory), rounded away from zero like Go's Value()."""
         return _divide_away_from_zero(self.nanos, NANO)
 
     @property
     def is_integer(self) -> bool:
-        """Whether the value has no fraction (what Go's AsInt64 needs)."""
+        """Whether the value has no fractional part."""
         return self.nanos % NANO == 0
 
     def __str__(self) -> str:
@@ -73,7 +73,7 @@ class Quantity:
 
 
 def bytes_quantity(value: int) -> Quantity:
-    """Make the binary quantity of ``value`` bytes."""
+    """Return a quantity in binary notation for a number of bytes."""
     return Quantity(value * NANO, QuantityFormat.BINARY)
 
 
@@ -81,25 +81,25 @@ def parse_quantity(text: str) -> Quantity:
     """Parse a quantity as apimachinery's ``resource.ParseQuantity`` does.
 
     Raises:
-        QuantityError: the text does not match the quantity form, or its suffix is unknown.
+        QuantityError: the text is malformed, or its suffix is unknown.
     """
-    match = re.fullmatch(_FORM, text)
+    match = re.fullmatch(_QUANTITY, text)
     if match is None or not text:
         # Text that is far from a quantity could be a secret in the wrong field.
-        is_near = re.fullmatch(r"[-+ .,_\d]{0,30}[\w %.+-]{0,5}", text)
-        shown = repr(text) if is_near else "the value"
-        raise QuantityError(
-            f"{shown} does not match the quantity form, such as 128Mi, 1.5Gi, 1e9{_hint(text)}"
-        )
-    sign, whole, fraction, suffix = match.groups(default="")
+        resembles_quantity = re.fullmatch(r"[-+ .,_\d]{0,30}[\w %.+-]{0,5}", text)
+        shown = repr(text) if resembles_quantity else "the value"
+        raise QuantityError(f"{shown} is not a quantity such as 128Mi, 1.5Gi or 1e9{_hint(text)}")
+    sign, integer, fraction, suffix = match.groups(default="")
     scale = _scale(suffix)
     if scale is None:
         raise QuantityError(
-            f"{text!r} has the unknown suffix {suffix!r}; known are n u m k M G T P E, "
-            f"Ki Mi Gi Ti Pi Ei and a decimal exponent{_hint(text)}"
+            f"{text!r} has the unknown suffix {suffix!r}; expected one of n u m k M G T P E, "
+            f"Ki Mi Gi Ti Pi Ei or a decimal exponent{_hint(text)}"
         )
-    two_to, ten_to, format_ = scale
-    nanos = _nanos(whole.lstrip("0"), fraction.rstrip("0"), two_to, ten_to + 9)
+    binary_exponent, decimal_exponent, format_ = scale
+    nanos = _nanos(
+        integer.lstrip("0"), fraction.rstrip("0"), binary_exponent, decimal_exponent + 9
+    )
     saturated = False
     if nanos > MAX_INT64 * NANO:
         nanos = MAX_INT64 * NANO
@@ -108,21 +108,21 @@ def parse_quantity(text: str) -> Quantity:
 
 
 def _hint(text: str) -> str:
-    near = nearest_quantity(text)
-    return "" if near is None else f"; did you mean {near}?"
+    suggestion = nearest_quantity(text)
+    return "" if suggestion is None else f"; did you mean {suggestion}?"
 
 
 def nearest_quantity(text: str) -> str | None:
-    """Return the amount that somebody meant who wrote ``1GB``, ``2 gi`` or ``-1Gi``, if any."""
+    """Suggest a correction for a typo such as ``1GB``, ``2 gi`` or ``-1Gi``, or return None."""
     match = re.fullmatch(r"-?([0-9.]+)([kmgtpe]?)(i?)b?", text.lower().replace(" ", ""))
     if match is None:
         return None
     prefix = match[2].upper()
-    near = match[1] + ("k" if prefix == "K" and not match[3] else prefix) + match[3]
-    if near == text:
+    suggestion = match[1] + ("k" if prefix == "K" and not match[3] else prefix) + match[3]
+    if suggestion == text:
         return None
     try:
-        return near if parse_quantity(near).nanos else None
+        return suggestion if parse_quantity(suggestion).nanos else None
     except QuantityError:
         return None
 
@@ -141,7 +141,7 @@ def format_bytes(size: int) -> str:
 
 
 def mebibytes(value: int, *, sign: bool = False) -> str:
-    """Write a byte count for a person, with an explicit sign where it is a difference."""
+    """Format a size as bytes, KiB, MiB or GiB. With `sign`, a positive size gets a plus sign."""
     prefix = "+" if sign and value > 0 else ""
     if 0 < abs(value) < 1024:
         return f"{prefix}{value} bytes"
@@ -153,7 +153,7 @@ def mebibytes(value: int, *, sign: bool = False) -> str:
 
 
 def _scale(suffix: str) -> tuple[int, int, QuantityFormat] | None:
-    """Return the powers of two and ten that a suffix stands for."""
+    """Return a suffix's binary exponent, decimal exponent and notation, or None if unknown."""
     if suffix in _BINARY_SUFFIXES:
         return _BINARY_SUFFIXES[suffix], 0, QuantityFormat.BINARY
     if suffix in _DECIMAL_SUFFIXES:
@@ -166,19 +166,19 @@ def _scale(suffix: str) -> tuple[int, int, QuantityFormat] | None:
     return 0, -exponent if match[1].startswith("-") else exponent, QuantityFormat.EXPONENT
 
 
-def _nanos(whole: str, fraction: str, two_to: int, ten_to: int) -> int:
-    """Scale digits to 10^-9 units without ever building a number that cannot matter."""
-    digits = (whole + fraction).lstrip("0")
+def _nanos(integer: str, fraction: str, binary_exponent: int, decimal_exponent: int) -> int:
+    """Scale digits to 10^-9 units, without building huge integers for hostile input."""
+    digits = (integer + fraction).lstrip("0")
     if not digits:
         return 0
-    exponent = ten_to - len(fraction)
-    if len(digits) + exponent > _DIGITS_THAT_MATTER:
+    exponent = decimal_exponent - len(fraction)
+    if len(digits) + exponent > _SIGNIFICANT_DIGITS:
         return (MAX_INT64 + 1) * NANO
-    if len(digits) + exponent < -_DIGITS_THAT_MATTER:
+    if len(digits) + exponent < -_SIGNIFICANT_DIGITS:
         return 1
-    dropped = max(0, len(digits) - 2 * _DIGITS_THAT_MATTER)
+    dropped = max(0, len(digits) - 2 * _SIGNIFICANT_DIGITS)
     sticky = 1 if digits[len(digits) - dropped :].strip("0") else 0
-    number = parse_int(digits[: len(digits) - dropped]) << two_to
+    number = parse_int(digits[: len(digits) - dropped]) << binary_exponent
     exponent += dropped
     if exponent >= 0:
         return number * int(10**exponent) + sticky

@@ -1,4 +1,4 @@
-"""What each code means: the texts in ``memqos/codes``, shipped with the package."""
+"""Read the code explanations and JSON Schemas that ship with the package."""
 
 from __future__ import annotations
 
@@ -10,23 +10,23 @@ from typing import Any
 from attrs import frozen
 
 
-# The links after "Source:" stand in angle brackets, as Markdown wants it.
+# A Markdown autolink.
 _LINK = re.compile(r"<(https?://[^>]+)>")
 
 
 @frozen(kw_only=True)
 class CodeText:
-    """One code, explained.
+    """The explanation of one verdict, reason or finding code.
 
     Attributes:
-        code: as it stands in the output.
-        family: what the code belongs to.
-        page: the name of its family's file, without the suffix.
-        meaning: a sentence or two.
-        cause: how it comes about.
-        remedy: what to do.
-        example: an input that has it, or a line of output that shows it.
-        source: a link to the rule or to the report that it comes from.
+        code: The code, as it appears in the output.
+        family: The title of its group of codes.
+        page: The name of its file in ``memqos/codes``, without the extension.
+        meaning: A short definition.
+        cause: Why the condition occurs.
+        remedy: How to fix it.
+        example: An input that triggers the code, or a line of output.
+        source: A link to the upstream rule or bug report.
     """
 
     code: str
@@ -40,26 +40,23 @@ class CodeText:
 
 
 def code_texts() -> tuple[CodeText, ...]:
-    """Return the texts of all codes, family by family.
-
-    Two families can have the same code, as `error` is a verdict and a candidate's state.
-    """
+    """Return the explanations of all codes, by family. A code can be in several families."""
     pages = sorted(files("memqos").joinpath("codes").iterdir(), key=lambda page: page.name)
     return tuple(
         text
         for page in pages
-        for text in _parse(page.name.removesuffix(".md"), page.read_text("utf-8"))
+        for text in _parse_page(page.name.removesuffix(".md"), page.read_text("utf-8"))
     )
 
 
-def _parse(page: str, text: str) -> list[CodeText]:
+def _parse_page(page: str, text: str) -> list[CodeText]:
     head, *sections = text.split("\n## ")
     family = head.partition("\n")[0].removeprefix("# ")
-    found = []
+    explanations = []
     for section in sections:
         code, meaning, items = section.strip().split("\n\n")
         fields = dict(item.removeprefix("- ").split(": ", 1) for item in items.split("\n"))
-        found.append(
+        explanations.append(
             CodeText(
                 code=code,
                 family=family,
@@ -71,7 +68,7 @@ def _parse(page: str, text: str) -> list[CodeText]:
                 source=_LINK.sub(r"\1", fields["Source"]),
             )
         )
-    return found
+    return explanations
 
 
 _SHARED = "_shared"
@@ -85,17 +82,17 @@ def schema_kinds() -> tuple[str, ...]:
 
 
 def schema_text(kind: str) -> str:
-    """Return the JSON Schema of a kind, with the definitions that it shares with others."""
-    schema, shared = _read(kind), _read(_SHARED)
-    known = schema.setdefault("$defs", {})
+    """Return the JSON Schema of an output kind, including the shared definitions that it uses."""
+    schema, shared = _read_schema(kind), _read_schema(_SHARED)
+    definitions = schema.setdefault("$defs", {})
     text = json.dumps(schema)
-    while missing := set(re.findall(r'"#/\$defs/(\w+)"', text)) - known.keys():
-        known |= {name: shared[name] for name in sorted(missing)}
+    while missing := set(re.findall(r'"#/\$defs/(\w+)"', text)) - definitions.keys():
+        definitions |= {name: shared[name] for name in sorted(missing)}
         text = json.dumps(schema)
     return json.dumps(schema, indent=2, ensure_ascii=False) + "\n"
 
 
-def _read(name: str) -> dict[str, Any]:
+def _read_schema(name: str) -> dict[str, Any]:
     text = files("memqos").joinpath("schemas").joinpath(f"{name}.json").read_text("utf-8")
     schema: dict[str, Any] = json.loads(text)
     return schema

@@ -1,4 +1,4 @@
-"""Where a finding belongs: a line of a manifest, of its source, or of the configuration."""
+"""Map findings to lines in manifests, Helm or kustomize sources, and the kubelet config."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from memqos.memory_qos import Finding
 
 
 class Place(NamedTuple):
-    """A line, from 1 on, of a file; the file ``-`` is standard input."""
+    """A file and a 1-based line. The file ``-`` is standard input."""
 
     file: str
     line: int
@@ -26,31 +26,31 @@ class Place(NamedTuple):
 
 @frozen(kw_only=True)
 class Sources:
-    """What the findings of a plan are about.
+    """The input files of a plan, for locating its findings.
 
     Attributes:
-        workloads: by the name of their pod, read with their `lines`.
-        config: the file with kubelet's configuration, None without one.
-        root: the directory where the names of files begin that Helm and kustomize give.
+        workloads: The workloads by ``Kind/namespace/name``, parsed with line numbers.
+        config: The path of the kubelet configuration, or None.
+        root: The directory that the paths in Helm and kustomize output are relative to.
     """
 
     workloads: Mapping[str, Workload]
     config: str | None = None
     root: str = "."
-    # The workloads of each file, for the next finding.
-    _read_before: dict[str, list[Workload]] = field(factory=dict, init=False, repr=False, eq=False)
+    # The workloads of each source file that has been parsed.
+    _cache: dict[str, list[Workload]] = field(factory=dict, init=False, repr=False, eq=False)
 
     def place(self, finding: Finding) -> Place | None:
-        """Return where a finding belongs, None where that is not known."""
+        """Return the line to change for a finding, or None if it is unknown."""
         fields = [name for edit in finding.advice.edits for name in edit.fields]
         if finding.pod is None and self.config is not None:
-            return _in_config(self.config, " ".join((finding.message, *fields)))
-        # The line to change is that of the container which the next step names.
-        named = re.match(r"containers\[(.+?)\]", next(iter(fields), ""))
-        return self.of_pod(finding.pod, finding.container or (named[1] if named else None))
+            return _locate_in_config(self.config, " ".join((finding.message, *fields)))
+        # A pod-level finding points at the container that its fix changes.
+        edited = re.match(r"containers\[(.+?)\]", next(iter(fields), ""))
+        return self.of_pod(finding.pod, finding.container or (edited[1] if edited else None))
 
     def of_pod(self, pod: str | None, container: str | None = None) -> Place | None:
-        """Return where a pod or a container of it stands; None for the node's configuration."""
+        """Return where a pod or container is defined. Without a pod, return the kubelet config."""
         if pod is None:
             return None if self.config is None else Place(self.config, 1)
         workload = self.workloads.get(pod)
@@ -58,51 +58,51 @@ class Sources:
             return None
         if workload.origin is None:
             return Place(workload.source, _line(workload, container))
-        origin = self._find(workload.origin)
+        origin = self._resolve(workload.origin)
         for name in self._patches():
-            patch = self._same_object(name, workload)
+            patch = self._find_workload(name, workload)
             if name != origin and patch is not None and _sets_resources(patch, container):
                 return Place(name, _line(patch, container))
-        found = self._same_object(origin, workload)
-        if found is None:
-            return _in_template(origin, workload.pod.kind, container)
-        return Place(origin, _line(found, container))
+        original = self._find_workload(origin, workload)
+        if original is None:
+            return _locate_in_template(origin, workload.pod.kind, container)
+        return Place(origin, _line(original, container))
 
     def _patches(self) -> list[str]:
-        """Return the files that a kustomization at the root names; the patches are among them."""
-        text = "\n".join(_read(os.path.join(self.root, name)) for name in KUSTOMIZATIONS)
+        """Return the YAML files that the root kustomization refers to, including its patches."""
+        text = "\n".join(_read_or_empty(os.path.join(self.root, name)) for name in KUSTOMIZATIONS)
         names = re.findall(r"[\w./-]+\.ya?ml\b", text)
         return [os.path.normpath(os.path.join(self.root, name)) for name in names]
 
-    def _same_object(self, name: str, workload: Workload) -> Workload | None:
-        """Find an object in a file that it was made of; kustomize can have changed its name."""
-        if name not in self._read_before:
+    def _find_workload(self, name: str, workload: Workload) -> Workload | None:
+        """Find a workload in a source file, allowing for a kustomize name prefix or suffix."""
+        if name not in self._cache:
             reader = ManifestReader(lines=True)
             try:
                 read_manifests([name], reader, directories=False)
-                self._read_before[name] = list(reader.workloads())
-            except MemqosError:  # a template, a patch of another form, or not there
-                self._read_before[name] = []
-        # With a prefix, prod-webhook holds the names of webhook and of web: the longest is meant.
-        same = [
+                self._cache[name] = list(reader.workloads())
+            except MemqosError:  # a template, a JSON patch, or a missing file
+                self._cache[name] = []
+        # prod-webhook contains both web and webhook, so the longest match wins.
+        matches = [
             item
-            for item in self._read_before[name]
+            for item in self._cache[name]
             if item.pod.kind == workload.pod.kind and item.pod.name in workload.pod.name
         ]
-        return max(same, key=lambda item: len(item.pod.name), default=None)
+        return max(matches, key=lambda item: len(item.pod.name), default=None)
 
     def missing(self) -> str | None:
-        """Return the first file that Helm or kustomize names and that is not there, or None."""
+        """Return the first Helm or kustomize source file that does not exist, or None."""
         names = (workload.origin for workload in self.workloads.values())
         return next(
-            (name for name in names if name and not os.path.isfile(self._find(name))), None
+            (name for name in names if name and not os.path.isfile(self._resolve(name))), None
         )
 
-    def _find(self, name: str) -> str:
-        """Find a file below the root. Helm puts the name of the chart before its folders."""
-        found = [os.path.normpath(os.path.join(self.root, name))]
-        found.append(os.path.normpath(os.path.join(self.root, name.partition("/")[2])))
-        return next((path for path in found if os.path.isfile(path)), found[0])
+    def _resolve(self, name: str) -> str:
+        """Resolve a source path against the root, with or without Helm's leading chart name."""
+        candidates = [os.path.normpath(os.path.join(self.root, name))]
+        candidates.append(os.path.normpath(os.path.join(self.root, name.partition("/")[2])))
+        return next((path for path in candidates if os.path.isfile(path)), candidates[0])
 
 
 def _line(workload: Workload, container: str | None) -> int:
@@ -111,47 +111,50 @@ def _line(workload: Workload, container: str | None) -> int:
 
 def _sets_resources(workload: Workload, container: str | None) -> bool:
     return any(
-        each.name == container and (each.requests, each.limits) != (NOTHING, NOTHING)
-        for each in workload.pod.containers
+        item.name == container and (item.requests, item.limits) != (NOTHING, NOTHING)
+        for item in workload.pod.containers
     )
 
 
-def _in_config(name: str, message: str) -> Place:
-    """Find the first field that the message names, else the first line."""
-    for number, line in enumerate(_read(name).split("\n"), 1):
+def _locate_in_config(name: str, message: str) -> Place:
+    """Return the first line with a field that the message mentions, or line 1."""
+    for number, line in enumerate(_read_or_empty(name).split("\n"), 1):
         field = re.match(r'\s*"?(\w+)"?:', line)
         if field and re.search(rf"\b{field[1]}\b", message):
             return Place(name, number)
     return Place(name, 1)
 
 
-def _in_template(name: str, kind: str, container: str | None) -> Place:
-    """Find a container's resources, the only ones of a template, its kind, or the first line."""
-    lines = _read(name).split("\n")
-    if container and (line := _below_name(lines, container)):
+def _locate_in_template(name: str, kind: str, container: str | None) -> Place:
+    """Return the most specific line of a Helm template that can be found without rendering it."""
+    lines = _read_or_empty(name).split("\n")
+    if container and (line := _resources_line(lines, container)):
         return Place(name, line)
-    patterns = [rf"kind:\s*{kind}\b", *([r"\s*resources:"] if container else [])]
-    found = [[n for n, text in enumerate(lines, 1) if re.match(it, text)] for it in patterns]
-    line = next((numbers[0] for numbers in reversed(found) if len(numbers) == 1), 1)
-    return Place(name, line)
+    patterns = [r"\s*resources:"] if container else []
+    patterns.append(rf"kind:\s*{re.escape(kind)}\b")
+    for pattern in patterns:
+        matches = [number for number, text in enumerate(lines, 1) if re.match(pattern, text)]
+        if len(matches) == 1:
+            return Place(name, matches[0])
+    return Place(name, 1)
 
 
-def _below_name(lines: list[str], container: str) -> int | None:
-    """Find the resources that stand below the name of a container, and in the same column."""
-    named = re.compile(rf"([\s-]*)name:\s*[\"']?{re.escape(container)}[\"']?\s*$")
+def _resources_line(lines: list[str], container: str) -> int | None:
+    """Return the line of the ``resources`` key that follows a container's ``name`` key."""
+    name_key = re.compile(rf"([\s-]*)name:\s*[\"']?{re.escape(container)}[\"']?\s*$")
     column: int | None = None
     for number, text in enumerate(lines, 1):
-        if match := named.match(text):
+        if match := name_key.match(text):
             column = len(match[1])
         elif column is not None and text.lstrip()[:2] not in ("", "{{"):
-            found = len(text) - len(text.lstrip())
-            if found == column and text.startswith("resources:", column):
+            indent = len(text) - len(text.lstrip())
+            if indent == column and text.startswith("resources:", column):
                 return number
-            column = column if found >= column else None  # the container has ended
+            column = column if indent >= column else None  # the container has ended
     return None
 
 
-def _read(name: str) -> str:
+def _read_or_empty(name: str) -> str:
     try:
         return read_file(name).decode("utf-8", "replace")
     except MachineError:

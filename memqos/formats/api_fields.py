@@ -15,7 +15,7 @@ from memqos.formats.fields import is_field_name, member
 
 
 class Validation(StrEnum):
-    """What comes of an unknown field, as with kubectl's ``--validate``."""
+    """How to handle unknown fields, like kubectl's ``--validate``."""
 
     STRICT = "strict"
     WARN = "warn"
@@ -27,13 +27,13 @@ _TYPES = {
     **API_TYPES,
     # KEP-6232 proposes this field.
     "KubeletConfiguration": API_TYPES["KubeletConfiguration"] + " memoryManagerPolicyOptions",
-    # What stands around a configuration of kubelet at EKS and Talos.
+    # The objects that wrap a kubelet configuration in EKS and Talos.
     "NodeConfig.spec.kubelet": "config flags maxPodsExpression",
     "machine.kubelet": """
 clusterDNS credentialProviderConfig defaultRuntimeSeccompProfileEnabled disableManifestsDirectory
 extraArgs extraConfig extraMounts image nodeIP registerWithFQDN skipNodeRegistration
 """,
-    # Beside those that memqos.kubelet.flags reads; with those of older releases.
+    # The flags that memqos.kubelet.flags does not parse, including removed ones.
     "kubelet's other flags": """
 add-dir-header address allow-privileged allowed-unsafe-sysctls alsologtostderr anonymous-auth
 authentication-token-webhook authentication-token-webhook-cache-ttl authorization-mode
@@ -76,47 +76,45 @@ volume-plugin-dir volume-stats-agg-period
 
 
 @cache
-def _fields(name: str) -> Mapping[str, str]:
-    pairs = (word.partition(":") for word in _TYPES[name].split())
-    return {field: inner for field, _, inner in pairs}
+def _fields(type_name: str) -> Mapping[str, str]:
+    pairs = (word.partition(":") for word in _TYPES[type_name].split())
+    return {field: field_type for field, _, field_type in pairs}
 
 
-def has_type(name: str) -> bool:
+def has_type(type_name: str) -> bool:
     """Return whether the fields of a kind or type are known."""
-    return name in _TYPES
+    return type_name in _TYPES
 
 
-def knows_any(name: str, body: Mapping[str, object]) -> bool:
-    """Return whether an object has a field of its type, beside ``apiVersion`` and ``kind``."""
-    return any(field in body for field in _fields(name) if field not in ("apiVersion", "kind"))
+def knows_any(type_name: str, body: Mapping[str, object]) -> bool:
+    """Return whether an object has any field of a type, other than ``apiVersion`` and ``kind``."""
+    return any(
+        field in body for field in _fields(type_name) if field not in ("apiVersion", "kind")
+    )
 
 
-def require_known(name: str, body: Mapping[str, object], path: str = "$") -> None:
-    """Refuse an object whose fields are all unknown: it is another.
-
-    Raises:
-        InputError: it has fields, and none of its type.
-    """
-    strangers = [field for field in body if field not in ("apiVersion", "kind")]
-    if strangers and not knows_any(name, body):
-        example = f", only {strangers[0]!r}" if is_field_name(strangers[0]) else ""
-        raise InputError(f"no field of a {name} in it{example}", path=path)
+def require_known(type_name: str, body: Mapping[str, object], path: str = "$") -> None:
+    """Raise InputError if an object has fields, but none of them belongs to a type."""
+    names = [field for field in body if field not in ("apiVersion", "kind")]
+    if names and not knows_any(type_name, body):
+        example = f"; found {names[0]!r}" if is_field_name(names[0]) else ""
+        raise InputError(f"the object has no {type_name} fields{example}", path=path)
 
 
-def unknown_fields(name: str, body: object, path: str = "$") -> Iterator[InputError]:
-    """Yield an error for each field that a type does not have; `path` is the object's."""
+def unknown_fields(type_name: str, body: object, path: str = "$") -> Iterator[InputError]:
+    """Yield an error for each unknown field of the object at `path`, recursively."""
     if isinstance(body, list):
         for index, item in enumerate(body):
-            yield from unknown_fields(name, item, f"{path}[{index}]")
+            yield from unknown_fields(type_name, item, f"{path}[{index}]")
     if not isinstance(body, dict):
         return
-    known = _fields(name)
+    known = _fields(type_name)
     for field, value in body.items():
-        inner = known.get(field)
-        if inner:
-            yield from unknown_fields(inner, value, member(path, field))
-        elif inner is None:
-            near = nearest(str(field), known, 0.8)
-            hint = f"; did you mean {near}?" if near else ""
+        field_type = known.get(field)
+        if field_type:
+            yield from unknown_fields(field_type, value, member(path, field))
+        elif field_type is None:
+            similar = nearest(str(field), known, 0.8)
+            hint = f"; did you mean {similar}?" if similar else ""
             field_path = member(path, str(field)) if is_field_name(str(field)) else path
             yield InputError(f"unknown field{hint}", path=field_path)

@@ -1,43 +1,43 @@
-"""Unpacking what gzip packed."""
+"""Decompress gzip data with a size limit."""
 
 from __future__ import annotations
 
+import zlib
 from typing import Final
 
 from memqos.errors import InputError
 
 
-#: How such data begins.
+#: The first bytes of a gzip file.
 GZIP: Final = b"\x1f\x8b"
-_STEP = 4096
+_CHUNK_BYTES = 4096
 
 
 def unpack(data: bytes, limit: int) -> bytes:
-    """Unpack all that one or more runs of gzip packed, one after another, as rotated logs are.
+    """Decompress one gzip file, or several concatenated ones such as rotated logs.
 
     Raises:
-        InputError: it is broken, incomplete, or larger than `limit` bytes when unpacked.
+        InputError: The data is corrupt or truncated, or expands to more than `limit` bytes.
     """
-    from zlib import MAX_WBITS, decompressobj, error  # few need it
-
-    found = []
-    size = 0
-    unpacker = None
-    for at in range(0, len(data), _STEP):
-        rest = data[at : at + _STEP]
-        while rest := rest if unpacker else rest.lstrip(b"\0"):  # zeros may follow each run
-            unpacker = unpacker or decompressobj(MAX_WBITS | 16)
+    output = bytearray()
+    member = None
+    for offset in range(0, len(data), _CHUNK_BYTES):
+        chunk = data[offset : offset + _CHUNK_BYTES]
+        while chunk:
+            if member is None:
+                chunk = chunk.lstrip(b"\0")  # Padding can follow each member.
+                if not chunk:
+                    break
+                member = zlib.decompressobj(zlib.MAX_WBITS | 16)
             try:
-                found.append(unpacker.decompress(rest))
-            except error as problem:
-                raise InputError(f"a broken gzip file: {problem}") from None
-            size += len(found[-1])
-            if size > limit:
-                raise InputError(f"larger than {limit} bytes when unpacked")
-            if not unpacker.eof:
-                break
-            rest = unpacker.unused_data
-            unpacker = None
-    if unpacker is not None:
-        raise InputError("a gzip file that ends too early")
-    return b"".join(found)
+                output += member.decompress(chunk)
+            except zlib.error as error:
+                raise InputError(f"the gzip file is corrupt: {error}") from None
+            if len(output) > limit:
+                raise InputError(f"larger than {limit} bytes after decompression")
+            chunk = member.unused_data
+            if member.eof:
+                member = None
+    if member is not None:
+        raise InputError("the gzip file is truncated")
+    return bytes(output)

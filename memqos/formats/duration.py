@@ -1,4 +1,4 @@
-"""Go durations: ``time.ParseDuration`` to nanoseconds."""
+"""Parse durations like Go's ``time.ParseDuration``."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ _UNIT_NS = {
     "m": 60 * 10**9,
     "h": 3600 * 10**9,
 }
-_TERM = re.compile(r"([0-9]*)(?:\.([0-9]*))?([^0-9.]*)")
+_TERM = re.compile(r"(?s)(?=.)([0-9]*)(?:\.([0-9]*))?([^0-9.]*)")
 _LIMIT = 2**63
 
 
 def parse_duration(text: str) -> int:
-    """Parse a duration such as ``1h30m``, ``500ms`` or ``-1.5s`` to whole nanoseconds.
+    """Parse a duration such as ``1h30m``, ``500ms`` or ``-1.5s`` to nanoseconds.
 
-    The result is what Go computes: fractions are cut, not rounded.
+    As in Go, a fraction of a nanosecond is truncated.
 
     Raises:
-        InputError: not a Go duration, a missing or unknown unit, or outside 64 bit.
+        InputError: The text is malformed, has no valid unit, or overflows 64 bits.
     """
     rest = text[1:] if text[:1] in ("+", "-") else text
     negative = text.startswith("-")
@@ -37,27 +37,24 @@ def parse_duration(text: str) -> int:
     if not rest:
         raise InputError(f"{text!r} is not a duration, such as 500ms, 10s or 1h30m")
     total = 0
-    position = 0
-    while position < len(rest):
-        match = _TERM.match(rest, position)
-        whole, fraction, unit = match.groups(default="") if match else ("", "", "")
-        if not whole and not fraction:
+    for integer, fraction, unit in _TERM.findall(rest):
+        if not integer and not fraction:
             raise InputError(f"{text!r} is not a duration, such as 500ms, 10s or 1h30m")
         if unit not in _UNIT_NS:
-            what = f"the unknown unit {unit!r}" if unit else "no unit"
-            raise InputError(f"{text!r} has {what}; units are ns, us, ms, s, m, h")
-        total += _term_ns(whole, fraction, _UNIT_NS[unit])
-        # Go tests each step, and allows one more on the negative side.
+            problem = f"the unknown unit {unit!r}" if unit else "no unit"
+            raise InputError(f"{text!r} has {problem}; units are ns, us, ms, s, m, h")
+        total += _term_ns(integer, fraction, _UNIT_NS[unit])
+        # Like Go, check after each term. The range of int64 is asymmetric.
         if total > _LIMIT or (total == _LIMIT and not negative):
             raise InputError(f"{text!r} does not fit a 64-bit duration")
-        position = match.end() if match else len(rest)
+
     return -total if negative else total
 
 
-def _term_ns(whole: str, fraction: str, unit: int) -> int:
-    if len(whole.lstrip("0")) > 19:
+def _term_ns(integer: str, fraction: str, unit: int) -> int:
+    if len(integer.lstrip("0")) > 19:
         return 2 * _LIMIT
-    nanoseconds = parse_int(whole.lstrip("0") or "0") * unit
+    nanoseconds = parse_int(integer.lstrip("0") or "0") * unit
     if fraction:
         # Go keeps as many digits as fit 63 bits, then scales in double precision.
         kept = 0

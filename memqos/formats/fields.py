@@ -1,6 +1,7 @@
-"""Typed getters over plain data (from YAML or JSON), with the JSON path in every error.
+"""Check the types of decoded YAML or JSON values.
 
-Nothing is coerced: a boolean is no number, a number is no string.
+Each getter takes a value and its JSON path. It returns the value, or raises an InputError with
+that path. Types are never converted: a number is not accepted as a string.
 """
 
 from __future__ import annotations
@@ -16,13 +17,13 @@ from memqos.quantity import Quantity, parse_quantity
 #: The deepest nesting that a document may have.
 MAX_DEPTH = 200
 #: The start of a variable or an action in shell, Go template, Jinja, Terraform or ERB syntax.
-_TEMPLATE = r"\$[{(\w]|\{[{%]|%\{|<%|`"
+_TEMPLATE = re.compile(r"\$[{(\w]|\{[{%]|%\{|<%|`")
 HELM_HINT = "render it first, for example with 'helm template' or envsubst"
 
 
 def is_template(text: str) -> bool:
     """Return whether text contains an unexpanded variable or template action."""
-    return re.search(_TEMPLATE, text) is not None
+    return _TEMPLATE.search(text) is not None
 
 
 def require_literal(value: object, path: str | None = None, *, hint: str = "") -> None:
@@ -45,24 +46,24 @@ def is_field_name(key: object) -> bool:
 
 
 def member(path: str, key: str) -> str:
-    """Return the JSON path of a member, quoted where the key is not a plain name."""
+    """Append a key to a JSON path, quoting it unless it is a plain name."""
     return f"{path}.{key}" if key.replace("_", "a").isalnum() else f"{path}[{key!r}]"
 
 
 def mapping(value: object, path: str) -> Mapping[str, object]:
-    """Take an object; null is an empty one."""
+    """Return an object with string keys. Null is an empty object."""
     if value is None:
         return {}
     if isinstance(value, dict):
         for key in value:
             if not isinstance(key, str):
-                raise InputError(f"the key {key!r} is {_name(key)}; quote it", path=path)
+                raise InputError(f"the key {key!r} is {_describe(key)}; quote it", path=path)
         return value
     raise _mismatch(value, "an object", path)
 
 
 def items(value: object, path: str) -> Sequence[object]:
-    """Take an array; null is an empty one."""
+    """Return an array. Null is an empty array."""
     if value is None:
         return ()
     if isinstance(value, list):
@@ -71,7 +72,7 @@ def items(value: object, path: str) -> Sequence[object]:
 
 
 def string(value: object, path: str) -> str:
-    """Take a string, and nothing that YAML reads as something else."""
+    """Return a string."""
     if isinstance(value, str):
         return value
     hint = "" if isinstance(value, (list, dict)) or value is None else "; quote it"
@@ -79,12 +80,12 @@ def string(value: object, path: str) -> str:
 
 
 def strings(value: object, path: str) -> tuple[str, ...]:
-    """Take an array of strings."""
+    """Return an array of strings."""
     return tuple(string(item, f"{path}[{index}]") for index, item in enumerate(items(value, path)))
 
 
 def number(value: object, path: str) -> float:
-    """Take a finite number, as a double."""
+    """Return a finite number as a float."""
     if isinstance(value, (int, float)) and not isinstance(value, bool):
         try:
             number = float(value)
@@ -92,19 +93,19 @@ def number(value: object, path: str) -> float:
             number = math.inf
         if math.isfinite(number):
             return number
-        raise InputError("a number that is not finite, or too large", path=path)
+        raise InputError("expected a finite number", path=path)
     raise _mismatch(value, "a number", path)
 
 
 def boolean(value: object, path: str) -> bool:
-    """Take a boolean."""
+    """Return a boolean."""
     if isinstance(value, bool):
         return value
     raise _mismatch(value, "true or false", path)
 
 
 def integer(value: object, path: str, *, low: int, high: int) -> int:
-    """Take an integer between `low` and `high`."""
+    """Return an integer from `low` to `high`, inclusive."""
     if isinstance(value, int) and not isinstance(value, bool):
         if low <= value <= high:
             return value
@@ -113,30 +114,31 @@ def integer(value: object, path: str, *, low: int, high: int) -> int:
 
 
 def string_map(value: object, path: str) -> Mapping[str, str]:
-    """Take an object whose values are all strings."""
+    """Return an object whose values are all strings."""
     return {key: string(item, member(path, key)) for key, item in mapping(value, path).items()}
 
 
 def quantity(value: object, path: str) -> Quantity:
-    """Take a ``resource.Quantity``: a string, or a number in its text form.
+    """Parse a string or a number as a Kubernetes quantity.
 
-    A quantity without any digit, which Go reads as zero, is refused: in a manifest it is a slip.
+    Go reads a quantity without digits as zero. It is rejected here, because it is usually the
+    result of an empty template value.
     """
     if isinstance(value, bool) or not isinstance(value, (str, int, float)):
         raise _mismatch(value, "a quantity such as 128Mi", path)
     text = value if isinstance(value, str) else number_text(value)
     try:
-        found = parse_quantity(text)
+        parsed = parse_quantity(text)
     except QuantityError as error:
         require_literal(text, path, hint=HELM_HINT)
         raise QuantityError(error.message, path=path) from None
-    if found.nanos == 0 and not any(char.isdigit() for char in text):
+    if parsed.nanos == 0 and not any(char.isdigit() for char in text):
         raise QuantityError(f"{text!r} is a quantity without digits", path=path)
-    return found
+    return parsed
 
 
 def number_text(value: float) -> str:
-    """Write a number as it stands in the JSON that Kubernetes makes of a YAML file."""
+    """Format a number as Kubernetes does when it converts YAML to JSON."""
     if isinstance(value, int) or (value.is_integer() and abs(value) < 1e21):
         return str(int(value))
     return repr(value)
@@ -145,10 +147,10 @@ def number_text(value: float) -> str:
 def _mismatch(value: object, expected: str, path: str, hint: str = "") -> InputError:
     if isinstance(value, str) and is_template(value):
         hint = f"; {HELM_HINT}"
-    return InputError(f"{_name(value)} where {expected} is expected{hint}", path=path)
+    return InputError(f"expected {expected}, got {_describe(value)}{hint}", path=path)
 
 
-def _name(value: object) -> str:
+def _describe(value: object) -> str:
     if value is None:
         return "null"
     if isinstance(value, bool):

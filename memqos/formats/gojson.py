@@ -1,7 +1,7 @@
-"""JSON as Go's ``encoding/json`` reads and writes it.
+"""Parse and write JSON like Go's ``encoding/json``.
 
-Python's json module differs where it decides a kubelet start: it sniffs UTF-16, takes NaN, keeps
-the last of repeated keys, and forgets how a number was written.
+Python's defaults differ in ways that decide whether kubelet accepts a checkpoint: Python detects
+UTF-16, accepts NaN, drops repeated keys, and loses the notation of numbers.
 """
 
 from __future__ import annotations
@@ -16,32 +16,31 @@ from memqos.errors import InputError, JSONSyntaxError
 
 
 class Number(str):
-    """A JSON number, as it was written."""
+    """A JSON number in its original notation."""
 
     __slots__ = ()
 
 
 class Object(list["tuple[str, Value]"]):
-    """A JSON object: its (key, value) pairs in order, repeated keys kept."""
+    """A JSON object as a list of (key, value) pairs, including repeated keys."""
 
     __slots__ = ()
 
 
 Value = Union[str, Number, Object, "list[Value]", bool, None]
 
-# An escaped pair of surrogates; a lone one, in the group; any other escape.
+# Matches any escape sequence. Group 1 captures an unpaired surrogate.
 _ESCAPE = r"(?s)\\u[dD][89abAB]..\\u[dD][c-fC-F]..|(\\u[dD][89a-fA-F][0-9a-fA-F]{2})|\\."
 
 
 def parse(data: bytes | str) -> Value:
     """Parse one JSON document.
 
-    Bytes that are not UTF-8 are allowed inside strings only, each becoming U+FFFD, as do lone
-    surrogate escapes.
+    Inside strings, each invalid UTF-8 byte and each unpaired surrogate becomes U+FFFD.
 
     Raises:
-        JSONSyntaxError: what Go reports before it looks at types.
-        InputError: it is nested deeper than Python reads, some hundred levels. Go reads 10,000.
+        JSONSyntaxError: Go would report a syntax error.
+        InputError: The nesting exceeds Python's recursion limit. Go allows 10,000 levels.
     """
     text = data.decode("utf-8", "surrogateescape") if isinstance(data, bytes) else data
     if not text.isascii():
@@ -51,23 +50,23 @@ def parse(data: bytes | str) -> Value:
     try:
         document: Value = _DECODER.decode(text)
     except JSONDecodeError as error:
-        found = text[error.pos : error.pos + 1]
-        why = error.msg.rstrip(": ").removesuffix(" at")
-        message = f"invalid character {found!a} at column {error.colno}: {why}"
-        if not found or error.msg.startswith("Unterminated string"):
+        character = text[error.pos : error.pos + 1]
+        reason = error.msg.rstrip(": ").removesuffix(" at")
+        message = f"invalid character {character!a} at column {error.colno}: {reason}"
+        if not character or error.msg.startswith("Unterminated string"):
             message = "unexpected end of JSON input"
         raise JSONSyntaxError(message, line=error.lineno) from None
     except RecursionError:
-        raise InputError("JSON nested so deeply that no kubelet wrote it") from None
+        raise InputError("the JSON is nested too deeply") from None
     return document
 
 
-def _refuse(constant: str) -> NoReturn:
+def _reject_constant(constant: str) -> NoReturn:
     raise JSONSyntaxError(f"{constant} is not a JSON value")
 
 
 _DECODER = JSONDecoder(
-    object_pairs_hook=Object, parse_int=Number, parse_float=Number, parse_constant=_refuse
+    object_pairs_hook=Object, parse_int=Number, parse_float=Number, parse_constant=_reject_constant
 )
 
 
@@ -80,12 +79,12 @@ def fold(name: str) -> str:
 
 
 class TypeErrors:
-    """Decodes JSON values into Go's scalar types, and collects what does not fit.
+    """Decodes JSON values into Go types, and records the first type mismatch.
 
-    Go keeps the first type error and goes on decoding, so later fields are still filled in.
+    Like Go, it continues after a mismatch, so later fields are still decoded.
 
     Attributes:
-        first: the first error in a sentence, with the JSON path; None while all fits.
+        first: The first error with its JSON path, or None.
     """
 
     def __init__(self) -> None:
@@ -93,7 +92,7 @@ class TypeErrors:
 
     def add(self, value: Value, expected: str, path: str) -> None:
         """Record that ``value`` at ``path`` is not ``expected``."""
-        self.first = self.first or f"{path}: {_describe(value)} where {expected} is expected"
+        self.first = self.first or f"{path}: expected {expected}, got {_describe(value)}"
 
     def fields(
         self, value: Value, names: Mapping[str, str], path: str
@@ -101,9 +100,9 @@ class TypeErrors:
         """Yield (field, value) for the known fields of a struct, in the file's order.
 
         Args:
-            value: an Object, or None, which leaves a struct as it is.
-            names: folded field name to field name.
-            path: where the struct stands.
+            value: The JSON object. Null yields nothing.
+            names: The fields of the struct, by folded name.
+            path: The JSON path of the object.
         """
         if isinstance(value, Object):
             for key, item in value:
@@ -114,7 +113,7 @@ class TypeErrors:
             self.add(value, "an object", path)
 
     def string(self, value: Value, current: str, path: str) -> str:
-        """Decode a Go string; null leaves ``current``."""
+        """Decode a Go string; return `current` for null or a mismatch."""
         if isinstance(value, str) and not isinstance(value, Number):
             return value
         if value is not None:
@@ -122,7 +121,7 @@ class TypeErrors:
         return current
 
     def integer(self, value: Value, current: int, path: str, *, signed: bool) -> int:
-        """Decode a Go int64 (signed) or uint64; null leaves ``current``."""
+        """Decode a Go int64 (signed) or uint64; return `current` for null or a mismatch."""
         if isinstance(value, Number):
             number = _integer(value, signed=signed)
             if number is not None:
@@ -164,7 +163,7 @@ def _describe(value: Value) -> str:
     return "an array" if isinstance(value, list) else "null"
 
 
-# What Go escapes, and Python does not.
+# Characters that Go escapes but Python does not.
 _ESCAPED = {
     **{ord(char): f"\\u{ord(char):04x}" for char in "<>&\u2028\u2029"},
     **dict.fromkeys(range(0xD800, 0xE000), "\\ufffd"),

@@ -102,7 +102,7 @@ class YAMLDocument:
         line = self.line
         for key in _split_path(path):
             lines = self._lines.get(id(value), {})
-            if not isinstance(value, (dict, list)) or key not in lines:
+            if type(value) not in (dict, list) or key not in lines:
                 break
             line = lines[key]
             value = value[key]

@@ -1,8 +1,9 @@
-"""KubeletConfiguration: the fields that decide about memory."""
+"""Parse the memory-related fields of a KubeletConfiguration."""
 
 from __future__ import annotations
 
 import re
+import struct
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
@@ -12,7 +13,7 @@ from memqos.formats.api_fields import Validation, require_known, unknown_fields
 from memqos.quantity import Quantity, bytes_quantity, parse_quantity
 
 
-#: the fields of a KubeletConfiguration that memqos reads
+#: The KubeletConfiguration fields that memqos reads.
 FIELDS = (
     "apiVersion",
     "kind",
@@ -46,9 +47,9 @@ FIELDS = (
     "failCgroupV1",
 )
 
-#: what ``systemReserved`` and ``kubeReserved`` can name
+#: The valid resources in ``systemReserved`` and ``kubeReserved``.
 RESERVABLE = ("cpu", "memory", "ephemeral-storage", "pid")
-#: what ``evictionHard`` can name
+#: The valid keys of ``evictionHard``.
 EVICTION_SIGNALS = (
     "memory.available",
     "nodefs.available",
@@ -66,53 +67,38 @@ _MAX_INT32 = 2**31 - 1
 _DEFAULT_EVICTION_HARD = "100Mi"
 MEMORY_AVAILABLE = "memory.available"
 _PERCENT = r"[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?"
-_MAX_PERCENT = 1e9  # far outside, and still a float32
+_MAX_PERCENT = 1e9  # out of range, but does not overflow a float32
 
 
 class MemoryReservation(NamedTuple):
-    """One item of ``reservedMemory``: resource name to quantity on one NUMA node."""
+    """One entry of ``reservedMemory``: the reserved quantities on a NUMA node, by resource."""
 
     numa_node: int
     limits: Mapping[str, Quantity]
 
 
 class KubeletConfig(NamedTuple):
-    """A KubeletConfiguration with kubelet's defaults filled in.
+    """The memory-related settings of a KubeletConfiguration, with kubelet's defaults.
+
+    Each attribute is the field of the same name, in snake case. Only types are checked here; see
+    `memqos.kubelet.validation` for kubelet's rules. Attributes that need more explanation:
 
     Attributes:
-        memory_manager_policy: ``None``, ``Static`` or ``BestEffort``; not checked here.
-        memory_manager_policy_options: option name to value.
-        reserved_memory: per NUMA node.
-        cpu_manager_policy: ``none`` or ``static``; not checked here.
-        cpu_manager_policy_options: option name to value.
-        reserved_system_cpus: a CPU list such as ``0-1,8``; empty if unset.
-        topology_manager_policy: such as ``single-numa-node``; not checked here.
-        topology_manager_policy_options: option name to value.
-        system_reserved: resource name to quantity text.
-        kube_reserved: the same.
-        eviction_hard: signal to threshold text, None when the map is missing.
-        eviction_soft: signal to threshold text.
-        eviction_soft_grace_period: signal to duration text.
-        eviction_minimum_reclaim: signal to quantity or percentage text.
-        merge_default_eviction_settings: signals missing in `eviction_hard` get their default.
-        feature_gates: gate name to value, as far as configured.
-        memory_throttling_factor: None where it is missing or null.
-        memory_reservation_policy: as configured, empty where it is missing.
-        cgroups_per_qos: False: kubelet manages no cgroups of pods.
-        cgroup_driver: ``systemd``, ``cgroupfs`` or empty; the runtime can override it.
-        cgroup_root: a cgroupfs path, whatever the driver.
-        enforce_node_allocatable: the keys, ``pods`` by default.
-        system_reserved_cgroup: path, empty for none.
-        kube_reserved_cgroup: path, empty for none.
-        single_process_oom_kill: None where it is missing.
-        swap_behavior: of ``memorySwap``, empty where it is missing.
-        fail_swap_on: kubelet does not start on a node with swap.
-        fail_cgroup_v1: the same for cgroup v1; None where it is missing.
-        root_dir: the value of ``--root-dir`` in a parsed file of flags, or None.
-        notes: what was assumed or left out when it was read.
-        is_partial: kubelet may have settings that the source does not show.
-        unstated: fields about the Memory Manager that are assumed, as their source is only a part
-            of what kubelet is told.
+        reserved_system_cpus: A CPU list such as ``0-1,8``; empty if unset.
+        system_reserved: Quantity strings by resource name, like `kube_reserved`.
+        eviction_hard: Thresholds by signal. None means unset, so kubelet's defaults apply.
+        feature_gates: The gates that are set explicitly.
+        memory_throttling_factor: None if unset. The default depends on the kubelet version.
+        memory_reservation_policy: Empty if unset.
+        cgroup_driver: ``systemd``, ``cgroupfs`` or empty. The container runtime can override it.
+        cgroup_root: A cgroupfs path, with either driver.
+        single_process_oom_kill: None if unset.
+        swap_behavior: ``memorySwap.swapBehavior``; empty if unset.
+        fail_cgroup_v1: None if unset. The default depends on the kubelet version.
+        root_dir: The value of kubelet's ``--root-dir`` flag, or None.
+        notes: Assumptions made and input skipped during parsing.
+        is_partial: Whether kubelet may have settings that the input does not show.
+        unstated: The Memory Manager fields that a partial input does not specify.
     """
 
     memory_manager_policy: str = "None"
@@ -163,18 +149,18 @@ class KubeletConfig(NamedTuple):
         return threshold.endswith("%") and threshold not in ("0%", "100%")
 
     def with_fields(self, fields: Mapping[str, object]) -> KubeletConfig:
-        """Set fields by their names in a KubeletConfiguration, as `advise` gives them.
+        """Return a copy with new values for KubeletConfiguration fields. None resets a field.
 
         Raises:
-            InputError: a value has another type.
+            InputError: A value has the wrong type.
 
         >>> KubeletConfig().with_fields({"memoryManagerPolicy": "Static"}).memory_manager_policy
         'Static'
         """
-        read = parse_kubelet_config(dict(fields))
+        parsed = parse_kubelet_config(dict(fields))
         changed = [_attribute(name) for name in FIELDS[2:] if name in fields]
-        values = {name: getattr(read, name) for name in changed}
-        return self._replace(notes=(*self.notes, *read.notes), **values)
+        values = {name: getattr(parsed, name) for name in changed}
+        return self._replace(notes=(*self.notes, *parsed.notes), **values)
 
 
 def _attribute(name: str) -> str:
@@ -189,16 +175,15 @@ def _attribute(name: str) -> str:
 def parse_kubelet_config(
     document: object, *, notes: Iterable[str] = (), validate: Validation = Validation.WARN
 ) -> KubeletConfig:
-    """Read a KubeletConfiguration from plain data.
+    """Parse a decoded KubeletConfiguration.
 
     Args:
-        document: the object.
-        notes: what was assumed before.
-        validate: what comes of unknown fields, which kubelet ignores: a note by default.
+        document: The object, as plain data.
+        notes: Earlier assumptions to include in the result.
+        validate: How to handle unknown fields. By default, each one adds a note.
 
     Raises:
-        InputError: it is another kind of object, a field has the wrong type, or no field is one of
-            a KubeletConfiguration; `path` says which.
+        InputError: The object is not a KubeletConfiguration, or a field has the wrong type.
     """
     if not isinstance(document, dict):
         raise InputError("expected a KubeletConfiguration object", path="$")
@@ -211,13 +196,16 @@ def parse_kubelet_config(
         raise unknown[0]
     if validate is Validation.IGNORE:
         unknown = []
-    driver = _text(config, "cgroupDriver")
+    driver = _string(config, "cgroupDriver")
     if driver not in ("", "systemd", "cgroupfs"):
         raise InputError("the value is neither systemd nor cgroupfs", path="$.cgroupDriver")
     eviction = config.get("evictionHard")
+    enforced = config.get("enforceNodeAllocatable")
+    if enforced is None:
+        enforced = ["pods"]
     gates = fields.mapping(config.get("featureGates"), "$.featureGates")
     return KubeletConfig(
-        memory_manager_policy=_text(config, "memoryManagerPolicy") or "None",
+        memory_manager_policy=_string(config, "memoryManagerPolicy") or "None",
         memory_manager_policy_options=fields.string_map(
             config.get("memoryManagerPolicyOptions"), "$.memoryManagerPolicyOptions"
         ),
@@ -227,12 +215,12 @@ def parse_kubelet_config(
                 fields.items(config.get("reservedMemory"), "$.reservedMemory")
             )
         ),
-        cpu_manager_policy=_text(config, "cpuManagerPolicy") or "none",
+        cpu_manager_policy=_string(config, "cpuManagerPolicy") or "none",
         cpu_manager_policy_options=fields.string_map(
             config.get("cpuManagerPolicyOptions"), "$.cpuManagerPolicyOptions"
         ),
-        reserved_system_cpus=_text(config, "reservedSystemCPUs"),
-        topology_manager_policy=_text(config, "topologyManagerPolicy") or "none",
+        reserved_system_cpus=_string(config, "reservedSystemCPUs"),
+        topology_manager_policy=_string(config, "topologyManagerPolicy") or "none",
         topology_manager_policy_options=fields.string_map(
             config.get("topologyManagerPolicyOptions"), "$.topologyManagerPolicyOptions"
         ),
@@ -246,37 +234,35 @@ def parse_kubelet_config(
         eviction_minimum_reclaim=fields.string_map(
             config.get("evictionMinimumReclaim"), "$.evictionMinimumReclaim"
         ),
-        merge_default_eviction_settings=_flag(config, "mergeDefaultEvictionSettings") is True,
+        merge_default_eviction_settings=_boolean(config, "mergeDefaultEvictionSettings") is True,
         feature_gates={
             name: fields.boolean(value, fields.member("$.featureGates", name))
             for name, value in gates.items()
         },
         memory_throttling_factor=_number(config, "memoryThrottlingFactor"),
-        memory_reservation_policy=_text(config, "memoryReservationPolicy"),
-        cgroups_per_qos=_flag(config, "cgroupsPerQOS") is not False,
+        memory_reservation_policy=_string(config, "memoryReservationPolicy"),
+        cgroups_per_qos=_boolean(config, "cgroupsPerQOS") is not False,
         cgroup_driver=driver,
-        cgroup_root=_text(config, "cgroupRoot") or "/",
-        enforce_node_allocatable=("pods",)
-        if config.get("enforceNodeAllocatable") is None
-        else fields.strings(config["enforceNodeAllocatable"], "$.enforceNodeAllocatable"),
-        system_reserved_cgroup=_text(config, "systemReservedCgroup"),
-        kube_reserved_cgroup=_text(config, "kubeReservedCgroup"),
-        single_process_oom_kill=_flag(config, "singleProcessOOMKill"),
-        swap_behavior=_text(
+        cgroup_root=_string(config, "cgroupRoot") or "/",
+        enforce_node_allocatable=fields.strings(enforced, "$.enforceNodeAllocatable"),
+        system_reserved_cgroup=_string(config, "systemReservedCgroup"),
+        kube_reserved_cgroup=_string(config, "kubeReservedCgroup"),
+        single_process_oom_kill=_boolean(config, "singleProcessOOMKill"),
+        swap_behavior=_string(
             fields.mapping(config.get("memorySwap"), "$.memorySwap"), "swapBehavior"
         ),
-        fail_swap_on=_flag(config, "failSwapOn") is not False,
-        fail_cgroup_v1=_flag(config, "failCgroupV1"),
+        fail_swap_on=_boolean(config, "failSwapOn") is not False,
+        fail_cgroup_v1=_boolean(config, "failCgroupV1"),
         notes=(*notes, *(str(error.locate(source=_KIND)) for error in unknown)),
     )
 
 
-def _text(config: Mapping[str, object], name: str) -> str:
+def _string(config: Mapping[str, object], name: str) -> str:
     value = config.get(name)
     return "" if value is None else fields.string(value, f"$.{name}")
 
 
-def _flag(config: Mapping[str, object], name: str) -> bool | None:
+def _boolean(config: Mapping[str, object], name: str) -> bool | None:
     value = config.get(name)
     return None if value is None else fields.boolean(value, f"$.{name}")
 
@@ -299,13 +285,13 @@ def _reservation(value: object, path: str) -> MemoryReservation:
 
 
 def eviction_threshold_bytes(threshold: str | None, capacity_bytes: int) -> int:
-    """Turn a hard eviction threshold into bytes, as kubelet does.
+    """Convert an eviction threshold to bytes, as kubelet does.
 
-    A percentage is single precision, applied to the capacity in double precision and cut; ``0%``
-    and ``100%`` mean no threshold.
+    A percentage is parsed as a float32, multiplied by the capacity as a float64, and truncated.
+    ``0%`` and ``100%`` disable the threshold.
 
     Raises:
-        InputError: neither a quantity nor a percentage between 0 and 100, or negative.
+        InputError: The threshold is neither a non-negative quantity nor a valid percentage.
     """
     if threshold is None or threshold in ("0%", "100%"):
         return 0
@@ -317,7 +303,7 @@ def eviction_threshold_bytes(threshold: str | None, capacity_bytes: int) -> int:
     number = threshold.rstrip("%")
     if len(number) > 40 or not re.fullmatch(_PERCENT, number):
         raise InputError(f"{threshold!r} is not a percentage")
-    percent = _float32(min(float(number), _MAX_PERCENT))
+    percent = _float32(max(-_MAX_PERCENT, min(float(number), _MAX_PERCENT)))
     share = _float32(percent / 100)
     if not 0 <= share <= 1:
         raise InputError(f"the eviction threshold {threshold} is not between 0% and 100%")
@@ -328,7 +314,7 @@ def reservation_bytes(amounts: Mapping[str, str]) -> int:
     """Return the memory of ``systemReserved`` or ``kubeReserved`` in bytes, 0 for none.
 
     Raises:
-        InputError: not a quantity, or negative.
+        InputError: The amount is negative or not a quantity.
     """
     if "memory" not in amounts:
         return 0
@@ -339,25 +325,19 @@ def reservation_bytes(amounts: Mapping[str, str]) -> int:
 
 
 def smaller_reservations(config: KubeletConfig, capacity_bytes: int) -> dict[str, dict[str, str]]:
-    """Cut each amount that is set aside to an eighth of the capacity: together they fit.
-
-    Returns:
-        The fields to set, by name.
-    """
-    most = capacity_bytes // 8
-    size = str(bytes_quantity(most))
-    fields_: dict[str, dict[str, str]] = {}
-    if reservation_bytes(config.system_reserved) > most:
-        fields_["systemReserved"] = {**config.system_reserved, "memory": size}
-    if reservation_bytes(config.kube_reserved) > most:
-        fields_["kubeReserved"] = {**config.kube_reserved, "memory": size}
-    if eviction_threshold_bytes(config.memory_available, capacity_bytes) > most:
-        fields_["evictionHard"] = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: size}
-    return fields_
+    """Return the field changes that cap each reservation at one eighth of the capacity."""
+    limit = capacity_bytes // 8
+    size = str(bytes_quantity(limit))
+    changes: dict[str, dict[str, str]] = {}
+    if reservation_bytes(config.system_reserved) > limit:
+        changes["systemReserved"] = {**config.system_reserved, "memory": size}
+    if reservation_bytes(config.kube_reserved) > limit:
+        changes["kubeReserved"] = {**config.kube_reserved, "memory": size}
+    if eviction_threshold_bytes(config.memory_available, capacity_bytes) > limit:
+        changes["evictionHard"] = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: size}
+    return changes
 
 
 def _float32(value: float) -> float:
-    from struct import pack, unpack  # few configurations have a percentage
-
-    rounded: float = unpack("<f", pack("<f", value))[0]
+    rounded: float = struct.unpack("<f", struct.pack("<f", value))[0]
     return rounded

@@ -1,6 +1,6 @@
-"""Feature gates as a kubelet release has them: known names, defaults, and what depends on what.
+"""Resolve feature gates for a kubelet version: valid names, defaults and dependencies.
 
-Source: component-base/featuregate, asked in each release by hack/generate_gate_table.py.
+Source: component-base/featuregate. hack/generate_gate_table.py extracts the data per version.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ from memqos.versions import may_have_kep_6232
 _NEWEST = max(KNOWN_GATES)
 #: The gate of KEP-6232. No verified release has it.
 DRIFT_TOLERANCE_GATE = "MemoryManagerDriftTolerance"
-_ALL = {"AllAlpha": "a", "AllBeta": "b"}
+_STAGE_GATES = {"AllAlpha": "a", "AllBeta": "b"}
 
 
 class FeatureGates(NamedTuple):
-    """What a configuration comes to.
+    """The effective feature gates of a configuration.
 
     Attributes:
-        on: every gate that is on.
-        errors: why kubelet refuses the configuration, in its words.
+        on: The names of all enabled gates.
+        errors: kubelet's error messages, if it rejects the gates.
     """
 
     on: frozenset[str]
@@ -42,7 +42,7 @@ def resolve_gates(
     """
     known = _gates(release)
     values = {name: "+" in marks for name, marks in known.items()}
-    for name, stage in _ALL.items():
+    for name, stage in _STAGE_GATES.items():
         if name in configured:
             values |= {other: configured[name] for other in known if known[other][0] == stage}
     errors = []
@@ -127,22 +127,22 @@ def _hint(name: str, release: int) -> str:
     if name == DRIFT_TOLERANCE_GATE:
         return f"; KEP-6232 is not in any release up to 1.{_NEWEST}"
     if versions := _versions_with(name):
-        return f"; 1.{versions[-1]} has it, 1.{release} does not"
+        return f"; it exists in 1.{versions[-1]}, but not in 1.{release}"
     similar = _nearest(name)
     return f"; did you mean {similar}?" if similar else ""
 
 
 def _nearest(name: str) -> str | None:
-    """Name the gate of any release that is spelt nearly like this one."""
-    every = {other.lower(): other for release in KNOWN_GATES for other in _gates(release)}
-    near = nearest(name.lower(), every, 0.8)
-    return every[near] if near else None
+    """Return the gate with the most similar name in any version, or None."""
+    names = {other.lower(): other for release in KNOWN_GATES for other in _gates(release)}
+    similar = nearest(name.lower(), names, 0.8)
+    return names[similar] if similar else None
 
 
 @cache
 def _gates(release: int) -> Mapping[str, str]:
-    """Return the marks of each gate, as `memqos.kubelet._gate_table` explains them."""
-    nearest = min(max(release, min(KNOWN_GATES)), _NEWEST)
-    words = [words for minor, words in KNOWN_GATES.items() if minor <= nearest]
+    """Return the marks of each gate. See `memqos.kubelet._gate_table` for the notation."""
+    table_version = min(max(release, min(KNOWN_GATES)), _NEWEST)
+    words = [words for minor, words in KNOWN_GATES.items() if minor <= table_version]
     pairs = (word.split(":") for word in " ".join(words).split())
     return {name: marks for name, marks in dict(pairs).items() if marks[0] != "-"}

@@ -1,4 +1,4 @@
-"""kubelet's flags about memory, as fields of a KubeletConfiguration.
+"""Parse kubelet's command line, and convert its flags to KubeletConfiguration fields.
 
 Source: ``kubelet --help`` and AddKubeletConfigFlags in cmd/kubelet/app/options/options.go.
 """
@@ -22,7 +22,7 @@ _BOOLEANS: Final = {
     **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False),
 }
 _MAX_INT32: Final = 2**31 - 1
-#: characters; Linux takes no longer argument, and kubelet's have a few kilobytes in all
+#: The Linux limit for one argument. Real kubelet command lines have a few kilobytes.
 MAX_COMMAND_LENGTH: Final = 128 * 1024
 #: A piece of a word. Substitutions stay in one piece, even if they contain spaces.
 _PIECE: Final = r"""(?x:
@@ -49,11 +49,11 @@ def _list(text: str) -> list[str]:
     return text.split(",") if text else []
 
 
-def _pairs(text: str, form: str, sign: str = "=") -> dict[str, str]:
+def _pairs(text: str, form: str, separator: str = "=") -> dict[str, str]:
     pairs: dict[str, str] = {}
     for item in filter(None, text.split(",")):  # kubelet skips empty items
-        name, found, value = item.partition(sign)
-        if not found or not name.strip():
+        name, has_separator, value = item.partition(separator)
+        if not has_separator or not name.strip():
             raise InputError(f"an item is not of the form {form}")
         pairs[name.strip()] = value.strip()
     return pairs
@@ -71,7 +71,7 @@ def _resources(text: str) -> dict[str, str]:
 
 
 def _thresholds(text: str) -> dict[str, str]:
-    """Take ``<`` or, as people type it in a shell, ``=``."""
+    """Parse ``SIGNAL<THRESHOLD`` pairs. ``=`` also works, since a shell needs ``<`` quoted."""
     thresholds = _pairs(text.replace("<", "="), "SIGNAL<THRESHOLD")
     eviction_threshold_bytes(thresholds.get("memory.available"), 0)
     return thresholds
@@ -86,8 +86,8 @@ def _gates(text: str) -> dict[str, bool]:
 
 
 def _reservations(text: str) -> list[dict[str, Any]]:
-    """Read ``0:memory=1Gi,hugepages-1Gi=2Gi``, with ``;`` between nodes."""
-    found = []
+    """Parse ``0:memory=1Gi,hugepages-1Gi=2Gi``, with ``;`` between nodes."""
+    reservations = []
     for part in text.split(";") if text else ():
         node, colon, limits = part.partition(":")
         form = "NODE:RESOURCE=QUANTITY[,…]"
@@ -102,11 +102,11 @@ def _reservations(text: str) -> list[dict[str, Any]]:
                 raise InputError(f"an item is not of the form {form}")
             parse_quantity(amount)
             amounts[name] = amount
-        found.append({"numaNode": parse_int(node), "limits": amounts})
-    return found
+        reservations.append({"numaNode": parse_int(node), "limits": amounts})
+    return reservations
 
 
-#: name of the flag: the field that it sets, and how its text is read
+#: The field that each flag sets, and the parser for its value.
 FLAGS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "cgroup-driver": ("cgroupDriver", str),
     "cgroup-root": ("cgroupRoot", str),
@@ -132,8 +132,8 @@ FLAGS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "topology-manager-policy-options": ("topologyManagerPolicyOptions", _options),
 }
 
-#: fields that people take for flags: kubelet has none for them, and stops at an unknown flag
-_NO_FLAGS: Final[Mapping[str, str]] = {
+#: Fields that are often mistaken for flags. kubelet exits on an unknown flag.
+_CONFIG_ONLY_FIELDS: Final[Mapping[str, str]] = {
     "memory-reservation-policy": "memoryReservationPolicy",
     "memory-swap": "memorySwap",
     "memory-throttling-factor": "memoryThrottlingFactor",
@@ -259,15 +259,22 @@ def root_dir_flag(flags: Mapping[str, Sequence[str]]) -> str | None:
 
 
 def list_flags(value: object) -> dict[str, list[str]]:
-    """Take flags out of plain data: a text, a list of texts or of names with values, an object."""
+    """Return the values of each flag in a cluster tool's list of kubelet arguments.
+
+    Args:
+        value: A mapping of names to values, a ``NAME=VALUE`` string, or a list of such strings or
+            of objects with ``name`` and ``value``.
+    """
     if isinstance(value, dict):
         value = [
             {"name": name, "value": text}
-            for name, texts in value.items()
-            for text in (texts if isinstance(texts, list) else [texts])
+            for name, values in value.items()
+            for text in (values if isinstance(values, list) else [values])
         ]
+    elif not isinstance(value, list):
+        value = [value] if value else []
     flags: dict[str, list[str]] = {}
-    for item in value if isinstance(value, list) else [value] if value else []:
+    for item in value:
         if isinstance(item, dict):
             name, text = str(item.get("name")), str(item.get("value"))
         else:
@@ -279,66 +286,66 @@ def list_flags(value: object) -> dict[str, list[str]]:
 
 
 def has_flag(flags: Mapping[str, object]) -> bool:
-    """Return whether one of the names, without dashes, is a flag of kubelet."""
+    """Return whether any key is the name of a kubelet flag, without the dashes."""
     return not flags.keys().isdisjoint(FLAGS) or knows_any("kubelet's other flags", flags)
 
 
 def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
-    """Turn flags into the fields that they set; others are left out.
+    """Convert memory-related flags to KubeletConfiguration fields, and skip the other flags.
 
-    A flag takes the place of the whole field, and repeating it adds to a map or a list.
+    A repeated flag adds to a map or a list. For other types, the last value wins.
 
     Raises:
-        InputError: a value cannot be understood, or kubelet has no such flag.
+        InputError: A value is invalid, or kubelet has no such flag.
     """
     fields: dict[str, Any] = {}
-    for name, texts in flags.items():
+    for name, values in flags.items():
         require_literal(name)
         if name and not is_field_name(name):
             raise InputError("invalid flag name; expected NAME=VALUE")
-        if name in _NO_FLAGS:
+        if name in _CONFIG_ONLY_FIELDS:
             raise InputError(
-                f"kubelet has no flag --{name} and does not start with it; set {_NO_FLAGS[name]} "
+                f"kubelet has no flag --{name}; set {_CONFIG_ONLY_FIELDS[name]} "
                 "in its configuration file"
             )
         if name not in FLAGS:
-            near = nearest(name, FLAGS, 0.85)  # kubelet has none so near
-            if near or not has_flag(flags):
-                hint = f"; did you mean --{near}?" if near else ""
+            similar = nearest(name, FLAGS, 0.85)  # no other real flag is this similar
+            if similar or not has_flag(flags):
+                hint = f"; did you mean --{similar}?" if similar else ""
                 raise InputError(f"kubelet has no flag --{name}{hint}")
             continue
-        target, read = FLAGS[name]
-        for text in texts:
+        target, parse = FLAGS[name]
+        for text in values:
             try:
                 require_literal(text)
-                value = read(text)
+                value = parse(text)
             except InputError as error:
                 raise InputError(f"--{name}: {error.message}") from None
-            known = fields.get(target)
-            if isinstance(value, dict) and known:
-                value = {**known, **value}
-            elif isinstance(value, list) and known:
-                value = [*known, *value]
+            previous = fields.get(target)
+            if isinstance(value, dict) and previous:
+                value = {**previous, **value}
+            elif isinstance(value, list) and previous:
+                value = [*previous, *value]
             fields[target] = value
     return fields
 
 
 def typed_fields(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Give the fields their types where a tool has them as texts, in the form of the flags.
+    """Parse field values that are written in flag syntax, as kOps writes them.
 
     Raises:
-        InputError: a text cannot be understood.
+        InputError: A value is invalid.
 
     >>> typed_fields({"evictionHard": "memory.available<5%", "maxPods": 9})
     {'evictionHard': {'memory.available': '5%'}, 'maxPods': 9}
     """
-    readers = dict(FLAGS.values())
+    parsers = dict(FLAGS.values())
     typed: dict[str, Any] = {}
     for name, value in fields.items():
         flag = re.sub("(?=[A-Z])", "-", name).lower()
         if has_flag({flag: value}) and not knows_any("KubeletConfiguration", {name: value}):
             continue
-        typed[name] = readers[name](value) if isinstance(value, str) and name in readers else value
+        typed[name] = parsers[name](value) if isinstance(value, str) and name in parsers else value
     gates = typed.get("featureGates")
     if isinstance(gates, dict):
         typed["featureGates"] = {name: _BOOLEANS.get(str(on), on) for name, on in gates.items()}

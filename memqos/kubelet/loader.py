@@ -21,7 +21,7 @@ from memqos.kubelet.merge import CONFIGZ_HINT, KIND, Configuration, join_parts
 
 __all__ = ["KubeletConfig", "find_configuration", "parse_kubelet"]
 
-_FLAGS_ONLY_NOTE: Final = "kubelet's defaults are assumed for what the flags do not set"
+_FLAGS_ONLY_NOTE: Final = "assuming kubelet's defaults for settings that the flags do not specify"
 #: The keys under which kubeadm, k0s and HyperShift store a configuration, and common file names.
 _CONFIG_MAP_KEYS: Final = (
     "kubelet",
@@ -105,7 +105,7 @@ def _parse(data: bytes, source: str) -> Configuration:
             return config
         failure = InputError(_describe(documents))
     # Most configurations are YAML, and need not pay for this import.
-    from memqos.kubelet.text_formats import parse_text
+    from memqos.kubelet.text_formats import parse_text  # noqa: PLC0415
 
     config = parse_text(data.decode("utf-8-sig", "replace"))
     if config is None:
@@ -202,7 +202,7 @@ def _describe(documents: Sequence[Document]) -> str:
     if kind == "KubeletConfig":
         return "a KubeletConfig without spec.kubeletConfig"
     if kind == "Status" and "message" in data:
-        return f"an error in place of a configuration: {str(data['message'])[:80]!r}"
+        return f"the input is an API server error: {str(data['message'])[:80]!r}"
     if kind == "PerformanceProfile":
         return "a PerformanceProfile; pass the generated kubeletconfig/performance-NAME"
     if kind == KIND:

@@ -1,7 +1,4 @@
-"""What parts of kubelet's configuration say, and what they come to when one lies over another.
-
-Parts are files, drop-ins, flags, and what a distribution sets.
-"""
+"""Merge the kubelet config file, drop-ins, flags and a distribution's defaults."""
 
 from __future__ import annotations
 
@@ -21,11 +18,16 @@ CONFIGZ_HINT: Final = (
     "expected a KubeletConfiguration, as printed by "
     "'kubectl get --raw /api/v1/nodes/NODE/proxy/configz'"
 )
-#: configurations in one file, of which kubelet would merge a handful
-MOST_PARTS: Final = 100
-#: fields that decide whether the Memory Manager starts
-_DECIDING: Final = ("memoryManagerPolicy", "reservedMemory", "systemReserved", "kubeReserved")
-#: what kubelet lays drop-ins over where its file has no evictionHard
+#: Merging takes quadratic time. Real files have only a few fragments.
+_MAX_FRAGMENTS: Final = 100
+#: The fields that determine whether the Memory Manager starts.
+_MANAGER_FIELDS: Final = (
+    "memoryManagerPolicy",
+    "reservedMemory",
+    "systemReserved",
+    "kubeReserved",
+)
+#: kubelet's default for ``evictionHard``.
 DEFAULT_EVICTION_HARD: Final = {
     "memory.available": "100Mi",
     "nodefs.available": "10%",
@@ -36,18 +38,18 @@ DEFAULT_EVICTION_HARD: Final = {
 
 
 class Configuration(NamedTuple):
-    """What a file, or a document of it, says of kubelet.
+    """The kubelet settings from one source, or from several merged sources.
 
     Attributes:
-        fields: of a KubeletConfiguration, None if it has none.
-        flags: the fields that flags set, which take the place of whole maps and lists.
-        defaults: what the distribution sets where the others do not.
-        notes: what was assumed.
-        also_reads: files that kubelet reads beside what is given.
-        root_dir: the value of ``--root-dir``, or None if it is not set.
-        locate: maps a path such as ``$.evictionHard`` to its line in the file.
-        is_merged: with drop-ins.
-        is_partial: kubelet may have settings that do not stand there.
+        fields: The KubeletConfiguration fields; None if the source has only flags.
+        flags: The fields that flags set. A flag replaces an entire map or list.
+        defaults: The distribution's defaults for fields that are not set otherwise.
+        notes: Assumptions made during parsing.
+        also_reads: Other files that kubelet reads according to this source.
+        root_dir: The value of ``--root-dir``, or None if it is not set.
+        locate: Returns the line of a JSON path such as ``$.evictionHard``.
+        is_merged: Whether drop-ins have been applied.
+        is_partial: Whether kubelet may have settings that the source does not show.
     """
 
     fields: Mapping[str, Any] | None = None
@@ -69,22 +71,27 @@ class Configuration(NamedTuple):
         }
         document = {**self.defaults, **set_fields, **self.flags}
         if self.is_merged or "evictionHard" in self.flags:
-            document["mergeDefaultEvictionSettings"] = False  # done before, or too late
+            # kubelet merges the default thresholds before it applies drop-ins and flags.
+            document["mergeDefaultEvictionSettings"] = False
         gates = set_fields.get("featureGates")
         if "featureGates" in self.flags and isinstance(gates, dict):
             document["featureGates"] = {**gates, **self.flags["featureGates"]}
         return document | {"apiVersion": API_VERSION, "kind": KIND}
 
     def parse(self, source: str, validate: Validation = Validation.WARN) -> KubeletConfig:
-        """Read the effective fields; `validate` says what comes of unknown ones.
+        """Parse the effective configuration.
+
+        Args:
+            source: The name of the file, for error messages.
+            validate: How to handle unknown fields.
 
         Raises:
-            InputError: one of them cannot be understood; `source`, `line` and `path` say where.
+            InputError: A field has the wrong type, or contains a variable or template.
         """
         document = self.document()
-        unstated = [name for name in _DECIDING if self.is_partial and name not in document]
+        unstated = [name for name in _MANAGER_FIELDS if self.is_partial and name not in document]
         missing = (
-            f"kubelet also reads {file}, which is not given: add --kubelet-config {file}"
+            f"kubelet also reads {file}, which was not provided; pass that file too"
             for file in self.also_reads
         )
         notes = dict.fromkeys([*self.notes, *missing])
@@ -100,47 +107,48 @@ class Configuration(NamedTuple):
             raise error.locate(source=source, line=line) from None
 
 
-def lay_over(below: Configuration, above: Configuration) -> Configuration:
-    """Lay a drop-in of kubelet's ``--config-dir``, or flags, over what was read before.
+def lay_over(base: Configuration, overlay: Configuration) -> Configuration:
+    """Apply a drop-in or flags to an earlier configuration.
 
     Source: mergeKubeletConfigurations in cmd/kubelet/app/server.go, a JSON merge patch.
     """
-    if above.fields is None or below.fields is None:  # flags lie over a file, whichever is first
-        return (below if above.fields is None else above)._replace(
-            flags={**below.flags, **above.flags},
-            defaults={**below.defaults, **above.defaults},
-            notes=(*below.notes, *above.notes),
-            also_reads=(*below.also_reads, *above.also_reads),
-            root_dir=above.root_dir or below.root_dir,
+    if overlay.fields is None or base.fields is None:  # flags win in either order
+        return (base if overlay.fields is None else overlay)._replace(
+            flags={**base.flags, **overlay.flags},
+            defaults={**base.defaults, **overlay.defaults},
+            notes=(*base.notes, *overlay.notes),
+            also_reads=(*base.also_reads, *overlay.also_reads),
+            root_dir=overlay.root_dir or base.root_dir,
         )
-    return below._replace(
-        fields=_patched(below.fields if below.is_merged else _written(below.fields), above.fields),
-        flags={**below.flags, **above.flags},
-        notes=(*below.notes, *above.notes),
-        also_reads=(*below.also_reads, *above.also_reads),
-        root_dir=above.root_dir or below.root_dir,
+    fields = base.fields if base.is_merged else _serialized(base.fields)
+    return base._replace(
+        fields=_merge_patch(fields, overlay.fields),
+        flags={**base.flags, **overlay.flags},
+        notes=(*base.notes, *overlay.notes),
+        also_reads=(*base.also_reads, *overlay.also_reads),
+        root_dir=overlay.root_dir or base.root_dir,
         locate=None,
         is_merged=True,
-        is_partial=below.is_partial and above.is_partial,
+        is_partial=base.is_partial and overlay.is_partial,
     )
 
 
-def join_parts(parts: Sequence[Configuration]) -> Configuration:
-    """Lay each part of one file over those before it.
+def join_parts(fragments: Sequence[Configuration]) -> Configuration:
+    """Merge the fragments of one file in order.
 
     Raises:
-        InputError: there are so many that it would take hours.
+        InputError: There are too many fragments.
     """
-    if len(parts) > MOST_PARTS:
-        raise InputError(f"more than {MOST_PARTS} configurations of kubelet in it; give one")
-    return reduce(lay_over, parts)
+    if len(fragments) > _MAX_FRAGMENTS:
+        raise InputError(f"more than {_MAX_FRAGMENTS} kubelet configurations; pass only one")
+    return reduce(lay_over, fragments)
 
 
-def _written(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a configuration as kubelet writes it before it lays drop-ins over it.
+def _serialized(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields as kubelet serializes them before it applies drop-ins.
 
-    Thresholds have their defaults by then, whatever a drop-in says of them, and an empty list is
-    left out, so that it is a default again.
+    The default eviction thresholds are filled in. Empty lists are dropped, so they revert to their
+    defaults.
     """
     hard = fields.get("evictionHard")
     if hard is None or fields.get("mergeDefaultEvictionSettings") is True:
@@ -149,12 +157,12 @@ def _written(fields: Mapping[str, Any]) -> dict[str, Any]:
     return {**kept, "evictionHard": hard}
 
 
-def _patched(below: Mapping[str, Any], patch: Mapping[str, Any]) -> dict[str, Any]:
-    result = dict(below)
+def _merge_patch(base: Mapping[str, Any], patch: Mapping[str, Any]) -> dict[str, Any]:
+    result = dict(base)
     for name, value in patch.items():
-        under = result.pop(name, None)
+        previous = result.pop(name, None)
         if isinstance(value, dict):
-            result[name] = _patched(under if isinstance(under, dict) else {}, value)
+            result[name] = _merge_patch(previous if isinstance(previous, dict) else {}, value)
         elif value is not None:
             result[name] = value
     return result

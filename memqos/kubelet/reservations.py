@@ -72,7 +72,7 @@ def repair_reservation(amounts: Mapping[str, str], release: int) -> dict[str, st
 
 
 def reserved_hugepages(config: KubeletConfig) -> dict[str, int]:
-    """Return the bytes that both fields reserve, by resource name such as ``hugepages-2Mi``.
+    """Sum the hugepages in ``systemReserved`` and ``kubeReserved``, in bytes by resource name.
 
     Raises:
         InputError: an amount is not a quantity.
@@ -118,7 +118,7 @@ def _quantity(name: str, text: str) -> Quantity:
 
 
 def without_reservation(config: KubeletConfig, resource: str) -> KubeletConfig:
-    """Remove a resource from both fields."""
+    """Remove a resource from ``systemReserved`` and ``kubeReserved``."""
     system, kube = dict(config.system_reserved), dict(config.kube_reserved)
     system.pop(resource, None)
     kube.pop(resource, None)

@@ -1,12 +1,8 @@
-"""Kubernetes manifests as far as memory goes: pods of every workload kind, and what shapes them.
+"""Parse the memory-related parts of Kubernetes manifests.
 
-| function | answers |
-| --- | --- |
-| `parse_manifests` | Which pods and nodes do these manifests describe? |
-| `parse_node` | What does a v1 Node say of its memory? |
-| `replicate` | Which pods do workloads come to with all replicas? |
-
-LimitRange, RuntimeClass and Node objects in the same stream are used; other kinds are counted.
+`parse_manifests` returns the pods and nodes in one input. `ManifestReader` does the same for
+several files, and records where each workload is defined. Both apply the LimitRanges and
+RuntimeClasses in the input.
 """
 
 from typing import TYPE_CHECKING
@@ -30,7 +26,7 @@ __all__ = [
     "replicate",
 ]
 
-if not TYPE_CHECKING:  # or every name would pass
+if not TYPE_CHECKING:
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {

@@ -1,4 +1,4 @@
-"""What a v1 Node says of memory."""
+"""Parse the capacity and versions of a Node object."""
 
 from __future__ import annotations
 
@@ -15,11 +15,20 @@ from memqos.manifests.names import parse_name
 
 @frozen(kw_only=True)
 class NodeFacts:
-    """What a v1 Node says; bytes, None where it does not say.
+    """The properties of a node that affect memory settings. None means unknown.
 
-    `kubelet_version` is as kubelet reports it, such as ``v1.36.2``; `runtime` such as
-    ``containerd://2.1.4``; `system` is ``linux`` or ``windows``. `hugepages_by_size` splits
-    `hugepage_bytes` by resource name, where that is known.
+    Attributes:
+        name: The name of the node.
+        capacity_bytes: The memory capacity.
+        hugepage_bytes: The memory in hugepages of all sizes.
+        hugepages_by_size: Pairs of a resource name, such as ``hugepages-2Mi``, and bytes.
+        swap_bytes: The swap capacity.
+        kernel: The kernel release, such as ``6.1.0-44-amd64``.
+        kubelet_version: The version that kubelet reports, such as ``v1.36.2``.
+        runtime: The container runtime, such as ``containerd://2.1.4``.
+        system: ``linux`` or ``windows``.
+        page_size: The page size in bytes.
+        cgroup_version: 1 or 2.
     """
 
     name: str | None = None
@@ -36,19 +45,19 @@ class NodeFacts:
 
     @property
     def release(self) -> int | None:
-        """NN of its kubelet 1.NN; None if unknown."""
+        """The minor version of kubelet, such as 37; None if unknown."""
         match = re.match(r"v?1\.([0-9]{1,3})(?![0-9])", self.kubelet_version or "")
         return None if match is None else parse_int(match[1])
 
     @property
     def kernel_version(self) -> tuple[int, int] | None:
-        """Major and minor of a kernel release such as ``6.1.0-44-amd64``; None if unknown."""
+        """The major and minor version of the kernel; None if unknown."""
         match = re.match(r"([0-9]{1,6})\.([0-9]{1,6})", self.kernel or "")
         return None if match is None else (parse_int(match[1]), parse_int(match[2]))
 
 
 def parse_node(document: object, path: str = "$") -> NodeFacts:
-    """Read a v1 Node from plain data.
+    """Parse a decoded Node object. `path` is its JSON path, for error messages.
 
     Raises:
         InputError: a field has the wrong type, or a quantity is malformed or negative.
@@ -69,23 +78,23 @@ def parse_node(document: object, path: str = "$") -> NodeFacts:
         value = body.get(name)
         return value if isinstance(value, str) and value else None
 
+    swap_bytes = None
+    if "capacity" in swap:
+        swap_path = f"{path}.status.nodeInfo.swap.capacity"
+        swap_bytes = fields.integer(swap["capacity"], swap_path, low=0, high=2**63)
     facts = NodeFacts(
         name=parse_name(meta["name"], f"{path}.metadata.name") if meta.get("name") else None,
         capacity_bytes=sizes.pop("memory", None),
         hugepage_bytes=sum(sizes.values()) if sizes else None,
         hugepages_by_size=tuple(sizes.items()) or None,
-        swap_bytes=fields.integer(
-            swap["capacity"], f"{path}.status.nodeInfo.swap.capacity", low=0, high=2**63
-        )
-        if "capacity" in swap
-        else None,
+        swap_bytes=swap_bytes,
         kernel=text(info, "kernelVersion"),
         kubelet_version=text(info, "kubeletVersion"),
         runtime=text(info, "containerRuntimeVersion"),
         system=text(info, "operatingSystem"),
     )
     if facts == NodeFacts():
-        raise InputError("no name, capacity or nodeInfo of a v1 Node in it", path=path)
+        raise InputError("the Node has no name, capacity or nodeInfo", path=path)
     return facts
 
 

@@ -1,7 +1,7 @@
-"""Pods as far as memory goes: containers, requests and limits, and what they come to.
+"""The pod model, with the rules for effective requests, limits and QoS class.
 
-Amounts are in 10^-9 units, as `memqos.quantity` has them; `to_bytes` rounds up as Go's Value().
-Source: component-helpers resource, kubectl qos.
+Amounts are in 10^-9 units, like `memqos.quantity.Quantity.nanos`. Use `to_bytes` to convert them.
+Source: the packages component-helpers/resource and kubectl/pkg/util/qos.
 """
 
 from __future__ import annotations
@@ -13,11 +13,7 @@ from attrs import frozen
 
 from memqos._util import StrEnum
 from memqos.quantity import MAX_INT64, NANO
-from memqos.versions import (
-    DEFAULT_KUBELET,
-    Feature,
-    kubelet_has,
-)
+from memqos.versions import DEFAULT_KUBELET, Feature, kubelet_has
 
 
 class QOSClass(StrEnum):
@@ -29,7 +25,7 @@ class QOSClass(StrEnum):
 
 
 class ContainerRole(StrEnum):
-    """What a container is in its pod; `SIDECAR` is an init container that is restarted always."""
+    """The type of a container. A sidecar is an init container with ``restartPolicy: Always``."""
 
     APP = "app"
     INIT = "init"
@@ -38,13 +34,13 @@ class ContainerRole(StrEnum):
 
 
 class Resources(NamedTuple):
-    """Amounts in 10^-9 units; None where a resource is not named, which is not the same as 0."""
+    """CPU and memory amounts in 10^-9 units. None means unset, which differs from 0."""
 
     cpu: int | None = None
     memory: int | None = None
 
 
-#: where no resource is named
+#: Neither CPU nor memory is set.
 NOTHING = Resources()
 #: Pairs of a resource name, such as ``hugepages-2Mi``, and an amount in 10^-9 units.
 Hugepages = tuple[tuple[str, int], ...]
@@ -61,7 +57,7 @@ NO_DRA_MEMORY = DRAMemory()
 
 
 class Container(NamedTuple):
-    """One container. `swap_limit_bytes` is its ``limits.swap``."""
+    """The resources of one container. `swap_limit_bytes` is its ``limits.swap``."""
 
     name: str
     role: ContainerRole
@@ -114,8 +110,8 @@ class Pod:
         name: its name.
         owner: the name of the workload that controls the pod, if any.
         node: ``spec.nodeName``, None before it is scheduled.
-        uid: what its cgroup is named after: of a static pod kubelet's hash, not the UID of its
-            mirror; None where there is none yet.
+        uid: the UID in the pod's cgroup name; None before the pod is created. For a static pod,
+            this is kubelet's hash and not the UID of the mirror pod.
         containers: app, init, sidecar and ephemeral containers, in the order of the manifest.
         requests: pod-level requests, None without pod-level resources.
         limits: pod-level limits, None without pod-level resources.
@@ -124,14 +120,14 @@ class Pod:
         dra: the total of ``status.extraNodeAllocatableResources``.
         overhead: RuntimeClass overhead.
         runtime_class: ``spec.runtimeClassName``.
-        status_qos: ``status.qosClass``, which wins over what is computed.
-        active: False for pods that have ended: they have no cgroup.
-        critical: static pods and those of system priority, which never swap.
+        status_qos: ``status.qosClass``, which overrides the computed class.
+        active: False if the pod has no cgroup, for example because it has terminated.
+        critical: whether the pod is static or has system priority. Such pods never swap.
         resize: an unfinished resize; the pod's own amounts are then those of its status.
         runtime: the prefix of the container IDs, such as ``containerd``; None if unknown.
-        container_ids: (container name, id without the runtime's prefix), of the status.
-        ended_ids: the same of containers that have ended, which have no cgroup any more.
-        ignore: the annotations that name findings to ignore, None without any.
+        container_ids: (name, ID) pairs of running containers, without the runtime prefix.
+        ended_ids: (name, ID) pairs of terminated containers.
+        ignore: the content of the ``memqos/ignore`` annotations, or None.
         hugepage_requests: pod-level hugepage requests.
         hugepage_limits: pod-level hugepage limits.
         has_empty_resources: ``spec.resources`` is present, but has no requests or limits.
@@ -167,21 +163,21 @@ class Pod:
 
     @property
     def path(self) -> str:
-        """The pod as plans name it: ``Kind/namespace/name``."""
+        """The identifier ``Kind/namespace/name``."""
         return f"{self.kind}/{self.namespace}/{self.name}"
 
 
 def to_bytes(nanos: int | None) -> int:
-    """Round an amount up to whole bytes, at most 2^63-1; an absent one is 0."""
+    """Round an amount up to bytes, capped at 2^63-1. None becomes 0."""
     return min(-(-nanos // NANO), MAX_INT64) if nanos else 0
 
 
 def pod_request(pod: Pod, *, pod_level: bool = True, dra: bool = False) -> int:
-    """Return the pod's effective memory request: init peak, pod level and overhead included.
+    """Return the effective memory request in 10^-9 bytes, including the pod overhead.
 
     Args:
         pod: the pod.
-        pod_level: gate PodLevelResources.
+        pod_level: whether the PodLevelResources gate is enabled.
         dra: add the memory of devices. A pod-level amount already includes it.
     """
     total = largest_phase(pod.containers, requests=True) + (pod.dra.request if dra else 0)
@@ -191,7 +187,7 @@ def pod_request(pod: Pod, *, pod_level: bool = True, dra: bool = False) -> int:
 
 
 def pod_limit(pod: Pod, *, pod_level: bool = True, dra: bool = False) -> int:
-    """Return the sum of the pod's memory limits, 0 for none; see `limits_declared`."""
+    """Return the effective memory limit like `pod_request`. It applies if `limits_declared`."""
     total = largest_phase(pod.containers, requests=False) + (pod.dra.limit if dra else 0)
     if pod_level and pod.limits is not None and pod.limits.memory is not None:
         total = pod.limits.memory
@@ -199,10 +195,10 @@ def pod_limit(pod: Pod, *, pod_level: bool = True, dra: bool = False) -> int:
 
 
 def limits_declared(pod: Pod, *, release: int = DEFAULT_KUBELET, pod_level: bool = True) -> bool:
-    """Tell whether every container has a memory limit, so that the pod cgroup gets one.
+    """Return whether kubelet sets a memory limit on the pod cgroup.
 
-    Until 1.36, what counts for an init container is its phase: with a limited sidecar before it,
-    it needs no limit of its own.
+    That requires a pod-level limit, or a limit on every container. Before 1.37, an init container
+    needs no limit if an earlier sidecar has one.
     """
     if pod_level and pod.limits is not None and pod.limits.memory:
         return True
@@ -225,7 +221,7 @@ def limits_declared(pod: Pod, *, release: int = DEFAULT_KUBELET, pod_level: bool
 
 
 def largest_phase(containers: Iterable[Container], *, requests: bool) -> int:
-    """Return the largest of the run phase and of each init phase."""
+    """Return the peak total of memory requests or limits over the init and running phases."""
     running = sidecars = peak = 0
     for container in containers:
         amount = (container.requests if requests else container.limits).memory or 0
@@ -240,23 +236,26 @@ def largest_phase(containers: Iterable[Container], *, requests: bool) -> int:
 
 
 def qos_class(pod: Pod, *, pod_level: bool = True) -> QOSClass:
-    """Return the pod's class; a class in its status wins."""
+    """Return the QoS class in the pod's status, or compute it from requests and limits."""
     if pod.status_qos is not None:
         return pod.status_qos
     if pod_level and pod.requests is not None and pod.limits is not None:
-        requests = [pod.requests.cpu or 0, pod.requests.memory or 0]
-        limits = [pod.limits.cpu or 0, pod.limits.memory or 0]
-        all_limited = not any(limits) or all(limits)
+        requests = [pod.requests]
+        limits = [pod.limits]
     else:
-        requests, limits, all_limited = [0, 0], [0, 0], True
-        for container in pod.containers:
-            if container.role is ContainerRole.EPHEMERAL:
-                continue
-            cpu, memory = container.limits
-            all_limited = all_limited and bool(cpu) and bool(memory)
-            limits = [limits[0] + (cpu or 0), limits[1] + (memory or 0)]
-            cpu, memory = container.requests
-            requests = [requests[0] + (cpu or 0), requests[1] + (memory or 0)]
-    if not any(requests) and not any(limits):
+        containers = [item for item in pod.containers if item.role is not ContainerRole.EPHEMERAL]
+        requests = [container.requests for container in containers]
+        limits = [container.limits for container in containers]
+    if not any(amounts.cpu or amounts.memory for amounts in requests + limits):
         return QOSClass.BEST_EFFORT
-    return QOSClass.GUARANTEED if all_limited and requests == limits else QOSClass.BURSTABLE
+    has_all_limits = all(amounts.cpu and amounts.memory for amounts in limits)
+    if has_all_limits and _total(requests) == _total(limits):
+        return QOSClass.GUARANTEED
+    return QOSClass.BURSTABLE
+
+
+def _total(amounts: list[Resources]) -> Resources:
+    return Resources(
+        cpu=sum(item.cpu or 0 for item in amounts),
+        memory=sum(item.memory or 0 for item in amounts),
+    )

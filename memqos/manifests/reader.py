@@ -273,7 +273,7 @@ class ManifestReader:
         if not pod.active:
             return "finished, scaled to zero, or for Windows"
         if pod.node is not None and self._node.name not in (None, pod.node):
-            return f"on nodes other than {self._node.name}"
+            return f"pods on other nodes, not on {self._node.name}"
         if pod.path in replaced_by_pods:
             return "controllers whose pods are in the manifests"
         controller = self._controller(workload)

@@ -206,7 +206,7 @@ def _origin(annotation: str | None) -> str | None:
 def _is_finished_job(item: APIObject) -> bool:
     if item.kind != "Job":
         return False
-    status, path = _nested(item.status, item.path, "status")
+    status, path = _nested(item.body, item.path, "status")
     return any(
         isinstance(condition, dict)
         and condition.get("type") in ("Complete", "Failed")

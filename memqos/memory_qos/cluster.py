@@ -17,6 +17,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.merge import Configuration, lay_over
 from memqos.kubelet.validation.features import ALPHA_FACTOR
 from memqos.manifests.node import NodeFacts
+from memqos.manifests.objects import APIObject
 from memqos.manifests.pod import Pod
 from memqos.manifests.workload import Workload, parse_workload
 from memqos.memory_qos.config import MemoryQOSConfig
@@ -261,7 +262,7 @@ def _pods_by_node(
         if node not in workloads:
             continue
         try:
-            workload = parse_workload("Pod", pod, "$", "", _NO_SOURCE, lines=False)
+            workload = parse_workload(APIObject("Pod", "", pod, "$"), "", _NO_SOURCE, lines=False)
         except InputError as error:
             metadata = pod.get("metadata", {})
             source = f"pod {metadata.get('namespace')}/{metadata.get('name')}"

@@ -100,7 +100,7 @@ def test_pods_of_two_nodes() -> None:
     assert files["kubepods"]["memory.min"] == str((256 + 1024) * MIB)
     assert files["pod:Pod/default/deferred"]["memory.max"] == str(512 * MIB)
     assert not any("/default/x" in role for role in files)
-    assert "left out 3 pods" in answer.err
+    assert "skipped 3 objects" in answer.err
 
 
 @pytest.mark.parametrize("name", ["pod-request-above-limit.yaml", "pod-unknown-resource.yaml"])

@@ -36,13 +36,13 @@ def enforce_errors(config: KubeletConfig) -> Iterator[ConfigError]:
             enforceNodeAllocatable=_enforceable(config.with_fields(fields)),
             **fields,
         )
-    refused = False
+    is_rejected = False
     for code, message in _enforce_problems(config):
-        refused = True
+        is_rejected = True
         yield reject(code, INVALID + message, enforceNodeAllocatable=_enforceable(config))
-    if refused:
+    if is_rejected:
         return
-    # What follows stops kubelet after its configuration was accepted.
+    # kubelet makes the remaining checks only after validation has passed.
     for name, amounts in (
         ("system-reserved", config.system_reserved),
         ("kube-reserved", config.kube_reserved),
@@ -50,8 +50,7 @@ def enforce_errors(config: KubeletConfig) -> Iterator[ConfigError]:
         if {name, f"{name}-compressible"} & set(keys) and not amounts:
             yield reject(
                 "enforce-nothing-reserved",
-                f'{INVALID}"{name}" in enforceNodeAllocatable needs a reservation, and there is '
-                "none",
+                f'{INVALID}"{name}" in enforceNodeAllocatable requires a matching reservation',
                 enforceNodeAllocatable=_enforceable(config),
             )
 
@@ -59,13 +58,13 @@ def enforce_errors(config: KubeletConfig) -> Iterator[ConfigError]:
 def _enforce_problems(config: KubeletConfig) -> Iterator[tuple[str, str]]:
     keys = config.enforce_node_allocatable
     for key in sorted(set(keys) - set(_ENFORCE_KEYS)):
-        yield "enforce-unknown", f'option "{key}" for enforceNodeAllocatable'
+        yield "enforce-unknown", f'unknown option "{key}" for enforceNodeAllocatable'
     for key in sorted({key for key in keys if keys.count(key) > 1}):
         yield "enforce-duplicate", f'enforceNodeAllocatable has "{key}" twice'
     if "none" in keys and len(set(keys)) > 1:
         yield (
             "enforce-none-exclusive",
-            'enforceNodeAllocatable may not contain others beside "none"',
+            'enforceNodeAllocatable cannot combine "none" with other values',
         )
     for name, cgroup, code in (
         (
@@ -77,7 +76,8 @@ def _enforce_problems(config: KubeletConfig) -> Iterator[tuple[str, str]]:
     ):
         both = {name, f"{name}-compressible"}
         if both & set(keys) and not cgroup:
-            yield code, f'"{name}" in enforceNodeAllocatable needs its cgroup field'
+            field = name.replace("-reserved", "ReservedCgroup")
+            yield code, f'"{name}" in enforceNodeAllocatable requires {field}'
         if both <= set(keys):
             yield (
                 "enforce-compressible-conflict",
@@ -86,17 +86,17 @@ def _enforce_problems(config: KubeletConfig) -> Iterator[tuple[str, str]]:
     if not config.cgroups_per_qos and set(keys) - {"none"}:
         yield (
             "enforce-needs-cgroups-per-qos",
-            "enforceNodeAllocatable needs cgroupsPerQOS",
+            "enforceNodeAllocatable requires cgroupsPerQOS",
         )
 
 
 def _enforceable(config: KubeletConfig) -> list[str]:
-    """Return what of ``enforceNodeAllocatable`` kubelet can enforce, names spelt right."""
+    """Return ``enforceNodeAllocatable`` with typos corrected and invalid values removed."""
     keys: list[str] = []
     for key in config.enforce_node_allocatable if config.cgroups_per_qos else ():
-        near = nearest(key, _ENFORCE_KEYS)
-        if near and near not in ("none", *keys):
-            keys.append(near)
+        similar = nearest(key, _ENFORCE_KEYS)
+        if similar and similar not in ("none", *keys):
+            keys.append(similar)
     for name, cgroup, amounts in (
         ("system-reserved", config.system_reserved_cgroup, config.system_reserved),
         ("kube-reserved", config.kube_reserved_cgroup, config.kube_reserved),

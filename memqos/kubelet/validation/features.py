@@ -23,7 +23,7 @@ from memqos.versions import (
 
 
 class Policy(StrEnum):
-    """``memoryReservationPolicy``."""
+    """The values of ``memoryReservationPolicy``."""
 
     NONE = "None"
     TIERED = "TieredReservation"
@@ -41,7 +41,7 @@ LIMITED_SWAP = "LimitedSwap"
 WORKLOAD_SWAP = "WorkloadControlledSwap"
 
 
-#: The default of memoryThrottlingFactor as long as MemoryQoS was alpha.
+#: The default of memoryThrottlingFactor while MemoryQoS was alpha.
 ALPHA_FACTOR = 0.9
 
 
@@ -73,7 +73,7 @@ def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterat
     if factor is None:
         return
     if not 0 < factor <= 1:
-        # Somebody may have meant a percentage.
+        # The value may be meant as a percentage.
         usable = factor / 100 if 1 < factor <= 100 else ALPHA_FACTOR
         yield reject(
             "factor-range",
@@ -82,7 +82,7 @@ def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterat
             memoryThrottlingFactor=None if beta and not enabled else usable,
         )
     elif beta and not enabled and factor != ALPHA_FACTOR:
-        # 0.9 is let through, so that files written for 1.36 still start.
+        # 0.9 is accepted, so that files written for 1.36 still start.
         yield reject(
             "factor-gate-off",
             f"{INVALID}memoryThrottlingFactor {number_text(factor)} requires MemoryQoS feature "

@@ -117,7 +117,7 @@ def reserved_memory_errors(config: KubeletConfig) -> Iterator[ConfigError]:
             elif quantity.nanos == 0:
                 problems.append(f"{entry} is zero")
             elif resource in valid.get(item.numa_node, {}):
-                problems.append(f"{entry} is given twice")
+                problems.append(f"{entry} is specified twice")
             else:
                 valid.setdefault(item.numa_node, {})[resource] = str(quantity)
     if problems:

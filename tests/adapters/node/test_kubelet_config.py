@@ -28,7 +28,7 @@ def test_packed_and_wide_text(tmp_path: Path) -> None:
     file.write_text("kind", encoding="utf-16")
     assert read_input(str(file)) == b"kind"
     file.write_bytes(gzip.compress(bytes(1000)))
-    with pytest.raises(MachineError, match="when unpacked"):
+    with pytest.raises(MachineError, match="after decompression"):
         read_input(str(file), limit=999)
 
 

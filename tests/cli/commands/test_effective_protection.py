@@ -78,7 +78,7 @@ def test_where_protection_dies(tmp_path: Path) -> None:
     assert "<= voids 2 claims" in by_name["-burstable.slice"]  # b1: pod and container
     assert by_name["-pod5f0c9a1e…0001.slice"].endswith("<- min void: kubepods.slice")
     assert by_name["-pod5f0c9a1e…0002.slice"].endswith("<- low void: -burstable.slice")
-    assert "the mount's options are not known" in answer.err
+    assert "mount options are unknown" in answer.err
 
 
 def test_a_clean_tree_has_no_marks(tmp_path: Path) -> None:

@@ -915,12 +915,12 @@ def test_unknown_kinds(write: Any) -> None:
 
     assert answer.code == 0
     assert answer.err == (
-        "memqos: left out kinds that memqos does not know: "
-        "Prometheus.monitoring.coreos.com (2), StatefulSet.apps.kruise.io (1); if they make pods, "
-        "add what 'kubectl get pods -o yaml' or 'oc process' prints\n"
+        "memqos: skipped unknown kinds: "
+        "Prometheus.monitoring.coreos.com (2), StatefulSet.apps.kruise.io (1); if they create "
+        "pods, pass the output of 'kubectl get pods -o yaml' or 'oc process'\n"
     )
     assert (strict.code, strict.out) == (3, "")
-    assert strict.err.startswith("memqos: -: document 3: line 6: $.kind: memqos does not know")
+    assert strict.err.startswith("memqos: -: document 3: line 6: $.kind: unknown kind")
     assert plan(stream(*objects[:2], pod()), "--strict").code == 0
 
 
@@ -950,7 +950,7 @@ def test_kustomization(tmp_path: Path) -> None:
     assert roles(answer) == ["Pod/default/web"]
     assert f"not applied: {tmp_path / 'kustomization.yaml'};" in answer.err
     assert named.code == 3
-    assert f"pipe kustomize build {tmp_path} into -f -" in named.err
+    assert "pass the output of 'kustomize build'" in named.err
 
 
 def test_directory(tmp_path: Path) -> None:
@@ -970,7 +970,7 @@ def test_directory(tmp_path: Path) -> None:
     names = ("first", "second", "third", "fourth")
     assert roles(answer) == [f"Pod/default/{name}" for name in names]
     assert "skipped 2 documents without a Kubernetes object" in answer.err
-    assert f"the first in {tmp_path / 'list.json'}" in answer.err
+    assert f"Kubernetes object in {tmp_path / 'list.json'}" in answer.err
     assert strict.code == 3
     assert "list.json" in strict.err
     (tmp_path / "empty").mkdir()
@@ -988,7 +988,7 @@ def test_the_last_of_a_name_counts() -> None:
     assert roles(answer) == [
         *("Pod/default/p", "Deployment/default/web", "Pod/default/job-*", "Pod/default/job-*#2")
     ]
-    assert "given more than once, the last one counts: Pod/default/p\n" in answer.err
+    assert "appear more than once: Pod/default/p\n" in answer.err
 
 
 def test_a_dump_of_a_cluster() -> None:
@@ -1004,7 +1004,7 @@ def test_a_dump_of_a_cluster() -> None:
     answer = plan(stream(one, replica_set, deployment("web")))
 
     assert roles(answer) == ["Deployment/default/web"]
-    assert "left out 2 objects whose controller" in answer.err
+    assert "skipped 2 objects: owned by a controller" in answer.err
     assert roles(plan(stream(one))) == ["Pod/default/web-1-a"]
 
 
@@ -1056,7 +1056,7 @@ def test_empty_stream() -> None:
     assert plan(stream()).code == 3
     answer = plan(stream(), "--allow-empty")
     assert (answer.code, roles(answer)) == (0, [])
-    assert "no pods and no workloads" in answer.err
+    assert "no pods or workloads" in answer.err
 
 
 # --- the node ------------------------------------------------------------------------------------

@@ -392,7 +392,7 @@ def test_deep_nesting(root: Path) -> None:
     done = run_program(COMMAND, "--root", root, *FLAGS, preexec_fn=limit_memory)
 
     assert done.returncode == 3
-    assert done.stderr == "memqos: JSON nested so deeply that no kubelet wrote it\n"
+    assert done.stderr == "memqos: the JSON is nested too deeply\n"
 
 
 def limit_memory() -> None:

@@ -68,10 +68,10 @@ def test_precedence(monkeypatch: pytest.MonkeyPatch) -> None:
         ("kubelet-version: 1.30", "line 1: $['kubelet-version']: a number; write it in quotes"),
         ("kill: 'true'", "'kill' is not a setting"),
         ("write: 'true'", "'write' is not a setting"),
-        ("[]", "an array where an object is expected"),
+        ("[]", "expected an object, got an array"),
         ('kernel: "6.12\\0"', "a value cannot have a NUL"),
         ("capacity: memory=1Gi\n---\nkernel: 6.12.0", "has several documents; expected one"),
-        ("ignore: oom", "$.ignore: a string where an array is expected"),
+        ("ignore: oom", "$.ignore: expected an array, got a string"),
         ("ignore: [{code: oom}]", "oom is ignored without a reason"),
         (
             "ignore: [{code: oomm, reason: x}]",

@@ -23,18 +23,18 @@ TEXT = bytes(range(256)) * 50
 def test_all_of_it(data: bytes) -> None:
     """Several files in a row are one, as gunzip has it; zeros may follow."""
     assert unpack(data, len(TEXT)) == TEXT
-    with pytest.raises(InputError, match="larger than 12799 bytes when unpacked"):
+    with pytest.raises(InputError, match="larger than 12799 bytes after decompression"):
         unpack(data, len(TEXT) - 1)
 
 
 @pytest.mark.parametrize(
     ("data", "problem"),
     [
-        (compress(TEXT)[:-1], "ends too early"),
-        (compress(TEXT)[:5], "ends too early"),
-        (compress(TEXT) * 2 + b"\x1f", "ends too early"),
-        (compress(TEXT) + b"more", "broken"),
-        (b"\x1f\x8bno", "broken"),
+        (compress(TEXT)[:-1], "truncated"),
+        (compress(TEXT)[:5], "truncated"),
+        (compress(TEXT) * 2 + b"\x1f", "truncated"),
+        (compress(TEXT) + b"more", "corrupt"),
+        (b"\x1f\x8bno", "corrupt"),
     ],
     ids=["cut", "cut early", "cut twice", "more", "none"],  # the data has the time in it
 )

@@ -122,7 +122,7 @@ def test_depth() -> None:
     """What is nested too deeply for Python is not called a syntax error: kubelet may read it."""
     parse(nested(100))
     for text in (nested(1_000_000), b"[" * 1_000_000):
-        with pytest.raises(InputError, match="nested so deeply") as caught:
+        with pytest.raises(InputError, match="nested too deeply") as caught:
             parse(text)
         assert not isinstance(caught.value, JSONSyntaxError)
 

@@ -8,7 +8,7 @@ from memqos.kubelet.feature_gates import resolve_gates
 @pytest.mark.parametrize(
     ("name", "hint"),
     [
-        ("MemoryManager", "; 1.35 has it, 1.37 does not"),  # GA since 1.32, and gone later
+        ("MemoryManager", "; it exists in 1.35, but not in 1.37"),
         ("CSIMigrationAWS", ""),
         ("MemoryQOS", "; did you mean MemoryQoS?"),
     ],

@@ -82,7 +82,9 @@ def test_flags_are_read(text: str) -> None:
     """And it is said that defaults stand for the rest."""
     found = find_configuration(text.encode(), "f")
     assert found.parse("f").kube_reserved == {"memory": "1Gi"}
-    assert found.notes == ("kubelet's defaults are assumed for what the flags do not set",)
+    assert found.notes == (
+        "assuming kubelet's defaults for settings that the flags do not specify",
+    )
 
 
 UNIT = """
@@ -129,7 +131,7 @@ IGNITION = {
 @pytest.mark.parametrize(
     ("text", "note"),
     [
-        (UNIT, "kubelet also reads /etc/default/kubelet, which is not given"),
+        (UNIT, "kubelet also reads /etc/default/kubelet, which was not provided"),
         (UNIT, "kubelet also reads /etc/k.yaml"),
         (f"k3s server {K3S}", "no eviction threshold"),
         (f"[Service]\nExecStart=/usr/local/bin/k3s \\\n    server \\\n  {K3S}\n", "no eviction"),
@@ -228,11 +230,11 @@ def test_feature_gates_of_another_file() -> None:
             "kubeletconfig/performance-NAME",
         ),
         ("kubelet-arg: [resreved-memory=0:memory=1]\n", "did you mean --reserved-memory?"),
-        ("[settings]\nkubernetes = 1\n", "where an object is expected"),
+        ("[settings]\nkubernetes = 1\n", "expected an object"),
         (f"[settings.kubernetes]\na = {'[' * 9999}", "f: not TOML: maximum recursion depth"),
         ("--frobnicate --all", "no kubelet flags"),
         ("kubelet-arg: [frobnicate=1]\n", "f: line 1: kubelet has no flag --frobnicate"),
-        ("kind: KubeletConfiguration\nfoo: 1\n", "no field of a KubeletConfiguration in it"),
+        ("kind: KubeletConfiguration\nfoo: 1\n", "has no KubeletConfiguration fields"),
         (
             "kind: KubeletConfiguration\napiVersion: v1\n",
             "f: line 2: $.apiVersion: expected kubelet",

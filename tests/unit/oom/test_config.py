@@ -76,7 +76,7 @@ def test_an_expression_must_be_a_string(value: object) -> None:
     """Talos cannot make one of anything else."""
     (problem,) = problems(document(triggerExpression=value))
     assert problem.startswith("triggerExpression: ")
-    assert "where a string is expected" in problem
+    assert "expected a string" in problem
 
 
 def test_an_expression_without_quotes() -> None:

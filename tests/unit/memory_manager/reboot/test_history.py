@@ -69,7 +69,7 @@ def test_fields_of_later_releases_are_left_out() -> None:
         ("{}", "$.memoryBytes: no NUMA node"),
         (LINE.replace('"0":', '"node0":'), "$.memoryBytes: 'node0' is not a NUMA node"),
         (LINE.replace("1055453184", "-1"), "$.memoryBytes.0: -1 is not between"),
-        (LINE.replace('"a"', "1"), "$.bootID: the number 1 where a string is expected"),
+        (LINE.replace('"a"', "1"), "$.bootID: expected a string, got the number 1"),
     ],
 )
 def test_a_damaged_line_is_left_out(line: str, message: str) -> None:

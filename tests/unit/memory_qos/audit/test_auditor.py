@@ -306,7 +306,7 @@ def test_part_of_a_tree() -> None:
     """The real root has no memory.current; in a container there is more above than is seen."""
     for files, expected in (({}, False), ({"current": MIB}, True)):
         notes = audit_cgroups(tree({"/": files, "/kubepods": {}})).notes
-        assert any("part of a larger one" in text for text in notes) is expected
+        assert any("part of the cgroup tree" in text for text in notes) is expected
 
 
 # --- a tree that moves while it is read ----------------------------------------------------------
