@@ -105,7 +105,7 @@ def _parse(data: bytes, source: str) -> Configuration:
             return config
         failure = InputError(_describe(documents))
     # Most configurations are YAML, and need not pay for this import.
-    from memqos.kubelet.text_formats import parse_text  # noqa: PLC0415
+    from memqos.kubelet.text_formats import parse_text  # noqa: PLC0415, RUF100
 
     config = parse_text(data.decode("utf-8-sig", "replace"))
     if config is None:

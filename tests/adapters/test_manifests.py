@@ -1,4 +1,4 @@
-"""Reading manifests from files, directories and standard input."""
+"""Tests for reading manifests from files, directories and standard input."""
 
 import os
 import sys
@@ -24,8 +24,7 @@ def names(*sources: Path | str) -> list[str]:
     return [workload.pod.name for workload in reader.workloads()]
 
 
-def test_what_is_no_file(tmp_path: Path) -> None:
-    """Nothing blocks, and each error names the file."""
+def test_special_or_missing_file_raises_without_blocking(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe.yaml")
     (tmp_path / "empty").mkdir()
     (tmp_path / "broken.yaml").symlink_to("nowhere")
@@ -40,7 +39,6 @@ def test_what_is_no_file(tmp_path: Path) -> None:
 
 
 def test_unreadable_directory_raises() -> None:
-    """A directory that may not be listed is an error, not an empty one."""
     user = os.geteuid()
     os.seteuid(user or 65534)  # root can list any directory
     try:
@@ -52,16 +50,16 @@ def test_unreadable_directory_raises() -> None:
         os.seteuid(user)
 
 
-def test_closed_standard_input(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without standard input there is nothing to read."""
+def test_closed_standard_input_raises(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "stdin", None)
 
     with pytest.raises(MachineError, match="closed"):
         names("-")
 
 
-def test_bound(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A stream that does not end is given up."""
+def test_input_above_the_size_limit_raises(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(manifest_files, "MAX_STREAM_BYTES", 200_000)
     (tmp_path / "large.yaml").write_text("# comment\n" * 30_000)
 
@@ -70,27 +68,27 @@ def test_bound(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 class Stdin:
-    """Documents that are made as they are read."""
+    """A fake standard input that generates documents on demand."""
 
     def __init__(self, count: int) -> None:
         self.buffer = self
         self.left = count
 
     def fileno(self) -> int:
-        """Say that this is no file."""
+        """Fail like a stream without a file descriptor."""
         raise OSError
 
     def read1(self, _size: int) -> bytes:
-        """Give one document at a time."""
+        """Return the next document."""
         self.left -= 1
         text = b"---\nkind: ConfigMap\ndata: {a: '" + b"x" * 4000 + b"'}\n"
         return text if self.left >= 0 else b""
 
 
-def test_memory(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A stream is not held: 16 MB of ConfigMaps need less than 2 MB."""
+def test_yaml_stream_is_not_held_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Parsing 16 MB of ConfigMaps allocates less than 2 MB."""
     monkeypatch.setattr(sys, "stdin", Stdin(1))
-    assert names("-") == []  # what is imported on the way does not count
+    assert names("-") == []  # trigger the lazy imports before measuring
     monkeypatch.setattr(sys, "stdin", Stdin(4000))
 
     tracemalloc.start()

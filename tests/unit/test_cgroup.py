@@ -1,4 +1,4 @@
-"""The texts of cgroup files."""
+"""Tests for parsing cgroup interface files."""
 
 import pytest
 
@@ -12,26 +12,23 @@ from memqos.errors import InputError
         ("0\n", 0),
         ("4096\n", 4096),
         ("max\n", MAX),
-        # Values from 2^63 - 4096 on read back as "max"; whatever is larger is no more than that.
+        # The kernel prints values this large as "max".
         ("18446744073709551615\n", MAX),
     ],
 )
-def test_size(text: str, expected: int) -> None:
-    """Bytes, or max."""
+def test_parse_size_accepts_bytes_and_max(text: str, expected: int) -> None:
     assert parse_size(text) == expected
 
 
 @pytest.mark.parametrize(
     "text", ["", "-1\n", "1.5\n", "Max\n", "1 2\n", "0x10\n", "\u0661\n", "9" * 21, "a\x1b[31m"]
 )
-def test_no_size(text: str) -> None:
-    """Anything else is refused."""
+def test_parse_size_rejects_other_text(text: str) -> None:
     with pytest.raises(InputError, match="expected bytes or max"):
         parse_size(text)
 
 
-def test_flat() -> None:
-    """Keys that a newer kernel adds are kept, missing ones are not made up."""
+def test_parse_flat_keeps_unknown_keys() -> None:
     assert parse_flat("low 0\nhigh 12\nsock_throttled 3\n") == {
         "low": 0,
         "high": 12,
@@ -40,33 +37,29 @@ def test_flat() -> None:
 
 
 @pytest.mark.parametrize("space", ["\x1f", "\t", " "])
-def test_flat_with_other_white_space(space: str) -> None:
-    """What Python strips from a text, but not from a number, is no reason to fail."""
+def test_parse_flat_ignores_whitespace_before_a_value(space: str) -> None:
     assert parse_flat(f"w {space}0\n") == {"w": 0}
 
 
 @pytest.mark.parametrize("text", ["low\n", "low x\n", " 3\n", "low -3\n", "low 0\x000\n"])
-def test_not_flat(text: str) -> None:
-    """A line is a key and a number."""
+def test_parse_flat_rejects_malformed_lines(text: str) -> None:
     with pytest.raises(InputError, match="expected a key and a number"):
         parse_flat(text)
 
 
-def test_pressure() -> None:
-    """Fields are read by name, in any order; what is new is left out."""
-    found = parse_pressure(
+def test_parse_pressure_accepts_any_field_order_and_new_fields() -> None:
+    pressure = parse_pressure(
         "some avg10=12.50 avg60=8.00 avg300=3.00 total=1234567 new=1\n"
         "full total=9 avg300=1.00 avg60=4.00 avg10=5.01\n"
     )
 
-    assert found.some is not None
-    assert found.full is not None
-    assert (found.some.avg10, found.some.total_us) == (12.5, 1234567)
-    assert (found.full.avg10, found.full.avg300, found.full.total_us) == (5.01, 1.0, 9)
+    assert pressure.some is not None
+    assert pressure.full is not None
+    assert (pressure.some.avg10, pressure.some.total_us) == (12.5, 1234567)
+    assert (pressure.full.avg10, pressure.full.avg300, pressure.full.total_us) == (5.01, 1.0, 9)
 
 
-def test_pressure_without_full() -> None:
-    """cpu.pressure of old kernels' root has no full line."""
+def test_missing_pressure_line_is_none() -> None:
     assert parse_pressure("some avg10=0.00 avg60=0.00 avg300=0.00 total=0\n").full is None
 
 
@@ -81,7 +74,6 @@ def test_pressure_without_full() -> None:
         "full avg10=1.1.1 avg60=1 avg300=1 total=1\n",
     ],
 )
-def test_no_pressure(text: str) -> None:
-    """A line without its fields is refused."""
+def test_parse_pressure_rejects_malformed_lines(text: str) -> None:
     with pytest.raises(InputError, match="expected a line of PSI"):
         parse_pressure(text)

@@ -1,4 +1,4 @@
-"""Numbers of any length."""
+"""Tests for integer parsing and pluralization."""
 
 import pytest
 
@@ -9,14 +9,12 @@ from memqos.errors import InputError
 LONG = "9" * 5000
 
 
-def test_parse_int() -> None:
-    """A number is read in its base; one that Python itself refuses is an input error."""
+def test_parse_int_honors_the_base_and_rejects_long_text() -> None:
     assert (parse_int("-12"), parse_int("ff", 16), parse_int(b"7")) == (-12, 255, 7)
     with pytest.raises(InputError, match="a number of 5000 characters"):
         parse_int(LONG)
 
 
-def test_counted() -> None:
-    """One is singular, and a noun that ends in s gets a syllable more."""
+def test_counted_pluralizes_unless_the_count_is_one() -> None:
     assert [counted(number, "pod") for number in (0, 1, 2000)] == ["0 pods", "1 pod", "2,000 pods"]
     assert [counted(number, "process") for number in (1, 2)] == ["1 process", "2 processes"]

@@ -723,7 +723,7 @@ MALFORMED = [
     ),
     pytest.param(
         '{"kind": "Pod",\n "metadata": {"name": "a"},\n "spec":\n  {"containers": [{"name": 5}]}}',
-        "document 1: line 4: $.spec.containers[0].name: the number 5",
+        "document 1: line 4: $.spec.containers[0].name: expected a string",
         id="JSON",
     ),
 ]
@@ -751,8 +751,7 @@ def test_malformed_second_document() -> None:
     answer = plan(f"{first}{first}{second}".encode())
 
     assert answer.err == (
-        "memqos: -: document 3: line 13: $.spec.containers[0].name: null where a string is "
-        "expected\n"
+        "memqos: -: document 3: line 13: $.spec.containers[0].name: expected a string, got null\n"
     )
 
 

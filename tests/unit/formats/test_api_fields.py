@@ -1,4 +1,4 @@
-"""Unknown fields: the names are Kubernetes' own, and no object without any is taken."""
+"""Tests for detecting unknown fields."""
 
 import json
 from typing import Any
@@ -12,8 +12,7 @@ from memqos.manifests import ManifestReader
 from tests.support.kubernetes import FILE
 
 
-def test_fields_are_those_of_kubernetes() -> None:
-    """The generated table has every field of an independent copy of the 1.37 schemas."""
+def test_table_has_every_field_of_the_1_37_schemas() -> None:
     definitions = json.loads(FILE.read_text(encoding="utf-8"))["$defs"]
     schemas = {name.rpartition(".")[2]: schema for name, schema in definitions.items()}
     compared = [name for name in _TYPES if name in schemas]
@@ -25,7 +24,7 @@ def test_fields_are_those_of_kubernetes() -> None:
 
 
 def read(validate: Validation, **changes: Any) -> ManifestReader:
-    """Read a Deployment with other fields in its container."""
+    """Read a Deployment with additional container fields."""
     container = {"name": "c", **changes}
     template = {"spec": {"containers": [container]}}
     body = {"kind": "Deployment", "metadata": {"name": "d"}, "spec": {"template": template}}
@@ -34,12 +33,11 @@ def read(validate: Validation, **changes: Any) -> ManifestReader:
     return reader
 
 
-PLACE = "$.spec.template.spec.containers[0].resourses"
+FIELD_PATH = "$.spec.template.spec.containers[0].resourses"
 
 
-def test_a_misspelt_field() -> None:
-    """It is named with its place and the nearest; strict refuses it, ignore says nothing."""
-    text = f"d.yaml: line 7: {PLACE}: unknown field; did you mean resources?"
+def test_misspelled_field_follows_the_validation_mode() -> None:
+    text = f"d.yaml: line 7: {FIELD_PATH}: unknown field; did you mean resources?"
 
     assert text in [*read(Validation.WARN, resourses={}).notes()]
     assert [*read(Validation.IGNORE, resourses={}).notes()] == []
@@ -47,8 +45,7 @@ def test_a_misspelt_field() -> None:
         read(Validation.STRICT, resourses={})
 
 
-def test_a_field_of_another_place() -> None:
-    """What is looked into ends at the resources; other fields can have anything."""
+def test_nested_fields_are_checked_only_in_listed_types() -> None:
     config = {"memorySwap": {"swapBehaviour": "x"}, "logging": {"anything": 1}}
 
     (error,) = unknown_fields("KubeletConfiguration", config)
@@ -58,8 +55,7 @@ def test_a_field_of_another_place() -> None:
 @pytest.mark.parametrize(
     "kind", ["Pod", "Deployment", "CronJob", "LimitRange", "RuntimeClass", "Node", "PodTemplate"]
 )
-def test_no_known_field(kind: str) -> None:
-    """Whatever its kind says, an object without any known field is refused."""
+def test_object_without_any_known_field_raises(kind: str) -> None:
     for fields in ({}, {"a": 1, "b": {"spec": {"containers": []}}, "c": [{"name": "a"}]}):
         with pytest.raises(InputError):
             ManifestReader().add(Document({"kind": kind, **fields}, 1, 1, lambda _: 1), source="-")

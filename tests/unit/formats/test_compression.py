@@ -1,4 +1,4 @@
-"""What gzip packed, and damaged copies of it."""
+"""Tests for gzip decompression."""
 
 from gzip import compress
 
@@ -20,8 +20,7 @@ TEXT = bytes(range(256)) * 50
     ],
     ids=["one", "several", "padded"],
 )
-def test_all_of_it(data: bytes) -> None:
-    """Several files in a row are one, as gunzip has it; zeros may follow."""
+def test_all_members_are_decompressed_up_to_the_limit(data: bytes) -> None:
     assert unpack(data, len(TEXT)) == TEXT
     with pytest.raises(InputError, match="larger than 12799 bytes after decompression"):
         unpack(data, len(TEXT) - 1)
@@ -36,9 +35,9 @@ def test_all_of_it(data: bytes) -> None:
         (compress(TEXT) + b"more", "corrupt"),
         (b"\x1f\x8bno", "corrupt"),
     ],
-    ids=["cut", "cut early", "cut twice", "more", "none"],  # the data has the time in it
+    # The default IDs would contain gzip's timestamp.
+    ids=["short trailer", "short header", "short member", "trailing text", "bad header"],
 )
-def test_damaged(data: bytes, problem: str) -> None:
-    """A part is never taken for the whole."""
+def test_truncated_or_corrupt_data_raises(data: bytes, problem: str) -> None:
     with pytest.raises(InputError, match=problem):
         unpack(data, 10**6)

@@ -1,4 +1,4 @@
-"""YAML and JSON as Kubernetes reads them."""
+"""Tests for parsing YAML and JSON streams."""
 
 from io import BytesIO
 from typing import Any
@@ -11,13 +11,13 @@ from memqos.formats.documents import iterate_documents, read_documents
 
 
 def data(text: str | bytes) -> list[Any]:
-    """Read a stream."""
+    """Return the content of each document in a stream."""
     raw = text.encode() if isinstance(text, str) else text
     return [document.data for document in read_documents(raw, "f.yaml")]
 
 
-def refused(text: str | bytes) -> InputError:
-    """Read a stream that is expected to be refused."""
+def parse_error(text: str | bytes) -> InputError:
+    """Return the error that an invalid stream raises."""
     with pytest.raises(InputError) as caught:
         data(text)
     assert caught.value.source == "f.yaml"
@@ -69,16 +69,14 @@ def refused(text: str | bytes) -> InputError:
         (">\n  off\n", "off\n"),
     ],
 )
-def test_scalars(scalar: str, expected: object) -> None:
-    """A bare scalar is what Go's YAML makes of it; a quoted one is a string."""
-    (found,) = data(f"a: {scalar}")
+def test_scalar_resolves_as_in_go_yaml(scalar: str, expected: object) -> None:
+    (document,) = data(f"a: {scalar}")
 
-    assert found == {"a": expected}
-    assert type(found["a"]) is type(expected)
+    assert document == {"a": expected}
+    assert type(document["a"]) is type(expected)
 
 
-def test_streams() -> None:
-    """All documents of a stream are read; empty ones are left out, but counted."""
+def test_empty_documents_are_skipped_but_numbered() -> None:
     documents = read_documents(b"---\n# nothing\n---\na: 1\n---\n\n---\nb: 2\n...\n", "f")
 
     assert [(d.data, d.number) for d in documents] == [({"a": 1}, 2), ({"b": 2}, 4)]
@@ -89,8 +87,7 @@ def test_streams() -> None:
 @pytest.mark.parametrize(
     "text", ['{"a": [1, 2.5, "x", null, true]}', '\n {"a": [1, 2.5, "x", null, true]}']
 )
-def test_json(text: str) -> None:
-    """JSON is read as such, and so is YAML's flow style; a byte order mark is left out."""
+def test_json_and_flow_style_yaml_are_accepted(text: str) -> None:
     assert data(text) == [{"a": [1, 2.5, "x", None, True]}]
     assert data(b"\xef\xbb\xbf" + text.encode()) == data(text)
     assert data("{a: [1, off]}") == [{"a": [1, False]}]
@@ -105,9 +102,8 @@ def test_json(text: str) -> None:
         ("a: 1\n'a': 2\n", 2),
     ],
 )
-def test_duplicate_keys(text: str, line: int) -> None:
-    """A repeated key is an error with its line, in YAML and in JSON."""
-    error = refused(text)
+def test_duplicate_key_raises_with_its_line(text: str, line: int) -> None:
+    error = parse_error(text)
 
     assert "duplicate key" in error.message
     assert error.line == line
@@ -120,34 +116,30 @@ def test_merge_key_overrides_only_the_keys_before_it() -> None:
     assert data(f"{base}z: {{<<: [*x, *y], c: 3}}")[0]["z"] == {"a": 1, "b": 1, "c": 3}
     assert data(f"{base}z: {{c: 3, <<: *y}}")[0]["z"] == {"b": 2, "c": 2}
     assert data("z: {'<<': 1}")[0]["z"] == {"<<": 1}
-    assert "mapping" in refused("z: {<<: 1}").message
+    assert "mapping" in parse_error("z: {<<: 1}").message
 
 
-def test_alias_bomb() -> None:
-    """Aliases that expand to a billion nodes are refused."""
+def test_exponential_alias_expansion_raises() -> None:
     lines = ["a0: &a0 [x, x, x, x, x, x, x, x, x]"]
     lines += [f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]" for n in range(1, 9)]
 
-    assert refused("\n".join(lines)).document == 1
+    assert parse_error("\n".join(lines)).document == 1
 
 
-def test_aliases() -> None:
-    """An honest alias is its anchor's value."""
+def test_alias_has_the_value_of_its_anchor() -> None:
     assert data("a: &x [1]\nb: *x") == [{"a": [1], "b": [1]}]
 
 
-def test_recursion() -> None:
-    """A node within itself is refused."""
+def test_recursive_alias_raises() -> None:
     for text in ("&a [*a]", "a: &a {b: *a}", "a: &a {<<: *a}"):
-        refused(text)
+        parse_error(text)
 
 
 @pytest.mark.parametrize("depth", [5_000, 100_000])
-def test_depth(depth: int) -> None:
-    """Deep nesting is refused, in JSON too."""
-    refused("[" * depth)
-    refused("[" * depth + "]" * depth)
-    refused('{"a":' * depth + "1" + "}" * depth)
+def test_deep_nesting_raises(depth: int) -> None:
+    parse_error("[" * depth)
+    parse_error("[" * depth + "]" * depth)
+    parse_error('{"a":' * depth + "1" + "}" * depth)
 
 
 @pytest.mark.parametrize(
@@ -162,9 +154,8 @@ def test_depth(depth: int) -> None:
         ("a: 1".encode("utf-16"), None),
     ],
 )
-def test_not_yaml(text: bytes, line: int | None) -> None:
-    """What is no YAML or no UTF-8 is an error with its line."""
-    error = refused(text)
+def test_invalid_yaml_or_utf8_raises_with_its_line(text: bytes, line: int | None) -> None:
+    error = parse_error(text)
 
     if line is not None:
         assert error.line == line
@@ -178,18 +169,15 @@ def test_not_yaml(text: bytes, line: int | None) -> None:
         ("[OOM]\nSwapUsedLimit=90%\n", "each line must be 'key: value'"),
     ],
 )
-def test_hints(text: str, hint: str) -> None:
-    """What to do about it."""
-    assert hint in str(refused(text))
+def test_common_syntax_error_suggests_a_fix(text: str, hint: str) -> None:
+    assert hint in str(parse_error(text))
 
 
-def test_tags() -> None:
-    """A tag makes no Python object."""
+def test_python_tag_is_not_executed() -> None:
     assert data("a: !!python/object/apply:os.system ['true']") == [{"a": ["true"]}]
 
 
-def test_locate() -> None:
-    """A JSON path is mapped to its line, or to that of the nearest parent."""
+def test_locate_returns_the_line_of_the_nearest_existing_path() -> None:
     text = b"# top\na:\n  b:\n  - x: 1\n  - y: 2\n'c d':\n  e: 3\n---\na: 1\n"
     first, second = read_documents(text, "f")
 
@@ -218,96 +206,84 @@ def test_locate() -> None:
     assert second.locate("$.a") == 9
 
 
-def test_json_stream() -> None:
-    """JSON documents may follow one another; each has its number and line."""
-    found = read_documents(b'{"a":\n1} {"b": 2}\n\n[3]\n', "f")
+def test_concatenated_json_documents_have_their_own_positions() -> None:
+    parsed = read_documents(b'{"a":\n1} {"b": 2}\n\n[3]\n', "f")
 
-    assert [(d.data, d.number, d.line) for d in found] == [
+    assert [(d.data, d.number, d.line) for d in parsed] == [
         ({"a": 1}, 1, 1),
         ({"b": 2}, 2, 2),
         ([3], 3, 4),
     ]
-    assert found[0].locate("$.a") == 1
-    assert found[2].locate("$[0]") == 4
+    assert parsed[0].locate("$.a") == 1
+    assert parsed[2].locate("$[0]") == 4
 
 
-def test_json_that_yaml_cannot_locate() -> None:
-    """A line is not guessed where the text cannot be read as YAML."""
-    text = '{"a": "\\ud800\\uZ"}'.replace("\\uZ", "\\/")
+def test_locate_returns_none_for_json_that_is_not_yaml() -> None:
+    (document,) = read_documents(b'{\n"a": "\x7f"}', "f")
 
-    (found,) = read_documents(text.encode(), "f")
-
-    assert found.locate("$.a") in (None, 1)
+    assert document.locate("$.a") is None
 
 
-class Drops:
-    """A stream that gives a byte at a time."""
+class OneByteStream:
+    """A stream that returns one byte per read."""
 
     def __init__(self, data: bytes) -> None:
         self.data = BytesIO(data)
 
     def read(self, _size: int, /) -> bytes:
-        """Give the next byte."""
+        """Return the next byte."""
         return self.data.read(1)
 
 
 @pytest.mark.parametrize(
     "text", ["a: \u00e9\u20ac\U0001f600\n---\nb: 1\n", ' \n{"a": "\u20ac"}', "\ufeffa: 1\n", ""]
 )
-def test_drops(text: str) -> None:
-    """However a stream is cut, even within a character, the documents are the same."""
-    whole = [document.data for document in read_documents(text.encode(), "f")]
+def test_chunk_boundaries_do_not_change_the_documents(text: str) -> None:
+    expected = [document.data for document in read_documents(text.encode(), "f")]
 
-    assert [d.data for d in iterate_documents(Drops(text.encode()), "f")] == whole
+    assert [d.data for d in iterate_documents(OneByteStream(text.encode()), "f")] == expected
 
 
-def test_byte_order_marks() -> None:
-    """Each of some files that were put together can begin with one."""
+def test_byte_order_mark_is_accepted_in_every_document() -> None:
     assert data("\ufeffa: 1\n---\n\ufeffb: 1\nc: 2\n") == [{"a": 1}, {"b": 1, "c": 2}]
 
 
-def test_a_line_that_is_no_field() -> None:
-    """It is refused: nothing says that it does not belong to the document."""
-    assert "line 2" in str(refused("apiVersion v1\nkind: Pod\n"))
+def test_text_above_the_first_key_raises() -> None:
+    assert "line 2" in str(parse_error("apiVersion v1\nkind: Pod\n"))
 
 
 @pytest.mark.parametrize(
     "text", ["metadata:\r\n  a: 1\r\nkind: Pod\r\n", "'a b': 1\nkind: Pod\n", "a : 1\nb: 2\n"]
 )
-def test_nothing_above(text: str) -> None:
-    """The first field is no text above the others."""
+def test_unusual_first_key_is_kept(text: str) -> None:
     assert len(data(text)[0]) == 2
 
 
-def test_not_utf8_far_into_a_stream() -> None:
-    """The line of a broken character is counted from the start, across reads."""
+def test_invalid_utf8_in_a_later_chunk_has_its_absolute_line() -> None:
     lines = [b"- " + b"x" * 100] * 5000
 
-    error = refused(b"\n".join([*lines, b"- \xe9"]))
+    error = parse_error(b"\n".join([*lines, b"- \xe9"]))
 
     assert error.line == 5001
 
 
-def test_too_many_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A document that would need too much memory is refused while it is read."""
+def test_element_limit_applies_per_document(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(goyaml, "_MAX_EVENTS", 10)
 
     assert data("\n---\n".join(["[1, 2, 3, 4, 5]"] * 5))
-    assert "more than 10 elements" in refused("a: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]").message
+    assert "more than 10 elements" in parse_error("a: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]").message
 
 
 @pytest.mark.parametrize("text", ["a: {{ .Values.a }}\n", "{{- if .a }}\na: 1\n", "a: {{b}}: c\n"])
-def test_templates(text: str) -> None:
-    """A template is called one."""
-    assert "template" in refused(text).message
+def test_unrendered_template_is_named_in_the_error(text: str) -> None:
+    assert "template" in parse_error(text).message
 
 
-def test_what_packs_well(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A small file can unpack to millions of lines or values; they are not held one by one."""
-    assert "whitespace" in refused(b"\n" * (17 << 20)).message
+def test_excessive_whitespace_or_json_values_raise(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "whitespace" in parse_error(b"\n" * (17 << 20)).message
     monkeypatch.setattr(documents, "_MAX_VALUES", 5)
     assert data("[[], [], 1]") == [[[], [], 1]]
-    assert refused("[[], [], 1, 2]").message == "more than 5 values"
+    assert parse_error("[[], [], 1, 2]").message == "more than 5 values"
 
 
 @pytest.mark.parametrize(
@@ -329,4 +305,14 @@ def test_alias_expansion_is_bounded_in_bytes_per_stream(levels: int, copies: int
     text = f"---\na0: &a0 {'x' * 20_000}\n"
     for level in range(levels):
         text += f"a{level + 1}: &a{level + 1} [{f'*a{level}, ' * 70}]\n"
-    assert "aliases expand" in refused(f"{text}apiVersion: *a{levels}\n" * copies).message
+    assert "aliases expand" in parse_error(f"{text}apiVersion: *a{levels}\n" * copies).message
+
+
+def test_nesting_through_aliases_counts_toward_the_depth_limit() -> None:
+    opening, closing = "[" * 150, "]" * 150
+
+    assert "nested" in parse_error(f"a: &a {opening}{closing}\nb: {opening}*a{closing}").message
+
+
+def test_anchors_on_every_level_do_not_exhaust_the_stack() -> None:
+    assert "nested" in parse_error("&a [" * 300).message

@@ -1,4 +1,4 @@
-"""Go durations."""
+"""Tests for parsing Go durations."""
 
 import pytest
 
@@ -46,37 +46,33 @@ SECOND = 10**9
         ("-2562047h47m16.854775808s", -(2**63)),
     ],
 )
-def test_accepted(text: str, expected: int) -> None:
-    """The value is Go's, to the nanosecond."""
+def test_valid_duration_matches_go_to_the_nanosecond(text: str, expected: int) -> None:
     assert parse_duration(text) == expected
 
 
 @pytest.mark.parametrize(
     "text",
     [
-        *(
-            "",
-            "3",
-            "-",
-            "+",
-            "s",
-            ".",
-            "-.",
-            ".s",
-            "+.s",
-            "1d",
-            "1 s",
-            " 1s",
-            "1s ",
-            "1_0s",
-            "--1s",
-        ),
+        "",
+        "3",
+        "-",
+        "+",
+        "s",
+        ".",
+        "-.",
+        ".s",
+        "+.s",
+        "1d",
+        "1 s",
+        " 1s",
+        "1s ",
+        "1_0s",
+        "--1s",
         *("1S", "1e3s", "1,5s", "\u0661s", "9223372036854775808ns", "9223372036854775810ns"),
         *("-9223372036854775809ns", "9223372036854776us", "3000000h", "9" * 5000 + "s"),
         *("9223372036854775.808us", "9223372036854ms775us808ns", "1h1"),
     ],
 )
-def test_refused(text: str) -> None:
-    """What Go refuses is refused."""
+def test_invalid_or_overflowing_duration_raises(text: str) -> None:
     with pytest.raises(InputError):
         parse_duration(text)

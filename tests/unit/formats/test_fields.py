@@ -1,4 +1,4 @@
-"""Typed getters."""
+"""Tests for the type-checking getters."""
 
 from collections.abc import Callable
 from typing import Any
@@ -10,7 +10,7 @@ from memqos.formats import fields
 
 
 def bounded(value: object, path: str) -> int:
-    """Take an integer up to 9."""
+    """Return an integer from 0 to 9."""
     return fields.integer(value, path, low=0, high=9)
 
 
@@ -41,15 +41,15 @@ def bounded(value: object, path: str) -> int:
         (fields.quantity, float("inf")),
     ],
 )
-def test_nothing_is_coerced(get: Callable[[object, str], Any], value: object) -> None:
-    """Another type is an error with the path."""
+def test_wrong_type_raises_with_the_json_path(
+    get: Callable[[object, str], Any], value: object
+) -> None:
     with pytest.raises(InputError) as caught:
         get(value, "$.x")
     assert str(caught.value.path).startswith("$.x")
 
 
-def test_null_is_empty() -> None:
-    """A null object or array is an empty one."""
+def test_null_object_or_array_is_empty() -> None:
     assert fields.mapping(None, "$") == {}
     assert list(fields.items(None, "$")) == []
 
@@ -57,12 +57,10 @@ def test_null_is_empty() -> None:
 @pytest.mark.parametrize(
     ("value", "expected"), [("1Ki", 1024), (5, 5), (1.5, 2), (1e9, 10**9), (1e20, 2**63 - 1)]
 )
-def test_quantity(value: object, expected: int) -> None:
-    """A number is a quantity in its text form."""
+def test_quantity_accepts_strings_and_numbers(value: object, expected: int) -> None:
     assert fields.quantity(value, "$").value == expected
 
 
-def test_member() -> None:
-    """A key that is no plain name is quoted."""
+def test_member_quotes_keys_with_punctuation() -> None:
     assert fields.member("$", "a_b") == "$.a_b"
     assert fields.member("$", "memory.available") == "$['memory.available']"

@@ -1,4 +1,4 @@
-"""JSON as Go reads and writes it."""
+"""Tests for compatibility with Go's encoding/json."""
 
 import json
 
@@ -11,7 +11,7 @@ from memqos.formats.gojson import Number, Object, TypeErrors, fold, parse, quote
 
 
 def nested(depth: int) -> bytes:
-    """Write arrays and objects in one another."""
+    """Return JSON with `depth` levels of objects and arrays."""
     return (
         b'{"a":[' * (depth // 2) + b"[" * (depth % 2) + b"]" * (depth % 2) + b"]}" * (depth // 2)
     )
@@ -41,60 +41,52 @@ def nested(depth: int) -> bytes:
         (b'"\\u0000"', "\0"),
     ],
 )
-def test_accepted(text: bytes, expected: object) -> None:
-    """Numbers keep their text, objects their repeated keys, bad bytes become U+FFFD each."""
-    found = parse(text)
+def test_valid_json_decodes_as_in_go(text: bytes, expected: object) -> None:
+    decoded = parse(text)
 
-    assert found == expected
-    assert type(found) is type(expected)
+    assert decoded == expected
+    assert type(decoded) is type(expected)
 
 
 @pytest.mark.parametrize(
     "text",
     [
         *(b"", b" ", b"{", b"[", b'"', b'"a', b"{]", b"[}", b"[1,]", b'{"a":1,}', b"{,}", b"[,1]"),
-        *(
-            b"{a:1}",
-            b"{1:1}",
-            b'{"a" 1}',
-            b'{"a":}',
-            b"[1 2]",
-            b"1 2",
-            b"{}x",
-            b"{}\0",
-            b"]",
-            b":",
-        ),
-        *(
-            b"01",
-            b"+1",
-            b".5",
-            b"1.",
-            b"1e",
-            b"-",
-            b"0x1",
-            b"1_0",
-            b"NaN",
-            b"Infinity",
-            b"-Infinity",
-        ),
-        *(
-            b"True",
-            b"nul",
-            b"nulll",
-            b"truefalse",
-            b"'a'",
-            b'"\n"',
-            b'"\x00"',
-            b'"\x1f"',
-            b'"\\x41"',
-        ),
+        b"{a:1}",
+        b"{1:1}",
+        b'{"a" 1}',
+        b'{"a":}',
+        b"[1 2]",
+        b"1 2",
+        b"{}x",
+        b"{}\0",
+        b"]",
+        b":",
+        b"01",
+        b"+1",
+        b".5",
+        b"1.",
+        b"1e",
+        b"-",
+        b"0x1",
+        b"1_0",
+        b"NaN",
+        b"Infinity",
+        b"-Infinity",
+        b"True",
+        b"nul",
+        b"nulll",
+        b"truefalse",
+        b"'a'",
+        b'"\n"',
+        b'"\x00"',
+        b'"\x1f"',
+        b'"\\x41"',
         *(b'"\\u12"', b'"\\', b"// x\n1", b"/* */1", b"\xef\xbb\xbf{}", b"\xff", b'{"a":\xff}'),
         *(b"\xc2\xa01", b"\x0b1", b"\x0c1", b"\xe2\x80\xa81", b'{"a":"b"\xff}', b"\xd9\xa1"),
     ],
 )
-def test_syntax_errors(text: bytes) -> None:
-    """What Go's scanner refuses is refused, on one line."""
+def test_invalid_json_raises_a_one_line_error(text: bytes) -> None:
     with pytest.raises(JSONSyntaxError) as caught:
         parse(text)
     assert "\n" not in str(caught.value)
@@ -111,15 +103,15 @@ def test_syntax_errors(text: bytes) -> None:
         (b"[1, NaN]", "NaN is not a JSON value"),
     ],
 )
-def test_syntax_error_names_the_place(text: bytes, message: str) -> None:
-    """A checkpoint is one long line, so the column counts."""
+def test_syntax_error_has_a_column(text: bytes, message: str) -> None:
+    """A checkpoint is a single long line."""
     with pytest.raises(JSONSyntaxError) as caught:
         parse(text)
     assert caught.value.message == message
 
 
-def test_depth() -> None:
-    """What is nested too deeply for Python is not called a syntax error: kubelet may read it."""
+def test_deep_nesting_is_not_a_syntax_error() -> None:
+    """Go accepts JSON that exceeds Python's recursion limit."""
     parse(nested(100))
     for text in (nested(1_000_000), b"[" * 1_000_000):
         with pytest.raises(InputError, match="nested too deeply") as caught:
@@ -127,8 +119,7 @@ def test_depth() -> None:
         assert not isinstance(caught.value, JSONSyntaxError)
 
 
-def test_line() -> None:
-    """A syntax error knows its line."""
+def test_syntax_error_has_a_line() -> None:
     with pytest.raises(JSONSyntaxError) as caught:
         parse(b'{\n"a":\n  x}')
     assert caught.value.line == 3
@@ -138,8 +129,7 @@ def test_line() -> None:
     ("name", "folded"),
     [("policyName", "policyname"), ("CHEC\u212aSUM", "checksum"), ("check\u017fum", "checksum")],
 )
-def test_fold(name: str, folded: str) -> None:
-    """Long s and the Kelvin sign fold to s and k, as in Go."""
+def test_fold_maps_long_s_and_kelvin_sign_to_ascii(name: str, folded: str) -> None:
     assert fold(name) == folded
 
 
@@ -153,12 +143,13 @@ def test_fold(name: str, folded: str) -> None:
         ("9" * 5000, None, None),
     ],
 )
-def test_integers(text: str, signed: int | None, unsigned: int | None) -> None:
-    """Integers are exact 64-bit ones; anything else is a type error and leaves the value."""
+def test_invalid_integer_records_an_error_and_keeps_the_current_value(
+    text: str, signed: int | None, unsigned: int | None
+) -> None:
     for is_signed, expected in ((True, signed), (False, unsigned)):
         errors = TypeErrors()
-        found = errors.integer(Number(text), 77, "$", signed=is_signed)
-        assert found == (77 if expected is None else expected)
+        decoded = errors.integer(Number(text), 77, "$", signed=is_signed)
+        assert decoded == (77 if expected is None else expected)
         assert (errors.first is not None) == (expected is None)
 
 
@@ -169,8 +160,7 @@ def test_integers(text: str, signed: int | None, unsigned: int | None) -> None:
         max_leaves=20,
     )
 )
-def test_agrees_with_python_on_plain_documents(document: object) -> None:
-    """What Python writes is read back as the same values."""
+def test_json_written_by_python_round_trips(document: object) -> None:
 
     def plain(value: object) -> object:
         if isinstance(value, Object):
@@ -185,16 +175,13 @@ def test_agrees_with_python_on_plain_documents(document: object) -> None:
 
 
 @given(st.text(st.characters(exclude_categories=["Cs"])))
-def test_quote_round_trips(text: str) -> None:
-    """A quoted string reads back as itself."""
+def test_quoted_string_round_trips(text: str) -> None:
     assert parse(quote(text).encode()) == text
 
 
-def test_quote_control() -> None:
-    """Control characters have Go's short forms, else digits; DEL stays."""
+def test_quote_escapes_control_characters_except_del() -> None:
     assert quote('"\\/\b\f\n\r\t\a\x7f') == r'"\"\\/\b\f\n\r\t\u0007' + '\x7f"'
 
 
-def test_quote_invalid() -> None:
-    """A surrogate is written as an escaped U+FFFD."""
+def test_quote_replaces_surrogates() -> None:
     assert quote("a\ud800") == '"a\\ufffd"'

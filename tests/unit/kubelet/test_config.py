@@ -1,4 +1,4 @@
-"""KubeletConfiguration."""
+"""Tests for parsing KubeletConfiguration fields."""
 
 import pytest
 
@@ -23,22 +23,21 @@ from memqos.kubelet.config import (
         ("50%", 5 * 2**30),
     ],
 )
-def test_threshold(threshold: str | None, expected: int) -> None:
-    """A percentage is single precision of the capacity, cut to bytes."""
+def test_threshold_converts_to_bytes_with_float32_percentages(
+    threshold: str | None, expected: int
+) -> None:
     assert eviction_threshold_bytes(threshold, 10 * 2**30) == expected
 
 
 @pytest.mark.parametrize(
-    "threshold", ["", "x", "%", "x%", "-1%", "101%", "nan%", "inf%", "-1Mi", "1e99999%"]
+    "threshold", ["", "x", "%", "x%", "-1%", "101%", "nan%", "inf%", "-1Mi", "1e99999%", "-1e99%"]
 )
-def test_bad_threshold(threshold: str) -> None:
-    """What kubelet cannot use is an input error."""
+def test_invalid_threshold_raises(threshold: str) -> None:
     with pytest.raises(InputError):
         eviction_threshold_bytes(threshold, 2**30)
 
 
-def test_empty() -> None:
-    """An empty object is kubelet's defaults, and null fields are absent ones."""
+def test_null_fields_get_their_defaults() -> None:
     names = (
         "memoryManagerPolicy",
         "reservedMemory",
@@ -69,8 +68,7 @@ def test_empty() -> None:
         ({"mergeDefaultEvictionSettings": "yes"}, "$.mergeDefaultEvictionSettings"),
     ],
 )
-def test_types(document: object, path: str) -> None:
-    """A wrong type is named by its JSON path."""
+def test_wrong_type_raises_with_the_json_path(document: object, path: str) -> None:
     with pytest.raises(InputError) as caught:
         parse_kubelet_config(document)
     assert caught.value.path == path

@@ -1,4 +1,4 @@
-"""What objects of cluster tools say of kubelet."""
+"""Tests for extracting kubelet settings from the objects of cluster tools."""
 
 import json
 from pathlib import Path
@@ -22,34 +22,31 @@ SCRIPT = f"#!/bin/sh\n/etc/eks/bootstrap.sh x --kubelet-extra-args '--{' --'.joi
 
 
 def read(data: object) -> KubeletConfig:
-    """Read an object that a tool has in JSON or YAML."""
+    """Serialize an object as JSON, and parse its kubelet settings."""
     return find_configuration(json.dumps(data).encode(), "f").parse("f")
 
 
-def test_microshift() -> None:
-    """Its file has other settings of the same names as Butane's."""
+def test_microshift_config_with_a_storage_key_is_read() -> None:
     assert read({"storage": {}, "kubelet": CONFIG}).kube_reserved == {"memory": "1Gi"}
 
 
-def test_minikube() -> None:
-    """It passes flags on to kubelet."""
+def test_minikube_extra_config_is_read_as_flags() -> None:
     text = "minikube start --cpus=4 \\\n  --extra-config=kubelet.kube-reserved=memory=1Gi\n"
     config = find_configuration(text.encode(), "f").parse("f")
     assert (config.kube_reserved, config.memory_available) == ({"memory": "1Gi"}, None)
 
 
-def test_a_cluster_of_kind() -> None:
-    """The flags of kubernetes-sigs/kind#3238 are right by kubelet's documentation, not there."""
+def test_kind_cluster_has_no_memory_eviction_threshold() -> None:
+    """Reproduces kubernetes-sigs/kind#3238."""
     config = find_configuration((SETUPS / "kind.yaml").read_bytes(), "f").parse("f")
     (note,) = config.notes
     assert "no eviction threshold for memory" in note
     machine = Machine((NUMANode(0, 64 << 30, ()), NUMANode(1, 64 << 30, ())), 128 << 30)
-    refusal = settings_from_config(config, machine, release=27).system_reserved
-    assert '"5220Mi" of type "memory" is not equal to the value "5Gi"' in str(refusal)
+    error = settings_from_config(config, machine, release=27).system_reserved
+    assert '"5220Mi" of type "memory" is not equal to the value "5Gi"' in str(error)
 
 
-def test_texts_in_place_of_types() -> None:
-    """So kOps writes them."""
+def test_kops_values_in_flag_syntax_are_parsed() -> None:
     kops = {
         "evictionHard": "memory.available<5%,nodefs.available<10%",
         "featureGates": {"MemoryQoS": "true"},
@@ -62,21 +59,19 @@ def test_texts_in_place_of_types() -> None:
     assert "unknown field" not in " ".join(config.notes)
 
 
-def test_gardener() -> None:
-    """Its thresholds have names of their own, so that they are not taken for none."""
+def test_gardener_shoot_is_unsupported() -> None:
+    """Gardener uses different names for the eviction signals."""
     kubelet = {"evictionHard": {"memoryAvailable": "5%"}}
     with pytest.raises(InputError, match="kind 'Shoot'; expected a KubeletConfiguration"):
         read({"kind": "Shoot", "spec": {"kubernetes": {"kubelet": kubelet}}})
 
 
-def test_thresholds_without_one_for_memory() -> None:
-    """They are all that kubelet gets, as in its own file."""
+def test_eviction_map_without_memory_disables_the_default() -> None:
     group = {"kubeletExtraConfig": {"evictionHard": {"nodefs.available": "10%"}}}
     assert read({"nodeGroups": [group]}).memory_available is None
 
 
-def test_pools_of_nodes() -> None:
-    """With one configuration they are as one; with several, none is chosen."""
+def test_node_pools_are_accepted_only_if_identical() -> None:
     pools = [{"kubeletExtraConfig": CONFIG}, {"kubeletExtraConfig": CONFIG}]
     assert read({"nodeGroups": pools}).kube_reserved == {"memory": "1Gi"}
     pools[1] = {"kubeletExtraConfig": {"kubeReserved": {"memory": "2Gi"}}}
@@ -84,8 +79,7 @@ def test_pools_of_nodes() -> None:
         read({"nodeGroups": pools})
 
 
-def test_long_names() -> None:
-    """They are not written out for each value below them, which would take hours."""
+def test_unrelated_object_with_a_huge_key_raises() -> None:
     with pytest.raises(InputError, match="kind 'X'"):
         read({"kind": "X", "x" * 1_000_000: [0] * 300_000})
 
@@ -160,7 +154,7 @@ def test_settings_at_a_fixed_path_are_read(document: dict[str, Any]) -> None:
         ),
     ],
 )
-def test_object_that_leaves_settings_open_raises(document: dict[str, Any], problem: str) -> None:
+def test_object_with_ambiguous_settings_raises(document: dict[str, Any], problem: str) -> None:
     """A pool without settings counts as a pool, and user data can change anything."""
     with pytest.raises(InputError, match=f"{problem}.*configz"):
         read(document)

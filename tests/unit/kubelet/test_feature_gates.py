@@ -1,4 +1,4 @@
-"""Feature gates of a kubelet release."""
+"""Tests for resolving feature gates."""
 
 import pytest
 
@@ -13,7 +13,6 @@ from memqos.kubelet.feature_gates import resolve_gates
         ("MemoryQOS", "; did you mean MemoryQoS?"),
     ],
 )
-def test_unknown_gates(name: str, hint: str) -> None:
-    """Old configurations have gates that a new kubelet refuses: the release is named."""
+def test_unknown_gate_error_suggests_a_version_or_spelling(name: str, hint: str) -> None:
     (error,) = resolve_gates({name: True}, 37).errors
     assert error == f"unrecognized feature gate: {name}{hint}"

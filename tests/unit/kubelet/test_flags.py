@@ -1,4 +1,4 @@
-"""kubelet's flags."""
+"""Tests for parsing kubelet's flags."""
 
 import pytest
 
@@ -6,8 +6,7 @@ from memqos.errors import InputError
 from memqos.kubelet.flags import parse_flags, split_flags
 
 
-def test_reserved_memory() -> None:
-    """Semicolons separate NUMA nodes, commas resources; a repeated flag adds nodes."""
+def test_repeated_reserved_memory_flag_adds_numa_nodes() -> None:
     flags = {"reserved-memory": ["0:memory=1Gi,hugepages-1Gi=2Gi;1:memory=5", "2:memory=1"]}
     assert parse_flags(flags) == {
         "reservedMemory": [
@@ -18,8 +17,7 @@ def test_reserved_memory() -> None:
     }
 
 
-def test_no_reserved_memory() -> None:
-    """An empty value is kubelet's default, which its log prints."""
+def test_empty_reserved_memory_is_an_empty_list() -> None:
     assert parse_flags({"reserved-memory": [""]}) == {"reservedMemory": []}
 
 
@@ -31,20 +29,17 @@ def test_no_reserved_memory() -> None:
         *("2147483648:memory=1", "9" * 5000 + ":memory=1"),
     ],
 )
-def test_bad_reserved_memory(text: str) -> None:
-    """Anything else is an input error."""
+def test_malformed_reserved_memory_raises(text: str) -> None:
     with pytest.raises(InputError):
         parse_flags({"reserved-memory": [text]})
 
 
-def test_a_comma_between_nodes() -> None:
-    """The most frequent slip is named."""
+def test_comma_between_numa_nodes_suggests_a_semicolon() -> None:
     with pytest.raises(InputError, match="separate NUMA nodes with ';'"):
         parse_flags({"reserved-memory": ["0:memory=1Gi,1:memory=1Gi"]})
 
 
-def test_fields_that_have_no_flag() -> None:
-    """Kubelet stops at them, so they are not passed over."""
+def test_config_only_field_used_as_a_flag_raises() -> None:
     with pytest.raises(InputError, match="no flag --memory-throttling-factor"):
         parse_flags({"memory-throttling-factor": ["0.8"]})
 
@@ -57,25 +52,21 @@ def test_fields_that_have_no_flag() -> None:
         "# MicroK8s\n--kube_reserved=memory=1Gi\n--node-ip=192.0.2.1\n",
     ],
 )
-def test_command_lines(text: str) -> None:
-    """As /proc, ps and MicroK8s have them."""
+def test_split_flags_accepts_proc_ps_and_microk8s_formats(text: str) -> None:
     assert split_flags(text) == {"kube-reserved": ["memory=1Gi"], "node-ip": ["192.0.2.1"]}
 
 
-def test_flags_in_a_flag() -> None:
-    """The first counts as the others do, however it is joined."""
+def test_split_flags_includes_kubelet_extra_args() -> None:
     inner = "--kube-reserved=memory=1Gi --node-ip=::1"
     flags = split_flags(f'k0s worker --kubelet-extra-args="{inner}"')
     assert (flags["kube-reserved"], flags["node-ip"]) == (["memory=1Gi"], ["::1"])
 
 
-def test_a_process_without_a_command_line() -> None:
-    """A thread of the kernel has an empty one, and no flag."""
+def test_empty_command_line_has_no_flags() -> None:
     assert split_flags("") == {}
 
 
-def test_a_misspelt_flag() -> None:
-    """Kubelet stops at it, so it is not passed over; flags that say nothing of memory are."""
+def test_misspelled_flag_raises_but_unrelated_flags_are_skipped() -> None:
     with pytest.raises(InputError, match="--memory-manager-polcy; did you mean --memory-manager-"):
         parse_flags({"memory-manager-polcy": ["Static"]})
     assert parse_flags({"max-pods": ["9"], "node-labels": ["a=1"]}) == {}

@@ -1,4 +1,4 @@
-"""A KubeletConfiguration in the forms in which people hold it."""
+"""Tests for loading a kubelet configuration from each input format."""
 
 import json
 from base64 import b64encode
@@ -63,8 +63,7 @@ FORMS = {
 
 
 @pytest.mark.parametrize("form", FORMS)
-def test_each_form_is_read(form: str) -> None:
-    """The policy and what is reserved are the same in all."""
+def test_every_object_format_yields_the_same_settings(form: str) -> None:
     config = find_configuration(json.dumps(FORMS[form]).encode(), "f").parse("f")
     assert config.memory_manager_policy == "Static"
     assert config.kube_reserved == {"memory": "1Gi"}
@@ -78,11 +77,10 @@ def test_each_form_is_read(form: str) -> None:
         "--memory-manager-policy=Static\n--kube-reserved=memory=1Gi\n",
     ],
 )
-def test_flags_are_read(text: str) -> None:
-    """And it is said that defaults stand for the rest."""
-    found = find_configuration(text.encode(), "f")
-    assert found.parse("f").kube_reserved == {"memory": "1Gi"}
-    assert found.notes == (
+def test_flags_alone_add_a_note_about_defaults(text: str) -> None:
+    fragment = find_configuration(text.encode(), "f")
+    assert fragment.parse("f").kube_reserved == {"memory": "1Gi"}
+    assert fragment.notes == (
         "assuming kubelet's defaults for settings that the flags do not specify",
     )
 
@@ -119,8 +117,8 @@ Content-Type: application/node.eks.aws
 {NODE_CONFIG}
 --//--
 """
-PACKED = b64encode(compress(json.dumps(TYPED).encode())).decode()
-FILES = [{"path": "/etc/motd", "content": "hello"}, {"encoding": "gz+b64", "content": PACKED}]
+COMPRESSED = b64encode(compress(json.dumps(TYPED).encode())).decode()
+FILES = [{"path": "/etc/motd", "content": "hello"}, {"encoding": "gz+b64", "content": COMPRESSED}]
 IGNITION = {
     "ignition": {"version": "3.4.0"},
     "storage": {"files": [{"contents": {"source": f"data:,{quote(json.dumps(TYPED))}"}}]},
@@ -138,8 +136,7 @@ IGNITION = {
         (SCRIPT.splitlines()[-1], "EKS sets kubeReserved"),
     ],
 )
-def test_what_sets_up_a_node(text: str, note: str) -> None:
-    """Units and command lines are read for the configuration in them."""
+def test_unit_or_launcher_yields_settings_and_assumptions(text: str, note: str) -> None:
     config = find_configuration(text.encode(), "f").parse("f")
     assert config.memory_manager_policy == "Static"
     assert config.kube_reserved == {"memory": "1Gi"}
@@ -159,8 +156,7 @@ May 17 08:00:01 n1 kubelet[7]: Flag --kube-reserved has been deprecated
 BOTTLEROCKET = (REPORTS / "setups" / "bottlerocket.toml").read_text()
 
 
-def test_settings_of_bottlerocket() -> None:
-    """They have kubelet's fields under nearly the same names, in TOML."""
+def test_bottlerocket_settings_map_to_kubelet_fields() -> None:
     config = find_configuration(BOTTLEROCKET.encode(), "f").parse("f")
     assert (config.memory_manager_policy, config.kube_reserved) == ("Static", {"memory": "1Gi"})
     (reserved,) = config.reserved_memory
@@ -169,7 +165,7 @@ def test_settings_of_bottlerocket() -> None:
     assert config.unstated == ("systemReserved",)
 
 
-UNIT_OF_OPENSHIFT = """[Service]
+OPENSHIFT_UNIT = """[Service]
 EnvironmentFile=/etc/node-sizing.env
 ExecStart=/usr/bin/kubelet \\
   --config=/etc/kubernetes/kubelet.conf \\
@@ -185,26 +181,23 @@ spec:
     systemd:
       units:
       - contents: |
-{indent(UNIT_OF_OPENSHIFT, " " * 10)}"""
+{indent(OPENSHIFT_UNIT, " " * 10)}"""
 
 
-def test_an_object_beside_it() -> None:
-    """What does not configure kubelet is no reason to refuse the rest."""
+def test_unrelated_objects_are_ignored() -> None:
     text = f"kind: MachineConfig\nspec: {{}}\n---\nkind: ConfigMap\n---\n{TEXT}"
     assert find_configuration(text.encode(), "f").parse("f").memory_manager_policy == "Static"
 
 
 @pytest.mark.parametrize("flags", ["$KUBELET_ARGS", "--node-ip=${IP}"])
-def test_all_flags_in_another_file(flags: str) -> None:
-    """That file is named, and nothing is known before it is given."""
+def test_unread_environment_file_is_named_and_leaves_fields_unspecified(flags: str) -> None:
     unit = f"[Service]\nEnvironmentFile=/etc/k.env\nExecStart=/usr/bin/kubelet {flags}\n"
     config = find_configuration(unit.encode(), "f").parse("f")
     assert "/etc/k.env" in " ".join(config.notes)
     assert {"memoryManagerPolicy", "systemReserved"} <= {*config.unstated}
 
 
-def test_feature_gates_of_another_file() -> None:
-    """Flags add to the gates of a file, so that those stay where the flags are unknown."""
+def test_empty_feature_gates_flag_keeps_the_gates_of_the_file() -> None:
     unit = find_configuration(b"[Service]\nExecStart=kubelet --v=2 --feature-gates=${G}\n", "u")
     file = find_configuration(b"kind: KubeletConfiguration\nfeatureGates: {A: true}\n", "f")
     assert lay_over(file, unit).parse("f").feature_gates == {"A": True}
@@ -242,43 +235,38 @@ def test_feature_gates_of_another_file() -> None:
         ("kind: KubeletConfiguration\n---\nkind: KubeletConfiguration\n", "2 KubeletConfig"),
     ],
 )
-def test_anything_else_is_refused(text: str, message: str) -> None:
-    """With what was found and what was expected."""
+def test_invalid_input_raises_with_a_description(text: str, message: str) -> None:
     with pytest.raises(InputError) as caught:
         find_configuration(text.encode(), "f").parse("f")
     assert message in str(caught.value)
 
 
-def test_an_error_has_its_line_in_the_form() -> None:
-    """The line is that of the file, wherever the fields stand."""
+def test_error_in_a_nested_config_has_the_line_of_the_file() -> None:
     text = "kind: KubeletConfig\nspec:\n  kubeletConfig:\n    evictionHard: 5\n"
     with pytest.raises(InputError, match=r"^f: line 4: \$\.evictionHard: "):
         find_configuration(text.encode(), "f").parse("f")
 
 
-def test_unknown_fields_are_named() -> None:
-    """Kubelet ignores them with a warning."""
+def test_unknown_field_follows_the_validation_mode() -> None:
     text = "kind: KubeletConfiguration\nmemoryThrotlingFactor: 0.9\nmaxPods: 5\n"
-    found = find_configuration(text.encode(), "f")
-    (note,) = found.parse("f").notes
+    fragment = find_configuration(text.encode(), "f")
+    (note,) = fragment.parse("f").notes
     assert note.endswith(
         "$.memoryThrotlingFactor: unknown field; did you mean memoryThrottlingFactor?"
     )
-    assert found.parse("f", Validation.IGNORE).notes == ()
+    assert fragment.parse("f", Validation.IGNORE).notes == ()
     with pytest.raises(InputError, match=r"^f: line 2: \$\.memoryThrotlingFactor: unknown"):
-        found.parse("f", Validation.STRICT)
+        fragment.parse("f", Validation.STRICT)
 
 
-def test_what_stands_around_a_configuration() -> None:
-    """A misspelt name there hides all that stands below it."""
+def test_mistakes_in_the_wrapping_object_are_reported() -> None:
     text = b"version: v1alpha1\nmachine: {kubelet: {image: x, extraconfig: {maxPods: 5}}}"
     assert "did you mean extraConfig?" in " ".join(find_configuration(text, "f").notes)
     with pytest.raises(InputError, match="kind: expected KubeletConfiguration"):
         find_configuration(b'{"kubeletconfig": {"kind": "Pod", "maxPods": 5}}', "f")
 
 
-def test_drop_ins_are_merged_as_kubelet_does() -> None:
-    """Maps by key, lists as a whole; null removes; the eviction defaults are filled in before."""
+def test_drop_in_merges_maps_but_flag_replaces_them() -> None:
 
     def read(**fields: object) -> bytes:
         return json.dumps({"kind": "KubeletConfiguration", **fields}).encode()
@@ -297,8 +285,7 @@ def test_drop_ins_are_merged_as_kubelet_does() -> None:
     assert lay_over(base, flags).parse("f").kube_reserved == {"memory": "2Gi"}
 
 
-def test_one_kubelet_among_other_processes() -> None:
-    """Flags of an API server are not kubelet's; two kubelets are too many."""
+def test_process_list_needs_exactly_one_kubelet() -> None:
     server = "root 7 kube-apiserver --kubelet-client-key=x --feature-gates=MemoryQoS=false"
     kubelet = "root 8 /usr/bin/kubelet --kube-reserved=memory=1Gi"
     config = find_configuration(f"{server}\n{kubelet}\n".encode(), "f").parse("f")
@@ -307,81 +294,74 @@ def test_one_kubelet_among_other_processes() -> None:
         find_configuration(f"{kubelet}\n{kubelet}\n".encode(), "f")
 
 
-def test_a_part_does_not_say_everything() -> None:
-    """Flags alone leave fields open; over a file, or of a kubelet without one, they do not."""
+def test_only_bare_flags_leave_fields_unspecified() -> None:
     flags = find_configuration(b"--kube-reserved=memory=1Gi", "f")
     unstated = ("memoryManagerPolicy", "reservedMemory", "systemReserved")
     assert flags.parse("f").unstated == unstated
     command = find_configuration(b"/usr/bin/kubelet --kube-reserved=memory=1Gi", "f")
     assert command.parse("f").unstated == ()
-    whole = find_configuration(json.dumps({"kubeletconfig": {"maxPods": 5}}).encode(), "f")
-    assert lay_over(whole, flags).parse("f").unstated == ()
+    complete = find_configuration(json.dumps({"kubeletconfig": {"maxPods": 5}}).encode(), "f")
+    assert lay_over(complete, flags).parse("f").unstated == ()
 
 
-def test_both_lists_of_arguments_are_read() -> None:
-    """A plus adds to a list of k3s, in the same file, too."""
+def test_k3s_plus_key_appends_to_kubelet_arg() -> None:
     text = b"kubelet-arg: [kube-reserved=memory=1Gi]\nkubelet-arg+: memory-manager-policy=Static"
     config = find_configuration(text, "f").parse("f")
     assert (config.kube_reserved, config.memory_manager_policy) == ({"memory": "1Gi"}, "Static")
 
 
-def test_a_list_is_read() -> None:
-    """What kubectl get prints of several objects is read for the one that configures kubelet."""
+def test_kubelet_config_in_a_list_is_read() -> None:
     config = {"kind": "KubeletConfig", "spec": {"kubeletConfig": CONFIG}}
     text = json.dumps({"kind": "List", "items": [{"kind": "ConfigMap", "data": {}}, config]})
-    found = find_configuration(text.encode(), "f").parse("f")
-    assert found.memory_manager_policy == "Static"
+    parsed = find_configuration(text.encode(), "f").parse("f")
+    assert parsed.memory_manager_policy == "Static"
 
 
-STRANGE = {"a": 1, "b": {"c": True}}
+UNKNOWN_FIELDS = {"a": 1, "b": {"c": True}}
 
 
 @pytest.mark.parametrize(
     "form",
     [
-        STRANGE,
-        {"kind": "KubeletConfiguration", **STRANGE},
-        {"kubeletconfig": STRANGE},
-        {"kind": "KubeletConfig", "spec": {"kubeletConfig": STRANGE}},
-        {"kind": "Other", "spec": STRANGE},
-        {"kind": "EC2NodeClass", "spec": {"kubelet": STRANGE}},
-        {"kind": "NodeConfig", "spec": {"kubelet": STRANGE}},
-        {"kind": "NodeConfig", "spec": {"kubelet": {"config": STRANGE}}},
-        {"machine": {"kubelet": STRANGE}},
-        {"version": "v1alpha1", "machine": {"kubelet": {"extraConfig": STRANGE}}},
+        UNKNOWN_FIELDS,
+        {"kind": "KubeletConfiguration", **UNKNOWN_FIELDS},
+        {"kubeletconfig": UNKNOWN_FIELDS},
+        {"kind": "KubeletConfig", "spec": {"kubeletConfig": UNKNOWN_FIELDS}},
+        {"kind": "Other", "spec": UNKNOWN_FIELDS},
+        {"kind": "EC2NodeClass", "spec": {"kubelet": UNKNOWN_FIELDS}},
+        {"kind": "NodeConfig", "spec": {"kubelet": UNKNOWN_FIELDS}},
+        {"kind": "NodeConfig", "spec": {"kubelet": {"config": UNKNOWN_FIELDS}}},
+        {"machine": {"kubelet": UNKNOWN_FIELDS}},
+        {"version": "v1alpha1", "machine": {"kubelet": {"extraConfig": UNKNOWN_FIELDS}}},
         {"kubelet-arg": ["a=1"]},
-        {"kind": "JoinConfiguration", "nodeRegistration": {"kubeletExtraArgs": STRANGE}},
+        {"kind": "JoinConfiguration", "nodeRegistration": {"kubeletExtraArgs": UNKNOWN_FIELDS}},
     ],
 )
-def test_no_known_field(form: dict[str, Any]) -> None:
-    """Whatever the form, at least one known field must be in it."""
+def test_config_without_any_known_field_raises(form: dict[str, Any]) -> None:
     with pytest.raises(InputError):
         find_configuration(json.dumps(form).encode(), "f").parse("f")
 
 
-def test_empty_lines_without_end() -> None:
-    """Each is looked at once, or a file of them would keep memqos busy for hours."""
+def test_many_blank_lines_do_not_hang_the_parsers() -> None:
     assert find_configuration(b" \n" * 500_000 + b"--v=2 --node-ip=::1", "f").is_partial
     assert derive_tolerance(" \n" * 500_000).size_bytes is None
 
 
-LOG_OF_FLAGS = """\
+FLAG_LOG = """\
 I1110 10:00:00.1  1042 flags.go:64] FLAG: --config="{}"
 I1110 10:00:00.1  1042 flags.go:64] FLAG: --memory-manager-policy="Static"
 I1110 10:00:00.1  1042 flags.go:64] FLAG: --system-reserved="memory=1Gi"
 """
 
 
-def test_flags_that_kubelet_logs() -> None:
-    """They are the defaults for all that stands in a file, so they tell nothing beside one."""
-    config = find_configuration(LOG_OF_FLAGS.format("").encode(), "f").parse("f")
+def test_logged_flags_are_accepted_only_without_a_config_file() -> None:
+    config = find_configuration(FLAG_LOG.format("").encode(), "f").parse("f")
     assert (config.memory_manager_policy, config.system_reserved) == ("Static", {"memory": "1Gi"})
     with pytest.raises(InputError, match="logs flag defaults"):
-        find_configuration(LOG_OF_FLAGS.format("/k.yaml").encode(), "f")
+        find_configuration(FLAG_LOG.format("/k.yaml").encode(), "f")
 
 
-def test_flags_before_their_file() -> None:
-    """They are no file that the other would be a drop-in of."""
+def test_file_after_flags_is_not_treated_as_a_drop_in() -> None:
     flags = find_configuration(b"--kube-reserved=memory=1Gi", "f")
     file = find_configuration(
         b"kind: KubeletConfiguration\nevictionHard: {pid.available: 1%}", "f"
@@ -390,8 +370,7 @@ def test_flags_before_their_file() -> None:
     assert (config.memory_available, config.kube_reserved) == (None, {"memory": "1Gi"})
 
 
-def test_reservations_by_size() -> None:
-    """OpenShift works them out on the node; that they are not known is said."""
+def test_openshift_auto_sizing_adds_a_note() -> None:
     text = b"kind: KubeletConfig\nspec: {autoSizingReserved: true, kubeletConfig: {maxPods: 9}}"
     assert "by the size of the node" in " ".join(find_configuration(text, "f").notes)
 
@@ -452,7 +431,7 @@ UNSUPPORTED = {
     "variable field": TEXT.replace("Static", "${POLICY}"),
     "appended variable": 'KUBELET_EXTRA_ARGS="$KUBELET_EXTRA_ARGS --v=2"',
     "conflicting variables": f"{EXTRA}\nKUBELET_ARGS=--kube-reserved=memory=2Gi",
-    "variable from an unread file": UNIT_OF_OPENSHIFT,
+    "variable from an unread file": OPENSHIFT_UNIT,
     "template field": TEXT.replace("1Gi", "'{{ size }}'"),
     "template flags": f"[Service]\nExecStart={KUBELET} {{{{ more }}}}",
     "template line": f"[Service]\n{{% if big %}}\nExecStart={KUBELET}\n{{% endif %}}",

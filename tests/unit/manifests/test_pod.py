@@ -1,4 +1,4 @@
-"""Reading pods; what follows from their amounts is in the vectors and the records of judge/."""
+"""Tests for parsing pods. The vectors and conformance tests cover the resulting values."""
 
 from typing import Any
 
@@ -23,35 +23,37 @@ from memqos.quantity import NANO
 
 
 def amounts(memory: int) -> Resources:
-    """Make an amount of bytes."""
+    """Return resources with this many bytes of memory."""
     return Resources(memory=memory * NANO)
 
 
 def pod(request: int, limit: int | None = None, **fields: Any) -> Pod:
-    """Make a pod of one container."""
+    """Build a pod with one container."""
     limits = Resources() if limit is None else amounts(limit)
     container = Container("c", ContainerRole.APP, amounts(request), limits)
     return Pod(kind="Pod", namespace="default", name="p", containers=(container,), **fields)
 
 
 def spec(**fields: Any) -> dict[str, Any]:
-    """Make a PodSpec of one container without resources."""
+    """Build a PodSpec with one container that has no resources."""
     return {"containers": [{"name": "c"}]} | fields
 
 
-def test_pod_level_and_overhead() -> None:
-    """Pod-level amounts replace the sum; overhead is added, to a limit only if there is one."""
+def test_pod_level_amounts_replace_the_sum_and_overhead_is_added() -> None:
     plain = pod(5, 7, overhead=amounts(100))
-    given = pod(5, 7, requests=amounts(6), limits=amounts(20), overhead=amounts(100))
+    pod_level = pod(5, 7, requests=amounts(6), limits=amounts(20), overhead=amounts(100))
     unlimited = pod(5, overhead=amounts(100))
 
-    assert [to_bytes(pod_request(each)) for each in (plain, given, unlimited)] == [105, 106, 105]
-    assert [to_bytes(pod_limit(each)) for each in (plain, given, unlimited)] == [107, 120, 0]
-    assert to_bytes(pod_limit(given, pod_level=False)) == 107
+    assert [to_bytes(pod_request(item)) for item in (plain, pod_level, unlimited)] == [
+        105,
+        106,
+        105,
+    ]
+    assert [to_bytes(pod_limit(item)) for item in (plain, pod_level, unlimited)] == [107, 120, 0]
+    assert to_bytes(pod_limit(pod_level, pod_level=False)) == 107
 
 
-def test_a_pod_level_limit_of_cpu_alone() -> None:
-    """Guaranteed needs a limit of memory, too (ComputePodQOS)."""
+def test_pod_level_cpu_limit_without_memory_is_burstable() -> None:
     cpu = Resources(cpu=NANO)
 
     assert qos_class(pod(5, requests=cpu, limits=cpu)) is QOSClass.BURSTABLE
@@ -59,7 +61,7 @@ def test_a_pod_level_limit_of_cpu_alone() -> None:
 
 @pytest.mark.parametrize(("release", "expected"), [(36, "Burstable"), (37, "Guaranteed")])
 def test_hugepages_alone_are_pod_level_resources(release: int, expected: str) -> None:
-    """The API server completes their requests, and from 1.37 on their limits."""
+    """The API server defaults the pod-level requests and, from 1.37, the limits."""
     amounts = {"cpu": "1", "memory": "1Gi"}
     resources = {"requests": amounts, "limits": amounts}
     spec = {
@@ -67,35 +69,33 @@ def test_hugepages_alone_are_pod_level_resources(release: int, expected: str) ->
         "containers": [{"name": "a", "resources": resources}],
     }
 
-    given = default_requests(parse_pod("Pod", {"name": "a"}, spec), release=release)
+    defaulted = default_requests(parse_pod("Pod", {"name": "a"}, spec), release=release)
 
-    assert given.requests == given.containers[0].requests
-    assert qos_class(given) == expected
-
-
-def test_pod_level_amounts_of_0() -> None:
-    """They are as good as none, whichever resources they name."""
-    found = parse_pod("Pod", {"name": "p"}, spec(resources={"requests": {"memory": "0"}}))
-
-    assert qos_class(found) is QOSClass.BEST_EFFORT
+    assert defaulted.requests == defaulted.containers[0].requests
+    assert qos_class(defaulted) == expected
 
 
-def test_an_init_container_without_a_limit() -> None:
-    """Until 1.36 its phase counted: with a limited sidecar it needed none."""
+def test_pod_level_request_of_zero_is_besteffort() -> None:
+    parsed = parse_pod("Pod", {"name": "p"}, spec(resources={"requests": {"memory": "0"}}))
+
+    assert qos_class(parsed) is QOSClass.BEST_EFFORT
+
+
+def test_sidecar_limit_covers_a_later_init_container_before_1_37() -> None:
     limited = {"resources": {"limits": {"memory": 1}}}
     sidecar = {"name": "s", "restartPolicy": "Always", **limited}
-    given = spec(containers=[{"name": "c", **limited}], initContainers=[sidecar, {"name": "i"}])
+    pod_spec = spec(containers=[{"name": "c", **limited}], initContainers=[sidecar, {"name": "i"}])
 
-    found = parse_pod("Pod", {"name": "p"}, given)
+    parsed = parse_pod("Pod", {"name": "p"}, pod_spec)
 
-    assert (limits_declared(found, release=36), limits_declared(found)) == (True, False)
+    assert (limits_declared(parsed, release=36), limits_declared(parsed)) == (True, False)
 
-    given["initContainers"] = [{"name": "s", "restartPolicy": "Always"}]
-    assert not limits_declared(parse_pod("Pod", {"name": "p"}, given), release=36)
+    pod_spec["initContainers"] = [{"name": "s", "restartPolicy": "Always"}]
+    assert not limits_declared(parse_pod("Pod", {"name": "p"}, pod_spec), release=36)
 
 
 @pytest.mark.parametrize(
-    ("metadata", "given", "critical"),
+    ("metadata", "pod_spec", "critical"),
     [
         ({}, {}, False),
         ({}, {"priority": 2_000_000_000}, True),
@@ -109,40 +109,39 @@ def test_an_init_container_without_a_limit() -> None:
         ({"annotations": None}, {}, False),
     ],
 )
-def test_critical(metadata: Any, given: Any, *, critical: bool) -> None:
-    """Static, mirror and system-priority pods never swap."""
-    found = parse_pod("Pod", {"name": "p"} | metadata, spec(**given))
+def test_static_and_system_priority_pods_are_critical(
+    metadata: Any, pod_spec: Any, *, critical: bool
+) -> None:
+    parsed = parse_pod("Pod", {"name": "p"} | metadata, spec(**pod_spec))
 
-    assert found.critical is critical
+    assert parsed.critical is critical
 
 
 @pytest.mark.parametrize(
     ("phase", "active"),
     [("Running", True), ("Pending", True), (None, True), ("Succeeded", False), ("Failed", False)],
 )
-def test_active(phase: str | None, *, active: bool) -> None:
-    """Pods that have ended have no cgroup."""
+def test_terminated_pod_is_inactive(phase: str | None, *, active: bool) -> None:
     assert parse_pod("Pod", {"name": "p"}, spec(), {"phase": phase}).active is active
 
 
 @pytest.mark.parametrize(("condition", "expected"), [("True", 1), ("False", 2)])
-def test_pending_resize(condition: str, expected: int) -> None:
-    """While kubelet has not taken a resize, the amounts are those of the status."""
+def test_pending_resize_uses_the_resources_in_the_status(condition: str, expected: int) -> None:
     resources = {"requests": {"memory": 2}}
     status = {
         "conditions": [{"type": "PodResizePending", "status": condition}],
         "containerStatuses": [{"name": "c", "resources": {"requests": {"memory": "1"}}}],
     }
-    given = {"containers": [{"name": "c", "resources": resources}, {"name": "other"}]}
+    pod_spec = {"containers": [{"name": "c", "resources": resources}, {"name": "other"}]}
 
-    found = parse_pod("Pod", {"name": "p"}, given, status)
+    parsed = parse_pod("Pod", {"name": "p"}, pod_spec, status)
 
-    assert bool(found.resize) is (condition == "True")
-    assert to_bytes(pod_request(found)) == expected
+    assert bool(parsed.resize) is (condition == "True")
+    assert to_bytes(pod_request(parsed)) == expected
 
 
 @pytest.mark.parametrize(
-    ("metadata", "given", "path"),
+    ("metadata", "pod_spec", "path"),
     [
         ({}, spec(), "$.metadata.name"),
         ({"name": 5}, spec(), "$.metadata.name"),
@@ -161,9 +160,8 @@ def test_pending_resize(condition: str, expected: int) -> None:
         ({"name": "p"}, spec(resources={"limits": {"cpu": "-1"}}), "$.spec.resources.limits.cpu"),
     ],
 )
-def test_malformed(metadata: Any, given: Any, path: str) -> None:
-    """What cannot be understood names its field."""
+def test_invalid_field_raises_with_its_json_path(metadata: Any, pod_spec: Any, path: str) -> None:
     with pytest.raises(InputError) as caught:
-        parse_pod("Pod", metadata, given)
+        parse_pod("Pod", metadata, pod_spec)
 
     assert caught.value.path == path

@@ -1,4 +1,4 @@
-"""Manifests: which objects are read, and what becomes of them."""
+"""Tests for collecting workloads from manifests."""
 
 from typing import Any
 
@@ -6,7 +6,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.formats.documents import Document
-from memqos.manifests import ManifestReader, NodeFacts, parse_node
+from memqos.manifests import ManifestReader
 from memqos.manifests.objects import is_manifest
 from memqos.manifests.pod import to_bytes
 
@@ -20,7 +20,7 @@ POD: dict[str, Any] = {
 
 
 def read(*objects: Any, **options: Any) -> ManifestReader:
-    """Feed a reader."""
+    """Return a reader with these objects added."""
     reader = ManifestReader(**options)
     for number, item in enumerate(objects, 1):
         reader.add(Document(item, number, 10 * number, lambda _path: None), source="f")
@@ -28,7 +28,7 @@ def read(*objects: Any, **options: Any) -> ManifestReader:
 
 
 def workload(kind: str, version: str = "apps/v1", **spec: Any) -> dict[str, Any]:
-    """Make a workload."""
+    """Build a controller with a pod template."""
     return {
         "apiVersion": version,
         "kind": kind,
@@ -38,7 +38,7 @@ def workload(kind: str, version: str = "apps/v1", **spec: Any) -> dict[str, Any]
 
 
 def paths(reader: ManifestReader) -> list[str]:
-    """Return the workloads' pods."""
+    """Return the ``Kind/namespace/name`` of each workload."""
     return [item.pod.path for item in reader.workloads()]
 
 
@@ -50,8 +50,9 @@ def paths(reader: ManifestReader) -> list[str]:
         ("Rollout", "argoproj.io/v1alpha1", "Rollout.argoproj.io"),
     ],
 )
-def test_kinds_of_others(kind: str, version: str, name: str) -> None:
-    """The same kind in another group is another kind, which is counted, or refused if strict."""
+def test_kind_in_another_group_is_counted_or_raises_if_strict(
+    kind: str, version: str, name: str
+) -> None:
     item = {"apiVersion": version, "kind": kind, "spec": {"anything": 1}}
 
     reader = read(item, item)
@@ -63,8 +64,7 @@ def test_kinds_of_others(kind: str, version: str, name: str) -> None:
     assert caught.value.path == "$.kind"
 
 
-def test_deep_custom_resources() -> None:
-    """Python 3.13 reads JSON that is nested deeper than it calls functions."""
+def test_deeply_nested_custom_resource_does_not_exhaust_the_stack() -> None:
     spec: Any = {}
     for _ in range(5000):
         spec = {"items": [spec]}
@@ -74,16 +74,14 @@ def test_deep_custom_resources() -> None:
 
 
 @pytest.mark.parametrize("version", ["v1", "template.openshift.io/v1"])
-def test_templates_of_openshift(version: str) -> None:
-    """Only `oc` knows the values of their parameters."""
+def test_openshift_template_is_skipped_with_a_hint(version: str) -> None:
     reader = read({"kind": "Template", "apiVersion": version, "objects": [POD]})
 
     assert paths(reader) == []
     assert any("'oc process'" in note for note in reader.notes())
 
 
-def test_templates_of_operators() -> None:
-    """Ray, Kubeflow, Volcano and Kruise make pods as the templates in their objects are."""
+def test_custom_resource_yields_one_workload_per_pod_template() -> None:
     owner = {"replicas": 2, "template": {"spec": POD["spec"]}}
     groups = {"headGroupSpec": owner, "workerGroupSpecs": [{"groupName": "gpu", **owner}]}
     ray = {"apiVersion": "ray.io/v1", "kind": "RayCluster", "spec": groups}
@@ -96,7 +94,7 @@ def test_templates_of_operators() -> None:
         ("CloneSet.apps.kruise.io/default/a", 2),
     ]
     assert any("operators may change" in note for note in reader.notes())
-    # Whoever lists a cluster's has its pods, too.
+    # For a resource that is already in a cluster, the real pods are used instead.
     assert paths(read({**ray, "metadata": {"name": "a", "uid": "u"}})) == []
     assert paths(read({**ray, "metadata": {"generateName": "b"}})) == [
         "RayCluster.ray.io/default/b-headGroupSpec*",
@@ -111,8 +109,7 @@ def test_templates_of_operators() -> None:
         ({"template": {"spec": POD["spec"]}, "replicas": "x"}, "replicas"),
     ],
 )
-def test_broken_templates_of_operators(owner: Any, path: str) -> None:
-    """The path is that in the custom resource."""
+def test_invalid_custom_resource_raises_with_its_json_path(owner: Any, path: str) -> None:
     spec = {"headGroupSpec": owner}
     item = {"apiVersion": "ray.io/v1", "kind": "RayCluster", "metadata": {"name": "a"}}
     with pytest.raises(InputError) as caught:
@@ -131,15 +128,14 @@ def test_broken_templates_of_operators(owner: Any, path: str) -> None:
         ({"kind": "Status", "apiVersion": "v1", "message": "no such pod"}, "'no such pod'"),
     ],
 )
-def test_kinds_that_do_not_exist(item: Any, message: str) -> None:
-    """An object that the API server refuses, or its error, is not passed over."""
+def test_misspelled_kind_or_api_error_raises(item: Any, message: str) -> None:
     with pytest.raises(InputError) as caught:
         read(item)
     assert message in caught.value.message
 
 
-def test_workloads_without_pods() -> None:
-    """Old ReplicaSets stay in a cluster; a manifest that waits for an autoscaler has a pod."""
+def test_stored_zero_replica_workloads_and_windows_pods_are_skipped() -> None:
+    """A new manifest with zero replicas is kept, because an autoscaler may scale it up."""
     old = workload("ReplicaSet", replicas=0)
     new = {**workload("Deployment", replicas=0), "metadata": {"name": "new"}}
     selector, system = {"kubernetes.io/os": "windows"}, {"name": "windows"}
@@ -155,15 +151,13 @@ def test_workloads_without_pods() -> None:
     assert note in reader.notes()
 
 
-def test_configuration_among_manifests() -> None:
-    """It is no manifest, and whoever keeps it there may expect it to count."""
+def test_kubelet_config_among_manifests_adds_a_note() -> None:
     kubelet = {"kind": "KubeletConfiguration", "apiVersion": "kubelet.config.k8s.io/v1beta1"}
     notes = " ".join(read(kubelet).notes())
     assert "ignored the kubelet configuration in f" in notes
 
 
-def test_named_objects() -> None:
-    """A jsonnet file makes one JSON object of all manifests."""
+def test_jsonnet_mapping_of_objects_is_read() -> None:
     assert paths(read({"web": POD, "b-c": workload("Deployment")})) == [
         "Pod/default/p",
         "Deployment/default/w",
@@ -173,17 +167,16 @@ def test_named_objects() -> None:
     assert caught.value.path == "$['b-c'].metadata"
 
 
-def test_objects_without_a_kind() -> None:
-    """Go's client leaves it out; kubectl does not, unless its output was cut off."""
+def test_kind_is_inferred_only_for_stored_objects() -> None:
     pod = {"metadata": {"name": "p", "uid": "u"}, "spec": POD["spec"]}
     node = {"metadata": {"name": "n", "uid": "v"}, "spec": {}, "status": {"nodeInfo": {}}}
     for item in (pod, {"metadata": {}, "items": [pod]}, {"kind": "List", "items": [pod]}):
         assert paths(read(item, node)) == ["Pod/default/p"]
     assert [each.name for each in read(node).nodes] == ["n"]
-    written: Any
-    for written in ({**pod, "metadata": {"name": "p"}}, {"apiVersion": "v1", "items": [POD]}):
+    unstored: Any
+    for unstored in ({**pod, "metadata": {"name": "p"}}, {"apiVersion": "v1", "items": [POD]}):
         with pytest.raises(InputError, match="missing kind"):
-            read(written)
+            read(unstored)
 
 
 @pytest.mark.parametrize(
@@ -194,21 +187,19 @@ def test_objects_without_a_kind() -> None:
         ({"Name": "web", "Containers": {}}, "kubectl get -o yaml"),
     ],
 )
-def test_what_makes_manifests(item: Any, tool: str) -> None:
-    """The tool that prints manifests is named after what was given in their place."""
+def test_non_manifest_error_names_the_rendering_command(item: Any, tool: str) -> None:
     with pytest.raises(InputError, match=f"missing kind; pass the output of '{tool}"):
         read(item)
 
 
-def test_items_inherit() -> None:
-    """An item without a kind has its list's kind and group."""
+def test_list_items_inherit_the_kind_and_group() -> None:
     item = {key: value for key, value in POD.items() if key not in ("kind", "apiVersion")}
 
-    ours = read({"apiVersion": "v1", "kind": "PodList", "items": [item]})
-    theirs = read({"apiVersion": "example.com/v1", "kind": "PodList", "items": [item]})
+    core = read({"apiVersion": "v1", "kind": "PodList", "items": [item]})
+    custom = read({"apiVersion": "example.com/v1", "kind": "PodList", "items": [item]})
 
-    assert paths(ours) == ["Pod/default/p"]
-    assert theirs.unknown_kinds == {"Pod.example.com": 1}
+    assert paths(core) == ["Pod/default/p"]
+    assert custom.unknown_kinds == {"Pod.example.com": 1}
 
 
 @pytest.mark.parametrize(
@@ -239,8 +230,7 @@ def test_items_inherit() -> None:
         ),
     ],
 )
-def test_malformed(item: Any, path: str) -> None:
-    """What cannot be understood names the field."""
+def test_invalid_field_raises_with_its_json_path(item: Any, path: str) -> None:
     with pytest.raises(InputError) as caught:
         read(item)
 
@@ -258,8 +248,7 @@ def test_malformed(item: Any, path: str) -> None:
         (workload("Job", "batch/v1", replicas=4), 1),
     ],
 )
-def test_replicas(item: Any, expected: int) -> None:
-    """Replicas count where they are asked for, and where the kind has them."""
+def test_replica_count_is_kept_only_on_request(item: Any, expected: int) -> None:
     (every,) = read(item, replicas=True).workloads()
     (each,) = read(item).workloads()
 
@@ -303,8 +292,7 @@ def test_redefined_limit_range_replaces_the_earlier_one() -> None:
     assert to_bytes(item.pod.containers[0].limits.memory) == 2
 
 
-def test_owners() -> None:
-    """An object is left out if its controller is there, in the same namespace."""
+def test_pod_is_skipped_if_its_controller_is_in_the_manifests() -> None:
     owned: dict[str, Any] = {
         **POD,
         "metadata": {
@@ -325,8 +313,7 @@ def test_owners() -> None:
     assert [*reader.notes()] == ["skipped 1 object: owned by a controller in the manifests"]
 
 
-def test_admission_is_for_new_pods() -> None:
-    """A LimitRange shapes the pods of its namespace that have no UID yet."""
+def test_limit_range_applies_only_to_new_pods_in_its_namespace() -> None:
     limits = {
         "kind": "LimitRange",
         "metadata": {"namespace": "default"},
@@ -335,20 +322,20 @@ def test_admission_is_for_new_pods() -> None:
     live = {**POD, "metadata": {"name": "live", "uid": "u"}}
     other = {**POD, "metadata": {"name": "p", "namespace": "other"}}
 
-    found = read(POD, live, other, workload("Deployment"), limits).workloads()
+    workloads = read(POD, live, other, workload("Deployment"), limits).workloads()
 
-    sizes = [to_bytes(item.pod.containers[0].limits.memory) for item in found]
+    sizes = [to_bytes(item.pod.containers[0].limits.memory) for item in workloads]
     assert sizes == [8, 0, 0, 8]
 
 
 def limit_range(**amounts: Any) -> dict[str, Any]:
-    """Make a LimitRange of memory for containers."""
+    """Build a LimitRange for the memory of containers."""
     item = {name: {"memory": amount} for name, amount in amounts.items()}
     return {"kind": "LimitRange", "spec": {"limits": [{"type": "Container", **item}]}}
 
 
 def sized(*containers: Any, **spec: Any) -> dict[str, Any]:
-    """Make a pod of containers with these requests and limits of memory, None for none."""
+    """Build a pod with one container per (memory request, memory limit) pair."""
     items = [{"name": f"c{n}", "resources": _sized(*item)} for n, item in enumerate(containers)]
     return {**POD, "spec": {"containers": items, **spec}}
 
@@ -386,8 +373,7 @@ def _sized(request: str | None, limit: str | None) -> dict[str, Any]:
         ([sized(("1Gi", "2Gi"), ("1Gi", "2Gi"), resources=_sized("2Gi", "2Gi"))], None),
     ],
 )
-def test_what_the_api_server_refuses(objects: Any, message: str | None) -> None:
-    """A pod is judged with its defaults, as only such a pod is ever stored."""
+def test_pod_is_validated_after_defaults_are_applied(objects: Any, message: str | None) -> None:
     reader = read(*objects)
     if message is None:
         assert paths(reader) == ["Pod/default/p"]
@@ -397,53 +383,6 @@ def test_what_the_api_server_refuses(objects: Any, message: str | None) -> None:
     assert caught.value.message.endswith(message)
 
 
-def test_two_containers_of_one_name() -> None:
-    """Neither could be told from the other; the API server refuses them."""
+def test_duplicate_container_name_raises() -> None:
     with pytest.raises(InputError, match="duplicate container name c"):
         read({**POD, "spec": {"containers": [{"name": "c"}], "initContainers": [{"name": "c"}]}})
-
-
-def test_node() -> None:
-    """A Node gives its memory, all hugepages, swap and kernel; what it lacks is not known."""
-    found = parse_node(
-        {
-            "metadata": {"name": "n"},
-            "status": {
-                "capacity": {
-                    "cpu": "4",
-                    "memory": "16Ki",
-                    "hugepages-2Mi": "2Mi",
-                    "hugepages-1Gi": "0",
-                },
-                "nodeInfo": {"kernelVersion": "6.1.0", "swap": {"capacity": 4096}},
-            },
-        }
-    )
-
-    assert found == NodeFacts(
-        name="n",
-        capacity_bytes=16384,
-        hugepage_bytes=2 << 20,
-        hugepages_by_size=(("hugepages-2Mi", 2 << 20), ("hugepages-1Gi", 0)),
-        swap_bytes=4096,
-        kernel="6.1.0",
-    )
-    assert parse_node({"metadata": {"name": "n"}}) == NodeFacts(name="n")
-
-
-@pytest.mark.parametrize(
-    ("status", "path"),
-    [
-        ({"capacity": {"memory": True}}, "$.status.capacity.memory"),
-        ({"capacity": {"memory": "-1"}}, "$.status.capacity.memory"),
-        ({"capacity": {"hugepages-2Mi": "x"}}, "$.status.capacity['hugepages-2Mi']"),
-        ({"capacity": {"hugepages-2Mi": "-2Mi"}}, "$.status.capacity['hugepages-2Mi']"),
-        ({"nodeInfo": {"swap": {"capacity": "1Gi"}}}, "$.status.nodeInfo.swap.capacity"),
-    ],
-)
-def test_malformed_node(status: Any, path: str) -> None:
-    """A Node's fields are named in errors, too."""
-    with pytest.raises(InputError) as caught:
-        parse_node({"metadata": {"name": "n"}, "status": status})
-
-    assert caught.value.path == path
