@@ -118,7 +118,7 @@ class CgroupTree:
         return evolve(self, cgroups=tuple(cgroups))
 
     @property
-    def is_part(self) -> bool:
+    def is_subtree(self) -> bool:
         """Whether the top cgroup has hidden ancestors, as in a cgroup namespace.
 
         The real root cgroup has no memory.current.
@@ -133,7 +133,7 @@ class CgroupTree:
         notes = []
         if self.recursive is None:
             notes.append("mount options are unknown; assuming memory_recursiveprot")
-        if self.is_part:
+        if self.is_subtree:
             notes.append(
                 "only part of the cgroup tree is visible, as in a container; hidden ancestors "
                 "may reduce the protection shown"
@@ -250,7 +250,7 @@ _GREP_LINE = r"((?:\S*/)?)(memory\.(?!numa)[\w.]+|cgroup\.events):(?:[0-9]+:)?(.
 _TALOSCTL_ROW = r"((?:│   |    ){0,99})[├└]──(\S+)\s+(\S.*)"
 
 
-def read_listing(text: str) -> dict[str, str]:
+def parse_listing(text: str) -> dict[str, str]:
     """Parse the output of ``grep -r . /sys/fs/cgroup``, or of ``tail -n +1`` on cgroup files.
 
     Returns:
@@ -268,7 +268,7 @@ def read_listing(text: str) -> dict[str, str]:
     return {name: "\n".join(lines) for name, lines in files.items()}
 
 
-def list_table(text: str) -> str:
+def table_to_listing(text: str) -> str:
     """Convert the output of ``talosctl cgroups --preset memory`` to the format of grep.
 
     The table has rounded sizes, and pod names instead of UIDs. A slash in a name becomes ``_``.

@@ -9,9 +9,9 @@ import re
 
 
 __all__ = [
+    "HostIOError",
     "InputError",
     "JSONSyntaxError",
-    "MachineError",
     "MemqosError",
     "MissingDependencyError",
     "QuantityError",
@@ -105,7 +105,7 @@ def require_type(value: object, expected: type[object], name: str) -> None:
         raise TypeError(f"{name} is of type {actual}; expected {expected.__name__}")
 
 
-class MachineError(MemqosError):
+class HostIOError(MemqosError):
     """A file cannot be read or written. Only adapters raise this error.
 
     Attributes:

@@ -40,9 +40,9 @@ class NodeCollectors:
     def version(self, node_name: str) -> str:
         """Update the kubelet version, which can change without restarting this pod."""
         node = parse_node(in_cluster_client().get_node(node_name, _API_TIMEOUT_SECONDS))
-        if node.release is None:
+        if node.minor_version is None:
             raise InputError("the Node has no kubelet version", source=node_name)
-        self.options["kubelet_version"] = node.release
+        self.options["kubelet_version"] = node.minor_version
         return ""
 
     def checkpoint(self) -> str:

@@ -12,12 +12,12 @@ from typing import cast
 from memqos.adapters.fs.files import (
     decode_input,
     files_below,
+    host_io_error,
     is_plain,
-    machine_error,
     open_file,
     standard_input,
 )
-from memqos.errors import InputError, MachineError
+from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import Stream, iterate_documents
 from memqos.manifests import ManifestReader
 from memqos.manifests.kinds import resembles_manifest
@@ -45,7 +45,7 @@ def read_manifests(
         directories: Whether a path may be a directory.
 
     Raises:
-        MachineError: A file cannot be read, or a directory has no manifests.
+        HostIOError: A file cannot be read, or a directory has no manifests.
         InputError: A document is invalid.
     """
     for name in names:
@@ -72,7 +72,7 @@ def _read_named_file(name: str, reader: ManifestReader) -> None:
 def _read_directory(directory: str, reader: ManifestReader) -> None:
     paths = list(files_below(directory, ("",)))
     if not any(path.endswith(_EXTENSIONS) for path in paths):
-        raise MachineError(directory, f"no manifest files ({', '.join(_EXTENSIONS)})")
+        raise HostIOError(directory, f"no manifest files ({', '.join(_EXTENSIONS)})")
     for path in paths:
         if os.path.basename(path) in KUSTOMIZATIONS:
             reader.kustomizations.append(path)
@@ -128,10 +128,10 @@ class _BoundedStream:
         try:
             chunk = self.read_chunk(size)
         except OSError as error:
-            raise machine_error(self.name, error) from error
+            raise host_io_error(self.name, error) from error
         self.size += len(chunk)
         if self.size > MAX_STREAM_BYTES:
-            raise MachineError(self.name, f"larger than {MAX_STREAM_BYTES} bytes")
+            raise HostIOError(self.name, f"larger than {MAX_STREAM_BYTES} bytes")
         return chunk
 
 

@@ -11,7 +11,7 @@ from threading import Thread
 from time import monotonic
 from typing import Any
 
-from memqos.adapters.fs.files import machine_error
+from memqos.adapters.fs.files import host_io_error
 
 
 _TYPE = "text/plain; version=0.0.4; charset=utf-8"
@@ -79,7 +79,7 @@ class MetricsServer:
         place: address and port, as in a URL.
 
     Raises:
-        MachineError: the address cannot be bound.
+        HostIOError: the address cannot be bound.
     """
 
     def __init__(self, address: str, port: int, render: Callable[[], str]) -> None:
@@ -100,7 +100,7 @@ class MetricsServer:
         try:
             self._server = _Server(address, port, Handler)
         except OSError as error:
-            raise machine_error(f"{host}:{port}", error) from error
+            raise host_io_error(f"{host}:{port}", error) from error
         self.port = self._server.server_port
         self.place = f"{host}:{self.port}"
         Thread(target=self._server.serve_forever, daemon=True).start()

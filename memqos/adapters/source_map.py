@@ -11,13 +11,13 @@ from attrs import field, frozen
 
 from memqos.adapters.fs.files import read_file
 from memqos.adapters.manifests import KUSTOMIZATIONS, read_manifests
-from memqos.errors import MachineError, MemqosError
+from memqos.errors import HostIOError, MemqosError
 from memqos.manifests import ManifestReader, Workload
-from memqos.manifests.pod import NOTHING
+from memqos.manifests.pod import NO_RESOURCES
 from memqos.memory_qos import Finding
 
 
-class Place(NamedTuple):
+class Location(NamedTuple):
     """A file and a 1-based line. The file ``-`` is standard input."""
 
     file: str
@@ -25,7 +25,7 @@ class Place(NamedTuple):
 
 
 @frozen(kw_only=True)
-class Sources:
+class SourceMap:
     """The input files of a plan, for locating its findings.
 
     Attributes:
@@ -40,33 +40,33 @@ class Sources:
     # The workloads of each source file that has been parsed.
     _cache: dict[str, list[Workload]] = field(factory=dict, init=False, repr=False, eq=False)
 
-    def place(self, finding: Finding) -> Place | None:
+    def locate(self, finding: Finding) -> Location | None:
         """Return the line to change for a finding, or None if it is unknown."""
         fields = [name for edit in finding.advice.edits for name in edit.fields]
         if finding.pod is None and self.config is not None:
             return _locate_in_config(self.config, " ".join((finding.message, *fields)))
         # A pod-level finding points at the container that its fix changes.
         edited = re.match(r"containers\[(.+?)\]", next(iter(fields), ""))
-        return self.of_pod(finding.pod, finding.container or (edited[1] if edited else None))
+        return self.locate_pod(finding.pod, finding.container or (edited[1] if edited else None))
 
-    def of_pod(self, pod: str | None, container: str | None = None) -> Place | None:
+    def locate_pod(self, pod: str | None, container: str | None = None) -> Location | None:
         """Return where a pod or container is defined. Without a pod, return the kubelet config."""
         if pod is None:
-            return None if self.config is None else Place(self.config, 1)
+            return None if self.config is None else Location(self.config, 1)
         workload = self.workloads.get(pod)
         if workload is None:
             return None
         if workload.origin is None:
-            return Place(workload.source, _line(workload, container))
+            return Location(workload.source, _line(workload, container))
         origin = self._resolve(workload.origin)
         for name in self._patches():
             patch = self._find_workload(name, workload)
             if name != origin and patch is not None and _sets_resources(patch, container):
-                return Place(name, _line(patch, container))
+                return Location(name, _line(patch, container))
         original = self._find_workload(origin, workload)
         if original is None:
             return _locate_in_template(origin, workload.pod.kind, container)
-        return Place(origin, _line(original, container))
+        return Location(origin, _line(original, container))
 
     def _patches(self) -> list[str]:
         """Return the YAML files that the root kustomization refers to, including its patches."""
@@ -91,7 +91,7 @@ class Sources:
         ]
         return max(matches, key=lambda item: len(item.pod.name), default=None)
 
-    def missing(self) -> str | None:
+    def first_missing_file(self) -> str | None:
         """Return the first Helm or kustomize source file that does not exist, or None."""
         names = (workload.origin for workload in self.workloads.values())
         return next(
@@ -111,32 +111,32 @@ def _line(workload: Workload, container: str | None) -> int:
 
 def _sets_resources(workload: Workload, container: str | None) -> bool:
     return any(
-        item.name == container and (item.requests, item.limits) != (NOTHING, NOTHING)
+        item.name == container and (item.requests, item.limits) != (NO_RESOURCES, NO_RESOURCES)
         for item in workload.pod.containers
     )
 
 
-def _locate_in_config(name: str, message: str) -> Place:
+def _locate_in_config(name: str, message: str) -> Location:
     """Return the first line with a field that the message mentions, or line 1."""
     for number, line in enumerate(_read_or_empty(name).split("\n"), 1):
         field = re.match(r'\s*"?(\w+)"?:', line)
         if field and re.search(rf"\b{field[1]}\b", message):
-            return Place(name, number)
-    return Place(name, 1)
+            return Location(name, number)
+    return Location(name, 1)
 
 
-def _locate_in_template(name: str, kind: str, container: str | None) -> Place:
+def _locate_in_template(name: str, kind: str, container: str | None) -> Location:
     """Return the most specific line of a Helm template that can be found without rendering it."""
     lines = _read_or_empty(name).split("\n")
     if container and (line := _resources_line(lines, container)):
-        return Place(name, line)
+        return Location(name, line)
     patterns = [r"\s*resources:"] if container else []
     patterns.append(rf"kind:\s*{re.escape(kind)}\b")
     for pattern in patterns:
         matches = [number for number, text in enumerate(lines, 1) if re.match(pattern, text)]
         if len(matches) == 1:
-            return Place(name, matches[0])
-    return Place(name, 1)
+            return Location(name, matches[0])
+    return Location(name, 1)
 
 
 def _resources_line(lines: list[str], container: str) -> int | None:
@@ -157,5 +157,5 @@ def _resources_line(lines: list[str], container: str) -> int | None:
 def _read_or_empty(name: str) -> str:
     try:
         return read_file(name).decode("utf-8", "replace")
-    except MachineError:
+    except HostIOError:
         return ""

@@ -14,7 +14,7 @@ from memqos.formats._api_table import API_TYPES
 from memqos.formats.fields import is_field_name, member
 
 
-class Validation(StrEnum):
+class FieldValidation(StrEnum):
     """How to handle unknown fields, like kubectl's ``--validate``."""
 
     STRICT = "strict"
@@ -86,7 +86,7 @@ def has_type(type_name: str) -> bool:
     return type_name in _TYPES
 
 
-def knows_any(type_name: str, body: Mapping[str, object]) -> bool:
+def has_known_field(type_name: str, body: Mapping[str, object]) -> bool:
     """Return whether an object has any field of a type, other than ``apiVersion`` and ``kind``."""
     return any(
         field in body for field in _fields(type_name) if field not in ("apiVersion", "kind")
@@ -96,7 +96,7 @@ def knows_any(type_name: str, body: Mapping[str, object]) -> bool:
 def require_known(type_name: str, body: Mapping[str, object], path: str = "$") -> None:
     """Raise InputError if an object has fields, but none of them belongs to a type."""
     names = [field for field in body if field not in ("apiVersion", "kind")]
-    if names and not knows_any(type_name, body):
+    if names and not has_known_field(type_name, body):
         example = f"; found {names[0]!r}" if is_field_name(names[0]) else ""
         raise InputError(f"the object has no {type_name} fields{example}", path=path)
 

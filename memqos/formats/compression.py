@@ -9,11 +9,11 @@ from memqos.errors import InputError
 
 
 #: The first bytes of a gzip file.
-GZIP: Final = b"\x1f\x8b"
+GZIP_MAGIC: Final = b"\x1f\x8b"
 _CHUNK_BYTES = 4096
 
 
-def unpack(data: bytes, limit: int) -> bytes:
+def decompress_gzip(data: bytes, limit: int) -> bytes:
     """Decompress one gzip file, or several concatenated ones such as rotated logs.
 
     Raises:

@@ -55,32 +55,32 @@ class Stream(Protocol):
         """Return up to `size` bytes, or no bytes at the end of the input."""
 
 
-def read_documents(
-    data: bytes, source: str, *, texts: Container[str] = (), hint: str = ""
+def parse_documents(
+    data: bytes, source: str, *, raw_keys: Container[str] = (), hint: str = ""
 ) -> list[Document]:
     """Parse all documents in YAML or JSON data, skipping empty ones.
 
     Args:
         data: The content of a file.
         source: The name of the file, for error messages.
-        texts: YAML keys whose values stay strings, even if they look like booleans or numbers.
+        raw_keys: YAML keys whose values stay strings, even if they look like booleans or numbers.
         hint: How to get valid input; appended to syntax errors.
 
     Raises:
         InputError: The data is not UTF-8 or not YAML, repeats a key, or exceeds a size limit.
     """
-    return list(iterate_documents(BytesIO(data), source, texts=texts, hint=hint))
+    return list(iterate_documents(BytesIO(data), source, raw_keys=raw_keys, hint=hint))
 
 
 def iterate_documents(
-    stream: Stream, source: str, *, texts: Container[str] = (), hint: str = ""
+    stream: Stream, source: str, *, raw_keys: Container[str] = (), hint: str = ""
 ) -> Iterator[Document]:
-    """Parse a stream like `read_documents`, keeping one YAML document in memory at a time."""
+    """Parse a stream like `parse_documents`, keeping one YAML document in memory at a time."""
     text = _TextStream(stream, source)
     documents = None
     if text.peek_start().startswith(("{", "[")):
         documents = _parse_json(text.peek_all(), source)
-    yield from documents or _parse_yaml(text, texts, hint)
+    yield from documents or _parse_yaml(text, raw_keys, hint)
 
 
 def wrap_mapping(mapping: Mapping[str, Any]) -> Document:

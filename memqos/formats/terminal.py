@@ -5,6 +5,6 @@ from __future__ import annotations
 import re
 
 
-def uncoloured(text: str) -> str:
+def strip_colors(text: str) -> str:
     """Return the text without ANSI color sequences."""
     return re.sub(r"\x1b\[[\d;]*[A-Za-z]", "", text) if "\x1b" in text else text

@@ -5,11 +5,12 @@ from __future__ import annotations
 import re
 import struct
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+
+from attrs import Factory, evolve, frozen
 
 from memqos.errors import InputError, QuantityError
 from memqos.formats import fields
-from memqos.formats.api_fields import Validation, require_known, unknown_fields
+from memqos.formats.api_fields import FieldValidation, require_known, unknown_fields
 from memqos.quantity import Quantity, bytes_quantity, parse_quantity
 
 
@@ -70,14 +71,16 @@ _PERCENT = r"[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]+)?"
 _MAX_PERCENT = 1e9  # out of range, but does not overflow a float32
 
 
-class MemoryReservation(NamedTuple):
+@frozen
+class MemoryReservation:
     """One entry of ``reservedMemory``: the reserved quantities on a NUMA node, by resource."""
 
     numa_node: int
     limits: Mapping[str, Quantity]
 
 
-class KubeletConfig(NamedTuple):
+@frozen(kw_only=True)
+class KubeletConfig:
     """The memory-related settings of a KubeletConfiguration, with kubelet's defaults.
 
     Each attribute is the field of the same name, in snake case. Only types are checked here; see
@@ -98,25 +101,25 @@ class KubeletConfig(NamedTuple):
         root_dir: The value of kubelet's ``--root-dir`` flag, or None.
         notes: Assumptions made and input skipped during parsing.
         is_partial: Whether kubelet may have settings that the input does not show.
-        unstated: The Memory Manager fields that a partial input does not specify.
+        unspecified_fields: The Memory Manager fields that a partial input does not specify.
     """
 
     memory_manager_policy: str = "None"
-    memory_manager_policy_options: Mapping[str, str] = {}
+    memory_manager_policy_options: Mapping[str, str] = Factory(dict)
     reserved_memory: tuple[MemoryReservation, ...] = ()
     cpu_manager_policy: str = "none"
-    cpu_manager_policy_options: Mapping[str, str] = {}
+    cpu_manager_policy_options: Mapping[str, str] = Factory(dict)
     reserved_system_cpus: str = ""
     topology_manager_policy: str = "none"
-    topology_manager_policy_options: Mapping[str, str] = {}
-    system_reserved: Mapping[str, str] = {}
-    kube_reserved: Mapping[str, str] = {}
+    topology_manager_policy_options: Mapping[str, str] = Factory(dict)
+    system_reserved: Mapping[str, str] = Factory(dict)
+    kube_reserved: Mapping[str, str] = Factory(dict)
     eviction_hard: Mapping[str, str] | None = None
-    eviction_soft: Mapping[str, str] = {}
-    eviction_soft_grace_period: Mapping[str, str] = {}
-    eviction_minimum_reclaim: Mapping[str, str] = {}
+    eviction_soft: Mapping[str, str] = Factory(dict)
+    eviction_soft_grace_period: Mapping[str, str] = Factory(dict)
+    eviction_minimum_reclaim: Mapping[str, str] = Factory(dict)
     merge_default_eviction_settings: bool = False
-    feature_gates: Mapping[str, bool] = {}
+    feature_gates: Mapping[str, bool] = Factory(dict)
     memory_throttling_factor: float | None = None
     memory_reservation_policy: str = ""
     cgroups_per_qos: bool = True
@@ -131,7 +134,7 @@ class KubeletConfig(NamedTuple):
     fail_cgroup_v1: bool | None = None
     root_dir: str | None = None
     notes: tuple[str, ...] = ()
-    unstated: tuple[str, ...] = ()
+    unspecified_fields: tuple[str, ...] = ()
     is_partial: bool = False
 
     @property
@@ -160,7 +163,7 @@ class KubeletConfig(NamedTuple):
         parsed = parse_kubelet_config(dict(fields))
         changed = [_attribute(name) for name in FIELDS[2:] if name in fields]
         values = {name: getattr(parsed, name) for name in changed}
-        return self._replace(notes=(*self.notes, *parsed.notes), **values)
+        return evolve(self, notes=(*self.notes, *parsed.notes), **values)
 
 
 def _attribute(name: str) -> str:
@@ -173,7 +176,10 @@ def _attribute(name: str) -> str:
 
 
 def parse_kubelet_config(
-    document: object, *, notes: Iterable[str] = (), validate: Validation = Validation.WARN
+    document: object,
+    *,
+    notes: Iterable[str] = (),
+    validate: FieldValidation = FieldValidation.WARN,
 ) -> KubeletConfig:
     """Parse a decoded KubeletConfiguration.
 
@@ -192,9 +198,9 @@ def parse_kubelet_config(
         raise InputError(f"expected {_KIND}", path="$.kind")
     require_known(_KIND, config)
     unknown = list(unknown_fields(_KIND, config))
-    if validate is Validation.STRICT and unknown:
+    if validate is FieldValidation.STRICT and unknown:
         raise unknown[0]
-    if validate is Validation.IGNORE:
+    if validate is FieldValidation.IGNORE:
         unknown = []
     driver = _string(config, "cgroupDriver")
     if driver not in ("", "systemd", "cgroupfs"):

@@ -15,8 +15,8 @@ from attrs import evolve, frozen
 from memqos._util import parse_int
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.formats.api_fields import knows_any, require_known, unknown_fields
-from memqos.formats.documents import read_documents
+from memqos.formats.api_fields import has_known_field, require_known, unknown_fields
+from memqos.formats.documents import parse_documents
 from memqos.kubelet.flags import (
     config_paths,
     group_literal_flags,
@@ -26,7 +26,7 @@ from memqos.kubelet.flags import (
     split_words,
     typed_fields,
 )
-from memqos.kubelet.merge import API_VERSION, KIND, Configuration, join_parts
+from memqos.kubelet.merge import API_VERSION, KIND, ConfigFragment, merge_fragments
 
 
 EKS_NOTE: Final = "EKS sets kubeReserved by instance type; assuming none unless it is specified"
@@ -88,16 +88,16 @@ class Field:
             raise InputError("an embedded document embeds another one", path=self.path)
         data = fields.string(self.value, self.path).encode("utf-8", "replace")
         try:
-            documents = read_documents(data, "")
+            documents = parse_documents(data, "")
         except InputError as error:
             raise InputError(error.message, path=self.path) from None
         return [evolve(self, value=document.data, is_embedded=True) for document in documents]
 
 
-Extractor = Callable[[Field], Optional[Configuration]]
+Extractor = Callable[[Field], Optional[ConfigFragment]]
 
 
-def extract(document: Field) -> Configuration | None:
+def extract(document: Field) -> ConfigFragment | None:
     """Return the kubelet settings in a document, or None if it is unrelated to kubelet.
 
     Raises:
@@ -113,32 +113,32 @@ def extract(document: Field) -> Configuration | None:
     return None if extractor is None else extractor(document)
 
 
-def require_one_pool(pools: Sequence[Configuration]) -> Configuration:
+def require_one_pool(pools: Sequence[ConfigFragment]) -> ConfigFragment:
     """Return the configuration that all node pools share; raise InputError if they differ."""
     if any(pool.document() != pools[0].document() for pool in pools):
         raise InputError(f"{len(pools)} node pools have different kubelet settings; pass one pool")
     return pools[0]
 
 
-def parse_rancher_arguments(arguments: object) -> Configuration:
+def parse_rancher_arguments(arguments: object) -> ConfigFragment:
     """Parse the ``kubelet-arg`` list of k3s and RKE2."""
     values = list_flags(arguments)
     flags = parse_flags(values)
     files = config_paths(values)
-    return Configuration(
+    return ConfigFragment(
         flags=flags,
         defaults={"evictionHard": {"imagefs.available": "5%", "nodefs.available": "5%"}},
         notes=(_NO_THRESHOLD_NOTE.format("k3s and RKE2"),),
-        also_reads=files,
+        referenced_files=files,
         root_dir=root_dir_flag(values),
         # A list with reserved-memory is taken to hold the other reservations too.
         is_partial=bool(files) or "reservedMemory" not in flags,
     )
 
 
-def parse_minikube_arguments(arguments: list[str]) -> Configuration:
+def parse_minikube_arguments(arguments: list[str]) -> ConfigFragment:
     """Parse the ``NAME=VALUE`` parts of minikube's ``--extra-config=kubelet.NAME=VALUE``."""
-    return Configuration(
+    return ConfigFragment(
         fields=_MINIKUBE_FIELDS,
         flags=parse_flags(list_flags(arguments)),
         notes=(_NO_THRESHOLD_NOTE.format("minikube"),),
@@ -146,7 +146,7 @@ def parse_minikube_arguments(arguments: list[str]) -> Configuration:
     )
 
 
-def extract_bottlerocket(document: Mapping[str, object]) -> Configuration:
+def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
     """Convert Bottlerocket's ``settings.kubernetes`` table to KubeletConfiguration fields."""
     table = Field(document).get("settings", "kubernetes")
     if not table.value:
@@ -166,49 +166,51 @@ def extract_bottlerocket(document: Mapping[str, object]) -> Configuration:
         settings["reservedMemory"] = reservations
     if "memorySwapBehavior" in settings:
         settings["memorySwap"] = {"swapBehavior": settings["memorySwapBehavior"]}
-    return Configuration(
-        fields={name: value for name, value in settings.items() if knows_any(KIND, {name: value})},
+    return ConfigFragment(
+        fields={
+            name: value for name, value in settings.items() if has_known_field(KIND, {name: value})
+        },
         notes=(EKS_NOTE, _BOTTLEROCKET_NOTE) if "memoryManagerPolicy" in settings else (EKS_NOTE,),
         is_partial=True,
     )
 
 
-def _config(field: Field, **attributes: Any) -> Configuration:
+def _config(field: Field, **attributes: Any) -> ConfigFragment:
     """Wrap an object that holds KubeletConfiguration fields."""
     body = fields.mapping(field.value, field.path)
     if body.get("kind", KIND) != KIND:
         raise InputError(f"expected {KIND}", path=f"{field.path}.kind")
     require_known(KIND, body, field.path)
-    return Configuration(
+    return ConfigFragment(
         fields=body,
         locate=lambda path: field.locate(field.path + path.removeprefix("$")),
         **attributes,
     )
 
 
-def _loose_config(field: Field) -> Configuration:
+def _loose_config(field: Field) -> ConfigFragment:
     """Wrap KubeletConfiguration fields whose values may be written in flag syntax."""
     return _config(evolve(field, value=typed_fields(fields.mapping(field.value, field.path))))
 
 
-def _flags(field: Field) -> Configuration:
+def _flags(field: Field) -> ConfigFragment:
     values = list_flags(field.value)
-    return Configuration(
+    return ConfigFragment(
         flags=parse_flags(values),
-        also_reads=config_paths(values),
+        referenced_files=config_paths(values),
         root_dir=root_dir_flag(values),
         is_partial=True,
     )
 
 
-def _node_pool(tool: str, *pools: Configuration) -> Configuration:
+def _node_pool(tool: str, *pools: ConfigFragment) -> ConfigFragment:
     """Return the settings of a tool that configures only part of kubelet."""
     pool = require_one_pool(pools)
     note = f"assuming kubelet's defaults for fields that the {tool} does not set"
-    return pool._replace(fields=pool.fields or {}, notes=(*pool.notes, note), is_partial=True)
+    return evolve(pool, fields=pool.fields or {}, notes=(*pool.notes, note), is_partial=True)
 
 
-def _embedded_configs(*texts: Field) -> list[Configuration]:
+def _embedded_configs(*texts: Field) -> list[ConfigFragment]:
     configs = (extract(document) for text in texts for document in text.documents())
     return [config for config in configs if config is not None]
 
@@ -238,24 +240,24 @@ def _reject_kubelet_files(files: Field, key: str = "path") -> None:
             raise _user_data_error(file)
 
 
-def _kubelet_configuration(document: Field) -> Configuration:
+def _kubelet_configuration(document: Field) -> ConfigFragment:
     version = document.get("apiVersion")
     if version.value not in (None, API_VERSION):
         raise InputError(f"expected {API_VERSION}", path=version.path)
     return _config(document)
 
 
-def _configz(document: Field) -> Configuration | None:
+def _configz(document: Field) -> ConfigFragment | None:
     config = document.get("kubeletconfig")
     return _config(config) if config.value else None
 
 
-def _kubeadm(document: Field) -> Configuration | None:
+def _kubeadm(document: Field) -> ConfigFragment | None:
     arguments = document.get("nodeRegistration", "kubeletExtraArgs")
     return None if arguments.value is None else _flags(arguments)
 
 
-def _openshift(document: Field) -> Configuration | None:
+def _openshift(document: Field) -> ConfigFragment | None:
     config = document.get("spec", "kubeletConfig")
     if not config.value:
         return None
@@ -272,14 +274,14 @@ def _openshift_machine_config(document: Field) -> None:
     _reject_kubelet_files(ignition.get("systemd", "units"), "name")
 
 
-def _microshift(document: Field) -> Configuration | None:
+def _microshift(document: Field) -> ConfigFragment | None:
     kubelet = document.get("kubelet")
-    if not isinstance(kubelet.value, dict) or not knows_any(KIND, kubelet.value):
+    if not isinstance(kubelet.value, dict) or not has_known_field(KIND, kubelet.value):
         return None
     return _node_pool("file", _loose_config(kubelet))
 
 
-def _eks_node_config(document: Field) -> Configuration | None:
+def _eks_node_config(document: Field) -> ConfigFragment | None:
     kubelet = document.get("spec", "kubelet")
     if not kubelet.value:
         return None
@@ -293,16 +295,16 @@ def _joined_flags(field: Field) -> dict[str, list[str]]:
     return group_literal_flags(split_words(" ".join(fields.strings(field.value, field.path))))
 
 
-def _karpenter_node_class(document: Field) -> Configuration:
+def _karpenter_node_class(document: Field) -> ConfigFragment:
     _reject_user_data(document.get("spec"), "userData")
     return _node_pool("EC2NodeClass", _config(document.get("spec", "kubelet")))
 
 
-def _karpenter_node_pool(document: Field) -> Configuration:
+def _karpenter_node_pool(document: Field) -> ConfigFragment:
     return _node_pool("NodePool", _config(document.get("spec", "template", "spec", "kubelet")))
 
 
-def _eksctl(document: Field) -> Configuration | None:
+def _eksctl(document: Field) -> ConfigFragment | None:
     pools = []
     for key in ("nodeGroups", "managedNodeGroups"):
         for group in document.get(key).elements():
@@ -313,37 +315,37 @@ def _eksctl(document: Field) -> Configuration | None:
     return _node_pool("node group", *pools) if pools else None
 
 
-def _k0s(document: Field) -> Configuration | None:
+def _k0s(document: Field) -> ConfigFragment | None:
     profiles = document.get("spec", "workerProfiles").elements()
     pools = [_loose_config(profile.get("values")) for profile in profiles]
     return _node_pool("worker profile", *pools) if pools else None
 
 
-def _k0sctl(document: Field) -> Configuration | None:
+def _k0sctl(document: Field) -> ConfigFragment | None:
     profile = _k0s(document.get("spec", "k0s", "config"))
     pools = []
     for host in document.get("spec", "hosts").elements():
         if host.get("role").value != "controller":  # controllers run no kubelet
             install_flags = _joined_flags(host.get("installFlags"))
             extra_args = install_flags.get("kubelet-extra-args", [""])[-1]
-            pool = Configuration(flags=parse_flags(group_literal_flags(split_words(extra_args))))
+            pool = ConfigFragment(flags=parse_flags(group_literal_flags(split_words(extra_args))))
             if profile is not None and "profile" in install_flags:
-                pool = join_parts([profile, pool])
+                pool = merge_fragments([profile, pool])
             pools.append(pool)
     return _node_pool("Cluster", *pools) if pools else profile
 
 
-def _kind(document: Field) -> Configuration | None:
+def _kind(document: Field) -> ConfigFragment | None:
     if not str(document.get("apiVersion").value).startswith("kind.x-k8s.io/"):
         return None
-    base = Configuration(fields=_KIND_FIELDS, notes=(_NO_THRESHOLD_NOTE.format("kind"),))
-    shared = join_parts([base, *_kind_patches(document)])
+    base = ConfigFragment(fields=_KIND_FIELDS, notes=(_NO_THRESHOLD_NOTE.format("kind"),))
+    shared = merge_fragments([base, *_kind_patches(document)])
     nodes = document.get("nodes").elements()
-    pools = [join_parts([shared, *_kind_patches(node)]) for node in nodes]
-    return require_one_pool(pools or [shared])._replace(is_partial=True)
+    pools = [merge_fragments([shared, *_kind_patches(node)]) for node in nodes]
+    return evolve(require_one_pool(pools or [shared]), is_partial=True)
 
 
-def _kind_patches(owner: Field) -> list[Configuration]:
+def _kind_patches(owner: Field) -> list[ConfigFragment]:
     patches = _embedded_configs(*owner.get("kubeadmConfigPatches").elements())
     # InitConfiguration and JoinConfiguration apply to different nodes.
     if flag_patches := [patch for patch in patches if patch.fields is None]:
@@ -354,7 +356,7 @@ def _kind_patches(owner: Field) -> list[Configuration]:
     return patches
 
 
-def _kops(document: Field) -> Configuration | None:
+def _kops(document: Field) -> ConfigFragment | None:
     spec = document.get("spec")
     if not spec.get("kubelet").value:
         return None
@@ -368,13 +370,13 @@ def _reject_kops_user_data(spec: Field) -> None:
     _reject_kubelet_files(spec.get("fileAssets"))
 
 
-def _kops_instance_group(document: Field) -> Configuration:
+def _kops_instance_group(document: Field) -> ConfigFragment:
     _reject_kops_user_data(document.get("spec"))
     # A group without settings is still a node pool.
-    return _kops(document) or _node_pool("kOps object", Configuration())
+    return _kops(document) or _node_pool("kOps object", ConfigFragment())
 
 
-def _k3s(document: Field) -> Configuration | None:
+def _k3s(document: Field) -> ConfigFragment | None:
     arguments: list[object] = []
     lists = [document.get("kubelet-arg"), document.get("kubelet-arg+")]
     if all(field.value is None for field in lists):
@@ -387,7 +389,7 @@ def _k3s(document: Field) -> Configuration | None:
     return parse_rancher_arguments(arguments)
 
 
-def _rancher(document: Field) -> Configuration | None:
+def _rancher(document: Field) -> ConfigFragment | None:
     rke_config = document.get("spec", "rkeConfig")
     shared = _k3s(rke_config.get("machineGlobalConfig"))
     selected = []
@@ -399,20 +401,20 @@ def _rancher(document: Field) -> Configuration | None:
             shared = config
     if shared is None and not selected:
         return None
-    return _node_pool("Cluster", shared or Configuration(), *selected)
+    return _node_pool("Cluster", shared or ConfigFragment(), *selected)
 
 
-def _rke(document: Field) -> Configuration | None:
+def _rke(document: Field) -> ConfigFragment | None:
     arguments = document.get("services", "kubelet", "extra_args")
     return _node_pool("file", _flags(arguments)) if arguments.value else None
 
 
-def _cluster(document: Field) -> Configuration | None:
+def _cluster(document: Field) -> ConfigFragment | None:
     """Try each tool that uses the kind ``Cluster``."""
     return _kind(document) or _kops(document) or _rancher(document) or _k0sctl(document)
 
 
-def _cluster_config(document: Field) -> Configuration | None:
+def _cluster_config(document: Field) -> ConfigFragment | None:
     """Try each tool that uses the kind ``ClusterConfig``."""
     return _eksctl(document) or _k0s(document)
 
@@ -430,7 +432,7 @@ def _cluster_api_spec(document: Field, *user_data_keys: str) -> Field:
     return spec
 
 
-def _cluster_api_kubeadm(document: Field) -> Configuration:
+def _cluster_api_kubeadm(document: Field) -> ConfigFragment:
     spec = _cluster_api_spec(
         document, "bootCommands", "preKubeadmCommands", "postKubeadmCommands", "ignition"
     )
@@ -438,28 +440,28 @@ def _cluster_api_kubeadm(document: Field) -> Configuration:
     for phase in (spec.get("initConfiguration"), spec.get("joinConfiguration")):
         _reject_user_data(phase, "patches")
         if phase.value:
-            pools.append(_kubeadm(phase) or Configuration())
-    return _node_pool("bootstrap config", *(pools or [Configuration()]))
+            pools.append(_kubeadm(phase) or ConfigFragment())
+    return _node_pool("bootstrap config", *(pools or [ConfigFragment()]))
 
 
-def _cluster_api_rke2(document: Field) -> Configuration:
+def _cluster_api_rke2(document: Field) -> ConfigFragment:
     agent = _cluster_api_spec(document, "preRKE2Commands", "postRKE2Commands").get("agentConfig")
     _reject_user_data(agent, "additionalUserData")
     arguments = agent.get("kubelet", "extraArgs").value
     return _node_pool("bootstrap config", parse_rancher_arguments(arguments))
 
 
-def _cluster_api_k3s(document: Field) -> Configuration:
+def _cluster_api_k3s(document: Field) -> ConfigFragment:
     agent = _cluster_api_spec(document, "preK3sCommands", "postK3sCommands").get("agentConfig")
     return _node_pool("bootstrap config", parse_rancher_arguments(agent.get("kubeletArgs").value))
 
 
-def _cluster_api_eks(document: Field) -> Configuration:
+def _cluster_api_eks(document: Field) -> ConfigFragment:
     spec = _cluster_api_spec(document, "preBootstrapCommands", "postBootstrapCommands")
     return _node_pool("bootstrap config", _flags(spec.get("kubeletExtraArgs")))
 
 
-def _talos_machine_config(document: Field) -> Configuration | None:
+def _talos_machine_config(document: Field) -> ConfigFragment | None:
     kubelet = document.get("machine", "kubelet")
     is_complete = document.get("version").value == "v1alpha1"
     if not is_complete and kubelet.value is None:
@@ -475,7 +477,7 @@ def _talos_machine_config(document: Field) -> Configuration | None:
     )
 
 
-def _talos_resource(document: Field) -> Configuration | None:
+def _talos_resource(document: Field) -> ConfigFragment | None:
     """Extract from ``talosctl get machineconfig`` or ``talosctl get kubeletspec``."""
     spec = document.get("spec")
     if str(document.get("metadata", "type").value).startswith("MachineConfig"):

@@ -33,14 +33,14 @@ class FeatureGates(NamedTuple):
 
 
 def resolve_gates(
-    configured: Mapping[str, bool], release: int, *, kep_6232: bool = False
+    configured: Mapping[str, bool], minor_version: int, *, kep_6232: bool = False
 ) -> FeatureGates:
-    """Apply ``featureGates`` to the defaults of kubelet 1.`release`.
+    """Apply ``featureGates`` to the defaults of kubelet 1.`minor_version`.
 
     A version without a gate table uses the nearest table and accepts gates that it may have.
     With `kep_6232`, the kubelet is assumed to have `DRIFT_TOLERANCE_GATE`.
     """
-    known = _gates(release)
+    known = _gates(minor_version)
     values = {name: "+" in marks for name, marks in known.items()}
     for name, stage in _STAGE_GATES.items():
         if name in configured:
@@ -48,7 +48,7 @@ def resolve_gates(
     errors = []
     for name, value in configured.items():
         is_assumed = kep_6232 and name == DRIFT_TOLERANCE_GATE
-        if not is_assumed and (error := _gate_error(name, release, value=value)):
+        if not is_assumed and (error := _gate_error(name, minor_version, value=value)):
             errors.append(error)
         else:
             values[name] = value
@@ -56,12 +56,12 @@ def resolve_gates(
     return FeatureGates(on, tuple(errors or _dependency_errors(on, known)))
 
 
-def _gate_error(name: str, release: int, *, value: bool) -> str | None:
-    marks = _gates(release).get(name)
+def _gate_error(name: str, minor_version: int, *, value: bool) -> str | None:
+    marks = _gates(minor_version).get(name)
     if marks is None:
-        if _may_exist(name, release):
+        if _may_exist(name, minor_version):
             return None
-        return f"unrecognized feature gate: {name}{_hint(name, release)}"
+        return f"unrecognized feature gate: {name}{_hint(name, minor_version)}"
     if "!" in marks and ("+" in marks) is not value:
         return (
             f"cannot set feature gate {name} to {str(value).lower()}, feature is locked to "
@@ -70,13 +70,13 @@ def _gate_error(name: str, release: int, *, value: bool) -> str | None:
     return None
 
 
-def _may_exist(name: str, release: int) -> bool:
+def _may_exist(name: str, minor_version: int) -> bool:
     """Return whether a version could have a gate that is missing from the nearest table."""
     if name == DRIFT_TOLERANCE_GATE:
-        return may_have_kep_6232(release)
-    if release > _NEWEST:
+        return may_have_kep_6232(minor_version)
+    if minor_version > _NEWEST:
         return not _versions_with(name)  # Removed gates do not come back.
-    return release not in KNOWN_GATES
+    return minor_version not in KNOWN_GATES
 
 
 def _dependency_errors(on: frozenset[str], known: Mapping[str, str]) -> Iterator[str]:
@@ -87,30 +87,32 @@ def _dependency_errors(on: frozenset[str], known: Mapping[str, str]) -> Iterator
             yield f"{name} is enabled, but depends on features that are disabled: [{missing}]"
 
 
-def repair_gates(configured: Mapping[str, bool], release: int) -> dict[str, bool]:
-    """Correct misspelled gates, and drop those that kubelet 1.`release` rejects.
+def repair_gates(configured: Mapping[str, bool], minor_version: int) -> dict[str, bool]:
+    """Correct misspelled gates, and drop those that kubelet 1.`minor_version` rejects.
 
     In a conflict, a disabled gate wins over the gates that depend on it, so that the repair does
     not undo a rollback.
     """
     candidates = {}
     for name, value in configured.items():
-        spelling = (_nearest(name) or name) if _gate_error(name, release, value=value) else name
-        if not _gate_error(spelling, release, value=value):
+        spelling = (
+            (_nearest(name) or name) if _gate_error(name, minor_version, value=value) else name
+        )
+        if not _gate_error(spelling, minor_version, value=value):
             candidates[spelling] = configured.get(spelling, value)
-    if not resolve_gates(candidates, release).errors:
+    if not resolve_gates(candidates, minor_version).errors:
         return candidates
     gates: dict[str, bool] = {}
     disabled_first = sorted(candidates, key=candidates.__getitem__)
     for name in disabled_first * 2:  # A gate may depend on a later one.
-        if not resolve_gates({**gates, name: candidates[name]}, release).errors:
+        if not resolve_gates({**gates, name: candidates[name]}, minor_version).errors:
             gates[name] = candidates[name]
     return gates
 
 
-def describe_gate_repair(configured: Mapping[str, bool], release: int) -> str:
+def describe_gate_repair(configured: Mapping[str, bool], minor_version: int) -> str:
     """Name the lines to remove from ``featureGates``. A drop-in cannot remove them."""
-    repaired = repair_gates(configured, release)
+    repaired = repair_gates(configured, minor_version)
     lines = [
         f'"{name}: {str(value).lower()}"'
         for name, value in configured.items()
@@ -120,29 +122,31 @@ def describe_gate_repair(configured: Mapping[str, bool], release: int) -> str:
 
 
 def _versions_with(name: str) -> list[int]:
-    return [release for release in KNOWN_GATES if name in _gates(release)]
+    return [minor_version for minor_version in KNOWN_GATES if name in _gates(minor_version)]
 
 
-def _hint(name: str, release: int) -> str:
+def _hint(name: str, minor_version: int) -> str:
     if name == DRIFT_TOLERANCE_GATE:
         return f"; KEP-6232 is not in any release up to 1.{_NEWEST}"
     if versions := _versions_with(name):
-        return f"; it exists in 1.{versions[-1]}, but not in 1.{release}"
+        return f"; it exists in 1.{versions[-1]}, but not in 1.{minor_version}"
     similar = _nearest(name)
     return f"; did you mean {similar}?" if similar else ""
 
 
 def _nearest(name: str) -> str | None:
     """Return the gate with the most similar name in any version, or None."""
-    names = {other.lower(): other for release in KNOWN_GATES for other in _gates(release)}
+    names = {
+        other.lower(): other for minor_version in KNOWN_GATES for other in _gates(minor_version)
+    }
     similar = nearest(name.lower(), names, 0.8)
     return names[similar] if similar else None
 
 
 @cache
-def _gates(release: int) -> Mapping[str, str]:
+def _gates(minor_version: int) -> Mapping[str, str]:
     """Return the marks of each gate. See `memqos.kubelet._gate_table` for the notation."""
-    table_version = min(max(release, min(KNOWN_GATES)), _NEWEST)
+    table_version = min(max(minor_version, min(KNOWN_GATES)), _NEWEST)
     words = [words for minor, words in KNOWN_GATES.items() if minor <= table_version]
     pairs = (word.split(":") for word in " ".join(words).split())
     return {name: marks for name, marks in dict(pairs).items() if marks[0] != "-"}

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from memqos._util import nearest, parse_int
 from memqos.errors import InputError
-from memqos.formats.api_fields import knows_any
+from memqos.formats.api_fields import has_known_field
 from memqos.formats.fields import is_field_name, is_template, require_literal
 from memqos.kubelet.config import eviction_threshold_bytes
 from memqos.quantity import parse_quantity
@@ -287,7 +287,7 @@ def list_flags(value: object) -> dict[str, list[str]]:
 
 def has_flag(flags: Mapping[str, object]) -> bool:
     """Return whether any key is the name of a kubelet flag, without the dashes."""
-    return not flags.keys().isdisjoint(FLAGS) or knows_any("kubelet's other flags", flags)
+    return not flags.keys().isdisjoint(FLAGS) or has_known_field("kubelet's other flags", flags)
 
 
 def parse_flags(flags: Mapping[str, Iterable[str]]) -> dict[str, Any]:
@@ -343,7 +343,7 @@ def typed_fields(fields: Mapping[str, Any]) -> dict[str, Any]:
     typed: dict[str, Any] = {}
     for name, value in fields.items():
         flag = re.sub("(?=[A-Z])", "-", name).lower()
-        if has_flag({flag: value}) and not knows_any("KubeletConfiguration", {name: value}):
+        if has_flag({flag: value}) and not has_known_field("KubeletConfiguration", {name: value}):
             continue
         typed[name] = parsers[name](value) if isinstance(value, str) and name in parsers else value
     gates = typed.get("featureGates")

@@ -9,17 +9,19 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from attrs import evolve
+
 from memqos._util import nearest
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.formats.api_fields import knows_any
-from memqos.formats.documents import Document, read_documents, wrap_mapping
+from memqos.formats.api_fields import has_known_field
+from memqos.formats.documents import Document, parse_documents, wrap_mapping
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.distributions import Field, extract, require_one_pool
-from memqos.kubelet.merge import CONFIGZ_HINT, KIND, Configuration, join_parts
+from memqos.kubelet.merge import CONFIGZ_HINT, KIND, ConfigFragment, merge_fragments
 
 
-__all__ = ["KubeletConfig", "find_configuration", "parse_kubelet"]
+__all__ = ["KubeletConfig", "parse_fragment", "parse_kubelet"]
 
 _FLAGS_ONLY_NOTE: Final = "assuming kubelet's defaults for settings that the flags do not specify"
 #: The keys under which kubeadm, k0s and HyperShift store a configuration, and common file names.
@@ -65,15 +67,15 @@ def parse_kubelet(text: str | Mapping[str, Any]) -> KubeletConfig:
         TypeError: the argument is neither a string nor a mapping.
     """
     if isinstance(text, str):
-        return find_configuration(text.encode("utf-8", "replace"), "text").parse("text")
+        return parse_fragment(text.encode("utf-8", "replace"), "text").parse("text")
     document = wrap_mapping(text)
     config = _extract_all([document])
     if config is None and "kind" in text:
         raise InputError(f"{_describe([document])}; {CONFIGZ_HINT}")
-    return (config or Configuration(fields=document.data)).parse("mapping")
+    return (config or ConfigFragment(fields=document.data)).parse("mapping")
 
 
-def find_configuration(data: bytes, source: str) -> Configuration:
+def parse_fragment(data: bytes, source: str) -> ConfigFragment:
     """Return the kubelet settings in a file, ready to be merged with those of other files.
 
     Args:
@@ -90,14 +92,14 @@ def find_configuration(data: bytes, source: str) -> Configuration:
     except InputError as error:
         error.message += f"; {CONFIGZ_HINT}"
         raise error.locate(source=source) from None
-    if config.fields is None and not config.notes and not config.also_reads:
-        return config._replace(notes=(_FLAGS_ONLY_NOTE,))
+    if config.fields is None and not config.notes and not config.referenced_files:
+        return evolve(config, notes=(_FLAGS_ONLY_NOTE,))
     return config
 
 
-def _parse(data: bytes, source: str) -> Configuration:
+def _parse(data: bytes, source: str) -> ConfigFragment:
     try:
-        documents = read_documents(data, source)
+        documents = parse_documents(data, source)
     except InputError as error:
         failure = error
     else:
@@ -113,9 +115,9 @@ def _parse(data: bytes, source: str) -> Configuration:
     return config
 
 
-def _extract_all(documents: Sequence[Document]) -> Configuration | None:
+def _extract_all(documents: Sequence[Document]) -> ConfigFragment | None:
     """Combine the settings in the documents of one file; None if there are none."""
-    by_kind: dict[str, list[Configuration]] = {}
+    by_kind: dict[str, list[ConfigFragment]] = {}
     config_maps: list[Field] = []
     for document in documents:
         if isinstance(document.data, str):  # a prompt or a script above a document separator
@@ -135,13 +137,13 @@ def _extract_all(documents: Sequence[Document]) -> Configuration | None:
     return _select(configs, config_maps)
 
 
-def _select(configs: list[Configuration], config_maps: Sequence[Field]) -> Configuration | None:
+def _select(configs: list[ConfigFragment], config_maps: Sequence[Field]) -> ConfigFragment | None:
     # A ConfigMap can hold any text, so it never competes with a typed object.
     if all(config.fields is None for config in configs):
         configs += [config for item in config_maps for config in _extract_config_map(item)]
     elif any(item.get("data", "kubelet").value for item in config_maps):
         note = "ignored a ConfigMap with the key kubelet, since the file has another configuration"
-        configs = [config._replace(notes=(*config.notes, note)) for config in configs]
+        configs = [evolve(config, notes=(*config.notes, note)) for config in configs]
     if all(config.is_partial and not config.fields and not config.flags for config in configs):
         # Node pools without settings say nothing about kubelet.
         configs = [config for config in configs if config.fields is None or config.defaults]
@@ -162,7 +164,7 @@ def _objects(document: Document) -> list[Field]:
     return [root]
 
 
-def _extract_config_map(config_map: Field) -> Iterator[Configuration]:
+def _extract_config_map(config_map: Field) -> Iterator[ConfigFragment]:
     for key in _CONFIG_MAP_KEYS:
         text = config_map.get("data", key)
         try:
@@ -177,14 +179,14 @@ def _extract_config_map(config_map: Field) -> Iterator[Configuration]:
                 yield config
 
 
-def _combine(configs: Sequence[Configuration]) -> Configuration:
+def _combine(configs: Sequence[ConfigFragment]) -> ConfigFragment:
     """Apply one set of flags to one configuration, as in a kubeadm file."""
     parts = [config for config in configs if config.fields is not None]
     if len(parts) > 1:
         raise InputError(f"{len(parts)} KubeletConfigurations or node pools; pass only one")
     if flag_sets := [config for config in configs if config.fields is None]:
         parts.append(require_one_pool(flag_sets))
-    return join_parts(parts)
+    return merge_fragments(parts)
 
 
 def _describe(documents: Sequence[Document]) -> str:
@@ -197,7 +199,7 @@ def _describe(documents: Sequence[Document]) -> str:
     kind = data.get("kind")
     if not fields.is_field_name(kind):
         keys = ", ".join([key for key in data if fields.is_field_name(key)][:4])
-        hint = f" (add kind: {KIND} if it is one)" if knows_any(KIND, data) else ""
+        hint = f" (add kind: {KIND} if it is one)" if has_known_field(KIND, data) else ""
         return f"an object without a kind ({keys}){hint}"
     if kind == "KubeletConfig":
         return "a KubeletConfig without spec.kubeletConfig"

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import reduce
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
+
+from attrs import Factory, evolve, frozen
 
 from memqos.errors import InputError
-from memqos.formats.api_fields import Validation
+from memqos.formats.api_fields import FieldValidation
 from memqos.formats.fields import mapping, require_literal
 from memqos.kubelet.config import FIELDS, KubeletConfig, parse_kubelet_config
 
@@ -37,7 +39,8 @@ DEFAULT_EVICTION_HARD: Final = {
 }
 
 
-class Configuration(NamedTuple):
+@frozen(kw_only=True)
+class ConfigFragment:
     """The kubelet settings from one source, or from several merged sources.
 
     Attributes:
@@ -45,7 +48,7 @@ class Configuration(NamedTuple):
         flags: The fields that flags set. A flag replaces an entire map or list.
         defaults: The distribution's defaults for fields that are not set otherwise.
         notes: Assumptions made during parsing.
-        also_reads: Other files that kubelet reads according to this source.
+        referenced_files: Other files that kubelet reads according to this source.
         root_dir: The value of ``--root-dir``, or None if it is not set.
         locate: Returns the line of a JSON path such as ``$.evictionHard``.
         is_merged: Whether drop-ins have been applied.
@@ -53,10 +56,10 @@ class Configuration(NamedTuple):
     """
 
     fields: Mapping[str, Any] | None = None
-    flags: Mapping[str, Any] = {}
-    defaults: Mapping[str, Any] = {}
+    flags: Mapping[str, Any] = Factory(dict)
+    defaults: Mapping[str, Any] = Factory(dict)
     notes: tuple[str, ...] = ()
-    also_reads: tuple[str, ...] = ()
+    referenced_files: tuple[str, ...] = ()
     root_dir: str | None = None
     locate: Callable[[str], int | None] | None = None
     is_merged: bool = False
@@ -78,7 +81,9 @@ class Configuration(NamedTuple):
             document["featureGates"] = {**gates, **self.flags["featureGates"]}
         return document | {"apiVersion": API_VERSION, "kind": KIND}
 
-    def parse(self, source: str, validate: Validation = Validation.WARN) -> KubeletConfig:
+    def parse(
+        self, source: str, validate: FieldValidation = FieldValidation.WARN
+    ) -> KubeletConfig:
         """Parse the effective configuration.
 
         Args:
@@ -89,43 +94,50 @@ class Configuration(NamedTuple):
             InputError: A field has the wrong type, or contains a variable or template.
         """
         document = self.document()
-        unstated = [name for name in _MANAGER_FIELDS if self.is_partial and name not in document]
+        unspecified_fields = [
+            name for name in _MANAGER_FIELDS if self.is_partial and name not in document
+        ]
         missing = (
             f"kubelet also reads {file}, which was not provided; pass that file too"
-            for file in self.also_reads
+            for file in self.referenced_files
         )
         notes = dict.fromkeys([*self.notes, *missing])
         try:
             for name in FIELDS:
                 require_literal(document.get(name), f"$.{name}", hint=CONFIGZ_HINT)
             config = parse_kubelet_config(document, notes=notes, validate=validate)
-            return config._replace(
-                unstated=tuple(unstated), root_dir=self.root_dir, is_partial=self.is_partial
+            return evolve(
+                config,
+                unspecified_fields=tuple(unspecified_fields),
+                root_dir=self.root_dir,
+                is_partial=self.is_partial,
             )
         except InputError as error:
             line = self.locate(error.path) if self.locate and error.path else None
             raise error.locate(source=source, line=line) from None
 
 
-def lay_over(base: Configuration, overlay: Configuration) -> Configuration:
+def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragment:
     """Apply a drop-in or flags to an earlier configuration.
 
     Source: mergeKubeletConfigurations in cmd/kubelet/app/server.go, a JSON merge patch.
     """
     if overlay.fields is None or base.fields is None:  # flags win in either order
-        return (base if overlay.fields is None else overlay)._replace(
+        return evolve(
+            (base if overlay.fields is None else overlay),
             flags={**base.flags, **overlay.flags},
             defaults={**base.defaults, **overlay.defaults},
             notes=(*base.notes, *overlay.notes),
-            also_reads=(*base.also_reads, *overlay.also_reads),
+            referenced_files=(*base.referenced_files, *overlay.referenced_files),
             root_dir=overlay.root_dir or base.root_dir,
         )
     fields = base.fields if base.is_merged else _serialized(base.fields)
-    return base._replace(
+    return evolve(
+        base,
         fields=_merge_patch(fields, overlay.fields),
         flags={**base.flags, **overlay.flags},
         notes=(*base.notes, *overlay.notes),
-        also_reads=(*base.also_reads, *overlay.also_reads),
+        referenced_files=(*base.referenced_files, *overlay.referenced_files),
         root_dir=overlay.root_dir or base.root_dir,
         locate=None,
         is_merged=True,
@@ -133,7 +145,7 @@ def lay_over(base: Configuration, overlay: Configuration) -> Configuration:
     )
 
 
-def join_parts(fragments: Sequence[Configuration]) -> Configuration:
+def merge_fragments(fragments: Sequence[ConfigFragment]) -> ConfigFragment:
     """Merge the fragments of one file in order.
 
     Raises:
@@ -141,7 +153,7 @@ def join_parts(fragments: Sequence[Configuration]) -> Configuration:
     """
     if len(fragments) > _MAX_FRAGMENTS:
         raise InputError(f"more than {_MAX_FRAGMENTS} kubelet configurations; pass only one")
-    return reduce(lay_over, fragments)
+    return reduce(apply_overlay, fragments)
 
 
 def _serialized(fields: Mapping[str, Any]) -> dict[str, Any]:

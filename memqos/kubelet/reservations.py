@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
+from attrs import evolve
+
 from memqos._util import nearest
 from memqos.errors import InputError, QuantityError
 from memqos.kubelet.config import RESERVABLE, KubeletConfig, eviction_threshold_bytes
@@ -23,10 +25,10 @@ from memqos.versions import Feature, first_kubelet, kubelet_has
 _HUGEPAGES = "hugepages-"
 
 
-def reservation_error(resource: str, amount: str, release: int) -> str | None:
-    """Return why kubelet 1.`release` rejects one reserved amount, or None if it is valid."""
+def reservation_error(resource: str, amount: str, minor_version: int) -> str | None:
+    """Return why kubelet 1.`minor_version` rejects one reserved amount, or None if it is valid."""
     is_hugepages = resource.startswith(_HUGEPAGES)
-    if is_hugepages and not kubelet_has(release, Feature.RESERVED_HUGEPAGES):
+    if is_hugepages and not kubelet_has(minor_version, Feature.RESERVED_HUGEPAGES):
         first = first_kubelet(Feature.RESERVED_HUGEPAGES)
         return f'cannot reserve "{resource}" resource before kubelet 1.{first}'
     if not is_hugepages and resource not in RESERVABLE:
@@ -52,21 +54,23 @@ def reservation_error(resource: str, amount: str, release: int) -> str | None:
     return None
 
 
-def repair_reservation(amounts: Mapping[str, str], release: int) -> dict[str, str]:
+def repair_reservation(amounts: Mapping[str, str], minor_version: int) -> dict[str, str]:
     """Correct misspellings, round hugepages down to whole pages and drop invalid entries."""
     repaired = {}
     for name, text in amounts.items():
-        if reservation_error(name, text, release) is None:
+        if reservation_error(name, text, minor_version) is None:
             repaired[name] = text
             continue
         resource = name if name.startswith(_HUGEPAGES) else nearest(name, RESERVABLE)
-        amount = nearest_quantity(text) if reservation_error("memory", text, release) else text
+        amount = (
+            nearest_quantity(text) if reservation_error("memory", text, minor_version) else text
+        )
         if not resource or not amount:
             continue
         if page_size := _page_size(resource):
             pages = parse_quantity(amount).value // page_size
             amount = str(bytes_quantity(pages * page_size))
-        if reservation_error(resource, amount, release) is None:
+        if reservation_error(resource, amount, minor_version) is None:
             repaired.setdefault(resource, amount)
     return repaired
 
@@ -122,7 +126,7 @@ def without_reservation(config: KubeletConfig, resource: str) -> KubeletConfig:
     system, kube = dict(config.system_reserved), dict(config.kube_reserved)
     system.pop(resource, None)
     kube.pop(resource, None)
-    return config._replace(system_reserved=system, kube_reserved=kube)
+    return evolve(config, system_reserved=system, kube_reserved=kube)
 
 
 def _page_size(resource: str) -> int:

@@ -50,7 +50,7 @@ class Unit:
         return shlex.join(self.arguments)
 
 
-def read_unit(text: str, environment: str | None = None) -> Unit | None:
+def parse_unit(text: str, environment: str | None = None) -> Unit | None:
     """Parse a unit followed by its drop-ins, as ``systemctl cat`` prints them.
 
     Args:

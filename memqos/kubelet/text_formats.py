@@ -11,6 +11,8 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import dropwhile, takewhile
 from typing import Final
 
+from attrs import evolve
+
 from memqos.errors import InputError
 from memqos.kubelet import distributions
 from memqos.kubelet.flags import (
@@ -23,8 +25,8 @@ from memqos.kubelet.flags import (
     split_command,
     split_words,
 )
-from memqos.kubelet.merge import Configuration
-from memqos.kubelet.systemd import parse_environment, read_unit
+from memqos.kubelet.merge import ConfigFragment
+from memqos.kubelet.systemd import parse_environment, parse_unit
 
 
 #: Programs that run the rest of their command line unchanged.
@@ -37,7 +39,7 @@ _LOGGED_FLAG: Final = r'(?m)^(?:[^"\n]{0,200}? flags\.go:\d+\] )?FLAG: --([\w-]+
 _NO_KUBELET_FLAGS: Final = "no kubelet flags in the input"
 
 
-def parse_text(text: str) -> Configuration | None:
+def parse_text(text: str) -> ConfigFragment | None:
     """Parse one of the text formats, or return None if the text is in none of them.
 
     Raises:
@@ -60,11 +62,11 @@ def _content_lines(text: str) -> list[str]:
     return [line for line in lines if line and not line.startswith(("#", ";"))]
 
 
-def _parse_command_line(text: str) -> Configuration:
+def _parse_command_line(text: str) -> ConfigFragment:
     return _parse_arguments(split_command(text))
 
 
-def _parse_arguments(arguments: Sequence[str]) -> Configuration:
+def _parse_arguments(arguments: Sequence[str]) -> ConfigFragment:
     """Parse bare flags, or the arguments of kubelet or of a program that starts it."""
     command = list(takewhile(lambda word: not word.startswith("-"), arguments))
     if not command:
@@ -73,46 +75,46 @@ def _parse_arguments(arguments: Sequence[str]) -> Configuration:
     program, *operands = list(dropwhile(_WRAPPERS.__contains__, names)) or [""]
     if program in ("kubelet", "kubelet-wrapper"):
         flags = group_literal_flags([*operands, *arguments[len(command) :]])
-        return _parse_kubelet_flags(flags)._replace(is_partial=bool(config_paths(flags)))
+        return evolve(_parse_kubelet_flags(flags), is_partial=bool(config_paths(flags)))
     if program not in _LAUNCHERS:
         raise InputError("the command does not start kubelet")
     # The first operand is a subcommand or a cluster name.
     return _LAUNCHERS[program](group_literal_flags([*operands[1:], *arguments[len(command) :]]))
 
 
-def _parse_kubelet_flags(flags: Mapping[str, list[str]]) -> Configuration:
+def _parse_kubelet_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
     if "kubelet-arg" in flags:
         return _parse_rancher_flags(flags)
     if not has_flag(flags):
         raise InputError(_NO_KUBELET_FLAGS)
-    return Configuration(
+    return ConfigFragment(
         flags=parse_flags(flags),
-        also_reads=config_paths(flags),
+        referenced_files=config_paths(flags),
         root_dir=root_dir_flag(flags),
         is_partial=True,
     )
 
 
-def _parse_rancher_flags(flags: Mapping[str, list[str]]) -> Configuration:
+def _parse_rancher_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
     if "kubelet-arg" not in flags:
         raise InputError(_NO_KUBELET_FLAGS)
     return distributions.parse_rancher_arguments(flags["kubelet-arg"])
 
 
-def _parse_extra_args(flags: Mapping[str, list[str]]) -> Configuration:
+def _parse_extra_args(flags: Mapping[str, list[str]]) -> ConfigFragment:
     extra_args = flags.get("kubelet-extra-args", [""])[-1]
     return _parse_kubelet_flags(group_literal_flags(split_words(extra_args)))
 
 
-def _parse_k0s_flags(flags: Mapping[str, list[str]]) -> Configuration:
-    return _parse_extra_args(flags)._replace(also_reads=("/var/lib/k0s/kubelet-config.yaml",))
+def _parse_k0s_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
+    return evolve(_parse_extra_args(flags), referenced_files=("/var/lib/k0s/kubelet-config.yaml",))
 
 
-def _parse_eks_bootstrap_flags(flags: Mapping[str, list[str]]) -> Configuration:
-    return _parse_extra_args(flags)._replace(notes=(distributions.EKS_NOTE,))
+def _parse_eks_bootstrap_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
+    return evolve(_parse_extra_args(flags), notes=(distributions.EKS_NOTE,))
 
 
-def _parse_minikube_flags(flags: Mapping[str, list[str]]) -> Configuration:
+def _parse_minikube_flags(flags: Mapping[str, list[str]]) -> ConfigFragment:
     settings = (setting.partition(".") for setting in flags.get("extra-config", ()))
     arguments = [argument for component, _, argument in settings if component == "kubelet"]
     if not arguments:
@@ -120,8 +122,8 @@ def _parse_minikube_flags(flags: Mapping[str, list[str]]) -> Configuration:
     return distributions.parse_minikube_arguments(arguments)
 
 
-def _parse_unit(text: str) -> Configuration:
-    unit = read_unit(text)
+def _parse_unit(text: str) -> ConfigFragment:
+    unit = parse_unit(text)
     if unit is None:
         raise InputError(_NO_KUBELET_FLAGS)
     if unit.invalid_lines:
@@ -131,20 +133,21 @@ def _parse_unit(text: str) -> Configuration:
     if not unit.arguments:
         config = _parse_variables(unit.variables)
     elif len(unit.arguments) == 1 and unit.text.endswith("kubelet"):
-        config = Configuration(is_partial=True)  # the flags are in drop-ins or environment files
+        config = ConfigFragment(is_partial=True)  # the flags are in drop-ins or environment files
     else:
         config = _parse_arguments(unit.arguments)
-    return config._replace(
-        also_reads=(*config.also_reads, *files),
+    return evolve(
+        config,
+        referenced_files=(*config.referenced_files, *files),
         is_partial=config.is_partial or bool(unit.environment_files),
     )
 
 
-def _parse_env_file(text: str) -> Configuration:
+def _parse_env_file(text: str) -> ConfigFragment:
     return _parse_variables(parse_environment(text, strict=True))
 
 
-def _parse_variables(variables: Mapping[str, str]) -> Configuration:
+def _parse_variables(variables: Mapping[str, str]) -> ConfigFragment:
     """Combine the flags in variables such as ``KUBELET_EXTRA_ARGS``."""
     flags: dict[str, list[str]] = {}
     notes = []
@@ -158,10 +161,10 @@ def _parse_variables(variables: Mapping[str, str]) -> Configuration:
                 if flags.setdefault(flag, values) != values and flag in FLAGS:
                     raise InputError(f"several variables set --{flag}, in an unknown order")
     config = _parse_kubelet_flags(flags)
-    return config._replace(notes=(*config.notes, *notes))
+    return evolve(config, notes=(*config.notes, *notes))
 
 
-def _parse_process_list(text: str) -> Configuration:
+def _parse_process_list(text: str) -> ConfigFragment:
     rows = _content_lines(text)
     if not all(re.match(_PROCESS_ROW, row) for row in rows):
         raise InputError("expected one process per line")
@@ -173,13 +176,13 @@ def _parse_process_list(text: str) -> Configuration:
     return _parse_arguments(commands[0].split())
 
 
-def _parse_service_status(text: str) -> Configuration:
+def _parse_service_status(text: str) -> ConfigFragment:
     """Parse the process tree that ``systemctl status`` prints."""
     rows = re.findall(r"(?m)^ +(?:[\u2514\u251c]\u2500|[`|]-)(.*)", text)
     return _parse_process_list("\n".join(rows).replace('"', ""))
 
 
-def _parse_flag_log(text: str) -> Configuration:
+def _parse_flag_log(text: str) -> ConfigFragment:
     """Parse the ``FLAG:`` lines that kubelet logs at startup. The last start wins."""
     flags = {name: [value.strip("[]")] for name, value in re.findall(_LOGGED_FLAG, text)}
     if config_paths(flags):
@@ -187,7 +190,7 @@ def _parse_flag_log(text: str) -> Configuration:
     return _parse_kubelet_flags(flags)
 
 
-def _parse_bottlerocket(text: str) -> Configuration:
+def _parse_bottlerocket(text: str) -> ConfigFragment:
     try:
         import tomllib  # noqa: PLC0415, RUF100 - new in Python 3.11  # novm
     except ImportError:
@@ -199,7 +202,7 @@ def _parse_bottlerocket(text: str) -> Configuration:
     return distributions.extract_bottlerocket(settings)
 
 
-_LAUNCHERS: Final[Mapping[str, Callable[[Mapping[str, list[str]]], Configuration]]] = {
+_LAUNCHERS: Final[Mapping[str, Callable[[Mapping[str, list[str]]], ConfigFragment]]] = {
     "k3s": _parse_rancher_flags,
     "rke2": _parse_rancher_flags,
     "k0s": _parse_k0s_flags,
@@ -208,7 +211,7 @@ _LAUNCHERS: Final[Mapping[str, Callable[[Mapping[str, list[str]]], Configuration
 }
 
 #: A pattern for the first line of each format, and its parser. The first match wins.
-_FORMATS: Final[Sequence[tuple[str, Callable[[str], Configuration]]]] = (
+_FORMATS: Final[Sequence[tuple[str, Callable[[str], ConfigFragment]]]] = (
     (r"\[(?:Unit|Service|Install)\]|(?:ExecStart|Environment|EnvironmentFile)=", _parse_unit),
     (r"\[settings[.\]]|settings\.", _parse_bottlerocket),
     (r"(?:export +)?\w+=", _parse_env_file),

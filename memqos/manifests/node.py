@@ -44,7 +44,7 @@ class NodeFacts:
     cgroup_version: int = 2
 
     @property
-    def release(self) -> int | None:
+    def minor_version(self) -> int | None:
         """The minor version of kubelet, such as 37; None if unknown."""
         match = re.match(r"v?1\.([0-9]{1,3})(?![0-9])", self.kubelet_version or "")
         return None if match is None else parse_int(match[1])

@@ -41,7 +41,7 @@ class Resources(NamedTuple):
 
 
 #: Neither CPU nor memory is set.
-NOTHING = Resources()
+NO_RESOURCES = Resources()
 #: Pairs of a resource name, such as ``hugepages-2Mi``, and an amount in 10^-9 units.
 Hugepages = tuple[tuple[str, int], ...]
 
@@ -61,8 +61,8 @@ class Container(NamedTuple):
 
     name: str
     role: ContainerRole
-    requests: Resources = NOTHING
-    limits: Resources = NOTHING
+    requests: Resources = NO_RESOURCES
+    limits: Resources = NO_RESOURCES
     swap_limit_bytes: int | None = None
     dra: DRAMemory = NO_DRA_MEMORY
     hugepage_requests: Hugepages = ()
@@ -146,7 +146,7 @@ class Pod:
     swap_limit_bytes: int | None = None
     has_pids_limit: bool = False
     dra: DRAMemory = NO_DRA_MEMORY
-    overhead: Resources = NOTHING
+    overhead: Resources = NO_RESOURCES
     runtime_class: str | None = None
     status_qos: QOSClass | None = None
     active: bool = True
@@ -194,7 +194,9 @@ def pod_limit(pod: Pod, *, pod_level: bool = True, dra: bool = False) -> int:
     return total + (pod.overhead.memory or 0) if total else 0
 
 
-def limits_declared(pod: Pod, *, release: int = DEFAULT_KUBELET, pod_level: bool = True) -> bool:
+def limits_declared(
+    pod: Pod, *, minor_version: int = DEFAULT_KUBELET, pod_level: bool = True
+) -> bool:
     """Return whether kubelet sets a memory limit on the pod cgroup.
 
     That requires a pod-level limit, or a limit on every container. Before 1.37, an init container
@@ -202,7 +204,7 @@ def limits_declared(pod: Pod, *, release: int = DEFAULT_KUBELET, pod_level: bool
     """
     if pod_level and pod.limits is not None and pod.limits.memory:
         return True
-    if kubelet_has(release, Feature.INIT_LIMITS_REQUIRED):
+    if kubelet_has(minor_version, Feature.INIT_LIMITS_REQUIRED):
         counted = [item for item in pod.containers if item.role is not ContainerRole.EPHEMERAL]
         return all(container.limits.memory for container in counted)
     sidecars = 0

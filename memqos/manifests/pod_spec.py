@@ -16,7 +16,7 @@ from memqos.manifests.names import parse_name
 from memqos.manifests.owners import owner_name
 from memqos.manifests.pod import (
     NO_DRA_MEMORY,
-    NOTHING,
+    NO_RESOURCES,
     Container,
     ContainerRole,
     DRAMemory,
@@ -335,7 +335,7 @@ def _parse_pod_requirements(value: object, path: str) -> Requirements:
 
 def _status_resources(value: object, path: str) -> tuple[Resources, Resources]:
     if not value:
-        return NOTHING, NOTHING
+        return NO_RESOURCES, NO_RESOURCES
     body = fields.mapping(value, path)
     return (
         parse_amounts(body.get("requests"), f"{path}.requests"),
@@ -380,7 +380,7 @@ def _parse_resource_list(
 def parse_amounts(value: object, path: str) -> Resources:
     """Parse the CPU and memory of a ResourceList, such as ``requests`` or ``overhead``."""
     if not value:
-        return NOTHING
+        return NO_RESOURCES
     body = fields.mapping(value, path)
     return Resources(_amount(body, "cpu", path), _amount(body, "memory", path))
 

@@ -11,8 +11,8 @@ from attrs import Factory, define, evolve, frozen
 from memqos._util import counted
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.formats.api_fields import Validation, has_type, knows_any, unknown_fields
-from memqos.formats.documents import Document, read_documents, wrap_mapping
+from memqos.formats.api_fields import FieldValidation, has_known_field, has_type, unknown_fields
+from memqos.formats.documents import Document, parse_documents, wrap_mapping
 from memqos.manifests.admission import (
     LimitRangeItem,
     admit,
@@ -27,7 +27,7 @@ from memqos.manifests.kinds import (
 )
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.manifests.objects import APIObject, iterate_objects
-from memqos.manifests.pod import NOTHING, Pod, Resources
+from memqos.manifests.pod import NO_RESOURCES, Pod, Resources
 from memqos.manifests.pod_spec import NULL_AMOUNT_HINT, namespace_of
 from memqos.manifests.workload import Workload, parse_workload, split_custom_resource
 from memqos.versions import DEFAULT_KUBELET
@@ -71,7 +71,7 @@ def parse_manifests(
     """
     reader = ManifestReader()
     if isinstance(text, str):
-        documents = read_documents(text.encode("utf-8", "replace"), "text", hint=FORMAT_HINT)
+        documents = parse_documents(text.encode("utf-8", "replace"), "text", hint=FORMAT_HINT)
     else:
         objects: Iterable[Any] = [text] if isinstance(text, (Mapping, bytes)) else text
         documents = [
@@ -103,7 +103,7 @@ class ManifestReader:
 
     replicas: bool = False
     strict: bool = False
-    validate: Validation = Validation.WARN
+    validate: FieldValidation = FieldValidation.WARN
     lines: bool = False
     objects: int = 0
     nodes: list[NodeFacts] = Factory(list)
@@ -153,13 +153,13 @@ class ManifestReader:
         """
         self._node = node
         self._skip_reasons.clear()
-        release = node.release or DEFAULT_KUBELET
+        minor_version = node.minor_version or DEFAULT_KUBELET
         replaced_by_pods = set() if node.name is None else self._controllers_of_bound_pods()
         for workload in self._workloads.values():
             if reason := self._skip_reason(workload, replaced_by_pods):
                 self._skip_reasons[reason] += 1
                 continue
-            pod = self._admit(workload, release)
+            pod = self._admit(workload, minor_version)
             replicas = workload.replicas if self.replicas else 1
             if pod is workload.pod and replicas == workload.replicas:
                 yield workload
@@ -238,12 +238,12 @@ class ManifestReader:
     def _check_fields(self, item: APIObject, source: str, document: Document) -> None:
         if not has_type(item.kind):
             return
-        if not knows_any(item.kind, item.body):
+        if not has_known_field(item.kind, item.body):
             raise InputError(f"the object has no {item.kind} fields", path=item.path)
-        if self.validate is Validation.IGNORE:
+        if self.validate is FieldValidation.IGNORE:
             return
         for error in unknown_fields(item.kind, item.body, item.path):
-            if self.validate is Validation.STRICT:
+            if self.validate is FieldValidation.STRICT:
                 raise error
             self._unknown_field_count += 1
             if self._unknown_field_count <= _MAX_LISTED:
@@ -299,16 +299,16 @@ class ManifestReader:
                 controller = self._controller(controller)
         return paths
 
-    def _admit(self, workload: Workload, release: int) -> Pod:
+    def _admit(self, workload: Workload, minor_version: int) -> Pod:
         pod = workload.pod
         if _is_stored(pod):
-            return default_requests(pod, release=release)
+            return default_requests(pod, minor_version=minor_version)
         if pod.runtime_class is not None and pod.runtime_class not in self._overheads:
             self._missing_runtime_classes.add(pod.runtime_class)
         limit_ranges = self._limit_ranges.get(pod.namespace, {}).values()
         items = [item for limit_range in limit_ranges for item in limit_range]
         try:
-            return admit(pod, items, self._overheads, release=release)
+            return admit(pod, items, self._overheads, minor_version=minor_version)
         except InputError as error:
             raise error.locate(
                 source=workload.source, document=workload.document, line=workload.line
@@ -351,7 +351,9 @@ class ManifestReader:
         pods = [item.pod for item in self._workloads.values() if item.pod.uid is None]
         if paths := [pod.path for pod in pods if pod.has_null_amount]:
             yield f"{_format_names(paths)}: {NULL_AMOUNT_HINT}"
-        paths = [pod.path for pod in pods if pod.overhead != NOTHING and not pod.runtime_class]
+        paths = [
+            pod.path for pod in pods if pod.overhead != NO_RESOURCES and not pod.runtime_class
+        ]
         if paths:
             yield (
                 f"{_format_names(paths)}: the API server rejects overhead without a RuntimeClass; "

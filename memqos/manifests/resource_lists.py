@@ -6,7 +6,14 @@ from collections.abc import Mapping, Sequence
 
 from attrs import frozen
 
-from memqos.manifests.pod import NOTHING, Container, ContainerRole, Pod, Resources, largest_phase
+from memqos.manifests.pod import (
+    NO_RESOURCES,
+    Container,
+    ContainerRole,
+    Pod,
+    Resources,
+    largest_phase,
+)
 
 
 #: Amounts in 10^-9 units, for ``cpu``, ``memory`` and ``hugepages-SIZE``.
@@ -29,8 +36,8 @@ def is_hugepages(name: str) -> bool:
 def requirements_of(owner: Container | Pod) -> Requirements:
     """Return the requirements of a container, or the pod-level ones of a pod."""
     return Requirements(
-        resource_list(owner.requests or NOTHING) | dict(owner.hugepage_requests),
-        resource_list(owner.limits or NOTHING) | dict(owner.hugepage_limits),
+        resource_list(owner.requests or NO_RESOURCES) | dict(owner.hugepage_requests),
+        resource_list(owner.limits or NO_RESOURCES) | dict(owner.hugepage_limits),
     )
 
 

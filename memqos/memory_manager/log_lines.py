@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from memqos.formats.terminal import uncoloured
+from memqos.formats.terminal import strip_colors
 
 
 _STARTUP_MESSAGE = re.compile(
@@ -42,7 +42,7 @@ def startup_lines(text: str) -> Iterator[str]:
     """Yield the lines of a log as plain text. Of other messages, only the header remains."""
     in_value = False
     follows_other_message = False
-    for raw_line in re.split("\r?\n", uncoloured(text)):
+    for raw_line in re.split("\r?\n", strip_colors(text)):
         pretty = _PRETTY_MESSAGE.fullmatch(raw_line)
         line = _unwrap(str((pretty and _parse_json(pretty[1])) or raw_line)).rstrip("\n")
         prefix = _JOURNAL_PREFIX.match(line) if ": " in line else None

@@ -401,7 +401,7 @@ class Start:
                 feature_gates=self.gates,
             )
         return settings_from_config(
-            self.config._replace(feature_gates=self.gates),
+            evolve(self.config, feature_gates=self.gates),
             self.machine,
             release=self.release,
             drift_tolerance=self.drift_tolerance,

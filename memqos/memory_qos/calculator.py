@@ -379,7 +379,7 @@ def _pod_files(
     request = to_bytes(pod_request(pod, pod_level=pod_level, dra=config.dra_memory))
     limit = to_bytes(pod_limit(pod, pod_level=pod_level, dra=config.dra_memory))
     if qos is QOSClass.BEST_EFFORT or not limits_declared(
-        pod, release=config.release, pod_level=pod_level
+        pod, minor_version=config.release, pod_level=pod_level
     ):
         limit = 0
     values: dict[str, int | str | None] = {_MAX: limit or None}

@@ -11,10 +11,10 @@ from attrs import evolve, field, frozen
 from memqos._util import StrEnum, parse_int
 from memqos.errors import InputError, MemqosError
 from memqos.formats import fields
-from memqos.formats.api_fields import Validation
+from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.merge import Configuration, lay_over
+from memqos.kubelet.merge import ConfigFragment, apply_overlay
 from memqos.kubelet.validation.features import ALPHA_FACTOR
 from memqos.manifests.node import NodeFacts
 from memqos.manifests.objects import APIObject
@@ -309,18 +309,18 @@ def _apply_annotations(result: NodeStatus, workloads: Iterable[Workload]) -> Nod
     return evolve(result, findings=active, ignored=len(suppressed))
 
 
-def _parse_configz(response: object) -> Configuration:
+def _parse_configz(response: object) -> ConfigFragment:
     config = response.get("kubeletconfig") if isinstance(response, Mapping) else None
     if not config:
         raise InputError("no kubelet configuration in the response", source="configz")
     # kubelet has already merged its flags, drop-ins and defaults.
-    return Configuration(fields=fields.mapping(config, "$.kubeletconfig"), is_merged=True)
+    return ConfigFragment(fields=fields.mapping(config, "$.kubeletconfig"), is_merged=True)
 
 
-def _plan_running_node(config: Configuration, node: NodeFacts, pods: Sequence[Pod]) -> Plan:
-    if node.release is None or node.capacity_bytes is None:
+def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[Pod]) -> Plan:
+    if node.minor_version is None or node.capacity_bytes is None:
         raise InputError("the node does not report its kubelet version and memory capacity")
-    plan = plan_cgroups(config.parse("configz", Validation.IGNORE), node, pods)
+    plan = plan_cgroups(config.parse("configz", FieldValidation.IGNORE), node, pods)
     if not plan.kubelet_starts:
         # It evidently did start, so it follows rules that we do not know.
         reason = plan.findings[0].message
@@ -341,12 +341,14 @@ def _without_default_factor(plan: Plan) -> Plan:
 
 
 def _proposed_config(
-    config: Configuration, current: MemoryQOSConfig, proposal: Proposal
+    config: ConfigFragment, current: MemoryQOSConfig, proposal: Proposal
 ) -> KubeletConfig:
     patch = dict(proposal.patch)
     if _has_default_factor(current):
         patch.setdefault("memoryThrottlingFactor", None)
-    return lay_over(config, Configuration(fields=patch)).parse("proposal", Validation.IGNORE)
+    return apply_overlay(config, ConfigFragment(fields=patch)).parse(
+        "proposal", FieldValidation.IGNORE
+    )
 
 
 def _change(plan: Plan) -> NodeChange | None:
@@ -448,7 +450,7 @@ def _differences(results: Iterable[NodeStatus]) -> tuple[SettingDifference, ...]
 
 def _assumptions(results: Sequence[NodeStatus], proposal: Proposal | None) -> tuple[str, ...]:
     assumptions = ["Values are calculated for cgroup v2 and 4Ki pages, not read from nodes."]
-    versions = {result.node.release for result in results}
+    versions = {result.node.minor_version for result in results}
     versions.add(proposal.minor_version if proposal else None)
     warnings = map(kubelet_warning, sorted(filter(None, versions)))
     assumptions += [f"{warning}." for warning in warnings if warning]

@@ -72,7 +72,7 @@ def _swappable_pod_request(config: MemoryQOSConfig, pod: Pod) -> int:
     """Return the pod's request without overhead, in bytes, or 0 if it equals the limit."""
     overhead = pod.overhead.memory or 0
     request = to_bytes(pod_request(pod, dra=config.dra_memory) - overhead)
-    if not limits_declared(pod, release=config.release):
+    if not limits_declared(pod, minor_version=config.release):
         return request
     limit = to_bytes(pod_limit(pod, dra=config.dra_memory) - overhead)
     return 0 if request == limit else request

@@ -14,7 +14,7 @@ from memqos._util import StrEnum, parse_int
 from memqos.cel import EvaluationError
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.formats.documents import read_documents
+from memqos.formats.documents import parse_documents
 from memqos.formats.timestamps import parse_timestamp
 from memqos.oom.config import OOMConfig
 from memqos.oom.expression import TRIGGER_NAMES, CompiledExpression
@@ -166,7 +166,7 @@ def parse_actions(source: str | bytes) -> tuple[ActionRecord, ...]:
     """
     data = source.encode() if isinstance(source, str) else source
     found = []
-    for document in read_documents(
+    for document in parse_documents(
         data, "", hint="pass the output of 'talosctl get oomactions -o yaml'"
     ):
         if isinstance(document.data, str):

@@ -8,7 +8,7 @@ from typing import Any
 
 from memqos._util import nearest
 from memqos.errors import InputError
-from memqos.formats.documents import read_documents
+from memqos.formats.documents import parse_documents
 from memqos.formats.fields import is_field_name
 
 
@@ -87,7 +87,7 @@ def _documents(source: str | bytes | Iterable[object]) -> list[object]:
     if isinstance(source, str):
         source = source.encode("utf-8", "surrogatepass")
     if isinstance(source, bytes):
-        found = read_documents(source, "", texts=EXPRESSIONS, hint=_FORMAT_HINT)
+        found = parse_documents(source, "", raw_keys=EXPRESSIONS, hint=_FORMAT_HINT)
         return [document.data for document in found]
     return [source] if isinstance(source, Mapping) else list(source)
 

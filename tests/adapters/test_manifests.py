@@ -10,7 +10,7 @@ import pytest
 
 from memqos.adapters import manifests as manifest_files
 from memqos.adapters.manifests import read_manifests
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from memqos.manifests import ManifestReader
 
 
@@ -30,11 +30,11 @@ def test_special_or_missing_file_raises_without_blocking(tmp_path: Path) -> None
     (tmp_path / "broken.yaml").symlink_to("nowhere")
 
     for name in ("/dev/zero", "/dev/full", tmp_path / "pipe.yaml", tmp_path, "", "a\0b"):
-        with pytest.raises(MachineError):
+        with pytest.raises(HostIOError):
             names(name)
-    with pytest.raises(MachineError, match="no manifest files"):
+    with pytest.raises(HostIOError, match="no manifest files"):
         names(tmp_path / "empty")
-    with pytest.raises(MachineError, match=r"broken\.yaml: No such file"):
+    with pytest.raises(HostIOError, match=r"broken\.yaml: No such file"):
         names(tmp_path / "broken.yaml")
 
 
@@ -44,7 +44,7 @@ def test_unreadable_directory_raises() -> None:
     try:
         with TemporaryDirectory() as directory:
             Path(directory, "secret").mkdir(mode=0)
-            with pytest.raises(MachineError, match="secret"):
+            with pytest.raises(HostIOError, match="secret"):
                 names(directory)
     finally:
         os.seteuid(user)
@@ -53,7 +53,7 @@ def test_unreadable_directory_raises() -> None:
 def test_closed_standard_input_raises(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "stdin", None)
 
-    with pytest.raises(MachineError, match="closed"):
+    with pytest.raises(HostIOError, match="closed"):
         names("-")
 
 
@@ -63,7 +63,7 @@ def test_input_above_the_size_limit_raises(
     monkeypatch.setattr(manifest_files, "MAX_STREAM_BYTES", 200_000)
     (tmp_path / "large.yaml").write_text("# comment\n" * 30_000)
 
-    with pytest.raises(MachineError, match=r"large\.yaml: larger than 200000 bytes"):
+    with pytest.raises(HostIOError, match=r"large\.yaml: larger than 200000 bytes"):
         names(tmp_path / "large.yaml")
 
 

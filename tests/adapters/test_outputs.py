@@ -11,7 +11,7 @@ import pytest
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.node.snapshot import Snapshot, save_snapshot
 from memqos.adapters.oom.recorder import ActionLog, Recorder
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from memqos.oom.action_log import ActionRecord
 from memqos.oom.recording import Sample
 
@@ -63,7 +63,7 @@ def test_follows_no_link(name: str, kind: str, tmp_path: Path) -> None:
         target.mkdir(0o750)
     before = state(target)
     (tmp_path / name).symlink_to(target)
-    with pytest.raises(MachineError):
+    with pytest.raises(HostIOError):
         WRITERS[name](str(tmp_path / name))
     assert state(target) == before
     assert (tmp_path / name).is_symlink()
@@ -88,12 +88,12 @@ def test_goes_on_with_its_own_file_only(
     path = tmp_path / name
     path.touch()
     (tmp_path / "second").hardlink_to(path)
-    with pytest.raises(MachineError, match="has another name"):
+    with pytest.raises(HostIOError, match="has another name"):
         WRITERS[name](str(path))
     (tmp_path / "second").unlink()
     with monkeypatch.context() as patch:
         patch.setattr(os, "geteuid", lambda: path.stat().st_uid + 1)
-        with pytest.raises(MachineError, match="belongs to another user"):
+        with pytest.raises(HostIOError, match="belongs to another user"):
             WRITERS[name](str(path))
     assert path.read_bytes() == b""
     WRITERS[name](str(path))
@@ -104,7 +104,7 @@ def test_a_snapshot_needs_a_directory_of_its_own(tmp_path: Path) -> None:
     target = tmp_path / "node"
     target.mkdir()
     target.chmod(0o777)
-    with pytest.raises(MachineError, match="others can write to the directory"):
+    with pytest.raises(HostIOError, match="others can write to the directory"):
         save_snapshot(SNAPSHOT, str(target))
     assert list(target.iterdir()) == []
 

@@ -17,7 +17,7 @@ import yaml
 
 from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.proxy import open_proxy
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from tests.support.cluster import (
     TIERED,
     bind_shipped_roles,
@@ -209,7 +209,7 @@ def test_proxy_lists_every_page_and_no_other_resource(
 
     with open_proxy(Kubectl()) as api:
         assert [pod["metadata"]["name"] for pod in api.list("pods")] == ["db", "web-a", "web-b"]
-        with pytest.raises(MachineError, match="Forbidden"):
+        with pytest.raises(HostIOError, match="Forbidden"):
             list(api.list("secrets"))
 
 

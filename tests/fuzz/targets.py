@@ -70,7 +70,7 @@ def text(parse: Callable[[str], object]) -> Callable[[bytes], object]:
 
 def plain(parse: Callable[[Any], object]) -> Callable[[bytes], object]:
     """Give a parser of plain data the documents of a stream."""
-    return lambda data: [parse(each.data) for each in documents.read_documents(data, "-")]
+    return lambda data: [parse(each.data) for each in documents.parse_documents(data, "-")]
 
 
 def as_file(read: Callable[[str], object]) -> Callable[[bytes], object]:
@@ -195,7 +195,7 @@ TARGETS = (
     Target("flat", text(cgroup.parse_flat), words("low 0\nhigh 12\n", "populated 1\n")),
     Target(
         "cgroup-table",
-        text(cgroup.list_table),
+        text(cgroup.table_to_listing),
         files("tests/data/reports/oom/talosctl-cgroups.txt"),
     ),
     Target(
@@ -221,7 +221,7 @@ TARGETS = (
     Target("preferences", text(parse_preferences), words("1234 avoid\n# x\nabc prefer\n")),
     Target(
         "gzip",
-        lambda data: gzipped.unpack(data, 1 << 20),
+        lambda data: gzipped.decompress_gzip(data, 1 << 20),
         files("tests/data/reports/cases/*/node.tar.gz"),
     ),
     Target("json", gojson.parse, files(f"{NODES}var/lib/kubelet/memory_manager_state")),
@@ -260,7 +260,7 @@ TARGETS = (
     ),
     Target(
         "kubelet-config",
-        lambda data: kubelet.find_configuration(data, "-").parse("-"),
+        lambda data: kubelet.parse_fragment(data, "-").parse("-"),
         files(
             f"{NODES}var/lib/kubelet/config.yaml",
             "tests/data/reports/*/kubelet*",

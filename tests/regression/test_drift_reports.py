@@ -195,7 +195,7 @@ PINNED = ("validate-checkpoint", STORY / "state.json", "--machine-info", STORY /
 
 
 @pytest.mark.parametrize(
-    ("part", "unstated"),
+    ("part", "unspecified_fields"),
     [
         (
             "/usr/bin/kubelet --config=/etc/k.yaml --memory-manager-policy=Static",
@@ -204,14 +204,14 @@ PINNED = ("validate-checkpoint", STORY / "state.json", "--machine-info", STORY /
         (OPENSHIFT, "systemReserved"),
     ],
 )
-def test_a_part_of_a_configuration(part: str, unstated: str, tmp_path: Path) -> None:
+def test_a_part_of_a_configuration(part: str, unspecified_fields: str, tmp_path: Path) -> None:
     """What kubelet may be told elsewhere is not taken for nothing: there is no verdict on it."""
     (tmp_path / "part").write_text(part)
 
     answer = memqos(*PINNED, "--kubelet-config", tmp_path / "part")
 
     assert (answer.code, answer.out) == (3, "")
-    assert f"does not say {unstated}, and reservedMemory does not add up" in answer.err
+    assert f"does not say {unspecified_fields}, and reservedMemory does not add up" in answer.err
 
 
 @pytest.mark.parametrize(

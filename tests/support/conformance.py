@@ -9,8 +9,8 @@ from functools import reduce
 from typing import Any, TypeAlias
 
 from memqos.kubelet.config import MemoryReservation, parse_kubelet_config
-from memqos.kubelet.loader import find_configuration
-from memqos.kubelet.merge import lay_over
+from memqos.kubelet.loader import parse_fragment
+from memqos.kubelet.merge import apply_overlay
 from memqos.manifests import NodeFacts
 from memqos.manifests.admission import default_requests
 from memqos.manifests.pod_spec import parse_pod
@@ -78,11 +78,11 @@ def _compared(config: Mapping[str, Any]) -> Answer:
 
 def _configuration(question: Question, minor: int) -> Answer:
     files = sorted(question["files"].items(), key=lambda file: (file[0] != "kubelet.json", file))
-    whole, *above = [find_configuration(text.encode(), name) for name, text in files]
+    whole, *above = [parse_fragment(text.encode(), name) for name, text in files]
     flags = [text for text in question["args"] if not text.startswith("--config")]
     if flags:
-        above.append(find_configuration("\n".join(flags).encode(), "flags"))
-    config = reduce(lay_over, above, whole).parse("kubelet.json")
+        above.append(parse_fragment("\n".join(flags).encode(), "flags"))
+    config = reduce(apply_overlay, above, whole).parse("kubelet.json")
     if resolve_config(config, release=minor).errors:
         return {"refused": True}
     return {
@@ -163,7 +163,7 @@ def plan_question(question: Question, minor: int) -> Plan:
     )
     pods = [
         default_requests(
-            parse_pod("Pod", pod["metadata"], pod["spec"], pod.get("status")), release=minor
+            parse_pod("Pod", pod["metadata"], pod["spec"], pod.get("status")), minor_version=minor
         )
         for pod in question["pods"]
     ]

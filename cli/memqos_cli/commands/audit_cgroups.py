@@ -17,7 +17,7 @@ from memqos.adapters.node.cgroups import (
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.cgroup import CgroupTree
 from memqos.errors import InputError
-from memqos.formats.api_fields import Validation
+from memqos.formats.api_fields import FieldValidation
 from memqos.memory_qos import Severity, apply_suppressions, audit_cgroups
 from memqos_cli.exit_codes import NO, YES
 from memqos_cli.options.cgroup import (
@@ -84,7 +84,7 @@ def command(
     severity: str,
     baseline: str | None,
     no_ignores: bool,
-    validate: Validation,
+    validate: FieldValidation,
     output: str,
     textfile: str | None,
 ) -> None:

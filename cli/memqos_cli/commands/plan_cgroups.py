@@ -9,9 +9,9 @@ from attrs import evolve
 
 from memqos.adapters.manifests import read_manifests
 from memqos.adapters.node.kubelet_config import read_kubelet_config
-from memqos.adapters.source_map import Sources
+from memqos.adapters.source_map import SourceMap
 from memqos.errors import InputError
-from memqos.formats.api_fields import Validation
+from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import ManifestReader, replicate
 from memqos.memory_qos import (
@@ -113,7 +113,7 @@ def command(
     baseline: str | None,
     no_ignores: bool,
     source_dir: str,
-    validate: Validation,
+    validate: FieldValidation,
     strict: bool,
     output: str,
 ) -> None:
@@ -168,15 +168,15 @@ def command(
     report_suppressed(suppressed)
     found = evolve(found, findings=active)
     config = next((name for name in (diff, *kubelet_config) if name not in (None, "-")), None)
-    sources = Sources(workloads=workloads, config=config, root=source_dir)
+    sources = SourceMap(workloads=workloads, config=config, root=source_dir)
     write(plan_report.render(found, sources, output, (began, now())))
     if lines or output == "table":
         for text in plan_report.context_lines(found):
             note(text)
     if node.kubelet_version is None and facts.kubelet_version is not None:
-        odd = "" if facts.release else "; that is not a release, so the newest is assumed"
+        odd = "" if facts.minor_version else "; that is not a release, so the newest is assumed"
         note(f"kubelet {facts.kubelet_version}, as the node reports{odd}")
-    if lines and (missing := sources.missing()):
+    if lines and (missing := sources.first_missing_file()):
         note(
             f"{missing} is not in {source_dir}, so findings cannot point at its lines: give the "
             "directory of the chart, or of the kustomization, as --source-dir"

@@ -20,7 +20,7 @@ from memqos.adapters.node.checkpoint_writer import (
     replace_checkpoint,
 )
 from memqos.adapters.node.memory import read_kernel
-from memqos.errors import InputError, MachineError
+from memqos.errors import HostIOError, InputError
 from memqos.memory_manager import (
     Rebaselined,
     Remedy,
@@ -83,7 +83,7 @@ def command(
     if do_write and options["checkpoint"] == "-":
         raise click.UsageError("--write needs a file to replace, not standard input")
     if textfile is not None:
-        with suppress(MachineError):  # reported when the metrics are published
+        with suppress(HostIOError):  # reported when the metrics are published
             write_atomically(textfile, b"")  # an error must not leave the last boot's verdict
     inputs = read_node(**options)
     start, path = inputs.start, inputs.checkpoint_file
@@ -163,7 +163,7 @@ def _publish(
     metrics = validation_metrics(inputs, decision, results, before=result.decision)
     try:
         write_atomically(textfile, metrics.encode())
-    except MachineError as error:
+    except HostIOError as error:
         note(f"cannot write the metrics: {error}")
 
 
@@ -195,5 +195,5 @@ def _tidy(path: str, backup_dir: str | None) -> None:
     """Remove what a killed run left; the answer does not depend on it."""
     try:
         remove_leftovers(path, backup_dir=backup_dir)
-    except MachineError as error:
+    except HostIOError as error:
         note(f"cannot remove a temporary file of an earlier run: {error}")

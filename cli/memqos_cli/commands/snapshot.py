@@ -12,7 +12,7 @@ from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.snapshot import save_snapshot, take_snapshot, write_archive
 from memqos.adapters.process import exit_on_signals
-from memqos.errors import InputError, MachineError
+from memqos.errors import HostIOError, InputError
 from memqos_cli.exit_codes import YES
 from memqos_cli.options.common import debug_option, file_option, output_option, root_option
 from memqos_cli.output import document
@@ -59,7 +59,7 @@ def command(
     given = None if iomem is None else read_input(iomem)
     snapshot = take_snapshot(host, cgroups=cgroups, iomem=given)
     if not snapshot.files:
-        raise MachineError(host.root, f"there is nothing to save: {snapshot.needed[0]}")
+        raise HostIOError(host.root, f"there is nothing to save: {snapshot.needed[0]}")
     if snapshot.needed and not allow_incomplete:
         raise InputError(f"{snapshot.needed[0]} (--allow-incomplete saves the rest)")
     missing = [*snapshot.needed, *snapshot.missing]

@@ -22,7 +22,7 @@ from memqos.adapters.oom.kill import find_kill_obstacle
 from memqos.adapters.oom.reader import read_preferences
 from memqos.adapters.oom.watcher import PATHS, Watcher
 from memqos.adapters.process import SignalClock, has_watchdog, lock_memory, notify
-from memqos.errors import InputError, MachineError, MemqosError
+from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.oom import ConfigError
 from memqos.versions import DEFAULT_TALOS
 from memqos_cli.options.common import (
@@ -197,7 +197,7 @@ def command(
     mount = host.resolve(CGROUP_MOUNT) if cgroup_root is None else cgroup_root
     check_v2(host, root=cgroup_root)
     if kill and (problem := find_kill_obstacle(mount)) is not None:
-        raise MachineError(mount, f"memqos cannot kill here: {problem}")
+        raise HostIOError(mount, f"memqos cannot kill here: {problem}")
     try:
         watcher = Watcher(
             mount=mount,

@@ -11,7 +11,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.manifests import read_manifests
 from memqos.adapters.node.cgroups import cgroup_of, read_log_names
 from memqos.errors import InputError
-from memqos.formats.api_fields import Validation
+from memqos.formats.api_fields import FieldValidation
 from memqos.manifests import ManifestReader
 from memqos.manifests.pod import Pod
 from memqos.memory_qos import CgroupNames, name_cgroups
@@ -44,7 +44,7 @@ class Part:
 
         Raises:
             InputError: there are none.
-            MachineError: there is no such process.
+            HostIOError: there is no such process.
         """
         pid = self.asked.pid
         if self.asked.pod is not None:
@@ -71,7 +71,7 @@ class PartOptions:
 
         Raises:
             click.UsageError: the options, or those and `paths`, contradict one another.
-            MachineError: the PodList cannot be read.
+            HostIOError: the PodList cannot be read.
             InputError: it cannot be understood.
         """
         if self.container is not None and self.pod is None:
@@ -115,10 +115,10 @@ def read_pods(name: str) -> tuple[Pod, ...]:
     """Read the pods of a PodList; other objects are left out, with a note.
 
     Raises:
-        MachineError: it cannot be read.
+        HostIOError: it cannot be read.
         InputError: it cannot be understood.
     """
-    reader = ManifestReader(validate=Validation.IGNORE)  # the API server has seen to it
+    reader = ManifestReader(validate=FieldValidation.IGNORE)  # the API server has seen to it
     read_manifests([name], reader, directories=False)
     found = reader.running()
     if not found and reader.objects:

@@ -14,7 +14,7 @@ from memqos._util import did_you_mean
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.errors import InputError
-from memqos.formats.api_fields import Validation
+from memqos.formats.api_fields import FieldValidation
 from memqos.formats.duration import parse_duration
 from memqos.quantity import parse_quantity
 from memqos.versions import (
@@ -156,10 +156,10 @@ kubelet_config_option = file_option(
 
 validate_option = click.option(
     "--validate",
-    type=click.Choice([str(item) for item in Validation]),
-    default=str(Validation.WARN),
+    type=click.Choice([str(item) for item in FieldValidation]),
+    default=str(FieldValidation.WARN),
     show_default=True,
-    callback=lambda _ctx, _param, value: Validation(value),
+    callback=lambda _ctx, _param, value: FieldValidation(value),
     help="How to treat unknown fields in the input.",
 )
 

@@ -10,7 +10,7 @@ import click
 from attrs import frozen
 
 from memqos.adapters.fs.files import read_input
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from memqos.memory_qos import (
     Measurement,
     MeasurementComparison,
@@ -82,8 +82,8 @@ class ComparisonOptions:
         for name, expression in self.query.items():
             try:
                 means[name] = server.mean(expression, window.start, window.end)
-            except MachineError as error:  # one request per iteration
-                raise MachineError(f"--query {name}", str(error)) from None
+            except HostIOError as error:  # one request per iteration
+                raise HostIOError(f"--query {name}", str(error)) from None
         return means
 
 

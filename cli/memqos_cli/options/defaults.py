@@ -76,12 +76,12 @@ def read_settings() -> Settings:
     """Read the file of the working directory, if there is one.
 
     Raises:
-        MachineError: it cannot be read.
+        HostIOError: it cannot be read.
         InputError: it has a key or a value that it cannot have, or anybody can have put it there.
     """
     if not os.path.lexists(SETTINGS_FILE):
         return Settings()
-    from memqos.formats.documents import read_documents
+    from memqos.formats.documents import parse_documents
 
     is_open = os.stat(".").st_mode & stat.S_IWOTH
     if is_open and os.stat(SETTINGS_FILE).st_uid not in (0, os.geteuid()):
@@ -89,7 +89,7 @@ def read_settings() -> Settings:
             "belongs to somebody else, in a directory that everybody can write to",
             source=SETTINGS_FILE,
         )
-    documents = read_documents(read_input(SETTINGS_FILE), SETTINGS_FILE)
+    documents = parse_documents(read_input(SETTINGS_FILE), SETTINGS_FILE)
     if not documents:
         return Settings()
     if len(documents) > 1:

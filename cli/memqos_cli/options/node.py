@@ -57,7 +57,7 @@ class GivenNode:
             name: of the node, where it is known: chooses one of many.
 
         Raises:
-            MachineError: the file cannot be read.
+            HostIOError: the file cannot be read.
             InputError: there is no v1 Node in it.
         """
         if self.file is not None:

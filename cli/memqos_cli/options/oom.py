@@ -55,7 +55,7 @@ class Guarding:
         """Read the preferences, too.
 
         Raises:
-            MachineError: they cannot be read.
+            HostIOError: they cannot be read.
             InputError: a line is malformed.
         """
         return evolve(self.guards, preferences=read_preferences(self.preferences))
@@ -178,7 +178,7 @@ class Policy:
         """Read the configuration.
 
         Raises:
-            MachineError: a file cannot be read.
+            HostIOError: a file cannot be read.
             ConfigError: Talos would refuse it.
             InputError: there is no OOMConfig in it.
         """

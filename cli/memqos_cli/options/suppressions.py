@@ -10,7 +10,7 @@ import click
 from memqos._util import counted
 from memqos.adapters.fs.files import read_input
 from memqos.errors import InputError
-from memqos.formats.documents import read_documents
+from memqos.formats.documents import parse_documents
 from memqos.manifests.pod import Pod
 from memqos.memory_qos import (
     SuppressedFinding,
@@ -47,7 +47,7 @@ def load_suppressions(
     An invalid annotation is an error in a manifest, but only a warning if the pods `are_live`.
 
     Raises:
-        MachineError: a file cannot be read.
+        HostIOError: a file cannot be read.
         InputError: the baseline or an ignore rule is invalid.
     """
     keys = frozenset() if baseline is None else _read_baseline(baseline)
@@ -76,7 +76,7 @@ def report_suppressed(suppressed: Sequence[SuppressedFinding]) -> None:
 
 
 def _read_baseline(path: str) -> frozenset[tuple[str | None, ...]]:
-    documents = read_documents(read_input(path), path)
+    documents = parse_documents(read_input(path), path)
     try:
         return parse_baseline(document.data for document in documents)
     except InputError as error:

@@ -41,7 +41,7 @@ class Destinations:
         """Open them until the context ends.
 
         Raises:
-            MachineError: a file or address cannot be used.
+            HostIOError: a file or address cannot be used.
             InputError: a file is there, and is something else.
         """
         outputs = WatchOutputs(

@@ -115,7 +115,7 @@ def save_plot(
         description: what there is to see, for those who cannot.
 
     Raises:
-        MachineError: it cannot be written.
+        HostIOError: it cannot be written.
         MemqosError: matplotlib cannot be loaded.
     """
     if path.endswith(".png"):

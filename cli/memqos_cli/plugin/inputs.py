@@ -14,7 +14,7 @@ from attrs import frozen
 from memqos._util import counted
 from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.reader_pod import reader_pod, remove_pod
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from memqos.manifests import parse_node
 from memqos_cli.options.hidden_pods import HiddenPods
 from memqos_cli.output.terminal import note
@@ -77,7 +77,7 @@ def fetch_inputs(
         The options that name the inputs, and the pods to omit from the output.
 
     Raises:
-        MachineError: a required input cannot be read.
+        HostIOError: a required input cannot be read.
         click.UsageError: the node or the image is not specified.
     """
     inputs = COMMAND_INPUTS[command]
@@ -155,7 +155,7 @@ def _get_configz(kubectl: Kubectl, node: str) -> object:
     url = f"/api/v1/nodes/{node}/proxy/configz"
     try:
         return json.loads(kubectl.read("get", "--raw", url, timeout=_CONFIGZ_TIMEOUT_SECONDS))
-    except (MachineError, ValueError) as error:
+    except (HostIOError, ValueError) as error:
         note(f"cannot read the running kubelet configuration of {node}: {error}")
         return None
 
@@ -163,9 +163,9 @@ def _get_configz(kubectl: Kubectl, node: str) -> object:
 def _pods_on_node(kubectl: Kubectl, node: str) -> list[Any]:
     try:
         return _get_pods(kubectl, "--all-namespaces", f"--field-selector=spec.nodeName={node}")
-    except MachineError as error:
+    except HostIOError as error:
         message = f"totals are unknown without the pods of all namespaces: {error}"
-        raise MachineError(f"node {node}", message) from None
+        raise HostIOError(f"node {node}", message) from None
 
 
 def _selected_pods(kubectl: Kubectl, arguments: PluginArguments, node: str) -> list[Any]:
@@ -210,7 +210,7 @@ def _read_node(
 def _require_live_kubelet(node: Any) -> None:
     for condition in node["status"].get("conditions", ()):
         if (condition["type"], condition["status"]) == ("Ready", "Unknown"):
-            raise MachineError(
+            raise HostIOError(
                 f"node {node['metadata']['name']}",
                 "kubelet has stopped reporting, so no pod can start; run memqos on the node",
             )
@@ -222,7 +222,7 @@ def _get_pods(kubectl: Kubectl, *options: str) -> list[Any]:
 
 def _require_pods(pods: list[Any]) -> list[Any]:
     if not pods:
-        raise MachineError("kubectl get pods", "no pods found; select them with -n, -A or --on")
+        raise HostIOError("kubectl get pods", "no pods found; select them with -n, -A or --on")
     return pods
 
 

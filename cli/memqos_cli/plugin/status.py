@@ -13,8 +13,8 @@ from memqos.adapters.cluster.api import APIClient
 from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.proxy import open_proxy
 from memqos.adapters.fs.files import read_input
-from memqos.errors import InputError, MachineError
-from memqos.kubelet.loader import find_configuration
+from memqos.errors import HostIOError, InputError
+from memqos.kubelet.loader import parse_fragment
 from memqos.manifests import NodeFacts, parse_node
 from memqos.memory_qos import PLAN_CODES, Health, Proposal, Severity, cluster_status
 from memqos_cli.exit_codes import NO, NO_ANSWER, YES
@@ -100,7 +100,7 @@ def command(
         )
         try:
             status = evaluate(nodes, configz, api.list("pods", fields=_ACTIVE_PODS))
-        except MachineError as error:
+        except HostIOError as error:
             status = evaluate(nodes, configz, error)
     if output in ("text", "wide"):
         write(status_text(status, wide=output == "wide", verbose=verbose))
@@ -112,7 +112,7 @@ def command(
 def _read_proposal(path: str | None, minor_version: int | None) -> Proposal | None:
     if path is None:
         return None if minor_version is None else Proposal(minor_version=minor_version)
-    config = find_configuration(read_input(path), path)
+    config = parse_fragment(read_input(path), path)
     for warning in config.parse(path).notes:
         note(warning)
     return Proposal(patch=config.document(), minor_version=minor_version)

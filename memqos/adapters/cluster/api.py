@@ -18,8 +18,8 @@ from urllib.parse import quote, urlencode
 from attrs import field, frozen
 
 from memqos._util import parse_int
-from memqos.adapters.fs.files import machine_error
-from memqos.errors import MachineError
+from memqos.adapters.fs.files import host_io_error
+from memqos.errors import HostIOError
 
 
 _PAGE_SIZE: Final = 500
@@ -32,7 +32,7 @@ _SERVICE_ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 @frozen
 class APIClient:
-    """Makes GET requests. A failed request raises `MachineError`.
+    """Makes GET requests. A failed request raises `HostIOError`.
 
     Attributes:
         connect: returns a new connection, given a timeout in seconds.
@@ -66,7 +66,7 @@ class APIClient:
             path = f"/api/v1/nodes/{quote(node)}/proxy/configz"
             try:
                 return node, self._get("configz", path, timeout, _MAX_OBJECT_BYTES)
-            except MachineError as error:
+            except HostIOError as error:
                 return node, error
 
         pool = ThreadPoolExecutor(concurrency)
@@ -87,13 +87,13 @@ class APIClient:
                 status, body = self._request(path, deadline, max_bytes)
         except (OSError, HTTPException) as error:
             reason = f"timed out after {timeout:g}s" if time.monotonic() >= deadline else error
-            raise MachineError(action, str(reason)) from None
+            raise HostIOError(action, str(reason)) from None
         if status != HTTPStatus.OK:
-            raise MachineError(action, _error_message(status, body))
+            raise HostIOError(action, _error_message(status, body))
         try:
             return json.loads(body)
         except (ValueError, RecursionError):
-            raise MachineError(action, "the response is not valid JSON") from None
+            raise HostIOError(action, "the response is not valid JSON") from None
 
     def _request(self, path: str, deadline: float, max_bytes: int) -> tuple[int, bytearray]:
         with closing(self.connect(_seconds_until(deadline))) as connection:
@@ -112,17 +112,17 @@ def in_cluster_client() -> APIClient:
     """Return a client with this pod's current service account token, which expires.
 
     Raises:
-        MachineError: this process is not in a pod that has a token.
+        HostIOError: this process is not in a pod that has a token.
     """
     host = os.environ.get("KUBERNETES_SERVICE_HOST")
     if not host:
-        raise MachineError("KUBERNETES_SERVICE_HOST", "not set; memqos is not running in a pod")
+        raise HostIOError("KUBERNETES_SERVICE_HOST", "not set; memqos is not running in a pod")
     port = parse_int(os.environ.get("KUBERNETES_SERVICE_PORT", "443"))
     try:
         token = Path(_SERVICE_ACCOUNT, "token").read_text(encoding="ascii").strip()
         tls = ssl.create_default_context(cafile=f"{_SERVICE_ACCOUNT}/ca.crt")
     except OSError as error:
-        raise machine_error(_SERVICE_ACCOUNT, error) from error
+        raise host_io_error(_SERVICE_ACCOUNT, error) from error
     return APIClient(
         lambda timeout: HTTPSConnection(host, port, timeout=timeout, context=tls),
         {"Authorization": f"Bearer {token}"},

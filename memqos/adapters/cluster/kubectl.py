@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from attrs import frozen
 
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 
 
 _TIMEOUT_SECONDS: Final = 300
@@ -16,7 +16,7 @@ _TIMEOUT_SECONDS: Final = 300
 
 @frozen
 class Kubectl:
-    """The kubectl on PATH. All methods raise `MachineError` if it is missing or times out.
+    """The kubectl on PATH. All methods raise `HostIOError` if it is missing or times out.
 
     Attributes:
         options: passed to every call, such as ``("--context=prod",)``.
@@ -31,7 +31,7 @@ class Kubectl:
     def connect(self) -> None:
         """Check that the API server responds, and let a credential plugin prompt the user."""
         if self.run("get", "--raw=/version", stderr=None).returncode:
-            raise MachineError("kubectl", "cannot connect to the cluster; check your kubeconfig")
+            raise HostIOError("kubectl", "cannot connect to the cluster; check your kubeconfig")
 
     def get(self, *arguments: str) -> Any:
         """Return the decoded output of ``kubectl get``."""
@@ -41,11 +41,11 @@ class Kubectl:
         """Return the output of a call.
 
         Raises:
-            MachineError: kubectl failed; the message is kubectl's.
+            HostIOError: kubectl failed; the message is kubectl's.
         """
         result = self.run(*arguments, **process_options)
         if result.returncode:
-            raise MachineError(f"kubectl {arguments[0]}", last_line(result.stderr))
+            raise HostIOError(f"kubectl {arguments[0]}", last_line(result.stderr))
         return result.stdout
 
     def run(self, *arguments: str, **process_options: Any) -> subprocess.CompletedProcess[bytes]:
@@ -60,10 +60,10 @@ class Kubectl:
                 **process_options,
             )
         except FileNotFoundError:
-            raise MachineError("kubectl", "not found on PATH") from None
+            raise HostIOError("kubectl", "not found on PATH") from None
         except subprocess.TimeoutExpired:
             message = f"timed out after {timeout}s"
-            raise MachineError(f"kubectl {arguments[0]}", message) from None
+            raise HostIOError(f"kubectl {arguments[0]}", message) from None
 
 
 def last_line(stderr: bytes) -> str:

@@ -15,7 +15,7 @@ from typing import Final
 
 from memqos.adapters.cluster.api import APIClient
 from memqos.adapters.cluster.kubectl import Kubectl, last_line
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 
 
 # The path of a Unix socket is limited to about 100 bytes.
@@ -43,7 +43,7 @@ def open_proxy(kubectl: Kubectl) -> Iterator[APIClient]:
     """Run a read-only proxy for nodes, pods and configz, on a socket private to this user.
 
     Raises:
-        MachineError: the cluster is unreachable, or the proxy does not start.
+        HostIOError: the cluster is unreachable, or the proxy does not start.
     """
     kubectl.connect()
     parent = gettempdir() if len(gettempdir()) <= _MAX_TMPDIR_LENGTH else "/tmp"  # noqa: S108  # only as the parent of a private directory
@@ -61,7 +61,7 @@ def open_proxy(kubectl: Kubectl) -> Iterator[APIClient]:
                 # kubectl prints one line as soon as it listens.
                 if not (proxy.stdout and proxy.stdout.readline()):
                     log.seek(0)
-                    raise MachineError("kubectl proxy", last_line(log.read()))
+                    raise HostIOError("kubectl proxy", last_line(log.read()))
                 yield APIClient(partial(_UnixConnection, path))
             finally:
                 # Kill the whole group, because kubectl may be a wrapper script.

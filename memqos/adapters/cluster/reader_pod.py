@@ -15,7 +15,7 @@ from typing import Any, Final
 from attrs import frozen
 
 from memqos.adapters.cluster.kubectl import Kubectl, last_line
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 
 
 #: kubelet stops the pod after this time, even if memqos was killed and could not delete it.
@@ -27,7 +27,7 @@ _END_OF_ARCHIVE: Final = bytes(2 * tarfile.BLOCKSIZE)
 
 @frozen
 class ReaderPod:
-    """A pod that waits to send a snapshot of its node. Methods raise `MachineError`."""
+    """A pod that waits to send a snapshot of its node. Methods raise `HostIOError`."""
 
     kubectl: Kubectl
     name: str
@@ -39,7 +39,7 @@ class ReaderPod:
         while True:
             status = self.kubectl.get("pod", self.name)["status"]
             if reason := _start_failure(status):
-                raise MachineError(f"pod {self.name}", reason)
+                raise HostIOError(f"pod {self.name}", reason)
             if status.get("phase") == "Running":
                 return
             if time.monotonic() >= deadline:
@@ -49,7 +49,7 @@ class ReaderPod:
             reason = f"still starting after {timeout:g}s; raise --pod-running-timeout"
         else:
             reason = f"no response from kubelet in {timeout:g}s; check that kubelet is running"
-        raise MachineError(f"pod {self.name}", reason)
+        raise HostIOError(f"pod {self.name}", reason)
 
     def read_snapshot(self) -> bytes:
         """Return the snapshot as a tar archive. The pod exits afterward."""
@@ -58,7 +58,7 @@ class ReaderPod:
         # kubectl attach does not return the container's exit status.
         if len(archive) % tarfile.RECORDSIZE or not archive.endswith(_END_OF_ARCHIVE):
             reason = f"did not send a complete snapshot: {last_line(result.stderr)}"
-            raise MachineError(f"pod {self.name}", reason)
+            raise HostIOError(f"pod {self.name}", reason)
         return archive
 
 
@@ -80,7 +80,7 @@ def reader_pod(
         warn: called with a message if the pod cannot be deleted.
 
     Raises:
-        MachineError: a permission is missing, or the API server rejects the pod.
+        HostIOError: a permission is missing, or the API server rejects the pod.
     """
     _require_permissions(kubectl)
     # Unlike generateName, this lets us delete the pod even if the response to create is lost.
@@ -94,7 +94,7 @@ def reader_pod(
         try:
             delete = ("delete", "pod", name, "--now", "--wait=false", "--ignore-not-found")
             _run_to_completion(kubectl, delete)
-        except MachineError as error:
+        except HostIOError as error:
             warn(f"could not delete the privileged pod {name}; delete it manually: {error}")
 
 
@@ -102,7 +102,7 @@ def remove_pod(snapshot: bytes, uid: str) -> bytes:
     """Return a snapshot archive without a pod's cgroups.
 
     Raises:
-        MachineError: the archive is damaged.
+        HostIOError: the archive is damaged.
     """
     # The systemd cgroup driver replaces dashes with underscores.
     names = (f"pod{uid}", f"pod{uid.replace('-', '_')}")
@@ -114,11 +114,11 @@ def remove_pod(snapshot: bytes, uid: str) -> bytes:
         ):
             for member in source:
                 if member.issparse() or not (member.isfile() or member.isdir()):
-                    raise MachineError("snapshot", f"{member.name} is not a regular file")
+                    raise HostIOError("snapshot", f"{member.name} is not a regular file")
                 if not any(name in member.name for name in names):
                     target.addfile(member, source.extractfile(member))
     except tarfile.TarError as error:
-        raise MachineError("snapshot", str(error)) from None
+        raise HostIOError("snapshot", str(error)) from None
     return output.getvalue()
 
 
@@ -130,7 +130,7 @@ def _require_permissions(kubectl: Kubectl) -> None:
         if result.stdout.startswith(b"no"):
             missing.append(f"{verb} pods/{subresource}".rstrip("/"))
     if missing:
-        raise MachineError(
+        raise HostIOError(
             "reader pod",
             f"you cannot {', '.join(missing)} in this namespace; "
             "use one in which you have the memqos-node-reader role",

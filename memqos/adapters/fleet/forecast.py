@@ -83,7 +83,7 @@ def forecast_fleet(names: Iterable[str], options: ForecastOptions) -> Generator[
     """Forecast each node behind snapshots and directories of snapshots, in a stable order.
 
     Raises:
-        MachineError: a worker process was killed, or could not be started.
+        HostIOError: a worker process was killed, or could not be started.
     """
     inputs = (item for name in names for item in find_inputs(name))
     return read_inputs(partial(_forecast_input, options=options), inputs, jobs=available_cores())
@@ -110,7 +110,7 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         options: what is known of the reboot.
 
     Raises:
-        MachineError: something cannot be read.
+        HostIOError: something cannot be read.
         InputError: something cannot be understood, or is not known.
     """
     inputs = read_start_inputs(

@@ -17,7 +17,7 @@ from urllib.request import Request, urlopen
 from attrs import frozen
 
 from memqos.adapters.fs.files import read_input
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from memqos.memory_manager import NodeFailure, NodeResult
 from memqos.memory_manager.fleet.results import NodeQuery, Sample, parse_metrics
 
@@ -59,7 +59,7 @@ class Prometheus:
         The arguments are those of `memqos.memory_manager.fleet.results.NodeQuery`.
 
         Raises:
-            MachineError: there is no whole answer.
+            HostIOError: there is no whole answer.
         """
         query = NodeQuery(
             matchers=matchers,
@@ -69,14 +69,14 @@ class Prometheus:
         )
         answers = {what: self.evaluate(text) for what, text in query.expressions().items()}
         if not answers["decision"] and not answers["silent"]:
-            raise MachineError(self.url, "no such node has metrics of memqos validate-checkpoint")
+            raise HostIOError(self.url, "no such node has metrics of memqos validate-checkpoint")
         return parse_metrics(query, answers)
 
     def evaluate(self, expression: str) -> list[Sample]:
         """Evaluate an expression that gives an instant vector.
 
         Raises:
-            MachineError: there is no whole answer.
+            HostIOError: there is no whole answer.
         """
         parameters = {"query": expression}
         if self.time is not None:
@@ -92,7 +92,7 @@ class Prometheus:
         no value remains. `start` and `end` are seconds since the epoch.
 
         Raises:
-            MachineError: the server is unreachable or rejects the expression.
+            HostIOError: the server is unreachable or rejects the expression.
         """
         step = max((end - start) / _RANGE_POINTS, _MIN_STEP_SECONDS)
         # A value at the start describes the time before the window.
@@ -109,29 +109,29 @@ class Prometheus:
         try:
             yield
         except (KeyError, TypeError, ValueError, IndexError, AttributeError):
-            raise MachineError(self.url, "this is not an answer of Prometheus") from None
+            raise HostIOError(self.url, "this is not an answer of Prometheus") from None
 
     def _query(self, endpoint: str, parameters: dict[str, str]) -> Any:
         response = self._post(endpoint, urlencode(parameters).encode())
         if response["status"] != "success":
-            raise MachineError(self.url, f"{response['errorType']}: {response['error']}")
+            raise HostIOError(self.url, f"{response['errorType']}: {response['error']}")
         if response.get("warnings"):  # Thanos warns when some of its stores are unavailable.
-            raise MachineError(self.url, f"an incomplete answer: {response['warnings'][0]}")
+            raise HostIOError(self.url, f"an incomplete answer: {response['warnings'][0]}")
         return response["data"]["result"]
 
     def _post(self, endpoint: str, form: bytes) -> Any:
         if not _URL.fullmatch(self.url):
             text = "is not the URL of a Prometheus, such as http://HOST:9090"
             if "@" in self.url:  # a malformed URL can have a password anywhere
-                raise MachineError(
+                raise HostIOError(
                     "Prometheus URL", "credentials are not supported; use a token file"
                 )
-            raise MachineError(self.url, text)
+            raise HostIOError(self.url, text)
         request = Request(f"{self.url.rstrip('/')}/api/v1/{endpoint}", data=form)  # noqa: S310  # see above
         if self.token_file is not None:
             token = read_input(self.token_file).decode("utf-8", "replace").strip()
             if not _TOKEN.fullmatch(token):  # http.client would quote it in its error
-                raise MachineError(self.token_file, "no token: expected one word of ASCII")
+                raise HostIOError(self.token_file, "no token: expected one word of ASCII")
             # Not passed on to where a redirect leads.
             request.add_unredirected_header("Authorization", f"Bearer {token}")
         try:
@@ -143,16 +143,14 @@ class Prometheus:
                     data = self._read(error)
                 if not data.startswith(b'{"status"'):
                     text = f"HTTP status {error.code} {error.reason}"
-                    raise MachineError(self.url, text) from None
+                    raise HostIOError(self.url, text) from None
         except (OSError, http.client.HTTPException, ValueError) as error:
             reason = getattr(error, "reason", None) or error
-            raise MachineError(
-                self.url, getattr(reason, "strerror", None) or str(reason)
-            ) from None
+            raise HostIOError(self.url, getattr(reason, "strerror", None) or str(reason)) from None
         try:
             return json.loads(data)
         except (ValueError, RecursionError):
-            raise MachineError(self.url, "this is not an answer of Prometheus") from None
+            raise HostIOError(self.url, "this is not an answer of Prometheus") from None
 
     def _read(self, response: Any) -> bytes:
         deadline = time.monotonic() + _SECONDS
@@ -161,7 +159,7 @@ class Prometheus:
             data += part
             if len(data) > _MAX_BYTES:
                 text = f"the answer is larger than {_MAX_BYTES} bytes: ask for fewer nodes"
-                raise MachineError(self.url, text)
+                raise HostIOError(self.url, text)
             if time.monotonic() > deadline:
-                raise MachineError(self.url, f"no complete answer in {_SECONDS} seconds")
+                raise HostIOError(self.url, f"no complete answer in {_SECONDS} seconds")
         return bytes(data)

@@ -20,12 +20,12 @@ from typing import BinaryIO, Generic, NamedTuple, Protocol, TypeVar, Union
 
 from attrs import define, frozen
 
-from memqos.adapters.fs.files import MAX_INPUT_BYTES, machine_error, open_file, standard_input
+from memqos.adapters.fs.files import MAX_INPUT_BYTES, host_io_error, open_file, standard_input
 from memqos.adapters.fs.roots import ARCHIVES, open_host
 from memqos.adapters.node.boot_history import read_boots
 from memqos.adapters.node.checkpoint_reader import read_start_inputs
 from memqos.adapters.node.memory import read_kernel
-from memqos.errors import InputError, MachineError, MemqosError
+from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.memory_manager import NodeFailure, NodeResult, node_result
 from memqos.memory_manager.fleet.results import parse_validation
 
@@ -100,7 +100,7 @@ def _inputs(name: str) -> Iterator[Input]:
     if name == "-":
         try:
             yield from _documents(standard_input(), "-")
-        except MachineError as error:
+        except HostIOError as error:
             yield NodeFailure(name, str(error))
         return
     try:
@@ -131,7 +131,7 @@ def _file(path: str) -> Iterator[Input]:
     try:
         with open_file(path) as file:
             yield from _documents(file, path)
-    except MachineError as error:
+    except HostIOError as error:
         yield NodeFailure(path, str(error))
 
 
@@ -171,7 +171,7 @@ def _documents(file: BinaryIO, source: str) -> Iterator[Input]:
 def _failure(name: str, error: OSError | ValueError) -> NodeFailure:
     if isinstance(error, OSError):
         error = OSError(error.errno, error.strerror or str(error))
-        return NodeFailure(name, str(machine_error(name, error)))
+        return NodeFailure(name, str(host_io_error(name, error)))
     return NodeFailure(name, f"{name}: {error}")
 
 
@@ -292,7 +292,7 @@ def read_fleet(inputs: Iterable[Input], options: FleetOptions, *, jobs: int) -> 
     """Decide the starts behind inputs with a number of workers, and yield the outcomes in order.
 
     Raises:
-        MachineError: a worker was killed, or could not be started.
+        HostIOError: a worker was killed, or could not be started.
     """
     return read_inputs(partial(read_one, options=options), inputs, jobs=jobs)
 
@@ -303,7 +303,7 @@ def read_inputs(
     """Read inputs with a number of workers, and yield what `read` gives, in order.
 
     Raises:
-        MachineError: a worker was killed, or could not be started.
+        HostIOError: a worker was killed, or could not be started.
     """
     chunks = _cut(inputs)
     head = list(islice(chunks, jobs))
@@ -336,9 +336,9 @@ def read_inputs(
         while pending:
             yield from pending.popleft().result()
     except BrokenProcessPool:
-        raise MachineError("a worker process", "was killed") from None
+        raise HostIOError("a worker process", "was killed") from None
     except OSError as error:
-        raise MachineError("a worker process", f"cannot be started: {error.strerror}") from None
+        raise HostIOError("a worker process", f"cannot be started: {error.strerror}") from None
     finally:
         pool.shutdown(cancel_futures=True)
 

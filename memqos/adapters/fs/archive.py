@@ -15,11 +15,11 @@ from contextlib import ExitStack, contextmanager
 from functools import cached_property
 from typing import BinaryIO, NamedTuple, Protocol, Union
 
-from memqos.adapters.fs.files import MAX_INPUT_BYTES, machine_error
+from memqos.adapters.fs.files import MAX_INPUT_BYTES, host_io_error
 from memqos.adapters.fs.host import MAX_LINKS, Host
-from memqos.cgroup import MOUNT, read_listing
-from memqos.errors import MachineError
-from memqos.formats.compression import GZIP
+from memqos.cgroup import MOUNT, parse_listing
+from memqos.errors import HostIOError
+from memqos.formats.compression import GZIP_MAGIC
 
 
 _MAX_BYTES = 512 * 1024 * 1024  # after decompression
@@ -179,15 +179,15 @@ class Archive(Host):
             self._link_top_directory()
         except TooLargeError as error:
             advice = "unpack it, and give the directory"
-            raise MachineError(self.root, f"too large for a snapshot: {error}; {advice}") from None
+            raise HostIOError(self.root, f"too large for a snapshot: {error}; {advice}") from None
         except ImportError as error:
-            raise MachineError(root, f"this Python cannot unpack it: {error}") from None
+            raise HostIOError(root, f"this Python cannot unpack it: {error}") from None
         except _READ_ERRORS as error:
             if isinstance(error, OSError) and error.errno is not None:
-                raise machine_error(root, error) from error
+                raise host_io_error(root, error) from error
             if str(error) == "empty file":  # tarfile's message
                 problem = "the file is empty: nothing was collected"
-            raise MachineError(root, problem) from None
+            raise HostIOError(root, problem) from None
 
     def _read(self, tar: tarfile.TarFile, file: _ForwardReader) -> None:
         while (member := tar.next()) is not None:
@@ -242,11 +242,11 @@ class Archive(Host):
         """Read a file of the archive."""
         entry = self._find(path)
         if isinstance(entry, _Unreadable):
-            raise MachineError(self.display(path), entry.message)
+            raise HostIOError(self.display(path), entry.message)
         if not isinstance(entry, bytes):
-            raise MachineError(self.display(path), "is a directory", errno.EISDIR)
+            raise HostIOError(self.display(path), "is a directory", errno.EISDIR)
         if len(entry) > limit:
-            raise MachineError(self.display(path), f"larger than {limit} bytes")
+            raise HostIOError(self.display(path), f"larger than {limit} bytes")
         return entry
 
     def list(self, path: str) -> list[str]:
@@ -269,7 +269,7 @@ class Archive(Host):
         """Return whether a file or directory exists, following links."""
         try:
             return self._follow(path) in self._entries
-        except MachineError:
+        except HostIOError:
             return False
 
     def is_link(self, path: str) -> bool:
@@ -290,12 +290,12 @@ class Archive(Host):
         directory, name = os.path.split(path)
         try:
             current = "/".join(filter(None, (self._follow(directory), name)))
-        except MachineError:
+        except HostIOError:
             return _MISSING
         return self._entries.get(current, _MISSING)
 
-    def _error(self, path: str, number: int) -> MachineError:
-        return MachineError(self.display(path), os.strerror(number), number)
+    def _error(self, path: str, number: int) -> HostIOError:
+        return HostIOError(self.display(path), os.strerror(number), number)
 
     def _find(self, path: str) -> _Entry:
         name = self._follow(path)
@@ -318,7 +318,7 @@ class Archive(Host):
             if isinstance(entry, _Link):
                 links += 1
                 if links > MAX_LINKS:
-                    raise MachineError(self.display(path), "too many levels of symbolic links")
+                    raise HostIOError(self.display(path), "too many levels of symbolic links")
                 if entry.target.startswith("/"):
                     resolved = ""
                 pending += _components(entry.target)[::-1]
@@ -337,10 +337,10 @@ class Listing(Archive):
         self._entries = {"": None}
         self._limits = ArchiveLimits()
         try:
-            for name, content in read_listing(text).items():
+            for name, content in parse_listing(text).items():
                 self._add(_normalize(f"{MOUNT}/{name}"), content.encode())
         except TooLargeError as error:
-            raise MachineError(root, f"too large for a snapshot: {error}") from None
+            raise HostIOError(root, f"too large for a snapshot: {error}") from None
 
 
 def _entry(tar: tarfile.TarFile, member: tarfile.TarInfo) -> _Entry:
@@ -363,7 +363,7 @@ def _open_decompressed(path: str, stack: ExitStack) -> _Readable:
     descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC | os.O_NOCTTY)
     file = stack.enter_context(os.fdopen(descriptor, "rb"))
     magic = os.pread(descriptor, 6, 0)  # read() returns None for /proc/kmsg
-    if magic.startswith(GZIP):
+    if magic.startswith(GZIP_MAGIC):
         return stack.enter_context(gzip.GzipFile(fileobj=file))
     if magic.startswith(b"BZh"):
         import bz2  # optional in a Python build, like lzma

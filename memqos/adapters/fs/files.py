@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import BinaryIO
 
-from memqos.errors import InputError, MachineError
-from memqos.formats.compression import GZIP, unpack
+from memqos.errors import HostIOError, InputError
+from memqos.formats.compression import GZIP_MAGIC, decompress_gzip
 
 
 #: Far larger than any document on a node.
@@ -24,36 +24,36 @@ _IS_LINK = "is a symbolic link; pass the file that it points to"
 _UTF16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
-def machine_error(path: str, error: OSError) -> MachineError:
-    """Convert an OSError to a MachineError that names `path`."""
-    return MachineError(path, error.strerror or str(error), error.errno)
+def host_io_error(path: str, error: OSError) -> HostIOError:
+    """Convert an OSError to a HostIOError that names `path`."""
+    return HostIOError(path, error.strerror or str(error), error.errno)
 
 
 def read_input(name: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
     """Read and decode a file that the user named; ``-`` is standard input. See `decode_input`.
 
     Raises:
-        MachineError: The file is unreadable, not a regular file, or larger than `limit` bytes.
+        HostIOError: The file is unreadable, not a regular file, or larger than `limit` bytes.
     """
     return decode_input(_read_named(name, limit), name, limit=limit)
 
 
 def is_plain(head: bytes) -> bool:
     """Return whether a file's first two bytes indicate neither gzip nor UTF-16."""
-    return not head.startswith((GZIP, *_UTF16))
+    return not head.startswith((GZIP_MAGIC, *_UTF16))
 
 
 def decode_input(data: bytes, name: str, *, limit: int) -> bytes:
     """Decompress gzip, convert UTF-16 to UTF-8, and remove a byte order mark.
 
     Raises:
-        MachineError: The data is corrupt, or decompresses to more than `limit` bytes.
+        HostIOError: The data is corrupt, or decompresses to more than `limit` bytes.
     """
-    if data.startswith(GZIP):
+    if data.startswith(GZIP_MAGIC):
         try:
-            data = unpack(data, limit)
+            data = decompress_gzip(data, limit)
         except InputError as error:
-            raise MachineError(name, error.message) from None
+            raise HostIOError(name, error.message) from None
     if data.startswith(_UTF16):
         data = data.decode("utf-16", "replace").encode()
     return data.removeprefix(codecs.BOM_UTF8)
@@ -63,10 +63,10 @@ def decode_log(data: bytes, name: str) -> str:
     """Decode a log as UTF-8, replacing invalid bytes.
 
     Raises:
-        MachineError: The log has too many lines to hold in memory.
+        HostIOError: The log has too many lines to hold in memory.
     """
     if data.count(b"\n") > _MAX_LOG_LINES:
-        raise MachineError(name, f"log has more than {_MAX_LOG_LINES} lines; shorten it with tail")
+        raise HostIOError(name, f"log has more than {_MAX_LOG_LINES} lines; shorten it with tail")
     return data.decode("utf-8", "replace")
 
 
@@ -76,9 +76,9 @@ def _read_named(name: str, limit: int) -> bytes:
     try:
         data = standard_input().read(limit + 1)
     except OSError as error:
-        raise machine_error("standard input", error) from error
+        raise host_io_error("standard input", error) from error
     if len(data) > limit:
-        raise MachineError("standard input", f"larger than {limit} bytes")
+        raise HostIOError("standard input", f"larger than {limit} bytes")
     return data
 
 
@@ -86,10 +86,10 @@ def standard_input() -> BinaryIO:
     """Return standard input in blocking mode; the parent process may have changed the mode.
 
     Raises:
-        MachineError: Standard input is closed.
+        HostIOError: Standard input is closed.
     """
     if sys.stdin is None:
-        raise MachineError("standard input", "is closed")
+        raise HostIOError("standard input", "is closed")
     with suppress(OSError):  # a replaced sys.stdin may have no descriptor
         os.set_blocking(sys.stdin.fileno(), True)
     return sys.stdin.buffer
@@ -104,7 +104,7 @@ def read_file(path: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
     """Read a regular file, including one in /proc or /sys that reports the wrong size.
 
     Raises:
-        MachineError: The file is unreadable, not a regular file, or larger than `limit` bytes.
+        HostIOError: The file is unreadable, not a regular file, or larger than `limit` bytes.
     """
     return _read(_open(path), path, limit)
 
@@ -117,10 +117,10 @@ def _read(descriptor: int, path: str, limit: int) -> bytes:
             chunks.append(chunk)
             size += len(chunk)
             if size > limit:
-                raise MachineError(path, f"larger than {limit} bytes")
+                raise HostIOError(path, f"larger than {limit} bytes")
         return b"".join(chunks)
     except OSError as error:
-        raise machine_error(path, error) from error
+        raise host_io_error(path, error) from error
     finally:
         os.close(descriptor)
 
@@ -129,7 +129,7 @@ def open_file(path: str) -> BinaryIO:
     """Open a file that the user named, for streaming.
 
     Raises:
-        MachineError: The file cannot be opened, or is neither a regular file nor an anonymous
+        HostIOError: The file cannot be opened, or is neither a regular file nor an anonymous
             pipe.
     """
     return os.fdopen(_open(path, pipes=True), "rb")
@@ -138,14 +138,14 @@ def open_file(path: str) -> BinaryIO:
 def _open(path: str, *, pipes: bool = False) -> int:
     """Open a regular file or, with `pipes`, an anonymous pipe from process substitution."""
     if "://" in path:
-        raise MachineError(path, "is a URL; pipe it: curl -s URL | memqos … -")
+        raise HostIOError(path, "is a URL; pipe it: curl -s URL | memqos … -")
     try:
         # Opening a FIFO for reading would wait for a writer.
         descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC | os.O_NOCTTY)
     except ValueError as error:
-        raise MachineError(path, str(error)) from error
+        raise HostIOError(path, str(error)) from error
     except OSError as error:
-        raise machine_error(path, error) from error
+        raise host_io_error(path, error) from error
     mode = os.fstat(descriptor).st_mode
     # If /proc is not mounted, a pipe is rejected below like a FIFO.
     if pipes and "/pipe:[" in os.path.realpath(f"/proc/self/fd/{descriptor}"):
@@ -154,8 +154,8 @@ def _open(path: str, *, pipes: bool = False) -> int:
     if not stat.S_ISREG(mode):
         os.close(descriptor)
         if stat.S_ISDIR(mode):
-            raise MachineError(path, "is a directory")
-        raise MachineError(path, "is not a regular file; '-' reads standard input")
+            raise HostIOError(path, "is a directory")
+        raise HostIOError(path, "is not a regular file; '-' reads standard input")
     return descriptor
 
 
@@ -163,11 +163,11 @@ def files_below(directory: str, suffixes: tuple[str, ...]) -> Iterator[str]:
     """Recursively yield the files that have one of the suffixes, sorted within each directory.
 
     Raises:
-        MachineError: A directory cannot be listed.
+        HostIOError: A directory cannot be listed.
     """
 
     def fail(error: OSError) -> None:
-        raise machine_error(error.filename or directory, error) from error
+        raise host_io_error(error.filename or directory, error) from error
 
     for parent, subdirectories, files in os.walk(directory, onerror=fail):
         subdirectories.sort()
@@ -195,7 +195,7 @@ def atomic_writer(path: str, *, mode: int = 0o644, sync: bool = True) -> Iterato
         sync: Whether to flush to disk first, so that a power loss cannot leave a partial file.
 
     Raises:
-        MachineError: The write failed, or `path` is not a regular file. The temporary file is
+        HostIOError: The write failed, or `path` is not a regular file. The temporary file is
             removed.
     """
     temporary = f".memqos-{os.urandom(8).hex()}"
@@ -226,7 +226,7 @@ def open_own(path: str, flags: int) -> int:
         flags: Flags for open(2).
 
     Raises:
-        MachineError: The file cannot be opened, is not a regular file, belongs to another user, or
+        HostIOError: The file cannot be opened, is not a regular file, belongs to another user, or
             has more than one hard link.
     """
     # A FIFO would wait for a reader.
@@ -236,9 +236,9 @@ def open_own(path: str, flags: int) -> int:
             descriptor = os.open(name, flags, 0o600, dir_fd=dir_fd)
         except OSError as error:
             if error.errno == errno.ELOOP:
-                raise MachineError(path, _IS_LINK, error.errno) from None
+                raise HostIOError(path, _IS_LINK, error.errno) from None
             if error.errno == errno.ENXIO:  # a FIFO without a reader, or a socket
-                raise MachineError(path, "is not a regular file") from None
+                raise HostIOError(path, "is not a regular file") from None
             raise
     try:
         _check_own(path, os.fstat(descriptor))
@@ -260,21 +260,21 @@ def _open_parent(path: str) -> Iterator[tuple[int, str]]:
             with suppress(OSError):  # nothing was written through it
                 os.close(dir_fd)
     except ValueError as error:  # a NUL
-        raise MachineError(path, str(error)) from error
+        raise HostIOError(path, str(error)) from error
     except OSError as error:
-        raise machine_error(path, error) from error
+        raise host_io_error(path, error) from error
 
 
 def _check_regular(path: str, mode: int) -> None:
     if stat.S_ISLNK(mode):
-        raise MachineError(path, _IS_LINK)
+        raise HostIOError(path, _IS_LINK)
     if not stat.S_ISREG(mode):
-        raise MachineError(path, "is not a regular file")
+        raise HostIOError(path, "is not a regular file")
 
 
 def _check_own(path: str, status: os.stat_result) -> None:
     _check_regular(path, status.st_mode)
     if status.st_uid != os.geteuid():
-        raise MachineError(path, f"belongs to another user, with UID {status.st_uid}")
+        raise HostIOError(path, f"belongs to another user, with UID {status.st_uid}")
     if status.st_nlink > 1:
-        raise MachineError(path, "has another name, which may be that of another file")
+        raise HostIOError(path, "has another name, which may be that of another file")

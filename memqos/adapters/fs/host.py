@@ -5,8 +5,8 @@ from __future__ import annotations
 import errno
 import os
 
-from memqos.adapters.fs.files import MAX_INPUT_BYTES, machine_error, read_file
-from memqos.errors import MachineError
+from memqos.adapters.fs.files import MAX_INPUT_BYTES, host_io_error, read_file
+from memqos.errors import HostIOError
 
 
 #: The limit in Linux; see path_resolution(7).
@@ -33,16 +33,16 @@ class Host:
         return os.path.join(self.root, path)
 
     def check(self) -> None:
-        """Raise MachineError if the root is not a directory."""
+        """Raise HostIOError if the root is not a directory."""
         if not os.path.isdir(self.root):
             code = errno.ENOTDIR if os.path.lexists(self.root) else errno.ENOENT
-            raise MachineError(self.root, os.strerror(code))
+            raise HostIOError(self.root, os.strerror(code))
 
     def read(self, path: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
         """Read a regular file of at most `limit` bytes.
 
         Raises:
-            MachineError: The file cannot be read. `errno` is ENOENT if it does not exist.
+            HostIOError: The file cannot be read. `errno` is ENOENT if it does not exist.
         """
         return read_file(self.resolve(path), limit=limit)
 
@@ -57,14 +57,14 @@ class Host:
         """Read a file like `read_text`, but return an empty string on any error."""
         try:
             return self.read_text(path)
-        except MachineError:
+        except HostIOError:
             return ""
 
     def has_file(self, path: str) -> bool:
         """Return whether a file or link exists, even if it cannot be read."""
         try:
             self.read(path)
-        except MachineError as error:
+        except HostIOError as error:
             return error.errno != errno.ENOENT or self.is_link(path)
         return True
 
@@ -72,18 +72,18 @@ class Host:
         """Return the sorted names in a directory.
 
         Raises:
-            MachineError: The directory cannot be listed.
+            HostIOError: The directory cannot be listed.
         """
         try:
             return sorted(os.listdir(self.resolve(path)))
         except OSError as error:
-            raise machine_error(self.display(path), error) from error
+            raise host_io_error(self.display(path), error) from error
 
     def exists(self, path: str) -> bool:
         """Return whether a file or directory exists, following symbolic links."""
         try:
             return os.path.exists(self.resolve(path))
-        except MachineError:
+        except HostIOError:
             return False
 
     def is_link(self, path: str) -> bool:
@@ -105,10 +105,10 @@ class Host:
         """Return the local path of a file, following symbolic links inside the root.
 
         Raises:
-            MachineError: The path contains a NUL or too many links.
+            HostIOError: The path contains a NUL or too many links.
         """
         if "\0" in self.display(path):  # a path read from a snapshot can contain one
-            raise MachineError(self.display(path), "path contains a NUL byte")
+            raise HostIOError(self.display(path), "path contains a NUL byte")
         if self.root == "/":
             return self.display(path)
         # The ancestors resolved so far, each with a trailing slash.
@@ -130,7 +130,7 @@ class Host:
                 continue
             links += 1
             if links > MAX_LINKS:
-                raise MachineError(self.display(path), "too many levels of symbolic links")
+                raise HostIOError(self.display(path), "too many levels of symbolic links")
             if target.startswith("/"):
                 del resolved[1:]
             pending += [step for step in reversed(target.split("/")) if step not in ("", ".")]

@@ -8,7 +8,7 @@ from typing import Union
 
 from memqos.adapters.fs.files import decode_log, open_file, read_input
 from memqos.adapters.fs.host import Host
-from memqos.errors import MachineError, require_type
+from memqos.errors import HostIOError, require_type
 
 
 #: The path of ``/``, a mounted host or a snapshot, or a `Host` that is already open.
@@ -35,7 +35,7 @@ def open_host(root: Root) -> Host:
     A `Host` is returned unchanged.
 
     Raises:
-        MachineError: The file cannot be read, or is in none of these formats.
+        HostIOError: The file cannot be read, or is in none of these formats.
     """
     if isinstance(root, Host):
         return root
@@ -51,7 +51,7 @@ def open_host(root: Root) -> Host:
 def _open_file_root(name: str) -> Host:
     """Read an archive, or the listing of a cgroup tree."""
     from memqos.adapters.fs.archive import Archive, Listing
-    from memqos.cgroup import list_table
+    from memqos.cgroup import table_to_listing
 
     with open_file(name) as file:
         head = file.read(1 << 16)
@@ -59,9 +59,9 @@ def _open_file_root(name: str) -> Host:
     if b"\0" in head or not (table or re.search(_LISTING_LINE, head)):
         return Archive(name)
     if table and b"MemMax" not in table[0]:
-        raise MachineError(name, "lacks MemMax: run talosctl cgroups --preset memory")
+        raise HostIOError(name, "lacks MemMax: run talosctl cgroups --preset memory")
     text = decode_log(read_input(name, limit=_MAX_STREAM_BYTES), name)
-    listing = Listing(name, list_table(text) if table else text)
+    listing = Listing(name, table_to_listing(text) if table else text)
     listing.is_rounded = table is not None
     return listing
 
@@ -74,8 +74,8 @@ def _read_stdin() -> Host:
         file.flush()
         try:
             archive = _open_file_root(f"/proc/self/fd/{file.fileno()}")
-        except MachineError as error:
+        except HostIOError as error:
             message = str(error).removeprefix(f"{error.path}: ")
-            raise MachineError("standard input", message) from None
+            raise HostIOError("standard input", message) from None
     archive.root = "-"
     return archive

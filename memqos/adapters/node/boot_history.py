@@ -13,7 +13,7 @@ from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.cgroups import read_page_size
 from memqos.adapters.node.memory import read_kernel, read_machine
 from memqos.cgroup import DEFAULT_PAGE_SIZE
-from memqos.errors import MachineError, MemqosError
+from memqos.errors import HostIOError, MemqosError
 from memqos.memory_manager import derive_tolerance
 from memqos.memory_manager.reboot.history import (
     MAX_BOOTS,
@@ -49,7 +49,7 @@ def read_boot(host: Host) -> Boot:
     """Read the current boot of a running node.
 
     Raises:
-        MachineError: The boot ID or the NUMA nodes cannot be read.
+        HostIOError: The boot ID or the NUMA nodes cannot be read.
         InputError: A kernel file is malformed.
     """
     boot_id = host.read_text(_BOOT_ID).strip()
@@ -79,7 +79,7 @@ def read_boots(host: Root = "/") -> BootRecord:
     optional, so an unreadable one gives no boots and a warning.
 
     Raises:
-        MachineError: The root cannot be opened.
+        HostIOError: The root cannot be opened.
     """
     host = open_host(host)
     try:
@@ -111,7 +111,7 @@ def _wants_rebaseline(host: Host, unit: str) -> bool:
             return True
     try:
         names = host.list(f"{unit_path}.d")
-    except MachineError:
+    except HostIOError:
         return False
     drop_ins = (
         host.find_text(f"{unit_path}.d/{name}") for name in names if name.endswith(".conf")
@@ -122,7 +122,7 @@ def _wants_rebaseline(host: Host, unit: str) -> bool:
 def _read_recorded(host: Host) -> BootRecord:
     try:
         text = host.read(BOOTS, limit=_MAX_RECORD_BYTES).decode("utf-8", "replace")
-    except MachineError as error:
+    except HostIOError as error:
         if error.errno in (errno.ENOENT, errno.ENOTDIR):
             return BootRecord(())
         raise
@@ -136,7 +136,7 @@ def record_boot(host: Host) -> tuple[str, BootRecord]:
     Corrupt lines are dropped, with a warning.
 
     Raises:
-        MachineError: A read or write failed, or the record is a symbolic link. The record is
+        HostIOError: A read or write failed, or the record is a symbolic link. The record is
             unchanged.
         InputError: A kernel file is malformed.
     """
@@ -147,6 +147,6 @@ def record_boot(host: Host) -> tuple[str, BootRecord]:
     try:
         os.makedirs(directory, mode=0o700, exist_ok=True)
     except OSError as error:
-        raise MachineError(directory, error.strerror or str(error), error.errno) from error
+        raise HostIOError(directory, error.strerror or str(error), error.errno) from error
     write_atomically(path, encode_boots(record.boots).encode(), mode=0o600)
     return path, record

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 
 from attrs import evolve
 
-from memqos.adapters.fs.files import machine_error
+from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.capture_time import read_capture_time
@@ -22,7 +22,7 @@ from memqos.cgroup import (
     has_mglru,
     meminfo_bytes,
 )
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 
 
 if TYPE_CHECKING:
@@ -109,7 +109,7 @@ class Mount(NamedTuple):
         return "memory_localevents" in (self.options or ())
 
 
-def _raise(_path: str, error: MachineError) -> None:
+def _raise(_path: str, error: HostIOError) -> None:
     raise error
 
 
@@ -119,7 +119,7 @@ def read_tree(
     *,
     root: str | None = None,
     top: str = "/",
-    unreadable: Callable[[str, MachineError], None] = _raise,
+    unreadable: Callable[[str, HostIOError], None] = _raise,
 ) -> Iterator[CgroupFiles]:
     """Walk a cgroup tree, parents before children, siblings by name.
 
@@ -134,7 +134,7 @@ def read_tree(
             vanished meanwhile, absolute within the mount, and the error; by default raises it.
 
     Raises:
-        MachineError: there is no `top`, or as `unreadable` does.
+        HostIOError: there is no `top`, or as `unreadable` does.
     """
     if root is None and host.is_packed:
         yield from _walk_archive(cast("Archive", host), names, top, unreadable)
@@ -145,9 +145,9 @@ def read_tree(
     try:
         inode = os.stat(start).st_ino
     except OSError as error:
-        raise machine_error(start, error) from error
+        raise host_io_error(start, error) from error
     except ValueError as error:  # a NUL in the name
-        raise MachineError(start, str(error)) from error
+        raise HostIOError(start, str(error)) from error
     # A stack, not recursion: (path within the mount, directory, inode).
     todo = [(top, start, inode)]
     while todo:
@@ -169,7 +169,7 @@ def read_tree(
                 os.close(folder)
         except OSError as error:
             if path == top or error.errno not in _GONE:
-                unreadable(path, machine_error(place, error))
+                unreadable(path, host_io_error(place, error))
             continue
         yield CgroupFiles(path, inode, texts)
         inner.sort(reverse=True)
@@ -181,7 +181,7 @@ def _read(
     names: Iterable[str],
     stem: str,
     place: str,
-    unreadable: Callable[[str, MachineError], None],
+    unreadable: Callable[[str, HostIOError], None],
 ) -> Mapping[str, str]:
     """Read files of an open directory: the kernel looks up its path once, not for each file."""
     texts = {}
@@ -199,7 +199,7 @@ def _read(
                 os.close(descriptor)
         except OSError as error:
             if error.errno not in _GONE:
-                unreadable(f"{stem}/{name}", machine_error(f"{place}/{name}", error))
+                unreadable(f"{stem}/{name}", host_io_error(f"{place}/{name}", error))
             continue
         texts[name] = data.decode("ascii", "replace")
     return texts
@@ -209,7 +209,7 @@ def _walk_archive(
     host: Archive,
     names: Collection[str],
     top: str,
-    unreadable: Callable[[str, MachineError], None],
+    unreadable: Callable[[str, HostIOError], None],
 ) -> Iterator[CgroupFiles]:
     todo = [top]
     while todo:
@@ -221,7 +221,7 @@ def _walk_archive(
             if name in names:
                 try:
                     texts[name] = host.read(f"{place}/{name}").decode("ascii", "replace")
-                except MachineError as error:
+                except HostIOError as error:
                     if error.errno not in _GONE:
                         unreadable(f"{stem}/{name}", error)
             elif name not in TREE_FILES and host.is_directory(f"{place}/{name}"):
@@ -246,11 +246,11 @@ def read_cgroups(
         tops: the cgroups to read, with all below them.
 
     Raises:
-        MachineError: there is no cgroup tree, or it cannot be read.
+        HostIOError: there is no cgroup tree, or it cannot be read.
     """
     host = open_host(host)
     if host.is_rounded:
-        raise MachineError(
+        raise HostIOError(
             host.root,
             "talosctl rounds sizes; give what 'grep -r . /sys/fs/cgroup' prints on the node",
         )
@@ -258,7 +258,7 @@ def read_cgroups(
     mount = read_mount(host, root=root)
     if mount.version is None:
         _refuse_bare_tree(host)
-        raise MachineError(host.display(CGROUP_MOUNT), "no cgroup2 mount and no cgroup tree")
+        raise HostIOError(host.display(CGROUP_MOUNT), "no cgroup2 mount and no cgroup tree")
     cgroups: tuple[CgroupFiles, ...] = ()
     if mount.version == 2:
         cgroups = tuple(
@@ -286,7 +286,7 @@ def _refuse_bare_tree(host: Host) -> None:
     """Refuse a copy of /sys/fs/cgroup that is given as a node's root."""
     if any(host.exists(name) for name in ("cgroup.controllers", "kubepods.slice", "kubepods")):
         what = "unpack it and " if host.is_packed else ""
-        raise MachineError(
+        raise HostIOError(
             host.root, f"a cgroup tree, not a node's root; {what}give it as --cgroup-root"
         )
 
@@ -301,10 +301,10 @@ def require_cgroups(cgroups: Iterable[CgroupFiles], place: str) -> None:
     """Refuse directories that are no cgroups.
 
     Raises:
-        MachineError: none has a file that was asked for, and none is kubelet's by its name.
+        HostIOError: none has a file that was asked for, and none is kubelet's by its name.
     """
     if not any(cgroup.files or "kubepods" in cgroup.path for cgroup in cgroups):
-        raise MachineError(place, _NO_TREE)
+        raise HostIOError(place, _NO_TREE)
 
 
 def _refuse_empty_copies(cgroups: Iterable[CgroupFiles], place: str) -> None:
@@ -313,7 +313,7 @@ def _refuse_empty_copies(cgroups: Iterable[CgroupFiles], place: str) -> None:
         for name in ("memory.current", "memory.min", "memory.low", "memory.high", "memory.max"):
             text = cgroup.files.get(name)
             if text is not None and not text.strip("\0\n "):
-                raise MachineError(
+                raise HostIOError(
                     f"{place}{cgroup.path}/{name}",
                     "empty, as tar copies it; save the tree with 'memqos snapshot', or give what "
                     "'grep -r . /sys/fs/cgroup' prints",
@@ -324,14 +324,14 @@ def read_capture(name: str) -> CgroupTree:
     """Read a capture: a snapshot with sys/fs/cgroup in it, or a directory that is such a tree.
 
     Raises:
-        MachineError: neither, or one of cgroup v1.
+        HostIOError: neither, or one of cgroup v1.
     """
     host = open_host(name)
     host.check()
     in_host = host.exists(CGROUP_MOUNT)
     if not in_host and host.is_packed:
         _refuse_bare_tree(host)
-        raise MachineError(name, _NO_TREE)
+        raise HostIOError(name, _NO_TREE)
     root = None if in_host else name
     check_v2(host, root=root)
     tree = read_cgroups(host, EVENT_FILES, root=root)
@@ -346,11 +346,11 @@ def read_mount(host: Host, *, root: str | None = None) -> Mount:
     """Return how cgroups are mounted, by the mount table and by what stands there.
 
     Raises:
-        MachineError: `root` is that of a node, not of a cgroup tree.
+        HostIOError: `root` is that of a node, not of a cgroup tree.
     """
     if root is not None:
         if os.path.isdir(os.path.join(root, CGROUP_MOUNT)):
-            raise MachineError(
+            raise HostIOError(
                 root, f"a node's files, not a cgroup tree; that is {CGROUP_MOUNT} in it"
             )
         is_v2 = os.path.exists(os.path.join(root, "cgroup.controllers"))
@@ -388,7 +388,7 @@ def check_v2(host: Host, *, root: str | None = None) -> None:
     """Make sure that cgroups are those of cgroup v2, as far as that is known.
 
     Raises:
-        MachineError: the memory controller is on cgroup v1, or the root is a tree of cgroups.
+        HostIOError: the memory controller is on cgroup v1, or the root is a tree of cgroups.
     """
     mount = read_mount(host, root=root)
     if mount.version is None:
@@ -396,14 +396,14 @@ def check_v2(host: Host, *, root: str | None = None) -> None:
     if mount.version == 1:
         kind = "hybrid hierarchy" if mount.hybrid else "hierarchy"
         place = host.display(CGROUP_MOUNT) if root is None else root
-        raise MachineError(place, f"a cgroup v1 {kind}; this needs cgroup v2")
+        raise HostIOError(place, f"a cgroup v1 {kind}; this needs cgroup v2")
 
 
 def _mounts(host: Host) -> list[str]:
     for table in MOUNT_TABLES:
         try:
             return host.read_text(table).splitlines()
-        except MachineError:
+        except HostIOError:
             continue
     return []
 
@@ -421,7 +421,7 @@ def read_log_names(host: Host) -> tuple[list[str], list[str]]:
 def _list(host: Host, folder: str) -> list[str]:
     try:
         return host.list(folder)
-    except MachineError:
+    except HostIOError:
         return []
 
 
@@ -462,9 +462,9 @@ def cgroup_of(host: Host, pid: int) -> str:
     """Return the cgroup v2 path of a process.
 
     Raises:
-        MachineError: there is no such process, or it has none.
+        HostIOError: there is no such process, or it has none.
     """
     for line in host.read_text(f"proc/{pid}/cgroup").splitlines():
         if line.startswith("0::/"):
             return line[3:].rstrip("/") or "/"
-    raise MachineError(host.display(f"proc/{pid}/cgroup"), "no cgroup v2 line")
+    raise HostIOError(host.display(f"proc/{pid}/cgroup"), "no cgroup v2 line")

@@ -37,7 +37,7 @@ from memqos.adapters.node.memory import (
 )
 from memqos.adapters.node.memory_loss import check_memory_loss
 from memqos.adapters.node.processes import find_kubelet
-from memqos.errors import InputError, MachineError
+from memqos.errors import HostIOError, InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager import (
     KernelImage,
@@ -99,7 +99,7 @@ def read_start(root: Root = "/") -> Start:
     """Read a node, or a saved snapshot of one, for `memqos.memory_manager.validate_start`.
 
     Raises:
-        MachineError: something cannot be read.
+        HostIOError: something cannot be read.
         InputError: something cannot be understood.
     """
     start = read_start_inputs(open_host(root)).start
@@ -133,7 +133,7 @@ def read_start_inputs(
         flags: the fields that kubelet's flags set, see `memqos.kubelet.flags.parse_flags`.
 
     Raises:
-        MachineError: something cannot be read.
+        HostIOError: something cannot be read.
         InputError: something cannot be understood.
     """
     host.check()
@@ -167,7 +167,7 @@ def read_start_inputs(
     if is_log:
         return inputs
     if len(data or b"") > MAX_INPUT_BYTES:
-        raise MachineError(path, f"larger than {MAX_INPUT_BYTES} bytes")
+        raise HostIOError(path, f"larger than {MAX_INPUT_BYTES} bytes")
     found, notes = _check_checkpoint(
         data,
         path,
@@ -179,7 +179,7 @@ def read_start_inputs(
         inputs = inputs._replace(checkpoint_file=None)
     config = config or read_kubelet_config(flags=flags, host=host)
     if config is not None and flags and not kubelet_config and find_node_config(host) is None:
-        config = config._replace(is_partial=True)  # the options cover only the Memory Manager
+        config = evolve(config, is_partial=True)  # the options cover only the Memory Manager
     is_node = checkpoint is not None or host.exists(root_dir.lstrip("/"))
     machine, machine_warnings = _find_machine(host, machine_info, config, is_node=is_node)
     release, source = _release(host, kubelet_version)
@@ -244,7 +244,7 @@ def _find_machine(
         return None, ()
     try:
         return read_machine(host)
-    except MachineError:
+    except HostIOError:
         if is_node and config.memory_manager_policy != "None":
             raise
         return None, ()
@@ -266,7 +266,7 @@ def read_own_checkpoint(host: Host) -> bytes | None:
     """Read the checkpoint in kubelet's root directory, None if there is none.
 
     Raises:
-        MachineError: it cannot be read.
+        HostIOError: it cannot be read.
     """
     location = locate_checkpoint(find_root_dir(host))
     return read_checkpoint(host, location=location, directory_required=False)
@@ -282,7 +282,7 @@ def read_pod_names(host: Host) -> Mapping[str, str]:
     """Read ``namespace/name`` by pod UID from the names of the log directories."""
     try:
         directories = [name.split("_") for name in host.list("var/log/pods")]
-    except MachineError:
+    except HostIOError:
         return {}
     return {parts[2]: f"{parts[0]}/{parts[1]}" for parts in directories if len(parts) == 3}
 
@@ -352,11 +352,13 @@ def _judged_for(
 def _refuse_part(start: Start) -> None:
     """Refuse to judge by a part of a configuration what the rest of it may turn around."""
     config, loaded = start.config, start.loaded
-    if config is None or not config.unstated:
+    if config is None or not config.unspecified_fields:
         return
     policy = config.memory_manager_policy
     recorded = loaded.policy_name if isinstance(loaded, LoadedCheckpoint) else policy
-    if "memoryManagerPolicy" in config.unstated and (recorded != policy or loaded is None):
+    if "memoryManagerPolicy" in config.unspecified_fields and (
+        recorded != policy or loaded is None
+    ):
         what = f"the checkpoint is of {recorded}" if loaded else "there is no checkpoint"
         raise InputError(
             "the kubelet configuration does not say the policy of the Memory Manager, and "
@@ -365,8 +367,8 @@ def _refuse_part(start: Start) -> None:
     refusal = start.settings.system_reserved
     if policy == "Static" and isinstance(refusal, Refusal) and refusal.reason in _RESERVATION:
         raise InputError(
-            f"the kubelet configuration does not say {' and '.join(config.unstated)}, and "
-            "reservedMemory does not add up: give the file that kubelet reads, too"
+            f"the kubelet configuration does not say {' and '.join(config.unspecified_fields)}, "
+            "and reservedMemory does not add up: give the file that kubelet reads, too"
         )
 
 
@@ -388,7 +390,7 @@ def read_description(
         is not known.
 
     Raises:
-        MachineError: something cannot be read.
+        HostIOError: something cannot be read.
         InputError: something cannot be understood.
     """
     host.check()
@@ -428,7 +430,7 @@ def _read_checkpoint(
     if name == "-":
         return read_input("-", limit=MAX_LOG_BYTES), "standard input", None
     if name is not None and os.path.isdir(name):
-        raise MachineError(name, "is a directory; --root reads a node from one")
+        raise HostIOError(name, "is a directory; --root reads a node from one")
     if name is not None:  # it may be a log, which is longer
         data = read_checkpoint(host, name, limit=MAX_LOG_BYTES)
         if data is None or os.path.basename(name) == os.path.basename(CHECKPOINT):
@@ -444,14 +446,14 @@ def _read_checkpoint(
 def _read_machine(host: Host, machine_info: str | None) -> tuple[Machine, tuple[str, ...]]:
     if machine_info is None:
         return read_machine(host)
-    from memqos.formats.documents import read_documents
+    from memqos.formats.documents import parse_documents
 
     data = read_input(machine_info)
     try:
         if (logged := find_logged_machine(data.decode("utf-8", "replace"))) is not None:
             return logged, ()
         is_document = b"topology" in data or data.lstrip()[:1] in b"{["  # not as lscpu prints it
-        documents = read_documents(data, machine_info) if is_document else ()
+        documents = parse_documents(data, machine_info) if is_document else ()
         return parse_machine_info(documents[0].data if documents else {}), ()
     except InputError as error:
         raise error.locate(source=machine_info) from None
@@ -471,7 +473,7 @@ def _read_image(
         iomem = host.display(IOMEM)
         try:
             image = read_image(host)
-        except MachineError as error:
+        except HostIOError as error:
             return None, f"{error}; the kernel image's size is unknown"
     warning = f"{iomem}: {image.warning}" if image.warning else None
     return image, warning

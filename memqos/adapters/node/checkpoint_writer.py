@@ -18,7 +18,7 @@ from typing import NamedTuple
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet_flags import find_root_dir
 from memqos.adapters.node.processes import find_kubelet
-from memqos.errors import MachineError, MemqosError
+from memqos.errors import HostIOError, MemqosError
 
 
 # Extended attributes to preserve.
@@ -37,7 +37,7 @@ _ERROR_MESSAGES = {errno.EBUSY: "is a mount of its own; give the file that is mo
 MAX_BACKUPS = 10
 
 
-class StateFileError(MachineError):
+class StateFileError(HostIOError):
     """The checkpoint cannot be replaced safely; nothing was written."""
 
 
@@ -82,7 +82,7 @@ def replace_checkpoint(
     Raises:
         KubeletRunningError: kubelet is running, or that cannot be ruled out.
         StateFileError: The file is a symbolic link, has changed, or is locked by another run.
-        MachineError: A system call failed. The file is unchanged unless stated otherwise.
+        HostIOError: A system call failed. The file is unchanged unless stated otherwise.
     """
     if not force:
         _require_stopped_kubelet(host or Host(), path)
@@ -192,7 +192,7 @@ def remove_leftovers(path: str, *, backup_dir: str | None) -> None:
     """Remove the temporary files of an earlier run that was killed.
 
     Raises:
-        MachineError: A temporary file exists and cannot be removed.
+        HostIOError: A temporary file exists and cannot be removed.
     """
     directory, name = parent_directory(path), os.path.basename(path)
     locations = [(directory, _temporary_name(name))]
@@ -209,12 +209,12 @@ def remove_leftovers(path: str, *, backup_dir: str | None) -> None:
 
 @contextmanager
 def _wrap_errors(path: str, prefix: str = "") -> Iterator[None]:
-    """Convert an OSError to a MachineError that names `path`."""
+    """Convert an OSError to a HostIOError that names `path`."""
     try:
         yield
     except OSError as error:
         text = _ERROR_MESSAGES.get(error.errno or 0) or error.strerror or str(error)
-        raise MachineError(path, f"{prefix}{text}", error.errno) from error
+        raise HostIOError(path, f"{prefix}{text}", error.errno) from error
 
 
 def _temporary_name(name: str, key: str = "") -> str:
@@ -278,7 +278,7 @@ def _locked(directory: str, path: str) -> Iterator[int]:
         try:
             with _wrap_errors(directory, "cannot be locked: "):
                 fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except MachineError as error:
+        except HostIOError as error:
             if error.errno != errno.EWOULDBLOCK:
                 raise
             raise StateFileError(path, "another memqos is re-baselining it") from None

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.memory import CHECKPOINT_LIMIT
-from memqos.errors import InputError, MachineError
+from memqos.errors import HostIOError, InputError
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT, parse_cpu_list
 
 
@@ -19,7 +19,7 @@ def read_cpu_checkpoint(host: Host, root_dir: str) -> bytes | None:
     path = posixpath.join(root_dir, CPU_CHECKPOINT).lstrip("/")
     try:
         return host.read(path, limit=CHECKPOINT_LIMIT)
-    except MachineError:
+    except HostIOError:
         return None
 
 

@@ -9,6 +9,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import reduce
 from typing import Any, Union
 
+from attrs import evolve
+
 from memqos.adapters.fs.files import files_below, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet_flags import (
@@ -18,12 +20,12 @@ from memqos.adapters.node.kubelet_flags import (
     read_rancher_unit_arguments,
     read_unit_flags,
 )
-from memqos.errors import MachineError
-from memqos.formats.api_fields import Validation
+from memqos.errors import HostIOError
+from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.flags import has_flag, parse_flags, split_flags
-from memqos.kubelet.loader import find_configuration
-from memqos.kubelet.merge import Configuration, lay_over
+from memqos.kubelet.loader import parse_fragment
+from memqos.kubelet.merge import ConfigFragment, apply_overlay
 
 
 StrPath = Union[str, "os.PathLike[str]"]
@@ -51,7 +53,7 @@ _RANCHER_DROP_INS = (
 def read_kubelet_config(
     names: StrPath | Iterable[StrPath] = (),
     flags: Mapping[str, Any] | None = None,
-    validate: Validation = Validation.WARN,
+    validate: FieldValidation = FieldValidation.WARN,
     *,
     host: Host | None = None,
 ) -> KubeletConfig | None:
@@ -59,23 +61,25 @@ def read_kubelet_config(
 
     Args:
         names: One or more files or drop-in directories, in the order that kubelet merges them.
-            ``-`` is standard input. See `find_configuration` for the formats.
+            ``-`` is standard input. See `parse_fragment` for the formats.
         flags: The fields that kubelet's flags set. See `parse_flags`.
         validate: How to treat unknown fields.
         host: The node to discover the configuration on if `names` is empty.
 
     Raises:
-        MachineError: A file cannot be read, or a directory has no drop-ins.
+        HostIOError: A file cannot be read, or a directory has no drop-ins.
         InputError: A file is malformed or in an unsupported format.
     """
     paths = [names] if isinstance(names, (str, os.PathLike)) else [*names]
     files = [file for name in paths for file in _files(os.fspath(name))]
     source = " and ".join(files)
-    config = _merge(find_configuration(read_input(file), file) for file in files)
+    config = _merge(parse_fragment(read_input(file), file) for file in files)
     if config is not None:
         base_names = {os.path.basename(os.path.normpath(name)) for name in paths}
-        missing = (file for file in config.also_reads if os.path.basename(file) not in base_names)
-        config = config._replace(also_reads=tuple(missing))
+        missing = (
+            file for file in config.referenced_files if os.path.basename(file) not in base_names
+        )
+        config = evolve(config, referenced_files=tuple(missing))
     if not files and host is not None:
         source, config = find_node_config(host) or ("", None)
     if not flags:
@@ -83,14 +87,14 @@ def read_kubelet_config(
     note = "no kubelet configuration found: defaults are assumed for what the options do not set"
     # Flags that include the policy are taken as the complete configuration.
     is_partial = "memoryManagerPolicy" not in flags
-    base = config or Configuration(notes=(note,), is_partial=is_partial)
-    return lay_over(base, Configuration(flags=flags)).parse(source, validate)
+    base = config or ConfigFragment(notes=(note,), is_partial=is_partial)
+    return apply_overlay(base, ConfigFragment(flags=flags)).parse(source, validate)
 
 
-def _merge(configs: Iterable[Configuration]) -> Configuration | None:
+def _merge(configs: Iterable[ConfigFragment]) -> ConfigFragment | None:
     """Merge configurations; later ones take precedence."""
     parts = [*configs]
-    return reduce(lay_over, parts) if parts else None
+    return reduce(apply_overlay, parts) if parts else None
 
 
 def _files(name: str) -> Iterator[str]:
@@ -102,19 +106,19 @@ def _files(name: str) -> Iterator[str]:
         has_drop_ins = True
         yield file
     if not has_drop_ins:
-        raise MachineError(
+        raise HostIOError(
             name, f"a directory without drop-ins: kubelet reads files that end in {_DROP_IN}"
         )
 
 
-def find_node_config(host: Host) -> tuple[str, Configuration] | None:
+def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
     """Discover kubelet's configuration from its process, its unit, or known paths, in that order.
 
     Returns:
         The source, for messages, and the configuration; None if there is none.
 
     Raises:
-        MachineError: A file cannot be read.
+        HostIOError: A file cannot be read.
         InputError: A file is malformed, or running kubelets disagree.
     """
     flags = read_process_flags(host)
@@ -133,7 +137,7 @@ def find_node_config(host: Host) -> tuple[str, Configuration] | None:
     return _read_known_paths(host)
 
 
-def _read_known_paths(host: Host) -> tuple[str, Configuration] | None:
+def _read_known_paths(host: Host) -> tuple[str, ConfigFragment] | None:
     """Read the first configuration file that exists in a distribution's default location."""
     for file, directory in KUBELET_CONFIGS:
         config = (
@@ -143,58 +147,58 @@ def _read_known_paths(host: Host) -> tuple[str, Configuration] | None:
         )
         if config is not None:
             if "k0s" in file:
-                config = lay_over(config, _k0s_arguments(host))
+                config = apply_overlay(config, _k0s_arguments(host))
             source = host.display(file)
             if file != KUBELET_CONFIGS[0][0]:
-                config = config._replace(
-                    notes=(f"kubelet's configuration is {source}", *config.notes)
+                config = evolve(
+                    config, notes=(f"kubelet's configuration is {source}", *config.notes)
                 )
-            return source, config._replace(is_partial=False)  # the node has no other source
+            return source, evolve(config, is_partial=False)  # the node has no other source
     return None
 
 
-def _read_if_present(host: Host, file: str, directory: str) -> Configuration | None:
+def _read_if_present(host: Host, file: str, directory: str) -> ConfigFragment | None:
     if not host.has_file(file):
         return None
     return _read_files(host, _with_drop_ins(host, [file], directory))
 
 
-def _read_command(host: Host, flags: Mapping[str, list[str]]) -> tuple[str, Configuration]:
+def _read_command(host: Host, flags: Mapping[str, list[str]]) -> tuple[str, ConfigFragment]:
     """Read the files in ``--config`` and ``--config-dir``, then apply the other flags."""
     files = [value.lstrip("/") for value in flags.get("config", ())[-1:]]
     directories = [value.lstrip("/") for value in flags.get("config-dir", ())[-1:]]
     paths = _with_drop_ins(host, files, directories[0] if directories else "")
     config = _read_files(host, paths)
-    overrides = Configuration(flags=parse_flags(flags))
+    overrides = ConfigFragment(flags=parse_flags(flags))
     if config is None:
         return "kubelet's command line", overrides
-    return host.display(paths[-1]), lay_over(config, overrides)  # the last file wins
+    return host.display(paths[-1]), apply_overlay(config, overrides)  # the last file wins
 
 
-def _k0s_arguments(host: Host) -> Configuration:
+def _k0s_arguments(host: Host) -> ConfigFragment:
     """Return the flags that k0s passes to kubelet in addition to the file."""
     flags = read_k0s_flags(host)
     if "kubelet-extra-args" in flags and has_flag(flags):
-        return Configuration(flags=parse_flags(flags))
-    return Configuration()
+        return ConfigFragment(flags=parse_flags(flags))
+    return ConfigFragment()
 
 
-def _read_arguments(host: Host, arguments: Iterable[object], source: str) -> Configuration:
+def _read_arguments(host: Host, arguments: Iterable[object], source: str) -> ConfigFragment:
     """Merge the file, drop-ins and arguments that k3s or RKE2 passes to kubelet."""
     flags = split_flags("".join(f"--{str(text).removeprefix('--')}\0" for text in arguments))
     files = [value.lstrip("/") for value in flags.pop("config", ())[-1:]]
     directories = flags.pop("config-dir", [_RANCHER_DROP_INS[1 if "rke2" in source else 0]])
     config = _read_files(host, _with_drop_ins(host, files, directories[-1].lstrip("/")))
     other_flags = [f"{name}={value}" for name, values in flags.items() for value in values]
-    overrides = find_configuration(json.dumps({"kubelet-arg": other_flags}).encode(), source)
+    overrides = parse_fragment(json.dumps({"kubelet-arg": other_flags}).encode(), source)
     if config is not None:
-        merged = lay_over(config, overrides)
+        merged = apply_overlay(config, overrides)
         # Advice must edit the arguments, because they override the files.
-        overrides = overrides._replace(flags={}, defaults=merged.document(), notes=merged.notes)
-    return overrides._replace(is_partial=False)
+        overrides = evolve(overrides, flags={}, defaults=merged.document(), notes=merged.notes)
+    return evolve(overrides, is_partial=False)
 
 
-def _read_rancher(host: Host, file: str) -> Configuration | None:
+def _read_rancher(host: Host, file: str) -> ConfigFragment | None:
     """Read the kubelet settings of k3s or RKE2; return None if it is not installed."""
     arguments = read_rancher_file_arguments(host, file)
     drop_ins = _RANCHER_DROP_INS[1 if "rke2" in file else 0]
@@ -207,12 +211,12 @@ def _with_drop_ins(host: Host, files: Iterable[str], directory: str) -> list[str
     """Return the files, followed by any drop-ins in the directory, in kubelet's order."""
     try:
         names = host.list(directory) if directory else []
-    except MachineError as error:
+    except HostIOError as error:
         if error.errno != errno.ENOENT:
             raise
         names = []
     return [*files, *(f"{directory}/{name}" for name in names if name.endswith(_DROP_IN))]
 
 
-def _read_files(host: Host, paths: Iterable[str]) -> Configuration | None:
-    return _merge(find_configuration(host.read(source), host.display(source)) for source in paths)
+def _read_files(host: Host, paths: Iterable[str]) -> ConfigFragment | None:
+    return _merge(parse_fragment(host.read(source), host.display(source)) for source in paths)

@@ -8,10 +8,10 @@ from contextlib import suppress
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.processes import find_kubelet
-from memqos.errors import InputError, MachineError
-from memqos.formats.documents import read_documents
+from memqos.errors import HostIOError, InputError
+from memqos.formats.documents import parse_documents
 from memqos.kubelet.flags import FLAGS, list_flags, split_flags
-from memqos.kubelet.systemd import read_unit, split_flag_file
+from memqos.kubelet.systemd import parse_unit, split_flag_file
 
 
 #: The values of each flag, by its name without the dashes.
@@ -70,16 +70,16 @@ def read_unit_flags(host: Host, name: str) -> Flags:
     for directory in _UNIT_DIRECTORIES:
         path = f"{directory}/{name}.service"
         main_file = host.find_text(path) or main_file
-        with suppress(MachineError):
+        with suppress(HostIOError):
             for file in host.list(f"{path}.d"):
                 if file.endswith(".conf"):
                     drop_ins[file] = host.find_text(f"{path}.d/{file}")
     text = "\n".join([main_file, *(drop_ins[file] for file in sorted(drop_ins))])
     try:
-        unit = read_unit(text, "")
+        unit = parse_unit(text, "")
         files = unit.environment_files if unit else ()
         environment = "\n".join(host.find_text(file.lstrip("/")) for file in files)
-        unit = read_unit(text, environment)
+        unit = parse_unit(text, environment)
     except InputError as error:
         raise error.locate(source=_display_unit(host, name)) from None
     return split_flags(unit.text) if unit else {}
@@ -96,12 +96,12 @@ def read_rancher_unit_arguments(host: Host) -> tuple[str, list[str]]:
 def read_rancher_file_arguments(host: Host, config_file: str) -> list[str]:
     """Return ``kubelet-arg`` from a k3s or RKE2 configuration file and its drop-ins."""
     paths = [config_file] if host.has_file(config_file) else []
-    with suppress(MachineError):
+    with suppress(HostIOError):
         names = host.list(f"{config_file}.d")
         paths += [f"{config_file}.d/{name}" for name in names if name.endswith((".yaml", ".yml"))]
     arguments: list[str] = []
     for path in paths:
-        for document in read_documents(host.read(path), host.display(path)):
+        for document in parse_documents(host.read(path), host.display(path)):
             data = document.data if isinstance(document.data, dict) else {}
             if "kubelet-arg" in data:
                 arguments = _as_strings(data["kubelet-arg"])
@@ -124,7 +124,7 @@ def find_root_dir(host: Host, configured: str | None = None) -> str:
 
     Raises:
         InputError: The directory is ambiguous, or is not a literal absolute path.
-        MachineError: A k3s or RKE2 configuration file cannot be read.
+        HostIOError: A k3s or RKE2 configuration file cannot be read.
     """
     if configured is not None and read_recorded_root_dir(host) is None:
         return _resolve_root_dir(host, {"root-dir": [configured]})

@@ -10,7 +10,7 @@ from contextlib import suppress
 from memqos._util import parse_int
 from memqos.adapters.fs.files import read_file, read_input
 from memqos.adapters.fs.host import Host
-from memqos.errors import InputError, MachineError
+from memqos.errors import HostIOError, InputError
 from memqos.memory_manager import (
     KernelImage,
     Machine,
@@ -59,16 +59,16 @@ def read_checkpoint(
         limit: The maximum size, in bytes.
 
     Raises:
-        MachineError: The file cannot be read, or a required directory does not exist.
+        HostIOError: The file cannot be read, or a required directory does not exist.
     """
     try:
         if path is None:
             return host.read(location, limit=limit)
         return read_file(path, limit=limit)
-    except MachineError as error:
+    except HostIOError as error:
         if path is None and error.errno == errno.EISDIR and host.exists(_NOT_COLLECTED):
             message = "was not collected; run collect.sh as root, with kubelet's --root-dir"
-            raise MachineError(error.path, message) from None
+            raise HostIOError(error.path, message) from None
         if error.errno != errno.ENOENT or path == "":
             raise
         directory = os.path.dirname(location if path is None else path)
@@ -77,12 +77,12 @@ def read_checkpoint(
             message = (
                 "kubelet's --root-dir does not exist; mount it, or pass the checkpoint's path"
             )
-            raise MachineError(host.display(directory), message) from None
+            raise HostIOError(host.display(directory), message) from None
         if directory_required and not has_directory:
             if path is not None:
-                raise MachineError(directory, "no such directory") from None
+                raise HostIOError(directory, "no such directory") from None
             message = f"no such directory: {_suggest_location(host)}"
-            raise MachineError(host.display(directory), message) from None
+            raise HostIOError(host.display(directory), message) from None
         return None
 
 
@@ -91,7 +91,7 @@ def _suggest_location(host: Host) -> str:
     directory, name = os.path.split(CHECKPOINT)
     if other := next(filter(host.exists, _OTHER_ROOT_DIRS), None):
         return f"the checkpoint here is {host.display(f'{other}/{name}')}; pass that file"
-    with suppress(MachineError):  # the root may be one level too high
+    with suppress(HostIOError):  # the root may be one level too high
         for inner in host.list(""):
             if host.exists(f"{inner}/{directory}"):
                 return f"the node's files are below {inner}/; pass that directory"
@@ -104,7 +104,7 @@ def read_image(host: Host) -> KernelImage:
     """Read the kernel image from ``proc/iomem``.
 
     Raises:
-        MachineError: the file cannot be read.
+        HostIOError: the file cannot be read.
     """
     return derive_tolerance(host.read_text(IOMEM))
 
@@ -113,7 +113,7 @@ def read_image_file(name: str) -> KernelImage:
     """Read the kernel image from a copy of ``/proc/iomem``, which may be empty.
 
     Raises:
-        MachineError: the file cannot be read.
+        HostIOError: the file cannot be read.
         InputError: it is something else.
     """
     text = bare_iomem(read_input(name).decode("utf-8", "replace"))
@@ -132,15 +132,15 @@ def read_machine(host: Host) -> tuple[Machine, tuple[str, ...]]:
     A node that disappears is omitted. A node with an unreadable meminfo has 0 bytes.
 
     Raises:
-        MachineError: There are no NUMA nodes, or permission is denied.
+        HostIOError: There are no NUMA nodes, or permission is denied.
         InputError: A kernel file is malformed.
     """
     try:
         names = host.list(_NODES)
-    except MachineError as error:
+    except HostIOError as error:
         if error.errno not in _GONE:
             raise
-        raise MachineError(
+        raise HostIOError(
             host.display(_NODES), "no such directory; give --machine-info instead", error.errno
         ) from None
     nodes = []
@@ -153,7 +153,7 @@ def read_machine(host: Host) -> tuple[Machine, tuple[str, ...]]:
         if node is not None:
             nodes.append(node)
     if not nodes:
-        raise MachineError(host.display(_NODES), "has no NUMA nodes; give --machine-info instead")
+        raise HostIOError(host.display(_NODES), "has no NUMA nodes; give --machine-info instead")
     nodes.sort(key=lambda node: node.id)
     return Machine(tuple(nodes), _read_capacity(host, nodes)), tuple(warnings)
 
@@ -161,7 +161,7 @@ def read_machine(host: Host) -> tuple[Machine, tuple[str, ...]]:
 def _read_node(host: Host, node_id: int, path: str, warnings: list[str]) -> NUMANode | None:
     try:
         meminfo = host.read_text(f"{path}/meminfo")
-    except MachineError as error:
+    except HostIOError as error:
         if error.errno in (errno.EACCES, errno.EPERM):
             raise
         if not host.exists(path):
@@ -180,7 +180,7 @@ def _read_pages(host: Host, path: str) -> dict[str, str] | None:
     """Read ``nr_hugepages`` of each page size; None where the directory was not copied."""
     try:
         names = host.list(path)
-    except MachineError as error:
+    except HostIOError as error:
         if error.errno not in _GONE:
             raise
         # Distinguish a kernel without hugepage support from an incomplete copy.

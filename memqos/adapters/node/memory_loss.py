@@ -10,7 +10,7 @@ from memqos.adapters.fs.files import read_file
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.boot_history import read_boots
 from memqos.adapters.node.checkpoint_writer import list_backups
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from memqos.memory_manager import Start
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.reboot.loss import cumulative_loss
@@ -32,7 +32,7 @@ def check_memory_loss(
     boot_totals = [sum(boot.memory_bytes.values()) for boot in boots]
     backups = []
     for path in list_backups(checkpoint_file) if checkpoint_file else ():
-        with suppress(MachineError):
+        with suppress(HostIOError):
             backups.append(evolve(start, checkpoint=read_file(path)))
     checkpoint_totals = [total for item in (*backups, start) if (total := _recorded_total(item))]
     current = sum(node.memory_bytes for node in start.machine.nodes)

@@ -8,7 +8,7 @@ from attrs import evolve
 
 from memqos._util import parse_int
 from memqos.adapters.fs.host import Host
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from memqos.kubelet.process import KubeletProcesses, Process, identify_kubelet, is_untrusted
 
 
@@ -16,7 +16,7 @@ def find_kubelet(host: Host) -> KubeletProcesses:
     """Find the running kubelet. An unreadable ``/proc`` gives an incomplete result."""
     try:
         names = host.list("proc")
-    except MachineError:
+    except HostIOError:
         names = []
     pids = sorted(parse_int(name) for name in names if name.isascii() and name.isdigit())
     return identify_kubelet([_read_process(host, pid) for pid in pids])
@@ -28,7 +28,7 @@ def _read_process(host: Host, pid: int) -> Process:
     def read(name: str) -> str:
         try:
             return host.read_text(f"proc/{pid}/{name}")
-        except MachineError as error:
+        except HostIOError as error:
             has_exited = error.errno in (errno.ENOENT, errno.ESRCH)
             if not has_exited:
                 errors.append(error)

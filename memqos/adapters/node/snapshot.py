@@ -21,7 +21,7 @@ from typing import BinaryIO
 from attrs import define, field
 
 from memqos.adapters.fs.archive import ArchiveLimits, TooLargeError
-from memqos.adapters.fs.files import MAX_INPUT_BYTES, atomic_writer, machine_error
+from memqos.adapters.fs.files import MAX_INPUT_BYTES, atomic_writer, host_io_error
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import compression_of
 from memqos.adapters.node.boot_history import BOOTS, REBASELINED, is_rebaselined, read_boots
@@ -58,7 +58,7 @@ from memqos.adapters.node.memory import (
     read_kernel,
     read_machine,
 )
-from memqos.errors import InputError, MachineError, MemqosError
+from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.kubelet.config import FIELDS
 from memqos.memory_manager import derive_tolerance
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT
@@ -123,7 +123,7 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
     recorder = _Recorder(host, snapshot)
     try:
         read_machine(recorder)
-    except MachineError as error:
+    except HostIOError as error:
         snapshot.needed.append(str(error))
         # A partial topology would look like a different machine.
         snapshot.files, snapshot.directories = {}, set()
@@ -151,7 +151,7 @@ def _add_iomem(recorder: _Recorder, snapshot: Snapshot, iomem: bytes | None) -> 
             if iomem is None
             else derive_tolerance(iomem.decode("utf-8", "replace"))
         )
-    except MachineError as error:
+    except HostIOError as error:
         snapshot.needed.append(str(error))
         return
     if image.is_unseen:
@@ -211,7 +211,7 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
 
 def _add_cgroups(host: Host, snapshot: Snapshot) -> None:
     for table in MOUNT_TABLES:
-        with suppress(MachineError):
+        with suppress(HostIOError):
             # The options of other mounts can contain credentials.
             lines = host.read(table).splitlines(keepends=True)
             snapshot.files[table] = b"".join(line for line in lines if _is_cgroup(line))
@@ -225,13 +225,13 @@ def _add_cgroups(host: Host, snapshot: Snapshot) -> None:
             snapshot.files[CAPTURE_TIME] = capture_time
         try:
             _add_tree(host, snapshot)
-        except MachineError as error:
+        except HostIOError as error:
             snapshot.needed.append(str(error))
     for marker in (f"{CGROUP_MOUNT}/{name}" for name in CGROUP_MARKERS):
         if host.exists(marker) and marker not in snapshot.directories:
             snapshot.files[marker] = b""  # only its existence matters
     for directory in LOG_DIRECTORIES:
-        with suppress(MachineError):
+        with suppress(HostIOError):
             snapshot.directories |= {f"{directory}/{name}" for name in host.list(directory)}
 
 
@@ -242,7 +242,7 @@ def _is_cgroup(line: bytes) -> bool:
 def _add_tree(host: Host, snapshot: Snapshot) -> None:
     problems: list[str] = []
 
-    def mark_unreadable(path: str, error: MachineError) -> None:
+    def mark_unreadable(path: str, error: HostIOError) -> None:
         """Save a directory instead, so that reading the path fails as it did on the node."""
         problems.append(str(error))
         is_file = path.rpartition("/")[2] in TREE_FILES
@@ -275,7 +275,7 @@ def save_snapshot(snapshot: Snapshot, target: str) -> None:
     Only the owner can read it, because ``/proc/iomem`` reveals the kernel's address.
 
     Raises:
-        MachineError: The write failed, the archive would be too large, or the directory is not
+        HostIOError: The write failed, the archive would be too large, or the directory is not
             empty.
     """
     compression = compression_of(target)
@@ -289,7 +289,7 @@ def save_snapshot(snapshot: Snapshot, target: str) -> None:
             _clear(target, location, has_lock=has_lock)
             _save_directory(snapshot, location)
     except OSError as error:
-        raise machine_error(target, error) from error
+        raise host_io_error(target, error) from error
 
 
 @contextmanager
@@ -304,12 +304,12 @@ def _locked(target: str) -> Iterator[tuple[str, bool]]:
     try:
         status = os.fstat(descriptor)
         if status.st_uid != os.geteuid() or status.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
-            raise MachineError(target, "others can write to the directory; give a new one")
+            raise HostIOError(target, "others can write to the directory; give a new one")
         has_lock = True
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise MachineError(target, "another memqos is writing it") from None
+            raise HostIOError(target, "another memqos is writing it") from None
         except OSError:
             has_lock = False
         yield f"/proc/self/fd/{descriptor}", has_lock
@@ -323,7 +323,7 @@ def _clear(target: str, location: str, *, has_lock: bool) -> None:
 
     names = os.listdir(location)
     if names and not (has_lock and all(name.startswith(_STAGING_PREFIX) for name in names)):
-        raise MachineError(target, "the directory is not empty")
+        raise HostIOError(target, "the directory is not empty")
     for name in names:
         rmtree(os.path.join(location, name))
 
@@ -370,7 +370,7 @@ def write_archive(
         compression: A tarfile compression mode, such as ``gz``; empty for none.
 
     Raises:
-        MachineError: The archive would be too large for memqos to read.
+        HostIOError: The archive would be too large for memqos to read.
     """
     now = int(time.time())  # a fraction would cost an extended header for each file
     limits = ArchiveLimits()
@@ -390,7 +390,7 @@ def write_archive(
                 tar.members.clear()  # tarfile caches every member
                 limits.check_offset(tar.offset)
     except TooLargeError:
-        raise MachineError(target, "too large for an archive; save a directory instead") from None
+        raise HostIOError(target, "too large for an archive; save a directory instead") from None
 
 
 def _format(entry: tarfile.TarInfo) -> int:

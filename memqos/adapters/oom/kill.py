@@ -20,8 +20,8 @@ from glob import escape, glob
 from attrs import frozen
 
 from memqos._util import parse_int
-from memqos.adapters.fs.files import machine_error, read_file
-from memqos.errors import MachineError
+from memqos.adapters.fs.files import host_io_error, read_file
+from memqos.errors import HostIOError
 from memqos.oom.action_log import ActionOutcome
 from memqos.oom.candidates import parse_figure
 
@@ -38,7 +38,7 @@ _WAIT_SECONDS = 5.0
 _PROCESS_MRELEASE = 448
 
 
-class CgroupGoneError(MachineError):
+class CgroupGoneError(HostIOError):
     """The cgroup that was chosen is no more what it was: removed, or with another limit."""
 
 
@@ -65,7 +65,7 @@ class KillTarget:
         """
         try:
             now = read_file(f"{self.folder}/memory.max").decode("ascii", "replace")
-        except MachineError as error:
+        except HostIOError as error:
             raise CgroupGoneError(self.path, "its memory.max cannot be read") from error
         if parse_figure(now) != limit:
             raise CgroupGoneError(self.path, "has another memory.max than when it was chosen")
@@ -103,19 +103,19 @@ def open_target(
 
     Raises:
         CgroupGoneError: it was removed, even if another one has its path.
-        MachineError: it must never be killed, or cannot be opened.
+        HostIOError: it must never be killed, or cannot be opened.
     """
     path = os.path.join(mount, relative)
     if any(part in ("", ".", "..") for part in relative.split("/")):
-        raise MachineError(path, "is not a cgroup below the mount")
+        raise HostIOError(path, "is not a cgroup below the mount")
     if relative in protected:
-        raise MachineError(path, "is a parent of victims, not a victim")
+        raise HostIOError(path, "is a parent of victims, not a victim")
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     except OSError as error:
         if error.errno in _GONE:
             raise CgroupGoneError(path, "was removed", error.errno) from error
-        raise machine_error(path, error) from error
+        raise host_io_error(path, error) from error
     try:
         if os.fstat(descriptor).st_ino != inode:
             raise CgroupGoneError(path, "was removed, and another cgroup has its path")
@@ -212,7 +212,7 @@ def _pids(folder: str) -> list[int]:
 def _read_pids(path: str) -> list[int]:
     try:
         words = read_file(path, limit=_LARGEST_PIDS).split()
-    except MachineError as error:
+    except HostIOError as error:
         number = error.errno or errno.EINVAL  # it is not that of a kernel
         raise OSError(number, os.strerror(number)) from None
     return [parse_int(word) for word in words if word.isdigit()]
@@ -221,7 +221,7 @@ def _read_pids(path: str) -> list[int]:
 def _name(pid: int) -> str:
     try:
         return read_file(f"/proc/{pid}/comm").decode("utf-8", "replace").rstrip("\n")
-    except MachineError:
+    except HostIOError:
         return ""
 
 

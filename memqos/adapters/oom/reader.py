@@ -14,7 +14,7 @@ from typing import IO, TYPE_CHECKING, NamedTuple, Union, cast
 
 from memqos.adapters.fs.files import (
     MAX_INPUT_BYTES,
-    machine_error,
+    host_io_error,
     open_file,
     read_input,
     standard_input,
@@ -27,8 +27,8 @@ from memqos.adapters.node.cgroups import (
     read_tree,
     require_cgroups,
 )
-from memqos.errors import InputError, MachineError
-from memqos.formats.compression import GZIP
+from memqos.errors import HostIOError, InputError
+from memqos.formats.compression import GZIP_MAGIC
 from memqos.oom.candidates import ATTRIBUTES, parse_preferences
 from memqos.oom.layout import DEEPEST, Part, Tree, expand, is_pods
 from memqos.oom.recording import Sample, parse_sample
@@ -50,7 +50,7 @@ def read_preferences(name: str | None) -> dict[str, Preference]:
     """Read a file of preferences, by UID; none without a file.
 
     Raises:
-        MachineError: it cannot be read.
+        HostIOError: it cannot be read.
         InputError: a line is malformed.
     """
     if name is None:
@@ -96,7 +96,7 @@ def read_oom_tree(host: Root = "/", *, root: str | None = None) -> Tree:
         root: the directory of a copied tree, in place of the host's.
 
     Raises:
-        MachineError: the root cannot be read, or has no cgroups.
+        HostIOError: the root cannot be read, or has no cgroups.
     """
     host = open_host(host)
     tree = tuple(read_tree(host, (*OOM_FILES, *SWAP_FILES), root=root))
@@ -149,12 +149,12 @@ def list_groups(mount: str) -> list[str]:
     """List the cgroups from which a layout is told: those above pods, and services.
 
     Raises:
-        MachineError: the mount, or another directory, cannot be listed.
+        HostIOError: the mount, or another directory, cannot be listed.
     """
     try:
         found = sorted(_list_directories(mount), key=os.fsencode)
     except OSError as error:
-        raise machine_error(mount, error) from error
+        raise host_io_error(mount, error) from error
     for path in found:  # which grows meanwhile
         if path.count("/") < DEEPEST - 1 and not (is_pods(path) or path.endswith(".service")):
             names = sorted(_directories(f"{mount}/{path}"), key=os.fsencode)
@@ -210,7 +210,7 @@ def read_recording(name: str | os.PathLike[str], limits: Limits = _LIMITS) -> It
     """Stream a recording, gzipped or not; ``-`` is standard input.
 
     Raises:
-        MachineError: it cannot be read.
+        HostIOError: it cannot be read.
         InputError: a line is no sample, or it is beyond the limits.
     """
     name = os.fspath(name)
@@ -239,7 +239,7 @@ def read_history(
         head = file.peek(1024)[:1024]
     except (OSError, EOFError, zlib.error) as error:
         stack.close()
-        raise MachineError(name, f"cannot be read: {error}") from None
+        raise HostIOError(name, f"cannot be read: {error}") from None
     if head.startswith(b'{"id"') or b"OOMAction" in head:
         with stack:
             return _read_actions(file.read(MAX_INPUT_BYTES), name)
@@ -272,7 +272,7 @@ def _samples(
                 if on_cut is not None and samples and isinstance(error, EOFError):
                     on_cut(f"{name}: ends within a sample, which is left out")
                     return
-                raise MachineError(name, f"cannot be read to its end: {error}") from None
+                raise HostIOError(name, f"cannot be read to its end: {error}") from None
             if not line:
                 return
             is_empty = line.isspace()
@@ -317,5 +317,5 @@ def _open(stack: ExitStack, name: str) -> _Stream:
         raw = standard_input()
     stream = io.BufferedReader(cast("io.RawIOBase", raw), _BUFFER)
     stack.callback(stream.detach)  # standard input is not ours to close
-    packed = stream.peek(2).startswith(GZIP)
+    packed = stream.peek(2).startswith(GZIP_MAGIC)
     return gzip.GzipFile(fileobj=stream) if packed else stream

@@ -6,8 +6,8 @@ import errno
 import json
 import os
 
-from memqos.adapters.fs.files import machine_error, open_own, read_own, write_atomically
-from memqos.errors import InputError, MachineError
+from memqos.adapters.fs.files import host_io_error, open_own, read_own, write_atomically
+from memqos.errors import HostIOError, InputError
 from memqos.oom.action_log import ActionRecord, append_record, parse_log
 from memqos.oom.recording import Sample
 
@@ -24,7 +24,7 @@ class Recorder:
     The first sample after a gap, and in each file, is marked: a replay cannot know the one before.
 
     Raises:
-        MachineError: the file cannot be opened or written, is no regular file or no recording.
+        HostIOError: the file cannot be opened or written, is no regular file or no recording.
     """
 
     def __init__(self, path: str, *, limit: int) -> None:
@@ -56,9 +56,9 @@ class Recorder:
             self._has_gap = True  # unless it is written
             if os.write(descriptor, line) != len(line):
                 os.ftruncate(descriptor, size)  # half a line would spoil the recording
-                raise MachineError(self._path, "the disk is full")
+                raise HostIOError(self._path, "the disk is full")
         except OSError as error:
-            raise machine_error(self._path, error) from error
+            raise host_io_error(self._path, error) from error
         self._has_gap = False
 
     def _line(self, document: dict[str, object], sample: Sample) -> bytes:
@@ -90,12 +90,12 @@ class Recorder:
         try:
             if not _HEAD.startswith(os.pread(descriptor, len(_HEAD), 0)):
                 os.close(descriptor)
-                raise MachineError(self._path, "is not a recording")
+                raise HostIOError(self._path, "is not a recording")
             os.fchmod(descriptor, 0o600)
             _cut_half_line(descriptor)
         except OSError as error:
             os.close(descriptor)
-            raise machine_error(self._path, error) from error
+            raise host_io_error(self._path, error) from error
         return descriptor
 
 
@@ -118,7 +118,7 @@ class ActionLog:
         path: of the file, which need not be there yet.
 
     Raises:
-        MachineError: it is there and cannot be read or is another's, or its directory is missing.
+        HostIOError: it is there and cannot be read or is another's, or its directory is missing.
         InputError: it is no action log, so it must not be replaced.
     """
 
@@ -130,7 +130,7 @@ class ActionLog:
         """Add an action, and rewrite the file.
 
         Raises:
-            MachineError: it cannot be written; the next one is written with this one.
+            HostIOError: it cannot be written; the next one is written with this one.
         """
         self._lines = append_record(self._lines, record)
         text = "".join(f"{line}\n" for line in self._lines)
@@ -140,7 +140,7 @@ class ActionLog:
 def _earlier(path: str) -> tuple[str, ...]:
     try:
         return parse_log(read_own(path).decode("utf-8", "replace"))
-    except MachineError as error:
+    except HostIOError as error:
         if error.errno == errno.ENOENT and os.path.isdir(os.path.dirname(path) or "."):
             return ()
         raise

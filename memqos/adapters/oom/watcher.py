@@ -21,7 +21,7 @@ from memqos.adapters.oom.kill import (
 )
 from memqos.adapters.oom.reader import list_groups, read_attributes, read_layout
 from memqos.cgroup import MGLRU, MOUNT, has_mglru, meminfo_bytes
-from memqos.errors import InputError, MachineError
+from memqos.errors import HostIOError, InputError
 from memqos.oom.action_log import ActionOutcome, ActionRecord, trigger_context
 from memqos.oom.candidates import Guards, describe_absent, guarded_candidates
 from memqos.oom.config import OOMConfig
@@ -185,7 +185,7 @@ class Watcher:
         return next_tick(tick_ns, self.config.interval_ns, now_ns)
 
     def _detect_layout(self) -> None:
-        with suppress(InputError, MachineError):
+        with suppress(InputError, HostIOError):
             self.layout = self.detect(list_groups(self.mount))
 
     def _read_metrics(self) -> Tree:
@@ -261,7 +261,7 @@ class Watcher:
                 report = kill_cgroup(target)
         except CgroupGoneError as error:
             return KillReport(outcome=ActionOutcome.GONE, error=str(error))
-        except MachineError as error:
+        except HostIOError as error:
             return KillReport(outcome=ActionOutcome.REFUSED, error=str(error))
         if self.after is not None:
             self.after(path, str(report.outcome))
@@ -279,6 +279,6 @@ class Watcher:
         """Return what can be read of some of `paths`."""
         found = {}
         for name in names:
-            with suppress(MachineError):
+            with suppress(HostIOError):
                 found[name] = read_file(self.paths[name]).decode("ascii", "replace")
         return found

@@ -19,9 +19,9 @@ __all__ = ["ConfigError", "memory_manager_errors", "validate_config"]
 
 
 def validate_config(
-    config: KubeletConfig, release: int, *, kep_6232: bool = False
+    config: KubeletConfig, minor_version: int, *, kep_6232: bool = False
 ) -> tuple[ConfigError, ...]:
-    """Return the errors that stop kubelet 1.`release` on any machine.
+    """Return the errors that stop kubelet 1.`minor_version` on any machine.
 
     If there are none, kubelet goes on to the checks of `memory_manager_errors`. With `kep_6232`,
     kubelet is assumed to know that KEP's feature gate.
@@ -29,17 +29,17 @@ def validate_config(
     >>> [error.code for error in validate_config(KubeletConfig(memory_throttling_factor=90), 37)]
     ['factor-range']
     """
-    gates = resolve_gates(config.feature_gates, release, kep_6232=kep_6232)
+    gates = resolve_gates(config.feature_gates, minor_version, kep_6232=kep_6232)
     if gates.errors:
-        feature_errors = gate_errors(config, gates.errors, release)
+        feature_errors = gate_errors(config, gates.errors, minor_version)
     else:
-        feature_errors = gated_field_errors(config, release)
+        feature_errors = gated_field_errors(config, minor_version)
     return (
         *feature_errors,
         *enforce_errors(config),
         *reserved_memory_errors(config),
-        *reservation_errors(config, release),
+        *reservation_errors(config, minor_version),
         *eviction_errors(config),
-        *swap_errors(config, gates.on, release),
+        *swap_errors(config, gates.on, minor_version),
         *topology_errors(config),
     )

@@ -108,13 +108,15 @@ def _enforceable(config: KubeletConfig) -> list[str]:
     return keys or ["none"]
 
 
-def reservation_errors(config: KubeletConfig, release: int) -> Iterator[ConfigError]:
+def reservation_errors(config: KubeletConfig, minor_version: int) -> Iterator[ConfigError]:
     """Validate every amount of ``systemReserved`` and ``kubeReserved``."""
     for name, amounts in (
         ("systemReserved", config.system_reserved),
         ("kubeReserved", config.kube_reserved),
     ):
-        errors = (reservation_error(resource, text, release) for resource, text in amounts.items())
+        errors = (
+            reservation_error(resource, text, minor_version) for resource, text in amounts.items()
+        )
         if message := "; ".join(filter(None, errors)):
-            fields = {name: repair_reservation(amounts, release)}
+            fields = {name: repair_reservation(amounts, minor_version)}
             yield reject("reservation-invalid", f"{name}: {message}", **fields)

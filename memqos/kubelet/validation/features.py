@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
+from attrs import evolve
+
 from memqos._util import StrEnum, nearest
 from memqos.formats.fields import number_text
 from memqos.kubelet.config import (
@@ -46,25 +48,25 @@ ALPHA_FACTOR = 0.9
 
 
 def gate_errors(
-    config: KubeletConfig, errors: tuple[str, ...], release: int
+    config: KubeletConfig, errors: tuple[str, ...], minor_version: int
 ) -> Iterator[ConfigError]:
     """Yield the errors of ``featureGates``. The fix also covers fields that need those gates."""
-    gates = repair_gates(config.feature_gates, release)
+    gates = repair_gates(config.feature_gates, minor_version)
     fields: dict[str, object] = {"featureGates": gates}
-    for error in gated_field_errors(config._replace(feature_gates=gates), release):
+    for error in gated_field_errors(evolve(config, feature_gates=gates), minor_version):
         fields.update(error.fields)
-    explanation = f"{describe_gate_repair(config.feature_gates, release)}."
+    explanation = f"{describe_gate_repair(config.feature_gates, minor_version)}."
     for text in errors:
         yield ConfigError("gate-invalid", text, fields, explanation)
 
 
-def gated_field_errors(config: KubeletConfig, release: int) -> Iterator[ConfigError]:
+def gated_field_errors(config: KubeletConfig, minor_version: int) -> Iterator[ConfigError]:
     """Validate the fields that depend on the MemoryQoS gate."""
-    gates = resolve_gates(config.feature_gates, release).on
-    beta = kubelet_has(release, Feature.MEMORY_QOS_BETA)
+    gates = resolve_gates(config.feature_gates, minor_version).on
+    beta = kubelet_has(minor_version, Feature.MEMORY_QOS_BETA)
     yield from factor_errors(config, enabled=QOS_GATE in gates, beta=beta)
-    if kubelet_has(release, Feature.RESERVATION_POLICY):
-        yield from policy_errors(config, gates, release)
+    if kubelet_has(minor_version, Feature.RESERVATION_POLICY):
+        yield from policy_errors(config, gates, minor_version)
 
 
 def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterator[ConfigError]:
@@ -92,13 +94,13 @@ def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterat
 
 
 def policy_errors(
-    config: KubeletConfig, gates: Collection[str], release: int
+    config: KubeletConfig, gates: Collection[str], minor_version: int
 ) -> Iterator[ConfigError]:
     """Validate ``memoryReservationPolicy`` against the enabled feature gates."""
     policy = config.memory_reservation_policy or Policy.NONE
-    has_gated_policies = kubelet_has(release, Feature.HARD_AND_SOFT)
+    has_gated_policies = kubelet_has(minor_version, Feature.HARD_AND_SOFT)
     if policy not in tuple(Policy) or (policy in GATED_POLICIES and not has_gated_policies):
-        yield _unknown_policy(policy, gates, release)
+        yield _unknown_policy(policy, gates, minor_version)
         return
     gate = POLICY_GATE if policy in GATED_POLICIES else QOS_GATE
     if policy == Policy.NONE or gate in gates:
@@ -110,11 +112,11 @@ def policy_errors(
     yield reject("policy-gate-off", INVALID + message, **fields)
 
 
-def _unknown_policy(policy: str, gates: Collection[str], release: int) -> ConfigError:
+def _unknown_policy(policy: str, gates: Collection[str], minor_version: int) -> ConfigError:
     valid = [Policy.NONE, Policy.TIERED]
     if POLICY_GATE in gates:
         valid += [Policy.SOFT, Policy.HARD]
-    prefix = "" if kubelet_has(release, Feature.HARD_AND_SOFT) else "option "
+    prefix = "" if kubelet_has(minor_version, Feature.HARD_AND_SOFT) else "option "
     message = (
         f'{INVALID}{prefix}"{policy}" specified for memoryReservationPolicy. Valid options are '
         f"{_alternatives(valid)}"
@@ -133,22 +135,25 @@ def _alternatives(values: Iterable[str]) -> str:
 
 
 def swap_errors(
-    config: KubeletConfig, gates: Collection[str], release: int
+    config: KubeletConfig, gates: Collection[str], minor_version: int
 ) -> Iterator[ConfigError]:
     """Validate ``memorySwap.swapBehavior`` against the enabled feature gates."""
     behavior = config.swap_behavior
     valid = ["", LIMITED_SWAP, "NoSwap"]
-    if kubelet_has(release, Feature.WORKLOAD_SWAP):
+    if kubelet_has(minor_version, Feature.WORKLOAD_SWAP):
         valid.append(WORKLOAD_SWAP)
     usable = [name for name in valid if name != WORKLOAD_SWAP or WORKLOAD_SWAP in gates]
-    if behavior in usable or not kubelet_has(release, Feature.NO_UNLIMITED_SWAP):
+    if behavior in usable or not kubelet_has(minor_version, Feature.NO_UNLIMITED_SWAP):
         return
     subject = f'{INVALID}memorySwap.swapBehavior "{behavior}"'
     if behavior in valid:
         yield reject(
             "swap-behavior-unknown",
             f"{subject} requires feature gate {WORKLOAD_SWAP}",
-            featureGates={**repair_gates(config.feature_gates, release), WORKLOAD_SWAP: True},
+            featureGates={
+                **repair_gates(config.feature_gates, minor_version),
+                WORKLOAD_SWAP: True,
+            },
         )
         return
     names = {name.lower(): name for name in usable}

@@ -82,7 +82,7 @@ def memory_manager_errors(
             side_effects=(_INVALIDATES_CHECKPOINT,),
         )
     is_relative = config.has_relative_threshold
-    if policy != "Static" or config.unstated or (is_relative and capacity_bytes is None):
+    if policy != "Static" or config.unspecified_fields or (is_relative and capacity_bytes is None):
         return
     capacity = capacity_bytes or 0
     reservation = allocatable_reservation(config, capacity, hugepages)

@@ -8,7 +8,7 @@ from itertools import islice
 
 from memqos.errors import JSONSyntaxError
 from memqos.formats.gojson import Object, fold, parse
-from memqos.formats.terminal import uncoloured
+from memqos.formats.terminal import strip_colors
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
 from memqos.versions import (
     NEWEST_KUBELET,
@@ -42,7 +42,7 @@ def restore_checkpoint(data: bytes) -> bytes | None:
     Returns:
         One that is whole, as its checksum shows; None where there is none, or another beside it.
     """
-    text = uncoloured(data.decode("utf-8", "replace"))
+    text = strip_colors(data.decode("utf-8", "replace"))
     found: set[bytes] = set()
     for form in (
         text,
@@ -89,7 +89,7 @@ def describe_other_file(data: bytes) -> str | None:
     """
     if start := next(filter(data.startswith, _BINARY), None):
         return _BINARY[start]
-    text = uncoloured(data.decode("utf-8", "replace"))
+    text = strip_colors(data.decode("utf-8", "replace"))
     if found := _KIND.search(text):
         return f"a {found[1] or found[2]}"
     if '"defaultCpuSet"' in text:

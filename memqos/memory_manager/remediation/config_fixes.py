@@ -83,7 +83,7 @@ def repair_config(start: Start) -> dict[str, object]:
     if has_hugepages and start.version_assumed:
         # A fix for the assumed version would remove them, and invalidate the checkpoint.
         return {}
-    fixed = config._replace(feature_gates=start.gates)
+    fixed = evolve(config, feature_gates=start.gates)
     corrections: dict[str, object] = {}
     has_kep = start.configured_assumption is not None
     for error in validate_config(fixed, start.release, kep_6232=has_kep):
@@ -120,7 +120,7 @@ def _policy(start: Start, config: KubeletConfig) -> KubeletConfig:
     loaded = start.loaded
     recorded = loaded.content.policy_name if isinstance(loaded, LoadedCheckpoint) else ""
     name = names.get(config.memory_manager_policy.lower()) or names.get(recorded.lower(), "None")
-    return config._replace(memory_manager_policy=name)
+    return evolve(config, memory_manager_policy=name)
 
 
 def _options(start: Start, config: KubeletConfig) -> KubeletConfig:
@@ -132,11 +132,11 @@ def _options(start: Start, config: KubeletConfig) -> KubeletConfig:
     # Never enable the gate: it would stop every released kubelet.
     has_gate = config.feature_gates.get(GATE, False)
     if value is None or not has_gate or config.memory_manager_policy != "Static":
-        return config._replace(memory_manager_policy_options={})
+        return evolve(config, memory_manager_policy_options={})
     options = {DRIFT_TOLERANCE: value}
     if isinstance(resolve_tolerance(options, gate=True, image=None), Refusal):
         options = {DRIFT_TOLERANCE: _nearest_tolerance(value)}
-    return config._replace(memory_manager_policy_options=options)
+    return evolve(config, memory_manager_policy_options=options)
 
 
 def _nearest_tolerance(value: str) -> str:
@@ -156,15 +156,16 @@ def _reservations(start: Start, config: KubeletConfig) -> KubeletConfig:
             config = without_reservation(config, resource)
     if excess_reservation(config, start.machine):
         fields = smaller_reservations(config, start.machine.capacity_bytes)
-        config = config._replace(
+        config = evolve(
+            config,
             system_reserved=fields.get("systemReserved", config.system_reserved),
             kube_reserved=fields.get("kubeReserved", config.kube_reserved),
             eviction_hard=fields.get("evictionHard", config.eviction_hard),
         )
     reserves_memory = MEMORY in node_reservation(config, start.machine)
     if config.memory_manager_policy == "Static" and not reserves_memory:
-        config = config._replace(
-            system_reserved={**config.system_reserved, MEMORY: _SMALLEST_RESERVATION}
+        config = evolve(
+            config, system_reserved={**config.system_reserved, MEMORY: _SMALLEST_RESERVATION}
         )
     return config
 
@@ -180,7 +181,7 @@ def _hugepages(start: Start, config: KubeletConfig) -> KubeletConfig:
         if 0 < total <= capacity and total != reserved_hugepages(config).get(resource):
             config = without_reservation(config, resource)
             system = {**config.system_reserved, resource: str(bytes_quantity(total))}
-            config = config._replace(system_reserved=system)
+            config = evolve(config, system_reserved=system)
     return config
 
 
@@ -243,7 +244,7 @@ def _reserved_memory(start: Start, config: KubeletConfig) -> KubeletConfig:
     """
     if config.memory_manager_policy != "Static" or not start.machine.nodes:
         read = settings_from_config(config, start.machine, release=start.release, kep_6232=True)
-        return config if read.config_refusal is None else config._replace(reserved_memory=())
+        return config if read.config_refusal is None else evolve(config, reserved_memory=())
     nodes = [node.id for node in start.machine.nodes]
     wanted = node_reservation(config, start.machine)[MEMORY].value
     given = dict.fromkeys(nodes, 0)
@@ -257,7 +258,7 @@ def _reserved_memory(start: Start, config: KubeletConfig) -> KubeletConfig:
         if abs(difference) <= wanted // 100 and share + difference > 0:
             share, wanted = share + difference, wanted + difference
         eviction = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(bytes_quantity(share))}
-        config = config._replace(eviction_hard=eviction)
+        config = evolve(config, eviction_hard=eviction)
     recorded = {
         node: amounts.get(MEMORY, 0)
         for node, amounts in recorded_reservations(start.loaded).items()
@@ -274,7 +275,7 @@ def _reserved_memory(start: Start, config: KubeletConfig) -> KubeletConfig:
     reserved = build_reserved_memory(
         config, start.machine, given, recorded_reservations(start.loaded)
     )
-    return config._replace(reserved_memory=reserved)
+    return evolve(config, reserved_memory=reserved)
 
 
 def explain_reservation(config: KubeletConfig, machine: Machine) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.errors import InputError
 from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, eviction_threshold_bytes
@@ -130,7 +130,8 @@ def reserve_memory(
             )
     image_bytes = _USUAL_IMAGE_BYTES if image_bytes is None else image_bytes
     fields = _changed_fields(config, reservations)
-    config = config._replace(
+    config = evolve(
+        config,
         system_reserved=fields.get("systemReserved", config.system_reserved),
         kube_reserved=fields.get("kubeReserved", config.kube_reserved),
         eviction_hard=fields.get("evictionHard", config.eviction_hard),
@@ -141,7 +142,7 @@ def reserve_memory(
         if share:
             amount = str(bytes_quantity(-(-share // _MIB) * _MIB))
             eviction = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: amount}
-            config = config._replace(eviction_hard=eviction)
+            config = evolve(config, eviction_hard=eviction)
             fields["evictionHard"] = eviction
     reservation = node_reservation(config, machine).get(MEMORY)
     wanted = reservation.value if reservation else 0
@@ -150,8 +151,11 @@ def reserve_memory(
     room = {node: max(0, size - image_bytes) for node, size in available.items() if node in chosen}
     shares = _share_out(wanted, room)
     fields["reservedMemory"] = [
-        {"numaNode": node, "limits": {resource: str(size) for resource, size in limits.items()}}
-        for node, limits in build_reserved_memory(config, machine, shares, {})
+        {
+            "numaNode": entry.numa_node,
+            "limits": {resource: str(size) for resource, size in entry.limits.items()},
+        }
+        for entry in build_reserved_memory(config, machine, shares, {})
     ]
     refusal = None
     invalid = reservation_refusal(config, release)

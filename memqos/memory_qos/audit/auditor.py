@@ -154,7 +154,7 @@ def audit_cgroups(
     has_config = kubelet is not None
     kubelet = kubelet or (_GATE_OFF if rollback else KubeletConfig())
     require_type(kubelet, KubeletConfig, "kubelet")
-    config = resolve_config(kubelet, release=release or node.release)
+    config = resolve_config(kubelet, release=release or node.minor_version)
     audit = _audit(tree, config, node, pods, before, has_config=has_config, rollback=rollback)
     ineffective = _ineffective(audit)
     if reread is not None and ineffective:
@@ -168,7 +168,9 @@ def audit_cgroups(
             or (item.path, item.file) in ineffective
         )
         audit = evolve(audit, findings=confirmed)
-    return evolve(audit, has_config=has_config, version_assumed=not (release or node.release))
+    return evolve(
+        audit, has_config=has_config, version_assumed=not (release or node.minor_version)
+    )
 
 
 def _ineffective(found: Audit) -> set[tuple[str | None, str | None]]:

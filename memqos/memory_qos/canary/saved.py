@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from memqos.errors import InputError
 from memqos.formats import fields
-from memqos.formats.documents import read_documents
+from memqos.formats.documents import parse_documents
 from memqos.formats.timestamps import parse_timestamp
 from memqos.memory_qos.audit.events import Window
 from memqos.memory_qos.canary.measurement import ContainerSample, Measurement
@@ -24,7 +24,7 @@ def parse_measurement(data: bytes, source: str = "") -> Measurement:
         InputError: the document has another kind, has no window times, or is malformed.
     """
     try:
-        return _parse_documents([document.data for document in read_documents(data, source)])
+        return _parse_documents([document.data for document in parse_documents(data, source)])
     except InputError as error:
         raise error.locate(source=source) from None
 

@@ -59,10 +59,10 @@ def plan_cgroups(
         '8589934592'
     """
     require_type(kubelet, KubeletConfig, "kubelet")
-    config = resolve_config(kubelet, release=release or node.release)
+    config = resolve_config(kubelet, release=release or node.minor_version)
     pods = tuple(pod for pod in pods if pod.active)
     plan = draft(config, node, pods, driver or Driver(kubelet.cgroup_driver or Driver.SYSTEMD))
-    plan = evolve(plan, version_assumed=not (release or node.release))
+    plan = evolve(plan, version_assumed=not (release or node.minor_version))
     if not plan.kubelet_starts:
         return plan
     return evolve(
@@ -115,7 +115,7 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
             yield SkippedCheck("throttled-without-swap", MissingInput.SWAP_CAPACITY)
     if config.kubelet.memory_manager_policy == "Static":
         yield SkippedCheck("reserved-memory-nodes", MissingInput.NUMA_TOPOLOGY)
-        if config.kubelet.unstated:
+        if config.kubelet.unspecified_fields:
             yield SkippedCheck("reserved-memory-total", MissingInput.KUBELET_CONFIG)
         elif config.kubelet.has_relative_threshold and node.capacity_bytes is None:
             yield SkippedCheck("reserved-memory-total", MissingInput.NODE_CAPACITY)

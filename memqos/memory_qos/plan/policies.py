@@ -121,7 +121,7 @@ def compare_policies(
     Raises:
         InputError: this kubelet has no such policies.
     """
-    known_release = release or node.release
+    known_release = release or node.minor_version
     release = known_release or DEFAULT_KUBELET
     if not kubelet_has(release, Feature.RESERVATION_POLICY):
         first = first_kubelet(Feature.RESERVATION_POLICY)
@@ -130,7 +130,7 @@ def compare_policies(
         )
     pods = tuple(pod for pod in pods if pod.active)
     gates = {**kubelet.feature_gates, "MemoryQoS": True}
-    kubelet = kubelet._replace(memory_reservation_policy=Policy.TIERED, feature_gates=gates)
+    kubelet = evolve(kubelet, memory_reservation_policy=Policy.TIERED, feature_gates=gates)
     tiered = plan_cgroups(kubelet, node, pods, release=known_release)
     if not tiered.kubelet_starts:
         return PolicyComparison(release=release, refusals=tiered.findings, skipped=tiered.skipped)

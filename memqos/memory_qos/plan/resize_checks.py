@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator
 
 from memqos.manifests.pod import (
-    NOTHING,
+    NO_RESOURCES,
     ContainerRole,
     Pod,
     Resize,
@@ -47,8 +47,8 @@ def resize_findings(pod: Pod) -> Iterator[Finding]:
 
 def _memory_changes(pod: Pod, resize: Resize) -> Iterator[str]:
     pairs = [
-        ("pod request", pod.requests or NOTHING, resize.requests or NOTHING),
-        ("pod limit", pod.limits or NOTHING, resize.limits or NOTHING),
+        ("pod request", pod.requests or NO_RESOURCES, resize.requests or NO_RESOURCES),
+        ("pod limit", pod.limits or NO_RESOURCES, resize.limits or NO_RESOURCES),
     ]
     for current, desired in zip(pod.containers, resize.containers):
         pairs.append((f"{current.name} request", current.requests, desired.requests))
@@ -76,7 +76,7 @@ def _revert(pod: Pod) -> Advice:
         if containers:
             spec[field] = containers
     if pod.requests is not None:
-        spec["resources"] = _resource_fields(pod.requests, pod.limits or NOTHING)
+        spec["resources"] = _resource_fields(pod.requests, pod.limits or NO_RESOURCES)
     patch = json.dumps({"spec": spec}, separators=(",", ":"))
     command = pod_command(
         "patch", pod.namespace, pod.name, "--subresource", "resize", "--patch", patch

@@ -12,7 +12,7 @@ from typing import Any
 from attrs import evolve
 
 from memqos._util import parse_int
-from memqos.formats.documents import read_documents
+from memqos.formats.documents import parse_documents
 from memqos.formats.timestamps import format_timestamp, parse_timestamp
 from memqos.oom.postmortem.log_lines import LogLine, parse_text_log, split_message
 
@@ -48,7 +48,7 @@ def parse_records(text: str) -> tuple[list[Any], str]:
     if _JSON_START.match(text):
         return _parse_json_stream(text)
     if _YAML_START.match(text) and _YAML_KEY.search(text):
-        documents = read_documents(text.encode(errors="replace"), "")
+        documents = parse_documents(text.encode(errors="replace"), "")
         return [document.data for document in documents], ""
     records = _parse_journal_fields(text) if _JOURNAL_START.match(text) else _parse_csv(text)
     return records, "" if records else text

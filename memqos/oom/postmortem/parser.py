@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from attrs import frozen
 
 from memqos.errors import InputError
-from memqos.formats.terminal import uncoloured
+from memqos.formats.terminal import strip_colors
 from memqos.oom.postmortem.api_objects import is_api_object, parse_api_objects
 from memqos.oom.postmortem.events import OOMEvent
 from memqos.oom.postmortem.kernel_log import KILLED_PROCESS, KernelLogParser
@@ -51,7 +51,7 @@ def parse_log(text: str) -> ParsedLog:
     Raises:
         InputError: the format is unsupported, or the input cannot show whether a kill occurred.
     """
-    text = uncoloured(text)
+    text = strip_colors(text)
     if _DESCRIBE_OUTPUT.search(text):
         raise InputError(f"kubectl describe output is not supported; {_USE_OBJECTS}")
     documents, remainder = parse_records(text)

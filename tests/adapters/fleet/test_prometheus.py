@@ -14,7 +14,7 @@ import pytest
 
 from memqos.adapters.fleet import prometheus
 from memqos.adapters.fleet.prometheus import Prometheus
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from memqos.memory_manager.fleet.results import Sample
 from tests.support.network import needs_loopback
 
@@ -93,7 +93,7 @@ def test_what_is_no_token(text: str, tmp_path: Path) -> None:
     (tmp_path / "token").write_text(text)
     server = Prometheus(url="http://127.0.0.1:1", token_file=str(tmp_path / "token"))
 
-    with pytest.raises(MachineError) as caught:
+    with pytest.raises(HostIOError) as caught:
         server.evaluate("up")
 
     assert str(caught.value) == f"{tmp_path}/token: no token: expected one word of ASCII"
@@ -119,7 +119,7 @@ FAILURE = b'{"status":"error","errorType":"bad_data","error":"1:3: parse error"}
 def test_no_whole_answer(reply: Reply, words: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Whatever answers in its place, or only in part, ends in one line with the URL."""
     monkeypatch.setattr(prometheus, "_MAX_BYTES", 4000)
-    with serving(reply) as (url, _), pytest.raises(MachineError) as caught:
+    with serving(reply) as (url, _), pytest.raises(HostIOError) as caught:
         Prometheus(url=url).evaluate("up")
 
     assert str(caught.value).startswith(f"{url}: ")
@@ -140,7 +140,7 @@ def test_no_whole_answer(reply: Reply, words: str, monkeypatch: pytest.MonkeyPat
 )
 def test_nobody_to_ask(url: str, words: str) -> None:
     """A wrong URL, or a server that is not there, is one line."""
-    with pytest.raises(MachineError) as caught:
+    with pytest.raises(HostIOError) as caught:
         Prometheus(url=url).evaluate("up")
 
     assert words in str(caught.value)

@@ -27,7 +27,7 @@ from memqos.adapters.fleet.reader import (
     read_fleet,
     read_one,
 )
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from memqos.memory_manager import NodeFailure, NodeResult, Verdict
 from memqos.memory_manager.reasons import Reason
 
@@ -266,7 +266,7 @@ def test_workers_that_cannot_be_started(monkeypatch: pytest.MonkeyPatch) -> None
         raise BlockingIOError(11, "Resource temporarily unavailable")
 
     monkeypatch.setattr(ProcessPoolExecutor, "submit", refuse)
-    with pytest.raises(MachineError, match="a worker process: cannot be started: Resource"):
+    with pytest.raises(HostIOError, match="a worker process: cannot be started: Resource"):
         list(read_fleet(documents(40), OPTIONS, jobs=2))
     assert multiprocessing.active_children() == []
 
@@ -289,7 +289,7 @@ def test_a_killed_worker_is_an_error() -> None:
     for worker in multiprocessing.active_children():
         os.kill(worker.pid or 0, signal.SIGKILL)
 
-    with pytest.raises(MachineError, match="a worker process: was killed"):
+    with pytest.raises(HostIOError, match="a worker process: was killed"):
         list(outcomes)
 
 

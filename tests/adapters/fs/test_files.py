@@ -15,7 +15,7 @@ from pyfakefs.helpers import set_uid
 
 from memqos.adapters.fs import files
 from memqos.adapters.fs.files import read_file, read_input, write_atomically
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from tests.support.program import PROGRAM
 
 
@@ -25,7 +25,7 @@ def test_read_file_accepts_exactly_the_limit(tmp_path: Path) -> None:
 
     assert read_file(str(path)) == path.read_bytes()
     assert read_file(str(path), limit=6_000_000) == path.read_bytes()
-    with pytest.raises(MachineError, match=f"{path}: larger than 5999999 bytes"):
+    with pytest.raises(HostIOError, match=f"{path}: larger than 5999999 bytes"):
         read_file(str(path), limit=5_999_999)
 
 
@@ -37,7 +37,7 @@ def test_read_file_rejects_a_fifo_without_blocking(tmp_path: Path) -> None:
     path = tmp_path / "fifo"
     os.mkfifo(path)
 
-    with pytest.raises(MachineError, match="not a regular file"):
+    with pytest.raises(HostIOError, match="not a regular file"):
         read_file(str(path))
 
 
@@ -53,14 +53,14 @@ def test_read_input_works_without_proc_mounted(
     os.mkfifo(tmp_path / "fifo")
 
     assert read_input(str(tmp_path / "file")) == b"text"
-    with pytest.raises(MachineError, match="not a regular file"):
+    with pytest.raises(HostIOError, match="not a regular file"):
         read_input(str(tmp_path / "fifo"))
 
 
 def test_read_file_rejects_devices_and_directories(tmp_path: Path) -> None:
-    with pytest.raises(MachineError, match="not a regular file"):
+    with pytest.raises(HostIOError, match="not a regular file"):
         read_file("/dev/zero")
-    with pytest.raises(MachineError, match="is a directory"):
+    with pytest.raises(HostIOError, match="is a directory"):
         read_file(str(tmp_path))
 
 
@@ -69,7 +69,7 @@ def test_read_file_stops_at_the_limit_of_a_huge_file(tmp_path: Path) -> None:
     with path.open("wb") as file:
         file.truncate(1 << 40)
 
-    with pytest.raises(MachineError, match="larger than"):
+    with pytest.raises(HostIOError, match="larger than"):
         read_file(str(path))
 
 
@@ -86,7 +86,7 @@ def test_read_error_has_path_and_errno(name: str, number: int, tmp_path: Path) -
     (tmp_path / "file").touch()
     (tmp_path / "loop").symlink_to("loop")
 
-    with pytest.raises(MachineError) as caught:
+    with pytest.raises(HostIOError) as caught:
         read_file(str(tmp_path / name))
 
     assert caught.value.errno == number
@@ -97,13 +97,13 @@ def test_read_file_without_permission_raises(fs: FakeFilesystem) -> None:
     fs.create_file("/var/lib/kubelet/config.yaml", st_mode=stat.S_IFREG)
     set_uid(65534)
 
-    with pytest.raises(MachineError, match="Permission denied") as caught:
+    with pytest.raises(HostIOError, match="Permission denied") as caught:
         read_file("/var/lib/kubelet/config.yaml")
     assert caught.value.errno == errno.EACCES
 
 
 def test_read_file_rejects_a_path_with_nul() -> None:
-    with pytest.raises(MachineError):
+    with pytest.raises(HostIOError):
         read_file("a\0b")
 
 
@@ -111,7 +111,7 @@ def test_standard_input_has_the_size_limit(monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(b"12345")))
     assert read_input("-", limit=5) == b"12345"
     monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(b"12345")))
-    with pytest.raises(MachineError, match="standard input"):
+    with pytest.raises(HostIOError, match="standard input"):
         read_input("-", limit=4)
 
 
@@ -164,7 +164,7 @@ def test_failed_write_leaves_only_the_old_file(
         raise OSError(errno.ENOSPC, "No space left on device")
 
     monkeypatch.setattr(os, step, fail)
-    with pytest.raises(MachineError, match=f"{path}: No space left") as caught:
+    with pytest.raises(HostIOError, match=f"{path}: No space left") as caught:
         write_atomically(str(path), b"new")
 
     assert caught.value.errno == errno.ENOSPC
@@ -189,7 +189,7 @@ def test_interrupted_write_leaves_no_temporary_file(
 def test_write_raises_for_a_missing_parent_or_a_directory(tmp_path: Path) -> None:
     (tmp_path / "folder").mkdir()
     for name in ("no/out", "folder"):
-        with pytest.raises(MachineError):
+        with pytest.raises(HostIOError):
             write_atomically(str(tmp_path / name), b"")
     assert [entry.name for entry in tmp_path.iterdir()] == ["folder"]
 
@@ -197,5 +197,5 @@ def test_write_raises_for_a_missing_parent_or_a_directory(tmp_path: Path) -> Non
 def test_decode_log_rejects_too_many_lines(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(files, "_MAX_LOG_LINES", 2)
     assert files.decode_log(b"a\nb\xff\n", "k.log") == "a\nb\ufffd\n"
-    with pytest.raises(MachineError, match="log has more than 2 lines"):
+    with pytest.raises(HostIOError, match="log has more than 2 lines"):
         files.decode_log(b"a\n\n\n", "k.log")

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.fs.host import Host
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 
 
 @pytest.fixture
@@ -74,7 +74,7 @@ def test_path_cannot_escape_the_root(root: Path, tmp_path: Path) -> None:
     host = Host(str(root))
 
     for path in ("link", "up", "../outside", "etc/../../outside"):
-        with pytest.raises(MachineError) as caught:
+        with pytest.raises(HostIOError) as caught:
             host.read(path)
         assert caught.value.errno == errno.ENOENT
 
@@ -83,7 +83,7 @@ def test_path_cannot_escape_the_root(root: Path, tmp_path: Path) -> None:
 def test_path_with_nul_raises(path: str, root: Path) -> None:
     for host in (Host(str(root)), Host("/")):
         for method in (host.read, host.list):
-            with pytest.raises(MachineError, match="path contains a NUL byte"):
+            with pytest.raises(HostIOError, match="path contains a NUL byte"):
                 method(path)
         assert not host.exists(path)
 
@@ -94,7 +94,7 @@ def test_link_loop_raises_with_the_path(root: Path) -> None:
     (root / "c").symlink_to("c/c")
 
     for path in ("a", "b", "c", "a/x"):
-        with pytest.raises(MachineError, match=f"{root}/{path}: too many levels"):
+        with pytest.raises(HostIOError, match=f"{root}/{path}: too many levels"):
             Host(str(root)).read(path)
 
 
@@ -108,7 +108,7 @@ def test_default_root_is_this_machine() -> None:
 def test_check_rejects_a_root_that_is_not_a_directory(root: Path) -> None:
     Host(str(root)).check()
     for wrong, message in ((root / "etc/file", "Not a directory"), (root / "no", "No such file")):
-        with pytest.raises(MachineError, match=message):
+        with pytest.raises(HostIOError, match=message):
             Host(str(wrong)).check()
 
 
@@ -117,7 +117,7 @@ def test_list_sorts_names_and_raises_for_a_missing_directory(root: Path) -> None
         (root / "etc" / name).touch()
 
     assert Host(str(root)).list("etc") == ["10", "9", "a", "b", "file"]
-    with pytest.raises(MachineError) as caught:
+    with pytest.raises(HostIOError) as caught:
         Host(str(root)).list("no")
     assert caught.value.errno == errno.ENOENT
 

@@ -10,7 +10,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.boot_history import BOOTS, read_boot, read_boots, record_boot
 from memqos.adapters.node.snapshot import save_snapshot, take_snapshot
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from tests.support.boots import running_node
 
 
@@ -80,7 +80,7 @@ def test_record_that_is_a_link_is_rejected(root: Path) -> None:
     (root / BOOTS).parent.mkdir(parents=True)
     (root / BOOTS).symlink_to(target)
 
-    with pytest.raises(MachineError, match="is a symbolic link"):
+    with pytest.raises(HostIOError, match="is a symbolic link"):
         record_boot(Host(str(root)))
 
     assert target.read_text() == ""
@@ -106,7 +106,7 @@ def test_unreadable_record_warns_and_is_not_overwritten(root: Path) -> None:
     host = Host(str(root))
 
     assert read_boots(host) == ((), f"without the record of boots: {root / BOOTS}: is a directory")
-    with pytest.raises(MachineError, match="is a directory"):
+    with pytest.raises(HostIOError, match="is a directory"):
         record_boot(host)
 
 

@@ -19,7 +19,7 @@ from memqos.adapters.node.cgroups import (
     read_mount,
     read_tree,
 )
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from tests.support.cgroups import capture, captured, write_tree
 
 
@@ -180,17 +180,17 @@ def test_what_cannot_be_read_is_an_error(
 ) -> None:
     """A part that may not be read is not taken for one that is not there."""
     write_tree(tmp_path, {"/a/b": {"memory.min": "1"}})
-    with failing(monkeypatch, part, errno.EACCES), pytest.raises(MachineError, match="a/b"):
+    with failing(monkeypatch, part, errno.EACCES), pytest.raises(HostIOError, match="a/b"):
         walk(tmp_path)
 
 
 def test_no_root(tmp_path: Path) -> None:
     """A root that is not there is an error, however it is given."""
-    with pytest.raises(MachineError, match="nowhere"):
+    with pytest.raises(HostIOError, match="nowhere"):
         walk(tmp_path / "nowhere")
-    with pytest.raises(MachineError, match="cgroup"):
+    with pytest.raises(HostIOError, match="cgroup"):
         list(read_tree(Host(str(tmp_path)), NAMES))
-    with pytest.raises(MachineError):
+    with pytest.raises(HostIOError):
         walk(tmp_path, top="/a\0b")
 
 
@@ -265,7 +265,7 @@ def test_cgroup_of_a_process(tmp_path: Path) -> None:
     assert [cgroup_of(Host(str(tmp_path)), pid) for pid in (1, 2)] == ["/kubepods/a", "/"]
     write_tree(tmp_path, {"/proc/3": {"cgroup": "4:memory:/x\n"}})
     for pid, message in ((3, "no cgroup v2 line"), (4, "proc/4/cgroup")):
-        with pytest.raises(MachineError, match=message):
+        with pytest.raises(HostIOError, match=message):
             cgroup_of(Host(str(tmp_path)), pid)
 
 

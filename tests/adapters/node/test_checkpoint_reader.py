@@ -15,7 +15,7 @@ from memqos.adapters.node.checkpoint_reader import (
     read_start_inputs,
 )
 from memqos.adapters.node.kubelet_config import read_kubelet_config
-from memqos.errors import InputError, MachineError
+from memqos.errors import HostIOError, InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager import Machine, validate_start
 from tests.support.processes import add_process
@@ -133,7 +133,7 @@ def test_a_comment_in_the_unit_of_k3s(tmp_path: Path) -> None:
 
 def test_a_file_that_a_flag_names(tmp_path: Path) -> None:
     """Where it is missing, defaults would be another kubelet's."""
-    with pytest.raises(MachineError, match=r"etc/own\.yaml"):
+    with pytest.raises(HostIOError, match=r"etc/own\.yaml"):
         read_config(tmp_path, {"proc/7/cmdline": "/usr/bin/kubelet\0--config=/etc/own.yaml\0"})
 
 
@@ -168,7 +168,7 @@ def test_files_of_k3s_and_rke2(tmp_path: Path) -> None:
     assert config.memory_manager_policy == "Static"
     assert dict(config.kube_reserved) == {"memory": "2Gi"}
     assert dict(config.system_reserved) == {"memory": "3Gi"}
-    assert config.unstated == ()
+    assert config.unspecified_fields == ()
 
 
 def test_drop_ins_of_k3s_alone(tmp_path: Path) -> None:
@@ -216,7 +216,7 @@ def test_checkpoint_next_to_pods_is_compared_with_this_machine(fs: FakeFilesyste
 
 def test_a_root_in_place_of_a_checkpoint(tmp_path: Path) -> None:
     """The option that reads it is named."""
-    with pytest.raises(MachineError, match="is a directory; --root reads"):
+    with pytest.raises(HostIOError, match="is a directory; --root reads"):
         read_start_inputs(Host("/"), checkpoint=str(tmp_path))
     for kind in ("tar", "gztar"):
         archive = shutil.make_archive(str(tmp_path / "node"), kind, "examples/kep-6232")

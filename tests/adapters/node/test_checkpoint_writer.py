@@ -24,7 +24,7 @@ from memqos.adapters.node.checkpoint_writer import (
     remove_leftovers,
     replace_checkpoint,
 )
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from tests.support.processes import POD_CGROUP, add_process
 
 
@@ -114,7 +114,7 @@ def outcome(path: Path) -> str | None:
     """Replace OLD with NEW, and return the error message or None."""
     try:
         replace(path)
-    except MachineError as error:
+    except HostIOError as error:
         return str(error)
     return None
 
@@ -238,11 +238,11 @@ def test_concurrent_run_is_rejected(checkpoint: Path) -> None:
 def test_missing_backup_directory_prevents_the_write(checkpoint: Path, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     for name, says in (("nowhere", "No such file"), ("file", "Not a directory")):
-        with pytest.raises(MachineError, match=f"^{tmp_path}/{name}: {says}"):
+        with pytest.raises(HostIOError, match=f"^{tmp_path}/{name}: {says}"):
             replace(checkpoint, backup_dir=tmp_path / name)
     digest = hashlib.sha256(OLD).hexdigest()[:12]
     (tmp_path / f"{NAME}.backup-{digest}").mkdir()
-    with pytest.raises(MachineError, match=f"^{tmp_path}/{NAME}.backup-{digest}: Is a directory"):
+    with pytest.raises(HostIOError, match=f"^{tmp_path}/{NAME}.backup-{digest}: Is a directory"):
         replace(checkpoint, backup_dir=tmp_path)
     assert checkpoint.read_bytes() == OLD
     assert leftovers(checkpoint) == []
@@ -401,7 +401,7 @@ def test_keeps_the_selinux_context_or_fails(
 
     monkeypatch.setattr(os, "getxattr", getxattr)
     monkeypatch.setattr(os, "setxattr", setxattr)
-    with pytest.raises(MachineError, match="Permission denied"):
+    with pytest.raises(HostIOError, match="Permission denied"):
         replace_checkpoint(str(checkpoint), expected=OLD, new=NEW, backup_dir=None)
     assert checkpoint.read_bytes() == OLD
     assert leftovers(checkpoint) == []
@@ -484,7 +484,7 @@ def test_failed_write_removes_only_its_own_redundant_backup(
         rename(source, target, **options)
 
     monkeypatch.setattr(os, "rename", fail_for_checkpoint)
-    with pytest.raises(MachineError, match="I/O error"):
+    with pytest.raises(HostIOError, match="I/O error"):
         replace(checkpoint)
 
     assert len(list_backups(str(checkpoint))) == backups

@@ -11,7 +11,7 @@ from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cgroups import read_cgroups
 from memqos.adapters.node.kubelet_config import read_kubelet_config
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from tests.support.program import PROGRAM, memqos
 
 
@@ -28,7 +28,7 @@ def test_packed_and_wide_text(tmp_path: Path) -> None:
     file.write_text("kind", encoding="utf-16")
     assert read_input(str(file)) == b"kind"
     file.write_bytes(gzip.compress(bytes(1000)))
-    with pytest.raises(MachineError, match="after decompression"):
+    with pytest.raises(HostIOError, match="after decompression"):
         read_input(str(file), limit=999)
 
 
@@ -79,7 +79,7 @@ def test_a_tree_that_tar_copied(tmp_path: Path) -> None:
     """Files of a cgroup say that they are empty, so tar keeps nothing of them."""
     (tmp_path / "kubepods").mkdir()
     (tmp_path / "kubepods" / "memory.min").touch()
-    with pytest.raises(MachineError, match="empty, as tar copies it"):
+    with pytest.raises(HostIOError, match="empty, as tar copies it"):
         read_cgroups(root=str(tmp_path))
 
 

@@ -11,7 +11,7 @@ from pyfakefs.helpers import set_uid
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.memory import read_checkpoint, read_image, read_machine
-from memqos.errors import InputError, MachineError
+from memqos.errors import HostIOError, InputError
 from memqos.memory_manager.machine import Hugepages, NUMANode
 from tests.support.boots import Boot, boots, configs
 
@@ -106,7 +106,7 @@ def test_meminfo_without_read_permission_raises(root: Path) -> None:
     (make_node(root, 0, 4) / "meminfo").chmod(0)
     set_uid(65534)
 
-    with pytest.raises(MachineError, match="node0/meminfo") as caught:
+    with pytest.raises(HostIOError, match="node0/meminfo") as caught:
         read_machine(Host())
     assert caught.value.errno == errno.EACCES
 
@@ -148,16 +148,16 @@ def test_meminfo_without_memtotal_raises(root: Path) -> None:
 
 
 def test_machine_without_numa_nodes_raises(root: Path) -> None:
-    with pytest.raises(MachineError, match="--machine-info"):
+    with pytest.raises(HostIOError, match="--machine-info"):
         read_machine(Host(root))
     (root / NODES).mkdir(parents=True)
-    with pytest.raises(MachineError, match="--machine-info"):
+    with pytest.raises(HostIOError, match="--machine-info"):
         read_machine(Host(root))
 
 
 def test_missing_checkpoint_is_none_only_if_its_directory_exists(root: Path) -> None:
     host = Host(root)
-    with pytest.raises(MachineError, match="no such directory"):
+    with pytest.raises(HostIOError, match="no such directory"):
         read_checkpoint(host)
     directory = root / "var/lib/kubelet"
     directory.mkdir(parents=True)
@@ -170,12 +170,12 @@ def test_missing_checkpoint_is_none_only_if_its_directory_exists(root: Path) -> 
 @pytest.mark.parametrize("directory", ["lib/k0s", "snap/microk8s/common/var/lib"])
 def test_error_suggests_the_checkpoint_of_a_known_distribution(directory: str, root: Path) -> None:
     (root / "var" / directory / "kubelet").mkdir(parents=True)
-    with pytest.raises(MachineError, match=f"{directory}/kubelet/memory_manager_state; pass"):
+    with pytest.raises(HostIOError, match=f"{directory}/kubelet/memory_manager_state; pass"):
         read_checkpoint(Host(root))
 
 
 def test_read_image_raises_without_iomem(root: Path) -> None:
-    with pytest.raises(MachineError):
+    with pytest.raises(HostIOError):
         read_image(Host(root))
 
 
@@ -184,6 +184,6 @@ def test_nested_root_is_suggested_in_a_directory_and_used_in_an_archive(tmp_path
     with tarfile.open(tmp_path / "node.tar", "w") as archive:
         archive.add(tmp_path / "node", "node")
 
-    with pytest.raises(MachineError, match="below node/; pass that directory"):
+    with pytest.raises(HostIOError, match="below node/; pass that directory"):
         read_checkpoint(open_host(tmp_path))
     assert read_checkpoint(open_host(tmp_path / "node.tar")) is None

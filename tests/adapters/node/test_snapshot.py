@@ -23,7 +23,7 @@ from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.cgroups import TREE_FILES, read_cgroups
 from memqos.adapters.node.memory import KUBELET_CONFIG, read_checkpoint, read_image, read_machine
 from memqos.adapters.node.snapshot import Snapshot, save_snapshot, take_snapshot
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 
 
 EXAMPLES = Path(__file__).parents[3] / "examples" / "nodes"
@@ -79,22 +79,22 @@ def test_archive_links_stay_inside(tmp_path: Path) -> None:
     )
     assert host.read("var/up") == b"archive"
     assert host.read("var/root") == b"archive"
-    with pytest.raises(MachineError, match="too many levels"):
+    with pytest.raises(HostIOError, match="too many levels"):
         host.read("var/loop")
 
 
 def test_unreadable_archive_member_raises(tmp_path: Path) -> None:
     host = make_tar(tmp_path / "x.tar", ("a/b", b"12345"))
     for path, message in (("a", "is a directory"), ("c", "No such file"), ("a/b", "larger than")):
-        with pytest.raises(MachineError, match=message):
+        with pytest.raises(HostIOError, match=message):
             host.read(path, limit=4)
-    with pytest.raises(MachineError, match="Not a directory"):
+    with pytest.raises(HostIOError, match="Not a directory"):
         host.list("a/b")
     (tmp_path / "broken.tar").write_bytes(b"\x1f\x8b" + b"x" * 600)
-    with pytest.raises(MachineError, match="neither a directory nor a tar archive"):
+    with pytest.raises(HostIOError, match="neither a directory nor a tar archive"):
         open_host(str(tmp_path / "broken.tar"))
     (tmp_path / "empty.tar").touch()  # as a shell leaves it when ssh fails
-    with pytest.raises(MachineError, match="the file is empty"):
+    with pytest.raises(HostIOError, match="the file is empty"):
         open_host(str(tmp_path / "empty.tar"))
 
 
@@ -113,7 +113,7 @@ def test_archive_follows_directory_links_and_hard_links(tmp_path: Path) -> None:
     assert (host.exists("var/lib/kubelet"), host.is_link("var/lib/kubelet")) == (True, True)
     assert (host.exists("var/nowhere"), host.is_link("var/nowhere")) == (False, True)
     assert not host.is_link("var/lib/kubelet/state")
-    with pytest.raises(MachineError) as caught:
+    with pytest.raises(HostIOError) as caught:
         host.read("data/kubelet/state/x")
     assert caught.value.errno == errno.ENOTDIR
     with tarfile.open(tmp_path / "hard.tar", "w") as tar:
@@ -132,7 +132,7 @@ def test_special_file_in_an_archive_exists_but_is_unreadable(tmp_path: Path, kin
         tar.addfile(entry)
     host = Archive(str(tmp_path / "x.tar"))
     assert host.exists("a/state")
-    with pytest.raises(MachineError, match="is not a regular file"):
+    with pytest.raises(HostIOError, match="is not a regular file"):
         host.read("a/state")
 
 
@@ -149,9 +149,7 @@ def test_truncated_archive_is_rejected(tmp_path: Path, name: str) -> None:
     whole = len(data) if name.endswith("gz") else len(data.rstrip(b"\0"))
     for length in range(0, whole, 512 if name.endswith("tar") else 7):
         path.write_bytes(data[:length])
-        with pytest.raises(
-            MachineError, match=r"damaged or incomplete|nor a tar archive|is empty"
-        ):
+        with pytest.raises(HostIOError, match=r"damaged or incomplete|nor a tar archive|is empty"):
             Archive(str(path))
 
 
@@ -164,7 +162,7 @@ def test_archive_with_a_bad_checksum_is_rejected(tmp_path: Path, ending: str) ->
     data = bytearray(path.read_bytes())
     data[-6 if ending == "tar.gz" else len(data) // 2] ^= 1
     path.write_bytes(data)
-    with pytest.raises(MachineError, match=r"damaged or incomplete|nor a tar archive|is empty"):
+    with pytest.raises(HostIOError, match=r"damaged or incomplete|nor a tar archive|is empty"):
         Archive(str(path))
 
 
@@ -176,7 +174,7 @@ def test_missing_compression_module_is_reported(
     with tarfile.open(path, f"w:{ending.rpartition('.')[2]}") as tar:  # type: ignore[call-overload]  # two modes
         tar.add(EXAMPLES / "drifted", ".")
     monkeypatch.setitem(sys.modules, module, None)
-    with pytest.raises(MachineError, match=f"this Python cannot unpack it: .*{module}"):
+    with pytest.raises(HostIOError, match=f"this Python cannot unpack it: .*{module}"):
         Archive(str(path))
 
 
@@ -202,7 +200,7 @@ def test_negative_or_huge_member_size_is_rejected(
     path = tmp_path / "x.tar.gz"
     blocks = header("first", b"0") + header("x", size, kind) * 50
     path.write_bytes(gzip.compress(blocks + bytes(40 << 20)))
-    with pytest.raises(MachineError) as caught:
+    with pytest.raises(HostIOError) as caught:
         Archive(str(path))
     assert "\n" not in str(caught.value)
 
@@ -210,7 +208,7 @@ def test_negative_or_huge_member_size_is_rejected(
 def test_long_chain_of_extended_headers_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "x.tar"
     path.write_bytes(header("x", b"0", b"x") * 5000 + bytes(1024))
-    with pytest.raises(MachineError, match="endless headers"):
+    with pytest.raises(HostIOError, match="endless headers"):
         Archive(str(path))
 
 
@@ -241,7 +239,7 @@ def test_oversized_header_is_rejected(kind: str, tmp_path: Path) -> None:
     """Parsing such a header takes tarfile quadratic time."""
     path = tmp_path / "x.tar"
     path.write_bytes(HEADERS[kind] + header("x", b"0") + bytes(1024))
-    with pytest.raises(MachineError, match=r"too large for a snapshot: .*endless headers"):
+    with pytest.raises(HostIOError, match=r"too large for a snapshot: .*endless headers"):
         Archive(str(path))
 
 
@@ -250,7 +248,7 @@ def test_archive_with_too_many_members_is_rejected(
 ) -> None:
     monkeypatch.setattr(archive, "_MAX_ENTRIES", 5)
     make_tar(tmp_path / "x.tar", ("a/b", b""), ("a/c", b""), ("a/d", b""), ("a/e", b""))
-    with pytest.raises(MachineError) as caught:
+    with pytest.raises(HostIOError) as caught:
         make_tar(tmp_path / "x.tar", *((f"a/{name}", b"") for name in "bcdef"))
     assert str(caught.value) == (
         f"{tmp_path}/x.tar: too large for a snapshot: more than 5 files and directories; "
@@ -284,7 +282,7 @@ def test_archive_over_the_memory_limit_is_rejected(
     make_large(path, kind)
     tracemalloc.start()
     try:
-        with pytest.raises(MachineError, match="too large for a snapshot"):
+        with pytest.raises(HostIOError, match="too large for a snapshot"):
             Archive(str(path))
         assert tracemalloc.get_traced_memory()[1] < 2 * archive._MAX_MEMORY_BYTES
     finally:
@@ -304,7 +302,7 @@ def test_link_targets_count_toward_the_memory_limit(
             tar.addfile(entry)
     tracemalloc.start()
     try:
-        with pytest.raises(MachineError, match="too large for a snapshot"):
+        with pytest.raises(HostIOError, match="too large for a snapshot"):
             Archive(str(path))
         assert tracemalloc.get_traced_memory()[1] < 4 * archive._MAX_MEMORY_BYTES
     finally:
@@ -332,7 +330,7 @@ def test_writer_stays_within_the_limits_of_the_reader(
     def said(step: Callable[[], object]) -> str:
         try:
             step()
-        except MachineError as error:
+        except HostIOError as error:
             return str(error)
         return ""
 
@@ -394,7 +392,7 @@ def test_oversized_member_is_not_loaded(tmp_path: Path) -> None:
         tar.addfile(tarfile.TarInfo("small"))
     host = Archive(str(path))
     assert host.read("small") == b""
-    with pytest.raises(MachineError, match="larger than"):
+    with pytest.raises(HostIOError, match="larger than"):
         host.read("large")
 
 
@@ -414,7 +412,7 @@ def test_failed_save_leaves_no_partial_snapshot(tmp_path: Path) -> None:
 
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(os, "open", fail)
-            with pytest.raises(MachineError, match="No space left"):
+            with pytest.raises(HostIOError, match="No space left"):
                 save_snapshot(snapshot, str(target))
         assert list(target.iterdir()) == []
     save_snapshot(snapshot, str(target))
@@ -432,7 +430,7 @@ def test_killed_save_leaves_no_usable_snapshot(tmp_path: Path) -> None:
         os._exit(0)
     os.waitpid(child, 0)
     assert [entry.name[:8] for entry in target.iterdir()] == [".memqos-"]
-    with pytest.raises(MachineError, match="no such directory"):
+    with pytest.raises(HostIOError, match="no such directory"):
         read_checkpoint(Host(str(target)))
     save_snapshot(snapshot, str(target))  # which clears up
     assert sorted(entry.name for entry in target.iterdir()) == ["memqos", "proc", "sys", "var"]
@@ -444,12 +442,12 @@ def test_save_keeps_unrelated_files_and_those_of_a_concurrent_run(tmp_path: Path
     descriptor = os.open(tmp_path, os.O_RDONLY)
     fcntl.flock(descriptor, fcntl.LOCK_EX)
     try:
-        with pytest.raises(MachineError, match="another memqos is writing it"):
+        with pytest.raises(HostIOError, match="another memqos is writing it"):
             save_snapshot(snapshot, str(tmp_path))
     finally:
         os.close(descriptor)
     (tmp_path / "file").touch()
-    with pytest.raises(MachineError, match="the directory is not empty"):
+    with pytest.raises(HostIOError, match="the directory is not empty"):
         save_snapshot(snapshot, str(tmp_path))
     assert sorted(entry.name for entry in tmp_path.iterdir()) == [".memqos-x", "file"]
 
@@ -465,7 +463,7 @@ def test_save_without_lock_support_skips_the_cleanup(
     snapshot = take_snapshot(Host(str(EXAMPLES / "drifted")))
     save_snapshot(snapshot, str(tmp_path / "node"))
     (tmp_path / "other/.memqos-x").mkdir(parents=True)
-    with pytest.raises(MachineError, match="the directory is not empty"):
+    with pytest.raises(HostIOError, match="the directory is not empty"):
         save_snapshot(snapshot, str(tmp_path / "other"))
 
 

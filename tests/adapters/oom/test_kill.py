@@ -19,7 +19,7 @@ from memqos.adapters.oom.kill import (
     kill_cgroup,
     open_target,
 )
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from memqos.oom.action_log import ActionOutcome
 
 
@@ -80,7 +80,7 @@ class TestOpenTarget:
         """The root itself, and all that is not plainly below it, is refused."""
         inode = (tmp_path / path).stat().st_ino
         with (
-            pytest.raises(MachineError, match="not a cgroup below the mount") as caught,
+            pytest.raises(HostIOError, match="not a cgroup below the mount") as caught,
             open_target(str(tmp_path), path, (), inode),
         ):
             pytest.fail(f"opened beside {pod}")
@@ -89,7 +89,7 @@ class TestOpenTarget:
     def test_a_class(self, tmp_path: Path, pod: Path) -> None:
         """The parent of all victims is refused."""
         with (
-            pytest.raises(MachineError, match="is a parent of victims"),
+            pytest.raises(HostIOError, match="is a parent of victims"),
             open_target(str(tmp_path), "kubepods", ("kubepods",), pod.parent.stat().st_ino),
         ):
             pytest.fail("opened")
@@ -116,7 +116,7 @@ class TestOpenTarget:
         inode = pod.stat().st_ino
         with (
             free_descriptors(0),
-            pytest.raises(MachineError, match="Too many open files") as caught,
+            pytest.raises(HostIOError, match="Too many open files") as caught,
             open_target(str(tmp_path), POD, (), inode),
         ):
             pytest.fail("opened")

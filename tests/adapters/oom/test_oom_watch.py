@@ -36,7 +36,7 @@ from memqos.adapters.oom.reader import (
 from memqos.adapters.oom.recorder import Recorder
 from memqos.adapters.oom.watcher import Watcher
 from memqos.adapters.process import notify
-from memqos.errors import InputError, MachineError
+from memqos.errors import HostIOError, InputError
 from memqos.oom import OOMClass, Preference, Sample, detect_layout, parse_config
 from memqos.oom.layout import Part
 from tests.support.network import needs_loopback
@@ -73,7 +73,7 @@ class TestReadLayout:
         (tmp_path / "file").write_text("")
         found = ["kubelet.slice", "system.slice", pods, "system.slice/a.service"]
         assert list_groups(str(tmp_path)) == found
-        with pytest.raises(MachineError, match="No such file"):
+        with pytest.raises(HostIOError, match="No such file"):
             list_groups(str(tmp_path / "gone"))
 
 
@@ -149,7 +149,7 @@ class TestRecorder:
         ignored = signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
         try:
             resource.setrlimit(resource.RLIMIT_FSIZE, (len(before) + 5, limits[1]))
-            with pytest.raises(MachineError):
+            with pytest.raises(HostIOError):
                 recorder.add(Sample(1.0, {}, {}))
         finally:
             resource.setrlimit(resource.RLIMIT_FSIZE, limits)
@@ -163,7 +163,7 @@ class TestRecorder:
         recorder = Recorder(str(path), limit=60)
         recorder.add(Sample(0.0, {"a" * 30: {}}, {}))
         (tmp_path / "r.jsonl.1").mkdir()
-        with pytest.raises(MachineError):
+        with pytest.raises(HostIOError):
             recorder.add(Sample(1.0, {"a" * 30: {}}, {}))
         (tmp_path / "r.jsonl.1").rmdir()
         other = tmp_path / "other"
@@ -207,7 +207,7 @@ class TestRecorder:
         """It is not appended to."""
         path = tmp_path / "precious"
         path.write_text(text)
-        with pytest.raises(MachineError, match="is not a recording"):
+        with pytest.raises(HostIOError, match="is not a recording"):
             Recorder(str(path), limit=1)
         assert path.read_text() == text
 
@@ -218,7 +218,7 @@ class TestRecorder:
         os.mkfifo(path)
         reader = os.open(path, os.O_RDONLY | os.O_NONBLOCK) if is_read else None
         try:
-            with pytest.raises(MachineError, match="is not a regular file"):
+            with pytest.raises(HostIOError, match="is not a regular file"):
                 Recorder(str(path), limit=1)
         finally:
             if reader is not None:
@@ -244,7 +244,7 @@ class TestMetricsServer:
             urllib.request.urlopen(f"http://{server.place}/")
         failed.value.close()
         assert failed.value.code == 404
-        with pytest.raises(MachineError, match="in use"):
+        with pytest.raises(HostIOError, match="in use"):
             MetricsServer("127.0.0.1", server.port, str)
 
     @pytest.mark.parametrize("address", ["::1", "::"])
@@ -259,7 +259,7 @@ class TestMetricsServer:
             assert server.place == f"[{address}]:{server.port}"
             with urllib.request.urlopen(f"http://[::1]:{server.port}/metrics") as answer:
                 assert answer.read() == b"memqos_x 1\n"
-            with pytest.raises(MachineError, match=rf"^\[{address}\]:{server.port}: .*in use"):
+            with pytest.raises(HostIOError, match=rf"^\[{address}\]:{server.port}: .*in use"):
                 MetricsServer(address, server.port, str)
 
     def test_no_ipv6(self, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -270,7 +270,7 @@ class TestMetricsServer:
             raise OSError(errno.EAFNOSUPPORT, os.strerror(errno.EAFNOSUPPORT))
 
         monkeypatch.setattr(socket, "socket", refuse)
-        with pytest.raises(MachineError) as failed:
+        with pytest.raises(HostIOError) as failed:
             MetricsServer("::1", 9810, str)
         assert str(failed.value) == "[::1]:9810: Address family not supported by protocol"
 
@@ -390,7 +390,7 @@ class TestPreferences:
         path.write_bytes(b"# \xff\n\xff\n")
         with pytest.raises(InputError, match=f"{path}: line 2: expected a pod's UID"):
             read_preferences(str(path))
-        with pytest.raises(MachineError, match="No such file"):
+        with pytest.raises(HostIOError, match="No such file"):
             read_preferences(str(tmp_path / "gone"))
 
     @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ from typing import Any, Self
 from unittest.mock import patch
 
 from memqos.adapters.oom import kill
-from memqos.errors import MachineError
+from memqos.errors import HostIOError
 from tests.guest.scripts.node import (
     MIB,
     MOUNT,
@@ -137,7 +137,7 @@ def kill_chosen(path: str, inode: int, seconds: float = 60) -> dict[str, Any]:
             report = kill.kill_cgroup(target)
     except kill.CgroupGoneError as error:
         return {"outcome": "gone", "names": [], "left": 0, "error": str(error)}
-    except MachineError as error:
+    except HostIOError as error:
         return {"outcome": "refused", "names": [], "left": 0, "error": str(error)}
     return {
         "outcome": report.outcome,

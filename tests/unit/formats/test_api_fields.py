@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from memqos.errors import InputError
-from memqos.formats.api_fields import _TYPES, Validation, unknown_fields
+from memqos.formats.api_fields import _TYPES, FieldValidation, unknown_fields
 from memqos.formats.documents import Document
 from memqos.manifests import ManifestReader
 from tests.support.kubernetes import FILE
@@ -23,7 +23,7 @@ def test_table_has_every_field_of_the_1_37_schemas() -> None:
         assert words >= set(schemas[name]["properties"]), name
 
 
-def read(validate: Validation, **changes: Any) -> ManifestReader:
+def read(validate: FieldValidation, **changes: Any) -> ManifestReader:
     """Read a Deployment with additional container fields."""
     container = {"name": "c", **changes}
     template = {"spec": {"containers": [container]}}
@@ -39,10 +39,10 @@ FIELD_PATH = "$.spec.template.spec.containers[0].resourses"
 def test_misspelled_field_follows_the_validation_mode() -> None:
     text = f"d.yaml: line 7: {FIELD_PATH}: unknown field; did you mean resources?"
 
-    assert text in [*read(Validation.WARN, resourses={}).notes()]
-    assert [*read(Validation.IGNORE, resourses={}).notes()] == []
+    assert text in [*read(FieldValidation.WARN, resourses={}).notes()]
+    assert [*read(FieldValidation.IGNORE, resourses={}).notes()] == []
     with pytest.raises(InputError, match="did you mean resources"):
-        read(Validation.STRICT, resourses={})
+        read(FieldValidation.STRICT, resourses={})
 
 
 def test_nested_fields_are_checked_only_in_listed_types() -> None:

@@ -5,7 +5,7 @@ from gzip import compress
 import pytest
 
 from memqos.errors import InputError
-from memqos.formats.compression import unpack
+from memqos.formats.compression import decompress_gzip
 
 
 TEXT = bytes(range(256)) * 50
@@ -21,9 +21,9 @@ TEXT = bytes(range(256)) * 50
     ids=["one", "several", "padded"],
 )
 def test_all_members_are_decompressed_up_to_the_limit(data: bytes) -> None:
-    assert unpack(data, len(TEXT)) == TEXT
+    assert decompress_gzip(data, len(TEXT)) == TEXT
     with pytest.raises(InputError, match="larger than 12799 bytes after decompression"):
-        unpack(data, len(TEXT) - 1)
+        decompress_gzip(data, len(TEXT) - 1)
 
 
 @pytest.mark.parametrize(
@@ -40,4 +40,4 @@ def test_all_members_are_decompressed_up_to_the_limit(data: bytes) -> None:
 )
 def test_truncated_or_corrupt_data_raises(data: bytes, problem: str) -> None:
     with pytest.raises(InputError, match=problem):
-        unpack(data, 10**6)
+        decompress_gzip(data, 10**6)

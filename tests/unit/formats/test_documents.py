@@ -7,13 +7,13 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.formats import documents, goyaml
-from memqos.formats.documents import iterate_documents, read_documents
+from memqos.formats.documents import iterate_documents, parse_documents
 
 
 def data(text: str | bytes) -> list[Any]:
     """Return the content of each document in a stream."""
     raw = text.encode() if isinstance(text, str) else text
-    return [document.data for document in read_documents(raw, "f.yaml")]
+    return [document.data for document in parse_documents(raw, "f.yaml")]
 
 
 def parse_error(text: str | bytes) -> InputError:
@@ -77,7 +77,7 @@ def test_scalar_resolves_as_in_go_yaml(scalar: str, expected: object) -> None:
 
 
 def test_empty_documents_are_skipped_but_numbered() -> None:
-    documents = read_documents(b"---\n# nothing\n---\na: 1\n---\n\n---\nb: 2\n...\n", "f")
+    documents = parse_documents(b"---\n# nothing\n---\na: 1\n---\n\n---\nb: 2\n...\n", "f")
 
     assert [(d.data, d.number) for d in documents] == [({"a": 1}, 2), ({"b": 2}, 4)]
     assert [d.line for d in documents] == [4, 8]
@@ -179,7 +179,7 @@ def test_python_tag_is_not_executed() -> None:
 
 def test_locate_returns_the_line_of_the_nearest_existing_path() -> None:
     text = b"# top\na:\n  b:\n  - x: 1\n  - y: 2\n'c d':\n  e: 3\n---\na: 1\n"
-    first, second = read_documents(text, "f")
+    first, second = parse_documents(text, "f")
 
     assert {
         path: first.locate(path)
@@ -207,7 +207,7 @@ def test_locate_returns_the_line_of_the_nearest_existing_path() -> None:
 
 
 def test_concatenated_json_documents_have_their_own_positions() -> None:
-    parsed = read_documents(b'{"a":\n1} {"b": 2}\n\n[3]\n', "f")
+    parsed = parse_documents(b'{"a":\n1} {"b": 2}\n\n[3]\n', "f")
 
     assert [(d.data, d.number, d.line) for d in parsed] == [
         ({"a": 1}, 1, 1),
@@ -219,7 +219,7 @@ def test_concatenated_json_documents_have_their_own_positions() -> None:
 
 
 def test_locate_returns_none_for_json_that_is_not_yaml() -> None:
-    (document,) = read_documents(b'{\n"a": "\x7f"}', "f")
+    (document,) = parse_documents(b'{\n"a": "\x7f"}', "f")
 
     assert document.locate("$.a") is None
 
@@ -239,7 +239,7 @@ class OneByteStream:
     "text", ["a: \u00e9\u20ac\U0001f600\n---\nb: 1\n", ' \n{"a": "\u20ac"}', "\ufeffa: 1\n", ""]
 )
 def test_chunk_boundaries_do_not_change_the_documents(text: str) -> None:
-    expected = [document.data for document in read_documents(text.encode(), "f")]
+    expected = [document.data for document in parse_documents(text.encode(), "f")]
 
     assert [d.data for d in iterate_documents(OneByteStream(text.encode()), "f")] == expected
 

@@ -8,7 +8,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.loader import find_configuration
+from memqos.kubelet.loader import parse_fragment
 from memqos.memory_manager import Machine, NUMANode
 from memqos.memory_manager.config import settings_from_config
 
@@ -23,7 +23,7 @@ SCRIPT = f"#!/bin/sh\n/etc/eks/bootstrap.sh x --kubelet-extra-args '--{' --'.joi
 
 def read(data: object) -> KubeletConfig:
     """Serialize an object as JSON, and parse its kubelet settings."""
-    return find_configuration(json.dumps(data).encode(), "f").parse("f")
+    return parse_fragment(json.dumps(data).encode(), "f").parse("f")
 
 
 def test_microshift_config_with_a_storage_key_is_read() -> None:
@@ -32,13 +32,13 @@ def test_microshift_config_with_a_storage_key_is_read() -> None:
 
 def test_minikube_extra_config_is_read_as_flags() -> None:
     text = "minikube start --cpus=4 \\\n  --extra-config=kubelet.kube-reserved=memory=1Gi\n"
-    config = find_configuration(text.encode(), "f").parse("f")
+    config = parse_fragment(text.encode(), "f").parse("f")
     assert (config.kube_reserved, config.memory_available) == ({"memory": "1Gi"}, None)
 
 
 def test_kind_cluster_has_no_memory_eviction_threshold() -> None:
     """Reproduces kubernetes-sigs/kind#3238."""
-    config = find_configuration((SETUPS / "kind.yaml").read_bytes(), "f").parse("f")
+    config = parse_fragment((SETUPS / "kind.yaml").read_bytes(), "f").parse("f")
     (note,) = config.notes
     assert "no eviction threshold for memory" in note
     machine = Machine((NUMANode(0, 64 << 30, ()), NUMANode(1, 64 << 30, ())), 128 << 30)

@@ -12,9 +12,9 @@ from urllib.parse import quote
 import pytest
 
 from memqos.errors import InputError
-from memqos.formats.api_fields import Validation
-from memqos.kubelet.loader import find_configuration, parse_kubelet
-from memqos.kubelet.merge import lay_over
+from memqos.formats.api_fields import FieldValidation
+from memqos.kubelet.loader import parse_fragment, parse_kubelet
+from memqos.kubelet.merge import apply_overlay
 from memqos.memory_manager import derive_tolerance
 
 
@@ -64,7 +64,7 @@ FORMS = {
 
 @pytest.mark.parametrize("form", FORMS)
 def test_every_object_format_yields_the_same_settings(form: str) -> None:
-    config = find_configuration(json.dumps(FORMS[form]).encode(), "f").parse("f")
+    config = parse_fragment(json.dumps(FORMS[form]).encode(), "f").parse("f")
     assert config.memory_manager_policy == "Static"
     assert config.kube_reserved == {"memory": "1Gi"}
 
@@ -78,7 +78,7 @@ def test_every_object_format_yields_the_same_settings(form: str) -> None:
     ],
 )
 def test_flags_alone_add_a_note_about_defaults(text: str) -> None:
-    fragment = find_configuration(text.encode(), "f")
+    fragment = parse_fragment(text.encode(), "f")
     assert fragment.parse("f").kube_reserved == {"memory": "1Gi"}
     assert fragment.notes == (
         "assuming kubelet's defaults for settings that the flags do not specify",
@@ -137,7 +137,7 @@ IGNITION = {
     ],
 )
 def test_unit_or_launcher_yields_settings_and_assumptions(text: str, note: str) -> None:
-    config = find_configuration(text.encode(), "f").parse("f")
+    config = parse_fragment(text.encode(), "f").parse("f")
     assert config.memory_manager_policy == "Static"
     assert config.kube_reserved == {"memory": "1Gi"}
     assert note in " ".join(config.notes)
@@ -157,12 +157,12 @@ BOTTLEROCKET = (REPORTS / "setups" / "bottlerocket.toml").read_text()
 
 
 def test_bottlerocket_settings_map_to_kubelet_fields() -> None:
-    config = find_configuration(BOTTLEROCKET.encode(), "f").parse("f")
+    config = parse_fragment(BOTTLEROCKET.encode(), "f").parse("f")
     assert (config.memory_manager_policy, config.kube_reserved) == ("Static", {"memory": "1Gi"})
     (reserved,) = config.reserved_memory
     assert (reserved.numa_node, str(reserved.limits["memory"])) == (0, "1124Mi")
     assert config.memory_throttling_factor == 0.8
-    assert config.unstated == ("systemReserved",)
+    assert config.unspecified_fields == ("systemReserved",)
 
 
 OPENSHIFT_UNIT = """[Service]
@@ -186,21 +186,21 @@ spec:
 
 def test_unrelated_objects_are_ignored() -> None:
     text = f"kind: MachineConfig\nspec: {{}}\n---\nkind: ConfigMap\n---\n{TEXT}"
-    assert find_configuration(text.encode(), "f").parse("f").memory_manager_policy == "Static"
+    assert parse_fragment(text.encode(), "f").parse("f").memory_manager_policy == "Static"
 
 
 @pytest.mark.parametrize("flags", ["$KUBELET_ARGS", "--node-ip=${IP}"])
 def test_unread_environment_file_is_named_and_leaves_fields_unspecified(flags: str) -> None:
     unit = f"[Service]\nEnvironmentFile=/etc/k.env\nExecStart=/usr/bin/kubelet {flags}\n"
-    config = find_configuration(unit.encode(), "f").parse("f")
+    config = parse_fragment(unit.encode(), "f").parse("f")
     assert "/etc/k.env" in " ".join(config.notes)
-    assert {"memoryManagerPolicy", "systemReserved"} <= {*config.unstated}
+    assert {"memoryManagerPolicy", "systemReserved"} <= {*config.unspecified_fields}
 
 
 def test_empty_feature_gates_flag_keeps_the_gates_of_the_file() -> None:
-    unit = find_configuration(b"[Service]\nExecStart=kubelet --v=2 --feature-gates=${G}\n", "u")
-    file = find_configuration(b"kind: KubeletConfiguration\nfeatureGates: {A: true}\n", "f")
-    assert lay_over(file, unit).parse("f").feature_gates == {"A": True}
+    unit = parse_fragment(b"[Service]\nExecStart=kubelet --v=2 --feature-gates=${G}\n", "u")
+    file = parse_fragment(b"kind: KubeletConfiguration\nfeatureGates: {A: true}\n", "f")
+    assert apply_overlay(file, unit).parse("f").feature_gates == {"A": True}
 
 
 @pytest.mark.parametrize(
@@ -237,33 +237,33 @@ def test_empty_feature_gates_flag_keeps_the_gates_of_the_file() -> None:
 )
 def test_invalid_input_raises_with_a_description(text: str, message: str) -> None:
     with pytest.raises(InputError) as caught:
-        find_configuration(text.encode(), "f").parse("f")
+        parse_fragment(text.encode(), "f").parse("f")
     assert message in str(caught.value)
 
 
 def test_error_in_a_nested_config_has_the_line_of_the_file() -> None:
     text = "kind: KubeletConfig\nspec:\n  kubeletConfig:\n    evictionHard: 5\n"
     with pytest.raises(InputError, match=r"^f: line 4: \$\.evictionHard: "):
-        find_configuration(text.encode(), "f").parse("f")
+        parse_fragment(text.encode(), "f").parse("f")
 
 
 def test_unknown_field_follows_the_validation_mode() -> None:
     text = "kind: KubeletConfiguration\nmemoryThrotlingFactor: 0.9\nmaxPods: 5\n"
-    fragment = find_configuration(text.encode(), "f")
+    fragment = parse_fragment(text.encode(), "f")
     (note,) = fragment.parse("f").notes
     assert note.endswith(
         "$.memoryThrotlingFactor: unknown field; did you mean memoryThrottlingFactor?"
     )
-    assert fragment.parse("f", Validation.IGNORE).notes == ()
+    assert fragment.parse("f", FieldValidation.IGNORE).notes == ()
     with pytest.raises(InputError, match=r"^f: line 2: \$\.memoryThrotlingFactor: unknown"):
-        fragment.parse("f", Validation.STRICT)
+        fragment.parse("f", FieldValidation.STRICT)
 
 
 def test_mistakes_in_the_wrapping_object_are_reported() -> None:
     text = b"version: v1alpha1\nmachine: {kubelet: {image: x, extraconfig: {maxPods: 5}}}"
-    assert "did you mean extraConfig?" in " ".join(find_configuration(text, "f").notes)
+    assert "did you mean extraConfig?" in " ".join(parse_fragment(text, "f").notes)
     with pytest.raises(InputError, match="kind: expected KubeletConfiguration"):
-        find_configuration(b'{"kubeletconfig": {"kind": "Pod", "maxPods": 5}}', "f")
+        parse_fragment(b'{"kubeletconfig": {"kind": "Pod", "maxPods": 5}}', "f")
 
 
 def test_drop_in_merges_maps_but_flag_replaces_them() -> None:
@@ -271,49 +271,49 @@ def test_drop_in_merges_maps_but_flag_replaces_them() -> None:
     def read(**fields: object) -> bytes:
         return json.dumps({"kind": "KubeletConfiguration", **fields}).encode()
 
-    base = find_configuration(
+    base = parse_fragment(
         read(kubeReserved={"memory": "1Gi", "cpu": "1"}, cgroupRoot="/a"), "base"
     )
-    drop_in = find_configuration(
+    drop_in = parse_fragment(
         read(kubeReserved={"cpu": None, "pid": "9"}, evictionHard={"nodefs.available": "5%"}), "d"
     )
-    merged = lay_over(base, drop_in).parse("f")
+    merged = apply_overlay(base, drop_in).parse("f")
     assert merged.kube_reserved == {"memory": "1Gi", "pid": "9"}
     assert merged.cgroup_root == "/a"
     assert merged.memory_available == "100Mi"
-    flags = find_configuration(b"--kube-reserved=memory=2Gi", "flags")
-    assert lay_over(base, flags).parse("f").kube_reserved == {"memory": "2Gi"}
+    flags = parse_fragment(b"--kube-reserved=memory=2Gi", "flags")
+    assert apply_overlay(base, flags).parse("f").kube_reserved == {"memory": "2Gi"}
 
 
 def test_process_list_needs_exactly_one_kubelet() -> None:
     server = "root 7 kube-apiserver --kubelet-client-key=x --feature-gates=MemoryQoS=false"
     kubelet = "root 8 /usr/bin/kubelet --kube-reserved=memory=1Gi"
-    config = find_configuration(f"{server}\n{kubelet}\n".encode(), "f").parse("f")
+    config = parse_fragment(f"{server}\n{kubelet}\n".encode(), "f").parse("f")
     assert (dict(config.kube_reserved), dict(config.feature_gates)) == ({"memory": "1Gi"}, {})
     with pytest.raises(InputError, match="2 kubelets"):
-        find_configuration(f"{kubelet}\n{kubelet}\n".encode(), "f")
+        parse_fragment(f"{kubelet}\n{kubelet}\n".encode(), "f")
 
 
 def test_only_bare_flags_leave_fields_unspecified() -> None:
-    flags = find_configuration(b"--kube-reserved=memory=1Gi", "f")
-    unstated = ("memoryManagerPolicy", "reservedMemory", "systemReserved")
-    assert flags.parse("f").unstated == unstated
-    command = find_configuration(b"/usr/bin/kubelet --kube-reserved=memory=1Gi", "f")
-    assert command.parse("f").unstated == ()
-    complete = find_configuration(json.dumps({"kubeletconfig": {"maxPods": 5}}).encode(), "f")
-    assert lay_over(complete, flags).parse("f").unstated == ()
+    flags = parse_fragment(b"--kube-reserved=memory=1Gi", "f")
+    unspecified_fields = ("memoryManagerPolicy", "reservedMemory", "systemReserved")
+    assert flags.parse("f").unspecified_fields == unspecified_fields
+    command = parse_fragment(b"/usr/bin/kubelet --kube-reserved=memory=1Gi", "f")
+    assert command.parse("f").unspecified_fields == ()
+    complete = parse_fragment(json.dumps({"kubeletconfig": {"maxPods": 5}}).encode(), "f")
+    assert apply_overlay(complete, flags).parse("f").unspecified_fields == ()
 
 
 def test_k3s_plus_key_appends_to_kubelet_arg() -> None:
     text = b"kubelet-arg: [kube-reserved=memory=1Gi]\nkubelet-arg+: memory-manager-policy=Static"
-    config = find_configuration(text, "f").parse("f")
+    config = parse_fragment(text, "f").parse("f")
     assert (config.kube_reserved, config.memory_manager_policy) == ({"memory": "1Gi"}, "Static")
 
 
 def test_kubelet_config_in_a_list_is_read() -> None:
     config = {"kind": "KubeletConfig", "spec": {"kubeletConfig": CONFIG}}
     text = json.dumps({"kind": "List", "items": [{"kind": "ConfigMap", "data": {}}, config]})
-    parsed = find_configuration(text.encode(), "f").parse("f")
+    parsed = parse_fragment(text.encode(), "f").parse("f")
     assert parsed.memory_manager_policy == "Static"
 
 
@@ -339,11 +339,11 @@ UNKNOWN_FIELDS = {"a": 1, "b": {"c": True}}
 )
 def test_config_without_any_known_field_raises(form: dict[str, Any]) -> None:
     with pytest.raises(InputError):
-        find_configuration(json.dumps(form).encode(), "f").parse("f")
+        parse_fragment(json.dumps(form).encode(), "f").parse("f")
 
 
 def test_many_blank_lines_do_not_hang_the_parsers() -> None:
-    assert find_configuration(b" \n" * 500_000 + b"--v=2 --node-ip=::1", "f").is_partial
+    assert parse_fragment(b" \n" * 500_000 + b"--v=2 --node-ip=::1", "f").is_partial
     assert derive_tolerance(" \n" * 500_000).size_bytes is None
 
 
@@ -355,24 +355,22 @@ I1110 10:00:00.1  1042 flags.go:64] FLAG: --system-reserved="memory=1Gi"
 
 
 def test_logged_flags_are_accepted_only_without_a_config_file() -> None:
-    config = find_configuration(FLAG_LOG.format("").encode(), "f").parse("f")
+    config = parse_fragment(FLAG_LOG.format("").encode(), "f").parse("f")
     assert (config.memory_manager_policy, config.system_reserved) == ("Static", {"memory": "1Gi"})
     with pytest.raises(InputError, match="logs flag defaults"):
-        find_configuration(FLAG_LOG.format("/k.yaml").encode(), "f")
+        parse_fragment(FLAG_LOG.format("/k.yaml").encode(), "f")
 
 
 def test_file_after_flags_is_not_treated_as_a_drop_in() -> None:
-    flags = find_configuration(b"--kube-reserved=memory=1Gi", "f")
-    file = find_configuration(
-        b"kind: KubeletConfiguration\nevictionHard: {pid.available: 1%}", "f"
-    )
-    config = lay_over(flags, file).parse("f")
+    flags = parse_fragment(b"--kube-reserved=memory=1Gi", "f")
+    file = parse_fragment(b"kind: KubeletConfiguration\nevictionHard: {pid.available: 1%}", "f")
+    config = apply_overlay(flags, file).parse("f")
     assert (config.memory_available, config.kube_reserved) == (None, {"memory": "1Gi"})
 
 
 def test_openshift_auto_sizing_adds_a_note() -> None:
     text = b"kind: KubeletConfig\nspec: {autoSizingReserved: true, kubeletConfig: {maxPods: 9}}"
-    assert "by the size of the node" in " ".join(find_configuration(text, "f").notes)
+    assert "by the size of the node" in " ".join(parse_fragment(text, "f").notes)
 
 
 VARIABLE = "[Service]\nEnvironment=A=" + "a" * 60_000 + "\nExecStart=kubelet "
@@ -476,6 +474,6 @@ def test_parse_kubelet_accepts_mappings() -> None:
 
 def test_drop_in_over_mistyped_eviction_thresholds_raises() -> None:
     text = f"{TEXT}evictionHard: 5\nmergeDefaultEvictionSettings: true"
-    base = find_configuration(text.encode(), "f")
+    base = parse_fragment(text.encode(), "f")
     with pytest.raises(InputError, match="evictionHard"):
-        lay_over(base, base)
+        apply_overlay(base, base)

@@ -27,10 +27,10 @@ def spec(container: Any = GUARANTEED, init: Any = None, **fields: Any) -> dict[s
     }
 
 
-def admitted(pod_spec: object, *limits: object, release: int = 34) -> Pod:
+def admitted(pod_spec: object, *limits: object, minor_version: int = 34) -> Pod:
     """Admit a pod into a namespace with LimitRange items."""
     items = parse_limit_range({"limits": list(limits)}, "$")
-    return admit(parse_pod("Pod", {"name": "p"}, pod_spec), items, {}, release=release)
+    return admit(parse_pod("Pod", {"name": "p"}, pod_spec), items, {}, minor_version=minor_version)
 
 
 @pytest.mark.parametrize("empty", [{}, {"limits": {}}, {"requests": None}])
@@ -46,11 +46,13 @@ def test_empty_pod_resources_are_besteffort_before_1_37(
     assert answer.code == (1 if qos == "BestEffort" else 0)
 
 
-@pytest.mark.parametrize(("release", "request_bytes"), [(36, 2 << 30), (37, 1 << 30)])
+@pytest.mark.parametrize(("minor_version", "request_bytes"), [(36, 2 << 30), (37, 1 << 30)])
 def test_pod_request_follows_limit_range_defaults_from_1_37(
-    release: int, request_bytes: int
+    minor_version: int, request_bytes: int
 ) -> None:
-    pod = admitted(spec({}, resources={"limits": {"memory": "2Gi"}}), DEFAULT_1GI, release=release)
+    pod = admitted(
+        spec({}, resources={"limits": {"memory": "2Gi"}}), DEFAULT_1GI, minor_version=minor_version
+    )
     assert to_bytes(pod_request(pod)) == request_bytes
 
 
@@ -62,9 +64,9 @@ def test_absent_pod_request_is_defaulted_again_after_limit_ranges() -> None:
 
 def test_init_limit_above_pod_limit_is_rejected_from_1_38() -> None:
     init = {"requests": {"memory": "1Mi"}, "limits": {"memory": "2Gi"}}
-    admitted(spec(init=init, resources=GUARANTEED), release=37)
+    admitted(spec(init=init, resources=GUARANTEED), minor_version=37)
     with pytest.raises(InputError, match="limit of container init"):
-        admitted(spec(init=init, resources=GUARANTEED), release=38)
+        admitted(spec(init=init, resources=GUARANTEED), minor_version=38)
 
 
 @pytest.mark.parametrize("requests", [{"cpu": "0.9991"}, {"cpu": "999001u"}, {"memory": " 1Gi "}])

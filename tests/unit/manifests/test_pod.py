@@ -59,8 +59,8 @@ def test_pod_level_cpu_limit_without_memory_is_burstable() -> None:
     assert qos_class(pod(5, requests=cpu, limits=cpu)) is QOSClass.BURSTABLE
 
 
-@pytest.mark.parametrize(("release", "expected"), [(36, "Burstable"), (37, "Guaranteed")])
-def test_hugepages_alone_are_pod_level_resources(release: int, expected: str) -> None:
+@pytest.mark.parametrize(("minor_version", "expected"), [(36, "Burstable"), (37, "Guaranteed")])
+def test_hugepages_alone_are_pod_level_resources(minor_version: int, expected: str) -> None:
     """The API server defaults the pod-level requests and, from 1.37, the limits."""
     amounts = {"cpu": "1", "memory": "1Gi"}
     resources = {"requests": amounts, "limits": amounts}
@@ -69,7 +69,9 @@ def test_hugepages_alone_are_pod_level_resources(release: int, expected: str) ->
         "containers": [{"name": "a", "resources": resources}],
     }
 
-    defaulted = default_requests(parse_pod("Pod", {"name": "a"}, spec), release=release)
+    defaulted = default_requests(
+        parse_pod("Pod", {"name": "a"}, spec), minor_version=minor_version
+    )
 
     assert defaulted.requests == defaulted.containers[0].requests
     assert qos_class(defaulted) == expected
@@ -88,10 +90,10 @@ def test_sidecar_limit_covers_a_later_init_container_before_1_37() -> None:
 
     parsed = parse_pod("Pod", {"name": "p"}, pod_spec)
 
-    assert (limits_declared(parsed, release=36), limits_declared(parsed)) == (True, False)
+    assert (limits_declared(parsed, minor_version=36), limits_declared(parsed)) == (True, False)
 
     pod_spec["initContainers"] = [{"name": "s", "restartPolicy": "Always"}]
-    assert not limits_declared(parse_pod("Pod", {"name": "p"}, pod_spec), release=36)
+    assert not limits_declared(parse_pod("Pod", {"name": "p"}, pod_spec), minor_version=36)
 
 
 @pytest.mark.parametrize(

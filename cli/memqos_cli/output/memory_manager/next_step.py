@@ -19,8 +19,8 @@ from memqos.adapters.node.kubelet_config import find_node_config
 from memqos.adapters.node.kubelet_flags import read_recorded_root_dir
 from memqos.adapters.node.memory import KUBELET_CONFIG
 from memqos.errors import MemqosError
-from memqos.kubelet.loader import find_configuration
-from memqos.kubelet.merge import Configuration
+from memqos.kubelet.loader import parse_fragment
+from memqos.kubelet.merge import ConfigFragment
 from memqos.memory_manager import Action, NodeAccess, Remedy, main_command, plan_steps
 from memqos.results import Edit, Step
 from memqos_cli.output.results import advice_fields, advice_text, command_line, edit_lines
@@ -121,7 +121,7 @@ def _locate_edits(fields: Mapping[str, object], host: Host | None, log: str) -> 
     return [edit for edit in edits if edit.fields]
 
 
-def _find_config(host: Host | None, log: str) -> tuple[str, Configuration | None]:
+def _find_config(host: Host | None, log: str) -> tuple[str, ConfigFragment | None]:
     """Name the file that has kubelet's configuration, and read it where that is possible."""
     params = click.get_current_context().params
     names = params["kubelet_config"]
@@ -129,11 +129,11 @@ def _find_config(host: Host | None, log: str) -> tuple[str, Configuration | None
     if not names:
         if program := re.search(_RANCHER, log):  # they give kubelet flags
             name = program[1] or "k3s"
-            return f"kubelet-arg of /etc/rancher/{name}/config.yaml", Configuration()
+            return f"kubelet-arg of /etc/rancher/{name}/config.yaml", ConfigFragment()
         on_node = f"/{KUBELET_CONFIG}" if host.is_packed else host.display(KUBELET_CONFIG)
         return find_node_config(host) or (on_node, None)
     with suppress(MemqosError):  # a folder, or standard input, which is read by now
-        return names[0], find_configuration(read_input(names[0]), names[0])
+        return names[0], parse_fragment(read_input(names[0]), names[0])
     return " and ".join(names), None
 
 

@@ -10,7 +10,7 @@ from xml.etree import ElementTree as ET
 
 from memqos import __version__
 from memqos.adapters.package_data import CodeText, code_texts
-from memqos.adapters.source_map import Place, Sources
+from memqos.adapters.source_map import Location, SourceMap
 from memqos.memory_qos import Finding, Plan, Severity
 from memqos_cli.output.results import advice_text
 from memqos_cli.output.terminal import printable, utc
@@ -21,7 +21,7 @@ _SARIF_LEVELS = {Severity.INFO: "note", Severity.WARNING: "warning", Severity.ER
 _GITHUB = {Severity.INFO: "notice", Severity.WARNING: "warning", Severity.ERROR: "error"}
 
 
-def render(plan: Plan, sources: Sources, output: str, times: tuple[float, float]) -> str:
+def render(plan: Plan, sources: SourceMap, output: str, times: tuple[float, float]) -> str:
     """Render the findings as ``junit``, ``sarif`` or ``github``.
 
     Args:
@@ -35,7 +35,7 @@ def render(plan: Plan, sources: Sources, output: str, times: tuple[float, float]
     return {"sarif": _sarif, "github": _github}[output](plan, sources)
 
 
-def _junit(plan: Plan, sources: Sources, times: tuple[float, float]) -> str:
+def _junit(plan: Plan, sources: SourceMap, times: tuple[float, float]) -> str:
     """One test case for the node and one for each pod; errors and warnings fail it.
 
     GitLab reads `file` and `time` of a case, Jenkins `timestamp` and `hostname` of a suite.
@@ -71,7 +71,7 @@ def _junit(plan: Plan, sources: Sources, times: tuple[float, float]) -> str:
         hostname=printable(socket.gethostname()),
     )
     for name, found in cases.items():
-        place = sources.of_pod(None if name == "node" else name)
+        place = sources.locate_pod(None if name == "node" else name)
         case = ET.SubElement(
             suite,
             "testcase",
@@ -94,10 +94,10 @@ def _junit(plan: Plan, sources: Sources, times: tuple[float, float]) -> str:
     return '<?xml version="1.0" encoding="UTF-8"?>\n' + ET.tostring(root, "unicode") + "\n"
 
 
-def _lines(findings: list[Finding], sources: Sources) -> str:
+def _lines(findings: list[Finding], sources: SourceMap) -> str:
     lines = []
     for finding in findings:
-        place = sources.place(finding)
+        place = sources.locate(finding)
         where = "" if place is None else f"{_name(place)}:{place.line}: "
         lines.append(f"{where}{finding.severity} {finding.code}: {finding.message}")
         lines += advice_text(finding.advice, indent=2).splitlines()
@@ -110,11 +110,11 @@ def _message(finding: Finding) -> str:
     return f"{finding.subject or 'node'}: {finding.message}\n{step}"
 
 
-def _name(place: Place) -> str:
+def _name(place: Location) -> str:
     return "stdin" if place.file == "-" else place.file
 
 
-def _sarif(plan: Plan, sources: Sources) -> str:
+def _sarif(plan: Plan, sources: SourceMap) -> str:
     results = []
     for finding in plan.findings:
         result: dict[str, Any] = {
@@ -128,7 +128,7 @@ def _sarif(plan: Plan, sources: Sources) -> str:
             },
         }
         # Code scanning refuses results without a location.
-        place = sources.place(finding) or Place("-", 1)
+        place = sources.locate(finding) or Location("-", 1)
         result["locations"] = [
             {
                 "physicalLocation": {
@@ -171,10 +171,10 @@ def _uri(path: str) -> str:
     )
 
 
-def _github(plan: Plan, sources: Sources) -> str:
+def _github(plan: Plan, sources: SourceMap) -> str:
     lines = []
     for finding in plan.findings:
-        place = sources.place(finding)
+        place = sources.locate(finding)
         properties = [("title", f"memqos {finding.code}")]
         if place is not None and place.file != "-":
             properties = [("file", place.file), ("line", str(place.line)), *properties]

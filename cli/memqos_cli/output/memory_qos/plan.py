@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from memqos._util import counted
-from memqos.adapters.source_map import Sources
+from memqos.adapters.source_map import SourceMap
 from memqos.manifests.pod import QOSClass
 from memqos.memory_qos import (
     Plan,
@@ -82,7 +82,7 @@ def _fields(plan: Plan) -> dict[str, Any]:
     return found
 
 
-def render(plan: Plan, sources: Sources, output: str, times: tuple[float, float]) -> str:
+def render(plan: Plan, sources: SourceMap, output: str, times: tuple[float, float]) -> str:
     """Render a plan in any format.
 
     Args:

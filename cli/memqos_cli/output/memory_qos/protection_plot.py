@@ -63,7 +63,7 @@ def draw(found: tuple[Protected, ...], file: str, labels: Mapping[str, str]) -> 
         labels: what pods and containers are called, by path.
 
     Raises:
-        MachineError: it cannot be written.
+        HostIOError: it cannot be written.
     """
     save_plot(
         file, plot_title(found), lambda figure: draw_tree(figure, found, labels), _subtitle(found)

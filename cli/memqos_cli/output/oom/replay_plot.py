@@ -40,7 +40,7 @@ def draw(replays: Sequence[list[Step]], path: str) -> None:
     """Draw a replay, or two of the same recording, to a file.
 
     Raises:
-        MachineError: it cannot be written.
+        HostIOError: it cannot be written.
     """
     replays = [_by_date(each) for each in replays]
     steps = replays[0]

@@ -12,10 +12,10 @@ from contextlib import contextmanager, suppress
 from attrs import define, field
 
 from memqos._util import counted
-from memqos.adapters.fs.files import machine_error, write_atomically
+from memqos.adapters.fs.files import host_io_error, write_atomically
 from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos.adapters.oom.watcher import Observation
-from memqos.errors import MachineError, MemqosError
+from memqos.errors import HostIOError, MemqosError
 from memqos.oom import ActionOutcome, ActionRecord, Cycle, Outcome, Sample
 from memqos_cli.output.prometheus import counter, render
 from memqos_cli.output.terminal import offer, printable
@@ -144,9 +144,9 @@ class WatchOutputs:
             except BrokenPipeError:
                 if self.is_sole:
                     raise
-                raise MachineError("standard output", os.strerror(errno.EPIPE)) from None
+                raise HostIOError("standard output", os.strerror(errno.EPIPE)) from None
             except OSError as error:
-                raise machine_error("standard output", error) from error
+                raise host_io_error("standard output", error) from error
 
     def report_missed(self, missed: int, now_ns: int) -> None:
         """Count missed ticks, and report them every now and then."""

@@ -3,6 +3,7 @@
 from typing import Any
 
 import pytest
+from attrs import evolve
 
 from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
 from memqos.memory_manager import (
@@ -140,7 +141,7 @@ def test_memory_for_pods_excludes_the_reservation_and_the_image() -> None:
     ("reserved", "message"),
     [
         (config(systemReserved="9Gi"), "9.10 GiB must be reserved, and the NUMA nodes have"),
-        (config()._replace(eviction_hard={}), "nothing is reserved"),
+        (evolve(config(), eviction_hard={}), "nothing is reserved"),
     ],
 )
 def test_what_cannot_be_reserved_is_refused(reserved: KubeletConfig, message: str) -> None:

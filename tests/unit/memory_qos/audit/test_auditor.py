@@ -106,7 +106,7 @@ def test_top_level_memory_min_beyond_the_machine() -> None:
 def test_kubepods_beyond_allocatable(own: int, expected: list[str]) -> None:
     """From what kubectl shows on a warning, from the absolute allocatable on an error."""
     # Of 1024 MiB 24 are reserved, and 100 are the eviction threshold.
-    kubelet = TIERED._replace(system_reserved={"memory": "24Mi"})
+    kubelet = evolve(TIERED, system_reserved={"memory": "24Mi"})
     found = audit_cgroups(
         tree({"/kubepods": {"min": own * MIB}}), kubelet, NodeFacts(capacity_bytes=1024 * MIB)
     )
