@@ -6,6 +6,7 @@ import re
 
 from memqos._util import parse_int
 from memqos.errors import InputError
+from memqos.formats.fields import redact
 
 
 _UNIT_NS = {
@@ -35,18 +36,18 @@ def parse_duration(text: str) -> int:
     if rest == "0":
         return 0
     if not rest:
-        raise InputError(f"{text!r} is not a duration, such as 500ms, 10s or 1h30m")
+        raise InputError(f"{redact(text)!r} is not a duration, such as 500ms, 10s or 1h30m")
     total = 0
     for integer, fraction, unit in _TERM.findall(rest):
         if not integer and not fraction:
-            raise InputError(f"{text!r} is not a duration, such as 500ms, 10s or 1h30m")
+            raise InputError(f"{redact(text)!r} is not a duration, such as 500ms, 10s or 1h30m")
         if unit not in _UNIT_NS:
-            problem = f"the unknown unit {unit!r}" if unit else "no unit"
-            raise InputError(f"{text!r} has {problem}; units are ns, us, ms, s, m, h")
+            problem = f"the unknown unit {redact(unit)!r}" if unit else "no unit"
+            raise InputError(f"{redact(text)!r} has {problem}; units are ns, us, ms, s, m, h")
         total += _term_ns(integer, fraction, _UNIT_NS[unit])
         # Like Go, check after each term. The range of int64 is asymmetric.
         if total > _LIMIT or (total == _LIMIT and not negative):
-            raise InputError(f"{text!r} does not fit a 64-bit duration")
+            raise InputError(f"{redact(text)!r} does not fit a 64-bit duration")
 
     return -total if negative else total
 

@@ -308,7 +308,7 @@ def eviction_threshold_bytes(threshold: str | None, capacity_bytes: int) -> int:
         return quantity.value
     number = threshold.rstrip("%")
     if len(number) > 40 or not re.fullmatch(_PERCENT, number):
-        raise InputError(f"{threshold!r} is not a percentage")
+        raise InputError(f"{fields.redact(threshold)!r} is not a percentage")
     percent = _float32(max(-_MAX_PERCENT, min(float(number), _MAX_PERCENT)))
     share = _float32(percent / 100)
     if not 0 <= share <= 1:

@@ -151,6 +151,9 @@ def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
     table = Field(document).get("settings", "kubernetes")
     if not table.value:
         raise InputError("missing table", path=table.path)
+    _reject_user_data(
+        Field(document).get("settings"), "bootstrap-containers", "bootstrap-commands"
+    )
     settings = {
         re.sub("-([a-z])", lambda match: match[1].upper(), key): value
         for key, value in fields.mapping(table.value, table.path).items()
@@ -311,6 +314,9 @@ def _eksctl(document: Field) -> ConfigFragment | None:
             _reject_user_data(
                 group, "overrideBootstrapCommand", "preBootstrapCommands", "launchTemplate"
             )
+            _reject_user_data(
+                group.get("bottlerocket", "settings"), "kubernetes", "bootstrap-containers"
+            )
             pools.append(_loose_config(group.get("kubeletExtraConfig")))
     return _node_pool("node group", *pools) if pools else None
 
@@ -405,6 +411,8 @@ def _rancher(document: Field) -> ConfigFragment | None:
 
 
 def _rke(document: Field) -> ConfigFragment | None:
+    if not isinstance(document.get("services").value, dict):
+        return None
     arguments = document.get("services", "kubelet", "extra_args")
     return _node_pool("file", _flags(arguments)) if arguments.value else None
 
@@ -479,6 +487,8 @@ def _talos_machine_config(document: Field) -> ConfigFragment | None:
 
 def _talos_resource(document: Field) -> ConfigFragment | None:
     """Extract from ``talosctl get machineconfig`` or ``talosctl get kubeletspec``."""
+    if isinstance(document.get("metadata").value, str):
+        return None
     spec = document.get("spec")
     if str(document.get("metadata", "type").value).startswith("MachineConfig"):
         if not isinstance(spec.value, str):

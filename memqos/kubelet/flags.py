@@ -165,11 +165,18 @@ def split_command(text: str) -> list[str]:
                 raise InputError("a comment interrupts the command line")
         elif token not in ("\n", "\\\n"):
             word = _unquote(token)
-            if words and previous == "\n" and not word.startswith("-"):
+            starts_command = bool(words) and previous == "\n" and not word.startswith("-")
+            if starts_command or _has_shell_operator(token):
                 raise InputError("several commands; shell scripts are not supported")
             words.append(word)
         previous = token
     return words
+
+
+def _has_shell_operator(token: str) -> bool:
+    """Detect an unquoted ``|``, ``&`` or ``;``, except before a NUMA node in --reserved-memory."""
+    operator = re.compile(r"[|&]|;(?![0-9]+:)")
+    return any(operator.match(token, piece.start()) for piece in re.finditer(_PIECE, token))
 
 
 def _tokens(text: str, *, comments: bool = False) -> Iterator[str]:
@@ -219,7 +226,7 @@ def group_literal_flags(words: Sequence[str]) -> dict[str, list[str]]:
     """
     flags, operands = _group_flags(words)
     require_literal([*operands, *flags])
-    if any(operands) or any(re.search(r"\{%|%\{|&&|\|\||;$", word) for word in words):
+    if any(operands) or any(re.search(r"\{%|%\{|&&|\|\||;$|^--$", word) for word in words):
         raise InputError("expected only flags; shell and template syntax is not supported")
     return flags
 

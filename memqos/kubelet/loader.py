@@ -24,21 +24,22 @@ from memqos.kubelet.merge import CONFIGZ_HINT, KIND, ConfigFragment, merge_fragm
 __all__ = ["KubeletConfig", "parse_fragment", "parse_kubelet"]
 
 _FLAGS_ONLY_NOTE: Final = "assuming kubelet's defaults for settings that the flags do not specify"
-#: The keys under which kubeadm, k0s and HyperShift store a configuration, and common file names.
-_CONFIG_MAP_KEYS: Final = (
+#: The ConfigMap keys of kubeadm and k0s, and common file names.
+_KUBELET_KEYS: Final = (
     "kubelet",
     "kubeletConfiguration",
-    "config",
-    "config.yaml",
     "kubelet.yaml",
     "kubelet.conf",
     "kubelet-config.yaml",
 )
+#: ConfigMap keys that HyperShift uses for kubelet, but other programs use too.
+_GENERIC_KEYS: Final = ("config", "config.yaml")
 #: Node pools whose kubelet settings can be in an object of another kind.
 _INHERITING_KINDS: Final = ("EC2NodeClass", "InstanceGroup", "NodePool")
 #: Top-level keys of unsupported formats that are valid YAML.
 _UNSUPPORTED_KEYS: Final = {
     "write_files": "cloud-init user data",
+    "bootcmd": "cloud-init user data",
     "runcmd": "cloud-init user data",
     "ignition": "Ignition",
     "variant": "Butane",
@@ -140,7 +141,8 @@ def _extract_all(documents: Sequence[Document]) -> ConfigFragment | None:
 def _select(configs: list[ConfigFragment], config_maps: Sequence[Field]) -> ConfigFragment | None:
     # A ConfigMap can hold any text, so it never competes with a typed object.
     if all(config.fields is None for config in configs):
-        configs += [config for item in config_maps for config in _extract_config_map(item)]
+        keys = _KUBELET_KEYS if configs else _KUBELET_KEYS + _GENERIC_KEYS
+        configs += [config for item in config_maps for config in _extract_config_map(item, keys)]
     elif any(item.get("data", "kubelet").value for item in config_maps):
         note = "ignored a ConfigMap with the key kubelet, since the file has another configuration"
         configs = [evolve(config, notes=(*config.notes, note)) for config in configs]
@@ -159,18 +161,18 @@ def _objects(document: Document) -> list[Field]:
     for key, name in _UNSUPPORTED_KEYS.items():
         if kind is None and key in document.data:
             raise InputError(f"{name} is not supported")
-    if isinstance(kind, str) and kind.endswith("List"):
+    if str(kind).endswith("List") and isinstance(document.data.get("items"), list):
         return [item for item in root.get("items").elements() if isinstance(item.value, dict)]
     return [root]
 
 
-def _extract_config_map(config_map: Field) -> Iterator[ConfigFragment]:
-    for key in _CONFIG_MAP_KEYS:
+def _extract_config_map(config_map: Field, keys: Sequence[str]) -> Iterator[ConfigFragment]:
+    for key in keys:
         text = config_map.get("data", key)
         try:
             documents = text.documents() if text.value else []
         except InputError:
-            if key.startswith("kubelet"):
+            if key in _KUBELET_KEYS:
                 raise
             continue  # the configuration of another program
         for document in documents:

@@ -37,12 +37,14 @@ class Unit:
         variables: the environment of the service.
         environment_files: the paths in ``EnvironmentFile``.
         invalid_lines: the numbers of the lines that are not unit syntax. systemd skips them.
+        is_drop_in: whether the text resets an ``ExecStart`` that it does not contain.
     """
 
     arguments: tuple[str, ...]
     variables: Mapping[str, str]
     environment_files: tuple[str, ...]
     invalid_lines: tuple[int, ...]
+    is_drop_in: bool
 
     @property
     def text(self) -> str:
@@ -73,12 +75,18 @@ def parse_unit(text: str, environment: str | None = None) -> Unit | None:
             name, _, value = assignment.partition("=")
             variables[name] = value
     variables.update(parse_environment(environment or ""))
+    for entry in split_words(" ".join(settings["UnsetEnvironment"])):
+        name, has_value, value = entry.partition("=")
+        if not has_value or variables.get(name) == value:
+            variables[name] = ""
     files = tuple(path.removeprefix("-") for path in settings["EnvironmentFile"])
     words = split_words(settings["ExecStart"][-1].lstrip("-+!")) if settings["ExecStart"] else []
     if words[1:-1] == ["-c"] and words[0].rpartition("/")[2] in ("sh", "bash"):
         words = split_words(words[-1])
-    arguments = _expand(words, variables, is_complete=environment is not None or not files)
-    return Unit(tuple(arguments), variables, files, tuple(invalid_lines))
+    is_drop_in = _is_drop_in(text)
+    is_complete = environment is not None or not (files or is_drop_in)
+    arguments = _expand(words, variables, is_complete=is_complete)
+    return Unit(tuple(arguments), variables, files, tuple(invalid_lines), is_drop_in)
 
 
 def parse_environment(text: str, *, strict: bool = False) -> dict[str, str]:
@@ -114,9 +122,22 @@ def split_flag_file(text: str) -> dict[str, list[str]]:
     return split_flags(" ".join(parse_environment(text).values() or lines))
 
 
+def _is_drop_in(text: str) -> bool:
+    for _number, line in _logical_lines(text):
+        name, _, value = line.partition("=")
+        if name.strip() == "ExecStart":
+            return not value
+    return False
+
+
 def _service_settings(text: str) -> tuple[dict[str, list[str]], list[int]]:
     """Return the values of the relevant settings, and the numbers of invalid lines."""
-    settings: dict[str, list[str]] = {"ExecStart": [], "Environment": [], "EnvironmentFile": []}
+    settings: dict[str, list[str]] = {
+        "ExecStart": [],
+        "Environment": [],
+        "EnvironmentFile": [],
+        "UnsetEnvironment": [],
+    }
     invalid_lines = []
     section = "[Service]"
     for number, line in _logical_lines(text):

@@ -136,6 +136,9 @@ def _parse_unit(text: str) -> ConfigFragment:
         config = ConfigFragment(is_partial=True)  # the flags are in drop-ins or environment files
     else:
         config = _parse_arguments(unit.arguments)
+    if unit.is_drop_in:
+        note = "assuming that no other file of the unit sets variables; see 'systemctl cat'"
+        config = evolve(config, notes=(*config.notes, note))
     return evolve(
         config,
         referenced_files=(*config.referenced_files, *files),
@@ -151,6 +154,7 @@ def _parse_variables(variables: Mapping[str, str]) -> ConfigFragment:
     """Combine the flags in variables such as ``KUBELET_EXTRA_ARGS``."""
     flags: dict[str, list[str]] = {}
     notes = []
+    memory_variables = set()
     for name, value in variables.items():
         if not re.fullmatch(_KUBELET_VARIABLE, name[:100]):
             if any(f"--{flag}" in value for flag in FLAGS):
@@ -160,6 +164,10 @@ def _parse_variables(variables: Mapping[str, str]) -> ConfigFragment:
                 # The unit decides the order of the variables.
                 if flags.setdefault(flag, values) != values and flag in FLAGS:
                     raise InputError(f"several variables set --{flag}, in an unknown order")
+                if flag in FLAGS:
+                    memory_variables.add(name)
+    if len(memory_variables) > 1:
+        notes.append(f"assuming that the unit uses all of {', '.join(sorted(memory_variables))}")
     config = _parse_kubelet_flags(flags)
     return evolve(config, notes=(*config.notes, *notes))
 

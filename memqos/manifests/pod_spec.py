@@ -284,8 +284,11 @@ def _parse_containers(spec: Mapping[str, object], path: str) -> tuple[Container,
 
 def _parse_container(value: object, role: ContainerRole, path: str) -> Container:
     container = fields.mapping(value, path)
-    if role is ContainerRole.INIT and container.get("restartPolicy") == "Always":
-        role = ContainerRole.SIDECAR
+    if role is ContainerRole.INIT:
+        policy = container.get("restartPolicy")
+        fields.require_literal(policy, f"{path}.restartPolicy", hint=fields.HELM_HINT)
+        if policy == "Always":
+            role = ContainerRole.SIDECAR
     resources = _parse_requirements(
         container.get("resources"), f"{path}.resources", _CONTAINER_LIMITS_ONLY
     )

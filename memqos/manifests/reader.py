@@ -359,6 +359,11 @@ class ManifestReader:
                 f"{_format_names(paths)}: the API server rejects overhead without a RuntimeClass; "
                 "assuming a static pod, or a webhook that sets runtimeClassName"
             )
+        if paths := [pod.path for pod in pods if pod.status_qos and pod.node is None]:
+            yield (
+                f"{_format_names(paths)}: using status.qosClass, which the API server ignores in "
+                "a new pod; remove the status to compute the class"
+            )
         if self._missing_runtime_classes:
             names = _format_names(self._missing_runtime_classes)
             yield f"assuming no overhead for RuntimeClass {names}; add it to the manifests"

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Iterator
 from attrs import evolve
 
 from memqos._util import StrEnum, nearest
-from memqos.formats.fields import number_text
+from memqos.formats.fields import number_text, redact
 from memqos.kubelet.config import (
     KubeletConfig,
 )
@@ -118,8 +118,8 @@ def _unknown_policy(policy: str, gates: Collection[str], minor_version: int) -> 
         valid += [Policy.SOFT, Policy.HARD]
     prefix = "" if kubelet_has(minor_version, Feature.HARD_AND_SOFT) else "option "
     message = (
-        f'{INVALID}{prefix}"{policy}" specified for memoryReservationPolicy. Valid options are '
-        f"{_alternatives(valid)}"
+        f'{INVALID}{prefix}"{redact(policy)}" specified for memoryReservationPolicy. '
+        f"Valid options are {_alternatives(valid)}"
     )
     if policy in GATED_POLICIES:
         message += f"; {policy} requires kubelet 1.{first_kubelet(Feature.HARD_AND_SOFT)}"
@@ -145,7 +145,7 @@ def swap_errors(
     usable = [name for name in valid if name != WORKLOAD_SWAP or WORKLOAD_SWAP in gates]
     if behavior in usable or not kubelet_has(minor_version, Feature.NO_UNLIMITED_SWAP):
         return
-    subject = f'{INVALID}memorySwap.swapBehavior "{behavior}"'
+    subject = f'{INVALID}memorySwap.swapBehavior "{redact(behavior)}"'
     if behavior in valid:
         yield reject(
             "swap-behavior-unknown",

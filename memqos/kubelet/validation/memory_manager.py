@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from memqos._util import nearest
+from memqos.formats.fields import redact
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
@@ -30,7 +31,7 @@ def policy_error(policy: str) -> str | None:
     """Return why kubelet on Linux rejects a ``memoryManagerPolicy``, or None."""
     if policy == "BestEffort":
         return 'policy "BestEffort" is not available on this platform'
-    return None if policy in ("None", "Static") else f'unknown policy: "{policy}"'
+    return None if policy in ("None", "Static") else f'unknown policy: "{redact(policy)}"'
 
 
 def totals_error(
@@ -132,7 +133,7 @@ def topology_errors(config: KubeletConfig) -> Iterator[ConfigError]:
     if policy not in _TOPOLOGY_POLICIES:
         yield reject(
             "manager-policy-invalid",
-            f'{INVALID}topologyManagerPolicy "{policy}" must be one of: '
+            f'{INVALID}topologyManagerPolicy "{redact(policy)}" must be one of: '
             + ", ".join(_TOPOLOGY_POLICIES),
             topologyManagerPolicy=nearest(policy.lower(), _TOPOLOGY_POLICIES) or "none",
         )

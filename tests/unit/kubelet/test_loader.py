@@ -399,6 +399,14 @@ SUPPORTED = {
     "unit comment continues": f"[Service]\n# {OTHER} \\\nExecStart = {KUBELET}\n",
     "unit section": f"[Service]\nExecStart={KUBELET}\n[X-Old]\nExecStart=kubelet {OTHER}\n",
     "unit unset variables": f"[Service]\nExecStart={KUBELET} $A ${{B}} --system-reserved=${{C}}",
+    "unit unset": f"[Service]\nEnvironment=A={OTHER}\nUnsetEnvironment=A\nExecStart={KUBELET} $A",
+    "NUMA separator": f"{KUBELET} --reserved-memory=0:memory=1Gi;1:memory=1Gi",
+    "unrelated strings": f"{TEXT}---\nmetadata: $a\n---\nservices: $b\n",
+    "unrelated list": f"{TEXT}---\nkind: AllowList\nitems: a\n",
+    "unrelated ConfigMap": (
+        "kubelet-arg: [kube-reserved=memory=1Gi]\n---\nkind: ConfigMap\n"
+        "data: {config: '{kind: KubeletConfiguration, systemReserved: {memory: 8Gi}}'}"
+    ),
     "unit percent": f"[Service]\nExecStart={KUBELET} --eviction-hard=memory.available<5%%",
     "unit drop-in": f"[Service]\nEnvironment={EXTRA}\n",
     "k0s": "k0s worker --kubelet-extra-args='--v=2 --kube-reserved=memory=1Gi'",
@@ -419,6 +427,11 @@ UNSUPPORTED = {
     "two commands": f"{KUBELET}\nkubelet {OTHER}\n",
     "command list": f"{KUBELET} || kubelet {OTHER}",
     "conditional assignment": f"{EXTRA}; big && KUBELET_EXTRA_ARGS={OTHER}",
+    "semicolon in a word": f"{KUBELET} --v=2;kubelet {OTHER}",
+    "pipe in a word": f"{KUBELET} --v=2|other {OTHER}",
+    "end of flags": f"{KUBELET} -- {OTHER}",
+    "drop-in variable": "[Service]\nExecStart=\nExecStart=kubelet --kube-reserved=${A}",
+    "bootstrap container": f"{BOTTLEROCKET}\n[settings.bootstrap-containers.a]\nmode = 'once'",
     "pipeline": f"curl -sfL https://get.k3s.io | sh -s - server {K3S}",
     "interrupted command": f"{KUBELET} \\\n# --v=2 \\\n {OTHER}",
     "variable flags": f"{KUBELET} $RESERVED",
@@ -477,3 +490,8 @@ def test_drop_in_over_mistyped_eviction_thresholds_raises() -> None:
     base = parse_fragment(text.encode(), "f")
     with pytest.raises(InputError, match="evictionHard"):
         apply_overlay(base, base)
+
+
+def test_flags_from_several_variables_add_a_note() -> None:
+    (note,) = parse_kubelet(f"{EXTRA}\nOLD_KUBELET_ARGS={OTHER}").notes
+    assert note.endswith("KUBELET_EXTRA_ARGS, OLD_KUBELET_ARGS")

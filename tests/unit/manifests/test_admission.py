@@ -92,6 +92,8 @@ def test_null_amount_is_zero_and_reported(owner: str) -> None:
         (spec(resources={"requests": {"ephemeral-storage": 1}}), {}, "pod level"),
         (spec(resources={"limits": {"example.com/gpu": 1}}), {}, "pod level"),
         (spec(init={"limits": {"cpu": 3}}), {"type": "Pod", "max": {"cpu": 2}}, "max"),
+        (spec(), {"type": "$TYPE"}, "variable"),
+        (spec(initContainers=[{"name": "i", "restartPolicy": "$POLICY"}]), {}, "variable"),
         (spec({}), {"type": "Pod", "min": {"cpu": 1}}, "requires a cpu request"),
         (spec({}), {"type": "Container", "maxLimitRequestRatio": {"cpu": 2}}, "request and limit"),
         (
@@ -104,3 +106,9 @@ def test_null_amount_is_zero_and_reported(owner: str) -> None:
 def test_invalid_resources_are_rejected(pod_spec: Any, limit: Any, problem: str) -> None:
     with pytest.raises(InputError, match=problem):
         admitted(pod_spec, limit)
+
+
+def test_qos_class_from_the_status_of_a_new_pod_is_reported() -> None:
+    pod = {"kind": "Pod", "metadata": {"name": "p"}, "spec": spec()}
+    (note,) = parse_manifests({**pod, "status": {"qosClass": "Burstable"}}).notes
+    assert "using status.qosClass" in note
