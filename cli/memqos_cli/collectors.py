@@ -56,6 +56,10 @@ class NodeCollectors:
         # An unknown verdict is a result too: report-drift counts such nodes.
         is_known = results["configured"].verdict is not None
         decision = validate_start(inputs.start) if is_known else None
+        has_input = inputs.start.has_input or self.options["first_start"]
+        if decision and decision.starts and not has_input:
+            message = "found neither a checkpoint nor a kubelet configuration; check --root"
+            raise InputError(message, source=inputs.checkpoint_path)
         return validation_metrics(inputs, decision, results)
 
     def audit(self) -> str:

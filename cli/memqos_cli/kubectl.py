@@ -3,105 +3,16 @@
 from __future__ import annotations
 
 import sys
-from pathlib import Path
-from tempfile import TemporaryDirectory
-from typing import Final
 
-import click
-
-from memqos.adapters.cluster.kubectl import Kubectl
-from memqos.adapters.process import exit_on_signals
-from memqos_cli.exit_codes import YES
-from memqos_cli.main import COMMANDS, cli
-from memqos_cli.output.terminal import write
-from memqos_cli.plugin import status
-from memqos_cli.plugin.arguments import (
-    CONNECTION_OPTIONS,
-    NODE_OPTIONS,
-    SELECTORS,
-    PluginArguments,
-    parse_arguments,
-)
-from memqos_cli.plugin.inputs import COMMAND_INPUTS, fetch_inputs
-from memqos_cli.run import invoke, run
-
-
-_NAME: Final = "kubectl memqos"
-_HELP_OPTIONS: Final = frozenset({"-h", "--help"})
-_OPTIONS_HELP: Final = """\
-Plugin options:
-  --on NODE      The node to inspect. Optional if the selected pods share one.
-  -n, -A, -l     Select pods, as in kubectl get. Node totals count all pods.
-  --image IMAGE  Read the node's files with a temporary privileged pod that
-                 runs this memqos image. -n sets the namespace of that pod.
-  --pod-running-timeout DURATION
-                 How long to wait for that pod to start.  [default: 2m]
-  --context, --kubeconfig, --as, ...
-                 Passed to kubectl.
-"""
-_HELP: Final = """\
-Usage: kubectl memqos COMMAND [OPTIONS]
-
-  Check memory management in a cluster, using your kubectl credentials.
-
-  Examples:
-    kubectl memqos status
-    kubectl memqos plan-cgroups -n shop --on node-1
-    kubectl memqos audit-cgroups --on node-1 -n memqos-reader --image IMAGE
-
-Commands:
-  status                 Show memory settings and findings for every node.
-{commands}
-  Other memqos commands also work, but do not read the cluster.
-
-{options}"""
+from memqos_cli.exit_codes import INTERRUPTED
 
 
 def main() -> None:
     """Run the plugin and exit."""
-    sys.exit(run(sys.argv[1:], _NAME, _dispatch))
+    try:
+        # Imported here, so that Ctrl-C during the import prints no traceback.
+        from memqos_cli.plugin.main import run_plugin
 
-
-def _dispatch(words: list[str], name: str) -> int:
-    arguments = parse_arguments(words)
-    command, *options = arguments.rest or ("help",)
-    wants_help = command == "help" or not _HELP_OPTIONS.isdisjoint(options)
-    if command == "help":
-        command = options[0] if options else "--help"
-    if command in _HELP_OPTIONS:
-        commands = "".join(f"  {each:<22} {COMMANDS[each]}\n" for each in COMMAND_INPUTS)
-        write(_HELP.format(commands=commands, options=_OPTIONS_HELP))
-        return YES
-    if command == "status":
-        return _run_status(arguments, ["--help"] if wants_help else options)
-    if command not in COMMAND_INPUTS:
-        return invoke(cli, words, name)
-    if wants_help:
-        invoke(cli, list(arguments.rest), name)
-        supplied = ", ".join(COMMAND_INPUTS[command].options)
-        write(f"\n{_OPTIONS_HELP}\nThe plugin supplies {supplied}.\n")
-        return YES
-    _check_syntax(command, options)
-    with exit_on_signals(), TemporaryDirectory(prefix="memqos-") as directory:
-        inputs, hidden_pods = fetch_inputs(command, arguments, Path(directory))
-        return invoke(cli, [command, *inputs, *options], name, hidden_pods)
-
-
-def _run_status(arguments: PluginArguments, options: list[str]) -> int:
-    for name in NODE_OPTIONS:
-        if arguments.value(name):
-            message = (
-                f"status does not take {name}; it covers all pods of the nodes selected by -l"
-            )
-            raise click.UsageError(message)
-    kubectl = Kubectl(arguments.forward(CONNECTION_OPTIONS))
-    options = [*arguments.forward(SELECTORS), *options]
-    with exit_on_signals():
-        return invoke(status.command, options, f"{_NAME} status", kubectl)
-
-
-def _check_syntax(name: str, options: list[str]) -> None:
-    """Reject unknown options before any request is made or a privileged pod is started."""
-    if command := cli.get_command(click.Context(cli), name):
-        context = click.Context(command, info_name=f"{_NAME} {name}")
-        command.make_parser(context).parse_args(list(options))
+        sys.exit(run_plugin(sys.argv[1:]))
+    except KeyboardInterrupt:
+        sys.exit(INTERRUPTED)

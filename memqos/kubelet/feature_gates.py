@@ -56,6 +56,11 @@ def resolve_gates(
     return FeatureGates(on, tuple(errors or _dependency_errors(on, known)))
 
 
+def is_upstream_gate(name: str) -> bool:
+    """Return whether any known Kubernetes release has a gate."""
+    return name in _STAGE_GATES or bool(_versions_with(name))
+
+
 def _gate_error(name: str, minor_version: int, *, value: bool) -> str | None:
     marks = _gates(minor_version).get(name)
     if marks is None:

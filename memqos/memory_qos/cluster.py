@@ -10,10 +10,9 @@ from attrs import evolve, field, frozen
 
 from memqos._util import StrEnum, parse_int
 from memqos.errors import InputError, MemqosError
-from memqos.formats import fields
 from memqos.formats.api_fields import FieldValidation
 from memqos.formats.documents import Document
-from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.configz import parse_configz
 from memqos.kubelet.merge import ConfigFragment, apply_overlay
 from memqos.kubelet.validation.features import ALPHA_FACTOR
 from memqos.manifests.node import NodeFacts
@@ -222,6 +221,7 @@ def cluster_status(
         use_annotations: whether a pod's ``memqos/ignore`` annotation suppresses its findings.
 
     Example:
+        >>> from memqos.manifests import NodeFacts
         >>> node = NodeFacts(name="node-1", kubelet_version="v1.37.0", capacity_bytes=8 << 30)
         >>> print(cluster_status([node], {"node-1": {"kubeletconfig": {"maxPods": 9}}}, []).health)
         OK
@@ -286,16 +286,17 @@ def _evaluate_node(
         return evolve(unknown, reason=str(configz))
     pods = [] if isinstance(workloads, MemqosError) else [workload.pod for workload in workloads]
     try:
-        config = _parse_configz(configz)
+        config = parse_configz(configz, node.minor_version)
         plan = _plan_running_node(config, node, pods)
         unknown = evolve(unknown, settings=_settings(plan.config))
         if isinstance(workloads, MemqosError):
             return evolve(unknown, reason=str(workloads))
         result = evolve(unknown, health=Health.OK, protection=_protection(plan), pods=len(pods))
         if proposal is not None:
-            kubelet = _proposed_config(config, plan.config, proposal)
+            patched = apply_overlay(config, ConfigFragment(fields=proposal.patch))
+            kubelet = patched.parse("proposal", FieldValidation.IGNORE)
             proposed = plan_cgroups(kubelet, node, pods, release=proposal.minor_version)
-            plan = compare_plans(_without_default_factor(plan), proposed)
+            plan = compare_plans(plan, proposed)
             result = evolve(result, proposed=_change(plan))
     except InputError as error:
         return evolve(unknown, reason=str(error))
@@ -309,14 +310,6 @@ def _apply_annotations(result: NodeStatus, workloads: Iterable[Workload]) -> Nod
     return evolve(result, findings=active, ignored=len(suppressed))
 
 
-def _parse_configz(response: object) -> ConfigFragment:
-    config = response.get("kubeletconfig") if isinstance(response, Mapping) else None
-    if not config:
-        raise InputError("no kubelet configuration in the response", source="configz")
-    # kubelet has already merged its flags, drop-ins and defaults.
-    return ConfigFragment(fields=fields.mapping(config, "$.kubeletconfig"), is_merged=True)
-
-
 def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[Pod]) -> Plan:
     if node.minor_version is None or node.capacity_bytes is None:
         raise InputError("the node does not report its kubelet version and memory capacity")
@@ -326,29 +319,6 @@ def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[P
         reason = plan.findings[0].message
         raise InputError(f"upstream kubelet would not run with this configuration ({reason})")
     return plan
-
-
-def _has_default_factor(config: MemoryQOSConfig) -> bool:
-    """Return whether kubelet may have filled in the factor that configz shows."""
-    return not config.is_beta and config.kubelet.memory_throttling_factor == ALPHA_FACTOR
-
-
-def _without_default_factor(plan: Plan) -> Plan:
-    if not _has_default_factor(plan.config):
-        return plan
-    kubelet = plan.config.kubelet.with_fields({"memoryThrottlingFactor": None})
-    return evolve(plan, config=evolve(plan.config, kubelet=kubelet))
-
-
-def _proposed_config(
-    config: ConfigFragment, current: MemoryQOSConfig, proposal: Proposal
-) -> KubeletConfig:
-    patch = dict(proposal.patch)
-    if _has_default_factor(current):
-        patch.setdefault("memoryThrottlingFactor", None)
-    return apply_overlay(config, ConfigFragment(fields=patch)).parse(
-        "proposal", FieldValidation.IGNORE
-    )
 
 
 def _change(plan: Plan) -> NodeChange | None:

@@ -190,6 +190,18 @@ def test_interrupted_status_stops_its_proxy_without_waiting_for_kubelets(
     assert list(directory.iterdir()) == []
 
 
+def test_proxy_does_not_outlive_a_killed_plugin(
+    cluster: ControlPlane, hanging: Event, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    directory = tmp_path_factory.mktemp("tmp")
+    with running(cluster, "status --timeout 1h", TMPDIR=str(directory)) as process:
+        assert hanging.wait(300)
+        (proxy,) = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
+        process.kill()
+
+    wait_for("the end of the proxy", lambda: not Path("/proc", proxy, "exe").exists())
+
+
 def test_status_shows_progress_on_a_terminal(cluster: ControlPlane) -> None:
     screen, terminal = pty.openpty()
     with running(cluster, "status", stderr=terminal) as process:
@@ -254,6 +266,13 @@ def test_plan_adds_manifests_to_a_node_without_pods(cluster: ControlPlane) -> No
 
     assert plan["kubeletVersion"] == "1.36"
     assert {cgroup["pod"] for cgroup in plan["cgroups"]} == {None, "Pod/shop/new"}
+
+
+def test_plan_treats_the_old_default_factor_as_unset(cluster: ControlPlane) -> None:
+    answer = plugin(cluster, "plan-cgroups --on node-3 --diff-version 1.37 -o json")
+
+    assert answer.json["memoryThrottlingFactor"] is None
+    assert "assuming that memoryThrottlingFactor 0.9" in answer.err
 
 
 def test_list_killable_shows_nodes_and_a_total(cluster: ControlPlane) -> None:

@@ -133,9 +133,9 @@ print(*sorted(seen), sep="\\n", file=sys.stderr)
 
 
 # Kubelet's flags, its own or a unit's, which the manifest's comment asks for; names of pods, which
-# metrics do not have; and what only a snapshot has.
+# metrics do not have; the page size and capture time; and what only a snapshot has.
 NOT_MOUNTED = re.compile(
-    r"/host/(proc(/1/\w+)?|proc/self/smaps"
+    r"/host/(proc(/1/\w+)?|proc/(self/smaps|stat|uptime)|memqos/captured-at"
     r"|(etc|run|lib|usr/(local/)?lib)/systemd/system/.*|etc/default/kubelet"
     r"|etc/sysconfig/kubelet|var/log/(pods|containers)|memqos/kubelet-(release|root-dir)"
     r"|etc/rancher/.*|var/snap/microk8s/.*)"

@@ -14,8 +14,9 @@ from attrs import frozen
 from memqos._util import counted
 from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.cluster.reader_pod import reader_pod, remove_pod
-from memqos.errors import HostIOError
-from memqos.manifests import parse_node
+from memqos.errors import HostIOError, MemqosError
+from memqos.kubelet.configz import parse_configz
+from memqos.manifests import NodeFacts, parse_node
 from memqos_cli.options.hidden_pods import HiddenPods
 from memqos_cli.output.terminal import note
 from memqos_cli.plugin.arguments import CONNECTION_OPTIONS, SELECTORS, PluginArguments
@@ -99,11 +100,12 @@ def fetch_inputs(
 
     node = _get_node(kubectl, arguments)
     name = node["metadata"]["name"]
+    facts = parse_node(node)
     options = save(inputs.node, "node", node)
     if inputs.config:
-        options += save(inputs.config, "configz", _get_configz(kubectl, name))
-    if inputs.version and (version := parse_node(node).kubelet_version):
-        options += [inputs.version, version]
+        options += save(inputs.config, "configz", _get_configz(kubectl, facts))
+    if inputs.version and facts.kubelet_version:
+        options += [inputs.version, facts.kubelet_version]
     if image and inputs.snapshot:
         _require_live_kubelet(node)
         snapshot, pods, hidden = _read_node(kubectl, command, arguments, name, image)
@@ -150,14 +152,18 @@ def _get_node(kubectl: Kubectl, arguments: PluginArguments) -> Any:
     return kubectl.get(f"node/{names.pop()}")
 
 
-def _get_configz(kubectl: Kubectl, node: str) -> object:
+def _get_configz(kubectl: Kubectl, node: NodeFacts) -> object:
     """Return kubelet's running configuration, or None; the command then states its fallback."""
-    url = f"/api/v1/nodes/{node}/proxy/configz"
+    url = f"/api/v1/nodes/{node.name}/proxy/configz"
     try:
-        return json.loads(kubectl.read("get", "--raw", url, timeout=_CONFIGZ_TIMEOUT_SECONDS))
-    except (HostIOError, ValueError) as error:
-        note(f"cannot read the running kubelet configuration of {node}: {error}")
+        response = kubectl.read("get", "--raw", url, timeout=_CONFIGZ_TIMEOUT_SECONDS)
+        config = parse_configz(json.loads(response), node.minor_version)
+    except (MemqosError, ValueError) as error:
+        note(f"cannot read the running kubelet configuration of {node.name}: {error}")
         return None
+    for assumption in config.notes:
+        note(assumption)
+    return config.document()
 
 
 def _pods_on_node(kubectl: Kubectl, node: str) -> list[Any]:

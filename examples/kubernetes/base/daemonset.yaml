@@ -103,8 +103,8 @@ spec:
             - name: mounts
               mountPath: /host/proc/1/mounts
               readOnly: true
-            - name: numa
-              mountPath: /host/sys/devices/system/node
+            - name: topology
+              mountPath: /host/sys/devices/system
               readOnly: true
             - name: cgroup
               mountPath: /host/sys/fs/cgroup
@@ -158,9 +158,9 @@ spec:
           hostPath:
             path: /proc/1/mounts
             type: File
-        - name: numa
+        - name: topology
           hostPath:
-            path: /sys/devices/system/node
+            path: /sys/devices/system
             type: Directory
         - name: cgroup
           hostPath:

@@ -20,6 +20,8 @@ from memqos.errors import HostIOError
 
 # The path of a Unix socket is limited to about 100 bytes.
 _MAX_TMPDIR_LENGTH: Final = 70
+# Runs a command, and kills it when standard input closes, which happens even if we are killed.
+_SUPERVISOR: Final = 'exec 3<&0; (read -r _ <&3; kill -KILL 0) >&- & exec "$@" </dev/null'
 _PROXY_OPTIONS: Final = (
     "--accept-paths=^/api/v1/(pods|nodes|nodes/[^/]+/proxy/configz)$",
     "--reject-methods=^(POST|PUT|PATCH|DELETE)$",
@@ -51,8 +53,8 @@ def open_proxy(kubectl: Kubectl) -> Iterator[APIClient]:
         path = os.path.join(directory, "api")
         command = kubectl.command("proxy", f"--unix-socket={path}", *_PROXY_OPTIONS)
         with subprocess.Popen(  # noqa: S603  # the user's own program
-            command,
-            stdin=subprocess.DEVNULL,
+            ["/bin/sh", "-c", _SUPERVISOR, "sh", *command],
+            stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=log,
             start_new_session=True,

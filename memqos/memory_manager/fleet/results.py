@@ -18,6 +18,7 @@ from memqos.memory_manager.reasons import Reason, Unknown, Verdict
 from memqos.memory_manager.reboot.history import Boot, largest_move
 from memqos.memory_manager.result import STARTING, NodeDrift
 from memqos.memory_manager.validate import Start, UnknownAnswerError, validate_start
+from memqos.versions import DEFAULT_KUBELET
 
 
 _GIB = 1024**3
@@ -372,10 +373,15 @@ def _result(option: str | None, name: str, told: Mapping[str, Sequence[Sample]])
         auto_bound_bytes=bound,
         order_dependent=labels["order_dependent"] == "true",
         assumed=info.get("configuration") == "assumed",
-        kubelet_release=parse_int(info["kubelet"].removeprefix("1."))
-        if info.get("kubelet", "unknown") != "unknown"
-        else None,
+        kubelet_release=_applied_version(info.get("kubelet")),
         kernel_release=info.get("kernel"),
         reboots=next((int(value) for _, value in told["reboots"]), 0),
         largest_move_bytes=next((int(value) for _, value in told["move"]), None),
     )
+
+
+def _applied_version(label: str | None) -> int | None:
+    """Return the minor version whose rules a node applied, given its ``kubelet`` label."""
+    if label == "unknown":
+        return DEFAULT_KUBELET
+    return None if label is None else parse_int(label.removeprefix("1."))

@@ -244,7 +244,7 @@ def test_no_answer(selector: str, words: str, url: str) -> None:
 
 # --- the rules and the dashboard -----------------------------------------------------------------
 
-KUBERNETES = NODES.with_name("kubernetes")
+KUBERNETES = Path(__file__).parents[3] / "examples" / "kubernetes"
 DASHBOARD = json.loads((KUBERNETES / "dashboard.json").read_text(encoding="utf-8"))
 
 

@@ -26,6 +26,7 @@ IPAM = {"type": "host-local", "subnet": "10.88.0.0/24", "routes": [{"dst": "0.0.
 CNI = {"cniVersion": "0.4.0", "name": "pods", "plugins": [{"type": "ptp", "ipam": IPAM}]}
 START = """
 export PATH=$PATH:/usr/sbin
+export GODEBUG=cpu.all=off  # emulated vector instructions are slower than plain ones
 ip link set lo up
 ip link set eth0 up
 ip addr add 10.0.2.15/24 dev eth0
@@ -45,7 +46,7 @@ printf '%032x\\n' 1 >/etc/machine-id
 
 containerd --config containerd.toml >/tmp/containerd.log 2>&1 &
 until ctr -n k8s.io images import busybox.tar; do sleep 1; done
-ctr -n k8s.io images import memqos.tar
+ctr --connect-timeout 5m -n k8s.io images import memqos.tar
 ./kubelet --config=/var/lib/kubelet/config.yaml --kubeconfig=/job/in/kubeconfig \\
     --hostname-override=node-1 --node-ip=10.0.2.15 >/tmp/kubelet.log 2>&1 &
 """
@@ -55,6 +56,7 @@ def main() -> None:
     """Start the node, and serve until the host creates /tmp/stop."""
     # Under emulation, CPU limits and the default timeout are too tight.
     config = CONFIG | {"runtimeRequestTimeout": "10m", "cpuCFSQuota": False}
+    config["reservedMemory"] = [{"numaNode": 0, "limits": {"memory": "200Mi"}}]
     del config["staticPodPath"], config["memoryReservationPolicy"]
     (KUBELET / "config.yaml").write_text(json.dumps(config))
     (IN / "containerd.toml").write_text(CONTAINERD)

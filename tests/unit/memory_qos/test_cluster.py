@@ -83,6 +83,10 @@ def test_missing_or_unsupported_version_is_unknown(version: str) -> None:
     assert evaluate(ALPHA, version).health is Health.UNKNOWN
 
 
+def test_vendor_feature_gate_of_a_running_kubelet_is_accepted() -> None:
+    assert evaluate({"featureGates": {"AdminNetworkPolicy": True}}).health is Health.OK
+
+
 def test_unreadable_pod_leaves_totals_unknown() -> None:
     pods = [*PODS, pod_object("shop/bad", "a", "much", "more")]
 

@@ -1,0 +1,37 @@
+"""Interpret the configuration that a running kubelet serves at /configz."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from memqos.errors import InputError
+from memqos.formats import fields
+from memqos.kubelet.feature_gates import is_upstream_gate
+from memqos.kubelet.merge import ConfigFragment
+from memqos.kubelet.validation.features import ALPHA_FACTOR
+from memqos.versions import Feature, kubelet_has
+
+
+def parse_configz(response: object, minor_version: int | None) -> ConfigFragment:
+    """Parse the decoded /configz response of kubelet 1.`minor_version`.
+
+    The response does not distinguish defaults from explicit values. A memoryThrottlingFactor that
+    equals the version's default is treated as unset, with a note.
+
+    Raises:
+        InputError: the response contains no configuration.
+    """
+    body = response.get("kubeletconfig") if isinstance(response, Mapping) else None
+    if not body:
+        raise InputError("no kubelet configuration in the response", source="configz")
+    config = dict(fields.mapping(body, "$.kubeletconfig"))
+    # This kubelet runs, so it accepts its vendor's own gates, such as those of OpenShift.
+    gates = fields.mapping(config.get("featureGates"), "$.featureGates")
+    config["featureGates"] = {name: on for name, on in gates.items() if is_upstream_gate(name)}
+    notes = []
+    has_default = minor_version and not kubelet_has(minor_version, Feature.MEMORY_QOS_BETA)
+    if has_default and config.get("memoryThrottlingFactor") == ALPHA_FACTOR:
+        del config["memoryThrottlingFactor"]
+        notes.append(f"assuming that memoryThrottlingFactor {ALPHA_FACTOR} is not set explicitly")
+    # kubelet has already merged its flags, drop-ins and defaults.
+    return ConfigFragment(fields=config, notes=tuple(notes), is_merged=True)

@@ -1,0 +1,105 @@
+"""Compare ``kubectl memqos status`` with ``kubectl get nodes,pods -A -o json``.
+
+Run with ``python -m tests.benchmarks.cluster_status``. etcd and kube-apiserver are real. The API
+server proxies /configz over TLS to simulated kubelets in this process, which return the response
+of a real kubelet 1.34 with Memory QoS on. A quarter of the pods have a finding.
+"""
+
+import json
+import resource
+import subprocess
+import time
+from contextlib import suppress
+from pathlib import Path
+from statistics import median
+from typing import Any
+
+from tests.support.cluster import ROOT, node_object, pod_object
+from tests.support.control_plane import VERSION, ControlPlane, run_control_plane
+
+
+SIZES = ((50, 2_000), (500, 15_000))
+RUNS = 3
+REPLICAS = 10
+CONFIGZ = ROOT / "tests/data/kubernetes/configz-1.34.json"
+
+
+def make_pod(number: int, node: str) -> dict[str, Any]:
+    """Return a replica of a Deployment, with a few of the fields that real pods have."""
+    workload = number // REPLICAS
+    request = 64 + workload % 100
+    limit = 2 * request if workload % 4 else request
+    name = f"app-{workload}"
+    pod = pod_object(f"default/{name}-{number}", node, f"{request}Mi", f"{limit}Mi", name)
+    pod["spec"]["volumes"] = [{"name": "config", "configMap": {"name": name}}]
+    pod["spec"]["containers"][0] |= {
+        "env": [{"name": f"SETTING_{index}", "value": "value"} for index in range(3)],
+        "volumeMounts": [{"name": "config", "mountPath": "/etc/app"}],
+    }
+    return pod
+
+
+def populate(plane: ControlPlane, nodes: int, pods: int) -> None:
+    """Create the nodes and spread the pods evenly over them."""
+    config = json.loads(CONFIGZ.read_text())["kubeletconfig"]
+    addresses = {
+        f"node-{index}": f"10.1.{index // 250}.{index % 250 + 1}" for index in range(nodes)
+    }
+    plane.kubelets.configs.update(dict.fromkeys(addresses.values(), config))
+    plane.create_all(
+        "/api/v1/nodes",
+        (node_object(name, f"v{VERSION}", address) for name, address in addresses.items()),
+    )
+    plane.create_all(
+        "/api/v1/namespaces/default/pods",
+        (make_pod(number, f"node-{number % nodes}") for number in range(pods)),
+    )
+
+
+def peak_memory_kib(pid: int) -> int:
+    """Add up the peak resident memory of a process and its current children."""
+    with suppress(OSError, IndexError):  # it has exited
+        own = int(Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0])
+        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+        return own + sum(peak_memory_kib(int(child)) for child in children)
+    return 0
+
+
+def children_cpu_seconds() -> float:
+    """Return the CPU time of all descendants that have exited."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def measure(plane: ControlPlane, command: str) -> tuple[float, float]:
+    """Return the median CPU seconds and the peak megabytes of a command with its children."""
+    seconds = []
+    peak_kib = 0
+    for _ in range(RUNS):
+        before = children_cpu_seconds()
+        process = subprocess.Popen(
+            command.split(), env=plane.environment, stdout=subprocess.DEVNULL
+        )
+        while process.poll() is None:
+            peak_kib = max(peak_kib, peak_memory_kib(process.pid))
+            time.sleep(0.02)
+        assert process.returncode == 0, command  # so no node was UNKNOWN
+        seconds.append(children_cpu_seconds() - before)
+    return median(seconds), peak_kib * 1024 / 1e6
+
+
+def main() -> None:
+    """Print a Markdown table."""
+    print("| Nodes | Pods | `kubectl get` | `status` | CPU ratio |")
+    print("| --- | --- | --- | --- | --- |")
+    for nodes, pods in SIZES:
+        with run_control_plane() as plane:
+            populate(plane, nodes, pods)
+            baseline = measure(plane, "kubectl get nodes,pods -A -o json")
+            status = measure(plane, "kubectl memqos status")
+        cells = " | ".join(f"{cpu:.1f} s, {memory:.0f} MB" for cpu, memory in (baseline, status))
+        print(f"| {nodes} | {pods:,} | {cells} | {status[0] / baseline[0]:.2f} |", flush=True)
+
+
+if __name__ == "__main__":
+    main()
