@@ -242,9 +242,12 @@ def test_baseline_of_several_runs(folder: Path) -> None:
         ("", "expected the JSON output of plan-cgroups"),
         ("{}", "expected the JSON output of plan-cgroups"),
         ("[]", "expected the JSON output of plan-cgroups"),
-        ('{"kind": "CgroupPlan", "warnings": ["x"]}', "$.warnings[0]: a string where"),
-        ('{"kind": "CgroupPlan", "warnings": {"x": 1}}', "$.warnings: an object where"),
-        ('{"kind": "CgroupAudit", "findings": [{"code": []}]}', "$.findings[0].code: an array"),
+        ('{"kind": "CgroupPlan", "warnings": ["x"]}', "$.warnings[0]: expected an object"),
+        ('{"kind": "CgroupPlan", "warnings": {"x": 1}}', "$.warnings: expected an array"),
+        (
+            '{"kind": "CgroupAudit", "findings": [{"code": []}]}',
+            "$.findings[0].code: expected a string",
+        ),
     ],
 )
 def test_baseline_of_something_else(folder: Path, text: str, message: str) -> None:

@@ -235,7 +235,8 @@ TABLE = '{"machineState":{"0":{"memoryMap":{"memory":{%s}}}}}'
 def test_a_wrong_type_is_located(text: str, place: str, found: str, expected: str) -> None:
     """The message has the JSON path, what is there, and what kubelet expects."""
     message = refused(text).message
-    assert message.startswith(f"{place}: {found} where ")
+    assert message.startswith(f"{place}: expected ")
+    assert message.endswith(f", got {found}")
     assert expected in message
 
 
