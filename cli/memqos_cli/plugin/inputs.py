@@ -206,6 +206,7 @@ def _read_node(
         reader.wait_until_running(timeout)
         pods = _pods_on_node(kubectl, node) if inputs.pods else []
         snapshot = reader.read_snapshot()
+    reader.wait_until_deleted()
     if command == "audit-cgroups":
         # kubelet has added the reader's request to its parent cgroups, so the audit must count it.
         return snapshot, pods, [pod for pod in pods if pod["metadata"]["uid"] == reader.uid]

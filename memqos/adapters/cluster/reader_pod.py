@@ -20,6 +20,7 @@ from memqos.errors import HostIOError
 
 #: kubelet stops the pod after this time, even if memqos was killed and could not delete it.
 DEADLINE_SECONDS: Final = 600
+_DELETION_TIMEOUT_SECONDS: Final = 20
 _PERMISSIONS: Final = (("create", ""), ("get", ""), ("delete", ""), ("create", "attach"))
 _TRANSIENT_REASONS: Final = ("ContainerCreating", "PodInitializing")
 _END_OF_ARCHIVE: Final = bytes(2 * tarfile.BLOCKSIZE)
@@ -60,6 +61,16 @@ class ReaderPod:
             reason = f"did not send a complete snapshot: {last_line(result.stderr)}"
             raise HostIOError(f"pod {self.name}", reason)
         return archive
+
+    def wait_until_deleted(self) -> None:
+        """Wait briefly for the deletion to finish.
+
+        Otherwise kubelet still counts this pod when the next reader pod starts, and an audit
+        would report the sums of the parent cgroups as wrong.
+        """
+        deadline = time.monotonic() + _DELETION_TIMEOUT_SECONDS
+        while time.monotonic() < deadline and self.kubectl.run("get", "pod", self.name).stdout:
+            time.sleep(1)
 
 
 @contextmanager
