@@ -136,6 +136,14 @@ def test_select_victim_excludes_the_reader_pod(control_plane: ControlPlane) -> N
     }
 
 
+def test_reader_pod_keeps_the_cgroup_mount_options(
+    control_plane: ControlPlane, node: GuestNode
+) -> None:
+    read_node(control_plane, f"select-victim {READER}")
+
+    assert "memory_recursiveprot" in node.shell("grep ' /sys/fs/cgroup ' /proc/mounts")
+
+
 def test_validate_checkpoint_uses_the_node_version(control_plane: ControlPlane) -> None:
     result = read_node(control_plane, f"validate-checkpoint {READER}").json
 

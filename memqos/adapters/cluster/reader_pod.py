@@ -185,7 +185,12 @@ def _manifest(name: str, node: str, image: str, snapshot_options: Sequence[str])
             "limits": {"cpu": "1", "memory": "256Mi"},
         },
         "securityContext": {"privileged": True, "runAsUser": 0, "readOnlyRootFilesystem": True},
-        "volumeMounts": [{"name": "host", "mountPath": "/host", "readOnly": True}],
+        "volumeMounts": [
+            {"name": "host", "mountPath": "/host", "readOnly": True},
+            # Replaces the runtime's own cgroup2 mount. In a privileged container, that mount
+            # would clear memory_recursiveprot for the whole node.
+            {"name": "cgroup", "mountPath": "/sys/fs/cgroup", "readOnly": True},
+        ],
     }
     return {
         "apiVersion": "v1",
@@ -201,6 +206,9 @@ def _manifest(name: str, node: str, image: str, snapshot_options: Sequence[str])
             "enableServiceLinks": False,
             "tolerations": [{"operator": "Exists"}],
             "containers": [container],
-            "volumes": [{"name": "host", "hostPath": {"path": "/"}}],
+            "volumes": [
+                {"name": "host", "hostPath": {"path": "/"}},
+                {"name": "cgroup", "hostPath": {"path": "/sys/fs/cgroup"}},
+            ],
         },
     }
