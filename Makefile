@@ -71,7 +71,8 @@ docs: $(STAMP) ## Build the site and the man pages from docs/ into build/
 	@echo "Open build/docs/index.html, or read build/man"
 
 bench: $(STAMP) ## Compare what people wait for with the least that any program has to do
-	$(BIN)/python tests/benchmarks/table.py
+	$(BIN)/python -m tests.benchmarks.commands
+	$(BIN)/python -m tests.benchmarks.ranking
 
 zipapp: $(BIN)/python ## Build dist/memqos.pyz, one file for any Python from 3.9 on
 	$(BIN)/python -m hack.release.zipapp dist/memqos.pyz

@@ -8,16 +8,10 @@ import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from memqos.memory_manager import Machine, NUMANode
-from memqos.memory_manager.assignments import Applied, apply_assignments, assignments
-from memqos.memory_manager.checkpoint.encoder import encode_v1
-from memqos.memory_manager.machine import default_state
-from memqos.memory_manager.state import Block, CheckpointContent
-
 
 MIB = 1 << 20
 NODES = Path(__file__).parents[2] / "examples" / "nodes"
-FOLDERS = ("kubepods/besteffort", "kubepods/burstable", "kubepods/burstable", "kubepods")
+QOS_CGROUPS = ("kubepods/besteffort", "kubepods/burstable", "kubepods/burstable", "kubepods")
 NO_EVENTS = "low 0\nhigh 0\nmax 0\noom 0\noom_kill 0\noom_group_kill 0"
 NO_STALL = "avg10=0.00 avg60=0.00 avg300=0.00 total=0"
 
@@ -105,14 +99,14 @@ spec:
 
 def make_recording(samples: int, cgroups: int) -> Iterator[str]:
     """Yield the lines of a recording; in each, a tenth of the cgroups has changed."""
-    chance = random.Random(1)
+    rng = random.Random(1)
     services = ("", "init", "system", "podruntime", "kubepods/besteffort", "kubepods/burstable")
-    pods = [f"{FOLDERS[number % 4]}/pod{number:032x}" for number in range(cgroups)]
+    pods = [f"{QOS_CGROUPS[number % 4]}/pod{number:032x}" for number in range(cgroups)]
     paths = [*services, *pods][:cgroups]
     totals = dict.fromkeys(paths, 0)
     for number in range(samples):
-        for path in chance.sample(paths, cgroups // 10):
-            totals[path] += chance.randrange(1000)
+        for path in rng.sample(paths, cgroups // 10):
+            totals[path] += rng.randrange(1000)
         tree = {
             path: {
                 "memory.pressure": "".join(
@@ -127,47 +121,25 @@ def make_recording(samples: int, cgroups: int) -> Iterator[str]:
         yield json.dumps({"t": number / 2, "tree": tree}) + "\n"
 
 
-def make_machine(*sizes_mib: int) -> Machine:
-    """Make a machine of NUMA nodes with these sizes."""
-    nodes = tuple(NUMANode(number, size * MIB, ()) for number, size in enumerate(sizes_mib))
-    return Machine(nodes, sum(sizes_mib) * MIB)
-
-
-def make_checkpoint(machine: Machine, pods: int) -> bytes:
-    """Write what kubelet does after it pinned that many pods, of two containers each."""
-    entries = {
-        f"6f1f3c6e-8f0b-4c5a-9d1e-{number:012x}": {
-            name: (Block((number % 2,), "memory", size * MIB),)
-            for name, size in (("app", 512), ("sidecar", 64))
-        }
-        for number in range(pods)
-    }
-    idle = default_state(machine, {0: {"memory": 100 * MIB}})
-    applied = apply_assignments(idle, assignments(entries, None))
-    assert isinstance(applied, Applied)  # they fit
-    content = CheckpointContent(policy_name="Static", machine_state=applied.state, entries=entries)
-    return encode_v1(content).encode()
-
-
-def make_node(folder: Path, pods: int, containers: int = 3) -> tuple[Path, Path]:
-    """Write a cgroup tree as kubelet does, and its pods; return both places."""
-    root, items = folder / "cgroup", []
+def make_node(directory: Path, pods: int, containers: int = 3) -> tuple[Path, Path]:
+    """Write a kubelet cgroup tree and its pod list, and return both paths."""
+    root, items = directory / "cgroup", []
     burstable = root / "kubepods.slice/kubepods-burstable.slice"
-    claim = pods * containers * 64 * MIB
-    _make_cgroup(root / "kubepods.slice", pods * containers, {"memory.min": claim})
+    requested_bytes = pods * containers * 64 * MIB
+    _make_cgroup(root / "kubepods.slice", pods * containers, {"memory.min": requested_bytes})
     _make_cgroup(burstable, pods * containers, {})
     for number in range(pods):
         uid = f"{number:08x}-0000-4000-8000-{number:012x}"
-        place = burstable / f"kubepods-burstable-pod{uid.replace('-', '_')}.slice"
-        _make_cgroup(place, containers, {"memory.max": containers * 256 * MIB})
+        cgroup = burstable / f"kubepods-burstable-pod{uid.replace('-', '_')}.slice"
+        _make_cgroup(cgroup, containers, {"memory.max": containers * 256 * MIB})
         ids = {f"c{index}": f"{number * containers + index:064x}" for index in range(containers)}
         # 64 Mi + 0.9 * (256 Mi - 64 Mi), in whole pages: KEP-2570's formula.
-        own = {"memory.high": 248299520, "memory.max": 256 * MIB}
-        own |= {"memory.swap.max": 0, "memory.oom.group": 1}
-        for identity in ids.values():
-            _make_cgroup(place / f"cri-containerd-{identity}.scope", 1, own)
+        overrides = {"memory.high": 248299520, "memory.max": 256 * MIB}
+        overrides |= {"memory.swap.max": 0, "memory.oom.group": 1}
+        for container_id in ids.values():
+            _make_cgroup(cgroup / f"cri-containerd-{container_id}.scope", 1, overrides)
         items.append(_make_pod(number, uid, ids))
-    file = folder / "pods.json"
+    file = directory / "pods.json"
     file.write_text(json.dumps({"apiVersion": "v1", "kind": "PodList", "items": items}))
     return root, file
 
@@ -175,7 +147,8 @@ def make_node(folder: Path, pods: int, containers: int = 3) -> tuple[Path, Path]
 def _make_pod(number: int, uid: str, ids: Mapping[str, str]) -> dict[str, object]:
     resources = {"requests": {"memory": "64Mi"}, "limits": {"memory": "256Mi"}}
     statuses = [
-        {"name": name, "containerID": f"containerd://{identity}"} for name, identity in ids.items()
+        {"name": name, "containerID": f"containerd://{container_id}"}
+        for name, container_id in ids.items()
     ]
     return {
         "apiVersion": "v1",
@@ -186,10 +159,10 @@ def _make_pod(number: int, uid: str, ids: Mapping[str, str]) -> dict[str, object
     }
 
 
-def _make_cgroup(place: Path, containers: int, own: Mapping[str, int]) -> None:
-    """Write the files of a cgroup that uses and claims as much as so many containers."""
-    place.mkdir(parents=True)
-    texts: dict[str, object] = {
+def _make_cgroup(cgroup: Path, containers: int, overrides: Mapping[str, int]) -> None:
+    """Write a cgroup whose usage and protection scale with the number of containers."""
+    cgroup.mkdir(parents=True)
+    contents: dict[str, object] = {
         "memory.current": containers * 96 * MIB,
         "memory.min": 0,
         "memory.low": containers * 64 * MIB,
@@ -199,35 +172,35 @@ def _make_cgroup(place: Path, containers: int, own: Mapping[str, int]) -> None:
         "memory.oom.group": 0,
         "memory.events": NO_EVENTS,
         "memory.pressure": f"some {NO_STALL}\nfull {NO_STALL}",
-        **own,
+        **overrides,
     }
-    for name, text in texts.items():
-        (place / name).write_text(f"{text}\n")
+    for name, text in contents.items():
+        (cgroup / name).write_text(f"{text}\n")
     # A cgroup has some 60 files; these are listed, and not read.
     for name in ("cgroup.procs", "cgroup.events", "cgroup.type", "cpu.stat", "io.stat"):
-        (place / name).touch()
+        (cgroup / name).touch()
 
 
 def make_manifests(pods: int) -> Iterator[str]:
     """Yield Deployments."""
-    chance = random.Random(1)
+    rng = random.Random(1)
     for number in range(pods):
-        request = chance.choice([64, 128, 256, 512, 1024])
-        limit = request * chance.choice([1, 2, 4])
+        request = rng.choice([64, 128, 256, 512, 1024])
+        limit = request * rng.choice([1, 2, 4])
         yield DEPLOYMENT.format(number=number, team=number % 40, request=request, limit=limit)
 
 
-def make_snapshots(folder: Path, count: int) -> None:
-    """Copy the drifted example node, with another drift each time; some moved too far."""
-    chance = random.Random(6232)
+def make_snapshots(directory: Path, count: int) -> None:
+    """Copy the KEP-6232 example node with random drift, sometimes beyond the tolerance."""
+    rng = random.Random(6232)
     source = NODES.parent / "kep-6232"
     files = [path for path in source.rglob("*") if path.is_file()]
-    texts = {path.relative_to(source): path.read_bytes() for path in files}
+    contents = {path.relative_to(source): path.read_bytes() for path in files}
     for number in range(count):
-        moved_kib = chance.choice((0, 0, 4, 12)) + chance.choice((0, 0, 37656, 48524))
-        moved_kib += chance.choice((0,) * 40 + (70_000, 98_304, 131_072))
-        for name, data in texts.items():
-            path = folder / f"node-{number:05}" / name
+        moved_kib = rng.choice((0, 0, 4, 12)) + rng.choice((0, 0, 37656, 48524))
+        moved_kib += rng.choice((0,) * 40 + (70_000, 98_304, 131_072))
+        for name, data in contents.items():
+            path = directory / f"node-{number:05}" / name
             path.parent.mkdir(parents=True, exist_ok=True)
             if node := re.search(r"node([01])/meminfo", str(name)):
                 recorded_kib, sign = ((1030716, -1), (988272, 1))[int(node[1])]

@@ -1,8 +1,8 @@
-"""``watch-oom`` beside nohang, earlyoom and systemd-oomd: the same hog on the same emulated node.
+"""Compare ``watch-oom`` with nohang, earlyoom and systemd-oomd on one workload in a QEMU guest.
 
-Prints a table in Markdown. Each runs as its Debian package configures it, memqos with Talos'
-default expressions. Short of memory is the node while MemAvailable is below a tenth. Times are
-those of emulation; compare them within one run.
+Prints a Markdown table. memqos uses Talos' default expressions, and the others use their Debian
+defaults. The node is short of memory while MemAvailable is below 10%. Times are emulated, so
+compare them only within one run.
 """
 
 from __future__ import annotations
@@ -20,35 +20,34 @@ from tests.support.watchers import run_watchers
 
 
 NAMES = ("memqos watch-oom", "nohang", "earlyoom", "systemd-oomd")
-REST_SECONDS, LONGEST_SECONDS, ATTEMPTS = 20, 60, 2
+REST_SECONDS, TIMEOUT_SECONDS, ATTEMPTS = 20, 60, 2
 SECONDS_EACH = 240
 
 
-def row(name: str, found: Mapping[str, Any]) -> str:
-    """Write one line of the table."""
-    if found["relief_s"] is None:
-        relief = f"over {LONGEST_SECONDS} s, {ATTEMPTS} times"
+def row(name: str, result: Mapping[str, Any]) -> str:
+    """Format one table row."""
+    if result["relief_s"] is None:
+        relief = f"over {TIMEOUT_SECONDS} s, {ATTEMPTS} times"
         killed = "nothing in that time"
     else:
-        relief = f"{found['relief_s']:.1f} s"
-        killed = "one process of the pod" if found["hog_left"] else "the whole pod"
-    figures = (
-        f"{found['rest_ms_per_s']:.1f} ms/s",
-        f"{found['storm_ms_per_s']:.1f} ms/s",
-        f"{found['rss_kib'] / 1024:.0f} MiB",
+        relief = f"{result['relief_s']:.1f} s"
+        killed = "one process of the pod" if result["hog_left"] else "the whole pod"
+    cells = (
+        f"{result['rest_ms_per_s']:.1f} ms/s",
+        f"{result['storm_ms_per_s']:.1f} ms/s",
+        f"{result['rss_kib'] / 1024:.0f} MiB",
     )
-    return "| " + " | ".join((name, killed, relief, *figures)) + " |"
+    return "| " + " | ".join((name, killed, relief, *cells)) + " |"
 
 
 def main() -> None:
-    """Measure, and print."""
     guest = prepare_guest()
-    arguments = (str(REST_SECONDS), str(LONGEST_SECONDS), str(ATTEMPTS), *NAMES)
-    answer = run_watchers(guest, "compare.py", *arguments, timeout=SECONDS_EACH * len(NAMES))
+    arguments = (str(REST_SECONDS), str(TIMEOUT_SECONDS), str(ATTEMPTS), *NAMES)
+    results = run_watchers(guest, "compare.py", *arguments, timeout=SECONDS_EACH * len(NAMES))
     print("| | kills | short of memory for | CPU at rest | CPU in the storm | memory |")
     print("| --- | --- | --- | --- | --- | --- |")
     for name in NAMES:
-        print(row(name, answer[name]))
+        print(row(name, results[name]))
 
 
 if __name__ == "__main__":

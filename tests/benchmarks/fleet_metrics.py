@@ -1,7 +1,7 @@
-"""What the metrics of a fleet cost: series and bytes, measured on a node, for 100,000 of them.
+"""Estimate the Prometheus series and storage that 100,000 nodes need.
 
-Takes the metrics that a node with two NUMA nodes writes, and lets promtool store a day of them for
-twenty nodes, scraped each minute, to see how large a sample is on disk.
+Uses the metrics of a node with two NUMA nodes. To measure the size of a sample on disk, promtool
+stores one day of one-minute scrapes for 20 nodes.
 """
 
 from __future__ import annotations
@@ -19,31 +19,30 @@ MIDNIGHT = 1767571200  # 2026-01-05
 
 
 def textfile() -> str:
-    """Return what validate-checkpoint writes for node_exporter."""
+    """Return the Prometheus output of validate-checkpoint."""
     command = ["memqos", "validate-checkpoint", "--root", str(NODE), "-o", "prometheus"]
-    done = subprocess.run(command, capture_output=True, text=True, check=True)
-    return done.stdout
+    result = subprocess.run(command, capture_output=True, text=True, check=True)
+    return result.stdout
 
 
 def samples(series: list[str]) -> Iterator[str]:
-    """Write the samples of a day, each series of a node after the other."""
+    """Yield one day of samples in OpenMetrics format, series by series."""
     for node in range(STORED):
         for line in series:
             name, value = line.rsplit(" ", 1)
             metric, _, labels = name.partition("{")
-            own = f",{labels[:-1]}" if labels else ""
-            name = f'{metric}{{instance="10.0.{node}.1:9100",job="node"{own}}}'
+            extra_labels = f",{labels[:-1]}" if labels else ""
+            name = f'{metric}{{instance="10.0.{node}.1:9100",job="node"{extra_labels}}}'
             for scrape in range(SCRAPES):
                 yield f"{name} {value} {MIDNIGHT + scrape * SECONDS}\n"
     yield "# EOF\n"
 
 
 def main() -> None:
-    """Measure, and print."""
     text = textfile()
     series = [line for line in text.splitlines() if not line.startswith("#")]
-    with tempfile.TemporaryDirectory() as folder:
-        source, data = Path(folder, "samples"), Path(folder, "data")
+    with tempfile.TemporaryDirectory() as directory:
+        source, data = Path(directory, "samples"), Path(directory, "data")
         with source.open("w", encoding="utf-8") as file:
             file.writelines(samples(series))
         command = ["promtool", "tsdb", "create-blocks-from", "openmetrics", str(source), str(data)]

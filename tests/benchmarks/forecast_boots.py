@@ -1,7 +1,6 @@
-"""Forecast each captured reboot from the boots before it, and compare with what came.
+"""Forecast each captured reboot from the earlier boots, and print an accuracy table.
 
-tests/data/boot-records has the boots of virtual machines, one file a machine. Prints the tables of
-docs/forecast.md.
+tests/data/boot-records has one boot record per virtual machine.
 """
 
 from __future__ import annotations
@@ -33,16 +32,16 @@ RECORDS = Path(__file__).parents[2] / "tests" / "data" / "boot-records"
 
 @define
 class Score:
-    """How the forecasts for one machine came out.
+    """Forecast accuracy for one machine.
 
     Attributes:
-        reboots: how many there were.
-        moved: after how many of them the image lay on another NUMA node.
-        expected: after how many it should have, by the chances of the forecasts.
-        bounded: of the first of these, how many were within the bounds that /proc/iomem gives.
-        first: how many first ones there were: no earlier boot shows what the image occupies.
-        off_bytes: how far the other forecasts were off at most.
-        outcomes: (what was forecast, whether kubelet 1.37 would have started) to a number.
+        reboots: number of reboots.
+        moved: reboots that moved the kernel image to a different NUMA node.
+        expected: expected number of moves, from the forecast probabilities.
+        bounded: first moves that stayed within the bounds derived from /proc/iomem.
+        first: first moves, for which no earlier boot shows the size of the image.
+        off_bytes: largest error of the remaining forecasts.
+        outcomes: count by forecast outcome and whether kubelet 1.37 would have started.
     """
 
     reboots: int = 0
@@ -61,7 +60,7 @@ def machines() -> Iterator[tuple[str, tuple[Boot, ...]]]:
 
 
 def start_on(boot: Boot, *, drift_tolerance: str | None = None) -> Start:
-    """Return the start of a kubelet that wrote its checkpoint on this boot."""
+    """Return the validation input for a checkpoint written during this boot."""
     nodes = tuple(NUMANode(node, size, ()) for node, size in boot.memory_bytes.items())
     start = Start(
         machine=Machine(nodes, sum(boot.memory_bytes.values())),
@@ -81,7 +80,7 @@ def start_on(boot: Boot, *, drift_tolerance: str | None = None) -> Start:
 
 
 def compare(score: Score, forecast: Forecast, before: Boot, after: Boot) -> None:
-    """Add a reboot: look up what was forecast for the node on which the image came to lie."""
+    """Score one reboot against the forecast for the kernel's actual NUMA node."""
     landing = next(item for item in forecast.landings if item.numa_node == after.image_node)
     off = 0
     for node in landing.memory:
@@ -102,7 +101,7 @@ def compare(score: Score, forecast: Forecast, before: Boot, after: Boot) -> None
 
 
 def row(name: str, score: Score) -> str:
-    """Write a line of the table."""
+    """Format one table row."""
     count = score.outcomes
     down = count["stays-down", False]
     up = count["uncertain", True]
@@ -119,7 +118,6 @@ def row(name: str, score: Score) -> str:
 
 
 def main() -> None:
-    """Print a line for each machine, and the sums."""
     print(
         "| machine | reboots | image moved | first move within bounds | others off by at most "
         '| "stays down" was right | "may stay down" and started |'

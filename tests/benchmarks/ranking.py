@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+from collections.abc import Callable
 from typing import Any
 
 import celpy
@@ -9,6 +11,7 @@ from celpy.celtypes import BoolType, IntType, UintType
 
 from memqos.oom import Candidate, OOMClass, select_victim
 from memqos.oom.talos_versions import DEFAULT_RANKING
+from tests.benchmarks.timing import format_ratios
 
 
 def rank_with_memqos(count: int) -> None:
@@ -28,3 +31,21 @@ def rank_with_celpy(count: int) -> None:
     for size in range(count):
         sizes: dict[str, Any] = {"memory_current": (UintType(size),), "memory_max": ()}
         program.evaluate({**constants, **sizes, "class": IntType(size % 2)})
+
+
+def cpu_seconds(rank: Callable[[int], None]) -> float:
+    """Return the CPU time to rank 250 cgroups."""
+    start = time.process_time()
+    rank(250)
+    return time.process_time() - start
+
+
+def main() -> None:
+    rank_with_memqos(1)  # load the grammar before measuring
+    rank_with_celpy(1)
+    ratios = [cpu_seconds(rank_with_memqos) / cpu_seconds(rank_with_celpy) for _ in range(5)]
+    print(f"Ranking 250 cgroups, relative to plain celpy: {format_ratios(ratios)}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,143 @@
+"""Compare the CPU time of whole commands, start-up included, with a baseline.
+
+Prints the Markdown table of docs/benchmarks.md. Needs kubectl on PATH, or micromamba.
+"""
+
+import argparse
+import json
+import shutil
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+from tests.benchmarks._inputs import make_manifests, make_node, make_recording, make_snapshots
+from tests.benchmarks.timing import Command, compare, format_ratios
+from tests.support.control_plane import VERSION
+from tests.support.tools import conda_program
+
+
+ROOT = Path(__file__).parents[2]
+MEMQOS = (sys.executable, "-m", "memqos_cli")
+KUBELET_CONFIG = {
+    "apiVersion": "kubelet.config.k8s.io/v1beta1",
+    "kind": "KubeletConfiguration",
+    "memoryReservationPolicy": "TieredReservation",
+    "memoryThrottlingFactor": 0.9,
+}
+
+
+class Case(NamedTuple):
+    """A command to measure. `prepare` writes input of `size` and returns the command line."""
+
+    label: str
+    prepare: Callable[[Path, int], Command]
+    size: int = 1
+
+    def __str__(self) -> str:
+        return self.label.format(f"{self.size:,}")
+
+
+def write_config(directory: Path) -> Path:
+    path = directory / "kubelet.json"
+    path.write_text(json.dumps(KUBELET_CONFIG))
+    return path
+
+
+def write_deployments(directory: Path, count: int) -> Path:
+    path = directory / "deployments.yaml"
+    path.write_text("".join(make_manifests(count)))
+    return path
+
+
+def plan_cgroups(directory: Path, deployments: int) -> Command:
+    options = ("--kubelet-config", write_config(directory), "--capacity", "memory=64Gi")
+    return (*MEMQOS, "plan-cgroups", "-f", write_deployments(directory, deployments), *options)
+
+
+def kubectl_label(directory: Path, deployments: int) -> Command:
+    kubectl = shutil.which("kubectl") or conda_program("kubectl", f"kubernetes-client={VERSION}")
+    path = write_deployments(directory, deployments)
+    return (kubectl, "label", "--local", "-f", path, "a=b", "-o", "name")
+
+
+def validate_checkpoint(_directory: Path, _size: int) -> Command:
+    return (*MEMQOS, "validate-checkpoint", "--root", ROOT / "examples/nodes/drifted")
+
+
+def import_dependencies(_directory: Path, _size: int) -> Command:
+    return (sys.executable, "-c", "import attrs, click, json, yaml")
+
+
+def audit_cgroups(directory: Path, pods: int) -> Command:
+    cgroup_root, pod_list = make_node(directory, pods)
+    options = ("-f", pod_list, "--kubelet-config", write_config(directory))
+    return (*MEMQOS, "audit-cgroups", "--cgroup-root", cgroup_root, *options)
+
+
+def explain_oom(directory: Path, kills: int) -> Command:
+    path = directory / "dmesg.txt"
+    path.write_text((ROOT / "tests/data/oom-logs/own-limit.log").read_text() * kills)
+    return (*MEMQOS, "explain-oom", path)
+
+
+def replay_oom(directory: Path, samples: int) -> Command:
+    path = directory / "recording.jsonl"
+    path.write_text("".join(make_recording(samples, cgroups=250)))
+    return (*MEMQOS, "replay-oom", path)
+
+
+def report_drift(directory: Path, nodes: int) -> Command:
+    make_snapshots(directory, nodes)
+    return (*MEMQOS, "report-drift", directory)
+
+
+def versus_kubectl(deployments: int) -> tuple[Case, Case]:
+    """Pair a plan with a kubectl command that only reads the same file."""
+    return (
+        Case("`plan-cgroups`, {} Deployments", plan_cgroups, deployments),
+        Case("`kubectl label --local` on the same file", kubectl_label, deployments),
+    )
+
+
+def versus_tenth(case: Case) -> tuple[Case, Case]:
+    """Pair a case with a tenth of its input. Linear growth gives a ratio of at most 10."""
+    return case, case._replace(size=case.size // 10)
+
+
+COMPARISONS = (
+    versus_kubectl(100),
+    versus_kubectl(3000),
+    (
+        Case("`validate-checkpoint`, example node", validate_checkpoint),
+        Case("Python importing attrs, click, json and PyYAML", import_dependencies),
+    ),
+    versus_tenth(Case("`audit-cgroups`, {} pods", audit_cgroups, 250)),
+    versus_tenth(Case("`explain-oom`, {} kills", explain_oom, 1000)),
+    versus_tenth(Case("`replay-oom`, {} samples", replay_oom, 500)),
+    versus_tenth(Case("`report-drift`, {} nodes", report_drift, 500)),
+)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("command", nargs="?", default="", help="measure only this command")
+    parser.add_argument("--rounds", type=int, default=5)
+    options = parser.parse_args()
+    print("| Command | Baseline | CPU time ratio (range) |")
+    print("| --- | --- | --- |")
+    for case, baseline in COMPARISONS:
+        if options.command not in case.label:
+            continue
+        with TemporaryDirectory() as case_dir, TemporaryDirectory() as baseline_dir:
+            ratios = compare(
+                case.prepare(Path(case_dir), case.size),
+                baseline.prepare(Path(baseline_dir), baseline.size),
+                options.rounds,
+            )
+        print(f"| {case} | {baseline} | {format_ratios(ratios)} |", flush=True)
+
+
+if __name__ == "__main__":
+    main()
