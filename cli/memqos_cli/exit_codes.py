@@ -1,11 +1,13 @@
-"""The exit statuses of every command."""
+"""Exit codes shared by all commands. ``memqos explain exit-status`` describes them."""
 
 from __future__ import annotations
 
 
-YES = 0
-NO = 1
+OK = 0
+FAIL = 1
 USAGE = 2
-NO_ANSWER = 3
-INTERRUPTED = 130
-BROKEN_PIPE = 141
+UNKNOWN = 3
+INTERRUPTED = 130  # 128 + SIGINT
+BROKEN_PIPE = 141  # 128 + SIGPIPE
+
+YES, NO, NO_ANSWER = OK, FAIL, UNKNOWN

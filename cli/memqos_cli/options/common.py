@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial, wraps
 from typing import Any, TypeVar
 
@@ -21,7 +21,7 @@ from memqos.versions import (
     DEFAULT_KUBELET,
     parse_kubelet_version,
 )
-from memqos_cli.output.terminal import QUIET, note
+from memqos_cli.output.terminal import QUIET, VERBOSE, note
 
 
 Command = TypeVar("Command", bound=Callable[..., Any])
@@ -191,39 +191,54 @@ cgroup_root_option = click.option(
 )
 
 
-def _show_files(_ctx: Any, _param: Any, wanted: bool) -> None:
-    """Note each file that is opened, but for those of Python itself."""
-
-    def hook(event: str, arguments: tuple[Any, ...]) -> None:
-        name = arguments[0] if event == "open" else None
-        if isinstance(name, str) and not name.startswith(own) and not name.endswith(".pyc"):
-            note(f"opens {name}")
-
-    if wanted:
-        own = (sys.prefix, sys.base_prefix)
-        sys.addaudithook(hook)
+def _set_verbosity(ctx: click.Context, _param: Any, level: int) -> None:
+    ctx.meta[VERBOSE] = level > 0
+    if level > 1:
+        sys.addaudithook(_log_opened_file)
 
 
-#: What every command has.
+def _log_opened_file(event: str, arguments: tuple[Any, ...]) -> None:
+    """Print the path of an ``open`` audit event, unless the file belongs to Python."""
+    if event != "open" or not isinstance(path := arguments[0], str):
+        return
+    if not path.startswith((sys.prefix, sys.base_prefix)) and not path.endswith(".pyc"):
+        note(f"opens {path}")
+
+
+#: The options that every command accepts.
 debug_option = combine(
     click.option(
         *("-q", "--quiet"),
         is_flag=True,
         expose_value=False,
-        callback=lambda ctx, _param, wanted: ctx.meta.update({QUIET: wanted}),
-        help="Print no notes on standard error, only errors.",
+        callback=lambda ctx, _param, is_quiet: ctx.meta.update({QUIET: is_quiet}),
+        help="Hide notes and progress bars.",
     ),
     click.option(
         *("-v", "--verbose"),
-        is_flag=True,
+        count=True,
         expose_value=False,
-        callback=_show_files,
-        help="Print the name of each file that is read, on standard error.",
+        callback=_set_verbosity,
+        help="Show informational findings and details. Use -vv to also list every file opened.",
     ),
     click.option(
         "--debug", is_flag=True, expose_value=False, help="Show a traceback on internal errors."
     ),
 )
+
+
+def fail_on_option(codes: Iterable[str]) -> Callable[[Command], Command]:
+    """Create ``--fail-on``, whose value is a tuple of severities and finding `codes`."""
+    return click.option(
+        "--fail-on",
+        type=click.Choice([*sorted(map(str, codes)), "info", "warning", "error"]),
+        multiple=True,
+        default=["error"],
+        show_default=True,
+        metavar="CODE|SEVERITY",
+        help="Exit 1 for findings with this code, or at or above this severity "
+        "(info, warning, error). Can be repeated.",
+    )
 
 
 def require_distinct_files(*named: tuple[str, str | None]) -> None:

@@ -20,7 +20,7 @@ from memqos.results import (
     SkippedCheck,
     Step,
 )
-from memqos_cli.output.terminal import escape, wrap
+from memqos_cli.output.terminal import color, escape, fill
 
 
 #: How to supply each input. A command with different options passes ``HINTS | {...}``.
@@ -82,7 +82,9 @@ def edit_lines(edit: Edit) -> list[str]:
 
 def advice_text(advice: Advice, indent: int = 0) -> str:
     """Format advice as lines of text. Commands and fields are never wrapped."""
-    lines = [_paragraph(f"{_LABELS[advice.type]} {advice.explanation}", indent)]
+    label = _LABELS[advice.type]
+    heading = _paragraph(f"{label} {advice.explanation}", indent)
+    lines = [heading.replace(label, color(label, bold=True), 1)]
     is_numbered = len(advice.steps) > 1 and all(step.description for step in advice.steps)
     for number, step in enumerate(advice.steps, start=1):
         lines += _step_lines(step, f"{number}. " if is_numbered else "", indent + 2)
@@ -126,7 +128,7 @@ def skipped_fields(
 
 
 def _paragraph(text: str, indent: int, hanging: int = 2) -> str:
-    return " " * indent + wrap(text, indent + hanging)
+    return fill(text, indent, indent + hanging)
 
 
 def _step_lines(step: Step, marker: str, indent: int) -> list[str]:
@@ -162,7 +164,7 @@ def _edit_fields(edit: Edit | None) -> dict[str, Any]:
 
 
 def _flag(name: str, value: Any) -> str:
-    """Write a field as the flag of kubelet that sets it."""
+    """Format a KubeletConfiguration field as the equivalent kubelet flag."""
     if isinstance(value, list):
         nodes = [(item["numaNode"], item["limits"].items()) for item in value]
         value = ";".join(f"{node}:{_pairs(limits, '=')}" for node, limits in nodes)

@@ -1,4 +1,4 @@
-"""What a terminal needs: safe characters, columns, colour where it is wanted."""
+"""Terminal output: escaping, wrapping, tables, color and progress bars."""
 
 from __future__ import annotations
 
@@ -6,31 +6,45 @@ import errno
 import os
 import select
 import sys
-from collections.abc import Collection, Iterable, Sequence
+import textwrap
+from collections.abc import Collection, Iterable, Iterator, Sequence, Sized
 from contextlib import suppress
-from time import gmtime, strftime
-from typing import TextIO
+from time import gmtime, monotonic, strftime
+from typing import TextIO, TypeVar
 
 import click
 
 
-#: Where the context of a command keeps whether --quiet was given.
+#: Keys in ``click.Context.meta``, set by --quiet and --verbose.
 QUIET = "memqos.quiet"
+VERBOSE = "memqos.verbose"
+
+WIDTH = 80
+_MAX_TEXT_LENGTH = 2000
+_PROGRESS_DELAY_SECONDS = 1.0
+
+_Item = TypeVar("_Item")
 
 
-_LONGEST = 2000
-_WIDEST = 99
+def is_verbose() -> bool:
+    """Return whether the current command was run with -v."""
+    return _is_set(VERBOSE)
+
+
+def _is_set(key: str) -> bool:
+    context = click.get_current_context(silent=True)
+    return context is not None and bool(context.meta.get(key))
 
 
 def printable(text: str) -> str:
-    """Escape control characters and cut monsters: names in files are not to steer a terminal."""
-    if len(text) > _LONGEST:
-        text = f"{text[:_LONGEST]}... ({len(text)} characters)"
+    """Escape and truncate untrusted text, so that it cannot control or flood a terminal."""
+    if len(text) > _MAX_TEXT_LENGTH:
+        text = f"{text[:_MAX_TEXT_LENGTH]}... ({len(text)} characters)"
     return escape(text)
 
 
 def escape(text: str) -> str:
-    """Escape control characters, and whatever else is not printable, as Python does."""
+    """Replace unprintable characters with Python escape sequences."""
     if text.isprintable():
         return text
     return "".join(
@@ -40,30 +54,30 @@ def escape(text: str) -> str:
 
 def note(text: str, *, always: bool = False) -> None:
     """Write one line to standard error. --quiet hides it, unless `always` is set."""
-    context = click.get_current_context(silent=True)
-    if not always and context is not None and context.meta.get(QUIET):
+    if not always and _is_set(QUIET):
         return
-    with suppress(OSError):  # nobody listens; the answer matters more
+    with suppress(OSError):  # a closed standard error must not cost the result
         sys.stderr.write(f"memqos: {printable(text)}\n")
         sys.stderr.flush()
 
 
 def note_replaced(path: str) -> None:
-    """Say that a file is there already, before a command that made another one writes it."""
+    """Print a note if an existing file is about to be overwritten."""
     if os.path.isfile(path):
         note(f"replaces {path}")
 
 
 def offer(stream: TextIO, line: str) -> None:
-    """Write a line, cut to what fits a pipe at once, without waiting for a reader.
+    """Write a line without blocking, truncated to the size of an atomic pipe write.
 
     Raises:
-        OSError: it cannot be written; BlockingIOError where nobody reads, and the line is dropped.
+        BlockingIOError: the pipe is full, and the line was dropped.
+        OSError: the write failed.
     """
     stream.flush()
     try:
         descriptor = stream.fileno()
-    except (OSError, ValueError):  # no file
+    except (OSError, ValueError):  # an in-memory stream
         stream.write(line)
         stream.flush()
         return
@@ -78,7 +92,7 @@ def offer(stream: TextIO, line: str) -> None:
 
 
 def write(text: str) -> None:
-    """Write a result to standard output, in UTF-8 whatever the locale."""
+    """Write text to standard output as UTF-8, regardless of the locale."""
     write_bytes(text.encode("utf-8", "replace"))
 
 
@@ -89,49 +103,71 @@ def write_bytes(data: bytes | memoryview) -> None:
     sys.stdout.buffer.flush()
 
 
-def colour(text: str, name: str) -> str:
-    """Colour a text, on a terminal only and not with NO_COLOR."""
-    wanted = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
-    if not wanted or os.environ.get("TERM") == "dumb":
+def color(text: str, name: str | None = None, *, bold: bool = False) -> str:
+    """Style text if standard output is a terminal and NO_COLOR is not set."""
+    if not _is_terminal(sys.stdout) or os.environ.get("NO_COLOR"):
         return text
-    return click.style(text, fg=name)
+    return click.style(text, fg=name, bold=bold or None)
+
+
+colour = color
+
+
+def _is_terminal(stream: TextIO) -> bool:
+    return stream.isatty() and os.environ.get("TERM") != "dumb"
+
+
+def progress(items: Iterable[_Item], label: str, length: int | None = None) -> Iterator[_Item]:
+    """Yield the items. After a second, show a progress bar if standard error is a terminal."""
+    if _is_set(QUIET) or not _is_terminal(sys.stderr):
+        yield from items
+        return
+    if isinstance(items, Sized):
+        length = len(items)
+    remaining = iter(items)
+    show_at = monotonic() + _PROGRESS_DELAY_SECONDS
+    for done, item in enumerate(remaining, start=1):
+        yield item
+        if monotonic() >= show_at:
+            with click.progressbar(remaining, length=length, label=label, file=sys.stderr) as bar:
+                bar.update(done)
+                yield from bar
 
 
 def _columns() -> int:
-    """Return the width of the terminal, at most 99; of a file or pipe, always that."""
-    if not sys.stdout.isatty():
-        return _WIDEST
-    from shutil import get_terminal_size
-
-    return min(_WIDEST, get_terminal_size().columns)
-
-
-def utc(time: float, form: str) -> str:
-    """Write seconds since the epoch as a date or time of day, in UTC."""
-    return strftime(form, gmtime(time))
+    """Return the width to wrap text at: 80 columns, or fewer on a narrow terminal."""
+    try:
+        return min(WIDTH, os.get_terminal_size(sys.stdout.fileno()).columns or WIDTH)
+    except (OSError, ValueError):  # not a terminal
+        return WIDTH
 
 
-def wrap(text: str, indent: int = 0) -> str:
-    """Break a paragraph into lines that fit; all but the first are indented."""
-    from textwrap import fill
+def utc(time: float, pattern: str) -> str:
+    """Format seconds since the epoch in UTC, using a strftime pattern."""
+    return strftime(pattern, gmtime(time))
 
-    return fill(
+
+def fill(text: str, first_indent: int, indent: int) -> str:
+    """Escape and wrap text, with separate indents for the first line and the other lines."""
+    return textwrap.fill(
         printable(text),
         max(_columns(), indent + 20),
-        initial_indent=" " * indent,
+        initial_indent=" " * first_indent,
         subsequent_indent=" " * indent,
         break_long_words=False,
         break_on_hyphens=False,
-    )[indent:]
+    )
+
+
+def wrap(text: str, indent: int = 0) -> str:
+    """Wrap text that continues a line at column `indent`."""
+    return fill(text, indent, indent)[indent:]
 
 
 def table(
     header: Sequence[str], rows: Iterable[Sequence[str]], *, figures: Collection[int] = ()
 ) -> str:
-    """Lay out columns as kubectl does: upper-case titles, three spaces between.
-
-    Those numbered in `figures` are aligned on the right.
-    """
+    """Format a table in kubectl's style. Columns with an index in `figures` are right-aligned."""
     lines = [tuple(header), *(tuple(printable(cell) for cell in row) for row in rows)]
     widths = [max(map(len, column)) for column in zip(*lines)]
     return "".join(

@@ -1,0 +1,78 @@
+"""The layout that all commands share: a verdict line, a table, findings and a summary."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from typing import Final
+
+from memqos._util import counted
+from memqos_cli.output.terminal import color, fill
+
+
+_COLORS: Final = {
+    "OK": "green",
+    "FAIL": "red",
+    "UNKNOWN": "yellow",
+    "error": "red",
+    "warning": "yellow",
+    "info": "cyan",
+}
+
+
+def sections(*parts: str) -> str:
+    """Join the non-empty parts of a screen with blank lines."""
+    return "\n".join(part.rstrip("\n") + "\n" for part in parts if part)
+
+
+def paragraph(text: str, indent: int = 0, hanging: int = 0) -> str:
+    """Wrap and indent text. Lines after the first are indented by `hanging` more spaces."""
+    return fill(text, indent, indent + hanging) + "\n"
+
+
+def verdict_line(passed: bool | None, text: str) -> str:
+    """Format ``OK: text``, ``FAIL: text`` or, if `passed` is None, ``UNKNOWN: text``."""
+    verdict = {True: "OK", False: "FAIL", None: "UNKNOWN"}[passed]
+    line = paragraph(f"{verdict}: {text}", hanging=2)
+    return line.replace(verdict, color(verdict, _COLORS[verdict], bold=True), 1)
+
+
+def labeled(label: str, text: str, width: int = 10) -> str:
+    """Format ``Label:   text``, with the text wrapped in a column that starts at `width`."""
+    prefix = f"{label}: ".ljust(width)
+    return color(prefix, bold=True) + paragraph(text, len(prefix)).lstrip(" ")
+
+
+def finding_block(
+    severity: str, code: str, subject: str, message: str, *, location: str | None = None
+) -> str:
+    """Format ``location: severity[code] subject``, followed by the indented message.
+
+    Args:
+        severity: ``error``, ``warning`` or ``info``.
+        code: the code that ``memqos explain`` accepts.
+        subject: the affected pod, container or node. May be empty.
+        message: the problem.
+        location: ``file:line``, if the finding comes from a file.
+    """
+    tag = f"{severity}[{code}]"
+    prefix = f"{location}: " if location else ""
+    heading = paragraph(f"{prefix}{tag} {subject}", hanging=4)
+    heading = heading.replace(tag, color(tag, _COLORS[severity], bold=True), 1)
+    return heading + paragraph(message, indent=2)
+
+
+def summary_line(scope: str, severities: Iterable[str], *, hidden: int = 0) -> str:
+    """Format ``3 workloads, 0 errors, 2 warnings, 2 info (2 hidden; show with -v)``.
+
+    Args:
+        scope: what was checked, such as ``3 workloads``. May be empty.
+        severities: the severity of every finding, including the hidden ones.
+        hidden: the number of findings that only -v shows.
+    """
+    counts = Counter(map(str, severities))
+    parts = [scope, counted(counts["error"], "error"), counted(counts["warning"], "warning")]
+    if counts["info"]:
+        parts.append(f"{counts['info']} info")
+    hint = f" ({hidden} hidden; show with -v)" if hidden else ""
+    return paragraph(", ".join(filter(None, parts)) + hint, hanging=2)
