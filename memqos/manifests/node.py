@@ -1,11 +1,11 @@
-"""Parse the capacity and versions of a Node object."""
+"""Parse, select and merge the capacity and versions of nodes."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
-from attrs import frozen
+from attrs import asdict, evolve, frozen
 
 from memqos._util import parse_int
 from memqos.errors import InputError
@@ -95,6 +95,35 @@ def parse_node(document: object, path: str = "$") -> NodeFacts:
     )
     if facts == NodeFacts():
         raise InputError("the Node has no name, capacity or nodeInfo", path=path)
+    return facts
+
+
+def select_nodes(
+    nodes: Sequence[NodeFacts], *, name: str | None = None, pod_node: str | None = None
+) -> list[NodeFacts]:
+    """Return the nodes called `name`. Without a name, prefer `pod_node`, which runs the pods.
+
+    Raises:
+        InputError: There are nodes, but none is called `name`.
+    """
+    matches = [node for node in nodes if node.name == (name or pod_node)]
+    if name and nodes and not matches:
+        raise InputError(f"node {name!r} is not among the Node objects in the input")
+    return matches or list(nodes)
+
+
+def merge_node_facts(base: NodeFacts, *overrides: NodeFacts) -> NodeFacts:
+    """Apply each override in order. Fields that have their default value override nothing.
+
+    Raises:
+        InputError: The node runs Windows.
+    """
+    facts = base
+    for override in overrides:
+        changes = asdict(override, filter=lambda field, value: value != field.default)
+        facts = evolve(facts, **changes)
+    if facts.system == "windows":
+        raise InputError(f"node {facts.name} runs Windows, which has no cgroups")
     return facts
 
 

@@ -72,7 +72,7 @@ OPTIONS = {
     "`--machine-info`": (*STATE, "--iomem", "{iomem}", "--machine-info", "{}"),
     "`--iomem`": (*STATE, "--machine-info", "{machine}", "--iomem", "{}"),
     "`plan-cgroups -f`": ("plan-cgroups", "--capacity", "memory=16Gi", "--quiet", "-f", "{}"),
-    "`--node`": ("plan-cgroups", "-f", "{pods}", "--node", "{}"),
+    "`--node-file`": ("plan-cgroups", "-f", "{pods}", "--node-file", "{}"),
     "`check-oom-config`": ("check-oom-config", "{}"),
     "`replay-oom`": ("replay-oom", "{}"),
     "`explain-oom`": ("explain-oom", "{}"),

@@ -45,10 +45,10 @@ def test_repeated_options_are_all_forwarded() -> None:
     ("arguments", "code", "message"),
     [
         ("plan-cgroups -n", 2, "--namespace requires a value"),
-        ("plan-cgroups --on --debug", 2, "--on requires a value"),
+        ("plan-cgroups --node --debug", 2, "--node requires a value"),
         ("plan-cgroups --image memqos", 2, "remove --image"),
-        ("audit-cgroups --on node-1", 2, "pass a memqos image with --image"),
-        ("audit-cgroups --on node-1 --image memqos --typo", 2, "--typo"),
+        ("audit-cgroups --node node-1", 2, "pass a memqos image with --image"),
+        ("audit-cgroups --node node-1 --image memqos --typo", 2, "--typo"),
         ("status -n shop", 2, "status does not take --namespace"),
         ("status", 3, "kubectl: not found on PATH"),
     ],

@@ -41,7 +41,7 @@ ARGUMENTS = {
     "report-drift": "{node} --jobs 1",
     "plan-cgroups": PLAN,
     "compare-policies": PLAN,
-    "audit-cgroups": "--cgroup-root {tree} --pods {pods} --kubelet-config {config}",
+    "audit-cgroups": "--cgroup-root {tree} -f {pods} --kubelet-config {config}",
     "effective-protection": "--cgroup-root {tree}",
     "measure-events": "--before {tree} --after {tree}",
     "check-oom-config": "{oom}",

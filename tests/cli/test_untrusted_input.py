@@ -100,7 +100,7 @@ def test_error_does_not_echo_file_content(text: str) -> None:
     commands: list[tuple[str | Path, ...]] = [
         (*PLAN, "-f"),
         (*PLAN, *PODS, "--kubelet-config"),
-        (*PLAN, *PODS, "--node"),
+        (*PLAN, *PODS, "--node-file"),
         (*PLAN, *PODS, "--baseline"),
         ("validate-checkpoint", *node),
         ("validate-checkpoint", *node, "--machine-info"),

@@ -27,7 +27,7 @@ from tests.support.program import Answer
 pytestmark = pytest.mark.usefixtures("node")
 
 IMAGE = "registry.example.com/memqos:0.1.0"
-READER = f"--on node-1 -n memqos-reader --image {IMAGE}"
+READER = f"--node node-1 -n memqos-reader --image {IMAGE}"
 MIB = 1 << 20
 
 

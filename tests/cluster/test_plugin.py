@@ -32,7 +32,7 @@ from tests.support.control_plane import ControlPlane, wait_for
 
 GIB = 1 << 30
 READERS = "/api/v1/namespaces/memqos-reader/pods"
-READ_NODE = "validate-checkpoint --on node-1 -n memqos-reader --image memqos"
+READ_NODE = "validate-checkpoint --node node-1 -n memqos-reader --image memqos"
 
 
 @pytest.fixture(scope="module")
@@ -228,10 +228,10 @@ def test_proxy_lists_every_page_and_no_other_resource(
 @pytest.mark.parametrize(
     ("selection", "shown"),
     [
-        ("--on node/node-1", {"Pod/shop/web-a", "Pod/batch/db"}),
-        ("--on node-1 -n shop", {"Pod/shop/web-a"}),
-        ("--on node-1 -A -l app=web", {"Pod/shop/web-a"}),
-        ("--on node-1 --field-selector metadata.name=db", {"Pod/batch/db"}),
+        ("--node node/node-1", {"Pod/shop/web-a", "Pod/batch/db"}),
+        ("--node node-1 -n shop", {"Pod/shop/web-a"}),
+        ("--node node-1 -A -l app=web", {"Pod/shop/web-a"}),
+        ("--node node-1 --field-selector metadata.name=db", {"Pod/batch/db"}),
         ("-nbatch", {"Pod/batch/db"}),
     ],
 )
@@ -245,14 +245,14 @@ def test_plan_shows_the_selection_but_sums_all_pods(
 
 
 def test_compare_policies_counts_all_namespaces(cluster: ControlPlane) -> None:
-    command = "compare-policies --on node-1 -o json"
+    command = "compare-policies --node node-1 -o json"
 
     assert plugin(cluster, f"{command} -n shop").json == plugin(cluster, f"{command} -A").json
 
 
 def test_plan_without_all_pods_reports_unknown_totals(cluster: ControlPlane) -> None:
     with restricted_to(cluster, "get", "nodes"):
-        answer = plugin(cluster, "plan-cgroups -n shop --on node-1", user="restricted")
+        answer = plugin(cluster, "plan-cgroups -n shop --node node-1", user="restricted")
 
     assert (answer.code, answer.out) == (3, "")
     assert "totals are unknown" in answer.err
@@ -262,14 +262,14 @@ def test_plan_without_all_pods_reports_unknown_totals(cluster: ControlPlane) -> 
 def test_plan_adds_manifests_to_a_node_without_pods(cluster: ControlPlane) -> None:
     pod = {"apiVersion": "v1", "kind": "Pod"} | pod_object("shop/new", "node-3", "1Gi", "2Gi")
 
-    plan = plugin(cluster, "plan-cgroups -f - --on node-3 -ojson", stdin=json.dumps(pod)).json
+    plan = plugin(cluster, "plan-cgroups -f - --node node-3 -ojson", stdin=json.dumps(pod)).json
 
     assert plan["kubeletVersion"] == "1.36"
     assert {cgroup["pod"] for cgroup in plan["cgroups"]} == {None, "Pod/shop/new"}
 
 
 def test_plan_treats_the_old_default_factor_as_unset(cluster: ControlPlane) -> None:
-    answer = plugin(cluster, "plan-cgroups --on node-3 --diff-version 1.37 -o json")
+    answer = plugin(cluster, "plan-cgroups --node node-3 --diff-version 1.37 -o json")
 
     assert answer.json["memoryThrottlingFactor"] is None
     assert "assuming that memoryThrottlingFactor 0.9" in answer.err
@@ -290,7 +290,7 @@ def test_list_killable_shows_nodes_and_a_total(cluster: ControlPlane) -> None:
     [
         ("plan-cgroups -A", 2, "kubectl memqos status"),
         ("plan-cgroups -n typo", 3, "no pods found"),
-        ("list-killable -A --on typo", 3, 'nodes "typo" not found'),
+        ("list-killable -A --node typo", 3, 'nodes "typo" not found'),
         ("status -l pool=typo", 3, "no nodes found"),
         ("status --server https://127.0.0.1:1", 3, "cannot connect to the cluster"),
         ("status --as nobody", 3, "cannot impersonate"),

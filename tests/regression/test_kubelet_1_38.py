@@ -250,7 +250,7 @@ def test_rollback_from_hard_drops_the_policy_and_its_gate() -> None:
 def test_audit_under_soft_accepts_only_memory_low(tmp_path: Path) -> None:
     case = shutil.copytree(CASES / "k138-audit-hard", tmp_path / "case")
     config = configure(case / "kubelet.yaml", memoryReservationPolicy="Soft")
-    inputs = ("--root", case / "node", "--pods", case / "pods.yaml", "--kubelet-config", config)
+    inputs = ("--root", case / "node", "-f", case / "pods.yaml", "--kubelet-config", config)
     command = ("audit-cgroups", *inputs, "--capacity=memory=8Gi", "--kubelet-version=1.38")
     assert run(*command)[0] == 1
     without_pods = ("--root", case / "node", "--kubelet-config", config, "--kubelet-version=1.38")

@@ -64,14 +64,14 @@ def test_a_cgroup_root_without_protection() -> None:
 )
 def test_the_release_is_the_nodes(node: str, options: list[str], version: str) -> None:
     """A Node says which kubelet it runs."""
-    assert plan(BURSTABLE, "--node", node, *options).json["kubeletVersion"] == version
+    assert plan(BURSTABLE, "--node-file", node, *options).json["kubeletVersion"] == version
 
 
 def test_a_release_that_is_none(tmp_path: Path) -> None:
     """Simulated nodes report the name of their program."""
     file = tmp_path / "node.yaml"
     file.write_text((REPORTS / "node-1.36.yaml").read_text().replace("v1.36", "kwok-v0.6"))
-    answer = plan("pods-of-two-nodes.json", "--node", str(file), "--allow-empty")
+    answer = plan("pods-of-two-nodes.json", "--node-file", str(file), "--allow-empty")
     assert "kwok-v0.6.2, as the node reports; that is not a release" in answer.err
 
 
@@ -92,7 +92,7 @@ def test_pods_of_two_nodes() -> None:
     """Three of five run elsewhere; one of the others has a resize that has to wait."""
     answer = plan(
         "pods-of-two-nodes.json",
-        *("--node", "node-a.yaml", "--kubelet-version", "1.37"),
+        *("--node-file", "node-a.yaml", "--kubelet-version", "1.37"),
         config="kubelet-nested-root.yaml",
     )
 

@@ -236,7 +236,7 @@ def test_pending_resize_is_reported_beside_one_in_progress(reason: str, code: st
 
 def test_audit_skips_values_that_a_resize_is_changing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(CASES / "resize-in-progress")
-    inputs = ("--root=node.tar.gz", "--pods=pods.json", "--kubelet-config=kubelet.yaml")
+    inputs = ("--root=node.tar.gz", "--filename=pods.json", "--kubelet-config=kubelet.yaml")
 
     answer = memqos("audit-cgroups", *inputs, "-o", "json")
 

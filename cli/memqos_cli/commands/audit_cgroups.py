@@ -22,9 +22,9 @@ from memqos.memory_qos import Severity, apply_suppressions, audit_cgroups
 from memqos_cli.exit_codes import NO, YES
 from memqos_cli.options.cgroup import (
     PAGE_SIZE_ASSUMED,
-    PartOptions,
-    part_options,
+    SelectorOptions,
     recursiveprot_option,
+    selector_options,
 )
 from memqos_cli.options.common import (
     cgroup_root_option,
@@ -36,7 +36,7 @@ from memqos_cli.options.common import (
     validate_option,
 )
 from memqos_cli.options.hidden_pods import hidden_pods
-from memqos_cli.options.node import GivenNode, node_options
+from memqos_cli.options.node import NodeOptions, node_options
 from memqos_cli.options.suppressions import (
     load_suppressions,
     report_suppressed,
@@ -51,7 +51,7 @@ from memqos_cli.output.terminal import note, write
 @root_option
 @cgroup_root_option
 @kubelet_config_option
-@part_options
+@selector_options
 @node_options
 @recursiveprot_option
 @click.option("--rollback", is_flag=True, help="Memory QoS was turned off: show what is left.")
@@ -62,7 +62,8 @@ from memqos_cli.output.terminal import note, write
     help="An earlier capture of the tree: also report throttling and OOM kills since then.",
 )
 @click.option(
-    "--severity",
+    "--fail-on",
+    "severity",
     type=click.Choice([str(severity) for severity in Severity]),
     default="warning",
     show_default=True,
@@ -76,8 +77,8 @@ def command(
     host: Host,
     cgroup_root: str | None,
     kubelet_config: tuple[str, ...],
-    asked: PartOptions,
-    node: GivenNode,
+    selection: SelectorOptions,
+    node: NodeOptions,
     recursive: bool | None,
     rollback: bool,
     before: str | None,
@@ -90,22 +91,22 @@ def command(
 ) -> None:
     """Find values in a live cgroup tree that are wrong, stale, or without effect.
 
-    With --pods, compares each value with what kubelet writes for the pods on this node; --node
-    says which node it is. Without --pods, finds stale values of disabled features and checks the
+    With -f, compares each value with what kubelet writes for the pods on this node; --node
+    says which node it is. Without -f, finds stale values of disabled features and checks the
     tree alone: ineffective or overcommitted protection, contradictory values, and pressure.
     --rollback lists only the stale values, whether each is active, and what clears it. --before
     adds the throttling and the OOM kills since an earlier capture. Writes only --textfile.
 
     \b
     Examples:
-      kubectl get pods -A -o json | memqos audit-cgroups --pods -
+      kubectl get pods -A -o json | memqos audit-cgroups -f -
       memqos audit-cgroups --rollback
       memqos audit-cgroups --before yesterday.tar --pod default/web
     """
-    require_one_stdin(asked.pods, *kubelet_config, node.file)
+    require_one_stdin(*selection.filenames, *kubelet_config, node.file)
     if rollback and before is not None:
         raise click.UsageError("--rollback and --before cannot be used together")
-    part = asked.read(host, cgroup_root)
+    selector = selection.load(host, cgroup_root)
     if cgroup_root is None:
         host.check()
 
@@ -116,28 +117,28 @@ def command(
         return tree if recursive is None else evolve(tree, recursive=recursive)
 
     tree = read()
-    names = part.names(cgroup.path for cgroup in tree.cgroups)
+    names = selector.names(cgroup.path for cgroup in tree.cgroups)
     own = None if cgroup_root else read_facts(host)
     node_host = None if cgroup_root else host
     kubelet = read_kubelet_config(kubelet_config, validate=validate, host=node_host)
     found = audit_cgroups(
         tree,
         kubelet,
-        node.choose(own=own, name=names.node),
-        part.pods,
+        node.resolve(detected=own, pod_node=names.node),
+        selector.pods,
         before=None if before is None else read_capture(before),
         rollback=rollback,
         reread=read,
     )
-    if part.pods is not None and not (node.page_size or tree.page_size):
+    if selector.pods is not None and not (node.page_size or tree.page_size):
         found = evolve(found, notes=(*found.notes, PAGE_SIZE_ASSUMED))
-    tops = part.tops(host, names)
-    if tops is not None:
-        found = found.below(tops)
+    subtrees = selector.subtrees(host, names)
+    if subtrees is not None:
+        found = found.below(subtrees)
     found = found.without_pods(hidden_pods().uids)
     labels = names.labels
     suppressions = load_suppressions(
-        part.pods or (), baseline, no_ignores=no_ignores, are_live=True
+        selector.pods or (), baseline, no_ignores=no_ignores, are_live=True
     )
     active, suppressed = apply_suppressions(found.findings, suppressions, labels)
     report_suppressed(suppressed)

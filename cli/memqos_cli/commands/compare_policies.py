@@ -22,7 +22,7 @@ from memqos_cli.options.common import (
     output_option,
     require_one_stdin,
 )
-from memqos_cli.options.node import GivenNode, node_options
+from memqos_cli.options.node import NodeOptions, node_options
 from memqos_cli.output import document
 from memqos_cli.output.memory_qos.policies import comparison_fields, comparison_text
 from memqos_cli.output.terminal import note, write
@@ -57,7 +57,7 @@ def command(
     filenames: tuple[str, ...],
     root: str | None,
     kubelet_config: tuple[str, ...],
-    node: GivenNode,
+    node: NodeOptions,
     output: str,
 ) -> None:
     """Compare what each memoryReservationPolicy protects when the node runs short of memory.
@@ -78,7 +78,7 @@ def command(
     read_manifests(filenames, reader)
     host = None if root is None else open_host(root)
     own = None if host is None else read_facts(host)
-    facts = node.choose(reader.nodes, own=own, name=reader.pod_node)
+    facts = node.resolve(reader.nodes, detected=own, pod_node=reader.pod_node)
     kubelet = read_kubelet_config(kubelet_config, host=host)
     usage, tree, recursive = None, None, True
     if host is None:

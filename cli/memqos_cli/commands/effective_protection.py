@@ -14,9 +14,9 @@ from memqos.memory_qos import effective_protection
 from memqos_cli.exit_codes import YES
 from memqos_cli.options.cgroup import (
     PAGE_SIZE_ASSUMED,
-    PartOptions,
-    part_options,
+    SelectorOptions,
     recursiveprot_option,
+    selector_options,
 )
 from memqos_cli.options.common import (
     cgroup_root_option,
@@ -41,7 +41,7 @@ from memqos_cli.output.terminal import note, write
     metavar="PATH",
     help="The cgroup whose limit was hit; / is global memory pressure.",
 )
-@part_options
+@selector_options
 @page_size_option
 @recursiveprot_option
 @output_option()
@@ -56,7 +56,7 @@ def command(
     host: Host,
     cgroup_root: str | None,
     reclaim_root: str,
-    asked: PartOptions,
+    selection: SelectorOptions,
     page_size: int | None,
     recursive: bool | None,
     output: str,
@@ -74,7 +74,7 @@ def command(
       memqos effective-protection --reclaim-root /kubepods.slice -o json
       memqos effective-protection --pod default/web --plot web.svg
     """
-    part = asked.read(host, cgroup_root)
+    selector = selection.load(host, cgroup_root)
     if cgroup_root is None:
         host.check()
     check_v2(host, root=cgroup_root)
@@ -87,14 +87,14 @@ def command(
     page_size = page_size or tree.page_size or DEFAULT_PAGE_SIZE
     reclaim_root = tree.locate(reclaim_root)
     found = effective_protection(tree, page_size=page_size, reclaim_root=reclaim_root)
-    names = part.names(cgroup.path for cgroup in tree.cgroups)
-    tops = part.tops(host, names)
-    if tops is not None:
+    names = selector.names(cgroup.path for cgroup in tree.cgroups)
+    subtrees = selector.subtrees(host, names)
+    if subtrees is not None:
         found = tuple(
             item
             for item in found
-            if is_below(item.cgroup.path, tops)
-            or any(is_below(top, [item.cgroup.path]) for top in tops)
+            if is_below(item.cgroup.path, subtrees)
+            or any(is_below(top, [item.cgroup.path]) for top in subtrees)
         )
     if plot is not None:
         from memqos_cli.output.memory_qos.protection_plot import draw

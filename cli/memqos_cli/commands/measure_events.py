@@ -24,7 +24,7 @@ from memqos.cgroup import CgroupTree, is_below
 from memqos.errors import InputError
 from memqos.memory_qos import measure_events, measure_workloads
 from memqos_cli.exit_codes import YES
-from memqos_cli.options.cgroup import Part, PartOptions, part_options
+from memqos_cli.options.cgroup import CgroupSelector, SelectorOptions, selector_options
 from memqos_cli.options.common import (
     cgroup_root_option,
     debug_option,
@@ -45,7 +45,7 @@ _TREE = click.Path(readable=False)
 @click.argument("paths", nargs=-1, metavar="[PATH...]")
 @live_root_option(f"; {_COMPARE}")
 @cgroup_root_option
-@part_options
+@selector_options
 @duration_option(
     "--interval", help_text="Time between the two readings.", default="10s", above_zero=True
 )
@@ -69,7 +69,7 @@ def command(
     paths: tuple[str, ...],
     host: Host,
     cgroup_root: str | None,
-    asked: PartOptions,
+    selection: SelectorOptions,
     interval: int,
     watch: bool,
     before: str | None,
@@ -95,26 +95,30 @@ def command(
     """
     if (before is None) != (after is None):
         raise click.UsageError("give both --before and --after")
+    if paths and (selection.pod is not None or selection.pid is not None):
+        raise click.UsageError("PATH, --pod and --pid cannot be used together")
     if comparing.diff is not None and output == "prometheus":
         raise click.UsageError("--diff does not support -o prometheus")
     baseline = comparing.read_baseline()
     if before is not None and after is not None:
-        if watch or asked.pid is not None or cgroup_root is not None:
+        if watch or selection.pid is not None or cgroup_root is not None:
             raise click.UsageError(
                 "--before and --after need neither --watch, --pid nor --cgroup-root"
             )
-        part = asked.read(open_host(after), None, paths)
+        selector = selection.load(open_host(after), None)
         readings: Iterator[CgroupTree] = map(read_capture, (before, after))
     else:
-        part = asked.read(host, cgroup_root, paths)
+        selector = selection.load(host, cgroup_root)
         readings = _read_live(host, cgroup_root, interval / 1e9)
     old = next(readings)
-    first_tops = _tops(host, old, paths, part)
+    first_tops = _tops(host, old, paths, selector)
     for new in islice(readings, None if watch else 1):
-        tops = first_tops if after is None else (*first_tops, *_tops(host, new, paths, part))
-        if after is None and asked.pods is None:
-            part = asked.read(host, cgroup_root, paths)  # Restarted containers have new IDs.
-        report = _measure(old, new, part, tops)
+        subtrees = (
+            first_tops if after is None else (*first_tops, *_tops(host, new, paths, selector))
+        )
+        if after is None and not selection.filenames:
+            selector = selection.load(host, cgroup_root)  # Restarted containers have new IDs.
+        report = _measure(old, new, selector, subtrees)
         if after is None:
             report = evolve(report, interval_seconds=interval / 1e9)
         if baseline is not None:
@@ -141,11 +145,13 @@ def _read_live(host: Host, cgroup_root: str | None, interval: float) -> Iterator
         time.sleep(interval)
 
 
-def _tops(host: Host, tree: CgroupTree, paths: tuple[str, ...], part: Part) -> tuple[str, ...]:
+def _tops(
+    host: Host, tree: CgroupTree, paths: tuple[str, ...], selector: CgroupSelector
+) -> tuple[str, ...]:
     """Return the cgroups that were asked for; one that is below another is read with it."""
     known = [cgroup.path for cgroup in tree.cgroups]
     if not paths:
-        return part.tops(host, part.names(known)) or ("/",)
+        return selector.subtrees(host, selector.names(known)) or ("/",)
     wanted = sorted(set(map(tree.locate, paths)))
     for path in wanted:
         if path not in known:
@@ -155,12 +161,14 @@ def _tops(host: Host, tree: CgroupTree, paths: tuple[str, ...], part: Part) -> t
     )
 
 
-def _measure(old: CgroupTree, new: CgroupTree, part: Part, tops: tuple[str, ...]) -> EventReport:
-    deltas = measure_events(old.below(tops), new.below(tops))
+def _measure(
+    old: CgroupTree, new: CgroupTree, selector: CgroupSelector, subtrees: tuple[str, ...]
+) -> EventReport:
+    deltas = measure_events(old.below(subtrees), new.below(subtrees))
     if not deltas:
         raise InputError("no cgroup in it has memory.events, memory.pressure or memory.current")
-    names = part.names(cgroup.path for tree in (old, new) for cgroup in tree.cgroups)
-    measurement = measure_workloads(old, new, names, part.pods or (), tops)
+    names = selector.names(cgroup.path for tree in (old, new) for cgroup in tree.cgroups)
+    measurement = measure_workloads(old, new, names, selector.pods or (), subtrees)
     return EventReport(
         deltas=deltas,
         labels=names.labels,

@@ -33,7 +33,7 @@ from memqos_cli.options.common import (
     validate_option,
 )
 from memqos_cli.options.hidden_pods import hidden_pods
-from memqos_cli.options.node import GivenNode, node_options
+from memqos_cli.options.node import NodeOptions, node_options
 from memqos_cli.options.suppressions import (
     load_suppressions,
     report_suppressed,
@@ -53,6 +53,9 @@ _NO_PODS = (
 
 
 @click.command()
+@click.argument(
+    "paths", nargs=-1, metavar="[PATH]...", type=click.Path(readable=False, allow_dash=True)
+)
 @file_option(
     *("-f", "--filename", "filenames"),
     multiple=True,
@@ -96,14 +99,20 @@ _NO_PODS = (
     help="The directory to which file names in the output of Helm and kustomize are relative.",
 )
 @validate_option
-@click.option("--strict", is_flag=True, help="Refuse kinds that memqos does not know.")
+@click.option(
+    "--fail-on-unknown-kinds",
+    "strict",
+    is_flag=True,
+    help="Reject objects of unknown kinds instead of skipping them.",
+)
 @output_option("tree", "table", *CI_FORMATS)
 @debug_option
 def command(
+    paths: tuple[str, ...],
     filenames: tuple[str, ...],
     allow_empty: bool,
     kubelet_config: tuple[str, ...],
-    node: GivenNode,
+    node: NodeOptions,
     cgroup_driver: str | None,
     cgroup_version: int,
     replicas: bool,
@@ -128,10 +137,11 @@ def command(
     \b
     Examples:
       kustomize build | memqos plan-cgroups -f - --capacity memory=64Gi
-      memqos plan-cgroups -f deploy/ --kubelet-config kubelet.yaml --node node.yaml -o tree
+      memqos plan-cgroups -f deploy/ --kubelet-config kubelet.yaml --node-file node.yaml -o tree
       memqos plan-cgroups --kubelet-config kubelet.yaml --diff-version 1.38
     """
     began = now()
+    filenames = (*paths, *filenames)
     if not filenames and not kubelet_config:
         raise click.UsageError(
             "pass manifests with -f, a configuration with --kubelet-config, or both"
@@ -140,7 +150,7 @@ def command(
     lines = output in CI_FORMATS
     reader = ManifestReader(replicas=replicas, strict=strict, validate=validate, lines=lines)
     read_manifests(filenames, reader)
-    facts = node.choose(reader.nodes, name=reader.pod_node)
+    facts = node.resolve(reader.nodes, pod_node=reader.pod_node)
     facts = evolve(facts, cgroup_version=cgroup_version)
     workloads = {workload.pod.path: workload for workload in reader.workloads(facts)}
     facts = evolve(facts, name=facts.name or reader.pod_node)

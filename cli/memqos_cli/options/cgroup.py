@@ -1,8 +1,8 @@
-"""What the commands on a live cgroup tree share: which part of it, and what it is called."""
+"""Options that select and name cgroups in the cgroup tree of a node."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 
 import click
 from attrs import frozen
@@ -22,82 +22,86 @@ PAGE_SIZE_ASSUMED = "the page size is unknown, so 4Ki is assumed; override it wi
 
 
 @frozen(kw_only=True)
-class Part:
-    """The part of a tree that was asked for, and what says how its pods are called.
+class CgroupSelector:
+    """The selection options, together with the sources of pod and container names.
 
     Attributes:
-        asked: by the options.
-        pods: of the PodList, None without one.
-        logs: what kubelet's log directories have, for the names without a PodList.
+        options: The values from the command line.
+        pods: The pods passed with -f, or None.
+        log_names: The entries of kubelet's log directories, used when `pods` is None.
     """
 
-    asked: PartOptions
+    options: SelectorOptions
     pods: tuple[Pod, ...] | None
-    logs: tuple[list[str], list[str]]
+    log_names: tuple[list[str], list[str]]
 
     def names(self, paths: Iterable[str]) -> CgroupNames:
-        """Return what the cgroups at these paths are called."""
-        return name_cgroups(paths, self.pods, self.logs)
+        """Return the pod and container names for cgroup paths."""
+        return name_cgroups(paths, self.pods, self.log_names)
 
-    def tops(self, host: Host, names: CgroupNames) -> tuple[str, ...] | None:
-        """Return the cgroups that were asked for, None for all.
+    def subtrees(self, host: Host, names: CgroupNames) -> tuple[str, ...] | None:
+        """Return the paths of the selected subtrees, or None for the entire tree.
 
         Raises:
-            InputError: there are none.
-            HostIOError: there is no such process.
+            InputError: No cgroup matches.
+            HostIOError: The process does not exist.
         """
-        pid = self.asked.pid
-        if self.asked.pod is not None:
-            return names.find(self.asked.pod, self.asked.container)
+        if self.options.pod is not None:
+            return names.find(self.options.pod, self.options.container)
+        pid = self.options.pid
         if pid is None:
             return None
         path = cgroup_of(host, pid)
         if path not in names.identities:
-            raise InputError(f"its cgroup {path} is not in the tree", source=f"--pid {pid}")
+            raise InputError(f"cgroup {path} is not in the tree", source=f"--pid {pid}")
         return (path,)
 
 
 @frozen(kw_only=True)
-class PartOptions:
-    """The values of --pods, --pod, --container and --pid."""
+class SelectorOptions:
+    """The values of -f, --pod, --container and --pid."""
 
-    pods: str | None
+    filenames: tuple[str, ...]
     pod: str | None
     container: str | None
     pid: int | None
 
-    def read(self, host: Host, cgroup_root: str | None, *paths: Collection[str]) -> Part:
-        """Read the PodList, else the names that kubelet's logs have.
+    def load(self, host: Host, cgroup_root: str | None) -> CgroupSelector:
+        """Read the pods, or fall back to the names in kubelet's log directories.
 
         Raises:
-            click.UsageError: the options, or those and `paths`, contradict one another.
-            HostIOError: the PodList cannot be read.
-            InputError: it cannot be understood.
+            click.UsageError: The options conflict.
+            HostIOError: A file cannot be read.
+            InputError: A file is not a valid PodList.
         """
         if self.container is not None and self.pod is None:
             raise click.UsageError("--container needs --pod")
-        if [self.pod is not None, self.pid is not None, *map(bool, paths)].count(True) > 1:
-            names = "PATH, --pod and --pid" if paths else "--pod and --pid"
-            raise click.UsageError(f"{names} cannot be used together")
-        listed = None if self.pods is None else read_pods(self.pods)
-        logs = read_log_names(host) if listed is None and cgroup_root is None else ([], [])
-        return Part(asked=self, pods=listed, logs=logs)
+        if self.pod is not None and self.pid is not None:
+            raise click.UsageError("--pod and --pid cannot be used together")
+        pods = read_pods(*self.filenames) if self.filenames else None
+        log_names = read_log_names(host) if pods is None and cgroup_root is None else ([], [])
+        return CgroupSelector(options=self, pods=pods, log_names=log_names)
 
 
-part_options = option_group(
-    "asked",
-    PartOptions,
+#: Passes a `SelectorOptions` to the command as ``selection``.
+selector_options = option_group(
+    "selection",
+    SelectorOptions,
     {
-        "pods": file_option("--pods", help="A PodList from the API server or from kubelet."),
-        "pod": click.option("--pod", metavar="NAMESPACE/NAME|UID", help="Only this pod."),
+        "filenames": file_option(
+            *("-f", "--filename", "filenames"),
+            multiple=True,
+            help="The running pods, from 'kubectl get pods -A -o json'. Repeatable.",
+        ),
+        "pod": click.option("--pod", metavar="NAMESPACE/NAME|UID", help="Show only this pod."),
         "container": click.option(
-            "--container", metavar="NAME|ID", help="With --pod: only this container."
+            "--container", metavar="NAME|ID", help="Show only this container of --pod."
         ),
         "pid": click.option(
             "--pid",
             type=click.IntRange(1),
             metavar="PID",
-            help="Only the cgroup of this process.",
+            help="Show only the cgroup of this process.",
         ),
     },
 )
@@ -107,23 +111,23 @@ recursiveprot_option = click.option(
     "--memory-recursiveprot/--no-memory-recursiveprot",
     "recursive",
     default=None,
-    help="The mount option.  [default: read from the mount]",
+    help="Override this cgroup2 mount option.  [default: detected]",
 )
 
 
-def read_pods(name: str) -> tuple[Pod, ...]:
-    """Read the pods of a PodList; other objects are left out, with a note.
+def read_pods(*paths: str) -> tuple[Pod, ...]:
+    """Read the running pods from PodList files, skipping other objects.
 
     Raises:
-        HostIOError: it cannot be read.
-        InputError: it cannot be understood.
+        HostIOError: A file cannot be read.
+        InputError: A file is invalid, or none of the objects is a running pod.
     """
-    reader = ManifestReader(validate=FieldValidation.IGNORE)  # the API server has seen to it
-    read_manifests([name], reader, directories=False)
-    found = reader.running()
-    if not found and reader.objects:
+    reader = ManifestReader(validate=FieldValidation.IGNORE)  # The API server validated them.
+    read_manifests(paths, reader, directories=False)
+    pods = reader.running()
+    if not pods and reader.objects:
         raise InputError(
-            "no pods with a UID in it; expected what 'kubectl get pods -A -o json' prints",
-            source=name,
+            "no pods with a UID found; pass the output of 'kubectl get pods -A -o json'",
+            source=", ".join(paths),
         )
-    return found
+    return pods

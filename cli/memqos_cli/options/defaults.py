@@ -29,7 +29,7 @@ PRESETS = (
     "kernel",
     "kubelet-config",
     "kubelet-version",
-    "node",
+    "node-file",
     "output",
     "page-size",
     "source-dir",

@@ -1,4 +1,4 @@
-"""Options that describe a node."""
+"""Options that select and describe a node."""
 
 from __future__ import annotations
 
@@ -6,11 +6,12 @@ from collections.abc import Sequence
 from typing import Any
 
 import click
-from attrs import asdict, evolve, frozen
+from attrs import evolve, frozen
 
 from memqos.adapters.manifests import read_manifests
 from memqos.errors import InputError
 from memqos.manifests import ManifestReader, NodeFacts
+from memqos.manifests.node import merge_node_facts, select_nodes
 from memqos.quantity import parse_quantity
 from memqos_cli.options.common import (
     file_option,
@@ -21,95 +22,82 @@ from memqos_cli.options.common import (
 from memqos_cli.output.terminal import note
 
 
-_SMALLEST_NODE = 1 << 20
+_MIN_CAPACITY_BYTES = 1 << 20
 
 
 @frozen(kw_only=True)
-class GivenNode:
-    """What the options say of a node.
+class NodeOptions:
+    """The values of the node options. None means that an option was not passed."""
 
-    Attributes:
-        file: of --node, None without one.
-        capacity: of --capacity, None without one.
-        page_size: bytes, None where it is not given.
-        kernel: the release, None where it is not given.
-        kubelet_version: NN of kubelet 1.NN, None where it is not given.
-    """
-
+    name: str | None
     file: str | None
     capacity: NodeFacts | None
     page_size: int | None
     kernel: str | None
     kubelet_version: int | None
 
-    def choose(
+    def resolve(
         self,
         nodes: Sequence[NodeFacts] = (),
         *,
-        own: NodeFacts | None = None,
-        name: str | None = None,
+        detected: NodeFacts | None = None,
+        pod_node: str | None = None,
     ) -> NodeFacts:
-        """Choose the node, fact by fact: the options over the node's own.
+        """Select a Node object and apply the options to it.
 
         Args:
-            nodes: that are known without --node.
-            own: what the root says.
-            name: of the node, where it is known: chooses one of many.
+            nodes: The Node objects in the manifests. --node-file replaces them.
+            detected: The facts read from the host or a snapshot.
+            pod_node: The name of the node that the pods are bound to.
 
         Raises:
-            HostIOError: the file cannot be read.
-            InputError: there is no v1 Node in it.
+            HostIOError: --node-file cannot be read.
+            InputError: No Node object matches, or the node runs Windows.
         """
         if self.file is not None:
-            reader = ManifestReader()
-            read_manifests([self.file], reader, directories=False)
-            nodes = reader.nodes
-            if not nodes:
-                raise InputError(
-                    "no v1 Node in it; 'kubectl get node NAME -o yaml' prints one",
-                    source=self.file,
-                )
-        nodes = [node for node in nodes if node.name == name] or nodes
+            nodes = _read_nodes(self.file)
+        nodes = select_nodes(nodes, name=self.name, pod_node=pod_node)
         if len(nodes) > 1:
-            called = nodes[0].name or "one without a name"
-            note(f"{len(nodes)} nodes given; using the first: {called}")
-        facts = own or NodeFacts()
-        page_size = self.page_size or facts.page_size
-        for other in (*nodes[:1], self.capacity):
-            if other is not None:
-                told = {name: value for name, value in asdict(other).items() if value is not None}
-                facts = evolve(facts, **told)
-        if facts.system == "windows":
-            raise InputError(f"node {facts.name} runs Windows, which has no cgroups")
+            first = nodes[0].name or "unnamed"
+            note(f"using the first of {len(nodes)} nodes ({first}); select one with --node")
+        overrides = evolve(self.capacity or NodeFacts(), name=self.name, kernel=self.kernel)
         if self.kubelet_version is not None:
-            facts = evolve(facts, kubelet_version=f"v1.{self.kubelet_version}")
-        return evolve(facts, page_size=page_size, kernel=self.kernel or facts.kernel)
+            overrides = evolve(overrides, kubelet_version=f"v1.{self.kubelet_version}")
+        facts = merge_node_facts(detected or NodeFacts(), *nodes[:1], overrides)
+        return evolve(facts, page_size=self.page_size or facts.page_size)
 
 
-def _capacity(_ctx: Any, _param: Any, value: str | None) -> NodeFacts | None:
+def _read_nodes(path: str) -> Sequence[NodeFacts]:
+    reader = ManifestReader()
+    read_manifests([path], reader, directories=False)
+    if not reader.nodes:
+        raise InputError(
+            "no v1 Node found; pass the output of 'kubectl get node NAME -o yaml'", source=path
+        )
+    return reader.nodes
+
+
+def _parse_name(_context: Any, _parameter: Any, value: str | None) -> str | None:
+    if not value:
+        return None
+    name = value.removeprefix("node/")
+    if name == "-" or "/" in name or name.endswith((".yaml", ".yml", ".json")):
+        raise click.BadParameter(f"{value!r} is not a node name; pass a file with --node-file")
+    return name
+
+
+def _parse_capacity(_context: Any, _parameter: Any, value: str | None) -> NodeFacts | None:
     if value is None:
         return None
     sizes: dict[str, int] = {}
     for item in value.split(","):
-        name, equals, amount = item.partition("=")
         try:
-            if not equals:
-                raise click.BadParameter(f"{item!r} names no resource; write memory={item}")
-            if not _is_resource(name):
-                raise click.BadParameter(
-                    f"{item!r} is not memory=, swap= or hugepages-SIZE=QUANTITY"
-                )
-            if name in sizes:
-                raise click.BadParameter(f"{name} is given more than once")
-            sizes[name] = parse_quantity(amount).value
+            resource, size = _parse_resource(item if "=" in item else f"memory={item}")
         except InputError as error:
             raise click.BadParameter(error.message) from None
-        if sizes[name] < 0:
-            raise click.BadParameter(f"{item} is negative")
-        if name == "memory" and sizes[name] < _SMALLEST_NODE:
-            raise click.BadParameter(
-                f"{item} is {sizes[name]} bytes; write memory=16Gi for 16 GiB"
-            )
+        if resource in sizes:
+            raise click.BadParameter(f"{resource} is specified more than once")
+        sizes[resource] = size
     return NodeFacts(
         capacity_bytes=sizes.pop("memory", None),
         swap_bytes=sizes.pop("swap", None),
@@ -118,37 +106,58 @@ def _capacity(_ctx: Any, _param: Any, value: str | None) -> NodeFacts | None:
     )
 
 
+def _parse_resource(item: str) -> tuple[str, int]:
+    """Parse ``RESOURCE=QUANTITY`` into the resource name and a size in bytes."""
+    resource, _, quantity = item.partition("=")
+    if not _is_resource(resource):
+        raise InputError(f"unknown resource {resource!r}; use memory, swap or hugepages-SIZE")
+    size = parse_quantity(quantity).value
+    if size < 0:
+        raise InputError(f"{item} is negative")
+    if resource == "memory" and size < _MIN_CAPACITY_BYTES:
+        raise InputError(f"{item} is only {size} bytes; add a unit, as in memory=16Gi")
+    return resource, size
+
+
 def _is_resource(name: str) -> bool:
-    kind, dash, size = name.partition("-")
-    if kind == "hugepages" and dash:
-        return parse_quantity(size).value > 0
+    if name.startswith("hugepages-"):
+        return parse_quantity(name.removeprefix("hugepages-")).value > 0
     return name in ("memory", "swap")
 
 
-def _kernel(_ctx: Any, _param: Any, value: str | None) -> str | None:
+def _check_kernel(_context: Any, _parameter: Any, value: str | None) -> str | None:
     if value is not None and NodeFacts(kernel=value).kernel_version is None:
         raise click.BadParameter(f"{value!r} is not a kernel release such as 6.1.0")
     return value
 
 
-#: A command takes `node`, a `GivenNode`.
+#: Passes a `NodeOptions` to the command as ``node``.
 node_options = option_group(
     "node",
-    GivenNode,
+    NodeOptions,
     {
-        "file": file_option("--node", "file", help="v1 Node, for its name and capacity."),
+        "name": click.option(
+            "--node",
+            "name",
+            metavar="NAME",
+            callback=_parse_name,
+            help="Select this node, and skip pods that run on other nodes.",
+        ),
+        "file": file_option(
+            "--node-file", "file", help="Read the capacity and versions from a Node or NodeList."
+        ),
         "capacity": click.option(
             "--capacity",
-            callback=_capacity,
-            metavar="memory=QUANTITY[,...]",
-            help="The node's capacity: memory, swap, hugepages-SIZE.",
+            callback=_parse_capacity,
+            metavar="QUANTITY[,...]",
+            help="The node's memory, as in 64Gi or memory=64Gi,swap=8Gi,hugepages-2Mi=1Gi.",
         ),
         "page_size": page_size_option,
         "kernel": click.option(
             "--kernel",
             metavar="RELEASE",
-            callback=_kernel,
-            help="The node's kernel, such as 5.4.0.",
+            callback=_check_kernel,
+            help="The node's kernel release, such as 6.1.0.",
         ),
         "kubelet_version": kubelet_version_option,
     },

@@ -1,4 +1,4 @@
-"""The options that suppress findings, and the files behind them."""
+"""Options that suppress findings."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ suppression_options = combine(
         "--baseline",
         type=click.Path(readable=False),
         metavar="FILE",
-        help="Leave out the findings in FILE, an earlier output of -o json.",
+        help="Suppress the findings in this earlier -o json output.",
     ),
     click.option(
         "--no-ignores",
         is_flag=True,
-        help="Also show findings that annotations or .memqos.yaml ignore.",
+        help="Disable the ignore rules in annotations and .memqos.yaml.",
     ),
 )
 
@@ -70,7 +70,7 @@ def report_suppressed(suppressed: Sequence[SuppressedFinding]) -> None:
         note(f"{counted(len(suppressed), 'finding')} suppressed", always=True)
     for rule, count in Counter(item.rule for item in suppressed).items():
         if rule is None:
-            note(f"ignored {counted(count, 'finding')} of the baseline")
+            note(f"ignored {counted(count, 'finding')} listed in the baseline")
         else:
             note(f"ignored {count} {rule.code}: {rule.reason} ({rule.source})")
 

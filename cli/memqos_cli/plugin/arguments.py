@@ -37,7 +37,7 @@ CONNECTION_OPTIONS: Final = (
     "--user",
 )
 SELECTORS: Final = ("--selector", "--field-selector")
-NODE_OPTIONS: Final = ("--namespace", "--on", "--image", "--pod-running-timeout")
+NODE_OPTIONS: Final = ("--namespace", "--node", "--image", "--pod-running-timeout")
 _ALL_OPTIONS: Final = (*CONNECTION_OPTIONS, *SELECTORS, *NODE_OPTIONS, "--all-namespaces")
 _FLAGS: Final = ("--all-namespaces", "--disable-compression", "--insecure-skip-tls-verify")
 _SHORT_NAMES: Final = {

@@ -42,26 +42,30 @@ class CommandInputs:
 # The checkpoint commands read the configuration on disk, which applies at kubelet's next start.
 COMMAND_INPUTS: Final = {
     "audit-cgroups": CommandInputs(
-        pods="--pods",
-        node="--node",
+        pods="--filename",
+        node="--node-file",
         config="--kubelet-config",
         snapshot="--root",
         reads_cgroups=True,
     ),
     "compare-policies": CommandInputs(
         pods="--filename",
-        node="--node",
+        node="--node-file",
         config="--kubelet-config",
         snapshot="--root",
         reads_cgroups=True,
     ),
     "derive-tolerance": CommandInputs(snapshot="--root"),
-    "effective-protection": CommandInputs(pods="--pods", snapshot="--root", reads_cgroups=True),
+    "effective-protection": CommandInputs(
+        pods="--filename", snapshot="--root", reads_cgroups=True
+    ),
     "forecast-reboot": CommandInputs(
         pods="--pods", version="--kubelet-version", snapshot="--root"
     ),
     "list-killable": CommandInputs(pods="--filename"),
-    "plan-cgroups": CommandInputs(pods="--filename", node="--node", config="--kubelet-config"),
+    "plan-cgroups": CommandInputs(
+        pods="--filename", node="--node-file", config="--kubelet-config"
+    ),
     "reserve-memory": CommandInputs(snapshot="--root"),
     "select-victim": CommandInputs(snapshot="--root", reads_cgroups=True),
     "validate-checkpoint": CommandInputs(version="--kubelet-version", snapshot="--root"),
@@ -94,7 +98,9 @@ def fetch_inputs(
         return [option, str(path)]
 
     if command == "list-killable":  # has no node totals, so any selection of pods will do
-        name = _get_node(kubectl, arguments)["metadata"]["name"] if arguments.value("--on") else ""
+        name = (
+            _get_node(kubectl, arguments)["metadata"]["name"] if arguments.value("--node") else ""
+        )
         pods = _require_pods(_selected_pods(kubectl, arguments, name))
         return save(inputs.pods, "pods", _pod_list(pods)), HiddenPods()
 
@@ -139,14 +145,14 @@ def _image(command: str, arguments: PluginArguments) -> str | None:
 
 
 def _get_node(kubectl: Kubectl, arguments: PluginArguments) -> Any:
-    """Return the node named by --on, or else the only node of the selected pods."""
-    if name := arguments.value("--on"):
+    """Return the node named by --node, or else the only node of the selected pods."""
+    if name := arguments.value("--node"):
         return kubectl.get(f"node/{name.removeprefix('node/').removeprefix('nodes/')}")
     pods = _require_pods(_selected_pods(kubectl, arguments, ""))
     names = {pod["spec"].get("nodeName") for pod in pods} - {None}
     if len(names) != 1:
         raise click.UsageError(
-            f"the selected pods run on {len(names)} nodes; select one with --on, "
+            f"the selected pods run on {len(names)} nodes; select one with --node, "
             "or run 'kubectl memqos status' for the whole cluster"
         )
     return kubectl.get(f"node/{names.pop()}")
@@ -229,7 +235,7 @@ def _get_pods(kubectl: Kubectl, *options: str) -> list[Any]:
 
 def _require_pods(pods: list[Any]) -> list[Any]:
     if not pods:
-        raise HostIOError("kubectl get pods", "no pods found; select them with -n, -A or --on")
+        raise HostIOError("kubectl get pods", "no pods found; select them with -n, -A or --node")
     return pods
 
 

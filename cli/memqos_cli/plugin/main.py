@@ -29,7 +29,7 @@ _NAME: Final = "kubectl memqos"
 _HELP_OPTIONS: Final = frozenset({"-h", "--help"})
 _OPTIONS_HELP: Final = """\
 Plugin options:
-  --on NODE      The node to inspect. Optional if the selected pods share one.
+  --node NAME    The node to inspect. Optional if the selected pods share one.
   -n, -A, -l     Select pods, as in kubectl get. Node totals count all pods.
   --image IMAGE  Read the node's files with a temporary privileged pod that
                  runs this memqos image. -n sets the namespace of that pod.
@@ -45,8 +45,8 @@ Usage: kubectl memqos COMMAND [OPTIONS]
 
   Examples:
     kubectl memqos status
-    kubectl memqos plan-cgroups -n shop --on node-1
-    kubectl memqos audit-cgroups --on node-1 -n memqos-reader --image IMAGE
+    kubectl memqos plan-cgroups -n shop --node node-1
+    kubectl memqos audit-cgroups --node node-1 -n memqos-reader --image IMAGE
 
 Commands:
   status                 Show memory settings and findings for every node.

@@ -57,7 +57,7 @@ def _missing_cgroup(cgroup: AuditedCgroup) -> Finding:
     if cgroup.pod is not None:
         command = Command(
             ("kubectl", "get", "pods", "-A", "-o", "json"),
-            pipe_to=("memqos", "audit-cgroups", "--pods", "-"),
+            pipe_to=("memqos", "audit-cgroups", "-f", "-"),
         )
         advice = fix(
             "Audit again with a current pod list. If the cgroup is still missing, check the "

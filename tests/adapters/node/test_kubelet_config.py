@@ -112,7 +112,7 @@ def test_pods_beside_what_controls_them(tmp_path: Path) -> None:
     (tmp_path / "all.json").write_text(json.dumps({"kind": "List", "items": items}))
     (tmp_path / "node.json").write_text(json.dumps({"kind": "Node", "metadata": {"name": "a"}}))
     answer = memqos(
-        *("plan-cgroups", "-f", tmp_path / "all.json", "--node", tmp_path / "node.json"),
+        *("plan-cgroups", "-f", tmp_path / "all.json", "--node-file", tmp_path / "node.json"),
         *("--capacity", "memory=16Gi", "-o", "json"),
     )
     pods = [item["role"] for item in answer.json["cgroups"] if item["role"].startswith("pod:")]

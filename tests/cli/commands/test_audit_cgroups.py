@@ -75,7 +75,7 @@ def audit(
         file.write_text(json.dumps({"kind": "KubeletConfiguration", **config}))
         arguments = (*arguments, "--kubelet-config", file)
     if pods is not None:
-        arguments = (*arguments, "--pods", "-")
+        arguments = (*arguments, "-f", "-")
     return memqos("audit-cgroups", "--cgroup-root", root, *arguments, stdin=pods or b"")
 
 
@@ -201,7 +201,7 @@ def arrange(case: Any, folder: Path) -> tuple[list[str | Path], Any, Any]:
     for path, files in counters(case, "after").items():
         tree.setdefault(path, {}).update(files)
     write_tree(root, tree)
-    arguments: list[str | Path] = ["-o", "json", "--severity", "info"]
+    arguments: list[str | Path] = ["-o", "json", "--fail-on", "info"]
     if env["cgroupVersion"] == 1:
         (root / "memory").mkdir()
         (root / "memory/cgroup.procs").touch()
@@ -522,7 +522,7 @@ def test_some_of_the_pods(tmp_path: Path) -> None:
     assert found[1] >= set(sums)  # without the policy they are 0, whatever the pods are
 
 
-@pytest.mark.parametrize("given", ["--capacity", "--node"])
+@pytest.mark.parametrize("given", ["--capacity", "--node-file"])
 def test_capacity_of_a_captured_tree(given: str, tmp_path: Path) -> None:
     """What depends on the node's memory is judged once that is known.
 
@@ -585,7 +585,7 @@ def test_pods_of_a_drained_node(named: bool, tmp_path: Path) -> None:
         item["spec"]["nodeName"] = node
         pods.append(item)
     write_tree(tmp_path / "t", {"/kubepods/burstable": {}, "/kubepods/besteffort": {}})
-    more = ("--node", node_file(tmp_path / "node.json")) if named else ()
+    more = ("--node-file", node_file(tmp_path / "node.json")) if named else ()
     answer = audit(tmp_path / "t", "-o", "json", *more, pods=pod_list(*pods), config=OFF)
 
     missed = {path for code, _, path, _ in told(answer) if path and code == "cgroup-missing"}
@@ -608,7 +608,9 @@ def test_one_of_many_nodes(tmp_path: Path) -> None:
     file = tmp_path / "nodes.json"
     file.write_text(json.dumps({"kind": "List", "items": nodes}))
     write_tree(tmp_path / "t", {"/kubepods/burstable/podb": {}, "/kubepods/besteffort": {}})
-    answer = audit(tmp_path / "t", "-o", "json", "--node", file, pods=pod_list(item), config=OFF)
+    answer = audit(
+        tmp_path / "t", "-o", "json", "--node-file", file, pods=pod_list(item), config=OFF
+    )
 
     assert answer.json["kubeletVersion"] == "1.36"
     assert "left out" not in answer.err
@@ -710,7 +712,7 @@ def test_severity(tmp_path: Path) -> None:
     write_tree(tmp_path / "t", {"/kubepods": {"memory.high": "9", "memory.max": "9"}})
 
     codes = {
-        severity: audit(tmp_path / "t", "--severity", severity).code
+        severity: audit(tmp_path / "t", "--fail-on", severity).code
         for severity in ("info", "warning", "error")
     }
     assert codes == {"info": 1, "warning": 0, "error": 0}
@@ -758,9 +760,9 @@ def test_prometheus_counts_what_happened_to_pods(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("arguments", "code", "message"),
     [
-        (["--severity", "bad"], 2, "bad"),
-        (["--pods", "-", "--kubelet-config", "-"], 2, "only one input"),
-        (["--pods", "/nowhere"], 3, "/nowhere"),
+        (["--fail-on", "bad"], 2, "bad"),
+        (["-f", "-", "--kubelet-config", "-"], 2, "only one input"),
+        (["-f", "/nowhere"], 3, "/nowhere"),
         (["--before", "/nowhere"], 3, "/nowhere"),
         (["--container", "x"], 2, "--container needs --pod"),
         (["--rollback", "--before", "x"], 2, "cannot be used together"),
@@ -851,7 +853,7 @@ def test_hugepages_of_a_host(tmp_path: Path) -> None:
 def test_what_a_node_does_not_say(
     capacity: Any, options: list[str], expected: bool, tmp_path: Path
 ) -> None:
-    """A fact that --capacity and --node leave out is the root's own, and 0 is a fact.
+    """A fact that --capacity and --node-file leave out is the root's own, and 0 is a fact.
 
     As above: 2 GiB less hugepages of 1740 MiB or more are less than kubepods promises.
     """
@@ -859,13 +861,13 @@ def test_what_a_node_does_not_say(
     with (root / "proc/meminfo").open("a") as file:
         file.write("Hugetlb:         1782580 kB\n")
     given = node_file(tmp_path / "node.json", status={"capacity": capacity})
-    answer = memqos("audit-cgroups", "--root", root, "--node", given, *options, "-o", "json")
+    answer = memqos("audit-cgroups", "--root", root, "--node-file", given, *options, "-o", "json")
 
     codes = {item["code"] for item in answer.json["findings"]}
     assert ("protection-exceeds-allocatable" in codes) is expected
 
 
-@pytest.mark.parametrize("option", ["--node", "--pods"])
+@pytest.mark.parametrize("option", ["--node-file", "-f"])
 def test_a_directory_is_no_file(option: str, tmp_path: Path) -> None:
     """One node, one list of pods: not whatever lies about in a directory."""
     node_file(tmp_path / "node.json", status={"capacity": {"memory": "1Gi"}})

@@ -99,7 +99,7 @@ class Node:
             self.arguments[self.arguments.index("--no-memory-recursiveprot")] = (
                 "--memory-recursiveprot"
             )
-        elif command == "kubectl get pods -A -o json | memqos audit-cgroups --pods -":
+        elif command == "kubectl get pods -A -o json | memqos audit-cgroups -f -":
             self.pods = []  # it has ended meanwhile
         elif command.startswith("kubectl -n default delete pod "):
             self.remove_pods()

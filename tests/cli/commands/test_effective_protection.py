@@ -113,7 +113,7 @@ def test_only_one_pod(tmp_path: Path) -> None:
         (["--container", "a"], 2, "--container needs --pod"),
         (["--page-size", "1000"], 2, "is not a page size"),
         (["--plot", "x.gif"], 2, "does not end in"),
-        (["--pods", "/nowhere"], 3, "/nowhere: No such file"),
+        (["-f", "/nowhere"], 3, "/nowhere: No such file"),
     ],
 )
 def test_wrong(arguments: list[str], code: int, message: str, tmp_path: Path) -> None:

@@ -169,7 +169,7 @@ def test_pod_list_supplies_the_owner_and_the_request(tmp_path: Path) -> None:
     }
     command = between(capture(tmp_path, 0, RECREATED), capture(tmp_path, 60, RECREATED))
 
-    (sample,) = memqos(*command, "--pods", "-", "-o", "json", stdin=json.dumps(pod).encode()).json[
+    (sample,) = memqos(*command, "-f", "-", "-o", "json", stdin=json.dumps(pod).encode()).json[
         "containers"
     ]
 

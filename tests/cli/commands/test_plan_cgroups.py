@@ -899,7 +899,6 @@ def test_overhead_that_differs() -> None:
 
 
 def test_unknown_kinds(write: Any) -> None:
-    """Custom resources are counted and named with --strict fatal; Kubernetes' own are silent."""
     objects = [
         {"apiVersion": "v1", "kind": "Service"},
         {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role"},
@@ -910,7 +909,7 @@ def test_unknown_kinds(write: Any) -> None:
     ]
 
     answer = plan(stream(*objects), "--kubelet-config", write("k.json", {}))
-    strict = plan(stream(*objects), "--strict")
+    strict = plan(stream(*objects), "--fail-on-unknown-kinds")
 
     assert answer.code == 0
     assert answer.err == (
@@ -920,7 +919,7 @@ def test_unknown_kinds(write: Any) -> None:
     )
     assert (strict.code, strict.out) == (3, "")
     assert strict.err.startswith("memqos: -: document 3: line 6: $.kind: unknown kind")
-    assert plan(stream(*objects[:2], pod()), "--strict").code == 0
+    assert plan(stream(*objects[:2], pod()), "--fail-on-unknown-kinds").code == 0
 
 
 @pytest.mark.parametrize(
@@ -943,7 +942,7 @@ def test_kustomization(tmp_path: Path) -> None:
     (tmp_path / "pod.yaml").write_bytes(stream(pod("web")))
     (tmp_path / "kustomization.yaml").write_text("namePrefix: prod-\nresources: [pod.yaml]\n")
 
-    answer = memqos("plan-cgroups", "-f", tmp_path, "-o", "json", "--strict")
+    answer = memqos("plan-cgroups", "-f", tmp_path, "-o", "json", "--fail-on-unknown-kinds")
     named = memqos("plan-cgroups", "-f", tmp_path / "kustomization.yaml")
 
     assert roles(answer) == ["Pod/default/web"]
@@ -964,7 +963,7 @@ def test_directory(tmp_path: Path) -> None:
     (tmp_path / "list.json").write_text("[1]")
 
     answer = memqos("plan-cgroups", "-f", tmp_path, "-o", "json")
-    strict = memqos("plan-cgroups", "-f", tmp_path, "--strict")
+    strict = memqos("plan-cgroups", "-f", tmp_path, "--fail-on-unknown-kinds")
 
     names = ("first", "second", "third", "fourth")
     assert roles(answer) == [f"Pod/default/{name}" for name in names]
@@ -1062,7 +1061,7 @@ def test_empty_stream() -> None:
 
 
 def test_node_file(write: Any) -> None:
-    """--node wins over a Node in the stream, and --capacity over both, amount by amount."""
+    """--node-file wins over a Node in the stream, and --capacity over both, amount by amount."""
     other = json.loads(json.dumps(SHAPING["node"]))
     other["status"] = {
         "capacity": {"memory": "16Gi", "hugepages-1Gi": "2Gi"},
@@ -1071,8 +1070,8 @@ def test_node_file(write: Any) -> None:
     file = write("node.json", {"kind": "List", "items": [other, other]})
 
     in_stream = plan(stream(SHAPING["node"], pod()))
-    given = plan(stream(SHAPING["node"], pod()), "--node", file)
-    overridden = plan(stream(pod()), "--node", file, "--capacity", "memory=4Gi")
+    given = plan(stream(SHAPING["node"], pod()), "--node-file", file)
+    overridden = plan(stream(pod()), "--node-file", file, "--capacity", "memory=4Gi")
 
     assert in_stream.json["nodeAllocatableBytes"] == 8 * GIB
     assert given.json["nodeAllocatableBytes"] == 16 * GIB
@@ -1085,12 +1084,12 @@ def test_node_file(write: Any) -> None:
 
 def test_node_file_without_a_node(write: Any) -> None:
     """A file that is no Node is no answer, and neither is a node without cgroups."""
-    answer = plan(stream(pod()), "--node", write("pod.json", pod()))
+    answer = plan(stream(pod()), "--node-file", write("pod.json", pod()))
 
     assert answer.code == 3
     assert "pod.json: no v1 Node in it" in answer.err
     windows = {"metadata": {"name": "w"}, "status": {"nodeInfo": {"operatingSystem": "windows"}}}
-    answer = plan(stream(pod()), "--node", write("w.json", {"kind": "Node", **windows}))
+    answer = plan(stream(pod()), "--node-file", write("w.json", {"kind": "Node", **windows}))
     assert (answer.code, answer.err) == (3, "memqos: node w runs Windows, which has no cgroups\n")
 
 
@@ -1136,7 +1135,7 @@ def test_a_capacity_as_people_write_it(capacity: str, message: str) -> None:
     assert message in answer.err
 
 
-@pytest.mark.parametrize("option", ["--kubelet-config", "--diff", "--node", "-f"])
+@pytest.mark.parametrize("option", ["--kubelet-config", "--diff", "--node-file", "-f"])
 def test_unreadable_input(option: str, tmp_path: Path) -> None:
     """Whatever file is missing, its name is in the one line."""
     answer = plan(stream(pod()), option, tmp_path / "missing")

@@ -175,7 +175,7 @@ def test_audit_ignores_by_the_name_of_the_pod(folder: Path, place: str) -> None:
     pod = {"kind": "Pod", "metadata": meta}
     (folder / "pods.json").write_text(json.dumps({**pod, "spec": {"containers": [{"name": "c"}]}}))
     tree = Path(__file__).parents[3] / "examples" / "memory-qos.tar.gz"
-    audit = ("audit-cgroups", "--root", tree, "--pods", "pods.json", "-o", "json")
+    audit = ("audit-cgroups", "--root", tree, "-f", "pods.json", "-o", "json")
     if place == "file":
         (folder / ".memqos.yaml").write_text(
             "ignore: [{code: min-equals-max, object: shop/db-0, reason: writes no files}]"
@@ -198,7 +198,7 @@ def test_an_audit_goes_on_with_a_bad_annotation(folder: Path) -> None:
     (folder / "pods.json").write_text(json.dumps(pod))
     tree = Path(__file__).parents[3] / "examples" / "memory-qos.tar.gz"
 
-    answer = memqos("audit-cgroups", "--root", tree, "--pods", "pods.json")
+    answer = memqos("audit-cgroups", "--root", tree, "-f", "pods.json")
 
     assert answer.code in (0, 1)
     assert (

@@ -39,7 +39,7 @@ def test_advice_text_lists_steps_in_order_then_side_effects() -> None:
 
 def test_skipped_text_groups_checks_by_missing_input() -> None:
     skipped = [SkippedCheck(name, MissingInput.PODS) for name in ("limits", "requests")]
-    assert skipped_text(skipped) == "Skipped: limits, requests. Pass --pods.\n"
+    assert skipped_text(skipped) == "Skipped: limits, requests. Pass the pods with -f.\n"
 
 
 def test_every_missing_input_has_a_hint() -> None:

@@ -95,7 +95,7 @@ def plan(driver: str) -> dict[str, str]:
 def tree(driver: str) -> dict[str, Any]:
     """Audit a tree as planned, then with one damage at a time."""
     paths = plan(driver)
-    options = ("--pods", str(IN / "pods.json"), "--kubelet-config", str(IN / "on.json"))
+    options = ("-f", str(IN / "pods.json"), "--kubelet-config", str(IN / "on.json"))
     answer: dict[str, Any] = {"paths": paths, "clean": audit(*options), "damage": {}}
     damages: dict[str, Mapping[str, str]] = json.loads((IN / "damages.json").read_text())
     for name, changes in damages.items():

@@ -250,17 +250,17 @@ def first() -> dict[str, Any]:
         ),
         pods=pods,
     )
-    answer["audit"] = memqos("audit-cgroups", "--pods", "-", pods=pods)
+    answer["audit"] = memqos("audit-cgroups", "-f", "-", pods=pods)
     answer["plain_audit"] = memqos("audit-cgroups")
     answer["validation"] = memqos("validate-checkpoint")
-    answer["predicted"] = memqos("audit-cgroups", "--rollback", "--pods", "-", pods=pods)
+    answer["predicted"] = memqos("audit-cgroups", "--rollback", "-f", "-", pods=pods)
     kubelet.stop()
     off = {"featureGates": {"MemoryQoS": False}}
     kubelet = Kubelet("off", memoryThrottlingFactor=None, memoryReservationPolicy=None, **off)
     kubelet.wait()
     answer["off_tree"] = tree()
     answer["inferred"] = memqos("audit-cgroups")
-    answer["rollback"] = memqos("audit-cgroups", "--rollback", "--pods", "-", pods=kubelet.pods())
+    answer["rollback"] = memqos("audit-cgroups", "--rollback", "-f", "-", pods=kubelet.pods())
     kubelet.stop()
     return answer
 

@@ -38,7 +38,7 @@ _SAMPLE_FIELDS = (
     "workload container request_bytes limit_bytes throttles limit_hits oom_kills stall_percent "
     "usage_bytes partial"
 )
-_COMPARISON_HINTS = HINTS | {MissingInput.PODS: "Pass --pods for both measurements."}
+_COMPARISON_HINTS = HINTS | {MissingInput.PODS: "Pass -f for both measurements."}
 
 
 @frozen(kw_only=True)
