@@ -7,7 +7,7 @@
 `select_victim`          Which pod would it kill now, and why not the others?
 `select_victim_in_tree`  The same, for the files of a cgroup tree.
 `replay`, `summarize`    When would it have fired in a recording, and for which pod?
-`judge_action`           Which clause fired in an action that was logged?
+`evaluate_action`           Which clause fired in an action that was logged?
 `explain_oom`            Why did the kernel, or another, kill these containers?
 `run_cycle`              One cycle of the handler, for a loop of your own.
 =======================  ===================================================================
@@ -25,11 +25,11 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
-    from memqos.oom.action_log import ActionOutcome, ActionRecord, judge_action, parse_actions
+    from memqos.oom.action_log import ActionOutcome, ActionRecord, evaluate_action, parse_actions
     from memqos.oom.candidates import Guards, select_victim_in_tree
     from memqos.oom.config import ConfigError, OOMConfig, UnsupportedExpressionError, parse_config
     from memqos.oom.expression import expression_names
-    from memqos.oom.handler import Cycle, Outcome, run_cycle
+    from memqos.oom.handler import Cycle, CycleOutcome, run_cycle
     from memqos.oom.killable import KillablePod, find_killable
     from memqos.oom.layout import LAYOUTS, OOMClass, detect_layout
     from memqos.oom.lint import lint_config, lint_variables
@@ -49,6 +49,7 @@ __all__ = [
     "ConfigError",
     "Consumer",
     "Cycle",
+    "CycleOutcome",
     "Diagnosis",
     "DiagnosisCode",
     "Guards",
@@ -61,7 +62,6 @@ __all__ = [
     "OOMClass",
     "OOMConfig",
     "OOMReport",
-    "Outcome",
     "Preference",
     "ReplaySummary",
     "Sample",
@@ -69,10 +69,10 @@ __all__ = [
     "Step",
     "UnsupportedExpressionError",
     "detect_layout",
+    "evaluate_action",
     "explain_oom",
     "expression_names",
     "find_killable",
-    "judge_action",
     "lint_config",
     "lint_variables",
     "parse_actions",
@@ -88,11 +88,11 @@ if not TYPE_CHECKING:  # or every name would pass
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
-            "action_log": "ActionOutcome ActionRecord judge_action parse_actions",
+            "action_log": "ActionOutcome ActionRecord evaluate_action parse_actions",
             "candidates": "Guards select_victim_in_tree",
             "config": "ConfigError OOMConfig UnsupportedExpressionError parse_config",
             "expression": "expression_names",
-            "handler": "Cycle Outcome run_cycle",
+            "handler": "Cycle CycleOutcome run_cycle",
             "killable": "KillablePod find_killable",
             "layout": "LAYOUTS OOMClass detect_layout",
             "lint": "lint_config lint_variables",

@@ -18,7 +18,7 @@ from memqos.formats.documents import parse_documents
 from memqos.formats.timestamps import parse_timestamp
 from memqos.oom.config import OOMConfig
 from memqos.oom.expression import TRIGGER_NAMES, CompiledExpression
-from memqos.oom.handler import Cycle, Outcome, clause_values
+from memqos.oom.handler import Cycle, CycleOutcome, clause_values
 from memqos.oom.layout import OOMClass
 
 
@@ -203,7 +203,7 @@ def _action(body: Mapping[str, object]) -> ActionRecord:
     )
 
 
-def judge_action(config: OOMConfig, action: ActionRecord) -> Cycle:
+def evaluate_action(config: OOMConfig, action: ActionRecord) -> Cycle:
     """Say what a trigger makes of the values on which another one, or the same, has fired.
 
     Its outcome is ``eval-error`` where a value that decides was not logged.
@@ -213,9 +213,9 @@ def judge_action(config: OOMConfig, action: ActionRecord) -> Cycle:
     """
     trigger = config.trigger
     logged = _logged_values(action.trigger_context)
-    outcome, error = Outcome.EVAL_ERROR, None
+    outcome, error = CycleOutcome.EVAL_ERROR, None
     try:
-        outcome = Outcome.FIRE if trigger.evaluate(logged) else Outcome.NO_FIRE
+        outcome = CycleOutcome.FIRE if trigger.evaluate(logged) else CycleOutcome.NO_FIRE
     except EvaluationError as failure:
         error = str(failure)
     return Cycle(

@@ -19,15 +19,15 @@ from memqos.oom.layout import (
     Layout,
     Tree,
     children,
-    describe_gaps,
     detect_layout,
-    expand,
+    expand_selectors,
+    missing_cgroup_warnings,
 )
-from memqos.oom.victim import Candidate, Preference, Scored, Selection, select_victim
+from memqos.oom.victim import Candidate, Preference, ScoredCandidate, Selection, select_victim
 
 
 #: What a cgroup uses where no node tells: a usual size, and one above what expressions ask for.
-USUAL_BYTES: Final = 1024**3
+TYPICAL_BYTES: Final = 1024**3
 LARGE_BYTES: Final = 1024**4
 #: Where Talos has the cgroups of each class.
 PARENTS: Final = {
@@ -115,15 +115,15 @@ def find_candidates(tree: Tree, layout: Layout) -> tuple[Candidate, ...]:
             _reported(tree, path, "memory.max"),
             _reported(tree, path, "memory.swap.current"),
         )
-        for path, oom_class in expand(layout.candidates, children(tree))
+        for path, oom_class in expand_selectors(layout.candidates, children(tree))
     )
 
 
 def _reported(tree: Tree, path: str, name: str) -> int | None:
-    return parse_figure(tree.get(path, {}).get(name, ""))
+    return parse_cgroup_size(tree.get(path, {}).get(name, ""))
 
 
-def parse_figure(text: str) -> int | None:
+def parse_cgroup_size(text: str) -> int | None:
     """Read an int64; ``max``, fractions, negatives and garbage are not reported."""
     text = text.strip()
     if not re.fullmatch(r"\+?[0-9]{1,19}", text) or parse_int(text) > _MAX_INT64:
@@ -189,7 +189,7 @@ def guarded_candidates(
         yield evolve(candidate, preference=preference)
 
 
-def describe_absent(guards: Guards, paths: Iterable[str]) -> Iterator[str]:
+def unknown_uid_warnings(guards: Guards, paths: Iterable[str]) -> Iterator[str]:
     """Say which pods are named by guards and have none of these cgroups.
 
     A recreated pod has another UID, and would die although somebody wanted to spare it.
@@ -205,7 +205,9 @@ def describe_absent(guards: Guards, paths: Iterable[str]) -> Iterator[str]:
         )
 
 
-def _describe_outside(layout: Layout, tree: Tree, scored: Iterable[Scored]) -> Iterator[str]:
+def _describe_outside(
+    layout: Layout, tree: Tree, scored: Iterable[ScoredCandidate]
+) -> Iterator[str]:
     """Name what holds more than any candidate and cannot be one, such as escaped containers."""
     known = {path.partition("/")[0] for path in layout.protected}
     sizes = {
@@ -253,9 +255,9 @@ def select_victim_in_tree(
     node_layout = layout(tree)
     candidates = guarded_candidates(tree, node_layout, guards, attributes)
     selection = select_victim(candidates, config)
-    absent = describe_absent(guards, (item.path for item in selection.scored))
+    absent = unknown_uid_warnings(guards, (item.path for item in selection.scored))
     outside = _describe_outside(node_layout, tree, selection.scored)
-    gaps = [*describe_gaps(node_layout, tree), *outside, *absent]
+    gaps = [*missing_cgroup_warnings(node_layout, tree), *outside, *absent]
     if selection.scored and all(
         item.candidate.memory_current is None for item in selection.scored
     ):

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
-from typing import NamedTuple
 
 from attrs import Factory, evolve, frozen
 
@@ -33,7 +32,8 @@ from memqos.oom.talos_versions import DEFAULT_RANKING, TalosRules, talos_rules
 DEFAULT_INTERVAL_NS = 500_000_000
 
 
-class ConfigProblem(NamedTuple):
+@frozen
+class ConfigProblem:
     """One thing that is wrong.
 
     Attributes:

@@ -12,12 +12,12 @@ from memqos.cel import EvaluationError
 from memqos.oom.candidates import find_candidates
 from memqos.oom.config import OOMConfig
 from memqos.oom.expression import CompiledExpression
-from memqos.oom.layout import Layout, Members, Tree, children, detect_layout, expand
-from memqos.oom.variables import NEVER_NS, CollectError, Variables, is_blind, keep_figures
+from memqos.oom.layout import Layout, Members, Tree, children, detect_layout, expand_selectors
+from memqos.oom.variables import NEVER_NS, CollectError, Variables, derivative_baseline, is_blind
 from memqos.oom.victim import Candidate, Selection, select_victim
 
 
-class Outcome(StrEnum):
+class CycleOutcome(StrEnum):
     """What a cycle comes to."""
 
     FIRE = "fire"
@@ -66,7 +66,7 @@ class Cycle:
         state: for the next cycle.
     """
 
-    outcome: Outcome
+    outcome: CycleOutcome
     values: Mapping[str, Any]
     clauses: tuple[ClauseValue, ...] = ()
     selection: Selection | None = None
@@ -80,13 +80,13 @@ class Cycle:
         return evolve(self, state=evolve(self.state, last_trigger_ns=now_ns))
 
 
-def before_first(last_trigger_ns: int | None = None) -> Cycle:
+def initial_cycle(last_trigger_ns: int | None = None) -> Cycle:
     """Return what stands for the cycle before the first one."""
     state = HandlerState(last_trigger_ns=last_trigger_ns)
-    return Cycle(outcome=Outcome.NO_FIRE, values={}, state=state)
+    return Cycle(outcome=CycleOutcome.NO_FIRE, values={}, state=state)
 
 
-_FIRST = before_first()
+_FIRST = initial_cycle()
 
 
 def run_cycle(
@@ -116,7 +116,7 @@ def run_cycle(
     if state.found_in != (layout, tree.keys()):
         ignored = config.talos.ignored_classes
         parts = tuple(part for part in layout.metrics if part.oom_class not in ignored)
-        members = tuple(expand(parts, children(tree), tree))
+        members = tuple(expand_selectors(parts, children(tree), tree))
         state = evolve(state, members=members, found_in=(layout, tree.keys()))
     since = NEVER_NS if state.last_trigger_ns is None else now_ns - state.last_trigger_ns
     values = Variables(
@@ -128,20 +128,20 @@ def run_cycle(
         swap=config.swap,
         meminfo=meminfo,
     )
-    is_quiet = before.outcome is Outcome.NO_FIRE and before.trigger is config.trigger
+    is_quiet = before.outcome is CycleOutcome.NO_FIRE and before.trigger is config.trigger
     if is_quiet and before.values == values:
         return before  # a node at rest
     try:
-        state = evolve(state, previous=keep_figures(values))
+        state = evolve(state, previous=derivative_baseline(values))
     except CollectError as error:
         return Cycle(
-            outcome=Outcome.COLLECT_ERROR,
+            outcome=CycleOutcome.COLLECT_ERROR,
             values={},
             error=error.message,
             state=evolve(state, previous=error.previous),
         )
     cycle = Cycle(
-        outcome=Outcome.NO_FIRE,
+        outcome=CycleOutcome.NO_FIRE,
         values=values,
         is_blind=is_blind(config.trigger.names, tree),
         trigger=config.trigger,
@@ -152,11 +152,11 @@ def run_cycle(
             return cycle
     except EvaluationError as error:
         text = f"cannot evaluate OOM trigger expression: {error}"
-        return evolve(cycle, outcome=Outcome.EVAL_ERROR, error=text)
+        return evolve(cycle, outcome=CycleOutcome.EVAL_ERROR, error=text)
     cgroups = find_candidates(tree, layout) if candidates is None else candidates()
     return evolve(
         cycle,
-        outcome=Outcome.FIRE,
+        outcome=CycleOutcome.FIRE,
         selection=select_victim(cgroups, config),
         state=evolve(state, last_trigger_ns=now_ns),
     )

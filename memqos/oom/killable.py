@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import NamedTuple
 
-from attrs import evolve
+from attrs import evolve, frozen
 
 from memqos.errors import require_type
 from memqos.manifests.pod import (
@@ -17,10 +16,10 @@ from memqos.manifests.pod import (
     qos_class,
     to_bytes,
 )
-from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, USUAL_BYTES
+from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
 from memqos.oom.config import OOMConfig
 from memqos.oom.layout import OOMClass
-from memqos.oom.victim import Candidate, Eligibility, score
+from memqos.oom.victim import Candidate, Eligibility, score_candidate
 
 
 _CLASSES = {
@@ -30,7 +29,8 @@ _CLASSES = {
 }
 
 
-class KillablePod(NamedTuple):
+@frozen
+class KillablePod:
     """One pod.
 
     Attributes:
@@ -64,10 +64,10 @@ def find_killable(config: OOMConfig, pods: Iterable[Pod]) -> tuple[KillablePod, 
     classes = sorted({item.oom_class for item in judged if item.eligible})
     if not config.strict:
         return tuple(
-            item._replace(order=item.order or 1) if item.eligible else item for item in judged
+            evolve(item, order=item.order or 1) if item.eligible else item for item in judged
         )
     return tuple(
-        item._replace(order=classes.index(item.oom_class) + 1) if item.eligible else item
+        evolve(item, order=classes.index(item.oom_class) + 1) if item.eligible else item
         for item in judged
     )
 
@@ -79,36 +79,39 @@ def _judge(pod: Pod, config: OOMConfig) -> KillablePod:
     if qos is QOSClass.BEST_EFFORT or not limits_declared(pod):
         limit = 0
     path = f"{PARENTS[oom_class]}/pod{pod.uid or EXAMPLE_UID}"
-    for use in (USUAL_BYTES, limit or LARGE_BYTES):  # an expression may ask for more
-        scored = score(Candidate(path, oom_class, use, use, limit or None, use), config)
+    for use in (TYPICAL_BYTES, limit or LARGE_BYTES):  # an expression may ask for more
+        scored = score_candidate(Candidate(path, oom_class, use, use, limit or None, use), config)
         if scored.is_positive or scored.error is not None:
             break
     found = KillablePod(pod.path, oom_class, limit or None, scored.eligible, None, "", None)
     if config.trigger.constant is False:
-        return found._replace(eligible=False, reason="the trigger never fires")
+        return evolve(found, eligible=False, reason="the trigger never fires")
     if scored.error is not None:
-        return found._replace(
+        return evolve(
+            found,
             eligible=None,
             reason=f"the ranking expression fails for it: {scored.error}",
             remedy="correct the ranking expression",
         )
     if scored.eligibility is Eligibility.CLASS_IGNORED:
-        return found._replace(reason=f"this Talos version ignores {oom_class.label} pods")
+        return evolve(found, reason=f"this Talos version ignores {oom_class.label} pods")
     if scored.eligible and not scored.is_positive:
-        return found._replace(
+        return evolve(
+            found,
             order=2,
             reason=f"scores {scored.score:g}; this Talos version kills it if nothing scores more",
             remedy="upgrade to Talos 1.13.4 or later",
         )
     if scored.eligible:
-        size = f"{use / USUAL_BYTES:g} GiB"
-        return found._replace(
+        size = f"{use / TYPICAL_BYTES:g} GiB"
+        return evolve(
+            found,
             reason=f"scores {scored.score:g} at {size} of use; {_why_unlimited(pod, qos)}",
             remedy=_remedy(pod, config, scored.candidate),
         )
     if limit:
-        return found._replace(reason=f"its cgroup has a limit of {limit} bytes")
-    return found._replace(reason=f"class {oom_class.label} scores {scored.score:g}")
+        return evolve(found, reason=f"its cgroup has a limit of {limit} bytes")
+    return evolve(found, reason=f"class {oom_class.label} scores {scored.score:g}")
 
 
 def _without_limit(pod: Pod) -> list[str]:
@@ -129,7 +132,7 @@ def _why_unlimited(pod: Pod, qos: QOSClass) -> str:
 
 
 def _remedy(pod: Pod, config: OOMConfig, candidate: Candidate) -> str:
-    limited = score(evolve(candidate, memory_max=2 * LARGE_BYTES), config)
+    limited = score_candidate(evolve(candidate, memory_max=2 * LARGE_BYTES), config)
     if limited.score is not None and not limited.is_positive:
         missing = ", ".join(_without_limit(pod)) or "the pod"
         upgrade = ", and Talos 1.13.4 or later" if config.kills_zero_scores else ""

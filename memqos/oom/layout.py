@@ -36,7 +36,7 @@ class OOMClass(IntEnum):
 Members = tuple[tuple[str, OOMClass], ...]
 
 
-class Part(NamedTuple):
+class CgroupSelector(NamedTuple):
     """Cgroups that count towards a class.
 
     Attributes:
@@ -68,8 +68,8 @@ class Layout:
     """
 
     name: str
-    metrics: tuple[Part, ...]
-    candidates: tuple[Part, ...]
+    metrics: tuple[CgroupSelector, ...]
+    candidates: tuple[CgroupSelector, ...]
     has_pods: bool = True
 
     @property
@@ -91,7 +91,7 @@ _RUNTIME_SLICES = {
 _PODS = re.compile(r"kubepods|(?:.+-)?kubepods\.slice")
 #: How far below the mount kubelet's cgroup and the runtime's units are looked for. In a container,
 #: as kind has its nodes, they are this deep.
-DEEPEST = 4
+MAX_DEPTH = 4
 
 
 def detect_layout(
@@ -132,22 +132,22 @@ def detect_layout(
     if name != "systemd":
         lower = ["besteffort", "burstable"]
     besteffort, burstable = (f"{root}/{each}" for each in lower)
-    guaranteed = Part(
+    guaranteed = CgroupSelector(
         root, OOMClass.GUARANTEED, each=True, skip="|".join(re.escape(each) for each in lower)
     )
     services = _services(name, paths, root, runtime, system)
     metrics = (
         *services,
-        Part(besteffort, OOMClass.BESTEFFORT),
-        Part(burstable, OOMClass.BURSTABLE),
+        CgroupSelector(besteffort, OOMClass.BESTEFFORT),
+        CgroupSelector(burstable, OOMClass.BURSTABLE),
         guaranteed,
     )
     return Layout(
         name=name,
         metrics=tuple(_read_as(part, summed) for part in metrics),
         candidates=(
-            Part(besteffort, OOMClass.BESTEFFORT, each=True),
-            Part(burstable, OOMClass.BURSTABLE, each=True),
+            CgroupSelector(besteffort, OOMClass.BESTEFFORT, each=True),
+            CgroupSelector(burstable, OOMClass.BURSTABLE, each=True),
             guaranteed,
             *(
                 part._replace(each=True, unless=None)
@@ -160,10 +160,10 @@ def detect_layout(
 
 
 def _with_parents(directories: Iterable[str]) -> set[str]:
-    """Return the directories down to `DEEPEST`, with those that lead to them."""
+    """Return the directories down to `MAX_DEPTH`, with those that lead to them."""
     found: set[str] = set()
     for directory in directories:
-        names = directory.split("/", DEEPEST + 1)[: DEEPEST + 1]
+        names = directory.split("/", MAX_DEPTH + 1)[: MAX_DEPTH + 1]
         path = "/".join(names)
         while path and path not in found:
             found.add(path)
@@ -171,14 +171,14 @@ def _with_parents(directories: Iterable[str]) -> set[str]:
     return found
 
 
-def is_pods(path: str) -> bool:
+def is_kubepods(path: str) -> bool:
     """Tell whether a directory has the name of kubelet's own cgroup, where pods begin."""
     return _PODS.fullmatch(path.rpartition("/")[2]) is not None
 
 
 def _find_pods(paths: Collection[str], name: str) -> str | None:
     """Return kubelet's cgroup: the one nearest to the root, as others are nested clusters'."""
-    found = [path for path in paths if is_pods(path)]
+    found = [path for path in paths if is_kubepods(path)]
     if name != "auto":
         found = [path for path in found if path.endswith(".slice") == (name == "systemd")]
     nearest = min((path.count("/") for path in found), default=0)
@@ -195,12 +195,12 @@ def _services(
     pods: str,
     runtime: Collection[str],
     system: Collection[str],
-) -> tuple[Part, ...]:
+) -> tuple[CgroupSelector, ...]:
     """Return the parts of the system and of the runtime, in the order of reading."""
     if name == "talos":
         return (
-            *(Part(path, OOMClass.SYSTEM) for path in system or ("init", "system")),
-            *(Part(path, OOMClass.PODRUNTIME) for path in runtime or ("podruntime",)),
+            *(CgroupSelector(path, OOMClass.SYSTEM) for path in system or ("init", "system")),
+            *(CgroupSelector(path, OOMClass.PODRUNTIME) for path in runtime or ("podruntime",)),
         )
     system = system or ("init.scope", "system.slice")
     ours = "|".join(re.escape(path.rpartition("/")[2]) for path in runtime) or _RUNTIME
@@ -210,21 +210,21 @@ def _services(
     parts = []
     for path in system:
         if _is_unit(path):
-            parts.append(Part(path, OOMClass.SYSTEM))
+            parts.append(CgroupSelector(path, OOMClass.SYSTEM))
             continue
         # Its own pressure would count a runtime that lives inside it twice.
-        parts.append(Part(path, OOMClass.SYSTEM, each=True, skip=ours, unless=ours))
-        parts.append(Part(path, OOMClass.PODRUNTIME, each=True, only=ours))
+        parts.append(CgroupSelector(path, OOMClass.SYSTEM, each=True, skip=ours, unless=ours))
+        parts.append(CgroupSelector(path, OOMClass.PODRUNTIME, each=True, only=ours))
     for path in runtime:
         parent, _, unit = path.rpartition("/")
         if _is_unit(path):
             if parent not in system:
                 only = re.escape(unit)
-                parts.append(Part(parent, OOMClass.PODRUNTIME, each=True, only=only))
+                parts.append(CgroupSelector(parent, OOMClass.PODRUNTIME, each=True, only=only))
         elif pods.startswith(f"{path}/"):
-            parts.append(Part(path, OOMClass.PODRUNTIME, each=True, only=_RUNTIME))
+            parts.append(CgroupSelector(path, OOMClass.PODRUNTIME, each=True, only=_RUNTIME))
         else:
-            parts.append(Part(path, OOMClass.PODRUNTIME, each=True, unless=_RUNTIME))
+            parts.append(CgroupSelector(path, OOMClass.PODRUNTIME, each=True, unless=_RUNTIME))
     return tuple(parts)
 
 
@@ -237,7 +237,7 @@ def _is_unit(path: str) -> bool:
     return path.endswith((".service", ".scope"))
 
 
-def _read_as(part: Part, summed: bool | None) -> Part:
+def _read_as(part: CgroupSelector, summed: bool | None) -> CgroupSelector:
     """Let a part be the sum of what is below it, or its own cgroup: see `detect_layout`."""
     if summed is True and not _is_unit(part.path) and part.path != "init":
         return part._replace(each=True, unless=None)
@@ -266,8 +266,8 @@ def _bytes_of(name: str) -> tuple[bytes, str]:
         return name.encode("utf-8", "surrogatepass"), name
 
 
-def expand(
-    parts: Iterable[Part], below: Mapping[str, list[str]], tree: Tree | None = None
+def expand_selectors(
+    parts: Iterable[CgroupSelector], below: Mapping[str, list[str]], tree: Tree | None = None
 ) -> Iterator[tuple[str, OOMClass]]:
     """Yield the directories of parts, with their classes.
 
@@ -285,7 +285,7 @@ def expand(
                 yield f"{part.path}/{name}", part.oom_class
 
 
-def _is_whole(part: Part, below: Mapping[str, list[str]], tree: Tree | None) -> bool:
+def _is_whole(part: CgroupSelector, below: Mapping[str, list[str]], tree: Tree | None) -> bool:
     """Tell whether a part's own cgroup is read, not those below it."""
     if not part.each:
         return True
@@ -294,7 +294,7 @@ def _is_whole(part: Part, below: Mapping[str, list[str]], tree: Tree | None) -> 
     return not any(_matches(part.unless, name) for name in below.get(part.path, ()))
 
 
-def _belongs(part: Part, name: str) -> bool:
+def _belongs(part: CgroupSelector, name: str) -> bool:
     if part.only is not None and not _matches(part.only, name):
         return False
     return part.skip is None or not _matches(part.skip, name)
@@ -322,7 +322,9 @@ def class_sources(layout: Layout, tree: Tree) -> dict[OOMClass, tuple[str, ...]]
     return {oom_class: tuple(paths) for oom_class, paths in found.items()}
 
 
-def describe_gaps(layout: Layout, tree: Tree, keys: Collection[int] | None = None) -> list[str]:
+def missing_cgroup_warnings(
+    layout: Layout, tree: Tree, keys: Collection[int] | None = None
+) -> list[str]:
     """Say what every node has and this one seems not to have.
 
     Args:
@@ -333,7 +335,7 @@ def describe_gaps(layout: Layout, tree: Tree, keys: Collection[int] | None = Non
     sources = class_sources(layout, tree)
     gaps = []
     if not (layout.has_pods or any(sources[each] for each in OOMClass if each < 3)):
-        others = sorted(path for path in tree if is_pods(path))
+        others = sorted(path for path in tree if is_kubepods(path))
         gaps.append(
             f"no pods found: {others[0]} is not of the layout {layout.name}"
             if others

@@ -6,16 +6,17 @@ import re
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice, product
 from math import inf
-from typing import NamedTuple
+
+from attrs import evolve, frozen
 
 from memqos._util import StrEnum
 from memqos.cel import EvaluationError
-from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, USUAL_BYTES
+from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
 from memqos.oom.config import OOMConfig
 from memqos.oom.expression import CompiledExpression
 from memqos.oom.layout import OOMClass
 from memqos.oom.variables import NEVER_NS, Variables
-from memqos.oom.victim import Candidate, score
+from memqos.oom.victim import Candidate, score_candidate
 
 
 _SHORTEST_NS = 100_000_000
@@ -64,7 +65,8 @@ class LintCode(StrEnum):
     KILLS_AT_RANDOM = "kills-at-random"
 
 
-class LintWarning(NamedTuple):
+@frozen
+class LintWarning:
     """One warning; `field` is the field of the document it is about."""
 
     code: LintCode
@@ -87,7 +89,7 @@ def lint_config(config: OOMConfig) -> Iterator[LintWarning]:
         origin = (
             "in this Talos version's default, not in your configuration: " if is_default else ""
         )
-        yield warning._replace(message=origin + warning.message)
+        yield evolve(warning, message=origin + warning.message)
     if not _SHORTEST_NS <= config.interval_ns <= _LONGEST_NS:
         yield LintWarning(
             LintCode.INTERVAL_EXTREME,
@@ -134,7 +136,7 @@ def _lint_trigger(config: OOMConfig) -> Iterator[LintWarning]:
         text = " ".join(way[0].text.split())
         where = f"branch {number}, {text[:60]}{'…' * (len(text) > 60)}: " if ways[1:] else ""
         for warning in _lint_branch(way):
-            yield warning._replace(message=f"{where}{warning.message}")
+            yield evolve(warning, message=f"{where}{warning.message}")
 
 
 def _lint_extremes(config: OOMConfig) -> Iterator[LintWarning]:
@@ -260,7 +262,7 @@ def _cool_down(way: Sequence[CompiledExpression]) -> int | None:
 def _candidates() -> Iterator[Candidate]:
     """Yield cgroups of each class: as usual, at their peak, at a limit, and not readable."""
     for current, peak, limit in (
-        (USUAL_BYTES, 2 * USUAL_BYTES, None),
+        (TYPICAL_BYTES, 2 * TYPICAL_BYTES, None),
         (LARGE_BYTES, LARGE_BYTES, None),
         (LARGE_BYTES, 2 * LARGE_BYTES, LARGE_BYTES),
         (None, None, None),
@@ -293,7 +295,7 @@ def _lint_ranking(config: OOMConfig) -> Iterator[LintWarning]:
 
     scores = []
     for candidate in _candidates():
-        scores.append(score(candidate, config))
+        scores.append(score_candidate(candidate, config))
         if scores[-1].error is not None:  # the next one may take as long
             message = f"fails for class {candidate.oom_class.label}: {scores[-1].error}"
             yield LintWarning(LintCode.RANKING_FAILS, field, message)

@@ -17,16 +17,23 @@ from memqos.formats import fields
 from memqos.oom.candidates import NO_GUARDS, Guards, guarded_candidates
 from memqos.oom.config import OOMConfig
 from memqos.oom.expression import CompiledExpression
-from memqos.oom.handler import ClauseValue, Cycle, Outcome, before_first, clause_values, run_cycle
+from memqos.oom.handler import (
+    ClauseValue,
+    Cycle,
+    CycleOutcome,
+    clause_values,
+    initial_cycle,
+    run_cycle,
+)
 from memqos.oom.layout import (
     Layout,
     OOMClass,
     Tree,
     class_sources,
-    describe_gaps,
     detect_layout,
+    missing_cgroup_warnings,
 )
-from memqos.oom.victim import Candidate, Scored, Selection
+from memqos.oom.victim import Candidate, ScoredCandidate, Selection
 
 
 # Either way of 0: beyond any clock, and exact in nanoseconds as an integer.
@@ -35,7 +42,8 @@ _MAX_SECONDS = 1e12
 _MAX_TIME = 1e11
 
 
-class Sample(NamedTuple):
+@frozen
+class Sample:
     """One line of a recording.
 
     Attributes:
@@ -57,7 +65,8 @@ class Sample(NamedTuple):
     time: float | None = None
 
 
-class Step(NamedTuple):
+@frozen
+class Step:
     """One cycle of a replay.
 
     Attributes:
@@ -74,7 +83,7 @@ class Step(NamedTuple):
         total_bytes: MemTotal, None where it was not recorded.
         layout: which cgroups were taken for which class.
         sources: where each class' figures came from, see `class_sources`.
-        gaps: what the node seems not to have, see `describe_gaps`.
+        gaps: what the node seems not to have, see `missing_cgroup_warnings`.
         is_blind: whether the trigger needs stalls, and no cgroup has a ``memory.pressure``.
         has_mglru: whether the multi-generational LRU is on, None where it was not recorded.
     """
@@ -82,7 +91,7 @@ class Step(NamedTuple):
     seconds: float
     time: float | None
     interval_ns: int
-    outcome: Outcome
+    outcome: CycleOutcome
     trigger: CompiledExpression
     selection: Selection | None
     is_held_back: bool
@@ -99,10 +108,10 @@ class Step(NamedTuple):
     @property
     def fired(self) -> bool:
         """Whether the trigger fired."""
-        return self.outcome is Outcome.FIRE
+        return self.outcome is CycleOutcome.FIRE
 
     @property
-    def victim(self) -> Scored | None:
+    def victim(self) -> ScoredCandidate | None:
         """Who dies; None if the trigger did not fire, was held back, or found nobody."""
         return None if self.selection is None or self.is_held_back else self.selection.victim
 
@@ -210,7 +219,7 @@ def replay(
         InputError: the layout of the first sample cannot be told, or samples are not in order.
     """
     require_type(config, OOMConfig, "config")
-    cycle = before_first()
+    cycle = initial_cycle()
     killed: set[str] = set()
     last: int | None = None
     went_back = False
@@ -218,17 +227,17 @@ def replay(
     for sample in samples:
         now = round(sample.seconds * 1e9)
         if last is None and since_trigger_ns is not None:
-            cycle = before_first(now - since_trigger_ns)
+            cycle = initial_cycle(now - since_trigger_ns)
         elif sample.restarts:
             fired = sample.last_trigger
-            cycle = before_first(None if fired is None else round(fired * 1e9))
+            cycle = initial_cycle(None if fired is None else round(fired * 1e9))
         elif last is not None and now < last:
             if went_back:
                 raise InputError(
                     f"time goes back from sample to sample, at last to {sample.seconds:g} s: "
                     "sort them, the oldest first"
                 )
-            cycle = before_first()
+            cycle = initial_cycle()
         went_back = last is not None and now < last
         last = now
         if places is None or places.directories != sample.tree.keys():
@@ -243,7 +252,7 @@ def replay(
             meminfo=sample.proc.get("proc/meminfo", ""),
             candidates=partial(guarded_candidates, tree, places.layout, guards),
         )
-        if cycle.outcome is Outcome.FIRE and sample.acted is not None:
+        if cycle.outcome is CycleOutcome.FIRE and sample.acted is not None:
             cycle = cycle.acted(round(sample.acted * 1e9))
         step = _make_step(config, sample, cycle, places, guards.available_bytes)
         if follow_kills and step.victim is not None:
@@ -269,7 +278,7 @@ def _find_places(
         if before is None:
             raise
         layout = before.layout
-    gaps = tuple(describe_gaps(layout, tree, config.trigger.keys))
+    gaps = tuple(missing_cgroup_warnings(layout, tree, config.trigger.keys))
     return _Places(tree.keys(), layout, class_sources(layout, tree), gaps)
 
 
@@ -368,7 +377,7 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
         if step.fired:
             fires.append(step)
         share = _share_available(step)
-        if step.outcome is Outcome.NO_FIRE and share is not None:
+        if step.outcome is CycleOutcome.NO_FIRE and share is not None:
             starved += share < _STARVED_SHARE
     if step is None:
         raise InputError("the recording has no samples")

@@ -15,7 +15,7 @@ from attrs import Factory, field, frozen
 
 from memqos._util import parse_int
 from memqos.cgroup import meminfo_bytes
-from memqos.oom.layout import Members, OOMClass, Part, Tree
+from memqos.oom.layout import CgroupSelector, Members, OOMClass, Tree
 
 
 #: time_since_trigger before the first trigger: Go saturates there.
@@ -115,7 +115,7 @@ def _names(*, swap: bool) -> Mapping[str, None]:
     return dict.fromkeys((*rates, *(_SWAP_TOTALS if swap else ()), "time_since_trigger"))
 
 
-class Reading(NamedTuple):
+class TriggerInputs(NamedTuple):
     """What a trigger is worked out from.
 
     Attributes:
@@ -124,13 +124,15 @@ class Reading(NamedTuple):
         root: whether those of the root count, too.
     """
 
-    parts: tuple[Part, ...]
+    parts: tuple[CgroupSelector, ...]
     files: tuple[str, ...]
     root: bool
 
 
 @lru_cache  # the same trigger asks every cycle
-def needed(names: frozenset[str], keys: frozenset[int] | None, parts: tuple[Part, ...]) -> Reading:
+def trigger_inputs(
+    names: frozenset[str], keys: frozenset[int] | None, parts: tuple[CgroupSelector, ...]
+) -> TriggerInputs:
     """Return what has to be read for some variables.
 
     Args:
@@ -139,7 +141,7 @@ def needed(names: frozenset[str], keys: frozenset[int] | None, parts: tuple[Part
         parts: of the layout.
     """
     figures = {name.removeprefix("d_").removeprefix("qos_") for name in names}
-    return Reading(
+    return TriggerInputs(
         parts=tuple(part for part in parts if keys is None or part.oom_class in keys),
         files=(_PRESSURE, *(file for name, file in _FILES.items() if name in figures)),
         root=any(name.removeprefix("d_") in _NO_PRESSURE for name in names),
@@ -156,7 +158,7 @@ def _come_from_stalls(names: frozenset[str]) -> bool:
     return any("_some_" in name or "_full_" in name for name in names)
 
 
-def keep_figures(of: Variables) -> Tree:
+def derivative_baseline(of: Variables) -> Tree:
     """Return what the next sample's derivatives start from.
 
     Talos keeps the figures of cgroups that are gone; here they are dropped once there are many.

@@ -99,7 +99,7 @@ class Eligibility(StrEnum):
 
 
 @frozen
-class Scored:
+class ScoredCandidate:
     """A candidate with its score, None where the expression failed."""
 
     candidate: Candidate
@@ -136,12 +136,12 @@ class Selection:
         scored: every candidate, in the order of enumeration.
         tied: others with the victim's class and score; Talos picks one of them by chance.
         layout: how the node names its cgroups, where that had to be found out.
-        gaps: what the node seems not to have, see `describe_gaps` and `describe_absent`.
+        gaps: Warnings about missing cgroups, unknown pod UIDs and unclassified memory.
     """
 
-    victim: Scored | None
-    scored: tuple[Scored, ...]
-    tied: tuple[Scored, ...] = ()
+    victim: ScoredCandidate | None
+    scored: tuple[ScoredCandidate, ...]
+    tied: tuple[ScoredCandidate, ...] = ()
     layout: str = ""
     gaps: tuple[str, ...] = ()
 
@@ -175,7 +175,7 @@ def select_victim(
     if config is None or isinstance(config, (str, Mapping)):
         config = parse_config(config)
     require_type(config, OOMConfig, "config")
-    scored = tuple(score(candidate, config) for candidate in candidates)
+    scored = tuple(score_candidate(candidate, config) for candidate in candidates)
     scored = _keep_first_group(scored, "preference", Eligibility.OTHER_PREFERENCE)
     if config.strict:
         scored = _keep_first_group(scored, "oom_class", Eligibility.OTHER_CLASS)
@@ -187,11 +187,11 @@ def select_victim(
     return Selection(victim=victim, scored=scored, tied=tied)
 
 
-def score(candidate: Candidate, config: OOMConfig) -> Scored:
+def score_candidate(candidate: Candidate, config: OOMConfig) -> ScoredCandidate:
     """Evaluate the ranking for one candidate, and decide whether it can be a victim."""
     require_type(candidate, Candidate, "candidate")
     if candidate.oom_class in config.talos.ignored_classes:
-        return Scored(candidate, None, None, Eligibility.CLASS_IGNORED)
+        return ScoredCandidate(candidate, None, None, Eligibility.CLASS_IGNORED)
     variables = {
         "memory_max": candidate.memory_max,
         "memory_current": candidate.memory_current,
@@ -203,7 +203,7 @@ def score(candidate: Candidate, config: OOMConfig) -> Scored:
     try:
         value = float(config.ranking.evaluate(variables))
     except EvaluationError as error:
-        return Scored(candidate, None, str(error), Eligibility.ERROR)
+        return ScoredCandidate(candidate, None, str(error), Eligibility.ERROR)
     threshold = -inf if config.kills_zero_scores else 0
     if candidate.preference is Preference.NEVER:
         eligibility = Eligibility.NEVER
@@ -213,12 +213,12 @@ def score(candidate: Candidate, config: OOMConfig) -> Scored:
         eligibility = Eligibility.LIMITED
     else:
         eligibility = Eligibility.NOT_POSITIVE
-    return Scored(candidate, value, None, eligibility)
+    return ScoredCandidate(candidate, value, None, eligibility)
 
 
 def _keep_first_group(
-    scored: tuple[Scored, ...], attribute: str, reason: Eligibility
-) -> tuple[Scored, ...]:
+    scored: tuple[ScoredCandidate, ...], attribute: str, reason: Eligibility
+) -> tuple[ScoredCandidate, ...]:
     """Keep the eligible candidates with the lowest attribute value; give the others `reason`."""
     group_of = attrgetter(f"candidate.{attribute}")
     eligible = [item for item in scored if item.eligibility is Eligibility.ELIGIBLE]
@@ -231,7 +231,7 @@ def _keep_first_group(
     )
 
 
-def _kill_order(item: Scored) -> tuple[float, int, int, str]:
+def _kill_order(item: ScoredCandidate) -> tuple[float, int, int, str]:
     candidate = item.candidate
     return (
         -(item.score or 0.0),

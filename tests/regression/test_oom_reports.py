@@ -215,7 +215,7 @@ class TestActions:
     def test_other_rules(self) -> None:
         """What was not logged cannot decide, unless the rest decides alone."""
         config = REPORTS / "config-short-cooldown.yaml"  # avg10 is 6.04 there, and not above 12
-        both = self.judge("--compare", config, "-o", "json").json["actions"][0]["verdicts"]
+        both = self.judge("--diff", config, "-o", "json").json["actions"][0]["verdicts"]
         assert [verdict["outcome"] for verdict in both] == ["fire", "no-fire"]
         trigger = "memory_full_avg10 > 6.0 && memory_some_avg10 > 1.0"
         (action,) = self.judge("--trigger", trigger, "-o", "json").json["actions"]

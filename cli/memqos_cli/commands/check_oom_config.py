@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import click
-from attrs import evolve
+from attrs import asdict, evolve
 
 from memqos.oom import (
     ConfigError,
@@ -82,7 +82,7 @@ def command(
 
 def _fields(result: OOMConfig | ConfigError | UnsupportedExpressionError) -> dict[str, Any]:
     warnings = lint_config(result) if isinstance(result, OOMConfig) else ()
-    return {**config_fields(result), "warnings": [warning._asdict() for warning in warnings]}
+    return {**config_fields(result), "warnings": [asdict(warning) for warning in warnings]}
 
 
 def _text(file: str, result: OOMConfig | ConfigError | UnsupportedExpressionError) -> str:

@@ -27,7 +27,7 @@ from memqos_cli.output.terminal import note, table, write
 @manifests_option
 @policy_options("config", "talos", "swap")
 @click.option(
-    "--fail-on",
+    "--protect",
     multiple=True,
     metavar="NAMESPACE/NAME",
     help="Exit 1 when a matching pod can be killed, or may be; * and ? match other characters; "
@@ -38,18 +38,18 @@ from memqos_cli.output.terminal import note, table, write
 def command(
     filenames: tuple[str, ...],
     policy: Policy,
-    fail_on: tuple[str, ...],
+    protect: tuple[str, ...],
     output: str,
 ) -> None:
     """List which pods the OOM handler can kill, in which order, and what would protect them.
 
     \b
     Examples:
-      memqos list-killable -f deploy/ --fail-on 'kube-system/*'
+      memqos list-killable -f deploy/ --protect 'kube-system/*'
       kubectl get pods -A -o json | memqos list-killable -f - --config oom.yaml
     """
     require_one_stdin(*filenames, policy.config)
-    for pattern in fail_on:
+    for pattern in protect:
         if pattern.count("/") != 1:
             raise click.BadParameter(f"{pattern!r} is not of the form NAMESPACE/NAME")
     checked = policy.require()
@@ -77,10 +77,10 @@ def command(
         write(document.render("KillablePods", fields, output))
     for text in reader.notes(has_totals=False):
         note(text)
-    for pattern in fail_on:
+    for pattern in protect:
         if not any(_matches(pod, (pattern,)) for pod in pods):
-            note(f"--fail-on {pattern} matches no pod")
-    exposed = [pod for pod in pods if pod.eligible is not False and _matches(pod, fail_on)]
+            note(f"--protect {pattern} matches no pod")
+    exposed = [pod for pod in pods if pod.eligible is not False and _matches(pod, protect)]
     for pod in exposed:
         verdict = "can be killed" if pod.eligible else "might be killed"
         note(f"{pod.pod} must survive and {verdict}: {pod.reason}; remedy: {pod.remedy}")

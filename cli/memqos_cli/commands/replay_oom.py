@@ -11,7 +11,7 @@ from attrs import evolve
 
 from memqos.adapters.oom.reader import Limits, read_history
 from memqos.errors import InputError
-from memqos.oom import Outcome, judge_action, lint_variables, replay
+from memqos.oom import CycleOutcome, evaluate_action, lint_variables, replay
 from memqos.versions import DEFAULT_TALOS
 from memqos_cli.exit_codes import YES
 from memqos_cli.options.common import (
@@ -23,7 +23,7 @@ from memqos_cli.options.common import (
     size_option,
 )
 from memqos_cli.options.oom import (
-    Guarding,
+    GuardOptions,
     Policy,
     layout_options,
     policy_options,
@@ -44,7 +44,7 @@ from memqos_cli.output.terminal import note, write
 @click.command()
 @click.argument("recording", type=click.Path(readable=False, allow_dash=True))
 @policy_options("config", "talos", "trigger", "ranking", "strict", "swap", "interval_ns")
-@file_option("--compare", help="A second OOMConfig to replay and compare.")
+@file_option("--diff", "compare", help="A second OOMConfig to replay and compare.")
 @duration_option(
     "--time-since-trigger",
     help_text="The value of time_since_trigger at the first sample.  [default: never triggered]",
@@ -78,7 +78,7 @@ def command(
     detect: Callable[..., Any],
     sum_children: bool | None,
     follow_kills: bool,
-    guarding: Guarding,
+    guarding: GuardOptions,
     max_size: int,
     max_samples: int,
     metrics: bool,
@@ -96,12 +96,12 @@ def command(
     Examples:
       memqos replay-oom storm.jsonl.gz
       memqos replay-oom storm.jsonl.gz --trigger 'memory_full_avg10 > 12.0' --plot storm.svg
-      memqos replay-oom storm.jsonl.gz --config now.yaml --compare next.yaml
+      memqos replay-oom storm.jsonl.gz --config now.yaml --diff next.yaml
       talosctl get oomactions -o yaml | memqos replay-oom - --config oom.yaml
     """
     require_one_stdin(recording, policy.config, compare, guarding.preferences)
     if compare is not None and recording == "-":
-        raise click.UsageError("--compare needs a recording in a file")
+        raise click.UsageError("--diff needs a recording in a file")
     configs = [policy.require()]
     if compare is not None:
         other = evolve(policy, config=compare, trigger=None, ranking=None, strict=None)
@@ -122,14 +122,14 @@ def command(
         if isinstance(source, tuple):
             if plot is not None:
                 raise click.UsageError("--plot needs a recording, not a log of actions")
-            judged = [(each, [judge_action(of, each) for of in configs]) for each in source]
+            judged = [(each, [evaluate_action(of, each) for of in configs]) for each in source]
             if output == "text":
                 write("".join(action_text(*each) for each in judged))
             else:
                 fields = {"actions": [action_fields(*each) for each in judged]}
                 write(document.render("OOMActions", fields, output))
             if policy == Policy() and any(
-                each[0].outcome is not Outcome.FIRE for _, each in judged
+                each[0].outcome is not CycleOutcome.FIRE for _, each in judged
             ):
                 note(
                     f"the node has other rules than Talos {DEFAULT_TALOS}: "

@@ -22,7 +22,7 @@ from memqos_cli.options.common import (
     root_option,
 )
 from memqos_cli.options.oom import (
-    Guarding,
+    GuardOptions,
     Policy,
     guard_options,
     layout_options,
@@ -48,7 +48,7 @@ def command(
     cgroup_root: str | None,
     detect: Callable[..., Any],
     policy: Policy,
-    guarding: Guarding,
+    guarding: GuardOptions,
     xattrs: bool,
     output: str,
 ) -> None:

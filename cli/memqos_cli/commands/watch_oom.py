@@ -33,7 +33,7 @@ from memqos_cli.options.common import (
     require_one_stdin,
 )
 from memqos_cli.options.oom import (
-    Guarding,
+    GuardOptions,
     Policy,
     layout_options,
     policy_options,
@@ -167,7 +167,7 @@ def command(
     once: bool,
     destinations: Destinations,
     hooks: Hooks,
-    guarding: Guarding,
+    guarding: GuardOptions,
     xattrs: bool,
     protect_self: bool | None,
 ) -> None:

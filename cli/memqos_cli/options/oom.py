@@ -40,7 +40,7 @@ _UID = re.compile(r"[0-9a-f][0-9a-f-]{7,35}")
 
 
 @frozen(kw_only=True)
-class Guarding:
+class GuardOptions:
     """What holds candidates back, which Talos lacks.
 
     Attributes:
@@ -61,8 +61,8 @@ class Guarding:
         return evolve(self.guards, preferences=read_preferences(self.preferences))
 
 
-def _guarding(preferences: str | None, **guards: Any) -> Guarding:
-    return Guarding(preferences=preferences, guards=Guards(**guards))
+def _guarding(preferences: str | None, **guards: Any) -> GuardOptions:
+    return GuardOptions(preferences=preferences, guards=Guards(**guards))
 
 
 def _uids(_ctx: Any, _param: Any, values: tuple[str, ...]) -> tuple[str, ...]:
@@ -102,7 +102,7 @@ _AVAILABLE = size_option(
     "available_bytes",
     help_text="Do not kill while MemAvailable is at least this.",
 )
-#: A command takes `guarding`, a `Guarding`.
+#: A command takes `guarding`, a `GuardOptions`.
 guard_options = option_group("guarding", _guarding, _GUARDS)
 #: The same, where it is known how much memory is available.
 timed_guard_options = option_group(
@@ -276,7 +276,10 @@ _OPTIONS: dict[str, Callable[[Any], Any]] = {
         "--ranking", metavar="EXPR", help="Use this instead of cgroupRankingExpression."
     ),
     "strict": click.option(
-        "--strict/--no-strict", default=None, help="Use this instead of strictCgroupClassOrdering."
+        "--strict-class-order/--no-strict-class-order",
+        "strict",
+        default=None,
+        help="Use this instead of strictCgroupClassOrdering.",
     ),
     "interval_ns": duration_option(
         "--interval",

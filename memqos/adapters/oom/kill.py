@@ -23,7 +23,7 @@ from memqos._util import parse_int
 from memqos.adapters.fs.files import host_io_error, read_file
 from memqos.errors import HostIOError
 from memqos.oom.action_log import ActionOutcome
-from memqos.oom.candidates import parse_figure
+from memqos.oom.candidates import parse_cgroup_size
 
 
 # What a cgroup that was removed answers: ENODEV if the file was open before.
@@ -67,7 +67,7 @@ class KillTarget:
             now = read_file(f"{self.folder}/memory.max").decode("ascii", "replace")
         except HostIOError as error:
             raise CgroupGoneError(self.path, "its memory.max cannot be read") from error
-        if parse_figure(now) != limit:
+        if parse_cgroup_size(now) != limit:
             raise CgroupGoneError(self.path, "has another memory.max than when it was chosen")
 
 

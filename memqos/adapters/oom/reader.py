@@ -30,7 +30,7 @@ from memqos.adapters.node.cgroups import (
 from memqos.errors import HostIOError, InputError
 from memqos.formats.compression import GZIP_MAGIC
 from memqos.oom.candidates import ATTRIBUTES, parse_preferences
-from memqos.oom.layout import DEEPEST, Part, Tree, expand, is_pods
+from memqos.oom.layout import MAX_DEPTH, CgroupSelector, Tree, expand_selectors, is_kubepods
 from memqos.oom.recording import Sample, parse_sample
 from memqos.oom.victim import Preference
 
@@ -106,7 +106,7 @@ def read_oom_tree(host: Root = "/", *, root: str | None = None) -> Tree:
 
 def read_layout(
     mount: str,
-    parts: tuple[Part, ...],
+    parts: tuple[CgroupSelector, ...],
     names: Collection[str],
     inodes: dict[str, int] | None = None,
     *,
@@ -139,10 +139,10 @@ def read_layout(
 
 @lru_cache(maxsize=4)  # cgroups seldom come and go
 def _members(
-    parts: tuple[Part, ...], below: tuple[tuple[str, tuple[str, ...]], ...]
+    parts: tuple[CgroupSelector, ...], below: tuple[tuple[str, tuple[str, ...]], ...]
 ) -> tuple[str, ...]:
     listed = {path: sorted(names, key=os.fsencode) for path, names in below}
-    return tuple(path for path, _ in expand(parts, listed))
+    return tuple(path for path, _ in expand_selectors(parts, listed))
 
 
 def list_groups(mount: str) -> list[str]:
@@ -156,7 +156,9 @@ def list_groups(mount: str) -> list[str]:
     except OSError as error:
         raise host_io_error(mount, error) from error
     for path in found:  # which grows meanwhile
-        if path.count("/") < DEEPEST - 1 and not (is_pods(path) or path.endswith(".service")):
+        if path.count("/") < MAX_DEPTH - 1 and not (
+            is_kubepods(path) or path.endswith(".service")
+        ):
             names = sorted(_directories(f"{mount}/{path}"), key=os.fsencode)
             found += [f"{path}/{name}" for name in names]
     return found

@@ -23,13 +23,13 @@ from memqos.adapters.oom.reader import list_groups, read_attributes, read_layout
 from memqos.cgroup import MGLRU, MOUNT, has_mglru, meminfo_bytes
 from memqos.errors import HostIOError, InputError
 from memqos.oom.action_log import ActionOutcome, ActionRecord, trigger_context
-from memqos.oom.candidates import Guards, describe_absent, guarded_candidates
+from memqos.oom.candidates import Guards, guarded_candidates, unknown_uid_warnings
 from memqos.oom.config import OOMConfig
-from memqos.oom.handler import Cycle, Outcome, before_first, next_tick, run_cycle
-from memqos.oom.layout import Layout, Part, Tree, describe_gaps
+from memqos.oom.handler import Cycle, CycleOutcome, initial_cycle, next_tick, run_cycle
+from memqos.oom.layout import CgroupSelector, Layout, Tree, missing_cgroup_warnings
 from memqos.oom.talos_versions import DEFAULT_TRIGGER
-from memqos.oom.variables import needed
-from memqos.oom.victim import Candidate, Scored, Selection, select_victim
+from memqos.oom.variables import trigger_inputs
+from memqos.oom.victim import Candidate, ScoredCandidate, Selection, select_victim
 
 
 _MEMINFO = "proc/meminfo"
@@ -71,7 +71,7 @@ class Observation(NamedTuple):
     @property
     def fired(self) -> bool:
         """Whether the trigger fired."""
-        return self.cycle.outcome is Outcome.FIRE
+        return self.cycle.outcome is CycleOutcome.FIRE
 
 
 @define(kw_only=True)
@@ -109,7 +109,7 @@ class Watcher:
     before: Callable[[str], None] | None = None
     after: Callable[[str, str], None] | None = None
     layout: Layout = field(init=False)
-    _last: Cycle = field(factory=before_first, init=False)
+    _last: Cycle = field(factory=initial_cycle, init=False)
     _actions: int = field(default=0, init=False)
     # Of each candidate's directory when its files were read.
     _inodes: dict[str, int] = field(factory=dict, init=False)
@@ -121,7 +121,7 @@ class Watcher:
     def notes(self) -> Iterator[str]:
         """Say what may keep it from acting, or from holding back."""
         tree = {path: {"": ""} for path in list_groups(self.mount)}
-        yield from describe_gaps(self.layout, tree, self.config.trigger.keys)
+        yield from missing_cgroup_warnings(self.layout, tree, self.config.trigger.keys)
         is_default = self.config.trigger.text == DEFAULT_TRIGGER
         if is_default and has_mglru(self._read_proc(MGLRU).get(MGLRU, "")):
             yield _MGLRU_IS_ON
@@ -132,7 +132,9 @@ class Watcher:
     def absent(self) -> Iterator[str]:
         """Say which pods are to be spared or preferred, and are not there."""
         if self.guards.protected or self.guards.preferences:
-            yield from describe_absent(self.guards, (each.path for each in self._candidates()))
+            yield from unknown_uid_warnings(
+                self.guards, (each.path for each in self._candidates())
+            )
 
     def replace_config(self, config: OOMConfig) -> None:
         """Use other expressions from the next cycle on.
@@ -140,7 +142,7 @@ class Watcher:
         Rates begin at 0 again: the new trigger may read what the old one did not.
         """
         self.config = config
-        self._last = before_first(self._last.state.last_trigger_ns)
+        self._last = initial_cycle(self._last.state.last_trigger_ns)
 
     def observe(self) -> Observation:
         """Run one cycle now: read, and decide. `act` does what follows when the trigger fires."""
@@ -194,10 +196,10 @@ class Watcher:
             parts = (*self.layout.metrics, *self.layout.candidates)
             return self._read_candidates(parts)
         trigger = self.config.trigger
-        wanted = needed(trigger.names, trigger.keys, self.layout.metrics)
+        wanted = trigger_inputs(trigger.names, trigger.keys, self.layout.metrics)
         return read_layout(self.mount, wanted.parts, wanted.files, root=wanted.root)
 
-    def _read_candidates(self, parts: tuple[Part, ...]) -> Tree:
+    def _read_candidates(self, parts: tuple[CgroupSelector, ...]) -> Tree:
         files = (*OOM_FILES, *SWAP_FILES) if self.config.swap else OOM_FILES
         self._inodes.clear()
         return read_layout(self.mount, parts, files, self._inodes)
@@ -230,7 +232,7 @@ class Watcher:
             selection = select_victim(self._candidates(), self.config)
         return record
 
-    def _act_on(self, victim: Scored, record: ActionRecord) -> ActionRecord:
+    def _act_on(self, victim: ScoredCandidate, record: ActionRecord) -> ActionRecord:
         record = evolve(
             record,
             score=victim.score or 0.0,

@@ -38,7 +38,7 @@ from memqos.adapters.oom.watcher import Watcher
 from memqos.adapters.process import notify
 from memqos.errors import HostIOError, InputError
 from memqos.oom import OOMClass, Preference, Sample, detect_layout, parse_config
-from memqos.oom.layout import Part
+from memqos.oom.layout import CgroupSelector
 from tests.support.network import needs_loopback
 
 
@@ -53,10 +53,10 @@ class TestReadLayout:
         (tmp_path / "memory.current").write_text("9\n")
         (tmp_path / "system/link").symlink_to("a")
         parts = (
-            Part("system", OOMClass.SYSTEM, each=True, skip="b"),
-            Part("kubepods", OOMClass.GUARANTEED),
-            Part("gone", OOMClass.GUARANTEED),
-            Part("gone", OOMClass.GUARANTEED, each=True),
+            CgroupSelector("system", OOMClass.SYSTEM, each=True, skip="b"),
+            CgroupSelector("kubepods", OOMClass.GUARANTEED),
+            CgroupSelector("gone", OOMClass.GUARANTEED),
+            CgroupSelector("gone", OOMClass.GUARANTEED, each=True),
         )
         assert read_layout(str(tmp_path), parts, ("memory.current", "memory.max")) == {
             "": {"memory.current": "9\n"},

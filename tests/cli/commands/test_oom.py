@@ -38,7 +38,7 @@ def config_file(folder: Path, **fields: Any) -> Path:
         ("select-victim", "--root", "-", "--preferences", "-"),
         ("list-killable", "-f", "-", "--config", "-"),
         ("replay-oom", "-", "--config", "-"),
-        ("replay-oom", STORM, "--config", "-", "--compare", "-"),
+        ("replay-oom", STORM, "--config", "-", "--diff", "-"),
         ("watch-oom", "--once", "--config", "-", "--preferences", "-"),
     ],
 )
@@ -248,7 +248,7 @@ class TestSelectVictim:
 
     def test_no_strict(self, tree: Path) -> None:
         """The highest score, whatever its class."""
-        answer = memqos("select-victim", "--cgroup-root", tree, "--no-strict")
+        answer = memqos("select-victim", "--cgroup-root", tree, "--no-strict-class-order")
         assert answer.code == 0
         assert answer.out.startswith("victim /sys/fs/cgroup/kubepods/burstable/pod2")
 
@@ -403,9 +403,9 @@ class TestListKillable:
     @pytest.mark.parametrize(
         ("pattern", "code"), [("prod/*", 0), ("batch/job", 1), ("*/*", 1), ("batch/jo", 0)]
     )
-    def test_fail_on(self, manifests: Path, pattern: str, code: int) -> None:
+    def test_protect(self, manifests: Path, pattern: str, code: int) -> None:
         """Those that must survive."""
-        answer = memqos("list-killable", "-f", manifests, "--fail-on", pattern)
+        answer = memqos("list-killable", "-f", manifests, "--protect", pattern)
         assert answer.code == code
         assert ("Pod/batch/job must survive" in answer.err) is (code == 1)
 
@@ -419,7 +419,7 @@ class TestListKillable:
         """Where the expression fails it cannot be told: neither never nor that it can be."""
         ranking = "double(memory_max.value())"  # of no limit there is no value
         config = config_file(tmp_path, cgroupRankingExpression=ranking)
-        arguments = ("list-killable", "-f", manifests, "--config", config, "--fail-on", "batch/*")
+        arguments = ("list-killable", "-f", manifests, "--config", config, "--protect", "batch/*")
         answer = memqos(*arguments)
         assert answer.code == 1
         (row,) = (line for line in answer.out.splitlines() if line.startswith("Pod/batch/job"))
@@ -432,9 +432,9 @@ class TestListKillable:
 
     def test_wrong_pattern(self, manifests: Path) -> None:
         """Wrong usage."""
-        assert memqos("list-killable", "-f", manifests, "--fail-on", "prod").code == 2
-        misspelt = memqos("list-killable", "-f", manifests, "--fail-on", "kube-sytem/*")
-        assert "--fail-on kube-sytem/* matches no pod" in misspelt.err
+        assert memqos("list-killable", "-f", manifests, "--protect", "prod").code == 2
+        misspelt = memqos("list-killable", "-f", manifests, "--protect", "kube-sytem/*")
+        assert "--protect kube-sytem/* matches no pod" in misspelt.err
 
     def test_swap(self, manifests: Path, tmp_path: Path) -> None:
         """A ranking by swap is judged at 1 GiB of it, as one by memory is."""
@@ -527,19 +527,19 @@ class TestReplayOOM:
     def test_compare(self, tmp_path: Path) -> None:
         """Two configurations side by side."""
         config = config_file(tmp_path, triggerExpression="false")
-        answer = memqos("replay-oom", STORM, "--compare", config, "-o", "json")
+        answer = memqos("replay-oom", STORM, "--diff", config, "-o", "json")
         assert answer.json["summary"]["outcomes"]["fire"] == 1
         assert answer.json["compared"]["summary"]["outcomes"] == {"no-fire": 60}
-        text = memqos("replay-oom", STORM, "--compare", config)
+        text = memqos("replay-oom", STORM, "--diff", config)
         assert "B, the second configuration\n60 samples: 60 no-fire" in text.out
-        assert memqos("replay-oom", "-", "--compare", config).code == 2
+        assert memqos("replay-oom", "-", "--diff", config).code == 2
 
     def test_compare_for_a_release(self, tmp_path: Path) -> None:
         """Both are for the same Talos: 1.13.5 ignores a trigger without a ranking."""
         (tmp_path / "b.yaml").write_text(
             "{apiVersion: v1alpha1, kind: OOMConfig, triggerExpression: 'false'}"
         )
-        arguments = ("replay-oom", STORM, "--compare", tmp_path / "b.yaml", "--talos-version")
+        arguments = ("replay-oom", STORM, "--diff", tmp_path / "b.yaml", "--talos-version")
         silent = ["60 no-fire" in memqos(*arguments, each).out for each in ("1.13.5", "1.14")]
         assert silent == [False, True]
 

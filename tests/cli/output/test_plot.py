@@ -90,7 +90,7 @@ def test_description_and_dark_variant() -> None:
 def test_picture_of_the_docs(tmp_path: Path) -> None:
     """The picture in docs/tuning-oom.md has the words that its command draws."""
     recordings = ROOT / "examples" / "recordings"
-    options = ("--compare", recordings / "node-pressure.yaml", "--plot", tmp_path / "p.svg")
+    options = ("--diff", recordings / "node-pressure.yaml", "--plot", tmp_path / "p.svg")
 
     assert memqos("replay-oom", recordings / "throttled.jsonl.gz", *options).code == 0
 

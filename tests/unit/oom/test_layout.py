@@ -7,7 +7,7 @@ import pytest
 from memqos.errors import InputError
 from memqos.oom import OOMClass, detect_layout
 from memqos.oom.candidates import find_candidates
-from memqos.oom.layout import children, class_sources, describe_gaps
+from memqos.oom.layout import children, class_sources, missing_cgroup_warnings
 
 
 SYSTEM, RUNTIME = OOMClass.SYSTEM, OOMClass.PODRUNTIME
@@ -126,12 +126,12 @@ def test_sums() -> None:
 def test_gaps() -> None:
     """What every node has and this one has not, as far as it matters."""
     tree = {"init.scope": FILES}
-    pods, runtime = describe_gaps(detect_layout(tree), tree)
+    pods, runtime = missing_cgroup_warnings(detect_layout(tree), tree)
     assert pods.startswith("no pods found")
     assert "container runtime" in runtime
-    assert describe_gaps(detect_layout(tree), tree, {int(SYSTEM)}) == [pods]
+    assert missing_cgroup_warnings(detect_layout(tree), tree, {int(SYSTEM)}) == [pods]
     tree |= {POD: FILES, "runtime.slice": FILES}
-    assert describe_gaps(detect_layout(tree), tree) == []
+    assert missing_cgroup_warnings(detect_layout(tree), tree) == []
 
 
 def test_candidates() -> None:

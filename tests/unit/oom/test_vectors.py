@@ -16,7 +16,7 @@ from memqos.cel import CompileError, EvaluationError
 from memqos.oom.candidates import find_candidates
 from memqos.oom.config import OOMConfig, parse_config
 from memqos.oom.expression import compile_ranking, compile_trigger
-from memqos.oom.handler import HandlerState, Outcome, before_first, run_cycle
+from memqos.oom.handler import CycleOutcome, HandlerState, initial_cycle, run_cycle
 from memqos.oom.layout import OOMClass, Tree, detect_layout
 from memqos.oom.talos_versions import DEFAULT_RANKING, DEFAULT_TRIGGER
 from memqos.oom.variables import NEVER_NS, Variables
@@ -111,14 +111,14 @@ def files(values: Mapping[str, float]) -> dict[str, dict[str, str]]:
     }
 
 
-def sampled(case: Mapping[str, Any]) -> Outcome:
+def sampled(case: Mapping[str, Any]) -> CycleOutcome:
     """Run the handler over a case's samples; compare the last one's metrics."""
     now, since = 10**12, case["time_since_trigger_s"]
     last = None if since is None else now - nanoseconds(since)
     previous: Tree = files(case.get("previous_values", {}))
     for sample in case["samples"]:
         state = HandlerState(previous=previous, last_trigger_ns=last)
-        before = evolve(before_first(), state=state)
+        before = evolve(initial_cycle(), state=state)
         cycle = run_cycle(config(case), sample, now, before=before, layout=TALOS)
         previous = cycle.state.previous
     for name, value in case["expect"].get("metrics", {}).items():
@@ -132,7 +132,7 @@ def sampled(case: Mapping[str, Any]) -> Outcome:
 @pytest.mark.parametrize("case", parameters(TRIGGER, "sequences"))
 def test_sequence(case: Mapping[str, Any]) -> None:
     """Cycle after cycle, with the state kept between."""
-    cycle = before_first()
+    cycle = initial_cycle()
     outcomes = []
     for step in case["steps"]:
         cycle = run_cycle(
@@ -218,7 +218,7 @@ def test_a_node_at_rest(trigger: str) -> None:
         {path: files({f"{path}/memory_full_total": total})[path] for path in ("", "system")}
         for total in (0, 0, 0, 5, 5, 5, 5, 0, 0, 0)
     ]
-    remembering = forgetting = before_first()
+    remembering = forgetting = initial_cycle()
     outcomes = []
     for second, tree in enumerate(trees):
         checked = parse_config(trigger=trigger)
@@ -229,4 +229,4 @@ def test_a_node_at_rest(trigger: str) -> None:
         outcomes.append([cycle.outcome for cycle in cycles])
         remembering, forgetting = cycles[0], evolve(cycles[1], trigger=None)
     assert all(first == second for first, second in outcomes)
-    assert {first for first, _ in outcomes} == {Outcome.FIRE, Outcome.NO_FIRE}
+    assert {first for first, _ in outcomes} == {CycleOutcome.FIRE, CycleOutcome.NO_FIRE}

@@ -18,7 +18,14 @@ from memqos.oom.candidates import (
 )
 from memqos.oom.config import parse_config
 from memqos.oom.layout import OOMClass, detect_layout
-from memqos.oom.victim import Candidate, Eligibility, Preference, Selection, score, select_victim
+from memqos.oom.victim import (
+    Candidate,
+    Eligibility,
+    Preference,
+    Selection,
+    score_candidate,
+    select_victim,
+)
 
 
 A = "5f0c9a1e-0000-4000-8000-00000000000a"
@@ -155,7 +162,7 @@ def test_each_figure_has_its_file() -> None:
 def test_score(ranking: str, figures: dict[str, Any], expected: object) -> None:
     """A ranking sees all of a candidate; who cannot be chosen has the reason."""
     candidate = Candidate(PATH, OOMClass.BESTEFFORT, **figures)
-    scored = score(candidate, parse_config(ranking=ranking, swap=True))
+    scored = score_candidate(candidate, parse_config(ranking=ranking, swap=True))
     assert (scored.score, scored.error, scored.eligibility) == expected
 
 

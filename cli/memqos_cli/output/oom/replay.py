@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from attrs import asdict
+from attrs import asdict, evolve
 
 from memqos._util import counted
 from memqos.oom import (
     ActionRecord,
     Cycle,
+    CycleOutcome,
     OOMClass,
-    Outcome,
     ReplaySummary,
     Step,
     summarize,
@@ -40,9 +40,9 @@ def sum_up(steps: Iterable[Step], *, every: bool, metrics: bool) -> Replay:
 
     def keep() -> Iterator[Step]:
         for step in steps:
-            if every or step.outcome is not Outcome.NO_FIRE:
+            if every or step.outcome is not CycleOutcome.NO_FIRE:
                 names = step.values if metrics else step.trigger.names.intersection(step.values)
-                kept.append(step._replace(values={name: step.values[name] for name in names}))
+                kept.append(evolve(step, values={name: step.values[name] for name in names}))
             yield step
 
     return Replay(summary=summarize(keep()), steps=kept)
@@ -117,7 +117,7 @@ def replay_text(replays: Sequence[Replay]) -> str:
     for name, replay in zip("AB", replays):
         if len(replays) > 1:
             parts.append(f"{name}, the {'second' if name == 'B' else 'first'} configuration\n")
-        parts += [_line(step) for step in replay.steps if step.outcome is not Outcome.NO_FIRE]
+        parts += [_line(step) for step in replay.steps if step.outcome is not CycleOutcome.NO_FIRE]
         summary = replay.summary
         counts = ", ".join(f"{count} {name}" for name, count in summary.outcomes.items())
         parts.append(f"{counted(summary.steps, 'sample')}: {counts}\n")

@@ -6,6 +6,8 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from attrs import evolve
+
 from memqos._util import counted
 from memqos.oom import OOMClass, Step
 from memqos_cli.output.plot import BLUE, GREY, INK, ORANGE, VERMILION, save_plot
@@ -78,9 +80,9 @@ def _by_date(steps: list[Step]) -> list[Step]:
     """Count seconds by the dates, where all are known: a watcher that starts again begins at 0."""
     dates = [step.time for step in steps if step.time is not None]
     if len(dates) < len(steps):
-        return [step._replace(time=None) for step in steps]
+        return [evolve(step, time=None) for step in steps]
     start = steps[0].seconds - dates[0]
-    return [step._replace(seconds=start + date) for step, date in zip(steps, dates)]
+    return [evolve(step, seconds=start + date) for step, date in zip(steps, dates)]
 
 
 class _Line(NamedTuple):

@@ -16,7 +16,7 @@ from memqos.adapters.fs.files import host_io_error, write_atomically
 from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos.adapters.oom.watcher import Observation
 from memqos.errors import HostIOError, MemqosError
-from memqos.oom import ActionOutcome, ActionRecord, Cycle, Outcome, Sample
+from memqos.oom import ActionOutcome, ActionRecord, Cycle, CycleOutcome, Sample
 from memqos_cli.output.prometheus import counter, render
 from memqos_cli.output.terminal import offer, printable
 
@@ -33,7 +33,7 @@ class Counters:
     with 1 has not increased.
     """
 
-    _cycles: Counter[str] = field(factory=lambda: _zeros(Outcome), init=False)
+    _cycles: Counter[str] = field(factory=lambda: _zeros(CycleOutcome), init=False)
     _actions: Counter[str] = field(factory=lambda: _zeros(ActionOutcome), init=False)
     _processes: int = field(default=0, init=False)
     _late: int = field(default=0, init=False)
