@@ -152,7 +152,7 @@ def test_what_was_planned_audits_clean(chance: Random) -> None:
     config, node, pods, driver = make_plan(chance)
     made = plan_cgroups(config, node, pods, driver=driver)
     assume(made.kubelet_starts)
-    found = audit_cgroups(applied(made, pods), config, node, pods, release=37)
+    found = audit_cgroups(applied(made, pods), config, node, pods, kubelet_version=37)
     wrong = {FindingCode.VALUE_DIFFERS, FindingCode.VALUE_MISSING, FindingCode.CGROUP_MISSING}
     assert [item for item in found.findings if item.code in wrong] == []
 

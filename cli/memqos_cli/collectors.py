@@ -72,7 +72,9 @@ class NodeCollectors:
         read_tree = partial(read_cgroups, host, {*AUDIT_FILES, *EVENT_FILES})
         tree = read_tree()
         version = self.options["kubelet_version"]
-        audit = audit_cgroups(tree, config, read_facts(host), release=version, reread=read_tree)
+        audit = audit_cgroups(
+            tree, config, read_facts(host), kubelet_version=version, reread=read_tree
+        )
         return audit_metrics(audit, tree)
 
 

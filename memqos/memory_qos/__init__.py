@@ -71,7 +71,7 @@ if TYPE_CHECKING:
     from memqos.memory_qos.paths import Driver
     from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
     from memqos.memory_qos.plan.policies import PolicyComparison, compare_policies
-    from memqos.memory_qos.protection import Protected, effective_protection
+    from memqos.memory_qos.protection import EffectiveProtection, effective_protection
     from memqos.memory_qos.suppressions import (
         IgnoreRule,
         SuppressedFinding,
@@ -96,6 +96,7 @@ __all__ = [
     "ContainerRates",
     "ContainerSample",
     "Driver",
+    "EffectiveProtection",
     "EventDelta",
     "Finding",
     "FindingCode",
@@ -114,7 +115,6 @@ __all__ = [
     "PlannedCgroup",
     "PolicyComparison",
     "Proposal",
-    "Protected",
     "QueryComparison",
     "SettingDifference",
     "Severity",
@@ -172,6 +172,6 @@ if not TYPE_CHECKING:  # or every name would pass
             "paths": "Driver",
             "plan.planner": "compare_plans plan_cgroups",
             "plan.policies": "PolicyComparison compare_policies",
-            "protection": "Protected effective_protection",
+            "protection": "EffectiveProtection effective_protection",
         },
     )

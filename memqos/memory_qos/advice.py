@@ -60,8 +60,9 @@ def disable_throttling(explanation: str, config: MemoryQOSConfig) -> Advice:
     side_effects = ["Running containers keep their memory.high until they restart."]
     if "featureGates" in fields:
         side_effects.append(
-            f"kubelet 1.{config.release} can only disable all of Memory QoS, so protection ends "
-            "too, and an enforced reserved cgroup keeps only its limit (reserved-limited)."
+            f"kubelet 1.{config.minor_version} can only disable all of Memory QoS, so "
+            "protection ends too. An enforced reserved cgroup keeps only its limit "
+            "(reserved-limited)."
         )
     return configure(explanation, *side_effects, **fields)
 

@@ -123,10 +123,10 @@ def container_memory(
         ...                  throttling_factor=0.9, reservation_policy="TieredReservation")
         ContainerMemory(min=None, low=268435456, high=510025728, max=536870912)
     """
-    release = _validate_version(kubelet_version)
+    minor_version = _validate_version(kubelet_version)
     qos = _validate_choice(QOSClass, qos_class, "qos_class")
-    policy = _validate_policy(reservation_policy, release)
-    factor = _validate_factor(throttling_factor, release)
+    policy = _validate_policy(reservation_policy, minor_version)
+    factor = _validate_factor(throttling_factor, minor_version)
     _validate_sizes(
         request_bytes=request_bytes,
         limit_bytes=limit_bytes,
@@ -145,13 +145,13 @@ def container_memory(
 
     total_request = request + dra_request_bytes
     high = None
-    if factor is not None and _is_throttled(request, limit, pod_limit_bytes, release):
+    if factor is not None and _is_throttled(request, limit, pod_limit_bytes, minor_version):
         if not limit and node_allocatable_bytes is None:
             raise InputError("node_allocatable_bytes is required to throttle without a limit")
         total_limit = limit + dra_limit_bytes if limit else 0
         high = memory_high(total_request, total_limit, node_allocatable_bytes, factor, page_size)
-    protection = _protection(total_request, policy, qos, release)
-    if not protection and kubelet_has(release, Feature.RESERVATION_POLICY):
+    protection = _protection(total_request, policy, qos, minor_version)
+    if not protection and kubelet_has(minor_version, Feature.RESERVATION_POLICY):
         protection = {_MIN: 0, _LOW: 0}
     return ContainerMemory(
         min=protection.get(_MIN),
@@ -161,17 +161,19 @@ def container_memory(
     )
 
 
-def _is_throttled(request: int, limit: int, pod_limit_bytes: int | None, release: int) -> bool:
-    if not limit and kubelet_has(release, Feature.MEMORY_QOS_BETA):
+def _is_throttled(
+    request: int, limit: int, pod_limit_bytes: int | None, minor_version: int
+) -> bool:
+    if not limit and kubelet_has(minor_version, Feature.MEMORY_QOS_BETA):
         return not pod_limit_bytes  # With a pod-level limit, the pod cgroup throttles instead.
     return request != limit
 
 
-def _protection(request: int, policy: Policy, qos: QOSClass, release: int) -> dict[str, int]:
+def _protection(request: int, policy: Policy, qos: QOSClass, minor_version: int) -> dict[str, int]:
     """Return the file that protects the request of a pod or container, with its value."""
     if not request:
         return {}
-    if not kubelet_has(release, Feature.RESERVATION_POLICY):
+    if not kubelet_has(minor_version, Feature.RESERVATION_POLICY):
         return {_MIN: request}
     if policy is Policy.TIERED:
         return {_MIN if qos is QOSClass.GUARANTEED else _LOW: request}
@@ -203,9 +205,9 @@ def _validate_choice(choices: type[_Choice], value: str, name: str) -> _Choice:
         raise InputError(f"{name} must be one of {', '.join(choices)}, not {value!r}") from None
 
 
-def _validate_policy(name: str | None, release: int) -> Policy:
+def _validate_policy(name: str | None, minor_version: int) -> Policy:
     policy = Policy.NONE if name is None else _validate_choice(Policy, name, "reservation_policy")
-    if policy in GATED_POLICIES and not kubelet_has(release, Feature.HARD_AND_SOFT):
+    if policy in GATED_POLICIES and not kubelet_has(minor_version, Feature.HARD_AND_SOFT):
         first = first_kubelet(Feature.HARD_AND_SOFT)
         raise InputError(
             f"reservation_policy {policy} requires kubelet_version 1.{first} or later"
@@ -213,9 +215,9 @@ def _validate_policy(name: str | None, release: int) -> Policy:
     return policy
 
 
-def _validate_factor(factor: object, release: int) -> float | None:
+def _validate_factor(factor: object, minor_version: int) -> float | None:
     if factor is None:
-        return None if kubelet_has(release, Feature.MEMORY_QOS_BETA) else ALPHA_FACTOR
+        return None if kubelet_has(minor_version, Feature.MEMORY_QOS_BETA) else ALPHA_FACTOR
     if isinstance(factor, bool) or not isinstance(factor, (int, float)):
         raise TypeError(f"throttling_factor must be a number, not {type(factor).__name__}")
     if not 0 < factor <= 1:
@@ -331,7 +333,7 @@ def _qos_protection(
     else:
         file = _MIN if config.policy is Policy.HARD else _LOW
         values = {KUBEPODS: {**reset, file: total}, BURSTABLE: {**reset, file: burstable}}
-    if not kubelet_has(config.release, Feature.QOS_CGROUP_RESET):
+    if not kubelet_has(config.minor_version, Feature.QOS_CGROUP_RESET):
         del values[BURSTABLE][_MIN]
         values.pop(BESTEFFORT, None)
     if not config.is_beta:
@@ -379,7 +381,7 @@ def _pod_files(
     request = to_bytes(pod_request(pod, pod_level=pod_level, dra=config.dra_memory))
     limit = to_bytes(pod_limit(pod, pod_level=pod_level, dra=config.dra_memory))
     if qos is QOSClass.BEST_EFFORT or not limits_declared(
-        pod, minor_version=config.release, pod_level=pod_level
+        pod, minor_version=config.minor_version, pod_level=pod_level
     ):
         limit = 0
     values: dict[str, int | str | None] = {_MAX: limit or None}
@@ -388,7 +390,7 @@ def _pod_files(
     values[_SWAP_MAX] = pod_swap_max(config, node, pod, qos)
     if not config.enabled:
         return _files(values)
-    values.update(_protection(request, config.policy, qos, config.release))
+    values.update(_protection(request, config.policy, qos, config.minor_version))
     has_pod_resources = pod_level and pod.requests is not None
     if has_pod_resources and config.is_beta and config.factor is not None:
         values[_HIGH] = memory_high(request, limit, None, config.factor, node.page_size)
@@ -412,7 +414,7 @@ def _container_files(
     }
     if node.cgroup_version != 2:
         return _files(values)
-    has_oom_group = kubelet_has(config.release, Feature.OOM_GROUP)
+    has_oom_group = kubelet_has(config.minor_version, Feature.OOM_GROUP)
     if has_oom_group and not config.kubelet.single_process_oom_kill:
         values["memory.oom.group"] = 1
     values[_SWAP_MAX] = container_swap_max(config, node, pod, container, qos)
@@ -426,7 +428,7 @@ def _container_files(
         reservation_policy=config.policy,
         node_allocatable_bytes=allocatable.absolute or 0,  # If unknown, memory.high is omitted.
         page_size=node.page_size,
-        kubelet_version=config.release,
+        kubelet_version=config.minor_version,
         pod_limit_bytes=inherited,
         dra_request_bytes=to_bytes(dra.request),
         dra_limit_bytes=to_bytes(dra.limit),

@@ -236,7 +236,9 @@ def cluster_status(
         result = _evaluate_node(node, configz.get(name), node_pods, proposal)
         if use_annotations:
             result = _apply_annotations(result, workloads[name])
-        if any(finding.is_refusal or finding.matches(fail_on) for finding in result.findings):
+        if any(
+            finding.prevents_startup or finding.matches(fail_on) for finding in result.findings
+        ):
             result = evolve(result, health=Health.FAIL)
         results.append(result)
     return ClusterStatus(
@@ -295,7 +297,7 @@ def _evaluate_node(
         if proposal is not None:
             patched = apply_overlay(config, ConfigFragment(fields=proposal.patch))
             kubelet = patched.parse("proposal", FieldValidation.IGNORE)
-            proposed = plan_cgroups(kubelet, node, pods, release=proposal.minor_version)
+            proposed = plan_cgroups(kubelet, node, pods, kubelet_version=proposal.minor_version)
             plan = compare_plans(plan, proposed)
             result = evolve(result, proposed=_change(plan))
     except InputError as error:
@@ -334,7 +336,7 @@ def _change(plan: Plan) -> NodeChange | None:
 def _settings(config: MemoryQOSConfig) -> NodeSettings:
     policy = str(config.policy) if config.has_policy else LEGACY_POLICY
     return NodeSettings(
-        kubelet_version=f"1.{config.release}",
+        kubelet_version=f"1.{config.minor_version}",
         memory_throttling_factor=config.factor if config.enabled else None,
         factor_is_old_default=config.factor == ALPHA_FACTOR,
         memory_reservation_policy=policy if config.enabled else "None",

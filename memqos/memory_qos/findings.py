@@ -158,9 +158,9 @@ class Finding:
         return "/".join(part for part in (self.pod, self.container) if part)
 
     @property
-    def is_refusal(self) -> bool:
+    def prevents_startup(self) -> bool:
         """Whether kubelet does not start because of it."""
-        return self.code in _REFUSALS
+        return self.code in _STARTUP_ERRORS
 
     def matches(self, wanted: Collection[str]) -> bool:
         """Return whether its code is wanted, or a severity that it reaches."""
@@ -168,7 +168,7 @@ class Finding:
         return self.code in wanted or any(severity in wanted for severity in reached)
 
 
-_REFUSALS = frozenset(
+_STARTUP_ERRORS = frozenset(
     {
         FindingCode.RESERVATION_EXCEEDS_CAPACITY,
         FindingCode.CGROUP_ROOT_UNDERSCORE,

@@ -54,7 +54,7 @@ class PlannedCgroup(NamedTuple):
     qos: QOSClass | None = None
 
     @property
-    def holds(self) -> QOSClass | None:
+    def child_qos(self) -> QOSClass | None:
         """The class of the pods that lie in it, None where none do."""
         return _CLASS_OF_ROLE.get(self.role)
 
@@ -152,7 +152,7 @@ class Plan:
     @property
     def kubelet_starts(self) -> bool:
         """Whether kubelet accepts the configuration on this node."""
-        return not any(finding.is_refusal for finding in self.findings)
+        return not any(finding.prevents_startup for finding in self.findings)
 
     @property
     def metrics(self) -> Mapping[str, int]:

@@ -29,7 +29,7 @@ class CgroupMemory(NamedTuple):
     low: int
 
 
-class Protected(NamedTuple):
+class EffectiveProtection(NamedTuple):
     """What a reclaim leaves a cgroup; bytes.
 
     Attributes:
@@ -56,7 +56,7 @@ class Protected(NamedTuple):
 
 def effective_protection(
     tree: CgroupTree, *, page_size: int = 4096, reclaim_root: str = "/"
-) -> tuple[Protected, ...]:
+) -> tuple[EffectiveProtection, ...]:
     """Work out what memory.min and memory.low of every cgroup are worth, as the kernel does.
 
     Args:
@@ -108,7 +108,7 @@ def protect(
     recursive: bool,
     page_size: int,
     reclaim_root: str = "/",
-) -> tuple[Protected, ...]:
+) -> tuple[EffectiveProtection, ...]:
     """Work out the protection of every cgroup below the reclaim's target.
 
     Args:
@@ -127,18 +127,18 @@ def protect(
     children: dict[str, list[_Pages]] = {}
     for path in order:
         children.setdefault(parent_of(path), []).append(known[path])
-    found: list[Protected] = []
+    found: list[EffectiveProtection] = []
     # Parents before children: each level needs its parents' effective values.
     todo: list[tuple[_Pages | None, _Effective, _Effective]] = []
     if reclaim_root in known:
-        found.append(Protected(read[reclaim_root], 0, 0, None, None))
+        found.append(EffectiveProtection(read[reclaim_root], 0, 0, None, None))
     if reclaim_root == "/" or reclaim_root in known:
         todo.append((None, _NOTHING, _NOTHING))
     while todo:
         parent, parent_min, parent_low = todo.pop()
         if parent is not None:
             found.append(
-                Protected(
+                EffectiveProtection(
                     read[parent.path],
                     parent_min.pages * page_size if parent.usage else None,
                     parent_low.pages * page_size if parent.usage else None,

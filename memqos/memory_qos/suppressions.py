@@ -83,7 +83,7 @@ def apply_suppressions(
         label = (labels or {}).get(finding.path or "", "")
         rule = _matching_rule(finding, label, suppressions)
         is_accepted = rule is not None or _key(finding) in suppressions.baseline
-        if is_accepted and not finding.is_refusal:
+        if is_accepted and not finding.prevents_startup:
             suppressed.append(SuppressedFinding(finding, rule))
         else:
             active.append(finding)

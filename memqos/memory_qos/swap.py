@@ -23,7 +23,7 @@ from memqos.versions import Feature, kubelet_has
 
 def pod_swap_max(config: MemoryQOSConfig, node: NodeFacts, pod: Pod, qos: QOSClass) -> str | None:
     """Return the value for a pod cgroup, or None if kubelet sets none or it is unknown."""
-    if node.swap_bytes is None or not kubelet_has(config.release, Feature.POD_LEVEL_SWAP):
+    if node.swap_bytes is None or not kubelet_has(config.minor_version, Feature.POD_LEVEL_SWAP):
         return None
     if config.honors_swap_limits and pod.swap_limit_bytes is not None:
         return str(pod.swap_limit_bytes)
@@ -46,7 +46,7 @@ def container_swap_max(
         return "0"
     request, limit = to_bytes(container.requests.memory), to_bytes(container.limits.memory)
     has_pod_request = pod.requests is not None and bool(pod.requests.memory)
-    if has_pod_request and kubelet_has(config.release, Feature.POD_LEVEL_SWAP):
+    if has_pod_request and kubelet_has(config.minor_version, Feature.POD_LEVEL_SWAP):
         if container.role is ContainerRole.EPHEMERAL or not _swappable_pod_request(config, pod):
             return "0"
         if not request and not limit:
@@ -72,7 +72,7 @@ def _swappable_pod_request(config: MemoryQOSConfig, pod: Pod) -> int:
     """Return the pod's request without overhead, in bytes, or 0 if it equals the limit."""
     overhead = pod.overhead.memory or 0
     request = to_bytes(pod_request(pod, dra=config.dra_memory) - overhead)
-    if not limits_declared(pod, minor_version=config.release):
+    if not limits_declared(pod, minor_version=config.minor_version):
         return request
     limit = to_bytes(pod_limit(pod, dra=config.dra_memory) - overhead)
     return 0 if request == limit else request

@@ -23,21 +23,21 @@ class When(StrEnum):
     NEVER = "never"
 
 
-def update_event(kind: str, file: str, *, is_written: bool, release: int) -> When:
+def update_event(kind: str, file: str, *, is_written: bool, minor_version: int) -> When:
     """Return the first event that gives a file the value of a changed configuration.
 
     Args:
         kind: ``container``, ``pod``, or the role of a node-level cgroup.
         file: The name of the cgroup file.
         is_written: Whether kubelet writes the file under the new configuration.
-        release: The kubelet minor version.
+        minor_version: The kubelet minor version.
     """
     if kind == "container":
         return When.RESIZE if is_written else When.CONTAINER_RESTART
     if kind == "pod" and file == "memory.swap.max":
         return When.POD_RECREATE  # kubelet calculates the share when it creates the cgroup.
     if kind == "pod":
-        is_resized = is_written and kubelet_has(release, Feature.REQUEST_RESIZE)
+        is_resized = is_written and kubelet_has(minor_version, Feature.REQUEST_RESIZE)
         return When.RESIZE if is_resized else When.POD_RECREATE
     return When.KUBELET_START if is_written else When.NEVER
 

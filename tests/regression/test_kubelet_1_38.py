@@ -211,7 +211,7 @@ def plan(policy: str, release: int = 38) -> Plan:
     ]
     gates = {POLICY_GATE if release == 38 else "MemoryQoS": True}
     config = KubeletConfig(memory_reservation_policy=policy, feature_gates=gates)
-    return plan_cgroups(config, NodeFacts(), map(default_requests, pods), release=release)
+    return plan_cgroups(config, NodeFacts(), map(default_requests, pods), kubelet_version=release)
 
 
 @pytest.mark.parametrize(

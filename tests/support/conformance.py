@@ -83,7 +83,7 @@ def _configuration(question: Question, minor: int) -> Answer:
     if flags:
         above.append(parse_fragment("\n".join(flags).encode(), "flags"))
     config = reduce(apply_overlay, above, whole).parse("kubelet.json")
-    if resolve_config(config, release=minor).errors:
+    if resolve_config(config, minor_version=minor).errors:
         return {"refused": True}
     return {
         "policy": config.memory_manager_policy,
@@ -168,7 +168,9 @@ def plan_question(question: Question, minor: int) -> Plan:
         for pod in question["pods"]
     ]
     driver = Driver(document.get("cgroupDriver", "cgroupfs"))
-    return plan_cgroups(parse_kubelet_config(document), node, pods, release=minor, driver=driver)
+    return plan_cgroups(
+        parse_kubelet_config(document), node, pods, kubelet_version=minor, driver=driver
+    )
 
 
 def _cgroups(question: Question, minor: int) -> Answer:

@@ -112,7 +112,7 @@ def command(
         write(comparison_text(found, facts.capacity_bytes, measured=usage is not None))
     else:
         fields = {
-            "kubeletVersion": f"1.{found.release}",
+            "kubeletVersion": f"1.{found.minor_version}",
             "usage": "assumed" if usage is None else "measured",
             "capacityBytes": facts.capacity_bytes,
             **comparison_fields(found),
@@ -121,7 +121,7 @@ def command(
         write(document.render("PolicyComparison", fields, output))
     for text in dict.fromkeys(warnings):
         note(text)
-    click.get_current_context().exit(NO if found.refusals else YES)
+    click.get_current_context().exit(NO if found.startup_errors else YES)
 
 
 def _read_tree(host: Host) -> CgroupTree:

@@ -164,7 +164,12 @@ def command(
         found = compare_plans(
             found,
             plan_cgroups(
-                coming, facts, pods, release=diff_version, driver=driver, colocated=replicas
+                coming,
+                facts,
+                pods,
+                kubelet_version=diff_version,
+                driver=driver,
+                colocated=replicas,
             ),
         )
     if filenames and not pods and not allow_empty and found.kubelet_starts:
@@ -205,5 +210,5 @@ def command(
         )
     ):
         note(text)
-    fails = any(finding.is_refusal or finding.matches(fail_on) for finding in found.findings)
+    fails = any(finding.prevents_startup or finding.matches(fail_on) for finding in found.findings)
     click.get_current_context().exit(NO if fails else YES)

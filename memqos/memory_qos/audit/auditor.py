@@ -16,7 +16,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.audit.event_checks import event_findings
-from memqos.memory_qos.audit.events import Reading, event_delta, measure_events
+from memqos.memory_qos.audit.events import CounterSample, event_delta, measure_events
 from memqos.memory_qos.audit.expected import (
     AuditedNode,
     audited_node,
@@ -28,14 +28,14 @@ from memqos.memory_qos.audit.expected import (
 from memqos.memory_qos.audit.node_checks import cgroup_v1, environment_findings
 from memqos.memory_qos.audit.protection_checks import protection_findings
 from memqos.memory_qos.audit.value_checks import value_findings
-from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
+from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.hierarchy import Identity, identify, is_kubepods, pods_of_node
 from memqos.memory_qos.model import KUBEPODS, Plan
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.plan.planner import UNKNOWN_NODE, draft
+from memqos.memory_qos.plan.planner import UNKNOWN_NODE, validate_and_calculate
 from memqos.memory_qos.plan.resize_checks import resize_findings
-from memqos.memory_qos.protection import Protected
+from memqos.memory_qos.protection import EffectiveProtection
 from memqos.results import MissingInput, SkippedCheck
 
 
@@ -81,7 +81,7 @@ class Audit:
 
     config: MemoryQOSConfig
     findings: tuple[Finding, ...]
-    protected: Mapping[str, Protected]
+    protected: Mapping[str, EffectiveProtection]
     notes: tuple[str, ...] = ()
     containers: tuple[ContainerMemory, ...] = ()
     skipped: tuple[SkippedCheck, ...] = ()
@@ -114,7 +114,7 @@ def audit_cgroups(
     node: NodeFacts = UNKNOWN_NODE,
     pods: Sequence[Pod] | None = None,
     *,
-    release: int | None = None,
+    kubelet_version: str | int | None = None,
     before: CgroupTree | None = None,
     rollback: bool = False,
     reread: Callable[[], CgroupTree] | None = None,
@@ -132,7 +132,7 @@ def audit_cgroups(
             `rollback`, the gate off.
         node: what is known of the node; its name chooses its pods.
         pods: with their UIDs and container ids, of this node or of many; None: not known.
-        release: NN of kubelet 1.NN; by default the node's own, else the newest that is released.
+        kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37.
         before: an earlier reading of the tree: judge what the counters did since.
         rollback: Memory QoS was turned off; report only what is left of it.
         reread: reads the tree again. Usage moves while a tree is read, so protection is called
@@ -154,7 +154,7 @@ def audit_cgroups(
     has_config = kubelet is not None
     kubelet = kubelet or (_GATE_OFF if rollback else KubeletConfig())
     require_type(kubelet, KubeletConfig, "kubelet")
-    config = resolve_config(kubelet, release=release or node.minor_version)
+    config = resolve_config(kubelet, minor_version=known_minor_version(kubelet_version, node))
     audit = _audit(tree, config, node, pods, before, has_config=has_config, rollback=rollback)
     ineffective = _ineffective(audit)
     if reread is not None and ineffective:
@@ -168,9 +168,7 @@ def audit_cgroups(
             or (item.path, item.file) in ineffective
         )
         audit = evolve(audit, findings=confirmed)
-    return evolve(
-        audit, has_config=has_config, version_assumed=not (release or node.minor_version)
-    )
+    return evolve(audit, has_config=has_config, version_assumed=config.version_assumed)
 
 
 def _ineffective(found: Audit) -> set[tuple[str | None, str | None]]:
@@ -208,7 +206,7 @@ def _audit(
     is_preview = rollback and (config.protects or config.throttles)
     if is_preview:
         notes.append("the kubelet configuration still has Memory QoS on: no rollback yet")
-    plan = draft(_turned_off(config) if is_preview else config, node, own, driver)
+    plan = validate_and_calculate(_turned_off(config) if is_preview else config, node, own, driver)
     # A kubelet cannot be running with a configuration that it rejects.
     is_comparable = (has_config or rollback) and plan.kubelet_starts
     if not is_comparable:
@@ -222,7 +220,7 @@ def _audit(
     audited = audited_node(tree, plan, cgroups, own, has_config=is_comparable)
     findings = list(_judge(audited, before))
     if not rollback and _needs_version(plan):
-        notes += [f"assuming 1.{config.release}, {item.message}" for item in plan.findings]
+        notes += [f"assuming 1.{config.minor_version}, {item.message}" for item in plan.findings]
         needs_version = SkippedCheck("cgroup-values", MissingInput.KUBELET_VERSION)
         plan = evolve(plan, findings=(), skipped=(needs_version,))
     skipped = list(plan.skipped)
@@ -295,7 +293,9 @@ def _skipped_checks(
 def _turned_off(config: MemoryQOSConfig) -> MemoryQOSConfig:
     """Return the configuration after a rollback, on which depends who clears what is left."""
     kubelet = config.kubelet.with_fields(config.turned_off())
-    return resolve_config(kubelet, release=None if config.version_assumed else config.release)
+    return resolve_config(
+        kubelet, minor_version=None if config.version_assumed else config.minor_version
+    )
 
 
 def _judge(node: AuditedNode, before: CgroupTree | None) -> Iterator[Finding]:
@@ -322,7 +322,7 @@ def _event_findings(tree: CgroupTree, before: CgroupTree | None) -> Iterator[Fin
             item.path: item.value("memory.pressure", parse_pressure) for item in tree.cgroups
         }
         deltas = {
-            path: event_delta(Reading(), Reading(pressure=pressure))
+            path: event_delta(CounterSample(), CounterSample(pressure=pressure))
             for path, pressure in pressures.items()
             if pressure is not None and pressure.full and pressure.full.avg10
         }

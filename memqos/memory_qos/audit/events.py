@@ -63,7 +63,7 @@ def measurement_window(before: CgroupTree, after: CgroupTree) -> Window | None:
     return Window(start, end)
 
 
-class Reading(NamedTuple):
+class CounterSample(NamedTuple):
     """One reading; None for what could not be read.
 
     Attributes:
@@ -183,11 +183,11 @@ def pod_events(tree: CgroupTree) -> Mapping[str, int]:
     return {}
 
 
-def reading_of(cgroup: CgroupFiles, tree: CgroupTree) -> Reading:
+def reading_of(cgroup: CgroupFiles, tree: CgroupTree) -> CounterSample:
     """Parse the counters of a cgroup of a tree."""
     events = cgroup.value("memory.events", parse_flat)
     local = cgroup.value("memory.events.local", parse_flat)
-    return Reading(
+    return CounterSample(
         str(cgroup.inode) if cgroup.inode else None,
         events,
         events if local is None and tree.local_events else local,
@@ -199,11 +199,11 @@ def reading_of(cgroup: CgroupFiles, tree: CgroupTree) -> Reading:
     )
 
 
-_EMPTY = Reading(events={}, local={})
+_EMPTY = CounterSample(events={}, local={})
 
 
 def event_delta(
-    before: Reading | None, after: Reading | None, window: Window | None = None
+    before: CounterSample | None, after: CounterSample | None, window: Window | None = None
 ) -> EventDelta:
     """Compare two readings of one path; None where the cgroup was not there.
 
@@ -235,13 +235,13 @@ def event_delta(
     )
 
 
-def _reclaimable(reading: Reading) -> int | None:
+def _reclaimable(reading: CounterSample) -> int | None:
     if reading.swap_max != 0 or reading.stat is None or "file" not in reading.stat:
         return None
     return reading.stat["file"] - reading.stat.get("shmem", 0)  # tmpfs counts as a file
 
 
-def _is_reset(before: Reading, after: Reading) -> bool:
+def _is_reset(before: CounterSample, after: CounterSample) -> bool:
     if before.id is not None and after.id is not None and before.id != after.id:
         return True
     pairs = ((before.events, after.events), (before.local, after.local))
@@ -262,7 +262,7 @@ def _growth(
     return {key: value - old.get(key, 0) for key, value in new.items()}
 
 
-def _stall(before: Reading | None, after: Reading, kind: str) -> int | None:
+def _stall(before: CounterSample | None, after: CounterSample, kind: str) -> int | None:
     new = getattr(after.pressure, kind, None)
     if new is None:
         return None

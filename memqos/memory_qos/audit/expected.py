@@ -24,7 +24,7 @@ from memqos.memory_qos.model import (
     PlannedCgroup,
 )
 from memqos.memory_qos.paths import reserved_path
-from memqos.memory_qos.protection import CgroupMemory, Protected, protect
+from memqos.memory_qos.protection import CgroupMemory, EffectiveProtection, protect
 
 
 PROTECTION = ("memory.min", "memory.low")
@@ -43,7 +43,7 @@ class AuditedCgroup:
         actual: the files as read; None where the directory is missing.
         sizes: the same as bytes, with the kernel's default where a file is missing.
         usage: memory.current in bytes, None if unknown.
-        unjudged: files whose right value is not known.
+        unchecked: files whose right value is not known.
         pod: ``Kind/namespace/name`` of a plan, None where no plan names it.
         container: its name, None outside the containers of a plan.
     """
@@ -54,7 +54,7 @@ class AuditedCgroup:
     actual: Mapping[str, str] | None
     sizes: Mapping[str, int]
     usage: int | None = None
-    unjudged: Collection[str] = ()
+    unchecked: Collection[str] = ()
     pod: str | None = None
     container: str | None = None
 
@@ -65,7 +65,7 @@ class AuditedCgroup:
 
     def is_stale(self, file: str) -> bool:
         """Return whether a file has a value although the configuration gives it none."""
-        if self.desired is None or file in self.unjudged:
+        if self.desired is None or file in self.unchecked:
             return False
         default = KERNEL_DEFAULTS[file]
         return self.desired.get(file, default) == default and self.sizes[file] != parse_size(
@@ -104,7 +104,7 @@ class AuditedNode:
     known: Mapping[str, AuditedCgroup]
     children: Children
     claims: Counter[tuple[str, str]]
-    protected: Mapping[str, Protected]
+    protected: Mapping[str, EffectiveProtection]
     pods: Mapping[str, Pod]
     has_config: bool
 
@@ -323,7 +323,7 @@ def _expect_disabled(
     if not disabled:
         return cgroup
     desired = {file: value for file, value in written.items() if file in disabled}
-    return evolve(cgroup, desired=desired, unjudged=set(SIZES) - disabled)
+    return evolve(cgroup, desired=desired, unchecked=set(SIZES) - disabled)
 
 
 def _beside_partition(
@@ -340,7 +340,7 @@ def _unjudge(
 ) -> list[AuditedCgroup]:
     """Say that the right values of some files are not known."""
     return [
-        evolve(cgroup, unjudged={*cgroup.unjudged, *files}) if cgroup.role in roles else cgroup
+        evolve(cgroup, unchecked={*cgroup.unchecked, *files}) if cgroup.role in roles else cgroup
         for cgroup in cgroups
     ]
 
@@ -369,7 +369,7 @@ def _audited(
             for file, default in _DEFAULT_SIZES.items()
         },
         usage=item.value("memory.current", parse_size),
-        unjudged=() if planned is None else _unjudged(role, planned.files, plan),
+        unchecked=() if planned is None else _unjudged(role, planned.files, plan),
         pod=None if planned is None else planned.pod,
         container=None if planned is None else planned.container,
     )

@@ -30,7 +30,7 @@ def _ineffective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     page_size = node.plan.node.page_size
     for file in PROTECTION:
         # Where nothing is known to be desired, only a value that is worth nothing is reported.
-        unplanned = (cgroup.desired is None or file in cgroup.unjudged) and cgroup.role != ""
+        unplanned = (cgroup.desired is None or file in cgroup.unchecked) and cgroup.role != ""
         wanted = "?" if unplanned else (cgroup.desired or {}).get(file, "0")
         setting = cgroup.sizes[file] // page_size * page_size
         if wanted in ("0", "max") or not setting:

@@ -35,7 +35,7 @@ def value_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding
         yield _missing_cgroup(cgroup)
         return
     for file in SIZES:
-        if file in cgroup.unjudged:
+        if file in cgroup.unchecked:
             continue
         expected = cgroup.desired.get(file, KERNEL_DEFAULTS[file])
         rounded = page_floor(expected, node.plan.node.page_size)
@@ -170,7 +170,7 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
         )
     is_written = file in (cgroup.desired or {})
     event = update_event(
-        cgroup.kind, file, is_written=is_written, release=node.plan.config.release
+        cgroup.kind, file, is_written=is_written, minor_version=node.plan.config.minor_version
     )
     when = describe_event(event, node.runtime(cgroup))
     return finding(

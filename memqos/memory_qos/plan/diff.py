@@ -36,7 +36,7 @@ def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
                 role.partition(":")[0],
                 file,
                 is_written=file in planned,
-                release=new.config.release,
+                minor_version=new.config.minor_version,
             )
             if before is None or after is None:
                 when = When.KUBELET_START if before is None else When.NEVER
@@ -51,7 +51,7 @@ def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iter
         yield _warning(
             FindingCode.THROTTLING_DROPPED,
             f"Throttling ends: memoryThrottlingFactor defaults to {old.config.factor} in "
-            f"1.{old.config.release}, but has no default in 1.{new.config.release}.",
+            f"1.{old.config.minor_version}, but has no default in 1.{new.config.minor_version}.",
             configure(
                 "To keep throttling, set the factor explicitly.",
                 "Containers without swap may stall (throttled-without-swap).",

@@ -51,18 +51,18 @@ def kernel_livelock(node: NodeFacts, severity: Severity) -> Finding | None:
     )
 
 
-def refusals(plan: Plan) -> Iterator[Finding]:
+def startup_errors(plan: Plan) -> Iterator[Finding]:
     """Yield the reasons why kubelet does not start on this node."""
     yield from _config_errors(plan)
-    release = plan.config.release
+    minor_version = plan.config.minor_version
     fails = plan.config.kubelet.fail_cgroup_v1
     if plan.node.cgroup_version == 1 and (
-        kubelet_has(release, Feature.FAIL_CGROUP_V1) if fails is None else fails
+        kubelet_has(minor_version, Feature.FAIL_CGROUP_V1) if fails is None else fails
     ):
         yield _finding(
             FindingCode.CGROUP_V1_REFUSED,
             Severity.ERROR,
-            f"kubelet 1.{release} does not start on cgroup v1 unless failCgroupV1 is false.",
+            f"kubelet 1.{minor_version} does not start on cgroup v1 unless failCgroupV1 is false.",
             enable_cgroup_v2(plan.node.name),
         )
     elif plan.node.cgroup_version == 1 and plan.config.kubelet.single_process_oom_kill is False:
@@ -224,7 +224,7 @@ def _check_ignored_settings(plan: Plan) -> Iterator[Finding]:
         yield _finding(
             FindingCode.SETTING_IGNORED,
             Severity.INFO,
-            f"kubelet 1.{config.release} ignores memoryReservationPolicy.",
+            f"kubelet 1.{config.minor_version} ignores memoryReservationPolicy.",
             configure("Remove the field until you upgrade to 1.36.", memoryReservationPolicy=None),
         )
     for gate in _NOT_PLANNED:
@@ -356,7 +356,7 @@ def _check_protection(plan: Plan) -> Iterator[Finding]:
         yield _finding(
             FindingCode.BURSTABLE_PROTECTION_VOID,
             Severity.ERROR,
-            f"kubelet 1.{plan.config.release} leaves memory.low of kubepods at 0, so the "
+            f"kubelet 1.{plan.config.minor_version} leaves memory.low of kubepods at 0, so the "
             "memory.low of every Burstable pod has no effect (kubernetes/kubernetes#140267).",
             fix(
                 "Upgrade to kubelet 1.37, which sets it.",

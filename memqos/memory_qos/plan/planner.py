@@ -11,12 +11,12 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.calculator import plan_files
-from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
+from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
 from memqos.memory_qos.findings import Finding
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.diff import change_findings, changes_between
-from memqos.memory_qos.plan.node_checks import node_findings, refusals
+from memqos.memory_qos.plan.node_checks import node_findings, startup_errors
 from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects
 from memqos.results import MissingInput, SkippedCheck
@@ -30,7 +30,7 @@ def plan_cgroups(
     node: NodeFacts = UNKNOWN_NODE,
     pods: Iterable[Pod] = (),
     *,
-    release: int | None = None,
+    kubelet_version: str | int | None = None,
     driver: Driver | None = None,
     colocated: bool = False,
 ) -> Plan:
@@ -43,7 +43,7 @@ def plan_cgroups(
         kubelet: its configuration.
         node: what is known of the node.
         pods: the node's pods, as the API server stores them.
-        release: NN of kubelet 1.NN; by default the node's own, else the newest that is released.
+        kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37.
         driver: by default that of the configuration, else systemd.
         colocated: whether all pods run on this one node. By default, only bound pods and
             DaemonSets count toward findings about node totals.
@@ -59,10 +59,12 @@ def plan_cgroups(
         '8589934592'
     """
     require_type(kubelet, KubeletConfig, "kubelet")
-    config = resolve_config(kubelet, release=release or node.minor_version)
+    config = resolve_config(kubelet, minor_version=known_minor_version(kubelet_version, node))
     pods = tuple(pod for pod in pods if pod.active)
-    plan = draft(config, node, pods, driver or Driver(kubelet.cgroup_driver or Driver.SYSTEMD))
-    plan = evolve(plan, version_assumed=not (release or node.minor_version))
+    plan = validate_and_calculate(
+        config, node, pods, driver or Driver(kubelet.cgroup_driver or Driver.SYSTEMD)
+    )
+    plan = evolve(plan, version_assumed=config.version_assumed)
     if not plan.kubelet_starts:
         return plan
     return evolve(
@@ -72,11 +74,13 @@ def plan_cgroups(
     )
 
 
-def draft(config: MemoryQOSConfig, node: NodeFacts, pods: Iterable[Pod], driver: Driver) -> Plan:
+def validate_and_calculate(
+    config: MemoryQOSConfig, node: NodeFacts, pods: Iterable[Pod], driver: Driver
+) -> Plan:
     """Plan the files without checking them, or report why kubelet does not start."""
     # A rejected value, such as an infinite factor, must not reach the formulas for pods.
     empty = plan_files(config, node, (), driver)
-    if reasons := tuple(refusals(empty)):
+    if reasons := tuple(startup_errors(empty)):
         skipped = SkippedCheck("cgroup-values", MissingInput.VALID_KUBELET_CONFIG)
         return evolve(empty, cgroups=(), findings=reasons, skipped=(skipped,))
     return plan_files(config, node, pods, driver)

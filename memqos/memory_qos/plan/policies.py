@@ -15,6 +15,7 @@ from memqos.kubelet.validation.features import GATED_POLICIES, Policy
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod, QOSClass
 from memqos.memory_qos.calculator import plan_files
+from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.findings import Finding, FindingCode
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, Plan, PlannedCgroup
 from memqos.memory_qos.plan.planner import plan_cgroups
@@ -81,19 +82,19 @@ class PolicyComparison:
     """The policies side by side.
 
     Attributes:
-        release: NN of kubelet 1.NN.
+        minor_version: NN of kubelet 1.NN.
         effects: one for each policy.
         throttled: containers, and pods with pod-level resources, that use more than their
             memory.high; the same under each policy.
-        refusals: why kubelet does not start; there is nothing else then.
+        startup_errors: why kubelet does not start; there is nothing else then.
         notes: assumptions, and why no policy protects anything.
         skipped: the checks that lacked their input.
     """
 
-    release: int
+    minor_version: int
     effects: tuple[PolicyEffect, ...] = ()
     throttled: tuple[str, ...] = ()
-    refusals: tuple[Finding, ...] = ()
+    startup_errors: tuple[Finding, ...] = ()
     notes: tuple[str, ...] = ()
     skipped: tuple[SkippedCheck, ...] = ()
 
@@ -103,7 +104,7 @@ def compare_policies(
     node: NodeFacts,
     pods: Iterable[Pod],
     *,
-    release: int | None = None,
+    kubelet_version: str | int | None = None,
     usage: Mapping[str, int] | None = None,
     recursive: bool = True,
 ) -> PolicyComparison:
@@ -113,7 +114,7 @@ def compare_policies(
         kubelet: its configuration; the gate MemoryQoS counts as on.
         node: what is known of the node.
         pods: those that run there.
-        release: NN of kubelet 1.NN; by default the node's own, else the newest released.
+        kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37.
         usage: what each pod and container uses in bytes, by UID and by container id. None where it
             is not known: each container uses its limit then, or else its request.
         recursive: the mount option memory_recursiveprot.
@@ -121,28 +122,30 @@ def compare_policies(
     Raises:
         InputError: this kubelet has no such policies.
     """
-    known_release = release or node.minor_version
-    release = known_release or DEFAULT_KUBELET
-    if not kubelet_has(release, Feature.RESERVATION_POLICY):
+    known_version = known_minor_version(kubelet_version, node)
+    minor_version = known_version or DEFAULT_KUBELET
+    if not kubelet_has(minor_version, Feature.RESERVATION_POLICY):
         first = first_kubelet(Feature.RESERVATION_POLICY)
         raise InputError(
-            f"kubelet 1.{release} has no memoryReservationPolicy; 1.{first} and later have one"
+            f"kubelet 1.{minor_version} has no memoryReservationPolicy; use 1.{first} or later"
         )
     pods = tuple(pod for pod in pods if pod.active)
     gates = {**kubelet.feature_gates, "MemoryQoS": True}
     kubelet = evolve(kubelet, memory_reservation_policy=Policy.TIERED, feature_gates=gates)
-    tiered = plan_cgroups(kubelet, node, pods, release=known_release)
+    tiered = plan_cgroups(kubelet, node, pods, kubelet_version=known_version)
     if not tiered.kubelet_starts:
-        return PolicyComparison(release=release, refusals=tiered.findings, skipped=tiered.skipped)
+        return PolicyComparison(
+            minor_version=minor_version, startup_errors=tiered.findings, skipped=tiered.skipped
+        )
     void = [item for item in tiered.findings if item.code is FindingCode.CGROUP_ROOT_UNPROTECTED]
     used = _assumed_usage(tiered) if usage is None else _measured_usage(pods, usage)
     effects = []
     for policy in Policy:
         needs_upgrade = policy in GATED_POLICIES and not kubelet_has(
-            release, Feature.HARD_AND_SOFT
+            minor_version, Feature.HARD_AND_SOFT
         )
-        version = first_kubelet(Feature.HARD_AND_SOFT) if needs_upgrade else release
-        config = evolve(tiered.config, policy=policy, release=version)
+        version = first_kubelet(Feature.HARD_AND_SOFT) if needs_upgrade else minor_version
+        config = evolve(tiered.config, policy=policy, minor_version=version)
         cgroups = plan_files(config, node, pods, tiered.driver).cgroups
         if void:  # Pods cannot be protected more than kubepods is.
             cgroups = tuple(map(_unprotect_kubepods, cgroups))
@@ -156,7 +159,7 @@ def compare_policies(
         if used.get(cgroup.role, 0) > parse_int(cgroup.files.get("memory.high", str(MAX)))
     )
     return PolicyComparison(
-        release=release,
+        minor_version=minor_version,
         effects=tuple(effects),
         throttled=tuple(throttled),
         skipped=tuple(item for item in tiered.skipped if item.needs is MissingInput.NODE_CAPACITY),

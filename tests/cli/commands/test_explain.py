@@ -24,10 +24,10 @@ from memqos_cli.main import cli
 from tests.support.program import memqos
 
 
-def is_refusal(code: FindingCode) -> bool:
+def prevents_startup(code: FindingCode) -> bool:
     """Return whether kubelet does not start because of it."""
     step = fix(explanation="")
-    return Finding(code=code, severity=Severity.ERROR, message="", advice=step).is_refusal
+    return Finding(code=code, severity=Severity.ERROR, message="", advice=step).prevents_startup
 
 
 TEXTS = code_texts()
@@ -35,8 +35,8 @@ EXITS = [str(code) for name, code in vars(exit_codes).items() if name.isupper()]
 PAGES: dict[str, Iterable[str]] = {
     "exit-status": EXITS,
     "memory-manager": [*Verdict, *Reason, *Unknown],
-    "memory-qos-plan": [code for code in PLAN_CODES if not is_refusal(code)],
-    "memory-qos-refusals": [code for code in FindingCode if is_refusal(code)],
+    "memory-qos-plan": [code for code in PLAN_CODES if not prevents_startup(code)],
+    "memory-qos-refusals": [code for code in FindingCode if prevents_startup(code)],
     "memory-qos-audit": [code for code in FindingCode if code not in PLAN_CODES],
     "oom-config": LintCode,
     "next-steps": Action,

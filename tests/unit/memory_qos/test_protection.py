@@ -2,16 +2,18 @@
 
 import pytest
 
-from memqos.memory_qos.protection import CgroupMemory, Protected, protect
+from memqos.memory_qos.protection import CgroupMemory, EffectiveProtection, protect
 from tests.support.cgroups import MIB, captured, scenario
 
 
-def by_path(found: tuple[Protected, ...]) -> dict[str, Protected]:
+def by_path(found: tuple[EffectiveProtection, ...]) -> dict[str, EffectiveProtection]:
     """Return results by path."""
     return {item.cgroup.path: item for item in found}
 
 
-def shares(*cgroups: tuple[str, int, int, int], recursive: bool = True) -> dict[str, Protected]:
+def shares(
+    *cgroups: tuple[str, int, int, int], recursive: bool = True
+) -> dict[str, EffectiveProtection]:
     """Compute for (path, usage, min, low) in MiB under global pressure."""
     return by_path(
         protect(
@@ -84,7 +86,7 @@ HELD = [
 ]
 
 
-def predict(name: str, time: str, *, recursive: bool) -> dict[str, Protected]:
+def predict(name: str, time: str, *, recursive: bool) -> dict[str, EffectiveProtection]:
     """Compute protection of a captured tree, by the names of its pods' containers."""
     cgroups = [
         CgroupMemory(

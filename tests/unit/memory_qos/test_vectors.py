@@ -45,8 +45,8 @@ def of_kind(kind: str) -> list[Any]:
 
 def config_of(given: Mapping[str, Any]) -> MemoryQOSConfig:
     """Return Memory QoS as the case's kubelet takes it."""
-    release = int(given["kubeletVersion"].split(".")[1])
-    return resolve_config(parse_kubelet_config(given["config"]), release=release)
+    minor_version = int(given["kubeletVersion"].split(".")[1])
+    return resolve_config(parse_kubelet_config(given["config"]), minor_version=minor_version)
 
 
 def bytes_of(value: object) -> int:

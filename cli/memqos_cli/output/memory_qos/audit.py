@@ -7,7 +7,7 @@ from typing import Any
 
 from memqos._util import counted, parse_int
 from memqos.cgroup import CgroupTree, parent_of
-from memqos.memory_qos import Audit, Finding, FindingCode, Protected, When
+from memqos.memory_qos import Audit, EffectiveProtection, Finding, FindingCode, When
 from memqos_cli.output import document
 from memqos_cli.output.memory_qos.findings import grouped, severity_counts
 from memqos_cli.output.memory_qos.labels import short_name, short_size
@@ -45,7 +45,7 @@ def render(
     if output == "prometheus":
         return audit_metrics(found, tree)
     fields: dict[str, Any] = {
-        "kubeletVersion": f"1.{found.config.release}",
+        "kubeletVersion": f"1.{found.config.minor_version}",
         "kubeletVersionAssumed": found.version_assumed,
         "state": state_fields(found.config, tree.version) if found.has_config else None,
         "skippedChecks": skipped_fields(found.skipped),
@@ -164,7 +164,7 @@ def _last(path: str) -> str:
     )
 
 
-def _in_force(finding: Finding, protected: Protected | None) -> str:
+def _in_force(finding: Finding, protected: EffectiveProtection | None) -> str:
     if finding.code is FindingCode.STALE_PROTECTION_NEUTRAL:
         in_container = finding.path is not None and "its pod's own limit" in finding.message
         return "at the pod's limit" if in_container and finding.file == "memory.min" else "no"

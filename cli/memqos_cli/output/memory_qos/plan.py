@@ -47,7 +47,7 @@ def _fields(plan: Plan) -> dict[str, Any]:
     """Lay out a plan as the contract has it."""
     config = plan.config
     found: dict[str, Any] = {
-        "kubeletVersion": f"1.{config.release}",
+        "kubeletVersion": f"1.{config.minor_version}",
         "kubeletVersionAssumed": plan.version_assumed,
         "state": state_fields(config, plan.node.cgroup_version) if plan.kubelet_starts else None,
         "skippedChecks": skipped_fields(plan.skipped, PLAN_HINTS),
@@ -143,11 +143,11 @@ def _tree(plan: Plan) -> str:
     for cgroup in plan.cgroups:
         if cgroup.pod is not None:
             continue
-        depth = int(cgroup.holds in (QOSClass.BURSTABLE, QOSClass.BEST_EFFORT))
+        depth = int(cgroup.child_qos in (QOSClass.BURSTABLE, QOSClass.BEST_EFFORT))
         lines.append(_branch(cgroup, depth))
         lines += [
             _branch(pod, depth + 1 + (pod.container is not None))
-            for pod in pods.get(cgroup.holds, ())
+            for pod in pods.get(cgroup.child_qos, ())
         ]
     return "".join(f"{line}\n" for line in lines)
 

@@ -34,14 +34,14 @@ def comparison_fields(found: PolicyComparison) -> dict[str, Any]:
         ],
         "throttled": list(found.throttled),
         "skippedChecks": skipped_fields(found.skipped),
-        "refusals": [finding.message for finding in found.refusals],
+        "refusals": [finding.message for finding in found.startup_errors],
     }
 
 
 def comparison_text(found: PolicyComparison, capacity_bytes: int | None, *, measured: bool) -> str:
     """Show who is protected by which policy, and what that costs the others."""
-    if found.refusals:
-        return grouped(found.refusals, {}) + skipped_text(found.skipped)
+    if found.startup_errors:
+        return grouped(found.startup_errors, {}) + skipped_text(found.skipped)
     suffix = f" (1.{first_kubelet(Feature.HARD_AND_SOFT)}+)"
     rows = [
         (

@@ -7,13 +7,13 @@ from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 from memqos._util import counted
-from memqos.memory_qos import Protected
+from memqos.memory_qos import EffectiveProtection
 from memqos_cli.output import document
 from memqos_cli.output.memory_qos.labels import short_name, short_size
 from memqos_cli.output.terminal import colour, table
 
 
-def protection_fields(item: Protected) -> dict[str, Any]:
+def protection_fields(item: EffectiveProtection) -> dict[str, Any]:
     """Lay out one cgroup as the contract has it."""
     cgroup = item.cgroup
     return {
@@ -31,7 +31,7 @@ class Loss(NamedTuple):
     limiter: str | None
 
 
-def losses(item: Protected) -> tuple[Loss, ...]:
+def losses(item: EffectiveProtection) -> tuple[Loss, ...]:
     """Return what a cgroup claims in vain, void claims first."""
     found = [
         Loss(knob, effective, limiter)
@@ -44,7 +44,7 @@ def losses(item: Protected) -> tuple[Loss, ...]:
     return tuple(sorted(found, key=lambda loss: loss.effective != 0))
 
 
-def deaths(found: Iterable[Protected]) -> Mapping[str, str]:
+def deaths(found: Iterable[EffectiveProtection]) -> Mapping[str, str]:
     """Say for each cgroup that limits others how many claims it voids or cuts."""
     counts: dict[str, Counter[str]] = {}
     for item in found:
@@ -60,7 +60,7 @@ def deaths(found: Iterable[Protected]) -> Mapping[str, str]:
     }
 
 
-def render_tree(found: tuple[Protected, ...], labels: Mapping[str, str]) -> str:
+def render_tree(found: tuple[EffectiveProtection, ...], labels: Mapping[str, str]) -> str:
     """Indent by depth, and mark each cgroup whose setting is worth less than it says.
 
     Args:
@@ -98,11 +98,11 @@ def _worth(value: int | None) -> str:
     return "-" if value is None else short_size(value)
 
 
-def _colour(item: Protected) -> str:
+def _colour(item: EffectiveProtection) -> str:
     return "red" if any(loss.effective == 0 for loss in losses(item)) else "yellow"
 
 
-def _mark(item: Protected, dead: str | None) -> str:
+def _mark(item: EffectiveProtection, dead: str | None) -> str:
     """Name what is lost, and where, once for both knobs if one cgroup takes both."""
     found = losses(item)
     said = [f"{loss.knob} {_verb(loss)}" for loss in found]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from memqos._util import counted
 from memqos.cgroup import MAX, parent_of
-from memqos.memory_qos import Protected
+from memqos.memory_qos import EffectiveProtection
 from memqos_cli.output.memory_qos.labels import short_name, short_size
 from memqos_cli.output.memory_qos.protection import Loss, deaths, losses
 from memqos_cli.output.plot import BLUE, INK, ORANGE, VERMILION, save_plot
@@ -54,7 +54,7 @@ class Row(NamedTuple):
     is_void: bool
 
 
-def draw(found: tuple[Protected, ...], file: str, labels: Mapping[str, str]) -> None:
+def draw(found: tuple[EffectiveProtection, ...], file: str, labels: Mapping[str, str]) -> None:
     """Draw a tree to a file.
 
     Args:
@@ -70,7 +70,7 @@ def draw(found: tuple[Protected, ...], file: str, labels: Mapping[str, str]) -> 
     )
 
 
-def plot_title(found: tuple[Protected, ...]) -> str:
+def plot_title(found: tuple[EffectiveProtection, ...]) -> str:
     """Say what is shown."""
     return f"Memory protection of {counted(len(found), 'cgroup')}"
 
@@ -79,13 +79,13 @@ def plot_title(found: tuple[Protected, ...]) -> str:
 
 
 def rows_of(
-    found: tuple[Protected, ...],
+    found: tuple[EffectiveProtection, ...],
     most: int = _MOST_ROWS,
     labels: Mapping[str, str] = MappingProxyType({}),
 ) -> list[Row]:
     """Choose what to draw: parents before children, the largest first, the rest summed up."""
     known = {item.cgroup.path: item for item in found}
-    children: dict[str, list[Protected]] = {}
+    children: dict[str, list[EffectiveProtection]] = {}
     for item in found:
         parent = parent_of(item.cgroup.path)
         children.setdefault(parent if parent in known else "", []).append(item)
@@ -93,7 +93,7 @@ def rows_of(
     dead = deaths(found)
     rows: list[Row] = []
     # Depth first without recursion; a tuple stands for siblings that are summed up.
-    todo: list[tuple[int, Protected | tuple[Protected, ...]]] = []
+    todo: list[tuple[int, EffectiveProtection | tuple[EffectiveProtection, ...]]] = []
 
     def push(depth: int, path: str) -> None:
         inner = sorted(children.get(path, ()), key=_size, reverse=True)
@@ -105,7 +105,7 @@ def rows_of(
     push(0, "")
     while todo:
         depth, entry = todo.pop()
-        if isinstance(entry, Protected):
+        if isinstance(entry, EffectiveProtection):
             path = entry.cgroup.path
             rows.append(_row(entry, depth, dead.get(path, ""), labels.get(path, "")))
             push(depth + 1, entry.cgroup.path)
@@ -114,13 +114,13 @@ def rows_of(
     return rows
 
 
-def _size(item: Protected) -> int:
+def _size(item: EffectiveProtection) -> int:
     """Rank a cgroup: what it uses, or claims."""
     cgroup = item.cgroup
     return max(cgroup.usage or 0, *(value for value in (cgroup.min, cgroup.low) if value < MAX), 0)
 
 
-def _choose(children: Mapping[str, list[Protected]], most: int) -> set[str]:
+def _choose(children: Mapping[str, list[EffectiveProtection]], most: int) -> set[str]:
     """Take the largest cgroups whose parents are taken."""
     chosen: set[str] = set()
     heap = [(-_size(item), item.cgroup.path) for item in children.get("", ())]
@@ -133,7 +133,7 @@ def _choose(children: Mapping[str, list[Protected]], most: int) -> set[str]:
     return chosen
 
 
-def _row(item: Protected, depth: int, dead: str, label: str) -> Row:
+def _row(item: EffectiveProtection, depth: int, dead: str, label: str) -> Row:
     found = losses(item)
     cgroup = item.cgroup
     return Row(
@@ -154,7 +154,9 @@ def _say(loss: Loss) -> str:
 
 
 def _summed(
-    rest: tuple[Protected, ...], children: Mapping[str, list[Protected]], depth: int
+    rest: tuple[EffectiveProtection, ...],
+    children: Mapping[str, list[EffectiveProtection]],
+    depth: int,
 ) -> Row:
     every = list(_with_inner(rest, children))
     void = sum(any(loss.effective == 0 for loss in losses(item)) for item in every)
@@ -177,8 +179,8 @@ def _summed(
 
 
 def _with_inner(
-    items: Iterable[Protected], children: Mapping[str, list[Protected]]
-) -> Iterator[Protected]:
+    items: Iterable[EffectiveProtection], children: Mapping[str, list[EffectiveProtection]]
+) -> Iterator[EffectiveProtection]:
     todo = list(items)
     while todo:
         item = todo.pop()
@@ -189,7 +191,9 @@ def _with_inner(
 # --- drawing -----------------------------------------------------------------------------------
 
 
-def draw_tree(figure: Figure, found: tuple[Protected, ...], labels: Mapping[str, str]) -> None:
+def draw_tree(
+    figure: Figure, found: tuple[EffectiveProtection, ...], labels: Mapping[str, str]
+) -> None:
     """Draw the rows: usage in grey, claims as outlines, what they are worth filled in."""
     rows = rows_of(found, labels=labels)
     width = 1 - _LEFT - (_RIGHT if any(row.lost for row in rows) else _MARGIN)
@@ -215,7 +219,7 @@ def draw_tree(figure: Figure, found: tuple[Protected, ...], labels: Mapping[str,
     _legend(axes, with_void=any(row.is_void for row in rows))
 
 
-def _subtitle(found: tuple[Protected, ...]) -> str:
+def _subtitle(found: tuple[EffectiveProtection, ...]) -> str:
     every = [loss for item in found for loss in losses(item)]
     void = sum(loss.effective == 0 for loss in every)
     if not every:

@@ -10,7 +10,7 @@ from memqos_cli.output.terminal import wrap
 
 def version_text(config: MemoryQOSConfig, *, assumed: bool) -> str:
     """Name the kubelet version whose rules were applied."""
-    return f"kubelet 1.{config.release}{' (assumed)' if assumed else ''}"
+    return f"kubelet 1.{config.minor_version}{' (assumed)' if assumed else ''}"
 
 
 def version_warnings(config: MemoryQOSConfig) -> list[str]:

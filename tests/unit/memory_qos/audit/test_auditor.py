@@ -131,7 +131,7 @@ ON = KubeletConfig(feature_gates={"MemoryQoS": True})
 
 
 @pytest.mark.parametrize(
-    ("release", "kubelet", "role", "file", "expected"),
+    ("minor_version", "kubelet", "role", "file", "expected"),
     [
         (37, OFF, "container", "high", "resize"),
         (37, OFF, "container", "low", "container-restart"),
@@ -149,7 +149,7 @@ ON = KubeletConfig(feature_gates={"MemoryQoS": True})
     ],
 )
 def test_what_clears_it(
-    release: int, kubelet: KubeletConfig, role: str, file: str, expected: str
+    minor_version: int, kubelet: KubeletConfig, role: str, file: str, expected: str
 ) -> None:
     """The table of the specification: restart, resize, kubelet's start, or nothing.
 
@@ -168,7 +168,7 @@ def test_what_clears_it(
     )
     cgroups = {path: {"current": MIB} for path in places.values()}
     cgroups[places[role]][file] = MIB
-    found = audit_cgroups(tree(cgroups), reserved, release=release, rollback=True)
+    found = audit_cgroups(tree(cgroups), reserved, kubelet_version=minor_version, rollback=True)
 
     (item,) = (item for item in found.findings if item.code.startswith("stale-"))
     assert item.cleared_by == expected

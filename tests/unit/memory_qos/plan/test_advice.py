@@ -64,7 +64,7 @@ def follow(advice: Advice, old: Mapping[str, Any], pods_and_node: Mapping[str, A
                 assert edit.fields == {"systemd.unified_cgroup_hierarchy": 1}
                 given["cgroup_version"] = 2
             case "the node" if "kubelet" in edit.fields:
-                given["release"] = int(str(edit.fields["kubelet"]).removeprefix("1."))
+                given["minor_version"] = int(str(edit.fields["kubelet"]).removeprefix("1."))
             case "the node":
                 given |= edit.fields
             case target:
@@ -160,7 +160,8 @@ def test_kubelet_starts(settings: Any) -> None:
 def test_nothing_is_left_behind(code: str, before: Any, after: Any) -> None:
     """A change leaves nothing on a node without pods, and files are written by hand."""
     now, then = (
-        planned(settings, SMALL, release=release) for release, settings in (before, after)
+        planned(settings, SMALL, minor_version=minor_version)
+        for minor_version, settings in (before, after)
     )
     compared = compare_plans(now, then)
     files = {f"{Path(item.path).name}/{item.file}": item for item in compared.changes or ()}
@@ -170,13 +171,16 @@ def test_nothing_is_left_behind(code: str, before: Any, after: Any) -> None:
     for item in found:
         if item.advice.edits:
             settings, _ = follow(item.advice, after[1], {})
-            fixed = compare_plans(now, planned(settings, SMALL, release=after[0]))
+            fixed = compare_plans(now, planned(settings, SMALL, minor_version=after[0]))
             fixed_codes = {finding.code for finding in fixed.findings}
             assert code not in fixed_codes
             for new_code in fixed_codes - {finding.code for finding in compared.findings}:
                 assert new_code in " ".join(item.advice.side_effects)
         elif item.advice.commands[0].argv[:2] == ("kubectl", "drain"):
-            drained = [planned(settings, release=release) for release, settings in (before, after)]
+            drained = [
+                planned(settings, minor_version=minor_version)
+                for minor_version, settings in (before, after)
+            ]
             assert code not in {item.code for item in compare_plans(*drained).findings}
         else:
             unit, setting = item.advice.commands[0].argv[-2:]

@@ -33,13 +33,13 @@ SYSTEM: dict[str, Any] = {
 }
 
 
-def planned(settings: Mapping[str, Any], *pods: Any, release: int = 37, **node: Any) -> Plan:
+def planned(settings: Mapping[str, Any], *pods: Any, minor_version: int = 37, **node: Any) -> Plan:
     """Plan a node of 16Gi."""
     driver = node.pop("driver", None)
     facts = NodeFacts(**({"capacity_bytes": 16 << 30} | node))
     parsed = [parse_pod("Pod", {"name": "p"}, item["spec"], item["status"]) for item in pods]
     return plan_cgroups(
-        parse_kubelet_config(settings), facts, parsed, release=release, driver=driver
+        parse_kubelet_config(settings), facts, parsed, kubelet_version=minor_version, driver=driver
     )
 
 
@@ -91,8 +91,8 @@ CASES: list[Any] = [
     (
         "cgroup-v1-refused",
         "error",
-        ({}, {"cgroup_version": 1, "release": 35}),
-        ({}, {"cgroup_version": 1, "release": 34}),
+        ({}, {"cgroup_version": 1, "minor_version": 35}),
+        ({}, {"cgroup_version": 1, "minor_version": 34}),
     ),
     (
         "swap-refused",
@@ -136,8 +136,18 @@ CASES: list[Any] = [
         ({"kubeReserved": {"memory": "1Gi"}}, {"capacity_bytes": (1 << 30) + (100 << 20)}),
     ),
     ("gate-not-planned", "info", ({"featureGates": {"QOSReserved": True}}, {}), ({}, {})),
-    ("setting-ignored", "info", (FACTOR, {"release": 36}), (FACTOR | ON, {"release": 36})),
-    ("setting-ignored", "info", (TIERED, {"release": 35}), (TIERED | ON, {"release": 36})),
+    (
+        "setting-ignored",
+        "info",
+        (FACTOR, {"minor_version": 36}),
+        (FACTOR | ON, {"minor_version": 36}),
+    ),
+    (
+        "setting-ignored",
+        "info",
+        (TIERED, {"minor_version": 35}),
+        (TIERED | ON, {"minor_version": 36}),
+    ),
     ("factor-one", "info", ({"memoryThrottlingFactor": 1.0}, {}), (FACTOR, {})),
     (
         "factor-one",
@@ -186,9 +196,9 @@ CASES: list[Any] = [
         "warning",
         (SYSTEM, {}),
         (SYSTEM | OFF, {}),
-        (SYSTEM, {"release": 36}),
+        (SYSTEM, {"minor_version": 36}),
     ),
-    ("reserved-protected", "warning", (SYSTEM | ON, {"release": 36}), ({}, {})),
+    ("reserved-protected", "warning", (SYSTEM | ON, {"minor_version": 36}), ({}, {})),
     (
         "reserved-nested",
         "warning",
@@ -227,9 +237,9 @@ CASES: list[Any] = [
     (
         "burstable-protection-void",
         "error",
-        (TIERED | ON, {"pods": [SMALL], "release": 36}),
-        (TIERED | ON, {"pods": [SMALL], "release": 37}),
-        (TIERED | ON, {"pods": [pod(GUARANTEED)], "release": 36}),
+        (TIERED | ON, {"pods": [SMALL], "minor_version": 36}),
+        (TIERED | ON, {"pods": [SMALL], "minor_version": 37}),
+        (TIERED | ON, {"pods": [pod(GUARANTEED)], "minor_version": 36}),
     ),
     (
         "min-equals-max",
@@ -333,7 +343,7 @@ CASES: list[Any] = [
         "info",
         (FACTOR, {"pods": [PLAIN]}),
         ({}, {"pods": [PLAIN]}),
-        (FACTOR | ON, {"pods": [PLAIN], "release": 36}),  # fixed since, see 138139
+        (FACTOR | ON, {"pods": [PLAIN], "minor_version": 36}),  # fixed since, see 138139
         (FACTOR, {"pods": [SMALL]}),
     ),
     (
@@ -394,8 +404,8 @@ FILES: list[Any] = [
         ("pod", "memory.high", "248299520"),
     ),
     # until 1.36 a sidecar without a limit hid behind one that has one
-    (ON, LATER_LIMITS, {"release": 36}, ("pod", "memory.max", str(2 << 30))),
-    (ON, LATER_LIMITS, {"release": 37}, ("pod", "memory.max", None)),
+    (ON, LATER_LIMITS, {"minor_version": 36}, ("pod", "memory.max", str(2 << 30))),
+    (ON, LATER_LIMITS, {"minor_version": 37}, ("pod", "memory.max", None)),
     # without the gate, pod-level amounts count neither as a limit nor for the class
     (
         POD_LEVEL_OFF,
@@ -505,9 +515,9 @@ CHANGES: list[Any] = [
 
 @pytest.mark.parametrize(("code", "before", "after", "fires"), CHANGES)
 def test_change(code: str, before: Any, after: Any, *, fires: bool) -> None:
-    """What a change of configuration or release leaves behind is reported, and nothing else."""
     now, then = (
-        planned(settings, SMALL, release=release) for release, settings in (before, after)
+        planned(settings, SMALL, minor_version=minor_version)
+        for minor_version, settings in (before, after)
     )
 
     assert (code in {item.code for item in compare_plans(now, then).findings}) is fires
@@ -596,25 +606,28 @@ def test_every_code_is_tested() -> None:
 
 
 @pytest.mark.parametrize(
-    ("version", "release"), [("v1.36.2", 36), ("v1.35.0-eks-1", 35), (None, 37), ("weird", 37)]
+    ("version", "minor_version"),
+    [("v1.36.2", 36), ("v1.35.0-eks-1", 35), (None, 37), ("weird", 37)],
 )
-def test_the_release_is_the_nodes_own(version: str | None, release: int) -> None:
+def test_the_release_is_the_nodes_own(version: str | None, minor_version: int) -> None:
     """Unless another is asked for; the newest that is released where the node does not say."""
     node = NodeFacts(kubelet_version=version)
 
-    assert plan_cgroups(parse_kubelet_config({}), node).config.release == release
-    assert plan_cgroups(parse_kubelet_config({}), node, release=34).config.release == 34
+    assert plan_cgroups(parse_kubelet_config({}), node).config.minor_version == minor_version
+    assert (
+        plan_cgroups(parse_kubelet_config({}), node, kubelet_version=34).config.minor_version == 34
+    )
 
 
 def test_memory_qos_before_1_34_is_unsupported() -> None:
     with pytest.raises(InputError, match=r"kubelet 1\.33"):
-        planned(ON, release=33)
+        planned(ON, minor_version=33)
 
 
 def test_newer_version_gets_the_newest_rules_and_a_warning() -> None:
-    plan = planned(ON, release=99)
+    plan = planned(ON, minor_version=99)
 
-    assert plan.cgroups == planned(ON, release=38).cgroups
+    assert plan.cgroups == planned(ON, minor_version=38).cgroups
     assert "newer than any verified version" in plan.config.warnings[0]
 
 

@@ -61,14 +61,16 @@ def shares(found: PolicyComparison, policy: str) -> Shares:
 )
 def test_protection_with_the_usage_of_a_node(policy: str, expected: Shares) -> None:
     """With memory_recursiveprot, as systemd mounts cgroup2."""
-    found = compare_policies(KubeletConfig(), NODE, PODS, release=37, usage=USAGE)
+    found = compare_policies(KubeletConfig(), NODE, PODS, kubelet_version=37, usage=USAGE)
 
     assert shares(found, policy) == expected
 
 
 def test_without_recursiveprot_a_tier_protects_what_it_says() -> None:
     """Requests alone: hard for Guaranteed, soft for Burstable."""
-    found = compare_policies(KubeletConfig(), NODE, PODS, release=37, usage=USAGE, recursive=False)
+    found = compare_policies(
+        KubeletConfig(), NODE, PODS, kubelet_version=37, usage=USAGE, recursive=False
+    )
 
     assert shares(found, "TieredReservation") == {
         "Guaranteed": (512, 0),
@@ -79,7 +81,7 @@ def test_without_recursiveprot_a_tier_protects_what_it_says() -> None:
 
 def test_what_no_kubelet_has_is_marked() -> None:
     """Hard and Soft need 1.38."""
-    found = compare_policies(KubeletConfig(), NODE, PODS, release=37)
+    found = compare_policies(KubeletConfig(), NODE, PODS, kubelet_version=37)
 
     assert [(effect.policy, effect.needs_upgrade) for effect in found.effects] == [
         ("None", False),
@@ -99,7 +101,7 @@ def test_a_reserved_cgroup_is_protected_under_each_policy() -> None:
         }
     )
 
-    found = compare_policies(config, NODE, PODS, release=37, usage=USAGE)
+    found = compare_policies(config, NODE, PODS, kubelet_version=37, usage=USAGE)
 
     assert {shares(found, effect.policy)["system-reserved"] for effect in found.effects} == {
         (256, 0)
@@ -112,7 +114,7 @@ def test_containers_above_memory_high_are_throttled() -> None:
     middle = (1024 + 4096) // 2 * MIB
 
     found = [
-        compare_policies(config, NODE, PODS, release=37, usage={"b" * 12: used}).throttled
+        compare_policies(config, NODE, PODS, kubelet_version=37, usage={"b" * 12: used}).throttled
         for used in (middle, middle + 1)
     ]
 
@@ -123,13 +125,13 @@ def test_a_refused_configuration_is_not_compared() -> None:
     """The reasons are those of kubelet."""
     config = parse_kubelet_config({"memoryThrottlingFactor": 2})
 
-    found = compare_policies(config, NODE, PODS, release=37)
+    found = compare_policies(config, NODE, PODS, kubelet_version=37)
 
     assert found.effects == ()
-    assert "memoryThrottlingFactor 2 must be" in found.refusals[0].message
+    assert "memoryThrottlingFactor 2 must be" in found.startup_errors[0].message
 
 
 def test_an_old_kubelet_has_no_policies() -> None:
     """MemoryReservationPolicy came with 1.36."""
     with pytest.raises(InputError, match=r"kubelet 1\.35 has no memoryReservationPolicy"):
-        compare_policies(KubeletConfig(), NODE, PODS, release=35)
+        compare_policies(KubeletConfig(), NODE, PODS, kubelet_version=35)
