@@ -1,12 +1,67 @@
-"""memqos: what kubelet and the kernel will do with memory, decided from plain data.
+"""Predict and check memory management decisions on Kubernetes nodes.
 
-The library is pure: every module outside :mod:`memqos.adapters` takes text or values and returns
-frozen values. Import the design or the module that is named after the thing you need::
+Four functions apply the core rules to plain data:
 
-    from memqos.memory_manager import validate_start
-    from memqos.quantity import parse_quantity
+- `parse_iomem` measures the kernel image (`memqos.memory_manager.iomem`).
+- `compare_drift` compares NUMA memory with a checkpoint (`memqos.memory_manager.drift`).
+- `container_memory` calculates memory.min, low, high and max (`memqos.memory_qos.calculator`).
+- `select_victim` selects the cgroup that Talos would kill (`memqos.oom.victim`).
+
+`validate_checkpoint`, `plan_cgroups` and `audit_cgroups` apply the rules to an entire node.
+Sizes are in bytes. Only `memqos.adapters` performs I/O. Names are imported on first use.
 """
 
-__all__ = ["__version__"]
+from typing import TYPE_CHECKING
+
+from memqos._util import load_on_demand
+
+
+if TYPE_CHECKING:
+    from memqos.kubelet import parse_kubelet
+    from memqos.manifests import parse_manifests
+    from memqos.memory_manager import (
+        DriftResult,
+        KernelImage,
+        ValidationInput,
+        ValidationResult,
+        compare_drift,
+        parse_iomem,
+        validate_checkpoint,
+    )
+    from memqos.memory_qos import audit_cgroups, container_memory, plan_cgroups
+    from memqos.oom import Candidate, OOMConfig, select_victim
+
+
+__all__ = [
+    "Candidate",
+    "DriftResult",
+    "KernelImage",
+    "OOMConfig",
+    "ValidationInput",
+    "ValidationResult",
+    "__version__",
+    "audit_cgroups",
+    "compare_drift",
+    "container_memory",
+    "parse_iomem",
+    "parse_kubelet",
+    "parse_manifests",
+    "plan_cgroups",
+    "select_victim",
+    "validate_checkpoint",
+]
 
 __version__ = "0.1.0"
+
+if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept any name
+    __getattr__, __dir__ = load_on_demand(
+        __name__,
+        {
+            "kubelet": "parse_kubelet",
+            "manifests": "parse_manifests",
+            "memory_manager": "DriftResult KernelImage ValidationInput ValidationResult "
+            "compare_drift parse_iomem validate_checkpoint",
+            "memory_qos": "audit_cgroups container_memory plan_cgroups",
+            "oom": "Candidate OOMConfig select_victim",
+        },
+    )

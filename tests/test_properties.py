@@ -19,7 +19,7 @@ from memqos.kubelet.config import KubeletConfig, parse_kubelet_config
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.manifests.pod_spec import parse_pod
-from memqos.memory_manager import Start, Verdict, rebaseline, validate_start
+from memqos.memory_manager import ValidationInput, Verdict, rebaseline, validate_checkpoint
 from memqos.memory_qos import (
     Driver,
     FindingCode,
@@ -48,7 +48,7 @@ def shuffled(value: Any, chance: Random) -> Any:
     return [shuffled(item, chance) for item in value] if isinstance(value, list) else value
 
 
-def make_start(chance: Random, minor: int = 36) -> Start:
+def make_start(chance: Random, minor: int = 36) -> ValidationInput:
     """Make a node, its configuration, and a checkpoint of it as it was, or nearly."""
     asked = random_start(chance, minor)
     document = {
@@ -58,12 +58,12 @@ def make_start(chance: Random, minor: int = 36) -> Start:
         "evictionHard": {"memory.available": "0%"},
         "reservedMemory": asked["reserved"],
     }
-    return Start(
+    return ValidationInput(
         machine=machine_of(asked["nodes"]),
         checkpoint=asked["checkpoint"].encode(),
         kernel_image=None,
         config=parse_kubelet_config(document),
-        release=minor,
+        minor_version=minor,
     )
 
 
@@ -75,7 +75,7 @@ def test_a_new_baseline_is_exact(chance: Random) -> None:
     start = next(start for start in starts if rebaseline(start).checkpoint is not None)
     made = rebaseline(start)
     after = evolve(start, checkpoint=made.checkpoint, drift_tolerance=None)
-    assert validate_start(after).verdict is Verdict.EXACT
+    assert validate_checkpoint(after).verdict is Verdict.EXACT
     assert rebaseline(after).checkpoint is None
 
 
@@ -90,7 +90,7 @@ def test_the_order_in_a_checkpoint_decides_nothing(chance: Random) -> None:
         checkpoint=json.dumps(shuffled(document, chance)).encode(),
         machine=evolve(start.machine, nodes=nodes),
     )
-    one, two = validate_start(start), validate_start(other)
+    one, two = validate_checkpoint(start), validate_checkpoint(other)
     assume(not one.order_dependent)
     assert (one.verdict, one.reason, one.drifts) == (two.verdict, two.reason, two.drifts)
 

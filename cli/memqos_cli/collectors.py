@@ -15,7 +15,7 @@ from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import InputError, MemqosError
 from memqos.manifests import parse_node
-from memqos.memory_manager import validate_start, what_if
+from memqos.memory_manager import validate_checkpoint, what_if
 from memqos.memory_qos import audit_cgroups
 from memqos_cli.options.kubelet import read_node
 from memqos_cli.output.memory_manager.metrics import validation_metrics
@@ -49,14 +49,14 @@ class NodeCollectors:
         """Validate the Memory Manager checkpoint."""
         host = self.options["host"]
         inputs = read_node(**self.options)
-        if inputs.start is None:
+        if inputs.validation is None:
             raise InputError("expected a checkpoint, not a log", source=inputs.checkpoint_path)
         boots, _ = read_boots(host)
-        results = what_if(inputs.start, kernel_release=read_kernel(host), boots=boots)
+        results = what_if(inputs.validation, kernel_release=read_kernel(host), boots=boots)
         # An unknown verdict is a result too: report-drift counts such nodes.
         is_known = results["configured"].verdict is not None
-        decision = validate_start(inputs.start) if is_known else None
-        has_input = inputs.start.has_input or self.options["first_start"]
+        decision = validate_checkpoint(inputs.validation) if is_known else None
+        has_input = inputs.validation.has_input or self.options["first_start"]
         if decision and decision.starts and not has_input:
             message = "found neither a checkpoint nor a kubelet configuration; check --root"
             raise InputError(message, source=inputs.checkpoint_path)

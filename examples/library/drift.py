@@ -7,12 +7,12 @@ Give it the root of a node: ``/``, a mounted host, or what ``memqos snapshot`` s
 
 import sys
 
-from memqos.adapters import read_start
-from memqos.memory_manager import advise, rebaseline, validate_start
+from memqos.adapters import read_validation_input
+from memqos.memory_manager import advise, rebaseline, validate_checkpoint
 
 
-start = read_start(sys.argv[1])
-decision = validate_start(start)
+start = read_validation_input(sys.argv[1])
+decision = validate_checkpoint(start)
 print(decision.verdict, decision.reason, decision.message)
 for drift in decision.drifts:
     print(drift.numa_node, drift.recorded_bytes, drift.current_bytes)

@@ -4,7 +4,7 @@ What programs need, with the record that it gives; the rest is behind the comman
 
 | function | reads |
 | --- | --- |
-| `read_start` | what a start of kubelet is decided on |
+| `read_validation_input` | what a start of kubelet is decided on |
 | `read_boots` | the record of a node's boots |
 | `read_cgroups` | a cgroup v2 tree, for `memqos.memory_qos` |
 | `read_oom_tree` | the same, for `memqos.oom` |
@@ -22,7 +22,7 @@ from memqos._util import load_on_demand
 if TYPE_CHECKING:
     from memqos.adapters.node.boot_history import read_boots
     from memqos.adapters.node.cgroups import read_cgroups
-    from memqos.adapters.node.checkpoint_reader import read_start
+    from memqos.adapters.node.checkpoint_reader import read_validation_input
     from memqos.adapters.node.kubelet_config import read_kubelet_config
     from memqos.adapters.oom.reader import read_oom_tree, read_recording
 
@@ -33,7 +33,7 @@ __all__ = [
     "read_kubelet_config",
     "read_oom_tree",
     "read_recording",
-    "read_start",
+    "read_validation_input",
 ]
 
 if not TYPE_CHECKING:  # or every name would pass
@@ -42,7 +42,7 @@ if not TYPE_CHECKING:  # or every name would pass
         {
             "node.boot_history": "read_boots",
             "node.cgroups": "read_cgroups",
-            "node.checkpoint_reader": "read_start",
+            "node.checkpoint_reader": "read_validation_input",
             "node.kubelet_config": "read_kubelet_config",
             "oom.reader": "read_oom_tree read_recording",
         },

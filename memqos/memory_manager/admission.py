@@ -97,7 +97,7 @@ def admit_container(
     allocation: Allocation,
     requests: Mapping[str, int],
     config: KubeletConfig | None,
-    minor: int = DEFAULT_KUBELET,
+    minor_version: int = DEFAULT_KUBELET,
 ) -> Admission:
     """Decide whether kubelet admits a Guaranteed pod with one container, and where.
 
@@ -105,7 +105,7 @@ def admit_container(
         allocation: the current assignments, from `summarize_allocation`.
         requests: bytes of ``memory`` and, optionally, of each ``hugepages-SIZE``.
         config: supplies the Topology Manager policy; None assumes the policy ``none``.
-        minor: the kubelet version, such as 37 for 1.37.
+        minor_version: the kubelet version, such as 37 for 1.37.
 
     Raises:
         InputError: no memory is requested, the policy is unknown, or more than 16 NUMA nodes
@@ -124,7 +124,7 @@ def admit_container(
             "The pod must still fit the node's allocatable memory."
         )
     if admission.rejection is Rejection.UNEXPECTED and kubelet_has(
-        minor, Feature.OUT_OF_MEMORY_REASON
+        minor_version, Feature.OUT_OF_MEMORY_REASON
     ):
         admission = evolve(admission, rejection=Rejection.OUT_OF_MEMORY)
     assumptions = ["CPUs and devices are not modeled.", *admission.assumptions]

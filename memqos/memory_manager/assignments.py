@@ -150,7 +150,7 @@ class Applied(NamedTuple):
     """The state of a machine with its assignments, and those of them that do not fit."""
 
     state: MachineState
-    misfits: tuple[AssignmentFailure, ...]
+    unsatisfiable: tuple[AssignmentFailure, ...]
 
 
 def apply_assignments(
@@ -163,7 +163,7 @@ def apply_assignments(
     """
     nodes = {node_id: node for node_id, node in state.items() if node is not None}
     taken = {node_id: _Taken(Counter(), []) for node_id in nodes}
-    misfits = []
+    unsatisfiable = []
     for item in items:
         for block in item.blocks:
             failure = _take(nodes, taken, item, block)
@@ -171,9 +171,9 @@ def apply_assignments(
                 continue
             if failure.reason is not Reason.ASSIGNMENT_DOES_NOT_FIT:
                 return failure
-            misfits.append(failure)
+            unsatisfiable.append(failure)
     state = {node_id: _less(node, taken[node_id]) for node_id, node in nodes.items()}
-    return Applied(state, tuple(misfits))
+    return Applied(state, tuple(unsatisfiable))
 
 
 class _Taken(NamedTuple):

@@ -21,7 +21,7 @@ from memqos.kubelet.validation.memory_manager import NO_RESERVED_MEMORY, totals_
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved
-from memqos.memory_manager.reasons import Reason, Refusal
+from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.state import MEMORY
 from memqos.quantity import (
     Quantity,
@@ -59,19 +59,21 @@ class DriftAssumption(StrEnum):
 
 
 def configured_assumption(
-    gates: Mapping[str, bool], options: Mapping[str, str], release: int | None
+    gates: Mapping[str, bool], options: Mapping[str, str], minor_version: int | None
 ) -> DriftAssumption | None:
     """Return why the rules of KEP-6232 apply to a configuration, or None if they do not.
 
     They apply if the configuration uses the KEP and the version, None if unknown, could have it.
     """
     uses_kep = GATE in gates or bool(options)
-    if not uses_kep or not may_have_kep_6232(release):
+    if not uses_kep or not may_have_kep_6232(minor_version):
         return None
-    return DriftAssumption.UNKNOWN_VERSION if release is None else DriftAssumption.NEWER_VERSION
+    return (
+        DriftAssumption.UNKNOWN_VERSION if minor_version is None else DriftAssumption.NEWER_VERSION
+    )
 
 
-class Settings(NamedTuple):
+class MemoryManagerConfig(NamedTuple):
     """The part of kubelet's configuration that its Memory Manager looks at.
 
     Attributes:
@@ -80,83 +82,83 @@ class Settings(NamedTuple):
         drift_tolerance_gate: whether MemoryManagerDriftTolerance is on.
         pod_level_gate: whether PodLevelResourceManagers is on.
         system_reserved: bytes per NUMA node, or kubelet's refusal of ``reservedMemory``.
-        config_refusal: what kubelet refuses before any of this, or None.
-        release: NN of kubelet 1.NN.
+        config_rejection: what kubelet refuses before any of this, or None.
+        minor_version: NN of kubelet 1.NN.
     """
 
     policy_name: str
     policy_options: Mapping[str, str]
     drift_tolerance_gate: bool
     pod_level_gate: bool
-    system_reserved: SystemReserved | Refusal
-    config_refusal: Refusal | None = None
-    release: int = DEFAULT_KUBELET
+    system_reserved: SystemReserved | ConfigRejection
+    config_rejection: ConfigRejection | None = None
+    minor_version: int = DEFAULT_KUBELET
 
 
 def settings_from_config(
     config: KubeletConfig,
     machine: Machine,
     *,
-    release: int,
+    minor_version: int,
     drift_tolerance: str | None = None,
     kep_6232: bool = False,
-) -> Settings:
+) -> MemoryManagerConfig:
     """Read kubelet's configuration as its Memory Manager does.
 
     Args:
         config: the configuration.
         machine: the NUMA nodes, for the checks of ``reservedMemory``.
-        release: NN of kubelet 1.NN.
+        minor_version: NN of kubelet 1.NN.
         drift_tolerance: sets the ``memory-drift-tolerance`` option and its gate, whatever the
             release, for the question "what if".
         kep_6232: assume that this kubelet implements KEP-6232.
     """
-    gates = resolve_gates(config.feature_gates, release, kep_6232=kep_6232)
+    gates = resolve_gates(config.feature_gates, minor_version, kep_6232=kep_6232)
     options = dict(config.memory_manager_policy_options) if kep_6232 else {}
     if drift_tolerance is not None:
         options[DRIFT_TOLERANCE] = drift_tolerance
-    reserved: SystemReserved | Refusal
+    reserved: SystemReserved | ConfigRejection
     try:
-        refusal = _config_refusal(config, release, kep_6232=kep_6232)
+        refusal = _config_refusal(config, minor_version, kep_6232=kep_6232)
         reservation = node_reservation(config, machine)
         reserved = check_reserved_memory(config.reserved_memory, reservation, machine)
     except (InputError, QuantityError) as error:
-        refusal = Refusal(Reason.CONFIG_INVALID, str(error))
+        refusal = ConfigRejection(Reason.CONFIG_INVALID, str(error))
         reserved = refusal
-    return Settings(
+    return MemoryManagerConfig(
         policy_name=config.memory_manager_policy,
         policy_options=options,
         drift_tolerance_gate=drift_tolerance is not None or GATE in gates.on,
         pod_level_gate=POD_LEVEL_GATE in gates.on,
         system_reserved=reserved,
-        config_refusal=refusal,
-        release=release,
+        config_rejection=refusal,
+        minor_version=minor_version,
     )
 
 
 def assume_settings(
     checkpoint: LoadedCheckpoint | LoadFailure | None,
     *,
-    release: int,
+    minor_version: int,
     drift_tolerance: str | None = None,
     kep_6232: bool = False,
     feature_gates: Mapping[str, bool] | None = None,
-) -> Settings:
+) -> MemoryManagerConfig:
     """Take policy and reservations from the checkpoint, where no configuration is known.
 
     That is, the configuration is taken to be what it was when the checkpoint was written.
     """
     content = checkpoint.content if isinstance(checkpoint, LoadedCheckpoint) else None
     config = KubeletConfig(feature_gates=feature_gates or {})
-    gates = resolve_gates(config.feature_gates, release, kep_6232=kep_6232)
-    return Settings(
+    gates = resolve_gates(config.feature_gates, minor_version, kep_6232=kep_6232)
+    return MemoryManagerConfig(
         policy_name=content.policy_name if content else "Static",
         policy_options={} if drift_tolerance is None else {DRIFT_TOLERANCE: drift_tolerance},
         drift_tolerance_gate=drift_tolerance is not None or GATE in gates.on,
         pod_level_gate=POD_LEVEL_GATE in gates.on,
         system_reserved=recorded_reservations(checkpoint),
-        config_refusal=_config_refusal(config, release, kep_6232=kep_6232),
-        release=release,
+        config_rejection=_config_refusal(config, minor_version, kep_6232=kep_6232),
+        minor_version=minor_version,
     )
 
 
@@ -194,19 +196,21 @@ def recorded_reservations(checkpoint: LoadedCheckpoint | LoadFailure | None) -> 
     }
 
 
-def _config_refusal(config: KubeletConfig, release: int, *, kep_6232: bool) -> Refusal | None:
+def _config_refusal(
+    config: KubeletConfig, minor_version: int, *, kep_6232: bool
+) -> ConfigRejection | None:
     """Return the first error that kubelet finds in its configuration."""
-    errors = validate_config(config, release, kep_6232=kep_6232)
-    return Refusal(Reason.CONFIG_INVALID, errors[0].message) if errors else None
+    errors = validate_config(config, minor_version, kep_6232=kep_6232)
+    return ConfigRejection(Reason.CONFIG_INVALID, errors[0].message) if errors else None
 
 
-def reservation_refusal(config: KubeletConfig, release: int) -> Refusal | None:
+def reservation_refusal(config: KubeletConfig, minor_version: int) -> ConfigRejection | None:
     """Return kubelet's first error in ``systemReserved`` and ``kubeReserved``."""
     fields = {"systemReserved": config.system_reserved, "kubeReserved": config.kube_reserved}
     for name, amounts in fields.items():
         for resource, amount in amounts.items():
-            if error := reservation_error(resource, amount, release):
-                return Refusal(Reason.CONFIG_INVALID, f"{error} ({name})")
+            if error := reservation_error(resource, amount, minor_version):
+                return ConfigRejection(Reason.CONFIG_INVALID, f"{error} ({name})")
     return None
 
 
@@ -250,7 +254,7 @@ def check_reserved_memory(
     reserved_memory: tuple[MemoryReservation, ...],
     reservation: Mapping[str, Quantity],
     machine: Machine,
-) -> SystemReserved | Refusal:
+) -> SystemReserved | ConfigRejection:
     """Apply the checks of the Static policy, in kubelet's order.
 
     Args:
@@ -264,19 +268,19 @@ def check_reserved_memory(
     known = {node.id for node in machine.nodes}
     for item in reserved_memory:
         if item.numa_node not in known:
-            return Refusal(
+            return ConfigRejection(
                 Reason.RESERVED_MEMORY_UNKNOWN_NODE,
                 "the reserved memory configuration references a NUMA node "
                 f"{item.numa_node} that does not exist on this machine",
             )
     if message := totals_error(reserved_memory, reservation):
-        return Refusal(Reason.RESERVED_MEMORY_MISMATCH, message)
+        return ConfigRejection(Reason.RESERVED_MEMORY_MISMATCH, message)
     reserved: dict[int, dict[str, int]] = {}
     for item in reserved_memory:
         for resource, quantity in item.limits.items():
             reserved.setdefault(item.numa_node, {})[resource] = quantity.value
     if sum(amounts.get(MEMORY, 0) for amounts in reserved.values()) <= 0:
-        return Refusal(Reason.NO_SYSTEM_RESERVED_MEMORY, NO_RESERVED_MEMORY)
+        return ConfigRejection(Reason.NO_SYSTEM_RESERVED_MEMORY, NO_RESERVED_MEMORY)
     return reserved
 
 
@@ -309,7 +313,7 @@ class Tolerance(NamedTuple):
 
 def resolve_tolerance(
     options: Mapping[str, str], *, gate: bool, image: KernelImage | None
-) -> Tolerance | Refusal:
+) -> Tolerance | ConfigRejection:
     """Turn ``memoryManagerPolicyOptions`` into a bound.
 
     Args:
@@ -319,14 +323,14 @@ def resolve_tolerance(
     """
     unknown = sorted(name for name in options if name != DRIFT_TOLERANCE)
     if unknown:
-        return Refusal(
+        return ConfigRejection(
             Reason.OPTION_UNKNOWN, f'unknown Memory Manager Policy option: "{unknown[0]}"'
         )
     text = options.get(DRIFT_TOLERANCE)
     if text is None:
         return Tolerance(0, ToleranceSource.UNSET)
     if not gate:
-        return Refusal(
+        return ConfigRejection(
             Reason.OPTION_REQUIRES_GATE,
             f'memory manager policy option "{DRIFT_TOLERANCE}" requires the {GATE} feature gate',
         )
@@ -340,18 +344,18 @@ def resolve_tolerance(
     try:
         quantity = parse_quantity(text)
     except QuantityError as error:
-        return Refusal(
+        return ConfigRejection(
             Reason.OPTION_BAD_VALUE,
             f'bad value for option "{DRIFT_TOLERANCE}": {error.message}; '
             'valid are "auto", "off" and a quantity',
         )
     if quantity.nanos < 0:
-        return Refusal(
+        return ConfigRejection(
             Reason.OPTION_NEGATIVE,
             f'bad value for option "{DRIFT_TOLERANCE}": the quantity {text} is negative',
         )
     if quantity.nanos == 0:
-        return Refusal(
+        return ConfigRejection(
             Reason.OPTION_BAD_VALUE,
             f'bad value for option "{DRIFT_TOLERANCE}": the quantity {text} is zero; use "off"',
         )

@@ -6,9 +6,12 @@ is fixed: node count, then node ids ascending, then resources by name.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import NamedTuple, Optional
 
+from attrs import frozen
+
+from memqos.errors import InputError, require_type
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.state import (
     UINT64,
@@ -25,6 +28,76 @@ States = tuple[MachineState, MachineState]
 Tables = tuple[MemoryTable, MemoryTable]
 Found = Optional["Difference"]
 Check = Callable[[int, Cells, str, Tables], Found]
+
+
+@frozen(kw_only=True)
+class DriftResult:
+    """The result of `compare_drift`.
+
+    Attributes:
+        drift_bytes: Current minus recorded memory, for each NUMA node that is in both inputs.
+        exceeded_nodes: The NUMA nodes whose drift exceeds the tolerance.
+        added_nodes: The NUMA nodes that were not recorded.
+        removed_nodes: The recorded NUMA nodes that no longer exist.
+    """
+
+    drift_bytes: Mapping[int, int]
+    exceeded_nodes: tuple[int, ...]
+    added_nodes: tuple[int, ...]
+    removed_nodes: tuple[int, ...]
+
+    @property
+    def within_tolerance(self) -> bool:
+        """Whether the NUMA nodes are the same, and none of them exceeds the tolerance."""
+        return not (self.exceeded_nodes or self.added_nodes or self.removed_nodes)
+
+
+def compare_drift(
+    recorded: Mapping[int, int], current: Mapping[int, int], *, tolerance_bytes: int | None = None
+) -> DriftResult:
+    """Compare the memory of each NUMA node with its recorded size, as KEP-6232 specifies.
+
+    The tolerance is inclusive. It applies to each NUMA node separately, and to gains as well as
+    losses. Released kubelets have no tolerance.
+
+    Args:
+        recorded: The total bytes in the checkpoint, by NUMA node ID.
+        current: The total bytes now (MemTotal), by NUMA node ID.
+        tolerance_bytes: The largest accepted drift. None or 0 requires an exact match.
+
+    Returns:
+        The drift of each NUMA node, and the nodes that fail the comparison.
+
+    Raises:
+        TypeError: An argument has the wrong type.
+        InputError: A number is outside the range of an unsigned 64-bit integer.
+
+    >>> result = compare_drift({0: 8 << 30}, {0: (8 << 30) - 4096}, tolerance_bytes=1 << 20)
+    >>> result.within_tolerance, result.drift_bytes
+    (True, {0: -4096})
+    """
+    tolerance = 0 if tolerance_bytes is None else tolerance_bytes
+    _require_unsigned(tolerance, "tolerance_bytes")
+    for name, sizes in (("recorded", recorded), ("current", current)):
+        require_type(sizes, Mapping, name)
+        for node_id, size in sizes.items():
+            _require_unsigned(node_id, f"a NUMA node ID in {name}")
+            _require_unsigned(size, f"{name}[{node_id}]")
+    common_nodes = sorted(recorded.keys() & current.keys())
+    drifts = {node_id: current[node_id] - recorded[node_id] for node_id in common_nodes}
+    return DriftResult(
+        drift_bytes=drifts,
+        exceeded_nodes=tuple(node for node, drift in drifts.items() if abs(drift) > tolerance),
+        added_nodes=tuple(sorted(current.keys() - recorded.keys())),
+        removed_nodes=tuple(sorted(recorded.keys() - current.keys())),
+    )
+
+
+def _require_unsigned(value: object, name: str) -> None:
+    if isinstance(value, bool) or not isinstance(value, int):
+        raise TypeError(f"{name} is of type {type(value).__name__}; expected int")
+    if not 0 <= value <= UINT64:
+        raise InputError(f"{name} must be between 0 and 2^64-1")
 
 
 class Difference(NamedTuple):

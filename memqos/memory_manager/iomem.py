@@ -58,7 +58,7 @@ class KernelImage:
         size_bytes: lowest start to highest end, None unless the status is `OK`. The span is what
             bounds the drift: gaps between the segments stay reserved as well.
         segments: the entries that count, in file order.
-        is_foreign: the text is not all that a kernel serves, so nothing follows from it. It is
+        is_incomplete: the text is not all that a kernel serves, so nothing follows from it. It is
             cut, or empty: tar and kubectl cp believe the size of 0 that files of /proc claim to
             have.
         parts_bytes: the sum of all named parts, the read-only data included. This much at least
@@ -72,7 +72,7 @@ class KernelImage:
     status: ImageStatus
     size_bytes: int | None
     segments: tuple[Segment, ...]
-    is_foreign: bool = False
+    is_incomplete: bool = False
     parts_bytes: int | None = None
     crash_kernel_bytes: int = 0
 
@@ -82,20 +82,20 @@ class KernelImage:
         return None if self.size_bytes is None else self.size_bytes + self.GRACE_BYTES
 
     @property
-    def is_unseen(self) -> bool:
+    def is_inconclusive(self) -> bool:
         """Whether kubelet, which runs as root, sees more than this text shows."""
-        return self.is_foreign or (
+        return self.is_incomplete or (
             self.status is ImageStatus.HIDDEN and not any(segment.end for segment in self.segments)
         )
 
     @property
     def warning(self) -> str | None:
         """What is odd about it, None for nothing."""
-        if self.is_foreign and self.segments:
+        if self.is_incomplete and self.segments:
             return (
                 f"this copy of /proc/iomem is cut: parts of the kernel are missing; {_NOT_WHOLE}"
             )
-        if self.is_foreign:
+        if self.is_incomplete:
             return (
                 "this is not a copy of /proc/iomem, or an empty one, as tar and kubectl cp make "
                 f"it; {_NOT_WHOLE}"
@@ -118,12 +118,12 @@ class KernelImage:
         return None
 
 
-def bare_iomem(text: str) -> str:
+def strip_line_prefixes(text: str) -> str:
     """Leave out what a mail, grep or a tool for many nodes puts before each line."""
     return re.sub(_BEFORE_RANGE, "", text)
 
 
-def derive_tolerance(iomem: str) -> KernelImage:
+def parse_iomem(iomem: str) -> KernelImage:
     """Find the kernel image in the text of ``/proc/iomem``.
 
     Lines that do not parse are skipped. One zeroed entry makes the whole size unknown, as the KEP
@@ -144,13 +144,13 @@ def derive_tolerance(iomem: str) -> KernelImage:
             status=ImageStatus.ABSENT,
             size_bytes=None,
             segments=(),
-            is_foreign=not re.search(_RANGE, iomem),
+            is_incomplete=not re.search(_RANGE, iomem),
         )
     if any(segment.start == 0 and segment.end == 0 for segment in segments):
         return KernelImage(status=ImageStatus.HIDDEN, size_bytes=None, segments=segments)
     if _is_cut(iomem, {segment.name for segment in segments}):
         return KernelImage(
-            status=ImageStatus.ABSENT, size_bytes=None, segments=segments, is_foreign=True
+            status=ImageStatus.ABSENT, size_bytes=None, segments=segments, is_incomplete=True
         )
     lowest = min(segment.start for segment in segments)
     highest = max(segment.end for segment in segments)

@@ -19,9 +19,9 @@ from memqos.memory_manager.drift import Difference
 from memqos.memory_manager.drift_cause import BOOT_NOISE_BYTES, explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.log_lines import BOOT_MARKERS, is_json_line, startup_lines
-from memqos.memory_manager.reasons import Reason, Refusal, Verdict
+from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.remediation.advice import Action, Remedy, explain_large_drift
-from memqos.memory_manager.result import NodeDrift, StartDecision
+from memqos.memory_manager.result import NodeDrift, ValidationResult
 from memqos.memory_manager.state import MEMORY
 from memqos.quantity import mebibytes
 from memqos.results import MissingInput, SkippedCheck
@@ -173,18 +173,18 @@ _UNEXPLAINED = (
 
 
 @frozen(kw_only=True)
-class LogAnswer:
+class LogDiagnosis:
     """What a log says about the last start that failed.
 
     Attributes:
         decision: kubelet's.
         advice: what to do next on that node.
-        release: NN of the kubelet 1.NN that wrote it, None when it does not say.
+        minor_version: NN of the kubelet 1.NN that wrote it, None when it does not say.
     """
 
-    decision: StartDecision
+    decision: ValidationResult
     advice: Remedy
-    release: int | None
+    minor_version: int | None
 
 
 def is_kubelet_log(data: bytes) -> bool:
@@ -199,7 +199,7 @@ def is_kubelet_log(data: bytes) -> bool:
     return _error(text) is not None
 
 
-def explain_log(text: str, image: KernelImage | None = None) -> LogAnswer:
+def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
     """Answer from kubelet's log alone why it does not start.
 
     Args:
@@ -214,14 +214,14 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogAnswer:
     if (found.cause is None or _is_cut(found.cause)) and (mended := _mend(text)) != text.strip():
         again = _find(mended)
         found = again if again.cause else found
-    cause, drifts, release, host, messages, earlier_cause = found
+    cause, drifts, minor_version, host, messages, earlier_cause = found
     if cause is None:
         problem = f"a kubelet log{_why_no_answer(text, messages)}"
         if earlier_cause is not None:
             problem += f" (only an earlier start failed with {earlier_cause.reason})"
         raise InputError(problem)
-    refused = isinstance(cause, Refusal) and "(pod: " not in cause.message
-    decision = StartDecision(
+    refused = isinstance(cause, ConfigRejection) and "(pod: " not in cause.message
+    decision = ValidationResult(
         verdict=Verdict.ERROR if refused else Verdict.REJECTED,
         reason=cause.reason,
         cause=cause,
@@ -234,23 +234,23 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogAnswer:
     if is_crash_kernel_loss(decision.drifts, image):
         advice = evolve(advice, explanation=explain_drift(decision.drifts, image))
     advice = evolve(advice, needs_recheck=advice.action is Action.LOOK)
-    return LogAnswer(decision=decision, advice=advice, release=release)
+    return LogDiagnosis(decision=decision, advice=advice, minor_version=minor_version)
 
 
 class _Found(NamedTuple):
-    cause: Difference | Refusal | None
+    cause: Difference | ConfigRejection | None
     drifts: Mapping[int, NodeDrift]
-    release: int | None
+    minor_version: int | None
     host: str | None
     messages: Sequence[str]
-    earlier_cause: Difference | Refusal | None = None
+    earlier_cause: Difference | ConfigRejection | None = None
 
 
 def _find(text: str) -> _Found:
     """Find the cause of the last start that failed."""
-    cause: Difference | Refusal | None = None
+    cause: Difference | ConfigRejection | None = None
     drifts: dict[int, NodeDrift] = {}
-    minor = None
+    minor_version = None
     messages, host = _last_failures(text)
     last_start = _last_start(messages)
     if not any(map(_is_memory_failure, last_start)):
@@ -258,7 +258,7 @@ def _find(text: str) -> _Found:
     # Each attempt names one random NUMA node, so earlier attempts of this boot add to the drifts.
     for line in filter(_TELLING.search, messages):
         if version := _VERSION.search(line):
-            minor = parse_int(version[1])
+            minor_version = parse_int(version[1])
         if line.startswith(BOOT_MARKERS):
             drifts = {}
         found = _difference(line) or _error(line)
@@ -267,9 +267,9 @@ def _find(text: str) -> _Found:
             drifts[drift.numa_node] = drift
     if cause is None or cause.reason is not Reason.TOTAL_DIFFERS:
         drifts = {}
-    if isinstance(cause, Refusal) and _last_cause(last_start) is None:
+    if isinstance(cause, ConfigRejection) and _last_cause(last_start) is None:
         cause = None  # the last start got further than the one that logged it
-    return _Found(cause, drifts, minor, host, messages)
+    return _Found(cause, drifts, minor_version, host, messages)
 
 
 def _last_start(messages: Sequence[str]) -> Sequence[str]:
@@ -292,14 +292,14 @@ def _is_memory_failure(line: str) -> bool:
     return any(words in line for words in _UNEXPLAINED) or _last_cause([line]) is not None
 
 
-def _last_cause(messages: Sequence[str]) -> Difference | Refusal | None:
+def _last_cause(messages: Sequence[str]) -> Difference | ConfigRejection | None:
     for line in filter(_TELLING.search, reversed(messages)):
         if cause := _difference(line) or _error(line):
             return cause
     return None
 
 
-def _is_cut(cause: Difference | Refusal) -> bool:
+def _is_cut(cause: Difference | ConfigRejection) -> bool:
     return cause.reason is Reason.TOTAL_DIFFERS and getattr(cause, "field", None) is None
 
 
@@ -382,7 +382,7 @@ def _drift(found: Difference) -> NodeDrift | None:
     return NodeDrift(found.node, now - recorded, recorded)
 
 
-def _unplaced_drift(cause: Difference | Refusal) -> int | None:
+def _unplaced_drift(cause: Difference | ConfigRejection) -> int | None:
     """Return the drift that kubelet 1.37 logs, without the NUMA node and the resource.
 
     None where it may be one of hugepages, whose number somebody has changed.
@@ -443,19 +443,19 @@ def _value(text: str) -> object:
     return numbers if text.startswith("[") else numbers[0] if numbers else None
 
 
-def _error(line: str) -> Refusal | None:
+def _error(line: str) -> ConfigRejection | None:
     line = _QUANTITY.sub(r"\1", line)
     for pattern, reason in _ERRORS:
         if found := re.search(pattern, line):
-            return Refusal(reason, found[1] if found.re.groups == 1 else found[0])
+            return ConfigRejection(reason, found[1] if found.re.groups == 1 else found[0])
     return None
 
 
 def _advice(
-    cause: Difference | Refusal, worst: int | None, image: KernelImage | None, node: str
+    cause: Difference | ConfigRejection, worst: int | None, image: KernelImage | None, node: str
 ) -> Remedy:
     """Say what to do; `worst` is the largest drift of a NUMA node in bytes, where it is known."""
-    if isinstance(cause, Refusal):
+    if isinstance(cause, ConfigRejection):
         return _config_advice(cause, node)
     if _is_cut(cause):
         text = "the line is cut, as journalctl does on a terminal; --no-pager gives all of it"
@@ -478,7 +478,7 @@ def _advice(
     return Remedy(action=Action.REBASELINE, explanation=f"{text}. Run this on {node}")
 
 
-def _config_advice(cause: Refusal, node: str) -> Remedy:
+def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
     ask_there = _ASK_THERE.format(node=node)
     if cause.reason is Reason.UNKNOWN_POLICY:
         names = [

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import NamedTuple
 
 from attrs import frozen
 
@@ -25,7 +24,8 @@ _HUGEPAGES_DIRECTORY = r"hugepages-([0-9]+)kB"
 SystemReserved = Mapping[int, Mapping[str, int]]
 
 
-class Hugepages(NamedTuple):
+@frozen
+class Hugepages:
     """Pages of one size on one node."""
 
     page_size_kib: int

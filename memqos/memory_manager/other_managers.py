@@ -71,7 +71,7 @@ def parse_cpu_list(text: str) -> frozenset[int]:
 
 
 def check_numa_limit(
-    config: KubeletConfig | None, node_count: int, minor: int
+    config: KubeletConfig | None, node_count: int, minor_version: int
 ) -> StartupFailure | SkippedCheck | None:
     """Check that the Topology Manager accepts this many NUMA nodes. Empty ones count too."""
     if config is None or (config.is_partial and config.topology_manager_policy == "none"):
@@ -79,7 +79,7 @@ def check_numa_limit(
         return skipped if node_count > _DEFAULT_LIMIT else None
     if config.topology_manager_policy == "none":
         return None
-    is_configurable = kubelet_has(minor, Feature.NUMA_LIMIT_OPTION)
+    is_configurable = kubelet_has(minor_version, Feature.NUMA_LIMIT_OPTION)
     options = config.topology_manager_policy_options if is_configurable else {}
     limit = options.get(_LIMIT_OPTION, str(_DEFAULT_LIMIT))
     if not re.fullmatch(r"\+?[0-9]{1,18}", limit) or parse_int(limit) < _DEFAULT_LIMIT:

@@ -64,7 +64,7 @@ class Reason(StrEnum):
     CONFIG_INVALID = "config_invalid"
 
 
-class Unknown(StrEnum):
+class UnknownReason(StrEnum):
     """Why nobody can tell whether a kubelet starts: what the answer depends on was not seen."""
 
     KERNEL_IMAGE = "kernel_image_not_collected"
@@ -75,13 +75,13 @@ class Unknown(StrEnum):
     def message(self) -> str:
         """The reason in words."""
         return {
-            Unknown.KERNEL_IMAGE: "collected without /proc/iomem (not root?)",
-            Unknown.HUGEPAGES: "collected without all of /sys/devices/system/node",
-            Unknown.SILENT: "has stopped reporting (down since its reboot?)",
+            UnknownReason.KERNEL_IMAGE: "collected without /proc/iomem (not root?)",
+            UnknownReason.HUGEPAGES: "collected without all of /sys/devices/system/node",
+            UnknownReason.SILENT: "has stopped reporting (down since its reboot?)",
         }[self]
 
 
-class Refusal(NamedTuple):
+class ConfigRejection(NamedTuple):
     """kubelet refuses its own configuration: the reason, and its message."""
 
     reason: Reason

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from attrs import frozen
 
 from memqos._util import counted
 from memqos.memory_manager.assignments import AssignmentFailure
@@ -11,7 +11,7 @@ from memqos.memory_manager.checkpoint.loader import LoadFailure, LoadFailureKind
 from memqos.memory_manager.config import DriftAssumption, Tolerance
 from memqos.memory_manager.drift import Difference
 from memqos.memory_manager.other_managers import StartupFailure
-from memqos.memory_manager.reasons import Reason, Refusal, Verdict
+from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.state import MachineState
 from memqos.quantity import mebibytes
 from memqos.results import SkippedCheck
@@ -21,7 +21,8 @@ STARTING = (Verdict.EXACT, Verdict.TOLERATED)
 CORRUPT = (LoadFailureKind.CORRUPTED, LoadFailureKind.V3_CORRUPTED)
 
 
-class NodeDrift(NamedTuple):
+@frozen(order=True)
+class NodeDrift:
     """How far the memory of one NUMA node has moved since the checkpoint was written; bytes.
 
     Attributes:
@@ -40,7 +41,8 @@ class NodeDrift(NamedTuple):
         return None if self.recorded_bytes is None else self.recorded_bytes + self.drift_bytes
 
 
-class StartDecision(NamedTuple):
+@frozen
+class ValidationResult:
     """What kubelet decides.
 
     Attributes:
@@ -64,7 +66,7 @@ class StartDecision(NamedTuple):
 
     verdict: Verdict
     reason: Reason
-    cause: LoadFailure | Refusal | AssignmentFailure | Difference | None = None
+    cause: LoadFailure | ConfigRejection | AssignmentFailure | Difference | None = None
     tolerance: Tolerance | None = None
     drifts: tuple[NodeDrift, ...] = ()
     file_rewritten: bool = False
@@ -154,7 +156,7 @@ class StartDecision(NamedTuple):
         return first_start | {drift.numa_node: abs(drift.drift_bytes) for drift in self.drifts}
 
 
-def _message(decision: StartDecision) -> str:
+def _message(decision: ValidationResult) -> str:
     reason = decision.reason
     if decision.excess is not None:
         return f"the Memory Manager starts, but kubelet does not: {decision.excess}"
@@ -183,9 +185,9 @@ def _message(decision: StartDecision) -> str:
     return f"kubelet refuses to start: {_cause(decision, bound)}"
 
 
-def _cause(decision: StartDecision, bound: int) -> str:
+def _cause(decision: ValidationResult, bound: int) -> str:
     cause = decision.cause
-    if isinstance(cause, Refusal):
+    if isinstance(cause, ConfigRejection):
         return cause.message
     if isinstance(cause, LoadFailure):
         if cause.kind in CORRUPT:

@@ -30,7 +30,7 @@ from memqos.memory_manager.config import (
     GATE,
     POD_LEVEL_GATE,
     DriftAssumption,
-    Settings,
+    MemoryManagerConfig,
     Tolerance,
     ToleranceSource,
     assume_settings,
@@ -49,8 +49,8 @@ from memqos.memory_manager.other_managers import (
     check_cpu_state,
     check_numa_limit,
 )
-from memqos.memory_manager.reasons import Reason, Refusal, Unknown, Verdict
-from memqos.memory_manager.result import CORRUPT, STARTING, NodeDrift, StartDecision
+from memqos.memory_manager.reasons import ConfigRejection, Reason, UnknownReason, Verdict
+from memqos.memory_manager.result import CORRUPT, STARTING, NodeDrift, ValidationResult
 from memqos.memory_manager.state import MEMORY, CheckpointContent, MachineState, is_hugepages
 from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import (
@@ -62,11 +62,11 @@ from memqos.versions import (
 
 
 def decide(
-    settings: Settings,
+    settings: MemoryManagerConfig,
     machine: Machine,
     checkpoint: LoadedCheckpoint | LoadFailure | None,
     image: KernelImage | None,
-) -> StartDecision:
+) -> ValidationResult:
     """Decide a kubelet start.
 
     Args:
@@ -80,53 +80,53 @@ def decide(
         return _error(refusal)
     if settings.policy_name != "Static":
         return _load_without_validation(settings, checkpoint)
-    if isinstance(settings.system_reserved, Refusal):
+    if isinstance(settings.system_reserved, ConfigRejection):
         return _error(settings.system_reserved)
     tolerance = resolve_tolerance(
         settings.policy_options, gate=settings.drift_tolerance_gate, image=image
     )
-    if isinstance(tolerance, Refusal):
+    if isinstance(tolerance, ConfigRejection):
         return _error(tolerance)
     idle = default_state(machine, settings.system_reserved)
     content = _load(settings, checkpoint)
-    if isinstance(content, StartDecision):
+    if isinstance(content, ValidationResult):
         decision = content
     elif not content.machine_state:
         decision = _start_from_nothing(content, idle)
     else:
         decision = _validate_state(settings, content, content.machine_state, idle, tolerance)
-    return decision._replace(tolerance=tolerance)
+    return evolve(decision, tolerance=tolerance)
 
 
-def _error(cause: LoadFailure | Refusal | Difference) -> StartDecision:
+def _error(cause: LoadFailure | ConfigRejection | Difference) -> ValidationResult:
     if not isinstance(cause, LoadFailure):
         reason = cause.reason
     elif cause.kind in CORRUPT:
         reason = Reason.CHECKPOINT_CORRUPT
     else:
         reason = Reason.CHECKPOINT_INVALID_JSON
-    return StartDecision(verdict=Verdict.ERROR, reason=reason, cause=cause)
+    return ValidationResult(verdict=Verdict.ERROR, reason=reason, cause=cause)
 
 
-def _policy_refusal(settings: Settings) -> Refusal | None:
+def _policy_refusal(settings: MemoryManagerConfig) -> ConfigRejection | None:
     name = settings.policy_name
-    if settings.config_refusal is not None:
-        return settings.config_refusal
+    if settings.config_rejection is not None:
+        return settings.config_rejection
     error = policy_error(name)
     if error and name != "BestEffort":
-        return Refusal(Reason.UNKNOWN_POLICY, error)
+        return ConfigRejection(Reason.UNKNOWN_POLICY, error)
     if name != "Static" and settings.policy_options:
         options = " ".join(sorted(settings.policy_options))
-        return Refusal(
+        return ConfigRejection(
             Reason.OPTION_UNSUPPORTED_FOR_POLICY,
             f'policy "{name}" does not support policy options: {options}',
         )
-    return Refusal(Reason.POLICY_UNAVAILABLE, error) if error else None
+    return ConfigRejection(Reason.POLICY_UNAVAILABLE, error) if error else None
 
 
 def _load(
-    settings: Settings, checkpoint: LoadedCheckpoint | LoadFailure | None
-) -> CheckpointContent | StartDecision:
+    settings: MemoryManagerConfig, checkpoint: LoadedCheckpoint | LoadFailure | None
+) -> CheckpointContent | ValidationResult:
     """Take the content of a checkpoint, or decide what stops kubelet from doing so."""
     if checkpoint is None:
         return CheckpointContent()
@@ -138,7 +138,7 @@ def _load(
             f'[memorymanager] configured policy "{settings.policy_name}" differs from '
             f'state checkpoint policy "{content.policy_name}"'
         )
-        return _error(Refusal(Reason.POLICY_MISMATCH, message))
+        return _error(ConfigRejection(Reason.POLICY_MISMATCH, message))
     for node_id, node in sorted((content.machine_state or {}).items()):
         for resource, table in sorted(((node and node.memory_map) or {}).items()):
             if table is None:
@@ -150,12 +150,12 @@ def _load(
 
 
 def _load_without_validation(
-    settings: Settings, checkpoint: LoadedCheckpoint | LoadFailure | None
-) -> StartDecision:
+    settings: MemoryManagerConfig, checkpoint: LoadedCheckpoint | LoadFailure | None
+) -> ValidationResult:
     content = _load(settings, checkpoint)
-    if isinstance(content, StartDecision):
-        return content._replace(tolerance=_NO_TOLERANCE)
-    return StartDecision(
+    if isinstance(content, ValidationResult):
+        return evolve(content, tolerance=_NO_TOLERANCE)
+    return ValidationResult(
         verdict=Verdict.EXACT,
         reason=Reason.POLICY_NONE_NOT_VALIDATED,
         tolerance=_NO_TOLERANCE,
@@ -167,12 +167,12 @@ def _load_without_validation(
 _NO_TOLERANCE = Tolerance(0, ToleranceSource.UNSET)
 
 
-def _start_from_nothing(content: CheckpointContent, idle: MachineState) -> StartDecision:
+def _start_from_nothing(content: CheckpointContent, idle: MachineState) -> ValidationResult:
     if content.entries:
-        return StartDecision(
+        return ValidationResult(
             verdict=Verdict.REJECTED, reason=Reason.MACHINE_STATE_EMPTY_WITH_ASSIGNMENTS
         )
-    return StartDecision(
+    return ValidationResult(
         verdict=Verdict.EXACT,
         reason=Reason.INITIALIZED,
         file_rewritten=True,
@@ -182,31 +182,31 @@ def _start_from_nothing(content: CheckpointContent, idle: MachineState) -> Start
 
 
 def _validate_state(
-    settings: Settings,
+    settings: MemoryManagerConfig,
     content: CheckpointContent,
     stored: MachineState,
     idle: MachineState,
     tolerance: Tolerance,
-) -> StartDecision:
+) -> ValidationResult:
     items = assignments(
         content.entries or {}, content.pod_entries if settings.pod_level_gate else None
     )
-    per_node = not kubelet_has(settings.release, Feature.NUMA_GROUP_SUMS)
+    per_node = not kubelet_has(settings.minor_version, Feature.NUMA_GROUP_SUMS)
 
-    def decide(order: tuple[Assignment, ...]) -> StartDecision:
+    def decide(order: tuple[Assignment, ...]) -> ValidationResult:
         return _decide(stored, idle, order, tolerance.bytes, per_node=per_node)
 
     decision = decide(items)
     orders = other_orders(items)
-    decision = decision._replace(order_dependent=not orders.complete)
+    decision = evolve(decision, order_dependent=not orders.complete)
     for order in orders.tried:
         other = decide(order)
         if other.verdict is not decision.verdict:
-            decision = decision._replace(
-                order_dependent=True, other_order=(other.verdict, other.reason)
+            decision = evolve(
+                decision, order_dependent=True, other_order=(other.verdict, other.reason)
             )
             break
-    return decision._replace(drifts=_node_drifts(stored, idle))
+    return evolve(decision, drifts=_node_drifts(stored, idle))
 
 
 def _decide(
@@ -216,29 +216,29 @@ def _decide(
     bound_bytes: int,
     *,
     per_node: bool,
-) -> StartDecision:
+) -> ValidationResult:
     applied = apply_assignments(idle, items)
     if isinstance(applied, AssignmentFailure):
-        return StartDecision(
+        return ValidationResult(
             verdict=Verdict.REJECTED, reason=applied.reason, cause=applied, expected=idle
         )
     expected = applied.state
     difference = compare_exactly(stored, expected, per_node=per_node)
     if difference is None:
-        return StartDecision(
+        return ValidationResult(
             verdict=Verdict.EXACT, reason=Reason.EQUAL, state_after=stored, expected=expected
         )
-    if bound_bytes > 0 and applied.misfits:
-        return StartDecision(
+    if bound_bytes > 0 and applied.unsatisfiable:
+        return ValidationResult(
             verdict=Verdict.REJECTED,
-            reason=applied.misfits[0].reason,
-            cause=applied.misfits[0],
+            reason=applied.unsatisfiable[0].reason,
+            cause=applied.unsatisfiable[0],
             expected=expected,
         )
     if bound_bytes > 0:
         difference = compare_within(stored, expected, bound_bytes)
     if difference is None:
-        return StartDecision(
+        return ValidationResult(
             verdict=Verdict.TOLERATED,
             reason=Reason.DRIFT_WITHIN_BOUND,
             file_rewritten=True,
@@ -246,7 +246,7 @@ def _decide(
             expected=expected,
         )
     panics = difference.reason is Reason.KUBELET_WOULD_PANIC
-    return StartDecision(
+    return ValidationResult(
         verdict=Verdict.ERROR if panics else Verdict.REJECTED,
         reason=difference.reason,
         cause=difference,
@@ -280,13 +280,13 @@ class UnknownAnswerError(InputError):
         reason: what that is.
     """
 
-    def __init__(self, reason: Unknown, message: str) -> None:
+    def __init__(self, reason: UnknownReason, message: str) -> None:
         super().__init__(message)
         self.reason = reason
 
 
 @frozen(kw_only=True, slots=False)  # for cached_property
-class Start:
+class ValidationInput:
     """What a start of kubelet is decided on.
 
     Attributes:
@@ -296,7 +296,7 @@ class Start:
         config: kubelet's configuration. None when it is not known: policy and reservations are
             taken to be those that the checkpoint was written with.
         feature_gates: override those of the configuration.
-        release: NN of kubelet 1.NN. Pass None if it is unknown; the default is then assumed.
+        minor_version: NN of kubelet 1.NN. Pass None if it is unknown; the default is then assumed.
         drift_tolerance: sets ``memory-drift-tolerance`` and its gate, whatever the release, for
             the question "what if".
         cpu_checkpoint: the content of ``cpu_manager_state``, None if unknown.
@@ -311,7 +311,7 @@ class Start:
     kernel_image: KernelImage | None = field(validator=optional(instance_of(KernelImage)))
     config: KubeletConfig | None = field(validator=optional(instance_of(KubeletConfig)))
     feature_gates: Mapping[str, bool] = field(factory=dict)
-    _release: int | None = field(default=None, validator=optional(instance_of(int)))
+    _minor_version: int | None = field(default=None, validator=optional(instance_of(int)))
     drift_tolerance: str | None = None
     cpu_checkpoint: bytes | None = None
     online_cpus: frozenset[int] | None = None
@@ -319,14 +319,14 @@ class Start:
     missing_inputs: tuple[MissingInput, ...] = ()
 
     @property
-    def release(self) -> int:
+    def minor_version(self) -> int:
         """The minor version whose rules apply."""
-        return DEFAULT_KUBELET if self._release is None else self._release
+        return DEFAULT_KUBELET if self._minor_version is None else self._minor_version
 
     @property
     def version_assumed(self) -> bool:
         """Whether the kubelet version is unknown."""
-        return self._release is None
+        return self._minor_version is None
 
     @property
     def drift_assumption(self) -> DriftAssumption | None:
@@ -339,7 +339,7 @@ class Start:
     def configured_assumption(self) -> DriftAssumption | None:
         """Like `drift_assumption`, but without regard to `drift_tolerance`."""
         options = self.config.memory_manager_policy_options if self.config else {}
-        return configured_assumption(self.gates, options, self._release)
+        return configured_assumption(self.gates, options, self._minor_version)
 
     @property
     def assumptions(self) -> tuple[str, ...]:
@@ -363,14 +363,14 @@ class Start:
         return (*found, *self._version_warnings())
 
     def _version_warnings(self) -> Iterator[str]:
-        if warning := kubelet_warning(self.release):
+        if warning := kubelet_warning(self.minor_version):
             yield warning
         if self.configured_assumption is not None:
             return
         if self.config is not None and self.config.memory_manager_policy_options:
-            yield f"kubelet 1.{self.release} ignores memoryManagerPolicyOptions"
+            yield f"kubelet 1.{self.minor_version} ignores memoryManagerPolicyOptions"
         if GATE in self.gates and self.drift_tolerance is not None:
-            yield f"kubelet 1.{self.release} does not start with the gate {GATE}; remove it"
+            yield f"kubelet 1.{self.minor_version} does not start with the gate {GATE}; remove it"
 
     @property
     def gates(self) -> Mapping[str, bool]:
@@ -382,20 +382,20 @@ class Start:
         """The checkpoint as this kubelet loads it, None when there is no file."""
         if self.checkpoint is None:
             return None
-        on = resolve_gates(self.gates, self.release).on
+        on = resolve_gates(self.gates, self.minor_version).on
         return load(
             self.checkpoint,
-            release=self.release,
+            minor_version=self.minor_version,
             pod_level_gate=POD_LEVEL_GATE in on,
         )
 
     @cached_property
-    def settings(self) -> Settings:
+    def settings(self) -> MemoryManagerConfig:
         """What the Memory Manager reads of the configuration."""
         if self.config is None:
             return assume_settings(
                 self.loaded,
-                release=self.release,
+                minor_version=self.minor_version,
                 drift_tolerance=self.drift_tolerance,
                 kep_6232=self.drift_assumption is not None,
                 feature_gates=self.gates,
@@ -403,7 +403,7 @@ class Start:
         return settings_from_config(
             evolve(self.config, feature_gates=self.gates),
             self.machine,
-            release=self.release,
+            minor_version=self.minor_version,
             drift_tolerance=self.drift_tolerance,
             kep_6232=self.drift_assumption is not None,
         )
@@ -423,19 +423,19 @@ class Start:
     def other_checks(self) -> tuple[StartupFailure | SkippedCheck, ...]:
         """The checks of the Topology and CPU Managers that failed or were skipped."""
         results = (
-            check_numa_limit(self.config, len(self.machine.nodes), self.release),
+            check_numa_limit(self.config, len(self.machine.nodes), self.minor_version),
             check_cpu_state(self.config, self.cpu_checkpoint, self.online_cpus),
         )
         return tuple(filter(None, results))
 
-    def with_new_checkpoint(self) -> Start:
+    def with_new_checkpoint(self) -> ValidationInput:
         """Return the start after one without a checkpoint: kubelet has written a new one.
 
         No pod is pinned in it, and every release reads it (format v1). It is None if kubelet does
         not start without a checkpoint either.
         """
         fresh = evolve(self, checkpoint=None)
-        state = fresh.decision.state_after
+        state = evaluate(fresh).state_after
         if state is None:
             return fresh
         content = CheckpointContent(
@@ -443,13 +443,8 @@ class Start:
         )
         return evolve(self, checkpoint=encode_v1(content).encode())
 
-    @cached_property
-    def decision(self) -> StartDecision:
-        """What kubelet decides, as far as that is known: see `validate_start`."""
-        return decide_with(self, self.settings)._replace(assumption=self.drift_assumption)
 
-
-def validate_start(start: Start) -> StartDecision:
+def validate_checkpoint(inputs: ValidationInput) -> ValidationResult:
     """Say whether kubelet starts with this checkpoint on this machine, and why.
 
     Source: kubelet's ``policy_static.go``, and KEP-6232 for the drift tolerance.
@@ -459,94 +454,104 @@ def validate_start(start: Start) -> StartDecision:
 
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
     >>> machine = Machine((node,), capacity_bytes=8 << 30)
-    >>> start = Start(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
-    >>> validate_start(start).reason
+    >>> start = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
+    >>> validate_checkpoint(start).reason
     <Reason.CHECKPOINT_INVALID_JSON: 'checkpoint_invalid_json'>
     """
-    require_type(start, Start, "start")
-    decision = start.decision
+    require_type(inputs, ValidationInput, "inputs")
+    decision = evaluate(inputs)
     if decision.expected is None or decision.verdict in STARTING:
         return decision
     if decision.reason in (Reason.RESOURCE_SET_DIFFERS, Reason.ASSIGNMENT_RESOURCE_MISSING):
-        _require_hugepages(start)
-    image = start.kernel_image
+        _require_hugepages(inputs)
+    image = inputs.kernel_image
     tolerance = decision.tolerance
     if (
-        (image is None or image.is_unseen)
+        (image is None or image.is_inconclusive)
         and tolerance is not None
         and tolerance.source is ToleranceSource.UNDERIVABLE
-        and _is_tolerable(start, decision)
+        and _is_tolerable(inputs, decision)
     ):
         why = image.warning if image else "give its /proc/iomem (--iomem FILE)"
         raise UnknownAnswerError(
-            Unknown.KERNEL_IMAGE,
+            UnknownReason.KERNEL_IMAGE,
             "memory-drift-tolerance is auto and a NUMA node has drifted, so the answer depends on "
             f"the kernel image of that boot, which is not known: {why}",
         )
     return decision
 
 
-def _is_tolerable(start: Start, decision: StartDecision) -> bool:
+def evaluate(inputs: ValidationInput) -> ValidationResult:
+    """Run kubelet's startup checks, treating the inputs as complete."""
+    return evolve(decide_with(inputs, inputs.settings), assumption=inputs.drift_assumption)
+
+
+def _is_tolerable(inputs: ValidationInput, decision: ValidationResult) -> bool:
     """Whether a large enough tolerance lets kubelet start."""
     drift = max((abs(drift.drift_bytes) for drift in decision.drifts), default=0)
     options = {DRIFT_TOLERANCE: str(drift or 1)}
-    return decide_with(start, start.settings._replace(policy_options=options)).verdict in STARTING
-
-
-def decide_with(start: Start, settings: Settings, machine: Machine | None = None) -> StartDecision:
-    """Decide a start with other settings than its own, or on another machine."""
-    machine = machine or start.machine
-    if _sum_needs_machine(start, settings):
-        settings = settings._replace(system_reserved={})
-    decision = decide(settings, machine, start.loaded, start.kernel_image)
-    decision = decision._replace(
-        other_failures=tuple(
-            item for item in start.other_checks if isinstance(item, StartupFailure)
-        ),
-        skipped=tuple(_skipped_checks(start, decision)),
+    return (
+        decide_with(inputs, inputs.settings._replace(policy_options=options)).verdict in STARTING
     )
-    if not start.machine_known:
-        return decision._replace(state_after=None, expected=None, file_rewritten=False)
-    if start.config is None or decision.verdict not in STARTING:
+
+
+def decide_with(
+    inputs: ValidationInput, settings: MemoryManagerConfig, machine: Machine | None = None
+) -> ValidationResult:
+    """Decide a start with other settings than its own, or on another machine."""
+    machine = machine or inputs.machine
+    if _sum_needs_machine(inputs, settings):
+        settings = settings._replace(system_reserved={})
+    decision = decide(settings, machine, inputs.loaded, inputs.kernel_image)
+    decision = evolve(
+        decision,
+        other_failures=tuple(
+            item for item in inputs.other_checks if isinstance(item, StartupFailure)
+        ),
+        skipped=tuple(_skipped_checks(inputs, decision)),
+    )
+    if not inputs.machine_known:
+        return evolve(decision, state_after=None, expected=None, file_rewritten=False)
+    if inputs.config is None or decision.verdict not in STARTING:
         return decision
-    return decision._replace(excess=excess_reservation(start.config, machine))
+    return evolve(decision, excess=excess_reservation(inputs.config, machine))
 
 
-def _sum_needs_machine(start: Start, settings: Settings) -> bool:
+def _sum_needs_machine(inputs: ValidationInput, settings: MemoryManagerConfig) -> bool:
     """Return whether reservedMemory must match a percentage of an unknown capacity."""
-    if start.machine_known or start.config is None or not start.config.reserved_memory:
+    if inputs.machine_known or inputs.config is None or not inputs.config.reserved_memory:
         return False
-    threshold = start.config.memory_available or ""
+    threshold = inputs.config.memory_available or ""
     is_relative = threshold.endswith("%") and threshold not in ("0%", "100%")
-    return is_relative and isinstance(settings.system_reserved, Refusal)
+    return is_relative and isinstance(settings.system_reserved, ConfigRejection)
 
 
-def _skipped_checks(start: Start, decision: StartDecision) -> Iterator[SkippedCheck]:
-    if start.config is None:
+def _skipped_checks(inputs: ValidationInput, decision: ValidationResult) -> Iterator[SkippedCheck]:
+    if inputs.config is None:
         yield SkippedCheck("configuration", MissingInput.KUBELET_CONFIG)
-    if start.checkpoint is None:
+    if inputs.checkpoint is None:
         yield SkippedCheck("memory-manager-state", MissingInput.CHECKPOINT)
-    if _sum_needs_machine(start, start.settings):
+    if _sum_needs_machine(inputs, inputs.settings):
         yield SkippedCheck("reserved-memory-sum", MissingInput.NUMA_TOPOLOGY)
-    if not start.machine_known:
+    if not inputs.machine_known:
         for check in ("reservation-fits-machine", NUMA_LIMIT_CHECK):
             yield SkippedCheck(check, MissingInput.NUMA_TOPOLOGY)
-    image_bytes = start.kernel_image.size_bytes if start.kernel_image else None
+    image_bytes = inputs.kernel_image.size_bytes if inputs.kernel_image else None
     if image_bytes is None and any(drift.drift_bytes for drift in decision.drifts):
         yield SkippedCheck("drift-cause", MissingInput.IOMEM)
-    yield from (item for item in start.other_checks if isinstance(item, SkippedCheck))
+    yield from (item for item in inputs.other_checks if isinstance(item, SkippedCheck))
 
 
-def _require_hugepages(start: Start) -> None:
+def _require_hugepages(inputs: ValidationInput) -> None:
     """Refuse to compare hugepages that are not known with those of the checkpoint."""
-    loaded = start.loaded
+    loaded = inputs.loaded
     state = (isinstance(loaded, LoadedCheckpoint) and loaded.content.machine_state) or {}
-    for node in start.machine.nodes:
+    for node in inputs.machine.nodes:
         recorded = state.get(node.id)
         names = sorted(filter(is_hugepages, (recorded and recorded.memory_map) or ()))
         if node.hugepages is None and names:
             raise UnknownAnswerError(
-                Unknown.HUGEPAGES,
+                UnknownReason.HUGEPAGES,
                 f"the checkpoint has {names[0]} on NUMA node {node.id}, and the hugepages of this "
                 "machine are not known: copy all of /sys/devices/system/node, or use "
                 "memqos snapshot",

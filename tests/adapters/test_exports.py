@@ -8,7 +8,7 @@ from memqos.adapters import (
     read_kubelet_config,
     read_oom_tree,
     read_recording,
-    read_start,
+    read_validation_input,
 )
 
 
@@ -23,7 +23,7 @@ def test_paths(tmp_path: Path) -> None:
     (tmp_path / "recording").write_text("")
 
     for kind in (str, Path):
-        assert read_start(kind(root)).release == 38
+        assert read_validation_input(kind(root)).minor_version == 38
         assert read_boots(kind(root)).boots == ()
         assert read_kubelet_config(kind(config)) == read_kubelet_config([kind(config)])
         assert list(read_recording(kind(tmp_path / "recording"))) == []

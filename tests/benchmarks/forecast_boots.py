@@ -18,9 +18,9 @@ from memqos.memory_manager import (
     KernelImage,
     Machine,
     NUMANode,
-    Start,
+    ValidationInput,
     forecast_reboot,
-    validate_start,
+    validate_checkpoint,
 )
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.iomem import ImageStatus
@@ -59,10 +59,10 @@ def machines() -> Iterator[tuple[str, tuple[Boot, ...]]]:
         yield path.stem, parse_boots(path.read_text(encoding="utf-8")).boots
 
 
-def start_on(boot: Boot, *, drift_tolerance: str | None = None) -> Start:
+def start_on(boot: Boot, *, drift_tolerance: str | None = None) -> ValidationInput:
     """Return the validation input for a checkpoint written during this boot."""
     nodes = tuple(NUMANode(node, size, ()) for node, size in boot.memory_bytes.items())
-    start = Start(
+    start = ValidationInput(
         machine=Machine(nodes, sum(boot.memory_bytes.values())),
         checkpoint=None,
         kernel_image=KernelImage(
@@ -74,14 +74,14 @@ def start_on(boot: Boot, *, drift_tolerance: str | None = None) -> Start:
         config=None,
         drift_tolerance=drift_tolerance,
     )
-    state = machine_state_document(validate_start(start).state_after)
+    state = machine_state_document(validate_checkpoint(start).state_after)
     checkpoint = {"policyName": "Static", "machineState": state, "checksum": 0}
     return evolve(start, checkpoint=json.dumps(checkpoint).encode())
 
 
 def compare(score: Score, forecast: Forecast, before: Boot, after: Boot) -> None:
     """Score one reboot against the forecast for the kernel's actual NUMA node."""
-    landing = next(item for item in forecast.landings if item.numa_node == after.image_node)
+    landing = next(item for item in forecast.placements if item.numa_node == after.image_node)
     off = 0
     for node in landing.memory:
         size = after.memory_bytes[node.numa_node]
@@ -90,7 +90,7 @@ def compare(score: Score, forecast: Forecast, before: Boot, after: Boot) -> None
     score.reboots += 1
     score.moved += moved
     score.expected += sum(
-        item.chance for item in forecast.landings if item.numa_node != before.image_node
+        item.probability for item in forecast.placements if item.numa_node != before.image_node
     )
     if moved and forecast.image_source != "measured":
         score.first += 1

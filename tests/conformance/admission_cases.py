@@ -14,7 +14,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from attrs import frozen
+from attrs import astuple, frozen
 
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager.admission import TOPOLOGY_POLICIES, admit_container
@@ -65,7 +65,7 @@ def _random_case(random: Random) -> Case:
             blocks = tuple(Block(group, name, size) for name, size in requests.items())
             entries = {**(content.entries or {}), f"pod-{group[0]}-{number}": {"main": blocks}}
             applied = apply_assignments(idle, assignments(entries, None))
-            if not isinstance(applied, AssignmentFailure) and not applied.misfits:
+            if not isinstance(applied, AssignmentFailure) and not applied.unsatisfiable:
                 content = CheckpointContent("Static", applied.state, entries)
     policy, scope = random.choice(TOPOLOGY_POLICIES), random.choice(("container", "pod"))
     return Case(machine, content, policy, scope, _random_requests(random, random.randint(1, 3)))
@@ -98,7 +98,8 @@ def _question(case: Case) -> dict[str, Any]:
             "node_id": node.id,
             "memory": node.memory_bytes,
             "hugepages": [
-                {"page_size": size, "num_pages": count} for size, count in node.hugepages or ()
+                {"page_size": size, "num_pages": count}
+                for size, count in map(astuple, node.hugepages or ())
             ],
         }
         for node in case.machine.nodes

@@ -15,10 +15,11 @@ from attrs import evolve
 
 from memqos.kubelet.config import parse_kubelet_config
 from memqos.memory_manager import (
-    Start,
+    ValidationInput,
     advise,
-    derive_tolerance,
+    evaluate,
     forecast_reboot,
+    parse_iomem,
     prepare_reboot,
     reserve_memory,
 )
@@ -39,7 +40,7 @@ _NUMA_NODES = [
     for node in (0, 1)
 ]
 _MACHINE = machine_of(_NUMA_NODES)
-_IMAGE = derive_tolerance(
+_IMAGE = parse_iomem(
     "01000000-01ffffff : Kernel code\n02000000-02ffffff : Kernel rodata\n"
     "03000000-033fffff : Kernel data\n03400000-03bfffff : Kernel bss\n"
 )
@@ -102,21 +103,21 @@ def memory_manager_advice(chance: Random, minor: int) -> Iterator[Question]:
             if chance.random() < 0.3
         },
     }
-    start = Start(
+    start = ValidationInput(
         machine=_MACHINE,
         checkpoint=None,
         kernel_image=_IMAGE,
         config=parse_kubelet_config(config),
-        release=minor,
+        minor_version=minor,
     )
-    config = _edit(config, advise(start, start.decision).fields)
+    config = _edit(config, advise(start, evaluate(start)).fields)
     yield from _startup_questions(config)
     parsed = parse_kubelet_config(config)
     running = evolve(start, config=parsed).with_new_checkpoint()
     for step in prepare_reboot(forecast_reboot(running, ()), running, ()):
         if step.fields:
             yield from _startup_questions(_edit(config, step.fields))
-    reservation = reserve_memory(parsed, _MACHINE, release=minor)
+    reservation = reserve_memory(parsed, _MACHINE, minor_version=minor)
     if reservation.refusal is None:
         yield from _startup_questions(_edit(config, reservation.fields))
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from attrs import evolve
 
-from memqos.memory_manager import forecast_reboot, validate_start
+from memqos.memory_manager import forecast_reboot, validate_checkpoint
 from tests.support.boots import boots as captured
 from tests.support.boots import configs
 
@@ -48,7 +48,7 @@ def test_help_makes_each_captured_reboot_certain(script: dict[str, Any], help_: 
             if tolerance is not None:
                 after = script["start_on"](boots[number], drift_tolerance=tolerance)
                 then = evolve(start, machine=after.machine)
-                started.add(validate_start(then).starts)
+                started.add(validate_checkpoint(then).starts)
 
     assert outcomes == {"starts"}
     assert started <= {True}
@@ -67,7 +67,9 @@ def test_another_kernel_is_bounded_by_its_size(script: dict[str, Any]) -> None:
             forecast = forecast_reboot(
                 script["start_on"](boots[-1]), boots, next_image_bytes=then.image_bytes
             )
-            landing = next(item for item in forecast.landings if item.numa_node == then.image_node)
+            landing = next(
+                item for item in forecast.placements if item.numa_node == then.image_node
+            )
             assert landing.outcome != "starts"
             for node in landing.memory:
                 size = then.memory_bytes[node.numa_node]
@@ -97,7 +99,7 @@ def test_the_released_kubelets_stay_down_where_it_was_forecast(
         )
         forecast = forecast_reboot(script["start_on"](boots[last]), boots[: last + 1])
         node = boots[coming].image_node
-        (outcome,) = (item.outcome for item in forecast.landings if item.numa_node == node)
+        (outcome,) = (item.outcome for item in forecast.placements if item.numa_node == node)
         answers.add((str(outcome), case["answer"]["starts"]))
 
     assert len(cases) == 60

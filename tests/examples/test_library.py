@@ -15,7 +15,7 @@ from memqos import adapters, memory_manager, memory_qos, oom
 from memqos.adapters import read_cgroups
 from memqos.cgroup import CgroupTree
 from memqos.kubelet import loader as kubelet
-from memqos.memory_manager import Machine, Start
+from memqos.memory_manager import Machine, ValidationInput
 from memqos.memory_qos import CgroupState, FindingCode
 from tests.support.cgroups import capture
 
@@ -97,7 +97,7 @@ def test_the_page(folder: Path) -> None:
     program = "".join(
         re.sub(f"^{indent}", "", block, flags=re.MULTILINE) for indent, block in blocks
     )
-    program = re.sub(r'(read_start|read_boots)\("/"\)', r'\1("node")', program)
+    program = re.sub(r'(read_validation_input|read_boots)\("/"\)', r'\1("node")', program)
     program = program.replace("read_cgroups()", 'read_cgroups(root="tree")')
     (folder / "program.py").write_text(program)
     assert run(folder / "program.py", folder=folder).endswith("no-fire\n")
@@ -132,18 +132,18 @@ def test_docstrings(door: Any) -> None:
 
 TEXT: Any = "/"
 BYTES: Any = b"1-2 : Kernel code"
-START = Start(machine=Machine((), 0), checkpoint=None, kernel_image=None, config=None)
+START = ValidationInput(machine=Machine((), 0), checkpoint=None, kernel_image=None, config=None)
 CALLS: list[Callable[[], object]] = [
-    lambda: memory_manager.validate_start(TEXT),
+    lambda: memory_manager.validate_checkpoint(TEXT),
     lambda: memory_manager.advise(TEXT, TEXT),
     lambda: memory_manager.advise(START, TEXT),
     lambda: memory_manager.rebaseline(TEXT),
-    lambda: memory_manager.derive_tolerance(BYTES),
+    lambda: memory_manager.parse_iomem(BYTES),
     lambda: memory_manager.explain_log(BYTES, None),
     lambda: evolve(START, machine=TEXT),
     lambda: evolve(START, checkpoint=TEXT),
     lambda: evolve(START, config=TEXT),
-    lambda: evolve(START, release=TEXT),
+    lambda: evolve(START, minor_version=TEXT),
     lambda: kubelet.parse_kubelet(BYTES),
     lambda: memory_qos.plan_cgroups(TEXT),
     lambda: memory_qos.audit_cgroups(TEXT),

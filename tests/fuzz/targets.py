@@ -203,7 +203,7 @@ TARGETS = (
         text(cgroup.parse_pressure),
         words("some avg10=0.00 avg60=1.50 avg300=0.00 total=7\nfull avg10=0.00 total=1\n"),
     ),
-    Target("iomem", text(manager.derive_tolerance), files(f"{NODES}proc/iomem")),
+    Target("iomem", text(manager.parse_iomem), files(f"{NODES}proc/iomem")),
     Target("meminfo", text(parse_mem_total), files(f"{NODES}proc/meminfo")),
     Target(
         "node-meminfo",
@@ -227,7 +227,7 @@ TARGETS = (
     Target("json", gojson.parse, files(f"{NODES}var/lib/kubelet/memory_manager_state")),
     Target(
         "checkpoint",
-        lambda data: [load(data, release=release) for release in (35, 36, 37)],
+        lambda data: [load(data, minor_version=release) for release in (35, 36, 37)],
         files(
             f"{NODES}var/lib/kubelet/memory_manager_state", "tests/data/reports/drift/*state.json"
         ),

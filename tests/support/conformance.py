@@ -16,7 +16,7 @@ from memqos.manifests.admission import default_requests
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
-from memqos.memory_manager.config import Settings, check_reserved_memory
+from memqos.memory_manager.config import MemoryManagerConfig, check_reserved_memory
 from memqos.memory_manager.validate import decide
 from memqos.memory_qos import Driver, Plan, plan_cgroups
 from memqos.memory_qos.config import resolve_config
@@ -110,7 +110,7 @@ def _recorded_state(text: str | None) -> object:
 
 
 def _load(question: Question, minor: int) -> LoadedCheckpoint | LoadFailure | None:
-    loaded = load(question["checkpoint"].encode(), release=minor)
+    loaded = load(question["checkpoint"].encode(), minor_version=minor)
     if isinstance(loaded, LoadFailure) or loaded.content.policy_name != question["policy"]:
         return None
     nodes = (loaded.content.machine_state or {}).values()
@@ -129,19 +129,19 @@ def _start(question: Question, minor: int) -> Answer | None:
     )
     wanted = {name: parse_quantity(text) for name, text in question["reservation"].items()}
     gates = question.get("gates") or {}
-    settings = Settings(
+    settings = MemoryManagerConfig(
         policy_name=question["policy"],
         policy_options={},
         drift_tolerance_gate=False,
         pod_level_gate=gates.get("PodLevelResourceManagers", False),
         system_reserved=check_reserved_memory(reserved, wanted, machine),
-        release=minor,
+        minor_version=minor,
     )
     text = question["checkpoint"]
     loaded = (
         None
         if text is None
-        else load(text.encode(), release=minor, pod_level_gate=settings.pod_level_gate)
+        else load(text.encode(), minor_version=minor, pod_level_gate=settings.pod_level_gate)
     )
     decision = decide(settings, machine, loaded, None)
     if decision.order_dependent:

@@ -11,8 +11,13 @@ import pytest
 
 from memqos.kubelet.config import MemoryReservation
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
-from memqos.memory_manager.config import DRIFT_TOLERANCE, GATE, Settings, check_reserved_memory
-from memqos.memory_manager.iomem import KernelImage, derive_tolerance
+from memqos.memory_manager.config import (
+    DRIFT_TOLERANCE,
+    GATE,
+    MemoryManagerConfig,
+    check_reserved_memory,
+)
+from memqos.memory_manager.iomem import KernelImage, parse_iomem
 from memqos.memory_manager.machine import Hugepages, Machine, NUMANode
 from memqos.memory_manager.state import CheckpointContent
 from memqos.quantity import Quantity, bytes_quantity
@@ -51,7 +56,7 @@ def v3_text(document: object) -> str:
 
 def content(document: object) -> CheckpointContent:
     """Turn decoded content into the library's record."""
-    loaded = load(v3_text(document).encode(), release=38)
+    loaded = load(v3_text(document).encode(), minor_version=38)
     assert isinstance(loaded, LoadedCheckpoint), loaded
     return loaded.content
 
@@ -120,7 +125,7 @@ def gates(case: Case) -> dict[str, bool]:
     return dict(case["gates"]) | ({GATE: True} if case.get("tolerance_bytes") else {})
 
 
-def settings(case: Case) -> Settings:
+def settings(case: Case) -> MemoryManagerConfig:
     """Return kubelet's settings of a case of validate.json."""
     reserved = tuple(
         MemoryReservation(node, {name: bytes_quantity(value) for name, value in limits.items()})
@@ -129,7 +134,7 @@ def settings(case: Case) -> Settings:
     wanted: dict[str, Quantity] = {
         name: bytes_quantity(value) for name, value in node_reservation(case).items()
     }
-    return Settings(
+    return MemoryManagerConfig(
         policy_name=case["policy_name"],
         policy_options=policy_options(case),
         drift_tolerance_gate=gates(case).get(GATE, False),
@@ -141,10 +146,10 @@ def settings(case: Case) -> Settings:
 def checkpoint(case: Case) -> LoadedCheckpoint | LoadFailure | None:
     """Return the checkpoint of a case of validate.json as 1.38 loads it."""
     text = file_text(case)
-    return None if text is None else load(text.encode(), release=38)
+    return None if text is None else load(text.encode(), minor_version=38)
 
 
 def image(case: Case) -> KernelImage | None:
     """Return the kernel image of a case of validate.json."""
     text = case.get("iomem")
-    return None if text is None else derive_tolerance(text)
+    return None if text is None else parse_iomem(text)

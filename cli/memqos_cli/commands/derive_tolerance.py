@@ -65,9 +65,9 @@ def _text(image: KernelImage, source: str) -> str:
             "hidden": f"addresses of the kernel image are hidden in {source}",
             "absent": f"there is no entry for the kernel image in {source}",
         }[image.status]
-        if image.is_foreign:
+        if image.is_incomplete:
             why = f"{source} is not a whole /proc/iomem"
-        if image.is_unseen:
+        if image.is_inconclusive:
             return f"not known: {why}\n"
         head = f"no bound: {why}; kubelet would compare exactly\n"
     else:

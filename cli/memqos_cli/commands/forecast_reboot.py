@@ -8,11 +8,11 @@ import click
 from attrs import evolve
 
 from memqos.adapters.fleet.forecast import ForecastOptions, forecast_fleet, forecast_node
-from memqos.adapters.fleet.reader import Newest
+from memqos.adapters.fleet.reader import LatestPerNode
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.errors import InputError
-from memqos.memory_manager import Outcome
+from memqos.memory_manager import RebootOutcome
 from memqos.memory_qos import name_cgroups
 from memqos_cli.exit_codes import NO, NO_ANSWER, YES
 from memqos_cli.options.cgroup import read_pods
@@ -80,9 +80,9 @@ def command(
         raise click.UsageError("with SNAPSHOT, --kubelet-config must be a file")
     asked = ForecastOptions(**options)
     if snapshots:
-        fleet = Newest(forecast_fleet(snapshots, asked))
+        fleet = LatestPerNode(forecast_fleet(snapshots, asked))
     else:
-        fleet = Newest([forecast_node(host.root, host, asked)])
+        fleet = LatestPerNode([forecast_node(host.root, host, asked)])
     reports = list(fleet)
     if not reports:
         raise InputError(f"there are no snapshots in {', '.join(snapshots)}")
@@ -104,5 +104,5 @@ def command(
         note(text)
     outcomes = {report.forecast.outcome for report in reports if report.forecast is not None}
     failed = any(report.error is not None for report in reports)
-    code = NO if outcomes - {Outcome.STARTS} else NO_ANSWER if failed else YES
+    code = NO if outcomes - {RebootOutcome.STARTS} else NO_ANSWER if failed else YES
     click.get_current_context().exit(code)

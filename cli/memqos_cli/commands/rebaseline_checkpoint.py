@@ -11,7 +11,7 @@ from attrs import evolve
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.boot_history import read_boots
-from memqos.adapters.node.checkpoint_reader import StartInputs
+from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.adapters.node.checkpoint_writer import (
     KubeletRunningError,
     StateFileError,
@@ -22,12 +22,13 @@ from memqos.adapters.node.checkpoint_writer import (
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import HostIOError, InputError
 from memqos.memory_manager import (
-    Rebaselined,
+    RebaselineResult,
     Remedy,
-    Start,
+    ValidationInput,
     advise,
+    evaluate,
     rebaseline,
-    validate_start,
+    validate_checkpoint,
     what_if,
 )
 from memqos_cli.exit_codes import NO, YES
@@ -86,7 +87,7 @@ def command(
         with suppress(HostIOError):  # reported when the metrics are published
             write_atomically(textfile, b"")  # an error must not leave the last boot's verdict
     inputs = read_node(**options)
-    start, path = inputs.start, inputs.checkpoint_file
+    start, path = inputs.validation, inputs.checkpoint_file
     if start is None:
         raise InputError(
             "a kubelet log; give the checkpoint itself", source=inputs.checkpoint_path
@@ -96,7 +97,7 @@ def command(
             "--write cannot change an archive, or a copy with other text in it; run this on the "
             "node, or on the unpacked files"
         )
-    validate_start(start)  # raises where the answer is not known
+    validate_checkpoint(start)  # raises where the answer is not known
     made = rebaseline(start)
     outcome = Outcome(refusal=made.refusal)
     try:
@@ -118,8 +119,8 @@ def command(
 def _write(
     host: Host,
     path: str,
-    start: Start,
-    result: Rebaselined,
+    start: ValidationInput,
+    result: RebaselineResult,
     *,
     backup_dir: str | None,
     force: bool,
@@ -146,9 +147,9 @@ def _write(
 def _publish(
     textfile: str,
     host: Host,
-    inputs: StartInputs,
-    start: Start,
-    result: Rebaselined,
+    inputs: NodeInputs,
+    start: ValidationInput,
+    result: RebaselineResult,
     *,
     written: bool,
 ) -> None:
@@ -159,7 +160,9 @@ def _publish(
     results = what_if(current, kernel_release=read_kernel(host), boots=read_boots(host).boots)
     is_pending = result.checkpoint is not None and not written
     is_unknown = results["configured"].verdict is None
-    decision = None if is_unknown or (is_pending and current.decision.starts) else current.decision
+    decision = (
+        None if is_unknown or (is_pending and evaluate(current).starts) else evaluate(current)
+    )
     metrics = validation_metrics(inputs, decision, results, before=result.decision)
     try:
         write_atomically(textfile, metrics.encode())
@@ -168,7 +171,7 @@ def _publish(
 
 
 def _report(
-    inputs: StartInputs, made: Rebaselined, advice: Remedy, outcome: Outcome, output: str
+    inputs: NodeInputs, made: RebaselineResult, advice: Remedy, outcome: Outcome, output: str
 ) -> None:
     if output == "text":
         text = rebaseline_text(inputs, made, advice, outcome)

@@ -11,7 +11,7 @@ import click
 
 from memqos.adapters.fleet.reader import (
     FleetOptions,
-    Newest,
+    LatestPerNode,
     available_cores,
     find_inputs,
     read_fleet,
@@ -116,7 +116,7 @@ def command(
         options = FleetOptions(kubelet_version=kubelet_version, drift_tolerance=drift_tolerance)
         inputs = chain.from_iterable(map(find_inputs, snapshots))
         found = read_fleet(inputs, options, jobs=jobs or available_cores())
-    fleet = Newest(found)
+    fleet = LatestPerNode(found)
     outcomes = iter(fleet)
     if anonymous:
         from secrets import token_bytes  # loads OpenSSL
@@ -135,7 +135,7 @@ def command(
     notes = [*report_notes(summary), *fleet.warnings]
     if drift_tolerance is not None and any(map(_is_result, snapshots)):
         notes.append("--drift-tolerance changes nothing for results, which are decided already")
-    code = NO if summary.refused else YES if summary.is_whole else NO_ANSWER
+    code = NO if summary.refused else YES if summary.is_complete else NO_ANSWER
     for text in notes[:1] if code == NO_ANSWER else notes:
         note(text)
     click.get_current_context().exit(code)

@@ -19,8 +19,9 @@ from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager import (
     Reservation,
-    Start,
+    ValidationInput,
     admit_container,
+    evaluate,
     keep_reservation,
     parse_requests,
     reserve_memory,
@@ -110,12 +111,12 @@ def command(
     config, machine, image = read_reservations(**options)
     if kubelet_version is None and (detected := read_release(host)):
         kubelet_version = detected[0]
-    start = Start(
+    start = ValidationInput(
         machine=machine,
         checkpoint=None,
         kernel_image=image,
         config=config,
-        release=kubelet_version,
+        minor_version=kubelet_version,
     )
     overrides = system_reserved | kube_reserved | eviction_hard
     reservation = None
@@ -129,7 +130,7 @@ def command(
         reservations=overrides,
         image_bytes=image.size_bytes if image else None,
         numa_nodes=numa_nodes,
-        release=start.release,
+        minor_version=start.minor_version,
     )
     is_accepted = _report(host, start, reservation, requests, output)
     click.get_current_context().exit(YES if is_accepted else NO)
@@ -137,7 +138,7 @@ def command(
 
 def _report(
     host: Host,
-    start: Start,
+    start: ValidationInput,
     reservation: Reservation,
     requests: dict[str, int] | None,
     output: str,
@@ -156,7 +157,7 @@ def _report(
     is_accepted = reservation.refusal is None
     if requests and is_accepted:
         allocation = summarize_allocation(reservation.state, read_pod_names(host))
-        admission = admit_container(allocation, requests, start.config, start.release)
+        admission = admit_container(allocation, requests, start.config, start.minor_version)
         is_accepted = admission.admitted
         fields["pod"] = admission_fields(admission, requests)
         scope = "With this reservation, on an idle machine:\n" if reservation.fields else ""
@@ -170,13 +171,13 @@ def _report(
     return is_accepted
 
 
-def _warnings(start: Start, reservation: Reservation) -> Iterator[str]:
+def _warnings(start: ValidationInput, reservation: Reservation) -> Iterator[str]:
     config = start.config
     yield from config.notes if config else ()
-    if warning := kubelet_warning(start.release):
+    if warning := kubelet_warning(start.minor_version):
         yield warning
     if not reservation.fields:
-        if not start.decision.starts:
+        if not evaluate(start).starts:
             yield _STALE
         return
     if config is None:

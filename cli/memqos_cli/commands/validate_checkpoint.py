@@ -10,7 +10,7 @@ import click
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import InputError
-from memqos.memory_manager import advise, validate_start
+from memqos.memory_manager import advise, validate_checkpoint
 from memqos_cli.exit_codes import NO, YES
 from memqos_cli.options.common import output_option
 from memqos_cli.options.kubelet import checkpoint_options, note_missing_inputs, read_node
@@ -56,21 +56,21 @@ def command(output: str, textfile: str | None, **options: Any) -> None:
         from memqos.adapters.node.boot_history import read_boots
         from memqos.memory_manager import what_if
         from memqos_cli.output.memory_manager.metrics import validation_metrics
-    if inputs.start is not None:
+    if inputs.validation is not None:
         if with_metrics:
             kernel, (boots, warning) = read_kernel(options["host"]), read_boots(options["host"])
-            results = what_if(inputs.start, kernel_release=kernel, boots=boots)
+            results = what_if(inputs.validation, kernel_release=kernel, boots=boots)
             if warning:
                 note(warning)
         if textfile is not None and results["configured"].verdict is None:
             # The metrics say that it is not known, and the error that follows says why.
             write_atomically(textfile, validation_metrics(inputs, None, results).encode())
-        decision = validate_start(inputs.start)
-        if decision.starts and not inputs.start.has_input and not options["first_start"]:
+        decision = validate_checkpoint(inputs.validation)
+        if decision.starts and not inputs.validation.has_input and not options["first_start"]:
             if textfile is not None:
                 write_atomically(textfile, b"")  # do not leave an earlier verdict
             raise InputError(_NOTHING_CHECKED, source=inputs.checkpoint_path)
-        advice = advise(inputs.start, decision)
+        advice = advise(inputs.validation, decision)
     else:
         from memqos.memory_manager import explain_log
 
@@ -88,7 +88,7 @@ def command(output: str, textfile: str | None, **options: Any) -> None:
     else:
         fields = validation_fields(inputs, decision, advice)
         write(document.render("CheckpointValidation", fields, output))
-    assumptions = inputs.start.assumptions if inputs.start else ()
+    assumptions = inputs.validation.assumptions if inputs.validation else ()
     for text in (*assumptions, *inputs.warnings, *decision.warnings):
         note(text)
     note_missing_inputs(inputs)

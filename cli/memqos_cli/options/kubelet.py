@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.checkpoint_reader import StartInputs, read_description, read_start_inputs
+from memqos.adapters.node.checkpoint_reader import NodeInputs, read_description, read_node_inputs
 from memqos.adapters.node.memory import IOMEM
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
@@ -135,10 +135,10 @@ def read_node(
     iomem: str | None,
     kubelet_version: int | None,
     **flags: dict[str, Any],
-) -> StartInputs:
+) -> NodeInputs:
     """Read every input, wherever the options point."""
     require_one_stdin(checkpoint, *kubelet_config, machine_info, iomem)
-    return read_start_inputs(
+    return read_node_inputs(
         host,
         kubelet_version=kubelet_version,
         drift_tolerance=drift_tolerance,
@@ -151,8 +151,8 @@ def read_node(
     )
 
 
-def note_missing_inputs(inputs: StartInputs) -> None:
+def note_missing_inputs(inputs: NodeInputs) -> None:
     """Name the options that supply what a copy of a node lacks."""
-    if inputs.start is not None and inputs.start.missing_inputs:
-        hints = " ".join(HINTS[name] for name in inputs.start.missing_inputs)
+    if inputs.validation is not None and inputs.validation.missing_inputs:
+        hints = " ".join(HINTS[name] for name in inputs.validation.missing_inputs)
         note(f"this result is based on assumptions. {hints}")

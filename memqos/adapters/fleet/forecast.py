@@ -18,13 +18,14 @@ from memqos.adapters.fleet.reader import (
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.boot_history import is_rebaselined, read_boots
-from memqos.adapters.node.checkpoint_reader import read_start_inputs
+from memqos.adapters.node.checkpoint_reader import read_node_inputs
 from memqos.errors import InputError
 from memqos.memory_manager import (
     Forecast,
     NodeAccess,
     NodeFailure,
     Remedy,
+    evaluate,
     forecast_reboot,
     prepare_reboot,
 )
@@ -113,15 +114,15 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         HostIOError: something cannot be read.
         InputError: something cannot be understood, or is not known.
     """
-    inputs = read_start_inputs(
+    inputs = read_node_inputs(
         host,
         kubelet_config=options.kubelet_config,
         kubelet_version=options.kubelet_version,
         drift_tolerance=options.drift_tolerance,
     )
-    start = inputs.start
+    start = inputs.validation
     assert start is not None  # noqa: S101  # a root is not a log
-    if not start.has_input and start.decision.starts:
+    if not start.has_input and evaluate(start).starts:
         message = "found no checkpoint and no kubelet configuration, so all checks were skipped"
         raise InputError(message, source=name)
     rebaselined = options.rebaselined
@@ -140,7 +141,7 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         access=NodeAccess(
             checkpoint=inputs.node_checkpoint, unit=inputs.unit, is_local=host.root == "/"
         ),
-        kubelet_version=start.release,
+        kubelet_version=start.minor_version,
         rebaselined=rebaselined,
         pods=inputs.pod_names,
         warnings=(

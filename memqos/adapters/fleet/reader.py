@@ -23,14 +23,14 @@ from attrs import define, frozen
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, host_io_error, open_file, standard_input
 from memqos.adapters.fs.roots import ARCHIVES, open_host
 from memqos.adapters.node.boot_history import read_boots
-from memqos.adapters.node.checkpoint_reader import read_start_inputs
+from memqos.adapters.node.checkpoint_reader import read_node_inputs
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.memory_manager import NodeFailure, NodeResult, node_result
 from memqos.memory_manager.fleet.results import parse_validation
 
 
-Outcome = Union[NodeResult, NodeFailure]
+NodeOutcome = Union[NodeResult, NodeFailure]
 Result = TypeVar("Result")
 
 _ROOT_FOLDERS = ("proc", "sys", "var")
@@ -178,7 +178,7 @@ def _failure(name: str, error: OSError | ValueError) -> NodeFailure:
 # --- reading -------------------------------------------------------------------------------------
 
 
-def read_one(item: Input, options: FleetOptions) -> Outcome:
+def read_one(item: Input, options: FleetOptions) -> NodeOutcome:
     """Read one input; whatever is wrong with it is a failure, not an exception."""
     if isinstance(item, NodeFailure):
         return item
@@ -187,14 +187,14 @@ def read_one(item: Input, options: FleetOptions) -> Outcome:
         if isinstance(item, ResultDocument):
             return _read_document(item, name)
         host = open_host(item.path)
-        inputs = read_start_inputs(
+        inputs = read_node_inputs(
             host,
             kubelet_version=options.kubelet_version,
             drift_tolerance=options.drift_tolerance,
         )
-        assert inputs.start is not None  # noqa: S101  # a root is not a log
+        assert inputs.validation is not None  # noqa: S101  # a root is not a log
         return node_result(
-            name, inputs.start, kernel_release=read_kernel(host), boots=read_boots(host).boots
+            name, inputs.validation, kernel_release=read_kernel(host), boots=read_boots(host).boots
         )
     except Exception as error:  # noqa: BLE001  # one snapshot is not to end the report on all
         return NodeFailure(name, describe_failure(name, error))
@@ -212,7 +212,7 @@ def _document_name(item: ResultDocument) -> str:
     return item.source if whole_file else f"{item.source}:{item.line}"
 
 
-def _read_document(item: ResultDocument, name: str) -> Outcome:
+def _read_document(item: ResultDocument, name: str) -> NodeOutcome:
     try:
         data = json.loads(item.text)
     except (ValueError, RecursionError) as error:
@@ -239,7 +239,7 @@ Node = TypeVar("Node", bound=Known)
 
 
 @define
-class Newest(Generic[Node]):
+class LatestPerNode(Generic[Node]):
     """The nodes of a fleet, each once: an older snapshot of a node is left out.
 
     The newer one has the last boot of the older one in its record. Of two from the same boot, the
@@ -288,7 +288,9 @@ class Newest(Generic[Node]):
 # --- in parallel ---------------------------------------------------------------------------------
 
 
-def read_fleet(inputs: Iterable[Input], options: FleetOptions, *, jobs: int) -> Generator[Outcome]:
+def read_fleet(
+    inputs: Iterable[Input], options: FleetOptions, *, jobs: int
+) -> Generator[NodeOutcome]:
     """Decide the starts behind inputs with a number of workers, and yield the outcomes in order.
 
     Raises:

@@ -14,7 +14,7 @@ from memqos.adapters.node.cgroups import read_page_size
 from memqos.adapters.node.memory import read_kernel, read_machine
 from memqos.cgroup import DEFAULT_PAGE_SIZE
 from memqos.errors import HostIOError, MemqosError
-from memqos.memory_manager import derive_tolerance
+from memqos.memory_manager import parse_iomem
 from memqos.memory_manager.reboot.history import (
     MAX_BOOTS,
     Boot,
@@ -58,7 +58,7 @@ def read_boot(host: Host) -> Boot:
     iomem, zoneinfo, cmdline, statistics = (
         host.find_text(f"proc/{name}") for name in ("iomem", "zoneinfo", "cmdline", "stat")
     )
-    image = derive_tolerance(iomem)
+    image = parse_iomem(iomem)
     booted = re.search(r"^btime (\d+)$", statistics, re.MULTILINE)
     return Boot(
         boot_id=boot_id,

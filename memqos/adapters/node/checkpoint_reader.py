@@ -43,14 +43,15 @@ from memqos.memory_manager import (
     KernelImage,
     Machine,
     NodeAccess,
-    Start,
+    ValidationInput,
+    evaluate,
     parse_machine_info,
 )
 from memqos.memory_manager.checkpoint.detect import describe_other_file, restore_checkpoint
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.config import placeholder_machine
 from memqos.memory_manager.machine import find_logged_machine
-from memqos.memory_manager.reasons import Reason, Refusal
+from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.results import MissingInput
 
 
@@ -67,7 +68,7 @@ _DISTRIBUTION_UNITS = (
 _RESERVATION = (Reason.RESERVED_MEMORY_MISMATCH, Reason.NO_SYSTEM_RESERVED_MEMORY)
 
 
-class StartInputs(NamedTuple):
+class NodeInputs(NamedTuple):
     """A start, and where the parts of it come from.
 
     Attributes:
@@ -79,11 +80,11 @@ class StartInputs(NamedTuple):
         node_checkpoint: the absolute path of the checkpoint on its node.
         unit: the systemd unit of kubelet, None if unknown.
         pod_names: ``namespace/name`` by pod UID, as far as known.
-        release_source: how the release of kubelet is known, in words.
+        version_source: how the release of kubelet is known, in words.
         warnings: what looked odd on the way.
     """
 
-    start: Start | None
+    validation: ValidationInput | None
     log: str | None
     image: KernelImage | None
     checkpoint_path: str
@@ -91,23 +92,23 @@ class StartInputs(NamedTuple):
     node_checkpoint: str
     unit: str | None
     pod_names: Mapping[str, str]
-    release_source: str
+    version_source: str
     warnings: tuple[str, ...]
 
 
-def read_start(root: Root = "/") -> Start:
-    """Read a node, or a saved snapshot of one, for `memqos.memory_manager.validate_start`.
+def read_validation_input(root: Root = "/") -> ValidationInput:
+    """Read a node, or a saved snapshot of one, for `memqos.memory_manager.validate_checkpoint`.
 
     Raises:
         HostIOError: something cannot be read.
         InputError: something cannot be understood.
     """
-    start = read_start_inputs(open_host(root)).start
+    start = read_node_inputs(open_host(root)).validation
     assert start is not None  # noqa: S101  # only a file that was named can be a log
     return start
 
 
-def read_start_inputs(
+def read_node_inputs(
     host: Host,
     *,
     kubelet_version: int | None = None,
@@ -118,7 +119,7 @@ def read_start_inputs(
     machine_info: str | None = None,
     iomem: str | None = None,
     flags: Mapping[str, Any] | None = None,
-) -> StartInputs:
+) -> NodeInputs:
     """Read every input, from the host or from the files given in its place.
 
     Args:
@@ -152,8 +153,8 @@ def read_start_inputs(
     # A log, or a machine that is described, is hardly of the machine that memqos runs on.
     elsewhere = host.root == "/" and (is_log or machine_info is not None)
     image, image_warning = _read_image(host, iomem, elsewhere=elsewhere)
-    inputs = StartInputs(
-        start=None,
+    inputs = NodeInputs(
+        validation=None,
         log=decode_log(data or b"", path) if is_log else None,
         image=image,
         checkpoint_path=path,
@@ -161,7 +162,7 @@ def read_start_inputs(
         node_checkpoint="/" + locate_checkpoint(read_recorded_root_dir(host) or root_dir),
         unit=None if elsewhere else find_unit(host),
         pod_names=read_pod_names(host),
-        release_source="",
+        version_source="",
         warnings=(image_warning,) if image_warning and (iomem or not is_log) else (),
     )
     if is_log:
@@ -183,13 +184,13 @@ def read_start_inputs(
     is_node = checkpoint is not None or host.exists(root_dir.lstrip("/"))
     machine, machine_warnings = _find_machine(host, machine_info, config, is_node=is_node)
     release, source = _release(host, kubelet_version)
-    start = Start(
+    start = ValidationInput(
         machine=machine or placeholder_machine(config),
         checkpoint=found,
         kernel_image=image,
         config=config,
         feature_gates=gates,
-        release=release,
+        minor_version=release,
         drift_tolerance=drift_tolerance,
         missing_inputs=_missing_inputs(host, config, release),
         machine_known=machine is not None,
@@ -210,7 +211,7 @@ def read_start_inputs(
     )
     if start.settings.policy_name == "Static":  # or nothing depends on the kernel image
         warnings += inputs.warnings
-    return inputs._replace(start=start, release_source=source, warnings=warnings)
+    return inputs._replace(validation=start, version_source=source, warnings=warnings)
 
 
 def _missing_inputs(
@@ -250,7 +251,9 @@ def _find_machine(
         return None, ()
 
 
-def _add_cpu_inputs(start: Start, host: Host, root_dir: str, checkpoint: str | None) -> Start:
+def _add_cpu_inputs(
+    start: ValidationInput, host: Host, root_dir: str, checkpoint: str | None
+) -> ValidationInput:
     """Add the online CPUs and the CPU Manager's state, which is next to the checkpoint."""
     if checkpoint is None:
         data = read_cpu_checkpoint(host, root_dir)
@@ -323,7 +326,7 @@ def _check_checkpoint(
 
 
 def _judged_for(
-    host: Host, checkpoint: str | None, machine_info: str | None, start: Start
+    host: Host, checkpoint: str | None, machine_info: str | None, start: ValidationInput
 ) -> tuple[str, ...]:
     """Say that a file from elsewhere is judged for this machine, if it may be its own."""
     if checkpoint is None or machine_info is not None or host.root != "/":
@@ -332,7 +335,7 @@ def _judged_for(
     if place == f"/{directory}":
         return ()
     text = "the checkpoint is compared with this machine"
-    decision = start.decision
+    decision = evaluate(start)
     is_compared = (
         decision.expected
         or decision.excess
@@ -349,7 +352,7 @@ def _judged_for(
     return (f"{text}; --root or --machine-info gives another",)
 
 
-def _refuse_part(start: Start) -> None:
+def _refuse_part(start: ValidationInput) -> None:
     """Refuse to judge by a part of a configuration what the rest of it may turn around."""
     config, loaded = start.config, start.loaded
     if config is None or not config.unspecified_fields:
@@ -365,7 +368,11 @@ def _refuse_part(start: Start) -> None:
             f"{what}: give the file that kubelet reads, or --memory-manager-policy"
         )
     refusal = start.settings.system_reserved
-    if policy == "Static" and isinstance(refusal, Refusal) and refusal.reason in _RESERVATION:
+    if (
+        policy == "Static"
+        and isinstance(refusal, ConfigRejection)
+        and refusal.reason in _RESERVATION
+    ):
         raise InputError(
             f"the kubelet configuration does not say {' and '.join(config.unspecified_fields)}, "
             "and reservedMemory does not add up: give the file that kubelet reads, too"
@@ -382,7 +389,7 @@ def read_description(
 
     Args:
         host: where the default paths are.
-        kubelet_config: as for `read_start_inputs`.
+        kubelet_config: as for `read_node_inputs`.
         machine_info: cAdvisor's MachineInfo in place of ``/sys``.
 
     Returns:

@@ -15,9 +15,9 @@ from memqos.memory_manager import (
     KernelImage,
     Machine,
     NUMANode,
-    derive_tolerance,
+    parse_iomem,
 )
-from memqos.memory_manager.iomem import bare_iomem
+from memqos.memory_manager.iomem import strip_line_prefixes
 from memqos.memory_manager.machine import parse_mem_total, parse_numa_node
 
 
@@ -106,7 +106,7 @@ def read_image(host: Host) -> KernelImage:
     Raises:
         HostIOError: the file cannot be read.
     """
-    return derive_tolerance(host.read_text(IOMEM))
+    return parse_iomem(host.read_text(IOMEM))
 
 
 def read_image_file(name: str) -> KernelImage:
@@ -116,9 +116,9 @@ def read_image_file(name: str) -> KernelImage:
         HostIOError: the file cannot be read.
         InputError: it is something else.
     """
-    text = bare_iomem(read_input(name).decode("utf-8", "replace"))
-    image = derive_tolerance(text)
-    if image.is_foreign and not image.segments and text.strip("\0 \t\r\n"):
+    text = strip_line_prefixes(read_input(name).decode("utf-8", "replace"))
+    image = parse_iomem(text)
+    if image.is_incomplete and not image.segments and text.strip("\0 \t\r\n"):
         raise InputError(
             "not a copy of /proc/iomem; expected lines such as '01000000-02ffffff : Kernel code'",
             source=name,

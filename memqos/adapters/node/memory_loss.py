@@ -11,7 +11,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.boot_history import read_boots
 from memqos.adapters.node.checkpoint_writer import list_backups
 from memqos.errors import HostIOError
-from memqos.memory_manager import Start
+from memqos.memory_manager import ValidationInput
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.reboot.loss import cumulative_loss
 from memqos.memory_manager.state import MEMORY
@@ -19,7 +19,7 @@ from memqos.quantity import mebibytes
 
 
 def check_memory_loss(
-    host: Host | None, checkpoint_file: str | None, start: Start
+    host: Host | None, checkpoint_file: str | None, start: ValidationInput
 ) -> tuple[str, ...]:
     """Return a warning if memory losses have added up over several boots.
 
@@ -49,7 +49,7 @@ def check_memory_loss(
     return (warning,)
 
 
-def _recorded_total(start: Start) -> int:
+def _recorded_total(start: ValidationInput) -> int:
     """Return the memory of all NUMA nodes in the checkpoint, in bytes; 0 if it is invalid."""
     if not isinstance(start.loaded, LoadedCheckpoint):
         return 0

@@ -60,7 +60,7 @@ from memqos.adapters.node.memory import (
 )
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.kubelet.config import FIELDS
-from memqos.memory_manager import derive_tolerance
+from memqos.memory_manager import parse_iomem
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT
 from memqos.memory_manager.reboot.history import encode_boots
 
@@ -149,12 +149,12 @@ def _add_iomem(recorder: _Recorder, snapshot: Snapshot, iomem: bytes | None) -> 
         image = (
             read_image(recorder)
             if iomem is None
-            else derive_tolerance(iomem.decode("utf-8", "replace"))
+            else parse_iomem(iomem.decode("utf-8", "replace"))
         )
     except HostIOError as error:
         snapshot.needed.append(str(error))
         return
-    if image.is_unseen:
+    if image.is_inconclusive:
         location = recorder.display(IOMEM) if iomem is None else "--iomem"
         snapshot.needed.append(f"{location}: {image.warning}")
 

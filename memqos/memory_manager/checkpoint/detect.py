@@ -68,7 +68,7 @@ def _object(text: str, start: int) -> bytes:
 
 
 def _is_whole(data: bytes) -> bool:
-    loaded = load(data, release=NEWEST_KUBELET)
+    loaded = load(data, minor_version=NEWEST_KUBELET)
     return isinstance(loaded, LoadedCheckpoint) and loaded.checksum_status == "valid"
 
 

@@ -106,7 +106,7 @@ _V3_DATA_FIELDS = ("policyname", "machinestate", "entries", "podentries")
 
 
 def load(
-    data: bytes, *, release: int, pod_level_gate: bool = False
+    data: bytes, *, minor_version: int, pod_level_gate: bool = False
 ) -> LoadedCheckpoint | LoadFailure:
     """Load a checkpoint as kubelet 1.``release`` does.
 
@@ -119,8 +119,8 @@ def load(
     except JSONSyntaxError as error:
         return LoadFailure(kind=LoadFailureKind.JSON_SYNTAX, message=str(error))
     decoded = decode(document)
-    has_v2 = kubelet_has(release, Feature.CHECKPOINT_V2)
-    has_v3 = kubelet_has(release, Feature.CHECKPOINT_V3)
+    has_v2 = kubelet_has(minor_version, Feature.CHECKPOINT_V2)
+    has_v3 = kubelet_has(minor_version, Feature.CHECKPOINT_V3)
     v2_is_gated = has_v2 and not has_v3
     if has_v3 and (decoded.data or decoded.data_checksum):
         return _load_v3(decoded)

@@ -11,9 +11,9 @@ from typing import Any, ClassVar, Generic, TypeVar
 from attrs import asdict, define, field, frozen
 
 from memqos.memory_manager.config import DriftAssumption
-from memqos.memory_manager.fleet.results import NodeFailure, NodeResult, Outcome
+from memqos.memory_manager.fleet.results import NodeFailure, NodeOutcome, NodeResult
 from memqos.memory_manager.iomem import KernelImage
-from memqos.memory_manager.reasons import Reason, Unknown, Verdict
+from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 
 
 Item = TypeVar("Item")
@@ -59,7 +59,7 @@ class DriftReport:
     OVERFLOW_BYTES: ClassVar = 1024 * BUCKET_BYTES
 
     verdicts: Mapping[Verdict, int] = field(factory=dict)
-    unknown: Mapping[Unknown, int] = field(factory=dict)
+    unknown: Mapping[UnknownReason, int] = field(factory=dict)
     reasons: Mapping[Reason, int] = field(factory=dict)
     starting: int = 0
     refused: int = 0
@@ -86,7 +86,7 @@ class DriftReport:
         return sum(self.verdicts.values()) + sum(self.unknown.values())
 
     @property
-    def is_whole(self) -> bool:
+    def is_complete(self) -> bool:
         """Whether every input gave a verdict."""
         return not self.failures and not any(self.unknown.values())
 
@@ -101,7 +101,7 @@ class DriftReport:
         return sum(self.histogram_over_bound.values())
 
 
-def report_drift(outcomes: Iterable[Outcome], *, attention: int = 20) -> DriftReport:
+def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> DriftReport:
     """Summarise the starts of many nodes; their order does not matter.
 
     Args:
@@ -109,7 +109,7 @@ def report_drift(outcomes: Iterable[Outcome], *, attention: int = 20) -> DriftRe
         attention: how many results to name as worth a look.
     """
     verdicts: Counter[Verdict] = Counter()
-    unknown: Counter[Unknown] = Counter()
+    unknown: Counter[UnknownReason] = Counter()
     reasons: Counter[Reason] = Counter()
     totals: Counter[str] = Counter()
     failures: _First[NodeFailure] = _First(_FAILURES_KEPT, lambda failure: failure)
@@ -121,7 +121,7 @@ def report_drift(outcomes: Iterable[Outcome], *, attention: int = 20) -> DriftRe
             totals["failures"] += 1
             failures.add(outcome)
             continue
-        if isinstance(outcome.reason, Unknown):
+        if isinstance(outcome.reason, UnknownReason):
             unknown[outcome.reason] += 1
         elif outcome.verdict is not None:
             verdicts[outcome.verdict] += 1
@@ -132,7 +132,7 @@ def report_drift(outcomes: Iterable[Outcome], *, attention: int = 20) -> DriftRe
         totals["assumed"] += outcome.assumed
         if outcome.drift_assumption is not None:
             totals[outcome.drift_assumption] += 1
-        totals["kubelet"] = max(totals["kubelet"], outcome.kubelet_release or 0)
+        totals["kubelet"] = max(totals["kubelet"], outcome.kubelet_version or 0)
         totals["reboots"] += outcome.reboots
         if outcome.largest_move_bytes is not None:
             move = max(move or 0, outcome.largest_move_bytes)
@@ -141,7 +141,7 @@ def report_drift(outcomes: Iterable[Outcome], *, attention: int = 20) -> DriftRe
             worth.add(outcome)
     return DriftReport(
         verdicts=verdicts,
-        unknown={reason: unknown[reason] for reason in Unknown},
+        unknown={reason: unknown[reason] for reason in UnknownReason},
         reasons=reasons,
         first_failures=failures.items(),
         largest_move_bytes=move,

@@ -14,10 +14,15 @@ from memqos.errors import InputError
 from memqos.formats.fields import boolean, integer, items, mapping, member, string
 from memqos.memory_manager.config import DriftAssumption, ToleranceSource
 from memqos.memory_manager.iomem import KernelImage
-from memqos.memory_manager.reasons import Reason, Unknown, Verdict
+from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 from memqos.memory_manager.reboot.history import Boot, largest_move
 from memqos.memory_manager.result import STARTING, NodeDrift
-from memqos.memory_manager.validate import Start, UnknownAnswerError, validate_start
+from memqos.memory_manager.validate import (
+    UnknownAnswerError,
+    ValidationInput,
+    evaluate,
+    validate_checkpoint,
+)
 from memqos.versions import DEFAULT_KUBELET
 
 
@@ -36,7 +41,7 @@ class NodeResult:
         name: the snapshot, document or node that it came from.
         verdict: the answer, None when the answer depends on something that was not seen.
         starts: whether kubelet starts, as far as memory decides it; None as above.
-        reason: its code; an `Unknown` without a verdict.
+        reason: its code; an `UnknownReason` without a verdict.
         message: the answer in words, None where only metrics are known.
         drifts: per NUMA node in both states.
         tolerance_bytes: the bound in effect, None when kubelet stops before it knows one.
@@ -44,7 +49,7 @@ class NodeResult:
         order_dependent: another order of the pods gives another verdict.
         assumed: the configuration is not known, and was assumed.
         drift_assumption: why the verdict follows KEP-6232, if that is known to be so.
-        kubelet_release: NN of kubelet 1.NN, None when it is not known.
+        kubelet_version: NN of kubelet 1.NN, None when it is not known.
         kernel_release: as ``uname -r`` says it, None when it is not known.
         reboots: how many the record of its boots has.
         largest_move_bytes: by how much one of them changed a NUMA node; None without any.
@@ -55,7 +60,7 @@ class NodeResult:
     name: str
     verdict: Verdict | None
     starts: bool | None
-    reason: Reason | Unknown
+    reason: Reason | UnknownReason
     message: str | None
     drifts: tuple[NodeDrift, ...] = ()
     tolerance_bytes: int | None = None
@@ -63,7 +68,7 @@ class NodeResult:
     order_dependent: bool = False
     assumed: bool = False
     drift_assumption: DriftAssumption | None = None
-    kubelet_release: int | None = None
+    kubelet_version: int | None = None
     kernel_release: str | None = None
     reboots: int = 0
     largest_move_bytes: int | None = None
@@ -98,19 +103,21 @@ class NodeResult:
             self,
             name=_code_name(self.name, key),
             boot_ids=(),
-            message=self.message if isinstance(self.reason, Unknown) else None,
+            message=self.message if isinstance(self.reason, UnknownReason) else None,
             kernel_release=kernel and kernel[0],
             drifts=tuple(
-                drift._replace(
+                evolve(
+                    drift,
                     recorded_bytes=drift.recorded_bytes
-                    and round(drift.recorded_bytes / _GIB) * _GIB
+                    and round(drift.recorded_bytes / _GIB) * _GIB,
                 )
                 for drift in self.drifts
             ),
         )
 
 
-class NodeFailure(NamedTuple):
+@frozen(order=True)
+class NodeFailure:
     """An input that could not be read or understood."""
 
     name: str
@@ -127,29 +134,33 @@ class NodeFailure(NamedTuple):
         return NodeFailure(name, f"{name}: could not be read")
 
 
-Outcome = Union[NodeResult, NodeFailure]
+NodeOutcome = Union[NodeResult, NodeFailure]
 
 
 def node_result(
-    name: str, start: Start, *, kernel_release: str | None = None, boots: Sequence[Boot] = ()
+    name: str,
+    inputs: ValidationInput,
+    *,
+    kernel_release: str | None = None,
+    boots: Sequence[Boot] = (),
 ) -> NodeResult:
     """Decide a start, and keep of the decision what a report needs.
 
     Args:
         name: what to call the node.
-        start: what to decide on.
+        inputs: what to decide on.
         kernel_release: as ``uname -r`` says it.
         boots: the record of its boots.
     """
     verdict: Verdict | None
-    reason: Reason | Unknown
+    reason: Reason | UnknownReason
     try:
-        decision = validate_start(start)
+        decision = validate_checkpoint(inputs)
         verdict, reason, message = decision.verdict, decision.reason, decision.message
     except UnknownAnswerError as error:
-        decision = start.decision  # for the drift, which is known
+        decision = evaluate(inputs)  # for the drift, which is known
         verdict, reason, message = None, error.reason, error.reason.message
-    image, tolerance = start.kernel_image, decision.tolerance
+    image, tolerance = inputs.kernel_image, decision.tolerance
     return NodeResult(
         name=name,
         verdict=verdict,
@@ -162,9 +173,9 @@ def node_result(
         else tolerance.bytes,
         auto_bound_bytes=image.tolerance_bytes if image else None,
         order_dependent=decision.other_order is not None,
-        assumed=bool(start.assumptions),
+        assumed=bool(inputs.assumptions),
         drift_assumption=decision.assumption,
-        kubelet_release=start.release,
+        kubelet_version=inputs.minor_version,
         kernel_release=kernel_release,
         reboots=max(0, len(boots) - 1),
         largest_move_bytes=largest_move(boots),
@@ -173,16 +184,16 @@ def node_result(
 
 
 def what_if(
-    start: Start, *, kernel_release: str | None = None, boots: Sequence[Boot] = ()
+    inputs: ValidationInput, *, kernel_release: str | None = None, boots: Sequence[Boot] = ()
 ) -> Mapping[str, NodeResult]:
     """Decide a start as it is given, ``configured``, and with drift tolerances ``off``, ``auto``.
 
     The arguments are those of `node_result`.
     """
-    options = {"configured": start.drift_tolerance, "off": "off", "auto": "auto"}
+    options = {"configured": inputs.drift_tolerance, "off": "off", "auto": "auto"}
     return {
         name: node_result(
-            "", evolve(start, drift_tolerance=option), kernel_release=kernel_release, boots=boots
+            "", evolve(inputs, drift_tolerance=option), kernel_release=kernel_release, boots=boots
         )
         for name, option in options.items()
     }
@@ -227,11 +238,11 @@ def parse_validation(document: object, name: str) -> NodeResult:
         auto_bound_bytes=None if image is None else image + KernelImage.GRACE_BYTES,
         order_dependent=boolean(data.get("orderDependent", False), "$.orderDependent"),
         assumed=bool(items(data.get("assumptions"), "$.assumptions")),
-        kubelet_release=_release(data.get("kubeletVersion")),
+        kubelet_version=_minor_version(data.get("kubeletVersion")),
     )
 
 
-def _release(version: object) -> int | None:
+def _minor_version(version: object) -> int | None:
     """Return NN of 1.NN; results of a log have no version."""
     found = re.fullmatch(r"1\.(\d{1,3})", str(version))
     if version is not None and found is None:
@@ -306,7 +317,9 @@ class NodeQuery:
         return "/".join(labels.get(label, "") for label in self.node_labels)
 
 
-def parse_metrics(query: NodeQuery, answers: Mapping[str, Iterable[Sample]]) -> Iterator[Outcome]:
+def parse_metrics(
+    query: NodeQuery, answers: Mapping[str, Iterable[Sample]]
+) -> Iterator[NodeOutcome]:
     """Make a result of each node's metrics, in order of name.
 
     Args:
@@ -318,7 +331,7 @@ def parse_metrics(query: NodeQuery, answers: Mapping[str, Iterable[Sample]]) -> 
         for sample in samples:
             nodes[query.name(sample.labels)][what].append(sample)
     for name, told in sorted(nodes.items()):
-        reason = Unknown.SILENT
+        reason = UnknownReason.SILENT
         if told["silent"]:
             yield NodeResult(
                 name=name, verdict=None, starts=None, reason=reason, message=reason.message
@@ -346,7 +359,7 @@ def _result(option: str | None, name: str, told: Mapping[str, Sequence[Sample]])
     """
     labels = told["decision"][0].labels
     unknown = labels["verdict"] == "unknown"
-    reason = Unknown(labels["reason"]) if unknown else Reason(labels["reason"])
+    reason = UnknownReason(labels["reason"]) if unknown else Reason(labels["reason"])
     bounds = [int(value) + KernelImage.GRACE_BYTES for _, value in told["image"]]
     bound = bounds[0] if bounds else None
     tolerances = {
@@ -363,7 +376,7 @@ def _result(option: str | None, name: str, told: Mapping[str, Sequence[Sample]])
         if verdict is None
         else verdict in STARTING and labels.get("starts") != "false",
         reason=reason,
-        message=reason.message if isinstance(reason, Unknown) else None,
+        message=reason.message if isinstance(reason, UnknownReason) else None,
         drifts=tuple(
             sorted(
                 NodeDrift(parse_int(own["numa_node"]), int(value)) for own, value in told["drift"]
@@ -373,7 +386,7 @@ def _result(option: str | None, name: str, told: Mapping[str, Sequence[Sample]])
         auto_bound_bytes=bound,
         order_dependent=labels["order_dependent"] == "true",
         assumed=info.get("configuration") == "assumed",
-        kubelet_release=_applied_version(info.get("kubelet")),
+        kubelet_version=_applied_version(info.get("kubelet")),
         kernel_release=info.get("kernel"),
         reboots=next((int(value) for _, value in told["reboots"]), 0),
         largest_move_bytes=next((int(value) for _, value in told["move"]), None),

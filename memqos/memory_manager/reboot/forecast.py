@@ -23,18 +23,18 @@ from memqos.memory_manager.assignments import (
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.config import (
     DRIFT_TOLERANCE,
-    Settings,
+    MemoryManagerConfig,
 )
 from memqos.memory_manager.iomem import ImageStatus, KernelImage
 from memqos.memory_manager.machine import Machine, NUMANode, default_state
-from memqos.memory_manager.reasons import Reason, Refusal
+from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.reboot.history import Boot
 from memqos.memory_manager.remediation.advice import Action, Remedy, advise, advise_failure
 from memqos.memory_manager.remediation.config_fixes import repair_config
 from memqos.memory_manager.remediation.rebaseline import rebaseline
-from memqos.memory_manager.result import StartDecision
+from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.state import MEMORY
-from memqos.memory_manager.validate import Start, decide_with, validate_start
+from memqos.memory_manager.validate import ValidationInput, decide_with, validate_checkpoint
 from memqos.results import AdviceType
 
 
@@ -42,7 +42,7 @@ from memqos.results import AdviceType
 _FEW_PAGES_BYTES = 64 * 1024
 
 
-class Outcome(StrEnum):
+class RebootOutcome(StrEnum):
     """What becomes of kubelet.
 
     `UNCERTAIN`: it starts only if no page more or less is left than now, or than at the boot on
@@ -64,7 +64,7 @@ class MemoryForecast(NamedTuple):
 
 
 @frozen(kw_only=True)
-class Landing:
+class Placement:
     """A reboot after which the kernel image lies on one NUMA node.
 
     Attributes:
@@ -79,24 +79,24 @@ class Landing:
     """
 
     numa_node: int
-    chance: float
-    outcome: Outcome
+    probability: float
+    outcome: RebootOutcome
     memory: tuple[MemoryForecast, ...]
     reason: Reason
-    misfits: tuple[AssignmentFailure, ...]
+    unsatisfiable: tuple[AssignmentFailure, ...]
     advice: Remedy
 
 
 def decide_landing(
-    start: Start,
+    inputs: ValidationInput,
     place: int,
     memory: tuple[MemoryForecast, ...],
     *,
-    chance: float,
+    probability: float,
     rebaselined: bool,
-) -> Landing:
+) -> Placement:
     """Decide the start in the middle and at the ends of what is possible, and at the record."""
-    recorded = _recorded_memory(start)
+    recorded = _recorded_memory(inputs)
     middle = {node.numa_node: (node.lowest_bytes + node.highest_bytes) // 2 for node in memory}
     lowest = {node.numa_node: max(0, node.lowest_bytes - _FEW_PAGES_BYTES) for node in memory}
     highest = {node.numa_node: node.highest_bytes + _FEW_PAGES_BYTES for node in memory}
@@ -106,57 +106,65 @@ def decide_landing(
     sizes = [middle, lowest, highest]
     if nearest not in sizes:
         sizes.append(nearest)
-    machines = [_with_memory(start, each) for each in sizes]
-    decisions = [_decide(start, machine, tolerant=rebaselined) for machine in machines]
+    machines = [_with_memory(inputs, each) for each in sizes]
+    decisions = [_decide(inputs, machine, tolerant=rebaselined) for machine in machines]
     up = repaired = [
         item.starts and not (rebaselined and item.order_dependent) for item in decisions
     ]
     if not all(up) and not rebaselined:
-        tolerant = [_decide(start, machine, tolerant=True) for machine in machines]
+        tolerant = [_decide(inputs, machine, tolerant=True) for machine in machines]
         repaired = [item.starts and not item.order_dependent for item in tolerant]
-    outcome = Outcome.STARTS if all(up) else Outcome.UNCERTAIN if any(up) else Outcome.STAYS_DOWN
+    outcome = (
+        RebootOutcome.STARTS
+        if all(up)
+        else RebootOutcome.UNCERTAIN
+        if any(up)
+        else RebootOutcome.STAYS_DOWN
+    )
     worst = up.index(min(up))
-    misfits = _misfits(start, machines[1])
+    unsatisfiable = _misfits(inputs, machines[1])
     advice = Remedy(action=Action.NOTHING, explanation="nothing to do")
-    if outcome is not Outcome.STARTS:
-        then = evolve(start, machine=machines[worst])
+    if outcome is not RebootOutcome.STARTS:
+        then = evolve(inputs, machine=machines[worst])
         changes_config = any(item.reason is Reason.RESERVED_MEMORY_MISMATCH for item in decisions)
-        if changes_config and start.config is not None:
-            advice = _fix_threshold(then, start.config)
+        if changes_config and inputs.config is not None:
+            advice = _fix_threshold(then, inputs.config)
         else:
-            advice = _advise(then, decisions[worst], misfits, helps=all(repaired))
-    return Landing(
+            advice = _advise(then, decisions[worst], unsatisfiable, helps=all(repaired))
+    return Placement(
         numa_node=place,
-        chance=chance,
+        probability=probability,
         outcome=outcome,
         memory=memory,
         reason=decisions[worst].reason,
-        misfits=misfits,
+        unsatisfiable=unsatisfiable,
         advice=advice,
     )
 
 
-def _decide(start: Start, machine: Machine, *, tolerant: bool = False) -> StartDecision:
+def _decide(
+    inputs: ValidationInput, machine: Machine, *, tolerant: bool = False
+) -> ValidationResult:
     """Decide the start on another machine; `tolerant`: with the drift that ``auto`` allows.
 
     That is also the drift that a re-baseline takes away.
     """
-    settings = _settings(start, machine)
+    settings = _settings(inputs, machine)
     if tolerant:
         options = {DRIFT_TOLERANCE: "auto"}
         settings = settings._replace(policy_options=options, drift_tolerance_gate=True)
-    return decide_with(start, settings, machine)
+    return decide_with(inputs, settings, machine)
 
 
-def _settings(start: Start, machine: Machine) -> Settings:
+def _settings(inputs: ValidationInput, machine: Machine) -> MemoryManagerConfig:
     """Read the configuration again where its threshold is a share of the memory."""
-    is_share = start.config and (start.config.memory_available or "").endswith("%")
-    return evolve(start, machine=machine).settings if is_share else start.settings
+    is_share = inputs.config and (inputs.config.memory_available or "").endswith("%")
+    return evolve(inputs, machine=machine).settings if is_share else inputs.settings
 
 
-def _recorded_memory(start: Start) -> dict[int, int]:
+def _recorded_memory(inputs: ValidationInput) -> dict[int, int]:
     """Return the totals that the checkpoint has."""
-    loaded = start.loaded
+    loaded = inputs.loaded
     state = (isinstance(loaded, LoadedCheckpoint) and loaded.content.machine_state) or {}
     tables = {node_id: ((node and node.memory_map) or {}) for node_id, node in state.items()}
     return {
@@ -166,17 +174,19 @@ def _recorded_memory(start: Start) -> dict[int, int]:
     }
 
 
-def _with_memory(start: Start, sizes: dict[int, int]) -> Machine:
+def _with_memory(inputs: ValidationInput, sizes: dict[int, int]) -> Machine:
     """Give the machine other sizes."""
-    machine = start.machine
+    machine = inputs.machine
     nodes = tuple(evolve(node, memory_bytes=sizes[node.id]) for node in machine.nodes)
     change = sum(sizes.values()) - sum(node.memory_bytes for node in machine.nodes)
     return Machine(nodes, machine.capacity_bytes + change)
 
 
-def _misfits(start: Start, machine: Machine) -> tuple[AssignmentFailure, ...]:
-    loaded, settings = start.loaded, _settings(start, machine)
-    if not isinstance(loaded, LoadedCheckpoint) or isinstance(settings.system_reserved, Refusal):
+def _misfits(inputs: ValidationInput, machine: Machine) -> tuple[AssignmentFailure, ...]:
+    loaded, settings = inputs.loaded, _settings(inputs, machine)
+    if not isinstance(loaded, LoadedCheckpoint) or isinstance(
+        settings.system_reserved, ConfigRejection
+    ):
         return ()
     content = loaded.content
     applied = apply_assignments(
@@ -185,38 +195,42 @@ def _misfits(start: Start, machine: Machine) -> tuple[AssignmentFailure, ...]:
             content.entries or {}, content.pod_entries if settings.pod_level_gate else None
         ),
     )
-    return applied.misfits if isinstance(applied, Applied) else (applied,)
+    return applied.unsatisfiable if isinstance(applied, Applied) else (applied,)
 
 
-def _fix_threshold(start: Start, config: KubeletConfig) -> Remedy:
+def _fix_threshold(inputs: ValidationInput, config: KubeletConfig) -> Remedy:
     """Take an amount for a threshold that is a share of the memory: nothing else moves the sum."""
     text = (
         f"evictionHard memory.available of {config.memory_available} moves with MemTotal at each "
         "boot, while reservedMemory must match it to the byte: set an amount"
     )
-    return Remedy(action=Action.CONFIGURE, explanation=text, fields=repair_config(start))
+    return Remedy(action=Action.CONFIGURE, explanation=text, fields=repair_config(inputs))
 
 
 def _advise(
-    start: Start, decision: StartDecision, misfits: tuple[AssignmentFailure, ...], *, helps: bool
+    inputs: ValidationInput,
+    decision: ValidationResult,
+    unsatisfiable: tuple[AssignmentFailure, ...],
+    *,
+    helps: bool,
 ) -> Remedy:
     """Say what to do before the reboot."""
     if helps:
         text = "re-baseline the checkpoint before each start of kubelet"
         return Remedy(action=Action.REBASELINE, explanation=text, at_every_boot=True)
-    if misfits and start.missing_inputs:
+    if unsatisfiable and inputs.missing_inputs:
         text = (
             "too little memory may be left for pinned pods. Confirm kubelet's configuration and "
             "version before you change the node"
         )
         return Remedy(action=Action.LOOK, explanation=text)
-    if misfits:
+    if unsatisfiable:
         text = (
             "too little memory is left for pinned pods: drain them from the node before the "
             "reboot, or make them smaller; reserve-memory says how much a NUMA node has for pods"
         )
         return Remedy(action=Action.RESET, explanation=text, type=AdviceType.WORKAROUND)
-    return advise(start, decision)
+    return advise(inputs, decision)
 
 
 class ImageSource(StrEnum):
@@ -263,42 +277,46 @@ class Forecast:
             not depend on the memory of the NUMA nodes.
     """
 
-    outcome: Outcome
-    decision: StartDecision
+    outcome: RebootOutcome
+    decision: ValidationResult
     image_node: int | None = None
     image_bytes: Span | None = None
     image_source: ImageSource | None = None
-    landings: tuple[Landing, ...] = ()
+    placements: tuple[Placement, ...] = ()
 
     @property
-    def chance_to_stay_down(self) -> float:
+    def failure_probability(self) -> float:
         """How likely kubelet does not start, from 0 to 1, but for what is uncertain."""
-        if not self.landings:
-            return float(self.outcome is Outcome.STAYS_DOWN)
-        down = (item.chance for item in self.landings if item.outcome is Outcome.STAYS_DOWN)
+        if not self.placements:
+            return float(self.outcome is RebootOutcome.STAYS_DOWN)
+        down = (
+            item.probability
+            for item in self.placements
+            if item.outcome is RebootOutcome.STAYS_DOWN
+        )
         return sum(down)
 
     @property
     def message(self) -> str:
         """What becomes of kubelet, in a sentence."""
-        if not self.landings:
+        if not self.placements:
             return f"with or without a reboot, {self.decision.message}"
         assumption = self.decision.assumption
         return f"{self._summary()}. {assumption.message}" if assumption else self._summary()
 
     def _summary(self) -> str:
         down, uncertain = (
-            [item.numa_node for item in self.landings if item.outcome is outcome]
-            for outcome in (Outcome.STAYS_DOWN, Outcome.UNCERTAIN)
+            [item.numa_node for item in self.placements if item.outcome is outcome]
+            for outcome in (RebootOutcome.STAYS_DOWN, RebootOutcome.UNCERTAIN)
         )
-        if len(down) == len(self.landings):
+        if len(down) == len(self.placements):
             return "kubelet does not start, wherever the kernel image lies"
         if down:
             *others, last = map(str, down)
             nodes = f"{', '.join(others)} or {last}" if others else last
             return (
                 f"kubelet does not start if the kernel image lies on NUMA node {nodes}, a chance "
-                f"of {self.chance_to_stay_down:.0%}"
+                f"of {self.failure_probability:.0%}"
             )
         if uncertain and self.image_node is None:
             return (
@@ -311,7 +329,7 @@ class Forecast:
 
 
 def forecast_reboot(
-    start: Start,
+    inputs: ValidationInput,
     boots: Sequence[Boot],
     *,
     next_image_bytes: int | None = None,
@@ -320,7 +338,7 @@ def forecast_reboot(
     """Say for each NUMA node what happens if the kernel image lies on it after the next reboot.
 
     Args:
-        start: kubelet's start as it would be now.
+        inputs: kubelet's start as it would be now.
         boots: the record of the node's boots, of which the last is the present one.
         next_image_bytes: the size of another kernel's image, which the reboot is to start. None
             for the same kernel.
@@ -332,9 +350,9 @@ def forecast_reboot(
 
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
     >>> machine = Machine((node,), capacity_bytes=8 << 30)
-    >>> start = Start(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
+    >>> start = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
     >>> forecast_reboot(start, ()).outcome
-    <Outcome.STAYS_DOWN: 'stays-down'>
+    <RebootOutcome.STAYS_DOWN: 'stays-down'>
     """
     if next_image_bytes is not None and not (
         _IMAGE_SIZES.lowest <= next_image_bytes <= _IMAGE_SIZES.highest
@@ -342,27 +360,27 @@ def forecast_reboot(
         raise InputError(
             f"no kernel image has {next_image_bytes} bytes; expected one such as 44Mi"
         )
-    boots = boots if _is_of(start.machine, boots) else ()
-    start = with_recorded_image(start, boots)
-    now = validate_start(start)
-    if now.starts and not start.machine_known and start.settings.policy_name == "Static":
+    boots = boots if _is_of(inputs.machine, boots) else ()
+    inputs = with_recorded_image(inputs, boots)
+    now = validate_checkpoint(inputs)
+    if now.starts and not inputs.machine_known and inputs.settings.policy_name == "Static":
         raise InputError("the NUMA nodes are unknown; run memqos on the node, or on its snapshot")
     if now.excess or now.other_failures or now.expected is None:  # the reboot changes nothing
-        outcome = Outcome.STARTS if now.starts else Outcome.STAYS_DOWN
+        outcome = RebootOutcome.STARTS if now.starts else RebootOutcome.STAYS_DOWN
         return Forecast(outcome=outcome, decision=now)
-    image_node = _image_node(start.machine, boots)
+    image_node = _image_node(inputs.machine, boots)
     occupied, source = measure_image(boots), ImageSource.MEASURED
     if occupied is None:
-        occupied, source = _image_bounds(start.kernel_image), ImageSource.IOMEM
+        occupied, source = _image_bounds(inputs.kernel_image), ImageSource.IOMEM
     coming, other = occupied, 0
     if next_image_bytes is not None:
         other = _OTHER_KERNEL_BYTES
         coming = Span(next_image_bytes * 3 // 4, next_image_bytes)
         source = ImageSource.GIVEN
-        start = evolve(start, kernel_image=_image(next_image_bytes))
+        inputs = evolve(inputs, kernel_image=_image(next_image_bytes))
     places = {
         node.id: node.memory_bytes + (occupied.highest if node.id == image_node else 0)
-        for node in start.machine.nodes
+        for node in inputs.machine.nodes
         if node.id == image_node
         or (node.memory_bytes > coming.highest and (image_node is None or boots[-1].image_moves))
     }
@@ -380,23 +398,25 @@ def forecast_reboot(
         highest = now_bytes + gains.highest - loses.lowest + other
         return MemoryForecast(node.id, now_bytes, lowest, highest)
 
-    landings = tuple(
+    placements = tuple(
         decide_landing(
-            start,
+            inputs,
             place,
-            tuple(after(node, place) for node in start.machine.nodes),
-            chance=size / sum(places.values()),
+            tuple(after(node, place) for node in inputs.machine.nodes),
+            probability=size / sum(places.values()),
             rebaselined=rebaselined,
         )
         for place, size in places.items()
     )
     return Forecast(
-        outcome=max((landing.outcome for landing in landings), key=list(Outcome).index),
+        outcome=max(
+            (placement.outcome for placement in placements), key=list(RebootOutcome).index
+        ),
         decision=now,
         image_node=image_node,
         image_bytes=coming,
         image_source=source,
-        landings=landings,
+        placements=placements,
     )
 
 
@@ -428,14 +448,14 @@ def _is_of(machine: Machine, boots: Sequence[Boot]) -> bool:
     return bool(boots) and boots[-1].memory_bytes == memory
 
 
-def with_recorded_image(start: Start, boots: Sequence[Boot]) -> Start:
+def with_recorded_image(inputs: ValidationInput, boots: Sequence[Boot]) -> ValidationInput:
     """Take the kernel image from the record, where ``/proc/iomem`` could not be read."""
-    image = start.kernel_image
-    if (image and image.size_bytes) or not _is_of(start.machine, boots):
-        return start
+    image = inputs.kernel_image
+    if (image and image.size_bytes) or not _is_of(inputs.machine, boots):
+        return inputs
     if boots[-1].image_bytes is None:
-        return start
-    return evolve(start, kernel_image=_image(boots[-1].image_bytes, boots[-1].image_parts_bytes))
+        return inputs
+    return evolve(inputs, kernel_image=_image(boots[-1].image_bytes, boots[-1].image_parts_bytes))
 
 
 def _image(size_bytes: int, parts_bytes: int | None = None) -> KernelImage:
@@ -464,7 +484,7 @@ def _image_bounds(image: KernelImage | None) -> Span:
 
 def prepare_reboot(
     forecast: Forecast,
-    start: Start,
+    inputs: ValidationInput,
     boots: Sequence[Boot],
     *,
     next_image_bytes: int | None = None,
@@ -478,36 +498,36 @@ def prepare_reboot(
     >>> from memqos.memory_manager import Machine, NUMANode
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
     >>> machine = Machine((node,), capacity_bytes=8 << 30)
-    >>> start = Start(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
+    >>> start = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
     >>> forecast = forecast_reboot(start, ())
     >>> [str(step.action) for step in prepare_reboot(forecast, start, ())]
     ['reset']
     """
-    start = with_recorded_image(start, boots)
+    inputs = with_recorded_image(inputs, boots)
     steps: list[Remedy] = []
-    while forecast.outcome is not Outcome.STARTS:
-        step = _next_step(start, forecast)
+    while forecast.outcome is not RebootOutcome.STARTS:
+        step = _next_step(inputs, forecast)
         if _kind(step) in map(_kind, steps):  # repeating it does not help
             break
         steps.append(step)
         if step.tolerance is not None:
-            repaired = rebaseline(evolve(start, drift_tolerance=step.tolerance))
-            start = evolve(start, checkpoint=repaired.checkpoint)
+            repaired = rebaseline(evolve(inputs, drift_tolerance=step.tolerance))
+            inputs = evolve(inputs, checkpoint=repaired.checkpoint)
         elif step.action is Action.REBASELINE:
             rebaselined = True
         elif step.action is Action.RESET and step.state_file is not None:
-            start = evolve(start, cpu_checkpoint=None)
+            inputs = evolve(inputs, cpu_checkpoint=None)
         elif step.action is Action.RESET:
-            start = start.with_new_checkpoint()
-        elif step.action is Action.CONFIGURE and start.config is not None:
-            config = start.config.with_fields(step.fields)
-            start = evolve(start, config=config, feature_gates={}, drift_tolerance=None)
-            start = start.with_new_checkpoint() if start.checkpoint is None else start
+            inputs = inputs.with_new_checkpoint()
+        elif step.action is Action.CONFIGURE and inputs.config is not None:
+            config = inputs.config.with_fields(step.fields)
+            inputs = evolve(inputs, config=config, feature_gates={}, drift_tolerance=None)
+            inputs = inputs.with_new_checkpoint() if inputs.checkpoint is None else inputs
         else:
             break
         try:
             forecast = forecast_reboot(
-                start, boots, next_image_bytes=next_image_bytes, rebaselined=rebaselined
+                inputs, boots, next_image_bytes=next_image_bytes, rebaselined=rebaselined
             )
         except InputError:  # the rest depends on what was not collected
             break
@@ -518,13 +538,15 @@ def _kind(remedy: Remedy) -> tuple[object, ...]:
     return remedy.action, remedy.state_file, remedy.tolerance, set(remedy.fields)
 
 
-def _next_step(start: Start, forecast: Forecast) -> Remedy:
+def _next_step(inputs: ValidationInput, forecast: Forecast) -> Remedy:
     """Return what helps a kubelet that is down already, or else at the worst landing."""
     if forecast.decision.other_failures:
-        return advise_failure(start, forecast.decision.other_failures[0])
-    now = advise(start, forecast.decision)
+        return advise_failure(inputs, forecast.decision.other_failures[0])
+    now = advise(inputs, forecast.decision)
     if now.tolerance is not None:  # beyond what the boot-time unit accepts
         return now
-    if not forecast.landings or now.action not in (Action.NOTHING, Action.REBASELINE):
+    if not forecast.placements or now.action not in (Action.NOTHING, Action.REBASELINE):
         return now
-    return max(forecast.landings, key=lambda item: list(Outcome).index(item.outcome)).advice
+    return max(
+        forecast.placements, key=lambda item: list(RebootOutcome).index(item.outcome)
+    ).advice

@@ -27,9 +27,9 @@ from memqos.memory_manager.remediation.config_fixes import (
     repair_config,
 )
 from memqos.memory_manager.remediation.rebaseline import rebaseline
-from memqos.memory_manager.result import STARTING, StartDecision
+from memqos.memory_manager.result import STARTING, ValidationResult
 from memqos.memory_manager.state import MEMORY, is_hugepages
-from memqos.memory_manager.validate import Start, decide_with
+from memqos.memory_manager.validate import ValidationInput, decide_with, evaluate
 from memqos.quantity import bytes_quantity, mebibytes, parse_quantity
 from memqos.results import AdviceType
 
@@ -114,49 +114,49 @@ class Remedy:
     needs_recheck: bool = False
 
 
-def advise(start: Start, decision: StartDecision) -> Remedy:
+def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     """Say what to do after the decision on a start.
 
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
     >>> machine = Machine((node,), capacity_bytes=8 << 30)
-    >>> start = Start(machine=machine, checkpoint=b'{"poli', kernel_image=None, config=None)
-    >>> advise(start, validate_start(start)).action
+    >>> start = ValidationInput(machine=machine, checkpoint=b'{"poli', kernel_image=None, config=None)
+    >>> advise(start, validate_checkpoint(start)).action
     <Action.RESET: 'reset'>
     """
-    require_type(start, Start, "start")
-    require_type(decision, StartDecision, "decision")
-    remedy = _next(start, decision)
+    require_type(inputs, ValidationInput, "inputs")
+    require_type(decision, ValidationResult, "decision")
+    remedy = _next(inputs, decision)
     if remedy.action is Action.NOTHING and decision.other_failures:
-        remedy = advise_failure(start, decision.other_failures[0])
+        remedy = advise_failure(inputs, decision.other_failures[0])
     elif remedy.fields:
-        remedy = evolve(remedy, side_effects=describe_side_effects(start, remedy.fields))
-    return evolve(remedy, what_if=_what_if(start))
+        remedy = evolve(remedy, side_effects=describe_side_effects(inputs, remedy.fields))
+    return evolve(remedy, what_if=_what_if(inputs))
 
 
-def advise_failure(start: Start, failure: StartupFailure) -> Remedy:
+def advise_failure(inputs: ValidationInput, failure: StartupFailure) -> Remedy:
     """Return the remedy for a failure of the CPU or Topology Manager."""
     if not failure.fields:
-        action = Action.LOOK if start.missing_inputs else Action.RESET
+        action = Action.LOOK if inputs.missing_inputs else Action.RESET
         return Remedy(action=action, explanation=failure.message, state_file=CPU_CHECKPOINT)
     return Remedy(
         action=Action.CONFIGURE,
         explanation=failure.message,
         fields=failure.fields,
-        side_effects=describe_side_effects(start, failure.fields),
+        side_effects=describe_side_effects(inputs, failure.fields),
     )
 
 
-def _next(start: Start, decision: StartDecision) -> Remedy:
+def _next(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     reason = decision.reason
     if decision.order_dependent:
         remedy = _reset(
-            start,
+            inputs,
             "the pinned pods use overlapping NUMA groups, and kubelet re-derives them in random "
             "order: it may start at one attempt and fail at another",
         )
         return evolve(remedy, type=AdviceType.WORKAROUND)
     if decision.excess is not None:
-        fields = repair_config(start)
+        fields = repair_config(inputs)
         return Remedy(action=Action.CONFIGURE, explanation=decision.excess, fields=fields)
     if decision.memory_checks_pass:
         text = "Other causes of a failed start are not checked."
@@ -166,90 +166,90 @@ def _next(start: Start, decision: StartDecision) -> Remedy:
             text += " Before a reboot, run memqos forecast-reboot."
         return Remedy(action=Action.NOTHING, explanation=text)
     if reason in _BEFORE_THE_FILE:
-        return _configure(start, decision)
+        return _configure(inputs, decision)
     if reason in _UNREADABLE:
-        return _unreadable(start)
+        return _unreadable(inputs)
     if reason is Reason.POLICY_MISMATCH:
-        loaded = start.loaded
+        loaded = inputs.loaded
         policy = loaded.content.policy_name if isinstance(loaded, LoadedCheckpoint) else ""
         if not policy:
-            return _unreadable(start)
+            return _unreadable(inputs)
         return _reset(
-            start,
+            inputs,
             "kubelet accepts a checkpoint only with the policy that wrote it; to keep this "
             f"one, set memoryManagerPolicy to {policy}",
         )
-    return _resolve_difference(start, decision)
+    return _resolve_difference(inputs, decision)
 
 
-def _resolve_difference(start: Start, decision: StartDecision) -> Remedy:
+def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     """Prefer a remedy that keeps the assignments of a checkpoint that kubelet rejects."""
-    cause = explain_drift(decision.drifts, start.kernel_image)
+    cause = explain_drift(decision.drifts, inputs.kernel_image)
     # A copy reads the checkpoint once more.
-    untold = start if start.drift_tolerance is None else evolve(start, drift_tolerance=None)
+    untold = inputs if inputs.drift_tolerance is None else evolve(inputs, drift_tolerance=None)
     if rebaseline(untold).checkpoint is not None:
         return Remedy(action=Action.REBASELINE, explanation=cause)
-    if is_crash_kernel_loss(decision.drifts, start.kernel_image):
+    if is_crash_kernel_loss(decision.drifts, inputs.kernel_image):
         tolerance = str(bytes_quantity(max(abs(drift.drift_bytes) for drift in decision.drifts)))
-        if rebaseline(evolve(start, drift_tolerance=tolerance)).checkpoint is not None:
+        if rebaseline(evolve(inputs, drift_tolerance=tolerance)).checkpoint is not None:
             return Remedy(action=Action.REBASELINE, explanation=cause, tolerance=tolerance)
-    auto = _with_tolerance(start, "auto")
+    auto = _with_tolerance(inputs, "auto")
     has_gate = untold.settings.drift_tolerance_gate
-    if start.config is not None and has_gate and auto.verdict in STARTING:
-        options = {**start.config.memory_manager_policy_options, DRIFT_TOLERANCE: "auto"}
+    if inputs.config is not None and has_gate and auto.verdict in STARTING:
+        options = {**inputs.config.memory_manager_policy_options, DRIFT_TOLERANCE: "auto"}
         return Remedy(
             action=Action.CONFIGURE,
             explanation=f"{cause}. The configured tolerance is too small for this drift",
             fields={
-                **(repair_config(start) if auto.excess else {}),
+                **(repair_config(inputs) if auto.excess else {}),
                 "memoryManagerPolicyOptions": options,
             },
         )
-    return _changed(start, decision)
+    return _changed(inputs, decision)
 
 
-def _with_tolerance(start: Start, option: str) -> StartDecision:
+def _with_tolerance(inputs: ValidationInput, option: str) -> ValidationResult:
     """Decide with another ``memory-drift-tolerance``."""
     options = {DRIFT_TOLERANCE: option}
-    settings = start.settings._replace(policy_options=options, drift_tolerance_gate=True)
-    return decide_with(start, settings)
+    settings = inputs.settings._replace(policy_options=options, drift_tolerance_gate=True)
+    return decide_with(inputs, settings)
 
 
-def _reset(start: Start, why: str) -> Remedy:
+def _reset(inputs: ValidationInput, why: str) -> Remedy:
     """Advise to do without the checkpoint: it was read, and kubelet cannot use it."""
-    if start.missing_inputs:
+    if inputs.missing_inputs:
         caution = "Confirm kubelet's configuration and version before you change the node"
         return Remedy(action=Action.LOOK, explanation=f"{why}. {caution}")
-    loaded = start.loaded
+    loaded = inputs.loaded
     pinned = not isinstance(loaded, LoadedCheckpoint) or loaded.content.block_count
-    effects = (UNPINNED,) if loses_pinning(start, start.settings.policy_name) else ()
+    effects = (UNPINNED,) if loses_pinning(inputs, inputs.settings.policy_name) else ()
     return Remedy(
         action=Action.RESET, explanation=why, needs_drain=bool(pinned), side_effects=effects
     )
 
 
-def _configure(start: Start, decision: StartDecision) -> Remedy:
-    fields = repair_config(start)
+def _configure(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
+    fields = repair_config(inputs)
     explanation = "kubelet refuses its configuration, before it reads the checkpoint"
     policy = fields.get("memoryManagerPolicy")
-    threshold = (start.config and start.config.memory_available) or ""
-    if not start.machine_known and threshold.endswith("%"):
+    threshold = (inputs.config and inputs.config.memory_available) or ""
+    if not inputs.machine_known and threshold.endswith("%"):
         return Remedy(
             action=Action.CONFIGURE, explanation=explanation
         )  # amounts need the capacity
-    if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and start.config is not None:
-        explanation = explain_reservation(start.config, start.machine)
+    if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and inputs.config is not None:
+        explanation = explain_reservation(inputs.config, inputs.machine)
     elif decision.reason is Reason.UNKNOWN_POLICY and policy:
         explanation += f' (did you mean "{policy}"?)'
     if "featureGates" in fields:
-        explanation += f". {describe_gate_repair(start.gates, start.release)}"
+        explanation += f". {describe_gate_repair(inputs.gates, inputs.minor_version)}"
     if not fields:
         return Remedy(action=Action.LOOK, explanation=explanation)
     return Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
 
 
-def _unreadable(start: Start) -> Remedy:
-    data = start.checkpoint or b""
+def _unreadable(inputs: ValidationInput) -> Remedy:
+    data = inputs.checkpoint or b""
     if b'"defaultCpuSet"' in data:
         return Remedy(
             action=Action.LOOK,
@@ -262,35 +262,35 @@ def _unreadable(start: Start) -> Remedy:
             explanation="this does not look like a file that kubelet's Memory Manager wrote: "
             "check the path, and change nothing on the node because of it",
         )
-    hint = start.loaded.hint if isinstance(start.loaded, LoadFailure) else None
+    hint = inputs.loaded.hint if isinstance(inputs.loaded, LoadFailure) else None
     if re.search(rb'"nodes"\s*:\s*\[', data):
         hint = "kubelet 1.21 or 1.22 wrote this file, with a field that later ones call cells"
     why = hint or "kubelet wrote this file and cannot read it any more"
     return _reset(
-        start,
+        inputs,
         f"{why}. If this is a copy, compare it with the file on the node first; restore an "
         "earlier one, if there is one",
     )
 
 
-def _changed(start: Start, decision: StartDecision) -> Remedy:
+def _changed(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     """Name what has changed; find a configuration that fits the checkpoint, if there is one."""
     cause = decision.cause
     if not isinstance(cause, Difference):
-        return _reset(start, _lost_assignment(cause))
+        return _reset(inputs, _lost_assignment(cause))
     if cause.reason is Reason.SYSTEM_RESERVED_DIFFERS:
         why = "reservedMemory has changed since the checkpoint was written"
-        if fields := repair_config(start):
+        if fields := repair_config(inputs):
             why += "; these are the values from then"
             return Remedy(action=Action.CONFIGURE, explanation=why, fields=fields)
-        return _reset(start, why)
+        return _reset(inputs, why)
     if cause.reason in _ASSIGNMENTS and not any(drift.drift_bytes for drift in decision.drifts):
-        return _assignments_differ(start)
+        return _assignments_differ(inputs)
     worst = max((drift.drift_bytes for drift in decision.drifts), key=abs, default=0)
-    too_large = explain_large_drift(worst, start.kernel_image)
-    if is_crash_kernel_loss(decision.drifts, start.kernel_image):
-        too_large = explain_drift(decision.drifts, start.kernel_image)
-    bound = start.kernel_image.tolerance_bytes if start.kernel_image else None
+    too_large = explain_large_drift(worst, inputs.kernel_image)
+    if is_crash_kernel_loss(decision.drifts, inputs.kernel_image):
+        too_large = explain_drift(decision.drifts, inputs.kernel_image)
+    bound = inputs.kernel_image.tolerance_bytes if inputs.kernel_image else None
     is_broken = cause.reason is Reason.MEMORY_TABLE_INCONSISTENT
     if cause.resource == MEMORY and bound is None and not is_broken and not too_large:
         return Remedy(
@@ -299,7 +299,7 @@ def _changed(start: Start, decision: StartDecision) -> Remedy:
             "addresses in /proc/iomem",
             needs_recheck=True,
         )
-    return _reset(start, _known_difference(cause, too_large))
+    return _reset(inputs, _known_difference(cause, too_large))
 
 
 def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> str | None:
@@ -327,10 +327,10 @@ def _lost_assignment(cause: object) -> str:
     return f"{holder} holds {cause.resource} on NUMA node {cause.node}, which has none"
 
 
-def _assignments_differ(start: Start) -> Remedy:
+def _assignments_differ(inputs: ValidationInput) -> Remedy:
     """What pods hold depends on whether they are assigned memory as a whole."""
-    on = start.settings.pod_level_gate
-    loaded = start.loaded
+    on = inputs.settings.pod_level_gate
+    loaded = inputs.loaded
     pods = loaded.content.pod_entries if isinstance(loaded, LoadedCheckpoint) else None
     why = "the assignments of the pods do not add up to the recorded machine state"
     if pods:
@@ -338,11 +338,11 @@ def _assignments_differ(start: Start) -> Remedy:
             f"; {POD_LEVEL_GATE} is {'on' if on else 'off'}, so the podEntries "
             f"{'replace the entries of their containers' if on else 'are ignored'}"
         )
-    gates = {**start.gates, POD_LEVEL_GATE: not on}
-    other = evolve(start, feature_gates=gates)
-    if other.decision.memory_checks_pass:
+    gates = {**inputs.gates, POD_LEVEL_GATE: not on}
+    other = evolve(inputs, feature_gates=gates)
+    if evaluate(other).memory_checks_pass:
         return Remedy(action=Action.CONFIGURE, explanation=why, fields={"featureGates": gates})
-    return _reset(start, why)
+    return _reset(inputs, why)
 
 
 def _known_difference(cause: Difference, too_large: str | None) -> str:
@@ -375,16 +375,16 @@ def _known_difference(cause: Difference, too_large: str | None) -> str:
     return "the pinned pods no longer match this machine"
 
 
-def _what_if(start: Start) -> tuple[WhatIf, ...]:
-    if start.settings.policy_name != "Static":
+def _what_if(inputs: ValidationInput) -> tuple[WhatIf, ...]:
+    if inputs.settings.policy_name != "Static":
         return ()
-    exact = _with_tolerance(start, "off")
+    exact = _with_tolerance(inputs, "off")
     found = [("off", exact)]
-    image = start.kernel_image
-    if image is not None and image.status is not ImageStatus.HIDDEN and not image.is_foreign:
-        found.append(("auto", _with_tolerance(start, "auto")))
+    image = inputs.kernel_image
+    if image is not None and image.status is not ImageStatus.HIDDEN and not image.is_incomplete:
+        found.append(("auto", _with_tolerance(inputs, "auto")))
     needed = max((abs(drift.drift_bytes) for drift in exact.drifts), default=0)
     if 0 < needed <= _LARGEST_BOUND_BYTES:
-        enough = _with_tolerance(start, str(needed))
+        enough = _with_tolerance(inputs, str(needed))
         found += [(str(needed), enough)] if enough.verdict in STARTING else []
     return tuple(WhatIf(option, made.verdict, made.reason) for option, made in found)

@@ -29,9 +29,9 @@ from memqos.memory_manager.config import (
     settings_from_config,
 )
 from memqos.memory_manager.machine import Machine, SystemReserved
-from memqos.memory_manager.reasons import Reason, Refusal
+from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.state import MEMORY
-from memqos.memory_manager.validate import Start
+from memqos.memory_manager.validate import ValidationInput, evaluate
 from memqos.quantity import bytes_quantity
 from memqos.versions import Feature, kubelet_has
 
@@ -49,22 +49,25 @@ _SIDE_EFFECTS = {
 }
 
 
-def loses_pinning(start: Start, policy: str) -> bool:
+def loses_pinning(inputs: ValidationInput, policy: str) -> bool:
     """Return whether a Memory Manager policy ends the pinning that the checkpoint records."""
-    return start.content.policy_name == "Static" and policy != "Static"
+    return inputs.content.policy_name == "Static" and policy != "Static"
 
 
-def describe_side_effects(start: Start, fields: Mapping[str, object]) -> tuple[str, ...]:
+def describe_side_effects(
+    inputs: ValidationInput, fields: Mapping[str, object]
+) -> tuple[str, ...]:
     """Describe what else changes when fields are set, including a failure that then appears."""
-    if start.config is None:
+    if inputs.config is None:
         return ()
     effects = [_SIDE_EFFECTS[name] for name in fields if name in _SIDE_EFFECTS]
     if fields.get("topologyManagerPolicy") == "none":
         effects.append("CPUs, memory and devices are no longer aligned to NUMA nodes.")
     if fields.get("memoryManagerPolicy") == "None":
         effects.append(UNPINNED)
-    gates = {} if "featureGates" in fields else start.feature_gates
-    decision = evolve(start, config=start.config.with_fields(fields), feature_gates=gates).decision
+    gates = {} if "featureGates" in fields else inputs.feature_gates
+    fixed = evolve(inputs, config=inputs.config.with_fields(fields), feature_gates=gates)
+    decision = evaluate(fixed)
     if not decision.memory_checks_pass:
         effects.append(
             f"kubelet then still fails, with {decision.reason}. Run this check again for the "
@@ -73,27 +76,27 @@ def describe_side_effects(start: Start, fields: Mapping[str, object]) -> tuple[s
     return tuple(dict.fromkeys(effects))
 
 
-def repair_config(start: Start) -> dict[str, object]:
+def repair_config(inputs: ValidationInput) -> dict[str, object]:
     """Return the fields to set, by name; none when no values were found that kubelet takes."""
-    config = start.config
+    config = inputs.config
     if config is None:
         return {}
-    recorded = recorded_reservations(start.loaded).values()
+    recorded = recorded_reservations(inputs.loaded).values()
     has_hugepages = any(size for node in recorded for name, size in node.items() if name != MEMORY)
-    if has_hugepages and start.version_assumed:
+    if has_hugepages and inputs.version_assumed:
         # A fix for the assumed version would remove them, and invalidate the checkpoint.
         return {}
-    fixed = evolve(config, feature_gates=start.gates)
+    fixed = evolve(config, feature_gates=inputs.gates)
     corrections: dict[str, object] = {}
-    has_kep = start.configured_assumption is not None
-    for error in validate_config(fixed, start.release, kep_6232=has_kep):
+    has_kep = inputs.configured_assumption is not None
+    for error in validate_config(fixed, inputs.minor_version, kep_6232=has_kep):
         corrections.update(error.fields)
     fixed = fixed.with_fields(corrections)
     for repair in (_policy, _options, _reservations, _hugepages, _reserved_memory):
-        fixed = repair(start, fixed)
-    again = evolve(start, config=fixed, feature_gates={}, drift_tolerance=None)
-    cause = again.decision.cause
-    if isinstance(cause, Refusal) and cause.reason is not Reason.POLICY_MISMATCH:
+        fixed = repair(inputs, fixed)
+    again = evolve(inputs, config=fixed, feature_gates={}, drift_tolerance=None)
+    cause = evaluate(again).cause
+    if isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH:
         return {}
     before, after = _fields(config), _fields(fixed)
     return corrections | {name: value for name, value in after.items() if value != before[name]}
@@ -114,27 +117,27 @@ def _fields(config: KubeletConfig) -> dict[str, object]:
     }
 
 
-def _policy(start: Start, config: KubeletConfig) -> KubeletConfig:
+def _policy(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
     """Spell the policy as kubelet does, or take that of the checkpoint."""
     names = {"static": "Static", "none": "None"}
-    loaded = start.loaded
+    loaded = inputs.loaded
     recorded = loaded.content.policy_name if isinstance(loaded, LoadedCheckpoint) else ""
     name = names.get(config.memory_manager_policy.lower()) or names.get(recorded.lower(), "None")
     return evolve(config, memory_manager_policy=name)
 
 
-def _options(start: Start, config: KubeletConfig) -> KubeletConfig:
+def _options(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
     given = config.memory_manager_policy_options
     near = nearest(DRIFT_TOLERANCE, given)  # it may be misspelt
     value = given[near] if near else None
-    if start.configured_assumption is None:
+    if inputs.configured_assumption is None:
         return config
     # Never enable the gate: it would stop every released kubelet.
     has_gate = config.feature_gates.get(GATE, False)
     if value is None or not has_gate or config.memory_manager_policy != "Static":
         return evolve(config, memory_manager_policy_options={})
     options = {DRIFT_TOLERANCE: value}
-    if isinstance(resolve_tolerance(options, gate=True, image=None), Refusal):
+    if isinstance(resolve_tolerance(options, gate=True, image=None), ConfigRejection):
         options = {DRIFT_TOLERANCE: _nearest_tolerance(value)}
     return evolve(config, memory_manager_policy_options=options)
 
@@ -148,21 +151,21 @@ def _nearest_tolerance(value: str) -> str:
     return "off" if text == "off" or not text.strip("+-.0kmgtib ") else "auto"
 
 
-def _reservations(start: Start, config: KubeletConfig) -> KubeletConfig:
+def _reservations(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
     """Fit the reservations to the machine, and reserve some memory if Static has none."""
     hugepages = reserved_hugepages(config)
-    for resource, capacity in (start.machine.hugepages_bytes or {}).items():
+    for resource, capacity in (inputs.machine.hugepages_bytes or {}).items():
         if hugepages.get(resource, 0) > capacity:
             config = without_reservation(config, resource)
-    if excess_reservation(config, start.machine):
-        fields = smaller_reservations(config, start.machine.capacity_bytes)
+    if excess_reservation(config, inputs.machine):
+        fields = smaller_reservations(config, inputs.machine.capacity_bytes)
         config = evolve(
             config,
             system_reserved=fields.get("systemReserved", config.system_reserved),
             kube_reserved=fields.get("kubeReserved", config.kube_reserved),
             eviction_hard=fields.get("evictionHard", config.eviction_hard),
         )
-    reserves_memory = MEMORY in node_reservation(config, start.machine)
+    reserves_memory = MEMORY in node_reservation(config, inputs.machine)
     if config.memory_manager_policy == "Static" and not reserves_memory:
         config = evolve(
             config, system_reserved={**config.system_reserved, MEMORY: _SMALLEST_RESERVATION}
@@ -170,13 +173,13 @@ def _reservations(start: Start, config: KubeletConfig) -> KubeletConfig:
     return config
 
 
-def _hugepages(start: Start, config: KubeletConfig) -> KubeletConfig:
+def _hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
     """Reserve the hugepages that the checkpoint records, because kubelet rejects it otherwise."""
     is_static = config.memory_manager_policy == "Static"
-    if not is_static or not kubelet_has(start.release, Feature.RESERVED_HUGEPAGES):
+    if not is_static or not kubelet_has(inputs.minor_version, Feature.RESERVED_HUGEPAGES):
         return config
-    recorded = recorded_reservations(start.loaded).values()
-    for resource, capacity in (start.machine.hugepages_bytes or {}).items():
+    recorded = recorded_reservations(inputs.loaded).values()
+    for resource, capacity in (inputs.machine.hugepages_bytes or {}).items():
         total = sum(amounts.get(resource, 0) for amounts in recorded)
         if 0 < total <= capacity and total != reserved_hugepages(config).get(resource):
             config = without_reservation(config, resource)
@@ -236,24 +239,26 @@ def _place_hugepages(
     return shares
 
 
-def _reserved_memory(start: Start, config: KubeletConfig) -> KubeletConfig:
+def _reserved_memory(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
     """Make the sum of ``reservedMemory`` that of Node Allocatable.
 
     The amounts of the checkpoint are best, for then the machine states are equal as well. Else the
     amounts stay as they are, but for one NUMA node, which takes the difference.
     """
-    if config.memory_manager_policy != "Static" or not start.machine.nodes:
-        read = settings_from_config(config, start.machine, release=start.release, kep_6232=True)
-        return config if read.config_refusal is None else evolve(config, reserved_memory=())
-    nodes = [node.id for node in start.machine.nodes]
-    wanted = node_reservation(config, start.machine)[MEMORY].value
+    if config.memory_manager_policy != "Static" or not inputs.machine.nodes:
+        read = settings_from_config(
+            config, inputs.machine, minor_version=inputs.minor_version, kep_6232=True
+        )
+        return config if read.config_rejection is None else evolve(config, reserved_memory=())
+    nodes = [node.id for node in inputs.machine.nodes]
+    wanted = node_reservation(config, inputs.machine)[MEMORY].value
     given = dict.fromkeys(nodes, 0)
     for item in config.reserved_memory:
         if item.numa_node in given and MEMORY in item.limits:
             given[item.numa_node] += max(0, item.limits[MEMORY].value)
     threshold = config.memory_available or ""
     if config.has_relative_threshold:  # it moves with MemTotal, at each boot
-        share = eviction_threshold_bytes(threshold, start.machine.capacity_bytes)
+        share = eviction_threshold_bytes(threshold, inputs.machine.capacity_bytes)
         difference = sum(given.values()) - wanted
         if abs(difference) <= wanted // 100 and share + difference > 0:
             share, wanted = share + difference, wanted + difference
@@ -261,7 +266,7 @@ def _reserved_memory(start: Start, config: KubeletConfig) -> KubeletConfig:
         config = evolve(config, eviction_hard=eviction)
     recorded = {
         node: amounts.get(MEMORY, 0)
-        for node, amounts in recorded_reservations(start.loaded).items()
+        for node, amounts in recorded_reservations(inputs.loaded).items()
     }
     if recorded.keys() == given.keys() and sum(recorded.values()) == wanted:
         given = recorded
@@ -273,7 +278,7 @@ def _reserved_memory(start: Start, config: KubeletConfig) -> KubeletConfig:
             taker, difference = nodes[0], wanted
         given[taker] += difference
     reserved = build_reserved_memory(
-        config, start.machine, given, recorded_reservations(start.loaded)
+        config, inputs.machine, given, recorded_reservations(inputs.loaded)
     )
     return evolve(config, reserved_memory=reserved)
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from attrs import evolve, frozen
+
 from memqos.errors import require_type
 from memqos.memory_manager.checkpoint.encoder import (
     encode_v1,
@@ -18,9 +20,9 @@ from memqos.memory_manager.checkpoint.encoder import (
 from memqos.memory_manager.checkpoint.loader import Format, LoadedCheckpoint, load
 from memqos.memory_manager.config import DRIFT_TOLERANCE, ToleranceSource
 from memqos.memory_manager.reasons import Reason, Verdict
-from memqos.memory_manager.result import STARTING, StartDecision
+from memqos.memory_manager.result import STARTING, ValidationResult
 from memqos.memory_manager.state import MachineState
-from memqos.memory_manager.validate import Start, decide, decide_with
+from memqos.memory_manager.validate import ValidationInput, decide, decide_with, evaluate
 from memqos.versions import (
     NEWEST_KUBELET,
     Feature,
@@ -39,7 +41,8 @@ class Change(NamedTuple):
     now: object
 
 
-class Rebaselined(NamedTuple):
+@frozen
+class RebaselineResult:
     """What to write.
 
     Attributes:
@@ -49,35 +52,35 @@ class Rebaselined(NamedTuple):
         refusal: why nothing can be written; None as well when there is nothing to do.
     """
 
-    decision: StartDecision
+    decision: ValidationResult
     checkpoint: bytes | None = None
     changes: tuple[Change, ...] = ()
     refusal: str | None = None
 
 
-def rebaseline(start: Start) -> Rebaselined:
+def rebaseline(inputs: ValidationInput) -> RebaselineResult:
     """Give the checkpoint the machine state of this boot.
 
     Where kubelet has no tolerance in effect, the drift is judged as ``memory-drift-tolerance:
     auto`` would (KEP-6232). A file is made only when a kubelet without any tolerance is certain
     to start with it.
     """
-    require_type(start, Start, "start")
-    settings = start.settings
+    require_type(inputs, ValidationInput, "inputs")
+    settings = inputs.settings
     # Here `drift_tolerance` is the bound of the re-baseline, not a what-if.
-    decision = start.decision._replace(assumption=start.configured_assumption)
+    decision = evolve(evaluate(inputs), assumption=inputs.configured_assumption)
     is_exact = decision.tolerance is not None and not decision.tolerance.bytes
     if decision.verdict not in STARTING and is_exact:
         options = {DRIFT_TOLERANCE: "auto"}
         settings = settings._replace(policy_options=options, drift_tolerance_gate=True)
-        decision = decide_with(start, settings)
+        decision = decide_with(inputs, settings)
     if decision.verdict is Verdict.EXACT:
-        return Rebaselined(decision=decision)
+        return RebaselineResult(decision=decision)
 
-    def refuse(why: str) -> Rebaselined:
-        return Rebaselined(decision=decision, refusal=why)
+    def refuse(why: str) -> RebaselineResult:
+        return RebaselineResult(decision=decision, refusal=why)
 
-    loaded, state = start.loaded, decision.state_after
+    loaded, state = inputs.loaded, decision.state_after
     if (
         decision.verdict is not Verdict.TOLERATED
         or state is None
@@ -87,12 +90,12 @@ def rebaseline(start: Start) -> Rebaselined:
         if decision.tolerance and decision.tolerance.source is ToleranceSource.UNDERIVABLE:
             why += ", and the size of the kernel image, which may explain the drift, is not known"
         return refuse(why)
-    whole = _as_in_file(start, loaded)
+    whole = _as_in_file(inputs, loaded)
     if whole is None:
         return refuse("this is a v3 file whose data contradicts the copy that older kubelets read")
     exact = settings._replace(policy_options={})
     content = loaded.content._replace(machine_state=state)
-    check = decide(exact, start.machine, loaded._replace(content=content), start.kernel_image)
+    check = decide(exact, inputs.machine, loaded._replace(content=content), inputs.kernel_image)
     if check.reason is not Reason.EQUAL or check.order_dependent:
         return refuse(
             "pinned pods use overlapping NUMA groups, and kubelet re-derives them in random "
@@ -100,17 +103,17 @@ def rebaseline(start: Start) -> Rebaselined:
         )
     text = _ENCODERS[whole.format](whole.content._replace(machine_state=state)).encode()
     changes = _changes(loaded.content.machine_state or {}, state)
-    return Rebaselined(decision=decision, checkpoint=text, changes=changes)
+    return RebaselineResult(decision=decision, checkpoint=text, changes=changes)
 
 
-def _as_in_file(start: Start, checkpoint: LoadedCheckpoint) -> LoadedCheckpoint | None:
+def _as_in_file(inputs: ValidationInput, checkpoint: LoadedCheckpoint) -> LoadedCheckpoint | None:
     """Return the checkpoint in the file's own format, which an older kubelet may not know.
 
     1.36 and earlier read a v3 file through its v1 copy.
     """
-    if kubelet_has(start.release, Feature.CHECKPOINT_V3):
+    if kubelet_has(inputs.minor_version, Feature.CHECKPOINT_V3):
         return checkpoint
-    newest = load(start.checkpoint or b"", release=NEWEST_KUBELET)
+    newest = load(inputs.checkpoint or b"", minor_version=NEWEST_KUBELET)
     if checkpoint.format is Format.V3 or (
         isinstance(newest, LoadedCheckpoint) and newest.format is not Format.V3
     ):

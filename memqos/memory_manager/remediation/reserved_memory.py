@@ -14,7 +14,7 @@ from memqos.kubelet.merge import DEFAULT_EVICTION_HARD
 from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.config import excess_reservation, node_reservation, reservation_refusal
 from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved, default_state
-from memqos.memory_manager.reasons import Reason, Refusal
+from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.memory_manager.remediation.config_fixes import (
     build_reserved_memory,
@@ -22,7 +22,7 @@ from memqos.memory_manager.remediation.config_fixes import (
     explain_reservation,
 )
 from memqos.memory_manager.state import MEMORY, CheckpointContent
-from memqos.memory_manager.validate import Start
+from memqos.memory_manager.validate import ValidationInput, evaluate
 from memqos.quantity import bytes_quantity, mebibytes
 from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET
@@ -97,7 +97,7 @@ def reserve_memory(
     reservations: Mapping[str, Mapping[str, str]] = MappingProxyType({}),
     image_bytes: int | None = None,
     numa_nodes: Collection[int] = (),
-    release: int = DEFAULT_KUBELET,
+    minor_version: int = DEFAULT_KUBELET,
 ) -> Reservation:
     """Share out among the NUMA nodes what Node Allocatable sets aside.
 
@@ -112,7 +112,7 @@ def reserve_memory(
         image_bytes: the size of the kernel image, for which each node keeps room; None when it is
             not known, for 128 MiB.
         numa_nodes: reserve on these nodes only; none for all that have CPUs.
-        release: kubelet's minor version, which decides whether hugepages can be reserved.
+        minor_version: kubelet's minor version, which decides whether hugepages can be reserved.
 
     Raises:
         InputError: an amount is no quantity, or there is no such NUMA node.
@@ -158,7 +158,7 @@ def reserve_memory(
         for entry in build_reserved_memory(config, machine, shares, {})
     ]
     refusal = None
-    invalid = reservation_refusal(config, release)
+    invalid = reservation_refusal(config, minor_version)
     if invalid is not None:
         refusal = invalid.message
     elif not wanted:
@@ -188,7 +188,7 @@ def reserve_memory(
     )
 
 
-def keep_reservation(start: Start) -> Reservation | None:
+def keep_reservation(inputs: ValidationInput) -> Reservation | None:
     """Return the reservation and assignments in effect, with no field to change.
 
     Returns:
@@ -198,32 +198,32 @@ def keep_reservation(start: Start) -> Reservation | None:
     Raises:
         InputError: kubelet cannot load the checkpoint, so the assignments are unknown.
     """
-    cause = start.decision.cause
+    cause = evaluate(inputs).cause
     if isinstance(cause, LoadFailure):
         raise InputError("the checkpoint is unreadable; run memqos validate-checkpoint")
-    is_static = start.config is not None and start.config.memory_manager_policy == "Static"
-    is_invalid = isinstance(cause, Refusal) and cause.reason is not Reason.POLICY_MISMATCH
-    if is_invalid or start.decision.excess or (start.checkpoint is None and not is_static):
+    is_static = inputs.config is not None and inputs.config.memory_manager_policy == "Static"
+    is_invalid = isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH
+    if is_invalid or evaluate(inputs).excess or (inputs.checkpoint is None and not is_static):
         return None
     # A kubelet that is still running keeps using a state that its next start would reject.
-    state = start.decision.state_after or start.content.machine_state
-    image_bytes = (start.kernel_image and start.kernel_image.size_bytes) or _USUAL_IMAGE_BYTES
-    reserved = start.settings.system_reserved
+    state = evaluate(inputs).state_after or inputs.content.machine_state
+    image_bytes = (inputs.kernel_image and inputs.kernel_image.size_bytes) or _USUAL_IMAGE_BYTES
+    reserved = inputs.settings.system_reserved
     skipped = []
-    if start.config is None:
+    if inputs.config is None:
         skipped.append(SkippedCheck("topology-policy", MissingInput.KUBELET_CONFIG))
-    if start.checkpoint is None:
+    if inputs.checkpoint is None:
         skipped.append(SkippedCheck("current-assignments", MissingInput.CHECKPOINT))
     return Reservation(
         nodes=_node_shares(
-            start.machine, {} if isinstance(reserved, Refusal) else reserved, image_bytes
+            inputs.machine, {} if isinstance(reserved, ConfigRejection) else reserved, image_bytes
         ),
         image_bytes=image_bytes,
         fields={},
-        config=start.config or KubeletConfig(),
+        config=inputs.config or KubeletConfig(),
         explanation="the current reservation is kept",
         refusal=None,
-        state=start.content._replace(machine_state=state),
+        state=inputs.content._replace(machine_state=state),
         skipped=tuple(skipped),
     )
 

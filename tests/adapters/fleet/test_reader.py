@@ -19,7 +19,7 @@ from memqos.adapters.fleet import reader as fleet
 from memqos.adapters.fleet.reader import (
     FleetOptions,
     Input,
-    Newest,
+    LatestPerNode,
     ResultDocument,
     Snapshot,
     available_cores,
@@ -187,7 +187,7 @@ def test_a_bug_is_one_failure(monkeypatch: pytest.MonkeyPatch) -> None:
     def crash(*_args: object, **_options: object) -> None:
         raise ZeroDivisionError("what")
 
-    monkeypatch.setattr(fleet, "read_start_inputs", crash)
+    monkeypatch.setattr(fleet, "read_node_inputs", crash)
 
     assert read_one(Snapshot("n"), OPTIONS) == NodeFailure(
         "n", "n: internal error: ZeroDivisionError: what"
@@ -329,7 +329,7 @@ def told(name: str, *boot_ids: str) -> NodeResult:
 )
 def test_the_newest_snapshot_of_a_node_counts(boots: dict[str, str], kept: list[str]) -> None:
     """It has the last boot of the older ones in its record, wherever it is given."""
-    nodes = Newest([told(name, *ids) for name, ids in boots.items()])
+    nodes = LatestPerNode([told(name, *ids) for name, ids in boots.items()])
 
     assert [node.name for node in nodes] == kept
     assert nodes.left_out == len(boots) - len(kept)
@@ -344,5 +344,5 @@ def test_results_without_boots_do_not_wait() -> None:
             taken.append(1)
             yield told("n")
 
-    assert next(iter(Newest(endless()))).name == "n"
+    assert next(iter(LatestPerNode(endless()))).name == "n"
     assert len(taken) == 1

@@ -11,13 +11,13 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import (
     _judged_for,
     find_unit,
-    read_start,
-    read_start_inputs,
+    read_node_inputs,
+    read_validation_input,
 )
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.errors import HostIOError, InputError
 from memqos.kubelet.config import KubeletConfig
-from memqos.memory_manager import Machine, validate_start
+from memqos.memory_manager import Machine, validate_checkpoint
 from tests.support.processes import add_process
 
 
@@ -43,10 +43,10 @@ def test_unit(cgroup: str, unit: str, tmp_path: Path) -> None:
 
 def test_read_start() -> None:
     """A saved node is read with its own configuration, which tells the release."""
-    start = read_start(str(DRIFTED))
+    start = read_validation_input(str(DRIFTED))
 
-    assert (start.release, start.version_assumed) == (37, True)
-    assert validate_start(start).starts
+    assert (start.minor_version, start.version_assumed) == (37, True)
+    assert validate_checkpoint(start).starts
 
 
 FILE = "kind: KubeletConfiguration\nmemoryManagerPolicy: Static\nkubeReserved: {memory: 1Gi}\n"
@@ -184,7 +184,7 @@ def test_drop_ins_of_k3s_alone(tmp_path: Path) -> None:
 def test_a_checkpoint_from_elsewhere(tmp_path: Path) -> None:
     """Compared with this machine, it is named; not so the node's own, or one with its machine."""
     here, elsewhere = Host("/"), Host(str(tmp_path))
-    same = read_start(str(DRIFTED))
+    same = read_validation_input(str(DRIFTED))
 
     assert "with this machine" in _judged_for(here, "state.json", None, same)[0]
     assert _judged_for(here, None, None, same) == ()
@@ -196,7 +196,7 @@ def test_a_checkpoint_from_elsewhere(tmp_path: Path) -> None:
 def test_mismatch_on_a_machine_without_kubelet_raises(fs: FakeFilesystem) -> None:
     """Where no kubelet has run, a difference says nothing about the node that it comes from."""
     fs.add_real_directory(DRIFTED)
-    healthy = read_start(str(DRIFTED))
+    healthy = read_validation_input(str(DRIFTED))
     drifted = evolve(healthy, drift_tolerance="off")
     one_node = Machine(healthy.machine.nodes[:1], healthy.machine.capacity_bytes)
 
@@ -209,7 +209,7 @@ def test_checkpoint_next_to_pods_is_compared_with_this_machine(fs: FakeFilesyste
     """Beside its pods, as in /var/lib/k0s/kubelet, a checkpoint may be this machine's own."""
     fs.add_real_directory(DRIFTED)
     fs.create_dir("/data/pods")
-    drifted = evolve(read_start(str(DRIFTED)), drift_tolerance="off")
+    drifted = evolve(read_validation_input(str(DRIFTED)), drift_tolerance="off")
 
     assert _judged_for(Host("/"), "/data/state.json", None, drifted)
 
@@ -217,11 +217,11 @@ def test_checkpoint_next_to_pods_is_compared_with_this_machine(fs: FakeFilesyste
 def test_a_root_in_place_of_a_checkpoint(tmp_path: Path) -> None:
     """The option that reads it is named."""
     with pytest.raises(HostIOError, match="is a directory; --root reads"):
-        read_start_inputs(Host("/"), checkpoint=str(tmp_path))
+        read_node_inputs(Host("/"), checkpoint=str(tmp_path))
     for kind in ("tar", "gztar"):
         archive = shutil.make_archive(str(tmp_path / "node"), kind, "examples/kep-6232")
         with pytest.raises(InputError, match="a snapshot; --root reads"):
-            read_start_inputs(Host("/"), checkpoint=archive)
+            read_node_inputs(Host("/"), checkpoint=archive)
 
 
 #: what starts kubelet there, after each one's own units

@@ -7,8 +7,8 @@ from click.shell_completion import ShellComplete
 
 from memqos import __version__
 from memqos.adapters.package_data import CodeText, code_texts
-from memqos.memory_manager.reasons import Reason, Unknown, Verdict
-from memqos.memory_manager.reboot.forecast import Outcome as RebootOutcome
+from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
+from memqos.memory_manager.reboot.forecast import RebootOutcome
 from memqos.memory_manager.remediation.advice import Action
 from memqos.memory_qos.advice import fix
 from memqos.memory_qos.findings import PLAN_CODES, Finding, FindingCode, Severity
@@ -34,7 +34,7 @@ TEXTS = code_texts()
 EXITS = [str(code) for name, code in vars(exit_codes).items() if name.isupper()]
 PAGES: dict[str, Iterable[str]] = {
     "exit-status": EXITS,
-    "memory-manager": [*Verdict, *Reason, *Unknown],
+    "memory-manager": [*Verdict, *Reason, *UnknownReason],
     "memory-qos-plan": [code for code in PLAN_CODES if not prevents_startup(code)],
     "memory-qos-refusals": [code for code in FindingCode if prevents_startup(code)],
     "memory-qos-audit": [code for code in FindingCode if code not in PLAN_CODES],

@@ -234,7 +234,7 @@ def test_v3_file_on_an_older_kubelet(root: Path) -> None:
     assert answer.code == 0, answer
     data = (root / STATE).read_bytes()
     for minor, format_ in ((38, Format.V3), (36, Format.V1), (35, Format.V1)):
-        loaded = load(data, release=minor)
+        loaded = load(data, minor_version=minor)
         assert isinstance(loaded, LoadedCheckpoint)
         assert loaded.format is format_
     check = memqos("validate-checkpoint", "--root", root, "--kubelet-version", "1.36")
@@ -244,12 +244,12 @@ def test_v3_file_on_an_older_kubelet(root: Path) -> None:
 def test_v3_file_whose_copy_contradicts(root: Path) -> None:
     """Where an older kubelet reads something else than the data, nothing is written."""
     document = json.loads((root / STATE).read_bytes())
-    loaded = load((root / STATE).read_bytes(), release=38)
+    loaded = load((root / STATE).read_bytes(), minor_version=38)
     assert isinstance(loaded, LoadedCheckpoint)
     other = json.loads(encode_v1(loaded.content._replace(entries={})))
     for node in other["machineState"].values():
         node["numberOfAssignments"] = 0
-    v1 = load(json.dumps({**other, "checksum": 0}).encode(), release=36)
+    v1 = load(json.dumps({**other, "checksum": 0}).encode(), minor_version=36)
     assert isinstance(v1, LoadedCheckpoint)
     copy = json.loads(encode_v1(v1.content))
     copy.pop("entries", None)

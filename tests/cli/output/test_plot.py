@@ -14,7 +14,7 @@ import pytest
 
 from memqos.memory_manager import NodeFailure, NodeResult
 from memqos.memory_manager.fleet.report import DriftReport, report_drift
-from memqos.memory_manager.fleet.results import Outcome
+from memqos.memory_manager.fleet.results import NodeOutcome
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.result import NodeDrift
 from memqos_cli.output.memory_manager.drift_plot import draw_drift, drift_title
@@ -185,7 +185,7 @@ def test_endings(name: str) -> None:
 
 def test_drift_picture() -> None:
     """Title, verdicts, limits, and the counts of all three groups are written out."""
-    outcomes: list[Outcome] = [*results(0, 0, 0.5, -36.8, 36.8, 120), NodeFailure("x", "")]
+    outcomes: list[NodeOutcome] = [*results(0, 0, 0.5, -36.8, 36.8, 120), NodeFailure("x", "")]
     texts = words(picture(report_drift(outcomes, attention=0)))
 
     for text in (

@@ -42,7 +42,7 @@ def test_kind_cluster_has_no_memory_eviction_threshold() -> None:
     (note,) = config.notes
     assert "no eviction threshold for memory" in note
     machine = Machine((NUMANode(0, 64 << 30, ()), NUMANode(1, 64 << 30, ())), 128 << 30)
-    error = settings_from_config(config, machine, release=27).system_reserved
+    error = settings_from_config(config, machine, minor_version=27).system_reserved
     assert '"5220Mi" of type "memory" is not equal to the value "5Gi"' in str(error)
 
 

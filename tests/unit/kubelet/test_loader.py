@@ -15,7 +15,7 @@ from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.loader import parse_fragment, parse_kubelet
 from memqos.kubelet.merge import apply_overlay
-from memqos.memory_manager import derive_tolerance
+from memqos.memory_manager import parse_iomem
 
 
 REPORTS = Path(__file__).parents[2] / "data" / "reports"
@@ -344,7 +344,7 @@ def test_config_without_any_known_field_raises(form: dict[str, Any]) -> None:
 
 def test_many_blank_lines_do_not_hang_the_parsers() -> None:
     assert parse_fragment(b" \n" * 500_000 + b"--v=2 --node-ip=::1", "f").is_partial
-    assert derive_tolerance(" \n" * 500_000).size_bytes is None
+    assert parse_iomem(" \n" * 500_000).size_bytes is None
 
 
 FLAG_LOG = """\

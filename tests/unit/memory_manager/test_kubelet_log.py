@@ -10,16 +10,17 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from attrs import astuple
 
 from memqos.errors import InputError
-from memqos.memory_manager import Action, derive_tolerance, explain_log
+from memqos.memory_manager import Action, explain_log, parse_iomem
 from memqos.memory_manager.kubelet_log import is_kubelet_log
 
 
 DATA = Path(__file__).parents[2] / "data/reports/drift"
 HEAD = "E0311 08:14:07.551647    9120 policy_static.go:718] "
 # 0x2bfffff + 1 = 44 MiB, and 64 MiB of grace
-IMAGE = derive_tolerance("1000000-3bfffff : Kernel code")
+IMAGE = parse_iomem("1000000-3bfffff : Kernel code")
 TOTAL = (
     '"Memory states for the NUMA node and resource are different" node=1 resource="memory" '
     'field="TotalMemSize" TotalMemSize1=8589934592 TotalMemSize2=8589930496 '
@@ -59,7 +60,7 @@ def test_forms(form: str) -> None:
         "total_differs",
         {"node": 1, "resource": "memory"},
     )
-    assert [tuple(drift) for drift in decision.drifts] == [(1, -4096, 8589934592)]
+    assert [astuple(drift) for drift in decision.drifts] == [(1, -4096, 8589934592)]
 
 
 def test_tables_without_a_field() -> None:
@@ -70,7 +71,7 @@ def test_tables_without_a_field() -> None:
 
     decision = explain_log(HEAD + line).decision
 
-    assert [tuple(drift) for drift in decision.drifts] == [(1, -4096, 8589934592)]
+    assert [astuple(drift) for drift in decision.drifts] == [(1, -4096, 8589934592)]
 
 
 @pytest.mark.parametrize(
@@ -172,7 +173,7 @@ def test_the_last_start_counts() -> None:
 
     boot = "-- Boot 0b0c0d0e00004000800000000000000a --\n"
     decision = explain_log(start(0, 4 << 30) + boot + start(1, (8 << 30) + 4096), None).decision
-    assert [tuple(drift) for drift in decision.drifts] == [(1, 4096, 8 << 30)]
+    assert [astuple(drift) for drift in decision.drifts] == [(1, 4096, 8 << 30)]
 
 
 def test_newest_first() -> None:

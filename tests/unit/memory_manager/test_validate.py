@@ -5,19 +5,20 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from attrs import astuple
 
 from memqos.memory_manager.checkpoint.encoder import encode_v3, machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.config import (
     DRIFT_TOLERANCE,
-    Settings,
+    MemoryManagerConfig,
     Tolerance,
     ToleranceSource,
 )
-from memqos.memory_manager.iomem import derive_tolerance
+from memqos.memory_manager.iomem import parse_iomem
 from memqos.memory_manager.machine import Machine, NUMANode, default_state
-from memqos.memory_manager.reasons import Reason, Refusal, Verdict
-from memqos.memory_manager.result import StartDecision
+from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
+from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.state import (
     Block,
     CheckpointContent,
@@ -33,14 +34,14 @@ from tests.support.vectors import Case, named, vectors
 GI = 2**30
 RESERVED = {0: {"memory": GI}, 1: {"memory": GI}}
 MACHINE = Machine((NUMANode(0, 8 * GI, ()), NUMANode(1, 8 * GI, ())), 16 * GI)
-SETTINGS = Settings(
+SETTINGS = MemoryManagerConfig(
     policy_name="Static",
     policy_options={},
     drift_tolerance_gate=False,
     pod_level_gate=False,
     system_reserved=RESERVED,
 )
-IMAGE = derive_tolerance("1000000-3bfffff : Kernel code")
+IMAGE = parse_iomem("1000000-3bfffff : Kernel code")
 
 
 def checkpoint(
@@ -50,7 +51,7 @@ def checkpoint(
     content = CheckpointContent(
         policy_name=policy, machine_state=state, entries=entries or {}, pod_entries=pods or {}
     )
-    loaded = load(encode_v3(content).encode(), release=38)
+    loaded = load(encode_v3(content).encode(), minor_version=38)
     assert isinstance(loaded, LoadedCheckpoint)
     return loaded
 
@@ -74,7 +75,7 @@ def start(
     tolerance: str | None = None,
     machine: Machine = MACHINE,
     **changes: Any,
-) -> StartDecision:
+) -> ValidationResult:
     """Validate on two nodes of 8 GiB."""
     settings = SETTINGS._replace(**changes)
     if tolerance is not None:
@@ -161,10 +162,10 @@ FILES: dict[str, str | None] = {
 def loaded_file(name: str) -> LoadedCheckpoint | LoadFailure | None:
     """Load one of FILES."""
     text = FILES[name]
-    return None if text is None else load(text.encode(), release=38)
+    return None if text is None else load(text.encode(), minor_version=38)
 
 
-REFUSAL = Refusal(Reason.RESERVED_MEMORY_MISMATCH, "sums differ")
+REFUSAL = ConfigRejection(Reason.RESERVED_MEMORY_MISMATCH, "sums differ")
 
 
 @pytest.mark.parametrize(
@@ -215,7 +216,7 @@ REFUSAL = Refusal(Reason.RESERVED_MEMORY_MISMATCH, "sums differ")
         ),
         (
             "none",
-            {"config_refusal": Refusal(Reason.CONFIG_INVALID, "no"), "policy_name": "x"},
+            {"config_rejection": ConfigRejection(Reason.CONFIG_INVALID, "no"), "policy_name": "x"},
             "error",
             "config_invalid",
         ),
@@ -313,7 +314,7 @@ def test_what_a_refused_start_compared() -> None:
     decision = start(checkpoint({0: node(0, (0,), total=recorded), 1: IDLE[1]}))
 
     assert decision.reason is Reason.TOTAL_DIFFERS
-    assert [tuple(drift) for drift in decision.drifts] == [(0, 4096, recorded), (1, 0, 8 * GI)]
+    assert [astuple(drift) for drift in decision.drifts] == [(0, 4096, recorded), (1, 0, 8 * GI)]
     assert decision.expected == IDLE
 
 
@@ -397,7 +398,7 @@ def split() -> LoadedCheckpoint:
 )
 def test_split_of_a_group_by_release(minor: int, reason: str) -> None:
     """A re-split group passes since 1.32, and failed field by field before."""
-    assert str(start(split(), release=minor).reason) == reason
+    assert str(start(split(), minor_version=minor).reason) == reason
 
 
 def test_rebaselined_state() -> None:

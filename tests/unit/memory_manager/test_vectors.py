@@ -15,7 +15,7 @@ from memqos.memory_manager.config import (
     resolve_tolerance,
     settings_from_config,
 )
-from memqos.memory_manager.reasons import Reason, Refusal
+from memqos.memory_manager.reasons import ConfigRejection, Reason
 from tests.support.vectors import Case, checksum_bytes, vectors
 
 
@@ -27,7 +27,7 @@ def test_tolerance(case: Case) -> None:
     if case["accepted_as_tolerance"]:
         assert result == Tolerance(case["bytes"], ToleranceSource.EXPLICIT)
     else:
-        assert isinstance(result, Refusal)
+        assert isinstance(result, ConfigRejection)
         negative = case["ok"] and case["sign"] < 0
         assert result.reason is (Reason.OPTION_NEGATIVE if negative else Reason.OPTION_BAD_VALUE)
 
@@ -43,7 +43,7 @@ WRITTEN = [
 @pytest.mark.parametrize("case", WRITTEN, ids=lambda case: str(case["name"]))
 def test_file(case: Case) -> None:
     """The content of each file is written as kubelet writes it, byte for byte."""
-    loaded = load(checksum_bytes(case), release=38)
+    loaded = load(checksum_bytes(case), minor_version=38)
     assert isinstance(loaded, LoadedCheckpoint)
     encode = {"v1": encode_v1, "v2": encode_v2, "v3": encode_v3}[case["format"]]
 
@@ -64,8 +64,10 @@ def test_reservations(config: dict[str, object], words: str) -> None:
     machine = Machine((NUMANode(0, 10 << 30, ()),), 10 << 30)
     eviction = {"evictionHard": {"memory.available": "5%"}, "memoryManagerPolicy": "Static"}
 
-    found = settings_from_config(parse_kubelet_config(eviction | config), machine, release=38)
+    found = settings_from_config(
+        parse_kubelet_config(eviction | config), machine, minor_version=38
+    )
 
-    refusal = found.config_refusal or found.system_reserved
-    assert isinstance(refusal, Refusal)
+    refusal = found.config_rejection or found.system_reserved
+    assert isinstance(refusal, ConfigRejection)
     assert words in refusal.message

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from memqos._util import counted
-from memqos.adapters.node.checkpoint_reader import StartInputs
+from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.memory_manager import (
     Action,
     Allocation,
-    Rebaselined,
+    RebaselineResult,
     Remedy,
-    Start,
-    StartDecision,
+    ValidationInput,
+    ValidationResult,
     Verdict,
     advise_failure,
     summarize_allocation,
@@ -27,13 +27,13 @@ from memqos_cli.output.terminal import colour, printable, table, wrap
 
 
 def validation_fields(
-    inputs: StartInputs, decision: StartDecision, advice: Remedy
+    inputs: NodeInputs, decision: ValidationResult, advice: Remedy
 ) -> dict[str, Any]:
     """Lay out a decision as the contract has it."""
     tolerance = decision.tolerance
     other = decision.other_order
     difference = decision.difference
-    start = inputs.start
+    start = inputs.validation
     node = node_access(inputs)
     return {
         "verdict": decision.verdict,
@@ -59,33 +59,35 @@ def validation_fields(
         ],
         "skippedChecks": skipped_fields(decision.skipped),
         "allocation": allocation_fields(_allocation(inputs)),
-        "kubeletVersion": f"1.{start.release}" if start else None,
+        "kubeletVersion": f"1.{start.minor_version}" if start else None,
         "assumptions": list(start.assumptions if start else ()),
         "warnings": [*inputs.warnings, *decision.warnings],
     }
 
 
-def _allocation(inputs: StartInputs) -> Allocation:
-    if inputs.start is None:
+def _allocation(inputs: NodeInputs) -> Allocation:
+    if inputs.validation is None:
         return Allocation()
-    return summarize_allocation(inputs.start.content, inputs.pod_names)
+    return summarize_allocation(inputs.validation.content, inputs.pod_names)
 
 
-def _other_remedies(start: Start | None, decision: StartDecision) -> dict[str, Remedy]:
+def _other_remedies(
+    start: ValidationInput | None, decision: ValidationResult
+) -> dict[str, Remedy]:
     """Return the remedy for each failed check of the CPU and Topology Managers."""
     if start is None:
         return {}
     return {failure.check: advise_failure(start, failure) for failure in decision.other_failures}
 
 
-def _remedies_text(inputs: StartInputs, decision: StartDecision, first: Remedy) -> str:
-    others = _other_remedies(inputs.start, decision).values()
+def _remedies_text(inputs: NodeInputs, decision: ValidationResult, first: Remedy) -> str:
+    others = _other_remedies(inputs.validation, decision).values()
     remedies = [first, *(other for other in others if other.explanation != first.explanation)]
     node = node_access(inputs)
     return "\n".join(remedy_text(remedy, node, log=inputs.log or "") for remedy in remedies)
 
 
-def _checkpoint_fields(start: Start | None) -> dict[str, Any]:
+def _checkpoint_fields(start: ValidationInput | None) -> dict[str, Any]:
     """Summarise the file: format, checksum, policy name, number of assigned blocks."""
     loaded = start.loaded if start else None
     return {
@@ -97,7 +99,7 @@ def _checkpoint_fields(start: Start | None) -> dict[str, Any]:
 
 
 def validation_text(
-    inputs: StartInputs, decision: StartDecision, advice: Remedy, *, wide: bool = False
+    inputs: NodeInputs, decision: ValidationResult, advice: Remedy, *, wide: bool = False
 ) -> str:
     """Write a decision for a person; `wide` adds the assignments and free memory."""
     # An accepted checkpoint must not head a failure.
@@ -117,8 +119,8 @@ def validation_text(
         found = f"{other[0]} ({other[1]})" if other else "not all could be tried"
         facts.append(("order", f"NUMA groups overlap; with other orders of the pods: {found}"))
     facts.append(("checkpoint", _checkpoint(inputs)))
-    if inputs.start is not None:
-        facts.append(("kubelet", f"1.{inputs.start.release}, {inputs.release_source}"))
+    if inputs.validation is not None:
+        facts.append(("kubelet", f"1.{inputs.validation.minor_version}, {inputs.version_source}"))
         facts.append(("tolerance", _tolerance(inputs, decision)))
     if advice.action is not Action.NOTHING and advice.explanation not in message:
         facts.append(("why", advice.explanation))
@@ -128,7 +130,7 @@ def validation_text(
     return "\n".join(parts)
 
 
-def _what_if(decision: StartDecision, advice: Remedy) -> list[tuple[str, str]]:
+def _what_if(decision: ValidationResult, advice: Remedy) -> list[tuple[str, str]]:
     """Name the tolerances that would let kubelet start; none where they do not matter."""
     if decision.verdict in (Verdict.EXACT, Verdict.TOLERATED) or decision.expected is None:
         return []
@@ -144,7 +146,7 @@ def _what_if(decision: StartDecision, advice: Remedy) -> list[tuple[str, str]]:
     ]
 
 
-def _drift_table(decision: StartDecision) -> str:
+def _drift_table(decision: ValidationResult) -> str:
     bound = str(decision.tolerance.bytes) if decision.tolerance else "-"
     rows = []
     for drift in decision.drifts:
@@ -156,7 +158,7 @@ def _drift_table(decision: StartDecision) -> str:
     return table(("NUMA NODE", "RECORDED BYTES", "BYTES NOW", "DRIFT", "BOUND"), rows)
 
 
-def _reason(decision: StartDecision) -> str:
+def _reason(decision: ValidationResult) -> str:
     if decision.memory_checks_pass and decision.other_failures:
         return ", ".join(failure.check for failure in decision.other_failures)
     if decision.where is None:
@@ -165,21 +167,21 @@ def _reason(decision: StartDecision) -> str:
     return f"{decision.reason} at {place}"
 
 
-def _checkpoint(inputs: StartInputs) -> str:
+def _checkpoint(inputs: NodeInputs) -> str:
     path = inputs.checkpoint_path
-    if inputs.start is None:
+    if inputs.validation is None:
         return f"{path}: a kubelet log, which is enough"
-    if inputs.start.loaded is None:
+    if inputs.validation.loaded is None:
         return f"{path}: none"
     names = {"format": "format", "checksum": "checksum", "policyName": "policy"}
-    summary = _checkpoint_fields(inputs.start)
+    summary = _checkpoint_fields(inputs.validation)
     known = [f"{name} {summary[key]}" for key, name in names.items() if summary[key] is not None]
     if summary["assignments"] is not None:
         known.append(counted(summary["assignments"], "assigned block"))
     return f"{path}: {', '.join(known) or 'cannot be decoded'}"
 
 
-def _tolerance(inputs: StartInputs, decision: StartDecision) -> str:
+def _tolerance(inputs: NodeInputs, decision: ValidationResult) -> str:
     tolerance = decision.tolerance
     image = inputs.image.size_bytes if inputs.image else None
     kernel = "size unknown" if image is None else f"{image} bytes ({mebibytes(image)})"
@@ -203,8 +205,8 @@ class Outcome(NamedTuple):
 
 
 def rebaseline_text(
-    inputs: StartInputs,
-    made: Rebaselined,
+    inputs: NodeInputs,
+    made: RebaselineResult,
     advice: Remedy,
     outcome: Outcome,
 ) -> str:

@@ -146,7 +146,7 @@ def _node(result: NodeResult) -> dict[str, Any]:
 
 
 def _version(result: NodeResult) -> str | None:
-    return None if result.kubelet_release is None else f"1.{result.kubelet_release}"
+    return None if result.kubelet_version is None else f"1.{result.kubelet_version}"
 
 
 def _utf8(text: str) -> str:

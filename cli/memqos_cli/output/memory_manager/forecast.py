@@ -9,7 +9,7 @@ from typing import Any
 from memqos._util import counted
 from memqos.adapters.fleet.forecast import NodeForecast
 from memqos.adapters.fs.host import Host
-from memqos.memory_manager import Forecast, Landing, NodeAccess, Outcome, Remedy
+from memqos.memory_manager import Forecast, NodeAccess, Placement, RebootOutcome, Remedy
 from memqos.quantity import mebibytes
 from memqos.results import MissingInput
 from memqos_cli.output import document
@@ -20,9 +20,9 @@ from memqos_cli.output.terminal import colour, printable, table, wrap
 
 
 _WORDS = {
-    Outcome.STARTS: ("starts", "green"),
-    Outcome.UNCERTAIN: ("may stay down", "yellow"),
-    Outcome.STAYS_DOWN: ("stays down", "red"),
+    RebootOutcome.STARTS: ("starts", "green"),
+    RebootOutcome.UNCERTAIN: ("may stay down", "yellow"),
+    RebootOutcome.STAYS_DOWN: ("stays down", "red"),
 }
 _SOURCES = {
     "measured": "as an earlier boot shows",
@@ -64,7 +64,7 @@ def _node_fields(report: NodeForecast) -> dict[str, Any]:
         },
         "landings": [
             _landing_fields(landing, report.pods)
-            for landing in (forecast.landings if forecast else ())
+            for landing in (forecast.placements if forecast else ())
         ],
         "next": [remedy_fields(step, report.access) for step in report.steps],
         "skippedChecks": skipped_fields(forecast.decision.skipped if forecast else (), _HINTS),
@@ -72,10 +72,10 @@ def _node_fields(report: NodeForecast) -> dict[str, Any]:
     }
 
 
-def _landing_fields(landing: Landing, pods: Mapping[str, str]) -> dict[str, Any]:
+def _landing_fields(landing: Placement, pods: Mapping[str, str]) -> dict[str, Any]:
     return {
         "numaNode": landing.numa_node,
-        "chance": round(landing.chance, 3),
+        "chance": round(landing.probability, 3),
         **document.pick(landing, "outcome reason"),
         "memory": [
             document.pick(node, "numa_node now_bytes lowest_bytes highest_bytes")
@@ -89,14 +89,14 @@ def _landing_fields(landing: Landing, pods: Mapping[str, str]) -> dict[str, Any]
                 "resource": misfit.resource,
                 "missingBytes": misfit.missing_bytes,
             }
-            for misfit in landing.misfits
+            for misfit in landing.unsatisfiable
         ],
     }
 
 
 def fleet_text(reports: Sequence[NodeForecast]) -> str:
     """Lay out many nodes, one a line, those that may stay down first; before them what is due."""
-    order = (Outcome.STAYS_DOWN, Outcome.UNCERTAIN, None, Outcome.STARTS)
+    order = (RebootOutcome.STAYS_DOWN, RebootOutcome.UNCERTAIN, None, RebootOutcome.STARTS)
     steps = Counter(_sentence(step) for report in reports for step in report.steps)
     numbers = {text: str(number) for number, (text, _) in enumerate(steps.most_common(), 1)}
 
@@ -128,8 +128,8 @@ def fleet_text(reports: Sequence[NodeForecast]) -> str:
 
 def _fleet_head(reports: Sequence[NodeForecast]) -> str:
     known = [report.forecast for report in reports if report.forecast is not None]
-    up = sum(forecast.outcome is Outcome.STARTS for forecast in known)
-    down = sum(forecast.chance_to_stay_down for forecast in known)
+    up = sum(forecast.outcome is RebootOutcome.STARTS for forecast in known)
+    down = sum(forecast.failure_probability for forecast in known)
     is_other = any(forecast.image_source == "given" for forecast in known)
     text = (
         f"{up:,} of {counted(len(reports), 'kubelet')} will pass the checks after a reboot with "
@@ -166,9 +166,9 @@ def node_text(report: NodeForecast, host: Host) -> str:
     text = text.replace(word.upper(), colour(word.upper(), shade), 1)
     steps = "".join(_step(step, forecast.message, report.access, host) for step in report.steps)
     steps += skipped_text(forecast.decision.skipped, _HINTS)
-    if not forecast.landings:
+    if not forecast.placements:
         return text + (f"\n{steps}" if steps else "")
-    rows = [row for landing in forecast.landings for row in _rows(landing, forecast.image_node)]
+    rows = [row for landing in forecast.placements for row in _rows(landing, forecast.image_node)]
     header = ("IMAGE ON", "CHANCE", "KUBELET", "NUMA NODE", "BYTES NOW", "BYTES AFTER", "CHANGE")
     text += "\n" + table(header, rows)
     if forecast.image_bytes is not None:
@@ -186,8 +186,8 @@ def node_text(report: NodeForecast, host: Host) -> str:
 def _misfits(forecast: Forecast, pods: Mapping[str, str]) -> str:
     """Name each pod that no longer fits, with the landing that leaves it the least."""
     worst: dict[tuple[str, str], tuple[int, int, str]] = {}
-    for landing in forecast.landings:
-        for misfit in landing.misfits:
+    for landing in forecast.placements:
+        for misfit in landing.unsatisfiable:
             key = (misfit.pod, misfit.container)
             found = (misfit.missing_bytes or 0, landing.numa_node, misfit.resource or "memory")
             worst[key] = max(worst.get(key, found), found)
@@ -199,7 +199,7 @@ def _misfits(forecast: Forecast, pods: Mapping[str, str]) -> str:
     return text
 
 
-def _rows(landing: Landing, image_node: int | None) -> list[tuple[str, ...]]:
+def _rows(landing: Placement, image_node: int | None) -> list[tuple[str, ...]]:
     """Show the nodes whose memory changes; a node that is not shown stays as it is."""
     place = f"node {landing.numa_node}{' (now)' if landing.numa_node == image_node else ''}"
     rows = []
@@ -211,7 +211,7 @@ def _rows(landing: Landing, image_node: int | None) -> list[tuple[str, ...]]:
         change = _range(lowest - node.now_bytes, highest - node.now_bytes, sign=True)
         rows.append((str(node.numa_node), str(node.now_bytes), after, change))
     rows = rows or [("all", "-", "as now", "a few pages at most")]
-    first = (place, f"{landing.chance:.0%}", _WORDS[landing.outcome][0])
+    first = (place, f"{landing.probability:.0%}", _WORDS[landing.outcome][0])
     heads = [first] + [("", "", "")] * (len(rows) - 1)
     return [(*head, *row) for head, row in zip(heads, rows)]
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from memqos.adapters.node.checkpoint_reader import StartInputs
-from memqos.memory_manager import NodeResult, StartDecision, Verdict
+from memqos.adapters.node.checkpoint_reader import NodeInputs
+from memqos.memory_manager import NodeResult, ValidationResult, Verdict
 from memqos_cli.output.prometheus import gauge, render
 
 
@@ -15,11 +15,11 @@ if TYPE_CHECKING:
 
 
 def validation_metrics(
-    inputs: StartInputs,
-    decision: StartDecision | None,
+    inputs: NodeInputs,
+    decision: ValidationResult | None,
     results: Mapping[str, NodeResult],
     *,
-    before: StartDecision | None = None,
+    before: ValidationResult | None = None,
 ) -> str:
     """Write the gauges of a node in the text exposition of Prometheus.
 
@@ -69,7 +69,7 @@ def validation_metrics(
     return render(gauges)
 
 
-def _decided(decision: StartDecision) -> list[Metric]:
+def _decided(decision: ValidationResult) -> list[Metric]:
     tolerance = decision.tolerance
     return [
         gauge(
@@ -107,10 +107,10 @@ def _decision(option: str, result: NodeResult) -> dict[str, str]:
     }
 
 
-def _info(result: NodeResult, inputs: StartInputs) -> dict[str, str]:
-    is_assumed = inputs.start is None or inputs.start.version_assumed
+def _info(result: NodeResult, inputs: NodeInputs) -> dict[str, str]:
+    is_assumed = inputs.validation is None or inputs.validation.version_assumed
     return {
-        "kubelet": "unknown" if is_assumed else f"1.{result.kubelet_release}",
+        "kubelet": "unknown" if is_assumed else f"1.{result.kubelet_version}",
         "kernel": result.kernel_release or "",
         "configuration": "assumed" if result.assumed else "found",
     }

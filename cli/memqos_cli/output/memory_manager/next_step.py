@@ -14,7 +14,7 @@ from attrs import evolve
 
 from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.checkpoint_reader import StartInputs
+from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.adapters.node.kubelet_config import find_node_config
 from memqos.adapters.node.kubelet_flags import read_recorded_root_dir
 from memqos.adapters.node.memory import KUBELET_CONFIG
@@ -42,7 +42,7 @@ class CheckpointCommand(click.Command):
         return super().parse_args(ctx, args)
 
 
-def node_access(inputs: StartInputs) -> NodeAccess:
+def node_access(inputs: NodeInputs) -> NodeAccess:
     """Describe how the current user reaches the node that the inputs came from."""
     path = inputs.checkpoint_file
     if inputs.log is not None or path is None:  # the commands are for another machine

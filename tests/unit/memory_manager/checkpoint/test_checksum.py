@@ -45,7 +45,7 @@ def decoded_content(case: Case) -> CheckpointContent:
 def test_v3_vectors(case: Case) -> None:
     """`dataChecksum` hashes the decoded string; the compatibility copy carries v1's checksum."""
     if case["checksum"] is None:
-        assert not isinstance(load(checksum_bytes(case), release=38), LoadedCheckpoint)
+        assert not isinstance(load(checksum_bytes(case), minor_version=38), LoadedCheckpoint)
         return
     document = parse(checksum_bytes(case))
     assert isinstance(document, Object)

@@ -37,7 +37,7 @@ WITH_POD = CheckpointContent(
 
 def accepted(text: str, minor: int = 38) -> LoadedCheckpoint:
     """Load a text that is expected to load."""
-    result = load(text.encode(), release=minor, pod_level_gate=True)
+    result = load(text.encode(), minor_version=minor, pod_level_gate=True)
     assert isinstance(result, LoadedCheckpoint), result
     return result
 
@@ -45,7 +45,7 @@ def accepted(text: str, minor: int = 38) -> LoadedCheckpoint:
 def refused(text: str | bytes, minor: int = 38) -> LoadFailure:
     """Load a text that is expected to be refused."""
     data = text.encode() if isinstance(text, str) else text
-    result = load(data, release=minor)
+    result = load(data, minor_version=minor)
     assert isinstance(result, LoadFailure), result
     return result
 
@@ -65,7 +65,7 @@ def test_vectors(case: Case, release: str) -> None:
     """
     expected = case["loaders"][release]
     for minor in MINORS[release]:
-        result = load(checksum_bytes(case), release=minor, pod_level_gate=True)
+        result = load(checksum_bytes(case), minor_version=minor, pod_level_gate=True)
         if isinstance(result, LoadedCheckpoint):
             found: tuple[object, ...] = (
                 True,
@@ -101,9 +101,9 @@ def test_1_36_without_the_gate() -> None:
     """It refuses v2, and takes v1 under either name of the type. Asked of 1.36.3 by judge/."""
     checksum = content_checksums(IDLE, STRUCT_NAME_V1).v1
     named_v1 = json.dumps(json.loads(encode_v1(IDLE)) | {"checksum": checksum})
-    assert isinstance(load(encode_v2(IDLE).encode(), release=36), LoadFailure)
-    assert isinstance(load(named_v1.encode(), release=36), LoadedCheckpoint)
-    refused_by = load(named_v1.encode(), release=36, pod_level_gate=True)
+    assert isinstance(load(encode_v2(IDLE).encode(), minor_version=36), LoadFailure)
+    assert isinstance(load(named_v1.encode(), minor_version=36), LoadedCheckpoint)
+    refused_by = load(named_v1.encode(), minor_version=36, pod_level_gate=True)
     assert isinstance(refused_by, LoadFailure)
 
 

@@ -23,7 +23,7 @@ def test_unknown_stays_unknown() -> None:
     made = only(decision=[Sample(DECISION, 1)])
 
     assert isinstance(made, NodeResult)
-    assert (made.tolerance_bytes, made.auto_bound_bytes, made.kubelet_release) == (None,) * 3
+    assert (made.tolerance_bytes, made.auto_bound_bytes, made.kubelet_version) == (None,) * 3
 
 
 def test_kubelet_ends_after_its_memory_manager() -> None:

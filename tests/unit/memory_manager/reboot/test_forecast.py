@@ -12,13 +12,13 @@ from memqos.memory_manager import (
     Action,
     Boot,
     Forecast,
-    Landing,
     Machine,
     NUMANode,
-    Outcome,
-    Start,
-    derive_tolerance,
+    Placement,
+    RebootOutcome,
+    ValidationInput,
     forecast_reboot,
+    parse_iomem,
 )
 from memqos.results import MissingInput
 from tests.support import vectors as of
@@ -28,7 +28,7 @@ MIB = 1024 * 1024
 GIB = 1024 * MIB
 
 # The parts add up to 30 MiB, and span 40 MiB.
-IMAGE = derive_tolerance("1000000-1ffffff : Kernel code\n2a00000-37fffff : Kernel bss\n")
+IMAGE = parse_iomem("1000000-1ffffff : Kernel code\n2a00000-37fffff : Kernel bss\n")
 BOOT = Boot(
     boot_id="now",
     booted=None,
@@ -57,7 +57,7 @@ def table(total: int, used: int) -> dict[str, int]:
     }
 
 
-def start(boot: Boot = BOOT, *, pinned: int = 0, **changes: Any) -> Start:
+def start(boot: Boot = BOOT, *, pinned: int = 0, **changes: Any) -> ValidationInput:
     """Return the start of a kubelet that wrote its checkpoint on a boot.
 
     Args:
@@ -81,7 +81,7 @@ def start(boot: Boot = BOOT, *, pinned: int = 0, **changes: Any) -> Start:
         "checksum": 0,
     }
     nodes = tuple(NUMANode(node, size, ()) for node, size in boot.memory_bytes.items())
-    made = Start(
+    made = ValidationInput(
         machine=Machine(nodes, sum(boot.memory_bytes.values())),
         checkpoint=json.dumps(document).encode(),
         kernel_image=IMAGE,
@@ -90,9 +90,9 @@ def start(boot: Boot = BOOT, *, pinned: int = 0, **changes: Any) -> Start:
     return evolve(made, **changes)
 
 
-def landing(forecast: Forecast, node: int) -> Landing:
+def landing(forecast: Forecast, node: int) -> Placement:
     """Return the landing on a node."""
-    return next(item for item in forecast.landings if item.numa_node == node)
+    return next(item for item in forecast.placements if item.numa_node == node)
 
 
 def test_a_moved_image_is_bounded_by_its_parts_and_its_span() -> None:
@@ -105,8 +105,8 @@ def test_a_moved_image_is_bounded_by_its_parts_and_its_span() -> None:
         for node in moved.memory
     ]
     assert change == [(30 * MIB, 40 * MIB), (-40 * MIB, -30 * MIB)]
-    assert (moved.outcome, moved.advice.action) == (Outcome.STAYS_DOWN, Action.REBASELINE)
-    assert forecast.outcome is Outcome.STAYS_DOWN
+    assert (moved.outcome, moved.advice.action) == (RebootOutcome.STAYS_DOWN, Action.REBASELINE)
+    assert forecast.outcome is RebootOutcome.STAYS_DOWN
 
 
 def test_the_chance_of_a_landing_is_the_share_of_the_memory() -> None:
@@ -115,8 +115,8 @@ def test_the_chance_of_a_landing_is_the_share_of_the_memory() -> None:
 
     forecast = forecast_reboot(start(boot), [boot])
 
-    assert [round(item.chance, 3) for item in forecast.landings] == [0.333, 0.667]
-    assert round(forecast.chance_to_stay_down, 3) == 0.667
+    assert [round(item.probability, 3) for item in forecast.placements] == [0.333, 0.667]
+    assert round(forecast.failure_probability, 3) == 0.667
 
 
 def test_an_earlier_boot_tells_to_the_byte_what_moves() -> None:
@@ -147,7 +147,7 @@ def test_an_image_that_stays_leaves_an_exact_comparison_uncertain() -> None:
     """One page is enough for kubelet 1.37 to refuse."""
     stays = landing(forecast_reboot(start(), [BOOT]), 0)
 
-    assert stays.outcome is Outcome.UNCERTAIN
+    assert stays.outcome is RebootOutcome.UNCERTAIN
     assert all(node.lowest_bytes == node.highest_bytes == node.now_bytes for node in stays.memory)
 
 
@@ -164,7 +164,7 @@ def test_a_tolerance_or_a_rebaseline_makes_it_certain(settings: dict[str, Any]) 
         start(**changes), [BOOT], rebaselined=settings.get("rebaselined", False)
     )
 
-    assert [item.outcome for item in forecast.landings] == [Outcome.STARTS] * 2
+    assert [item.outcome for item in forecast.placements] == [RebootOutcome.STARTS] * 2
 
 
 def test_a_pod_that_fills_its_node_no_longer_fits() -> None:
@@ -174,12 +174,14 @@ def test_a_pod_that_fills_its_node_no_longer_fits() -> None:
     forecast = forecast_reboot(full, [EARLIER, BOOT], rebaselined=True)
 
     moved = landing(forecast, 1)
-    assert moved.outcome is Outcome.STAYS_DOWN
-    assert [(misfit.pod, misfit.container) for misfit in moved.misfits] == [("uid-1", "main")]
-    missing = moved.misfits[0].missing_bytes or 0
+    assert moved.outcome is RebootOutcome.STAYS_DOWN
+    assert [(misfit.pod, misfit.container) for misfit in moved.unsatisfiable] == [
+        ("uid-1", "main")
+    ]
+    missing = moved.unsatisfiable[0].missing_bytes or 0
     assert 25 * MIB <= missing <= 25 * MIB + 64 * 1024
     assert "drain" in moved.advice.explanation
-    assert landing(forecast, 0).outcome is Outcome.STARTS
+    assert landing(forecast, 0).outcome is RebootOutcome.STARTS
 
 
 def test_forecast_from_assumed_configuration_advises_no_drain() -> None:
@@ -197,16 +199,19 @@ def test_a_reboot_can_bring_a_kubelet_back() -> None:
     forecast = forecast_reboot(now, [EARLIER, BOOT])
 
     assert not forecast.decision.starts
-    assert landing(forecast, 0).outcome is Outcome.STAYS_DOWN
-    assert landing(forecast, 1).outcome is Outcome.UNCERTAIN
+    assert landing(forecast, 0).outcome is RebootOutcome.STAYS_DOWN
+    assert landing(forecast, 1).outcome is RebootOutcome.UNCERTAIN
 
 
 @pytest.mark.parametrize(
     ("size", "change", "outcome"),
-    [(60 * MIB, (-27, -8), Outcome.STAYS_DOWN), (40 * MIB, (-7, 7), Outcome.UNCERTAIN)],
+    [
+        (60 * MIB, (-27, -8), RebootOutcome.STAYS_DOWN),
+        (40 * MIB, (-7, 7), RebootOutcome.UNCERTAIN),
+    ],
 )
 def test_another_kernel_moves_memory_even_where_it_stays(
-    size: int, change: tuple[int, int], outcome: Outcome
+    size: int, change: tuple[int, int], outcome: RebootOutcome
 ) -> None:
     """The old one gives back 35 MiB, the new one takes 45 to 60, or 30 to 40; and 2 for others."""
     forecast = forecast_reboot(start(), [EARLIER, BOOT], next_image_bytes=size)
@@ -222,7 +227,7 @@ def test_nokaslr_keeps_the_image_in_its_place() -> None:
     """There is one landing: where the image lies."""
     forecast = forecast_reboot(start(), [evolve(BOOT, image_moves=False)])
 
-    assert [item.numa_node for item in forecast.landings] == [0]
+    assert [item.numa_node for item in forecast.placements] == [0]
 
 
 def test_a_node_too_small_for_the_image_is_no_landing() -> None:
@@ -232,7 +237,7 @@ def test_a_node_too_small_for_the_image_is_no_landing() -> None:
 
     forecast = forecast_reboot(start(boot, checkpoint=None), [boot])
 
-    assert [item.numa_node for item in forecast.landings] == [0]
+    assert [item.numa_node for item in forecast.placements] == [0]
 
 
 def test_without_a_memory_policy_a_reboot_changes_nothing() -> None:
@@ -241,7 +246,7 @@ def test_without_a_memory_policy_a_reboot_changes_nothing() -> None:
 
     forecast = forecast_reboot(start(checkpoint=None, config=config), [])
 
-    assert (forecast.outcome, forecast.landings) == (Outcome.STARTS, ())
+    assert (forecast.outcome, forecast.placements) == (RebootOutcome.STARTS, ())
 
 
 @pytest.mark.parametrize(
@@ -252,10 +257,10 @@ def test_an_unknown_place_of_the_image_leaves_it_open(boots: list[Boot]) -> None
     exact = forecast_reboot(start(), boots)
     tolerant = forecast_reboot(start(drift_tolerance="auto"), boots)
 
-    assert [item.outcome for item in exact.landings] == [Outcome.UNCERTAIN] * 2
+    assert [item.outcome for item in exact.placements] == [RebootOutcome.UNCERTAIN] * 2
     assert "not known on which NUMA node" in exact.message
     assert landing(exact, 1).memory[1][2:] == (4 * GIB - 40 * MIB, 4 * GIB + 10 * MIB)
-    assert tolerant.outcome is Outcome.STARTS
+    assert tolerant.outcome is RebootOutcome.STARTS
 
 
 def test_an_image_of_unknown_size_is_no_answer() -> None:
@@ -266,11 +271,11 @@ def test_an_image_of_unknown_size_is_no_answer() -> None:
 
 def test_the_record_stands_in_for_a_hidden_image() -> None:
     """Without CAP_SYS_ADMIN /proc/iomem has zeros; the bound of "auto" comes from the record."""
-    hidden = derive_tolerance("0-0 : Kernel code\n")
+    hidden = parse_iomem("0-0 : Kernel code\n")
 
     forecast = forecast_reboot(start(kernel_image=hidden, drift_tolerance="auto"), [BOOT])
 
-    assert forecast.outcome is Outcome.STARTS
+    assert forecast.outcome is RebootOutcome.STARTS
 
 
 def test_one_numa_node_needs_no_record() -> None:
@@ -286,7 +291,7 @@ def test_an_image_that_stays_changes_no_verdict(tolerance: str | None) -> None:
     seen = set()
     for case in of.vectors("validate"):
         text = of.file_text(case)
-        now = Start(
+        now = ValidationInput(
             machine=of.machine(case),
             checkpoint=None if text is None else text.encode(),
             config=None,
@@ -296,7 +301,7 @@ def test_an_image_that_stays_changes_no_verdict(tolerance: str | None) -> None:
         memory = {node.id: node.memory_bytes for node in now.machine.nodes}
         boot = evolve(BOOT, image_node=min(memory, default=0), memory_bytes=memory)
         forecast = forecast_reboot(now, [boot])
-        for item in forecast.landings:
+        for item in forecast.placements:
             if item.numa_node == boot.image_node:
                 seen.add((forecast.decision.starts, str(item.outcome)))
 

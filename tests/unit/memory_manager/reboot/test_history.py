@@ -3,7 +3,7 @@
 import pytest
 from attrs import evolve
 
-from memqos.memory_manager.iomem import derive_tolerance
+from memqos.memory_manager.iomem import parse_iomem
 from memqos.memory_manager.reboot.history import (
     MAX_BOOTS,
     Boot,
@@ -121,7 +121,7 @@ def test_a_less_privileged_reading_loses_nothing() -> None:
 )
 def test_the_image_lies_where_a_zone_has_all_of_it(addresses: str, node: int | None) -> None:
     """The address range of the image is looked up in those of the zones."""
-    image = derive_tolerance(f"  {addresses} : Kernel code\n")
+    image = parse_iomem(f"  {addresses} : Kernel code\n")
 
     assert find_image_node(image, ZONEINFO, 4096) == node
 
@@ -133,6 +133,6 @@ def test_the_parts_of_an_image_count_its_read_only_data() -> None:
         for place, name in (("1000-1fff", "code"), ("2000-2fff", "rodata"), ("8000-8fff", "bss"))
     )
 
-    image = derive_tolerance(text)
+    image = parse_iomem(text)
 
     assert (image.size_bytes, image.parts_bytes, len(image.segments)) == (0x8000, 0x3000, 2)

@@ -7,12 +7,12 @@ from attrs import evolve
 
 from memqos.errors import InputError
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.memory_manager import Action, Start, advise, derive_tolerance, validate_start
+from memqos.memory_manager import Action, ValidationInput, advise, parse_iomem, validate_checkpoint
 from tests.support import vectors as of
 
 
 AMOUNTS = ("1Gi", "0", "-1Mi", "5%", "101%", "x", "", "100Mi", "1e3", "0.5", "993Mi")
-IMAGE = derive_tolerance("1000000-3bfffff : Kernel code")
+IMAGE = parse_iomem("1000000-3bfffff : Kernel code")
 
 
 def random_config(chance: Random) -> dict[str, Any]:
@@ -40,20 +40,20 @@ def test_the_advised_configuration_is_taken() -> None:
     advised = 0
     for _ in range(1000):
         case, document = chance.choice(of.vectors("validate")), random_config(chance)
-        start = Start(
+        start = ValidationInput(
             machine=of.machine(case),
             checkpoint=(of.file_text(case) or "").encode(),
             kernel_image=IMAGE,
             config=parse_kubelet_config(document),
-            release=chance.choice((36, 37, 38)),
+            minor_version=chance.choice((36, 37, 38)),
         )
-        advice = advise(start, validate_start(start))
+        advice = advise(start, validate_checkpoint(start))
         if advice.action is not Action.CONFIGURE:
             continue
         advised += 1
         fixed = evolve(start, config=parse_kubelet_config({**document, **advice.fields}))
         try:
-            assert advise(fixed, validate_start(fixed)).action is not Action.CONFIGURE
+            assert advise(fixed, validate_checkpoint(fixed)).action is not Action.CONFIGURE
         except InputError:
             continue  # the next thing is an input that is not known
     assert advised > 300

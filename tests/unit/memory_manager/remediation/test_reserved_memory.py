@@ -10,17 +10,17 @@ from memqos.memory_manager import (
     Hugepages,
     Machine,
     NUMANode,
-    Start,
-    derive_tolerance,
+    ValidationInput,
+    parse_iomem,
     parse_machine_info,
     reserve_memory,
-    validate_start,
+    validate_checkpoint,
 )
 
 
 MIB = 1024 * 1024
 GIB = 1024 * MIB
-IMAGE = derive_tolerance("1000000-3bfffff : Kernel code")
+IMAGE = parse_iomem("1000000-3bfffff : Kernel code")
 
 
 def machine(*sizes: int, pages: int = 0) -> Machine:
@@ -96,13 +96,13 @@ def test_kubelet_takes_the_reservation_after_any_reboot(
     }
     assert made.refusal is None
     for moved in (0, 40 * MIB):
-        start = Start(
+        start = ValidationInput(
             machine=machine(sizes[0] - moved, *sizes[1:]),
             checkpoint=None,
             kernel_image=IMAGE,
             config=parse_kubelet_config(document),
         )
-        assert validate_start(start).starts, validate_start(start).message
+        assert validate_checkpoint(start).starts, validate_checkpoint(start).message
 
 
 def test_a_moved_image_changes_no_share() -> None:
