@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from memqos import __version__
-from memqos_cli.main import COMMANDS, JOBS, cli
+from memqos_cli.main import COMMAND_GROUPS, COMMANDS, cli
 
 
 HERE = Path(__file__).parent
@@ -49,7 +49,7 @@ def write_commands(folder: Path) -> None:
         text = command.get_help(click.Context(command, context, name, terminal_width=72))
         (folder / f"{name}.md").write_text(f"# {name}\n\n```text\n{text}\n```\n")
     lines = []
-    for job, commands in JOBS.items():
+    for job, commands in COMMAND_GROUPS.items():
         lines += ["", f"## {job}", ""]
         lines += [
             f"- [{name}](generated/commands/{name}.md): {commands[name]}" for name in commands

@@ -1,7 +1,7 @@
-"""The memqos command line: it reads through adapters, asks the library, and renders."""
+"""The memqos CLI. Commands read input through adapters, call the library and print results."""
 
 import gc
 
 
-# Imports make many objects and no garbage: collecting meanwhile is a tenth of a cold start.
+# Imports allocate many objects but create no garbage, so frequent collections only slow startup.
 gc.set_threshold(100_000, 50, 50)

@@ -1,21 +1,23 @@
-"""Entry point."""
+"""Entry point of ``memqos``."""
 
 from __future__ import annotations
 
 import gc
 import sys
 
+from memqos_cli.exit_codes import INTERRUPTED
+
 
 def main() -> None:
     """Run memqos and exit."""
     try:
-        # Inside, so that Ctrl-C is quiet while modules are loaded, too.
-        from memqos_cli.run import run
+        # Imported here, so that Ctrl-C during the import prints no traceback.
+        from memqos_cli.run import run  # noqa: PLC0415
 
         code = run(sys.argv[1:])
     except KeyboardInterrupt:
-        code = 130
-    gc.freeze()  # or the end of the process looks for garbage: a tenth of a cold start
+        code = INTERRUPTED
+    gc.freeze()  # skip the slow garbage collection at exit
     sys.exit(code)
 
 

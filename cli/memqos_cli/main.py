@@ -1,55 +1,60 @@
-"""The command group. Commands are imported when they are used, so that each pays for itself."""
+"""The ``memqos`` command group. Commands are imported on demand, to keep startup fast."""
 
 from __future__ import annotations
 
 from importlib import import_module
-from typing import Any
 
 import click
 
 from memqos import __version__
-from memqos._util import counted, did_you_mean
+from memqos._util import did_you_mean
+from memqos_cli.output.help import CONTEXT_SETTINGS, GroupedCommand
 
 
-#: By job: each command with what it answers. Its module has the same name.
-JOBS = {
-    "Memory Manager": {
-        "validate-checkpoint": "Will kubelet start with this checkpoint? Why not?",
-        "derive-tolerance": "How much drift does the tolerance auto allow here?",
-        "rebaseline-checkpoint": "Update the checkpoint to this boot, with --write.",
-        "forecast-reboot": "Will kubelet start after the next reboot?",
-        "reserve-memory": "Which reservedMemory does kubelet accept?",
-        "record-boot": "Append this boot's memory to the node's record.",
-        "snapshot": "Save this node's files, for --root elsewhere.",
-        "report-drift": "How far do many nodes drift? Which would not start?",
+#: Command summaries, by help heading. Each command is a module in `memqos_cli.commands`.
+COMMAND_GROUPS = {
+    "Everyday commands": {
+        "plan-cgroups": "Preview the cgroup memory values for manifests.",
+        "audit-cgroups": "Find wrong, stale or ineffective values on a node.",
+        "validate-checkpoint": "Check whether kubelet accepts its memory checkpoint.",
+        "rebaseline-checkpoint": "Repair the checkpoint without draining the node.",
+        "explain-oom": "Explain an OOM kill or eviction from logs.",
+        "explain": "Explain a finding, reason or exit code.",
     },
     "Memory QoS": {
-        "plan-cgroups": "What will kubelet write into each cgroup?",
-        "compare-policies": "What would each reservation policy protect?",
-        "audit-cgroups": "Which values are wrong, stale, or without effect?",
-        "effective-protection": "How much do memory.min and memory.low protect?",
-        "serve-metrics": "Serve checkpoint and audit metrics for Prometheus.",
-        "measure-events": "Which cgroups were throttled or OOM-killed?",
+        "measure-events": "Measure throttling, stalls and OOM kills over time.",
+        "compare-policies": "Compare what each reservation policy protects.",
+        "effective-protection": "Show the effective memory.min and memory.low.",
+    },
+    "Memory Manager": {
+        "forecast-reboot": "Predict whether kubelet will start after a reboot.",
+        "report-drift": "Summarize NUMA memory drift across many nodes.",
+        "reserve-memory": "Calculate a valid reservedMemory setting.",
     },
     "Userspace OOM handling": {
-        "check-oom-config": "Is this OOMConfig valid, and is it safe?",
-        "list-killable": "Which pods can the handler kill? What protects them?",
-        "select-victim": "Which pod would the handler kill now?",
-        "replay-oom": "Which pods would it have killed, and when?",
-        "explain-oom": "Why was this container OOMKilled? What would help?",
-        "watch-oom": "Run the handler on this node; --kill lets it kill.",
+        "check-oom-config": "Validate a Talos OOMConfig.",
+        "list-killable": "List the pods that the OOM handler can kill.",
+        "select-victim": "Show which pod the OOM handler would kill now.",
+        "replay-oom": "Test an OOM policy against a recording.",
+        "watch-oom": "Run the OOM handler (a dry run without --kill).",
     },
-    "Help": {
-        "explain": "What does this code of the output mean?",
-        "schema": "Which fields does the JSON output have?",
-        "help": "Show all options of a command.",
-        "completion": "Print a script that completes commands in a shell.",
+    "Advanced": {
+        "snapshot": "Save a node's files for offline analysis.",
+        "serve-metrics": "Serve checkpoint and audit metrics for Prometheus.",
+        "derive-tolerance": "Calculate this node's automatic drift tolerance.",
+        "record-boot": "Add this boot's NUMA memory to the boot history.",
+        "schema": "Print the JSON Schema of an output kind.",
+    },
+    "Other": {
+        "completion": "Print a shell completion script.",
+        "help": "Show help for a command.",
         "version": "Print the version.",
     },
 }
-COMMANDS = {name: text for commands in JOBS.values() for name, text in commands.items()}
+COMMANDS = {name: summary for group in COMMAND_GROUPS.values() for name, summary in group.items()}
 
-#: What changes a node, or decides whether it may start or reboot: the command line alone counts.
+#: These commands change a node or gate its startup or reboot, so a stray settings file or
+#: environment variable must not affect them.
 WITHOUT_SETTINGS = (
     "forecast-reboot",
     "rebaseline-checkpoint",
@@ -60,61 +65,6 @@ WITHOUT_SETTINGS = (
     "watch-oom",
 )
 
-# Not in --help, so that it fits a screen; in `memqos help COMMAND` and the documentation.
-RARE = frozenset(
-    {
-        "--backup-dir",
-        "--baseline",
-        "--cgroup-driver",
-        "--cgroup-root",
-        "--cgroup-version",
-        "--debug",
-        "--diff-version",
-        "--eviction-hard",
-        "--feature-gates",
-        "--hook-timeout",
-        "--jobs",
-        "--kernel",
-        "--kube-reserved",
-        "--layout",
-        "--machine-info",
-        "--max-samples",
-        "--max-size",
-        "--memory-manager-policy",
-        "--memory-recursiveprot",
-        "--metrics",
-        "--no-ignores",
-        "--page-size",
-        "--protect-uid",
-        "--quiet",
-        "--reclaim-root",
-        "--record-size",
-        "--reserved-memory",
-        "--runtime-cgroup",
-        "--skip-unknown-limit",
-        "--skip-unpopulated",
-        "--source-dir",
-        "--sum-children",
-        "--swap-variables",
-        "--system-cgroup",
-        "--system-reserved",
-        "--talos-version",
-        "--time-since-trigger",
-        "--verbose",
-        "--xattrs",
-    }
-)
-
-
-def _shorten(program: str | None, name: str, command: click.Command) -> None:
-    """Leave the rare options out of the help of a command, but for those of its examples."""
-    shown = (command.help or "").split()
-    rare = [param for param in command.params if isinstance(param, click.Option)]
-    rare = [param for param in rare if RARE.difference(shown).intersection(param.opts)]
-    for param in rare:
-        param.hidden = True
-    command.epilog = f"{counted(len(rare), 'more option')}: {program} help {name}"
-
 
 class _LazyGroup(click.Group):
     def list_commands(self, _ctx: click.Context) -> list[str]:
@@ -123,14 +73,18 @@ class _LazyGroup(click.Group):
     def get_command(self, _ctx: click.Context, name: str) -> click.Command | None:
         if name not in COMMANDS:
             return None
-        command: Any = import_module(f"memqos_cli.commands.{name.replace('-', '_')}").command
-        return command if isinstance(command, click.Command) else None
+        module = import_module(f"memqos_cli.commands.{name.replace('-', '_')}")
+        module.command.format_options = GroupedCommand.format_options.__get__(module.command)
+        command: click.Command = module.command
+        return command
 
-    def format_commands(self, _ctx: click.Context, formatter: click.HelpFormatter) -> None:
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the commands before the options."""
         width = max(map(len, COMMANDS))
-        for job, commands in JOBS.items():
-            with formatter.section(job):
+        for heading, commands in COMMAND_GROUPS.items():
+            with formatter.section(heading):
                 formatter.write_dl([(name.ljust(width), text) for name, text in commands.items()])
+        click.Command.format_options(self, ctx, formatter)
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -138,30 +92,32 @@ class _LazyGroup(click.Group):
         if args[:1] == ["status"]:
             ctx.fail("status reads a cluster; run 'kubectl memqos status'")
         if args and args[0] not in COMMANDS and not args[0].startswith("-"):
-            ctx.fail(f"no command {args[0]!r}; {did_you_mean(args[0], COMMANDS)}".rstrip("; "))
+            hint = did_you_mean(args[0], [*COMMANDS, "status"])
+            ctx.fail(f"unknown command {args[0]!r}; {hint}".rstrip("; "))
         name, command, rest = super().resolve_command(ctx, args)
-        if name is not None and command is not None:
-            if name not in WITHOUT_SETTINGS:
-                from memqos_cli.options.defaults import apply_settings
+        wants_help = name == "help" or not set(ctx.help_option_names).isdisjoint(rest)
+        if name and command and name not in WITHOUT_SETTINGS and not wants_help:
+            # Imported here, so that --help and --version do not load the parsers.
+            from memqos_cli.options.defaults import apply_settings  # noqa: PLC0415
 
-                apply_settings(ctx, name, command, rest)
-            if {"-h", "--help"}.intersection(rest):
-                _shorten(ctx.info_name, name, command)
+            apply_settings(ctx, name, command, rest)
         return name, command, rest
 
 
 @click.group(
     cls=_LazyGroup,
     no_args_is_help=False,
-    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 99},
-    epilog="Exit status: 0 yes, 1 no, 2 wrong usage, 3 no answer. "
-    "memqos explain CODE explains a code of the output.",
+    context_settings=CONTEXT_SETTINGS,
+    epilog="\b\nExit codes: 0 OK, 1 FAIL, 2 usage error, 3 UNKNOWN or unusable input.\n"
+    "Run 'memqos COMMAND --help' for a command's options.",
 )
 @click.version_option(__version__, prog_name="memqos")
 def cli() -> None:
-    """What kubelet and the kernel will do with this node's memory, and why.
+    """Check and troubleshoot memory management on Kubernetes nodes.
 
     \b
-    Example:
-      memqos validate-checkpoint
+    Examples:
+      memqos plan-cgroups deploy/ --kubelet-config kubelet.yaml   # in CI
+      sudo memqos audit-cgroups                                   # on a node
+      kubectl memqos status                                       # on a cluster
     """

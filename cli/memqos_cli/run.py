@@ -1,4 +1,4 @@
-"""Runs the command line and maps what happened to an exit status."""
+"""Run a command and convert its errors to a one-line message and an exit code."""
 
 from __future__ import annotations
 
@@ -14,24 +14,23 @@ from click.exceptions import Exit
 
 from memqos._util import did_you_mean
 from memqos.errors import MemqosError, redact_urls
-from memqos_cli.exit_codes import BROKEN_PIPE, INTERRUPTED, NO_ANSWER, USAGE, YES
+from memqos_cli.exit_codes import BROKEN_PIPE, INTERRUPTED, OK, UNKNOWN, USAGE
+from memqos_cli.main import cli
 from memqos_cli.output.terminal import printable
 
 
 def invoke(command: click.Command, arguments: list[str], name: str, obj: object = None) -> int:
     """Run a click command with `obj` in its context, and return its exit status."""
     try:
-        # Not command.main(): it turns a closed pipe into exit status 1, which means "no" here.
+        # Not command.main(): it turns a closed pipe into exit status 1, which means FAIL here.
         with command.make_context(name, list(arguments), obj=obj) as context:
             command.invoke(context)
-    except Exit as end:
-        return end.exit_code
-    return YES
+    except Exit as exit_request:
+        return exit_request.exit_code
+    return OK
 
 
 def _dispatch(arguments: list[str], name: str) -> int:
-    from memqos_cli.main import cli
-
     if "_MEMQOS_COMPLETE" in os.environ:
         cli.main(arguments, prog_name="memqos")
     return invoke(cli, arguments, name)
@@ -44,7 +43,7 @@ def run(
 ) -> int:
     """Call `dispatch` with the arguments and the program name; map errors to an exit status."""
     if not has_output():
-        return _fail("memqos: standard output is closed", NO_ANSWER)
+        return _fail("memqos: standard output is closed", UNKNOWN)
     try:
         return _run(arguments, name, dispatch)
     finally:
@@ -60,8 +59,8 @@ def has_output() -> bool:
 
 
 def _run(arguments: list[str], name: str, dispatch: Callable[[list[str], str], int]) -> int:
-    if "\0" in "".join(arguments):  # from another program: a shell cannot pass one
-        return _fail("memqos: an argument cannot have a NUL", USAGE)
+    if "\0" in "".join(arguments):  # only possible when called from Python
+        return _fail("memqos: arguments must not contain NUL characters", USAGE)
     try:
         code = dispatch(arguments, name)
         sys.stdout.flush()
@@ -70,38 +69,38 @@ def _run(arguments: list[str], name: str, dispatch: Callable[[list[str], str], i
         if not arguments and error.ctx is not None:
             sys.stderr.write(f"{error.ctx.get_help()}\n")
             return USAGE
-        text = _nearest(" ".join(error.format_message().split()))
+        text = _suggest_choice(" ".join(error.format_message().split()))
         if isinstance(error, click.NoSuchOption) and error.option_name in ("-k", "--kustomize"):
-            text = f"no {error.option_name}; pipe it: kubectl kustomize DIR | {command} -f -"
+            text = f"-k is not supported; use: kubectl kustomize DIR | {command} -f -"
         return _fail(f"{command}: {text} (see {command} --help)", USAGE)
     except (click.Abort, KeyboardInterrupt):
         return INTERRUPTED
     except BrokenPipeError:
-        return BROKEN_PIPE  # nobody reads any more
+        return BROKEN_PIPE
     except MemqosError as error:
-        return _fail(f"memqos: {error}", NO_ANSWER)
+        return _fail(f"memqos: {error}", UNKNOWN)
     except MemoryError:
-        return _fail("memqos: out of memory", NO_ANSWER)
+        return _fail("memqos: out of memory", UNKNOWN)
     except OSError as error:
-        return _fail(f"memqos: {error.filename or 'output'}: {error.strerror}", NO_ANSWER)
-    except Exception as error:  # a crash must not look like the answer "no"
+        return _fail(f"memqos: {error.filename or 'output'}: {error.strerror}", UNKNOWN)
+    except Exception as error:  # a crash must not look like a FAIL verdict
         if "--debug" in arguments:
             raise
         return _fail(
-            f"memqos: internal error: {type(error).__name__}: {error} (--debug shows where)",
-            NO_ANSWER,
+            f"memqos: internal error: {type(error).__name__}: {error} (--debug shows a traceback)",
+            UNKNOWN,
         )
     return code
 
 
-def _nearest(message: str) -> str:
-    """Of many choices, name the nearest in place of them all."""
+def _suggest_choice(message: str) -> str:
+    """Replace the list of choices in click's error message with the closest match, if any."""
     head, middle, choices = message.partition(" is not one of ")
     if not middle:
         return message
     value = head.rpartition(": ")[2].strip("'")
     hint = did_you_mean(value, re.findall(r"[^', ]+", choices.rstrip(".")))
-    return f"{head} is not known; {hint}" if hint else message
+    return f"{head} is not recognized; {hint}" if hint else message
 
 
 def _fail(line: str, code: int) -> int:
@@ -112,7 +111,7 @@ def _fail(line: str, code: int) -> int:
 
 
 def drop_unwritten(stream: TextIO) -> None:
-    """Drop what a full disk or a closed pipe did not take: it would fail once more at exit."""
+    """Discard output that cannot be written, so that Python does not fail on it again at exit."""
     try:
         stream.flush()
     except OSError:

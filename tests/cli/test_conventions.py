@@ -1,11 +1,12 @@
 """What people expect of any command line."""
 
+import re
 from pathlib import Path
 
 import click
 import pytest
 
-from memqos_cli.main import COMMANDS, RARE, cli
+from memqos_cli.main import COMMANDS, cli
 from tests.support.program import memqos, run_program
 
 
@@ -21,9 +22,9 @@ OPTIONS = {
 @pytest.mark.parametrize(
     ("arguments", "near"),
     [
-        (["plan-cgroup"], "no command 'plan-cgroup'; did you mean plan-cgroups?"),
+        (["plan-cgroup"], "unknown command 'plan-cgroup'; did you mean plan-cgroups?"),
         (["audit"], "did you mean audit-cgroups?"),
-        (["help", "oom"], "did you mean check-oom-config, replay-oom or explain-oom?"),
+        (["help", "oom"], "did you mean explain-oom, check-oom-config or replay-oom?"),
         (["explain", "exceeds"], "did you mean drift_exceeds_bound, "),
         (["plan-cgroups", "-f", "x", "-o", "jsn"], "did you mean json?"),
         (
@@ -31,7 +32,10 @@ OPTIONS = {
             "did you mean min-equals-max?",
         ),
         (["plan-cgroups", "--kubelet-confg", "x"], "Did you mean one of: '--kubelet-config'"),
-        (["report-drift", "x", "--drift-tolerance", "0"], "0 is not auto, off or above 0"),
+        (
+            ["report-drift", "x", "--drift-tolerance", "0"],
+            "0 is not auto, off or a positive quantity",
+        ),
         (["forecast-reboot", "--drift-tolerance", "40MB"], "did you mean 40M?"),
         (["forecast-reboot", "--drift-tolerance", "atuo"], "did you mean auto?"),
         (["schema", "CgroupPlans"], "did you mean CgroupPlan?"),
@@ -54,21 +58,39 @@ def test_no_command() -> None:
     assert answer.err == memqos("--help").out
 
 
-def test_rare_options() -> None:
-    """Options that --help leaves out exist, and `memqos help` has them."""
-    assert {opt for options in OPTIONS.values() for param in options for opt in param.opts} >= RARE
-    short, full = memqos("plan-cgroups", "--help").out, memqos("help", "plan-cgroups").out
-    assert "--page-size" in full
-    assert "--page-size" not in short
-    assert "more options: memqos help plan-cgroups" in short
+def test_main_help_lists_everyday_commands_first() -> None:
+    text = memqos("--help").out
+
+    assert re.findall(r"^(\w.*):\n  (\S+)", text, re.MULTILINE)[0] == (
+        "Everyday commands",
+        "plan-cgroups",
+    )
+    assert max(map(len, text.splitlines())) <= 80
+
+
+def test_help_groups_related_options() -> None:
+    sections = memqos("plan-cgroups", "--help").out.split("\n\n")
+
+    (findings,) = [section for section in sections if section.startswith("Finding options:")]
+    assert {"--fail-on", "--baseline"} <= set(findings.split())
 
 
 @pytest.mark.parametrize("name", OPTIONS)
-def test_help_fits_a_screen(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """--help has at most 50 lines on a terminal of 99 columns."""
-    monkeypatch.setenv("COLUMNS", "101")
+def test_help_lists_every_option_within_80_columns(name: str) -> None:
+    text = memqos(name, "--help").out
 
-    assert memqos(name, "--help").out.count("\n") <= 50
+    assert {opt for param in OPTIONS[name] for opt in param.opts} <= set(re.split(r"[\s,]", text))
+    assert [line for line in text.splitlines() if len(line) > 80 and "memqos " not in line] == []
+
+
+@pytest.mark.parametrize("arguments", ["help plan-cgroups", "plan-cgroups --help"])
+def test_help_works_with_an_invalid_settings_file(
+    arguments: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / ".memqos.yaml").write_text("typo: 1")
+    monkeypatch.chdir(tmp_path)
+
+    assert memqos(*arguments.split()).code == 0
 
 
 @pytest.mark.parametrize(
@@ -96,7 +118,7 @@ def test_quiet() -> None:
 
 def test_verbose() -> None:
     """-v names the files that are read."""
-    done = run_program("validate-checkpoint", "-v", "--root", DRIFTED)
+    done = run_program("validate-checkpoint", "-vv", "--root", DRIFTED)
 
     assert f"memqos: opens {DRIFTED}/proc/iomem\n" in done.stderr
     assert ".pyc" not in done.stderr
@@ -123,4 +145,4 @@ def test_kustomize_is_piped(option: str) -> None:
     answer = memqos("plan-cgroups", option, "overlay")
 
     assert (answer.code, answer.out) == (2, "")
-    assert "pipe it: kubectl kustomize DIR | memqos plan-cgroups -f -" in answer.err
+    assert "use: kubectl kustomize DIR | memqos plan-cgroups -f -" in answer.err

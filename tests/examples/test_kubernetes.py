@@ -154,7 +154,7 @@ def test_each_file_that_is_read_is_mounted(command: str, tmp_path: Path) -> None
     arguments = [
         argument.replace("$(POD_UID)", POD_UID)
         for argument in container["args"]
-        if not argument.startswith(("--listen", "--node-name"))
+        if not argument.startswith(("--listen", "--node"))
     ]
     # serve-metrics collects once, then exits because it cannot bind this address.
     arguments.append("--once" if command == "watch-oom" else "--listen=192.0.2.1:0")

@@ -14,14 +14,14 @@ from memqos_cli.output.terminal import write
 @debug_option
 @click.pass_context
 def command(context: click.Context, shell: str) -> None:
-    """Print the script that completes commands and options in a SHELL.
+    """Print a shell completion script.
 
     \b
     Examples:
       source <(memqos completion bash)
       memqos completion fish > ~/.config/fish/completions/memqos.fish
     """
-    found = get_completion_class(shell)
-    if found is not None:
+    completion_class = get_completion_class(shell)
+    if completion_class is not None:
         root = context.find_root().command
-        write(found(root, {}, "memqos", "_MEMQOS_COMPLETE").source() + "\n")
+        write(completion_class(root, {}, "memqos", "_MEMQOS_COMPLETE").source() + "\n")

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+from itertools import groupby
+
 import click
 
 from memqos._util import did_you_mean
 from memqos.adapters.package_data import CodeText, code_texts
 from memqos_cli.options.common import debug_option
-from memqos_cli.output.terminal import table, wrap, write
-
-
-_INDENT = 9
+from memqos_cli.output.screen import labeled, paragraph, sections
+from memqos_cli.output.terminal import color, write
 
 
 def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
@@ -19,65 +19,59 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
 
 @click.command()
 @click.argument("code", required=False, shell_complete=_complete)
-@click.option("--list", "listed", is_flag=True, help="List all codes with their meaning.")
+@click.option("--list", "list_all", is_flag=True, help="List all codes with their meaning.")
 @debug_option
-def command(code: str | None, listed: bool) -> None:
-    """Explain a CODE of any output: a reason, finding, warning, outcome or exit status.
+def command(code: str | None, list_all: bool) -> None:
+    """Explain a finding, reason, outcome or exit CODE, with its cause and fix.
 
     \b
     Examples:
-      memqos explain drift_exceeds_bound
+      memqos explain min-equals-max
       memqos explain --list
     """
-    if listed == (code is not None):
-        raise click.UsageError("give either a CODE or --list")
-    texts = code_texts()
-    if code is None:
-        write("\n".join(_list(texts)))
-        return
-    found = [text for text in texts if text.code == code] or [
-        text for text in texts if _plain(text.code) == _plain(code)
-    ]
-    if not found:
-        shown = [text.code for text in texts if code.lower() in text.example]
-        hint = did_you_mean(shown[0] if shown else _plain(code), [text.code for text in texts])
-        raise click.BadParameter(f"{code!r} is not a code; {hint or '--list has them all'}")
-    write("\n".join(map(_render, found)))
+    if list_all == (code is not None):
+        raise click.UsageError("pass either a CODE or --list")
+    write(_index_text() if code is None else sections(*map(_entry_text, _look_up(code))))
 
 
-def _plain(code: str) -> str:
+def _look_up(code: str) -> list[CodeText]:
+    """Return the entries for a code. Without an exact match, ignore case and separators."""
+    entries = code_texts()
+    if exact := [entry for entry in entries if entry.code == code]:
+        return exact
+    if similar := [entry for entry in entries if _normalize(entry.code) == _normalize(code)]:
+        return similar
+    # The argument may be a phrase from the text output, which the examples quote.
+    quoted_by = (entry.code for entry in entries if code.lower() in entry.example.lower())
+    hint = did_you_mean(next(quoted_by, _normalize(code)), [entry.code for entry in entries])
+    raise click.UsageError(f"unknown code {code!r}; {hint or 'use --list to see all codes'}")
+
+
+def _normalize(code: str) -> str:
     return code.lower().replace("_", "-")
 
 
-def _list(texts: tuple[CodeText, ...]) -> list[str]:
-    families = dict.fromkeys(text.family for text in texts)
-    return [
-        table(
-            (family.upper(), ""),
-            [(text.code, _unmarked(text.meaning)) for text in texts if text.family == family],
-        )
-        for family in families
-    ]
+def _index_text() -> str:
+    parts = []
+    for family, entries in groupby(code_texts(), key=lambda entry: entry.family):
+        lines = [f"{entry.code}\n{paragraph(_plain(entry.meaning), 4)}" for entry in entries]
+        parts += [color(family.upper(), bold=True), "".join(lines)]
+    return sections(*parts)
 
 
-def _render(text: CodeText) -> str:
-    lines = [
-        f"{text.code} ({text.family})",
-        wrap(_unmarked(text.meaning)),
-        "",
-        *(
-            f"{name:<{_INDENT}}{wrap(_unmarked(value), indent=_INDENT)}"
-            for name, value in (
-                ("cause", text.cause),
-                ("do", text.remedy),
-                ("example", text.example),
-                ("source", text.source),
-            )
-        ),
-    ]
-    return "\n".join(lines) + "\n"
+def _entry_text(entry: CodeText) -> str:
+    heading = f"{color(entry.code, bold=True)} ({entry.family})\n"
+    details = {
+        "Cause": entry.cause,
+        "Fix": entry.remedy,
+        "Example": entry.example,
+        "Source": entry.source,
+    }
+    return sections(
+        heading + paragraph(_plain(entry.meaning)),
+        "".join(labeled(label, _plain(text)) for label, text in details.items()),
+    )
 
 
-def _unmarked(text: str) -> str:
-    """Take the marks of Markdown out."""
-    return text.replace("`", "")
+def _plain(markdown: str) -> str:
+    return markdown.replace("`", "")

@@ -17,7 +17,7 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
 @click.argument("kind", required=False, shell_complete=_complete)
 @debug_option
 def command(kind: str | None) -> None:
-    """Print the JSON Schema of an output KIND; without one, list the kinds.
+    """Print the JSON Schema of an output KIND, or list the kinds.
 
     \b
     Example:

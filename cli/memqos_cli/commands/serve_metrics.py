@@ -31,7 +31,8 @@ _MAX_COLLECTION_NS: Final = 120 * 10**9
     help_text="The time between collections.",
 )
 @click.option(
-    "--node-name",
+    "--node",
+    "node_name",
     metavar="NAME",
     help="In a pod: read the kubelet version from this Node, using the service account.",
 )

@@ -1,4 +1,4 @@
-"""Makers of options: durations, sizes, and groups that a command takes as one value."""
+"""Options and option types shared by all subsystems."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ from memqos_cli.output.terminal import QUIET, VERBOSE, note
 Command = TypeVar("Command", bound=Callable[..., Any])
 
 
-#: Makes an option that names a file to read; ``-`` is standard input.
+#: Creates an option for an input file, where ``-`` means standard input.
 file_option = partial(
     click.option, type=click.Path(readable=False, allow_dash=True), metavar="FILE"
 )
 
 
 def combine(*options: Callable[[Any], Any]) -> Callable[[Command], Command]:
-    """Make one decorator of several, in the order of the help."""
+    """Combine option decorators into one, keeping their order in the help."""
 
     def add(command: Any) -> Any:
         for option in reversed(options):
@@ -44,11 +44,11 @@ def combine(*options: Callable[[Any], Any]) -> Callable[[Command], Command]:
     return add
 
 
-class _HostType(click.ParamType):  # type: ignore[type-arg]  # click 8.1 takes none
+class _HostType(click.ParamType):  # type: ignore[type-arg]  # not generic in click 8.1
     name = "DIR|TAR|-"
 
     def shell_complete(self, _ctx: Any, _param: Any, incomplete: str) -> list[Any]:
-        from click.shell_completion import CompletionItem  # nothing else needs it
+        from click.shell_completion import CompletionItem  # noqa: PLC0415  # rarely needed
 
         return [CompletionItem(incomplete, type="file")]
 
@@ -69,13 +69,13 @@ class _LiveHostType(_HostType):
         return super().convert(value, param, ctx)
 
 
-class KubeletVersion(click.ParamType):  # type: ignore[type-arg]  # click 8.1 takes none
-    """``1.NN`` or a full version such as ``v1.36.2``; gives NN."""
+class KubeletVersion(click.ParamType):  # type: ignore[type-arg]  # not generic in click 8.1
+    """A kubelet version such as ``1.36`` or ``v1.36.2``, converted to its minor version."""
 
     name = "1.NN"
 
     def convert(self, value: Any, param: Any, ctx: Any) -> int:
-        """Take NN, or fail as a usage error."""
+        """Return the minor version, or raise a usage error."""
         if isinstance(value, int):
             return value
         try:
@@ -87,29 +87,29 @@ class KubeletVersion(click.ParamType):  # type: ignore[type-arg]  # click 8.1 ta
 kubelet_version_option = click.option(
     "--kubelet-version",
     type=KubeletVersion(),
-    help=f"The release whose rules apply.  [default: the node's own, else 1.{DEFAULT_KUBELET}]",
+    help=f"The kubelet version to check against.  [default: detected, or 1.{DEFAULT_KUBELET}]",
 )
 
 
 def _check_tolerance(_ctx: Any, _param: Any, value: str | None) -> str | None:
-    """Refuse what every kubelet refuses."""
+    """Require ``auto``, ``off`` or a positive quantity."""
     if value in (None, "auto", "off"):
         return value
     try:
         if parse_quantity(value).nanos > 0:
             return value
     except InputError as error:
-        near = did_you_mean(value, ("auto", "off"))
-        raise click.BadParameter(f"{error}; {near}" if near else str(error)) from None
-    raise click.BadParameter(f"{value} is not auto, off or above 0")
+        hint = did_you_mean(value, ("auto", "off"))
+        raise click.BadParameter(f"{error}; {hint}" if hint else str(error)) from None
+    raise click.BadParameter(f"{value} is not auto, off or a positive quantity")
 
 
 _DRIFT_TOLERANCE: dict[str, Any] = {
     "metavar": "auto|off|QUANTITY",
-    "help": "What-if: assume a kubelet with KEP-6232 and this memory-drift-tolerance. "
-    "For a re-baseline, the largest drift to accept.",
+    "help": "Simulate a kubelet with KEP-6232 and this memory-drift-tolerance. "
+    "When rebaselining, this is the largest drift to accept.",
 }
-#: What kubelet refuses is an answer here.
+#: Accepts any value, so that the command can report how kubelet rejects an invalid one.
 drift_tolerance_option = click.option("--drift-tolerance", **_DRIFT_TOLERANCE)
 valid_drift_tolerance_option = click.option(
     "--drift-tolerance", callback=_check_tolerance, **_DRIFT_TOLERANCE
@@ -121,19 +121,19 @@ root_option = click.option(
     type=_HostType(),
     default="/",
     show_default=True,
-    help="The host's root, or a snapshot of it; '-' reads one from standard input.",
+    help="The node's root directory or a snapshot. Use '-' for standard input.",
 )
 
 
 def live_root_option(instead: str = "") -> Callable[[Command], Command]:
-    """Make --root for what changes with time; `instead` ends the message for a snapshot."""
+    """Create a --root option that rejects snapshots. `instead` is appended to that error."""
     return click.option(
         "--root",
         "host",
         type=_LiveHostType(instead),
         default="/",
         show_default=True,
-        help="The host's root.",
+        help="The node's root directory.",
     )
 
 
@@ -142,15 +142,16 @@ manifests_option = file_option(
     multiple=True,
     required=True,
     metavar="FILE|DIR|-",
-    help="Manifests, or a PodList: YAML or JSON; repeatable, directories recursively.",
+    help="Manifests or a PodList, in YAML or JSON. Directories are read recursively. "
+    "Can be repeated.",
 )
 
 kubelet_config_option = file_option(
     "--kubelet-config",
     multiple=True,
     metavar="FILE|DIR",
-    help="KubeletConfiguration in any form: kubelet's file, configz, kubeadm's, OpenShift's, "
-    "Talos', EKS', k3s', or flags.  Repeat it for drop-ins and their directory.",
+    help="A KubeletConfiguration, configz output, kubelet flags, or a kubeadm, OpenShift, "
+    "Talos, EKS or k3s configuration. Repeat to add drop-in files or directories.",
 )
 
 
@@ -172,7 +173,7 @@ def _page_size(_ctx: Any, _param: Any, value: str | None) -> int | None:
     except InputError as error:
         raise click.BadParameter(error.message) from None
     if not 512 <= size <= 1 << 30 or size & (size - 1):
-        raise click.BadParameter(f"{value} is not a page size: a power of two of at least 512")
+        raise click.BadParameter(f"{value} is not a page size; use a power of two from 512 to 1Gi")
     return size
 
 
@@ -180,14 +181,14 @@ page_size_option = click.option(
     "--page-size",
     callback=_page_size,
     metavar="BYTES",
-    help="The node's base page size.  [default: detected, else 4096]",
+    help="The node's base page size.  [default: detected, or 4096]",
 )
 
 cgroup_root_option = click.option(
     "--cgroup-root",
     type=click.Path(readable=False),
     metavar="DIR",
-    help="The directory of the cgroup tree, instead of ROOT/sys/fs/cgroup.",
+    help="The cgroup v2 mount point.  [default: ROOT/sys/fs/cgroup]",
 )
 
 
@@ -242,30 +243,30 @@ def fail_on_option(codes: Iterable[str]) -> Callable[[Command], Command]:
 
 
 def require_distinct_files(*named: tuple[str, str | None]) -> None:
-    """Refuse options with an empty name, or the same file: one would destroy the other.
+    """Reject empty paths, and options that would overwrite each other's file.
 
     Args:
-        named: each option with its file, None if it was not given.
+        named: pairs of an option name and its path, which is None if the option is unset.
 
     Raises:
-        UsageError: there is such an option.
+        click.UsageError: a path is empty, or two paths refer to the same file.
     """
     options: dict[str, str] = {}
     for option, name in named:
         if name is None or name == "-":
             continue
         if not name:
-            raise click.UsageError(f"{option} names no file")
+            raise click.UsageError(f"{option} requires a file name")
         other = options.setdefault(os.path.realpath(name), option)
         if other != option:
             raise click.UsageError(f"{other} and {option} name the same file: {name}")
 
 
 def require_one_stdin(*names: str | None) -> None:
-    """Refuse a second ``-``, beside that of ``--root``: the first would leave nothing to read.
+    """Check that at most one input, including --root, reads standard input.
 
     Raises:
-        click.UsageError: more than one of the inputs' names is ``-``.
+        click.UsageError: more than one input is ``-``.
     """
     host = click.get_current_context().params.get("host")
     if [*names, host and host.root].count("-") > 1:
@@ -281,9 +282,9 @@ textfile_option = click.option(
 
 
 def output_option(*more: str) -> Callable[[Command], Command]:
-    """Make ``-o/--output`` with the common formats and those in `more`.
+    """Create ``-o/--output`` with the formats text, json, yaml and those in `more`.
 
-    Where ``prometheus`` is one of them, the command has ``--textfile``, too.
+    The ``prometheus`` format also adds ``--textfile``.
     """
     output = click.option(
         "-o",
@@ -299,19 +300,19 @@ def output_option(*more: str) -> Callable[[Command], Command]:
 def option_group(
     name: str, make: Callable[..., Any], options: Mapping[str, Callable[[Command], Command]]
 ) -> Callable[[Command], Command]:
-    """Make a decorator that adds options, whose values the command takes as one.
+    """Create a decorator that passes several options to a command as one object.
 
     Args:
-        name: the command's parameter.
-        make: makes its value; takes those of the options by name.
-        options: by the name of their value.
+        name: the command parameter that receives the object.
+        make: builds the object from the option values, passed as keyword arguments.
+        options: the option decorators, by parameter name.
     """
 
     def add(command: Any) -> Any:
         @wraps(command)
-        def run(**given: Any) -> Any:
-            values = {key: given.pop(key) for key in options}
-            return command(**{name: make(**values)}, **given)
+        def run(**arguments: Any) -> Any:
+            values = {key: arguments.pop(key) for key in options}
+            return command(**{name: make(**values)}, **arguments)
 
         return combine(*options.values())(run)
 
@@ -321,15 +322,18 @@ def option_group(
 def duration_option(
     *names: str, help_text: str, default: str | None = None, above_zero: bool = False
 ) -> Callable[[Command], Command]:
-    """Make an option that takes a Go duration and gives nanoseconds."""
-    lowest = 1 if above_zero else 0
-    return _amount_option(names, "DURATION", parse_duration, lowest, default, help_text)
+    """Create an option that converts a Go duration, such as ``1m30s``, to nanoseconds."""
+    minimum = 1 if above_zero else 0
+    return _amount_option(names, "DURATION", parse_duration, minimum, default, help_text)
 
 
 def size_option(
     *names: str, help_text: str, default: str | None = None, what: str = "above 0"
 ) -> Callable[[Command], Command]:
-    """Make an option that takes a quantity above 0 and gives bytes; another is not `what`."""
+    """Create an option that converts a positive quantity to bytes.
+
+    `what` describes the valid values in the error message.
+    """
 
     def parse(text: str) -> int:
         return parse_quantity(text).value
@@ -341,7 +345,7 @@ def _amount_option(
     names: tuple[str, ...],
     metavar: str,
     parse: Callable[[str], int],
-    lowest: int,
+    minimum: int,
     default: str | None,
     help_text: str,
     what: str = "above 0",
@@ -353,8 +357,9 @@ def _amount_option(
             amount = parse(value)
         except InputError as error:
             raise click.BadParameter(str(error)) from None
-        if amount < lowest:
-            raise click.BadParameter(f"{value} is {f'not {what}' if lowest else 'negative'}")
+        if amount < minimum:
+            problem = f"not {what}" if minimum else "negative"
+            raise click.BadParameter(f"{value} is {problem}")
         return amount
 
     return click.option(

@@ -1,6 +1,6 @@
-"""Settings that are the same in each call: of ``.memqos.yaml``, and ``MEMQOS_…`` variables.
+"""Option defaults from ``.memqos.yaml`` and ``MEMQOS_*`` environment variables.
 
-The command line goes before a variable, a variable before the file, the file before a default.
+Precedence, from highest to lowest: command line, environment, file, built-in default.
 """
 
 from __future__ import annotations
@@ -8,9 +8,9 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
 
 import click
+from attrs import field, frozen
 
 from memqos._util import did_you_mean
 from memqos.adapters.fs.files import read_input
@@ -21,7 +21,7 @@ from memqos_cli.output.terminal import note
 
 SETTINGS_FILE = ".memqos.yaml"
 
-#: The options that can be set, by name: they describe a node, or how to answer.
+#: The options that accept a default. None of them can make a command change a node.
 PRESETS = (
     "capacity",
     "cgroup-driver",
@@ -37,10 +37,11 @@ PRESETS = (
 )
 
 
-class Settings(NamedTuple):
-    """What the file says: options with their values, and the findings to ignore, as written."""
+@frozen
+class CLIDefaults:
+    """The contents of the settings file: option values by name, and the unparsed ignore rules."""
 
-    options: Mapping[str, object] = {}
+    options: Mapping[str, object] = field(factory=dict)
     ignore: object = None
 
 
@@ -72,49 +73,51 @@ def apply_settings(
         note(f"{SETTINGS_FILE} sets {', '.join(from_file)}", always=True)
 
 
-def read_settings() -> Settings:
-    """Read the file of the working directory, if there is one.
+def read_settings() -> CLIDefaults:
+    """Read ``.memqos.yaml`` from the working directory, if it exists.
 
     Raises:
-        HostIOError: it cannot be read.
-        InputError: it has a key or a value that it cannot have, or anybody can have put it there.
+        HostIOError: the file cannot be read.
+        InputError: the file is invalid, or another user could have planted it.
     """
     if not os.path.lexists(SETTINGS_FILE):
-        return Settings()
-    from memqos.formats.documents import parse_documents
+        return CLIDefaults()
+    from memqos.formats.documents import parse_documents  # noqa: PLC0415  # slow to import
 
-    is_open = os.stat(".").st_mode & stat.S_IWOTH
-    if is_open and os.stat(SETTINGS_FILE).st_uid not in (0, os.geteuid()):
+    is_world_writable = os.stat(".").st_mode & stat.S_IWOTH
+    if is_world_writable and os.stat(SETTINGS_FILE).st_uid not in (0, os.geteuid()):
         raise InputError(
-            "belongs to somebody else, in a directory that everybody can write to",
+            "owned by another user in a world-writable directory; remove it",
             source=SETTINGS_FILE,
         )
     documents = parse_documents(read_input(SETTINGS_FILE), SETTINGS_FILE)
     if not documents:
-        return Settings()
+        return CLIDefaults()
     if len(documents) > 1:
         raise InputError("has several documents; expected one", source=SETTINGS_FILE)
     try:
         body = dict(fields.mapping(documents[0].data, "$"))
         ignore = body.pop("ignore", None)
-        return Settings({name: _value(name, value) for name, value in body.items()}, ignore)
+        return CLIDefaults(
+            {name: _parse_value(name, value) for name, value in body.items()}, ignore
+        )
     except InputError as error:
         line = documents[0].locate(error.path or "$")
         raise error.locate(source=SETTINGS_FILE, line=line) from None
 
 
-def _value(name: str, value: object) -> object:
+def _parse_value(name: str, value: object) -> object:
     path = fields.member("$", name)
     if name not in PRESETS:
-        every = ("ignore", *PRESETS)
-        hint = did_you_mean(name, every) or f"the settings are {', '.join(every)}"
+        valid_names = ("ignore", *PRESETS)
+        hint = did_you_mean(name, valid_names) or f"the settings are {', '.join(valid_names)}"
         raise InputError(f"{name!r} is not a setting; {hint}", path=path)
     if isinstance(value, float):  # 1.30 would be 1.3
-        raise InputError("a number; write it in quotes", path=path)
+        raise InputError("expected a string, got a number; quote the value", path=path)
     if isinstance(value, list):
         text: str | list[str] = list(fields.strings(value, path))
     else:
         text = str(value) if isinstance(value, int) else fields.string(value, path)
     if "\0" in "".join(text):
-        raise InputError("a value cannot have a NUL", path=path)
+        raise InputError("values must not contain NUL characters", path=path)
     return text

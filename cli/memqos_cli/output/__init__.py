@@ -1,1 +1,1 @@
-"""Renderers: a result to text. They decide nothing."""
+"""Format library results as text, JSON, metrics and plots."""

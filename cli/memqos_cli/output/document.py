@@ -1,4 +1,4 @@
-"""JSON and YAML documents of the contract: ``apiVersion``, ``kind``, fields."""
+"""Render results as JSON or YAML documents with an ``apiVersion`` and a ``kind``."""
 
 from __future__ import annotations
 
@@ -16,47 +16,47 @@ _API_VERSION = "memqos/v1"
 def render(kind: str, fields: Mapping[str, Any], output: str) -> str:
     """Render one document as ``json`` or ``yaml``.
 
-    Other scripts stay readable; but where a character is none to see, as U+202E, which turns what
-    follows around, all that is not ASCII is escaped.
+    Non-ASCII text is kept readable, unless the document contains an unprintable character such
+    as U+202E (right-to-left override). In that case, all non-ASCII characters are escaped.
     """
     document = {"apiVersion": _API_VERSION, "kind": kind, **fields}
     if output == "json":
         try:
             text = _json(document)
-        except ValueError:  # numbers that JSON lacks
+        except ValueError:  # NaN or infinity
             document = _plain(document)
             text = _json(document)
-        return text if _is_visible(text) else _json(document, escape=True)
+        return text if _is_printable(text) else _json(document, escape=True)
     document = _plain(document)
-    import yaml
+    import yaml  # noqa: PLC0415  # slow to import
 
     dumper = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
     text = yaml.dump(document, Dumper=dumper, sort_keys=False, allow_unicode=True)
-    if _is_visible(text):
+    if _is_printable(text):
         return text
     return str(yaml.dump(document, Dumper=dumper, sort_keys=False, allow_unicode=False))
 
 
 def pick(record: object, names: str) -> dict[str, Any]:
-    """Lay out attributes of a record, named with spaces between, as fields in camelCase."""
+    """Return the attributes listed in the space-separated `names`, with camelCase keys."""
     return {field: getattr(record, name) for name, field in _fields(names)}
 
 
 @lru_cache
 def _fields(names: str) -> tuple[tuple[str, str], ...]:
     return tuple(
-        (name, re.sub("_(.)", lambda one: one[1].upper(), name)) for name in names.split()
+        (name, re.sub("_(.)", lambda match: match[1].upper(), name)) for name in names.split()
     )
 
 
-def _is_visible(text: str) -> bool:
+def _is_printable(text: str) -> bool:
     return text.replace("\n", "").isprintable()
 
 
 def _json(document: Mapping[str, Any], *, escape: bool = False) -> str:
-    """Write a field a line, and a list of objects one object a line.
+    """Format JSON with one line per field, and one line per object in a list.
 
-    The C encoder, which knows no indentation, is several times faster on large plans.
+    Unindented values use json's C encoder, which is several times faster on large plans.
     """
 
     def compact(value: Any) -> str:
@@ -77,18 +77,20 @@ def _json(document: Mapping[str, Any], *, escape: bool = False) -> str:
 
 
 def number(value: float | None) -> float | str | None:
-    """Return a number as JSON can have it: "NaN", "Infinity" and "-Infinity" are strings."""
+    """Convert NaN and infinity, which JSON lacks, to "NaN", "Infinity" or "-Infinity"."""
     if value is None or isfinite(value):
         return value
-    return "NaN" if isnan(value) else "Infinity" if value > 0 else "-Infinity"
+    if isnan(value):
+        return "NaN"
+    return "Infinity" if value > 0 else "-Infinity"
 
 
 def _plain(value: Any) -> Any:
-    """Reduce to what both formats have; numbers that JSON lacks become strings."""
+    """Convert a value to the types that both JSON and YAML support."""
     if isinstance(value, Mapping):
         return {str(key): _plain(item) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
         return [_plain(item) for item in value]
     if isinstance(value, str):
-        return value.encode("utf-8", "replace").decode()  # half a character is none
+        return value.encode("utf-8", "replace").decode()  # replace lone surrogates
     return number(value) if isinstance(value, float) else value

@@ -1,7 +1,9 @@
-"""What every plot shares: the option, the style, and the two kinds of file.
+"""The shared plot style, and saving plots as SVG, HTML or PNG.
 
-matplotlib is the optional dependency ``memqos[plot]``, and is only imported to draw.
+matplotlib is optional (``memqos[plot]``), so imports are deferred until a plot is drawn.
 """
+
+# ruff: noqa: PLC0415
 
 from __future__ import annotations
 
@@ -21,14 +23,14 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 
-# From the palette of Okabe and Ito, which colour-blind readers can tell apart.
+# The colorblind-safe Okabe-Ito palette.
 BLUE = "#0072b2"
 ORANGE = "#e69f00"
 VERMILION = "#d55e00"
 GREY = "#8c8c8c"
 INK = "#222222"
 
-# What each colour becomes where the reader prefers a dark page.
+# The dark-mode replacement for each color.
 _DARK = {
     "#ffffff": "#131416",
     "#f5f5f5": "#1d1f22",
@@ -38,7 +40,7 @@ _DARK = {
     BLUE: "#4da3d8",
     VERMILION: "#ef7b35",
 }
-_ENDINGS = (".svg", ".html", ".png")
+_EXTENSIONS = (".svg", ".html", ".png")
 _DOTS_PER_INCH = 192
 _INCHES = (9.375, 5.0)  # 900 CSS pixels wide
 _STYLE: Any = {
@@ -57,8 +59,8 @@ _STYLE: Any = {
     "grid.color": "#dddddd",
     "hatch.linewidth": 0.8,
     "legend.frameon": False,
-    "svg.fonttype": "none",  # text stays text: it can be searched and copied
-    "svg.hashsalt": "memqos",  # the same data gives the same bytes
+    "svg.fonttype": "none",  # keep text searchable
+    "svg.hashsalt": "memqos",  # make the output reproducible
     "text.color": INK,
     "text.parse_math": False,
     "xtick.color": INK,
@@ -84,17 +86,17 @@ svg {{ max-width: 100%; height: auto; }}
 """
 
 
-class PlotFile(click.ParamType):  # type: ignore[type-arg]  # click 8.1 takes none
-    """A file to draw to; refused where the drawing library is missing."""
+class PlotFile(click.ParamType):  # type: ignore[type-arg]  # not generic in click 8.1
+    """The path of a plot file. Requires matplotlib to be installed."""
 
     name = "FILE.svg|FILE.html|FILE.png"
 
     def convert(self, value: Any, param: Any, ctx: Any) -> str:
-        """Take a name with one of the endings, or fail as a usage error."""
+        """Check the file extension, and that matplotlib is available."""
         text = str(value)
-        if not text.endswith(_ENDINGS):
+        if not text.endswith(_EXTENSIONS):
             self.fail(
-                f"{text!r} does not end in {', '.join(_ENDINGS[:-1])} or {_ENDINGS[-1]}",
+                f"{text!r} does not end in {', '.join(_EXTENSIONS[:-1])} or {_EXTENSIONS[-1]}",
                 param,
                 ctx,
             )
@@ -106,22 +108,22 @@ class PlotFile(click.ParamType):  # type: ignore[type-arg]  # click 8.1 takes no
 def save_plot(
     path: str, title: str, draw: Callable[[Figure], None], description: str = ""
 ) -> None:
-    """Draw a figure and write it, in the format that the ending names.
+    """Draw a figure and save it atomically.
 
     Args:
-        path: the file.
-        title: what is shown.
-        draw: draws it.
-        description: what there is to see, for those who cannot.
+        path: the output file. Its extension selects the format.
+        title: the title of the SVG or HTML document.
+        draw: draws onto an empty figure.
+        description: alternative text for screen readers.
 
     Raises:
-        HostIOError: it cannot be written.
-        MemqosError: matplotlib cannot be loaded.
+        HostIOError: the file cannot be written.
+        MemqosError: matplotlib cannot be imported.
     """
     if path.endswith(".png"):
         data = _draw(draw, "png")
     else:
-        from html import escape  # has 2,000 names of characters
+        from html import escape
 
         svg = render_plot(title, draw, description)
         page = _PAGE.format(title=escape(title), svg=svg[svg.index("<svg") :])
@@ -130,7 +132,7 @@ def save_plot(
     write_atomically(path, data)
 
 
-def _draw(draw: Callable[[Figure], None], form: str) -> bytes:
+def _draw(draw: Callable[[Figure], None], file_format: str) -> bytes:
     import logging
 
     logging.getLogger("matplotlib").setLevel(logging.ERROR)
@@ -138,17 +140,17 @@ def _draw(draw: Callable[[Figure], None], form: str) -> bytes:
         from matplotlib import rc_context
         from matplotlib.backends.backend_agg import FigureCanvasAgg
         from matplotlib.figure import Figure
-    except ImportError as error:  # as where numpy was built for another Python
+    except ImportError as error:  # for example, numpy was built for a different Python
         reason = str(error).strip().rpartition("\n")[2]
-        raise MemqosError(f"matplotlib is installed, and cannot be loaded: {reason}") from None
+        raise MemqosError(f"matplotlib is installed but cannot be loaded: {reason}") from None
 
     buffer = BytesIO()
     with rc_context(_STYLE):
         figure = Figure(figsize=_INCHES, layout="constrained")
-        FigureCanvasAgg(figure)  # the figure keeps it
+        FigureCanvasAgg(figure)  # attaches itself to the figure
         draw(figure)
-        metadata = _NO_METADATA if form == "svg" else {"Software": None}
-        figure.savefig(buffer, format=form, metadata=metadata, dpi=_DOTS_PER_INCH)
+        metadata = _NO_METADATA if file_format == "svg" else {"Software": None}
+        figure.savefig(buffer, format=file_format, metadata=metadata, dpi=_DOTS_PER_INCH)
     return buffer.getvalue()
 
 
@@ -165,7 +167,7 @@ def render_plot(title: str, draw: Callable[[Figure], None], description: str = "
 
 
 def _dark_style() -> str:
-    """Change the colours for readers who prefer dark pages; others see them as they are drawn."""
+    """Return CSS that adapts the plot's colors to a browser in dark mode."""
     rules = "\n".join(
         f'  [style*="{name}: {light}"] {{ {name}: {dark} !important }}'
         for light, dark in _DARK.items()

@@ -3,6 +3,8 @@
 Importing prometheus-client is slow, so it happens on first use.
 """
 
+# ruff: noqa: PLC0415
+
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping

@@ -69,7 +69,7 @@ spec:
             - serve-metrics
             - --root=/host
             - --iomem=/run/memqos/iomem
-            - --node-name=$(NODE_NAME)
+            - --node=$(NODE_NAME)
             - --listen=0.0.0.0:9811  # use [::]:9811 in an IPv6 cluster
           env:
             - name: NODE_NAME

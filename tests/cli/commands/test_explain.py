@@ -87,7 +87,7 @@ def test_explain() -> None:
 
     assert answer.code == 0
     assert answer.out.startswith("drift_exceeds_bound (Memory Manager: verdicts and reasons)\n")
-    for name in ("cause", "do", "example", "source"):
+    for name in ("Cause:", "Fix:", "Example:", "Source:"):
         assert f"\n{name} " in answer.out
     assert memqos("explain", "Drift-Exceeds-Bound").out == answer.out
 
@@ -114,9 +114,9 @@ def test_explain_lists_all() -> None:
     [
         (["thottled"], "did you mean throttled?"),
         (["MAY STAY DOWN"], "did you mean uncertain?"),
-        (["xyzzy"], "--list has them all"),
-        ([], "give either a CODE or --list"),
-        (["oom", "--list"], "give either a CODE or --list"),
+        (["xyzzy"], "use --list to see all codes"),
+        ([], "pass either a CODE or --list"),
+        (["oom", "--list"], "pass either a CODE or --list"),
     ],
 )
 def test_explain_wrong_usage(arguments: list[str], hint: str) -> None:

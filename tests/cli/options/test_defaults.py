@@ -65,11 +65,11 @@ def test_precedence(monkeypatch: pytest.MonkeyPatch) -> None:
     ("text", "message"),
     [
         ("capazity: memory=1Gi", "'capazity' is not a setting; did you mean capacity?"),
-        ("kubelet-version: 1.30", "line 1: $['kubelet-version']: a number; write it in quotes"),
+        ("kubelet-version: 1.30", "line 1: $['kubelet-version']: expected a string, got a number"),
         ("kill: 'true'", "'kill' is not a setting"),
         ("write: 'true'", "'write' is not a setting"),
         ("[]", "expected an object, got an array"),
-        ('kernel: "6.12\\0"', "a value cannot have a NUL"),
+        ('kernel: "6.12\\0"', "values must not contain NUL"),
         ("capacity: memory=1Gi\n---\nkernel: 6.12.0", "has several documents; expected one"),
         ("ignore: oom", "$.ignore: expected an array, got a string"),
         ("ignore: [{code: oom}]", "oom is ignored without a reason"),
@@ -108,7 +108,7 @@ def test_file_of_somebody_else(folder: Path) -> None:
     os.chown(folder / ".memqos.yaml", 12345, 12345)
     assert plan().code == 1
     folder.chmod(0o1777)
-    assert "belongs to somebody else" in plan().err
+    assert "owned by another user" in plan().err
 
 
 @pytest.mark.parametrize(

@@ -269,5 +269,5 @@ def test_a_matplotlib_that_cannot_be_loaded(
     answer = memqos("report-drift", ROOT / "examples/kep-6232", "--plot", tmp_path / "drift.svg")
 
     assert (answer.code, list(tmp_path.iterdir())) == (3, [])
-    assert answer.err.startswith("memqos: matplotlib is installed, and cannot be loaded: ")
+    assert answer.err.startswith("memqos: matplotlib is installed but cannot be loaded: ")
     assert answer.err.count("\n") == 1
