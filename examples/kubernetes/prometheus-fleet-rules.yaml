@@ -1,17 +1,15 @@
-# Rules for Prometheus that add up a fleet, for the dashboard and for long storage. They read what
-# memqos writes and serves on the nodes, and no other rule. In a PrometheusRule of the Prometheus
-# Operator, "groups" goes below "spec".
+# Prometheus recording rules that aggregate all nodes, for the dashboard and long-term storage.
+# They do not depend on the other rule files.
 groups:
   - name: memqos-fleet
     interval: 5m
     rules:
-      # What kubelet would decide at its next start; with drift_tolerance "configured" as it is
-      # configured, with "off" and "auto" as it would with these.
+      # The verdict for the next kubelet start. drift_tolerance="configured" is the actual setting;
+      # "off" and "auto" are simulations.
       - record: fleet:memqos_nodes:count
         expr: count by (drift_tolerance, verdict, reason) (memqos_checkpoint_decision)
 
-      # A target that reported within a day and does not answer, or whose file is from before its
-      # boot: kubelet may be down since.
+      # Targets that are down, or whose metrics predate their boot. Their kubelet may be down.
       - record: fleet:memqos_silent_nodes:count
         expr: >-
           count(
@@ -20,7 +18,7 @@ groups:
           < on (job, instance) group_left () node_boot_time_seconds
           ) or vector(0)
 
-      # Of NUMA nodes, without a sign.
+      # Absolute drift across all NUMA nodes.
       - record: fleet:memqos_memory_drift_bytes:quantile
         expr: quantile(0.5, abs(memqos_numa_node_memory_drift_bytes))
         labels:
@@ -34,8 +32,8 @@ groups:
         labels:
           quantile: "1"
 
-      # How much of the bound of memory-drift-tolerance auto, the kernel image and 64 MiB, the worst
-      # NUMA node of each kernel release has used up.
+      # The largest drift for each kernel release, as a fraction of the automatic tolerance (the
+      # kernel image size plus 64Mi).
       - record: kernel:memqos_memory_drift_bound:max_ratio
         expr: >-
           max by (kernel) (
@@ -44,12 +42,11 @@ groups:
           * on (job, instance) group_left (kernel) memqos_node_info
           )
 
-      # What is wrong with the nodes' cgroups; codes that begin with "stale" are protection and
-      # throttling that Memory QoS left behind.
+      # Audit findings. Codes that start with "stale" are values left by an earlier configuration.
       - record: fleet:memqos_cgroup_findings:sum
         expr: sum by (code, severity) (memqos_cgroup_findings)
 
-      # "high" is throttling by memory.high, "oom_kill" what the kernel killed for a limit.
+      # "high" counts throttling at memory.high, and "oom_kill" counts kernel OOM kills.
       - record: fleet:memqos_pod_memory_events:rate1h
         expr: sum by (event) (rate(memqos_pod_memory_events_total[1h]))
 

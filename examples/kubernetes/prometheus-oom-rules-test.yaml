@@ -22,25 +22,28 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: first, outcome: killed}
             exp_annotations:
-              summary: "the OOM handler on first acted: killed"
+              summary: >-
+                The OOM handler on first selected a victim (killed).
               description: >-
-                Memory on first was so short that the trigger fired. The log of memqos names the
-                cgroup, and --actions keeps the last 50 actions.
+                The OOM trigger fired. Check the watch-oom log or its --actions file for the
+                selected pod.
           - exp_labels: {severity: warning, instance: dry, outcome: dry-run}
             exp_annotations:
-              summary: "the OOM handler on dry acted: dry-run"
+              summary: >-
+                The OOM handler on dry selected a victim (dry-run).
               description: >-
-                Memory on dry was so short that the trigger fired. The log of memqos names the
-                cgroup, and --actions keeps the last 50 actions.
+                The OOM trigger fired. Check the watch-oom log or its --actions file for the
+                selected pod.
       - eval_time: 27m
         alertname: MemqosOomHandlerActed
         exp_alerts:
           - exp_labels: {severity: warning, instance: again, outcome: partly-killed}
             exp_annotations:
-              summary: "the OOM handler on again acted: partly-killed"
+              summary: >-
+                The OOM handler on again selected a victim (partly-killed).
               description: >-
-                Memory on again was so short that the trigger fired. The log of memqos names the
-                cgroup, and --actions keeps the last 50 actions.
+                The OOM trigger fired. Check the watch-oom log or its --actions file for the
+                selected pod.
       - eval_time: 35m
         alertname: MemqosOomHandlerActed
         exp_alerts: &none []
@@ -90,8 +93,8 @@ tests:
         alertname: MemqosOomHandlerKilledNobody
         exp_alerts: *none
 
-  # "gone" has stopped answering, "stuck" answers and does nothing, "moved" is no target any more,
-  # and "other" is somebody else's.
+  # "gone" is down, "stuck" responds but runs no cycles, "moved" is no longer a target, and "other"
+  # is not memqos.
   - name: an OOM handler that does not run is told after five minutes
     interval: 1m
     input_series:
@@ -141,7 +144,7 @@ tests:
         eval_time: 2h
         exp_samples: *both
 
-  # Half a second an interval: 120 ticks a minute.
+  # A 500ms interval is 120 samples per minute.
   - name: an OOM handler that misses more than a tenth of its ticks is late
     interval: 1m
     input_series:

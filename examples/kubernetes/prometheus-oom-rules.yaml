@@ -1,5 +1,4 @@
-# Rules for Prometheus on what "memqos watch-oom" serves. In a PrometheusRule of the Prometheus
-# Operator, "groups" goes below "spec".
+# Prometheus alerts for "memqos watch-oom".
 groups:
   - name: memqos-oom
     interval: 1m
@@ -10,12 +9,13 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'the OOM handler on {{ $labels.instance }} acted: {{ $labels.outcome }}'
+          summary: >-
+            The OOM handler on {{ $labels.instance }} selected a victim ({{ $labels.outcome }}).
           description: >-
-            Memory on {{ $labels.instance }} was so short that the trigger fired. The log of memqos
-            names the cgroup, and --actions keeps the last 50 actions.
+            The OOM trigger fired. Check the watch-oom log or its --actions file for the selected
+            pod.
 
-      # Neither dry-run nor held-back: those were asked for.
+      # The outcomes dry-run and held-back are intentional, so they are excluded.
       - alert: MemqosOomHandlerKilledNobody
         expr: >-
           sum without (outcome)
@@ -26,13 +26,14 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: the OOM handler on {{ $labels.instance }} fired and killed nobody
+          summary: >-
+            The OOM handler on {{ $labels.instance }} triggered but did not kill a pod.
           description: >-
-            Memory on {{ $labels.instance }} is short, and nobody was eligible or the kill failed;
-            the log of memqos says which. "memqos select-victim" on the node says who is eligible.
+            No pod was eligible, or the kill failed. Check the watch-oom log, and run memqos
+            select-victim on the node to see which pods are eligible.
 
-      # A target that has served these metrics within a day and does not answer, or one whose loop
-      # stands still. A target that Prometheus no longer knows raises nothing.
+      # A target that reported in the last day is down, or its loop is stuck. Removed targets do
+      # not alert.
       - alert: MemqosOomHandlerDown
         expr: >-
           up == 0 and on (job, instance) last_over_time(memqos_oom_missed_ticks_total[1d])
@@ -41,11 +42,13 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: the OOM handler on {{ $labels.instance }} does not run
+          summary: >-
+            The OOM handler on {{ $labels.instance }} is not running.
           description: >-
-            Without it, the kernel's OOM killer decides on {{ $labels.instance }}, and late.
+            The node may stall before the kernel OOM killer acts. Check the watch-oom log and
+            restart the handler.
 
-      # A single kill misses up to ten ticks of half a second.
+      # One kill can delay up to ten samples at the default interval of 500ms.
       - alert: MemqosOomHandlerLate
         expr: >-
           rate(memqos_oom_missed_ticks_total[10m])
@@ -57,11 +60,11 @@ groups:
           severity: warning
         annotations:
           summary: >-
-            the OOM handler on {{ $labels.instance }} misses {{ $value | humanizePercentage }} of
-            its ticks
+            The OOM handler on {{ $labels.instance }} is missing {{ $value | humanizePercentage }}
+            of its samples.
           description: >-
-            It gets too little CPU time, waits for memory or a disk, or its sampleInterval is too
-            short for so many cgroups.
+            The handler is short of CPU time or is waiting for memory or disk. Raise its resource
+            requests, or increase sampleInterval.
 
       - alert: MemqosOomHandlerBlind
         expr: >-
@@ -73,7 +76,8 @@ groups:
           severity: critical
         annotations:
           summary: >-
-            {{ $value | humanizePercentage }} of the OOM handler's cycles on
-            {{ $labels.instance }} fail
+            {{ $value | humanizePercentage }} of the OOM handler cycles on {{ $labels.instance }}
+            are failing.
           description: >-
-            It cannot read the cgroups or evaluate its trigger, and does not fire; its log says why.
+            The handler cannot read the cgroups or evaluate its trigger. Check the watch-oom log
+            for the error.

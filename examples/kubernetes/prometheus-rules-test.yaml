@@ -24,13 +24,14 @@ tests:
               severity: critical
               instance: refused
             exp_annotations:
-              summary: kubelet on refused would not start again
+              summary: >-
+                kubelet on refused will fail at its next start.
               description: >-
-                The checkpoint of kubelet's Memory Manager on refused does not fit the machine or
-                its configuration. A kubelet that runs goes on, but its next start fails. "memqos
-                validate-checkpoint" on the node says what differs and what would change it.
+                The Memory Manager checkpoint does not match the node or the kubelet configuration.
+                A running kubelet is not affected. Run memqos validate-checkpoint on the node for
+                the fix.
 
-  # Image 44 MiB: the bound is 108 MiB = 113246208, and 80 % of it 90596966.4.
+  # With a 44Mi image, the tolerance is 108Mi (113246208 bytes), and 80% is 90596966.4.
   - name: drift of a boot is remembered for a day after the checkpoint was re-baselined
     interval: 1m
     input_series:
@@ -64,10 +65,11 @@ tests:
               instance: derived
               numa_node: "0"
             exp_annotations:
-              summary: memory of NUMA node 0 on derived drifted by 86.4MiB
+              summary: >-
+                NUMA node 0 on derived drifted by 86.4MiB.
               description: >-
-                That is more than 80 % of what memory-drift-tolerance allows on this node, so one
-                of the next boots may exceed it, and kubelet would then refuse to start.
+                The drift exceeds 80% of the tolerance, so kubelet may fail to start after a
+                reboot. Run memqos forecast-reboot on the node.
       - eval_time: 1450m
         alertname: MemqosDriftApproachesBound
         exp_alerts: []
@@ -104,7 +106,7 @@ tests:
           - labels: '{instance="own", numa_node="0"}'
             value: 1
 
-  # "never" is a target without memqos, "gone" no target any more.
+  # "never" does not run memqos, and "gone" is no longer a target.
   - name: a node that is silent since its boot is told after a quarter of an hour
     interval: 1m
     input_series:
@@ -138,7 +140,7 @@ tests:
           - labels: '{instance="booted"}'
             value: 1
 
-  # The names of both older and newer node_exporters.
+  # Covers the file labels of both old and new node_exporter versions.
   - name: a file that is not written any more is reported, whatever else is in the directory
     interval: 1m
     input_series:

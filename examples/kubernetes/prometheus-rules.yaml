@@ -1,16 +1,13 @@
-# Rules for Prometheus on the checkpoint metrics of memqos. In a PrometheusRule of the
-# Prometheus Operator, "groups" goes below "spec".
+# Prometheus alerts for the Memory Manager checkpoint.
 groups:
   - name: memqos
     interval: 1m
     rules:
-      # The drift that a start of kubelet met, without a sign: as memqos saw it, or else as kubelet
-      # with KEP-6232 tells about its own last start.
+      # Absolute drift, as measured by memqos or reported by a kubelet with KEP-6232.
       - record: memqos:memory_drift_bytes
         expr: abs(memqos_numa_node_memory_drift_bytes) or kubelet_memory_manager_drift_bytes
 
-      # The bound in effect, or else the one that memory-drift-tolerance auto would give: the
-      # kernel image and 64 MiB.
+      # The configured tolerance, or else the automatic one: the kernel image size plus 64Mi.
       - record: memqos:memory_drift_bound_bytes
         expr: >-
           kubelet_memory_manager_drift_tolerance_bytes > 0
@@ -22,14 +19,14 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: kubelet on {{ $labels.instance }} would not start again
+          summary: >-
+            kubelet on {{ $labels.instance }} will fail at its next start.
           description: >-
-            The checkpoint of kubelet's Memory Manager on {{ $labels.instance }} does not fit the
-            machine or its configuration. A kubelet that runs goes on, but its next start fails.
-            "memqos validate-checkpoint" on the node says what differs and what would change it.
+            The Memory Manager checkpoint does not match the node or the kubelet configuration. A
+            running kubelet is not affected. Run memqos validate-checkpoint on the node for the
+            fix.
 
-      # Drift is seen between a boot and the start of kubelet, and is gone once the checkpoint is
-      # re-baselined; hence the look back over a day.
+      # Drift is visible only until the checkpoint is rebaselined, so look back over a day.
       - alert: MemqosDriftApproachesBound
         expr: >-
           max_over_time(memqos:memory_drift_bytes[1d])
@@ -39,15 +36,14 @@ groups:
           severity: warning
         annotations:
           summary: >-
-            memory of NUMA node {{ $labels.numa_node }} on {{ $labels.instance }} drifted by
-            {{ $value | humanize1024 }}B
+            NUMA node {{ $labels.numa_node }} on {{ $labels.instance }} drifted by
+            {{ $value | humanize1024 }}B.
           description: >-
-            That is more than 80 % of what memory-drift-tolerance allows on this node, so one of
-            the next boots may exceed it, and kubelet would then refuse to start.
+            The drift exceeds 80% of the tolerance, so kubelet may fail to start after a reboot.
+            Run memqos forecast-reboot on the node.
 
-      # It reported within a day and is still a target, but has no metrics, or those from before
-      # its boot. A pod runs below a kubelet that has started: where kubelet is down, nothing else
-      # tells.
+      # A target that reported in the last day is down, or its metrics predate its boot. No pod
+      # starts while kubelet is down, so silence may be the only symptom.
       - alert: MemqosNodeSilent
         expr: >-
           up == 0 and on (job, instance) last_over_time(memqos_node_info[1d])
@@ -57,20 +53,21 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} has stopped reporting: is its kubelet down?"
+          summary: >-
+            memqos on {{ $labels.instance }} has stopped reporting.
           description: >-
-            Nothing was heard of memqos on {{ $labels.instance }} since its last boot, or it cannot
-            be reached. Where kubelet refuses its checkpoint, "memqos validate-checkpoint" on the
-            node says so.
+            The node is unreachable or has not reported since it booted. If kubelet is down, run
+            memqos validate-checkpoint on the node.
 
-      # Three missed rounds of five minutes.
+      # Three missed runs at five-minute intervals.
       - alert: MemqosMetricsStale
         expr: time() - node_textfile_mtime_seconds{file=~"(.*/)?memqos[.]prom"} > 900
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: memqos has not reported on {{ $labels.instance }} for {{ $value | humanizeDuration }}
+          summary: >-
+            The memqos metrics on {{ $labels.instance }} are {{ $value | humanizeDuration }} old.
           description: >-
-            What the other alerts say about {{ $labels.instance }} is out of date. memqos ends with
-            status 3 and says why when it cannot read its inputs.
+            Other alerts for this node are unreliable. Check the journal of the memqos unit that
+            writes the metrics file.

@@ -36,9 +36,9 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       initContainers:
-        # The kernel shows the addresses in /proc/iomem to CAP_SYS_ADMIN alone. They stay the same
-        # until the next boot, so this container copies them once, into memory, and ends; the one
-        # that keeps running needs no capability at all. (/proc/iomem is the same in a container.)
+        # Reading the addresses in /proc/iomem requires CAP_SYS_ADMIN. They do not change until the
+        # next boot, so this container copies them once, and the main container needs no
+        # capabilities.
         - name: iomem
           image: memqos
           command: [cp, --force, /proc/iomem, /run/memqos/iomem]
@@ -47,7 +47,8 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
-              # Spelt CAP_SYS_ADMIN, the API would refuse it beside allowPrivilegeEscalation: false.
+              # The API server rejects the spelling CAP_SYS_ADMIN with allowPrivilegeEscalation:
+              # false.
               add: [SYS_ADMIN]
           resources: &resources
             # Burstable, so that the Memory Manager assigns it nothing and memory.min stays below
@@ -112,16 +113,14 @@ spec:
             - name: lru-gen
               mountPath: /host/sys/kernel/mm
               readOnly: true
-            # The directory, not the file: kubelet replaces the file, and a mount of the file would
-            # keep showing the old one. HostToContainer lets go of what is unmounted on the host;
-            # without it, this container would hold on to the volumes of pods that are gone.
+            # Mount the directory, because kubelet replaces the checkpoint file. HostToContainer
+            # propagates unmounts, so this container does not pin the volumes of deleted pods.
             - name: kubelet
               mountPath: /host/var/lib/kubelet
               readOnly: true
               mountPropagation: HostToContainer
-            # What else is in there is none of memqos' business: tokens and volumes of all pods,
-            # and the node's own key. An empty directory covers each; a node without pki (kubelet
-            # with another --cert-dir) needs that mount taken out.
+            # Hide pod tokens, pod volumes and the node's key under empty directories. Remove the
+            # pki mount if kubelet uses a different --cert-dir.
             - name: empty
               mountPath: /host/var/lib/kubelet/pods
               readOnly: true
@@ -174,7 +173,7 @@ spec:
           hostPath:
             path: /var/lib/kubelet
             type: Directory
-        # What systemd/memqos-record-boot.service keeps.
+        # The boot history that memqos-record-boot.service writes.
         - name: memqos
           hostPath:
             path: /var/lib/memqos

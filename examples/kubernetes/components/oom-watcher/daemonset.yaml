@@ -1,10 +1,10 @@
-# Watches every node and logs whom the OOM handler would kill. As it stands here it cannot kill: it
-# sees the cgroups read-only. Two lines change that; look for "to kill" below.
+# Logs which pod the OOM handler would kill on each node. The cgroups are mounted read-only. To
+# enable killing, change the two lines marked "to kill".
 #
 # Prometheus scrapes port 9810 of each pod; prometheus-oom-rules.yaml has alerts on it.
 #
-# The same as a unit, systemd/memqos-watch-oom.service, needs fewer rights and does not depend on
-# kubelet. Use one of the two.
+# Run either this DaemonSet or systemd/memqos-watch-oom.service. The unit needs fewer privileges
+# and does not depend on kubelet.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -33,27 +33,25 @@ spec:
       serviceAccountName: memqos-watch-oom
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # kubelet evicts no such pod, and gives its processes a low oom_score_adj.
+      # Prevents eviction and lowers oom_score_adj.
       priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 5
-      # Without it, cgroup.procs shows 0 for each process of another pod. cgroup.kill would work all
-      # the same, but the log could not say what was killed. The price: a process that takes over
-      # this container can send signals to root's processes on the node, unless AppArmor or SELinux
-      # forbids it.
+      # Needed to log the killed processes, because cgroup.procs shows PIDs in other namespaces as
+      # 0. A compromised container could signal root processes on the node, unless AppArmor or
+      # SELinux prevents it.
       hostPID: true
       nodeSelector:
         kubernetes.io/os: linux
       tolerations:
         - operator: Exists
       securityContext:
-        # The cgroups' files belong to root; any other user would need DAC_OVERRIDE, which opens
-        # all files. On SELinux nodes, container_t may not write them: add seLinuxOptions with type
-        # spc_t.
+        # Only root can write cgroup files without DAC_OVERRIDE. On SELinux nodes, add
+        # seLinuxOptions with type spc_t.
         runAsUser: 0
         runAsGroup: 0
         seccompProfile:
-          # cgroup.kill is a file, and mlockall(2) and pidfd_open(2) are let through. Where an older
-          # runtime's profile lacks process_mrelease(2), memory is freed a little later.
+          # The default profile allows mlockall(2) and pidfd_open(2). If an older runtime blocks
+          # process_mrelease(2), memory is freed slightly later.
           type: RuntimeDefault
       containers:
         - name: watch-oom
@@ -62,14 +60,13 @@ spec:
             - watch-oom
             - --cgroup-root=/host/sys/fs/cgroup
             - --protect-self
-            # Never this pod, whatever the ranking says.
+            # Never kill this pod, regardless of its rank.
             - --protect-uid=$(POD_UID)
             - --skip-unpopulated
             - --skip-unknown-limit
-            # The pod's address; the node's are not here. With IPv6, [::]:9810. Not --textfile: that
-            # waits for a disk again and again.
+            # Use [::]:9810 in an IPv6 cluster. Avoid --textfile, which can block on disk.
             - --listen=0.0.0.0:9810
-            # - --kill  # to kill, take this line in, and see the volume mount
+            # - --kill  # to kill, uncomment this line and make the volume mount writable
           env:
             - name: POD_UID
               valueFrom:
@@ -78,8 +75,8 @@ spec:
           ports:
             - name: metrics
               containerPort: 9810
-          # Patient, since it is there for nodes that are short of memory. It tells whether the
-          # process answers; the alert MemqosOomHandlerDown tells whether the cycles go on.
+          # Lenient, because nodes under memory pressure respond slowly. The alert
+          # MemqosOomHandlerDown detects a stuck loop.
           livenessProbe:
             httpGet:
               path: /metrics
@@ -92,7 +89,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities:
               drop: [ALL]
-              # A container may lock less memory than memqos uses.
+              # The default limit on locked memory can be too low for memqos.
               add: [IPC_LOCK]
           resources:
             # The request covers normal usage. It is below the limit, because memory.min at the
@@ -104,8 +101,8 @@ spec:
               cpu: 200m
               memory: 256Mi
           volumeMounts:
-            # Not at /sys/fs/cgroup, where the runtime mounts the container's own. /proc/meminfo
-            # needs no mount: it is the node's in a container, too.
+            # The runtime uses /sys/fs/cgroup for the container's own cgroup. /proc/meminfo already
+            # shows the node's memory.
             - name: cgroup
               mountPath: /host/sys/fs/cgroup
               readOnly: true  # to kill, false

@@ -46,11 +46,10 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: 'the OOM handler on {{ $labels.instance }} acted: {{ $labels.outcome
-          }}'
-        description: Memory on {{ $labels.instance }} was so short that the trigger
-          fired. The log of memqos names the cgroup, and --actions keeps the last
-          50 actions.
+        summary: The OOM handler on {{ $labels.instance }} selected a victim ({{ $labels.outcome
+          }}).
+        description: The OOM trigger fired. Check the watch-oom log or its --actions
+          file for the selected pod.
     - alert: MemqosOomHandlerKilledNobody
       expr: sum without (outcome) (increase(memqos_oom_actions_total{outcome=~"none|empty|gone|refused|failed"}[10m]))
         > 0 unless sum without (outcome) (increase(memqos_oom_actions_total{outcome=~"killed|partly-killed"}[10m]))
@@ -58,10 +57,10 @@ spec:
       labels:
         severity: critical
       annotations:
-        summary: the OOM handler on {{ $labels.instance }} fired and killed nobody
-        description: Memory on {{ $labels.instance }} is short, and nobody was eligible
-          or the kill failed; the log of memqos says which. "memqos select-victim"
-          on the node says who is eligible.
+        summary: The OOM handler on {{ $labels.instance }} triggered but did not kill
+          a pod.
+        description: No pod was eligible, or the kill failed. Check the watch-oom
+          log, and run memqos select-victim on the node to see which pods are eligible.
     - alert: MemqosOomHandlerDown
       expr: up == 0 and on (job, instance) last_over_time(memqos_oom_missed_ticks_total[1d])
         or sum without (outcome) (rate(memqos_oom_cycles_total[5m])) == 0
@@ -69,9 +68,9 @@ spec:
       labels:
         severity: critical
       annotations:
-        summary: the OOM handler on {{ $labels.instance }} does not run
-        description: Without it, the kernel's OOM killer decides on {{ $labels.instance
-          }}, and late.
+        summary: The OOM handler on {{ $labels.instance }} is not running.
+        description: The node may stall before the kernel OOM killer acts. Check the
+          watch-oom log and restart the handler.
     - alert: MemqosOomHandlerLate
       expr: rate(memqos_oom_missed_ticks_total[10m]) / (rate(memqos_oom_missed_ticks_total[10m])
         + sum without (outcome) (rate(memqos_oom_cycles_total[10m]))) > 0.1
@@ -79,10 +78,10 @@ spec:
       labels:
         severity: warning
       annotations:
-        summary: the OOM handler on {{ $labels.instance }} misses {{ $value | humanizePercentage
-          }} of its ticks
-        description: It gets too little CPU time, waits for memory or a disk, or its
-          sampleInterval is too short for so many cgroups.
+        summary: The OOM handler on {{ $labels.instance }} is missing {{ $value |
+          humanizePercentage }} of its samples.
+        description: The handler is short of CPU time or is waiting for memory or
+          disk. Raise its resource requests, or increase sampleInterval.
     - alert: MemqosOomHandlerBlind
       expr: sum without (outcome) (rate(memqos_oom_cycles_total{outcome=~".+-error"}[10m]))
         / sum without (outcome) (rate(memqos_oom_cycles_total[10m])) > 0.5
@@ -90,10 +89,10 @@ spec:
       labels:
         severity: critical
       annotations:
-        summary: '{{ $value | humanizePercentage }} of the OOM handler''s cycles on
-          {{ $labels.instance }} fail'
-        description: It cannot read the cgroups or evaluate its trigger, and does
-          not fire; its log says why.
+        summary: '{{ $value | humanizePercentage }} of the OOM handler cycles on {{
+          $labels.instance }} are failing.'
+        description: The handler cannot read the cgroups or evaluate its trigger.
+          Check the watch-oom log for the error.
   - name: memqos-qos
     interval: 1m
     rules:
@@ -151,22 +150,20 @@ spec:
       labels:
         severity: critical
       annotations:
-        summary: kubelet on {{ $labels.instance }} would not start again
-        description: The checkpoint of kubelet's Memory Manager on {{ $labels.instance
-          }} does not fit the machine or its configuration. A kubelet that runs goes
-          on, but its next start fails. "memqos validate-checkpoint" on the node says
-          what differs and what would change it.
+        summary: kubelet on {{ $labels.instance }} will fail at its next start.
+        description: The Memory Manager checkpoint does not match the node or the
+          kubelet configuration. A running kubelet is not affected. Run memqos validate-checkpoint
+          on the node for the fix.
     - alert: MemqosDriftApproachesBound
       expr: max_over_time(memqos:memory_drift_bytes[1d]) > ignoring (numa_node) group_left
         () 0.8 * max_over_time(memqos:memory_drift_bound_bytes[1d])
       labels:
         severity: warning
       annotations:
-        summary: memory of NUMA node {{ $labels.numa_node }} on {{ $labels.instance
-          }} drifted by {{ $value | humanize1024 }}B
-        description: That is more than 80 % of what memory-drift-tolerance allows
-          on this node, so one of the next boots may exceed it, and kubelet would
-          then refuse to start.
+        summary: NUMA node {{ $labels.numa_node }} on {{ $labels.instance }} drifted
+          by {{ $value | humanize1024 }}B.
+        description: The drift exceeds 80% of the tolerance, so kubelet may fail to
+          start after a reboot. Run memqos forecast-reboot on the node.
     - alert: MemqosNodeSilent
       expr: up == 0 and on (job, instance) last_over_time(memqos_node_info[1d]) or
         node_textfile_mtime_seconds{file=~"(.*/)?memqos[.]prom"} < on (job, instance)
@@ -175,18 +172,16 @@ spec:
       labels:
         severity: critical
       annotations:
-        summary: '{{ $labels.instance }} has stopped reporting: is its kubelet down?'
-        description: Nothing was heard of memqos on {{ $labels.instance }} since its
-          last boot, or it cannot be reached. Where kubelet refuses its checkpoint,
-          "memqos validate-checkpoint" on the node says so.
+        summary: memqos on {{ $labels.instance }} has stopped reporting.
+        description: The node is unreachable or has not reported since it booted.
+          If kubelet is down, run memqos validate-checkpoint on the node.
     - alert: MemqosMetricsStale
       expr: time() - node_textfile_mtime_seconds{file=~"(.*/)?memqos[.]prom"} > 900
       for: 5m
       labels:
         severity: warning
       annotations:
-        summary: memqos has not reported on {{ $labels.instance }} for {{ $value |
-          humanizeDuration }}
-        description: What the other alerts say about {{ $labels.instance }} is out
-          of date. memqos ends with status 3 and says why when it cannot read its
-          inputs.
+        summary: The memqos metrics on {{ $labels.instance }} are {{ $value | humanizeDuration
+          }} old.
+        description: Other alerts for this node are unreliable. Check the journal
+          of the memqos unit that writes the metrics file.
