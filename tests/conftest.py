@@ -1,4 +1,4 @@
-"""What all tests have in common."""
+"""Shared pytest configuration and fixtures."""
 
 import os
 import signal
@@ -11,7 +11,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 
-# Makes the helpers in tests/support importable from every test folder.
+# Makes the helpers in tests/support importable from every test directory.
 sys.path.append(str(Path(__file__).parents[1]))
 
 pytest_plugins = ["tests.support.ci_plugin"]
@@ -19,7 +19,7 @@ pytest_plugins = ["tests.support.ci_plugin"]
 # A shell starts jobs in the background with SIGINT ignored, and programs under test inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
-# The same cases in each run, however slow the machine is.
+# Keep property tests deterministic and independent of machine speed.
 settings.register_profile(
     "memqos",
     derandomize=True,
@@ -32,7 +32,7 @@ settings.load_profile("memqos")
 
 @pytest.fixture(autouse=True)
 def handlers() -> Iterator[Mapping[signal.Signals, Any]]:
-    """Return the signal handlers before a test, and restore them, as programs inherit them."""
+    """Yield the current signal handlers, and restore them after the test."""
     numbers = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
     before = {number: signal.getsignal(number) for number in numbers}
     yield before
@@ -42,5 +42,5 @@ def handlers() -> Iterator[Mapping[signal.Signals, Any]]:
 
 @pytest.fixture
 def as_root(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Get the commands that root is told, whoever runs the tests: others are told `sudo`."""
+    """Pretend to be root, so that suggested commands have no sudo prefix."""
     monkeypatch.setattr(os, "geteuid", lambda: 0)

@@ -1,4 +1,4 @@
-"""What the pure library may not do, beyond what the import contracts in pyproject.toml can say."""
+"""Check the purity and import rules that import-linter cannot express."""
 
 import ast
 import json
@@ -16,7 +16,7 @@ LIBRARY = ROOT / "memqos"
 NODE = str(ROOT / "examples/kep-6232")
 CGROUPS = str(ROOT / "tests/data/reports/oom/tree-below-container-slice")
 
-# Only these talk to the machine.
+# Only these perform I/O.
 IMPURE = ("memqos.adapters",)
 
 FORBIDDEN_NAMES = frozenset(
@@ -40,28 +40,27 @@ def pure_files() -> list[Path]:
 
 
 def violations(source: str) -> list[str]:
-    """List what a pure module may not contain, as `line: what`."""
-    found = []
+    """List the impure constructs in a module, as `line: description`."""
+    problems = []
     for node in ast.walk(ast.parse(source)):
         match node:
             case ast.Call(func=ast.Name(id=name)) if name in FORBIDDEN_NAMES:
-                found.append(f"{node.lineno}: calls {name}")
+                problems.append(f"{node.lineno}: calls {name}")
             case ast.arguments():
-                found += [
+                problems += [
                     f"{default.lineno}: {default.id} as a default argument"
                     for default in [*node.defaults, *node.kw_defaults]
                     if isinstance(default, ast.Name) and default.id in FORBIDDEN_NAMES
                 ]
             case ast.Global():
-                found.append(f"{node.lineno}: global {', '.join(node.names)}")
+                problems.append(f"{node.lineno}: global {', '.join(node.names)}")
             case _:
                 pass
-    return found
+    return problems
 
 
 @pytest.mark.parametrize("path", pure_files(), ids=module_name)
-def test_pure_modules_neither_read_nor_print_nor_keep_state(path: Path) -> None:
-    """No pure module opens, prints, asks, evaluates text, or changes a global name."""
+def test_pure_module_has_no_io_eval_or_global_state(path: Path) -> None:
     assert violations(path.read_text(encoding="utf-8")) == []
 
 
@@ -77,8 +76,7 @@ def test_pure_modules_neither_read_nor_print_nor_keep_state(path: Path) -> None:
         ("text.open()\nopened = 1", []),
     ],
 )
-def test_violations_are_seen(source: str, expected: list[str]) -> None:
-    """The check above finds each thing it forbids."""
+def test_purity_check_detects_forbidden_construct(source: str, expected: list[str]) -> None:
     assert violations(source) == expected
 
 
@@ -100,7 +98,6 @@ def library_children() -> set[str]:
 
 
 def test_every_module_has_a_layer() -> None:
-    """A new module of memqos cannot be left out of the layers."""
     layered = {
         name.strip("() ")
         for layer in contracts()["layers"]["layers"]
@@ -110,16 +107,15 @@ def test_every_module_has_a_layer() -> None:
     assert library_children() - layered == set()
 
 
-def test_every_pure_module_is_named_pure() -> None:
-    """A new module of memqos is pure unless it is an adapter."""
+def test_purity_contract_covers_everything_except_adapters() -> None:
     assert set(contracts()["pure"]["source_modules"]) == library_children() - set(IMPURE)
 
 
-# --- each design stands alone -------------------------------------------------------------------
+# --- subsystems are independent -----------------------------------------------------------------
 
-DESIGNS = ("memory_manager", "memory_qos", "oom")
+SUBSYSTEMS = ("memory_manager", "memory_qos", "oom")
 
-# As if the folder were deleted; importing the tests is what pytest needs to run them.
+# Block one subsystem, then import the unit tests of the others.
 WITHOUT = """
 import sys
 from importlib import import_module
@@ -129,15 +125,14 @@ removed, root = sys.argv[1:]
 sys.modules[f"memqos.{removed}"] = None
 sys.path[:0] = [root]
 for path in sorted(Path(root, "tests/unit").rglob("test_*.py")):
-    if path.parent.name in DESIGNS and path.parent.name != removed:
+    if path.parent.name in SUBSYSTEMS and path.parent.name != removed:
         import_module(".".join(path.relative_to(root).with_suffix("").parts))
 """
 
 
-@pytest.mark.parametrize("removed", DESIGNS)
-def test_a_design_needs_no_other(removed: str) -> None:
-    """Without the folder of one design, the tests of the other two import all that they need."""
-    program = WITHOUT.replace("DESIGNS", repr(DESIGNS))
+@pytest.mark.parametrize("removed", SUBSYSTEMS)
+def test_unit_tests_import_without_the_other_subsystem(removed: str) -> None:
+    program = WITHOUT.replace("SUBSYSTEMS", repr(SUBSYSTEMS))
     subprocess.run([sys.executable, "-P", "-c", program, removed, ROOT], check=True, timeout=60)
 
 
@@ -150,18 +145,17 @@ def loaded_by(program: str) -> set[str]:
         "import atexit, json, sys\n"
         "atexit.register(lambda: json.dump(sorted(sys.modules), sys.stderr))\n"
     )
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-P", "-c", report + program],
         capture_output=True,
         text=True,
         check=True,
         timeout=60,
     )
-    return {name.partition(".")[0] for name in json.loads(done.stderr)}
+    return {name.partition(".")[0] for name in json.loads(result.stderr)}
 
 
-def test_importing_the_library_is_light() -> None:
-    """`import memqos` loads neither the command line nor a heavy dependency."""
+def test_importing_the_library_loads_no_heavy_dependency() -> None:
     heavy = {"celpy", "click", "jsonschema", "memqos_cli", "yaml"}
 
     assert loaded_by("import memqos") & heavy == set()
@@ -179,15 +173,15 @@ def test_importing_the_library_is_light() -> None:
         (["audit-cgroups", "--cgroup-root", CGROUPS], {"tarfile", "yaml"}),
     ],
 )
-def test_a_run_is_light(arguments: list[str], heavy: set[str]) -> None:
-    """A command loads nothing that only another way to call it needs."""
+def test_command_does_not_import_unused_dependencies(
+    arguments: list[str], heavy: set[str]
+) -> None:
     program = f"from memqos_cli.run import run\nassert run({[*arguments, '--quiet']}) in (0, 1)\n"
 
     assert loaded_by(program) & heavy == set()
 
 
-def test_help_is_light() -> None:
-    """A command's help loads nothing that only its run needs."""
+def test_help_loads_no_heavy_dependency() -> None:
     program = (
         "import sys\n"
         "sys.argv = ['memqos', 'validate-checkpoint', '--help']\n"

@@ -1,4 +1,4 @@
-"""hack/release/image.py: an OCI image without a container engine."""
+"""Tests for the OCI image that hack/release/image.py builds."""
 
 import gzip
 import hashlib
@@ -20,8 +20,8 @@ from tests.support.program import memqos
 from tests.support.tools import tool_environment
 
 
-#: Ends with all that it started, and leaves no mount behind.
-ALONE = ("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
+#: Runs a command in private namespaces, so that no process or mount outlives it.
+UNSHARE = ("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
 #: Load $1/image.tar as a node does, and run its own command, then the script $2.
 IN_CONTAINERD = f"""
 set -eu
@@ -43,15 +43,14 @@ def files(data: bytes) -> dict[str, bytes]:
         }
 
 
-def test_each_digest_is_that_of_its_blob(tmp_path: Path) -> None:
-    """From the index by the manifest to the layer, as the OCI image specification chains them."""
+def test_image_digests_match_their_blobs(tmp_path: Path) -> None:
     root = tmp_path / "root"
     (root / "etc").mkdir(parents=True)
     (root / "etc" / "hello").write_text("there")
     write_image(root, tmp_path / "image.tar")
 
-    found = files((tmp_path / "image.tar").read_bytes())
-    blobs = {name: data for name, data in found.items() if name.startswith("blobs/sha256/")}
+    members = files((tmp_path / "image.tar").read_bytes())
+    blobs = {name: data for name, data in members.items() if name.startswith("blobs/sha256/")}
     assert all(name.endswith(hashlib.sha256(data).hexdigest()) for name, data in blobs.items())
 
     def follow(entry: dict[str, str | int]) -> bytes:
@@ -59,8 +58,8 @@ def test_each_digest_is_that_of_its_blob(tmp_path: Path) -> None:
         assert len(data) == entry["size"]
         return data
 
-    assert json.loads(found["oci-layout"]) == {"imageLayoutVersion": "1.0.0"}
-    (entry,) = json.loads(found["index.json"])["manifests"]
+    assert json.loads(members["oci-layout"]) == {"imageLayoutVersion": "1.0.0"}
+    (entry,) = json.loads(members["index.json"])["manifests"]
     manifest = json.loads(follow(entry))
     (layer,) = manifest["layers"]
     unpacked = gzip.decompress(follow(layer))
@@ -69,8 +68,7 @@ def test_each_digest_is_that_of_its_blob(tmp_path: Path) -> None:
     assert files(unpacked) == {"etc/hello": b"there"}
 
 
-def test_same_files_give_the_same_bytes(tmp_path: Path) -> None:
-    """Neither times nor owners of the files are in it, nor what the umask left of their modes."""
+def test_image_does_not_depend_on_file_times_or_umask(tmp_path: Path) -> None:
     for name, seconds, mode in (("one", 1, 0o644), ("two", 2_000_000_000, 0o600)):
         (tmp_path / name).mkdir()
         (tmp_path / name / "file").write_text("there")
@@ -84,8 +82,8 @@ def test_same_files_give_the_same_bytes(tmp_path: Path) -> None:
 def test_containerd_runs_the_image(tmp_path: Path) -> None:
     """The image has a shell, cp and memqos. tests/cluster runs the DaemonSet itself."""
     environment = tool_environment("containerd")
-    if subprocess.run([*ALONE, "true"], capture_output=True, check=False).returncode != 0:
-        pytest.skip("this machine lets nobody make a container")
+    if subprocess.run([*UNSHARE, "true"], capture_output=True, check=False).returncode != 0:
+        pytest.skip("creating namespaces is not permitted")
     with debian_packages():
         make_root(tmp_path / "root")
     write_image(tmp_path / "root", tmp_path / "image.tar")
@@ -100,11 +98,13 @@ def test_containerd_runs_the_image(tmp_path: Path) -> None:
     once = "memqos validate-checkpoint --root /host --iomem /run/memqos/iomem -o prometheus"
     script = f"{shlex.join(copy).replace('/proc/', '/host/proc/')}\n{once}"
 
-    done = subprocess.run(
-        [*ALONE, "sh", "-c", IN_CONTAINERD, "sh", tmp_path, script],
+    result = subprocess.run(
+        [*UNSHARE, "sh", "-c", IN_CONTAINERD, "sh", tmp_path, script],
         capture_output=True, check=False, env=environment, text=True, timeout=300,
     )  # fmt: skip
 
-    assert done.returncode == 0, done.stderr
-    assert done.stdout.startswith("Usage: memqos ")
-    assert done.stdout.endswith(memqos("validate-checkpoint", "--root", host, "-oprometheus").out)
+    assert result.returncode == 0, result.stderr
+    assert result.stdout.startswith("Usage: memqos ")
+    assert result.stdout.endswith(
+        memqos("validate-checkpoint", "--root", host, "-oprometheus").out
+    )

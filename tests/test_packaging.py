@@ -1,4 +1,4 @@
-"""What the wheel holds, and what an installed memqos can and cannot import."""
+"""Tests for the contents and metadata of the wheel."""
 
 import json
 import subprocess
@@ -17,13 +17,13 @@ ROOT = Path(__file__).parents[1]
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Build the wheel once, with the hatchling at hand, so without a network."""
-    folder = tmp_path_factory.mktemp("wheel")
+    """Build the wheel offline, with the installed hatchling."""
+    directory = tmp_path_factory.mktemp("wheel")
     command = [sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--no-index"]
-    command += ["--no-build-isolation", "--wheel-dir", str(folder), str(ROOT)]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
-    assert done.returncode == 0, done.stderr
-    (built,) = folder.glob("*.whl")
+    command += ["--no-build-isolation", "--wheel-dir", str(directory), str(ROOT)]
+    result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
+    assert result.returncode == 0, result.stderr
+    (built,) = directory.glob("*.whl")
     return built
 
 
@@ -36,22 +36,22 @@ def names(wheel: Path) -> frozenset[str]:
 
 @pytest.fixture(scope="module")
 def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Unpack the wheel as pip does for a pure-Python project; dependencies come from outside."""
-    folder = tmp_path_factory.mktemp("installed")
+    """Unpack the wheel, without its dependencies."""
+    directory = tmp_path_factory.mktemp("installed")
     with zipfile.ZipFile(wheel) as archive:
-        archive.extractall(folder)
-    return folder
+        archive.extractall(directory)
+    return directory
 
 
 @pytest.fixture(scope="module")
 def metadata(installed: Path) -> PathDistribution:
     """Read the wheel's own metadata."""
-    (folder,) = installed.glob("*.dist-info")
-    return PathDistribution(folder)
+    (directory,) = installed.glob("*.dist-info")
+    return PathDistribution(directory)
 
 
 def run_installed(installed: Path, program: str, cwd: Path) -> subprocess.CompletedProcess[str]:
-    """Run a program with the unpacked wheel first on the path and nothing of the repository."""
+    """Run Python code with the unpacked wheel on sys.path instead of the repository."""
     repository = {str(ROOT), str(ROOT / "cli")}  # an editable install has them on the path
     prelude = (
         "import sys\n"
@@ -68,19 +68,16 @@ def run_installed(installed: Path, program: str, cwd: Path) -> subprocess.Comple
 
 
 def test_wheel_has_two_top_level_packages(names: frozenset[str]) -> None:
-    """Nothing but the library and the command line is installed: no tests, no `cli`."""
     dist_info = f"memqos-{memqos.__version__}.dist-info"
 
     assert {name.partition("/")[0] for name in names} == {"memqos", "memqos_cli", dist_info}
 
 
-def test_wheel_is_typed(names: frozenset[str]) -> None:
-    """Type checkers read the annotations of both packages."""
+def test_wheel_has_py_typed_markers(names: frozenset[str]) -> None:
     assert {"memqos/py.typed", "memqos_cli/py.typed"} - names == set()
 
 
-def test_wheel_holds_every_source_and_schema(names: frozenset[str]) -> None:
-    """Each module and each JSON Schema of the repository is in the wheel, and no others are."""
+def test_wheel_contains_every_module_and_schema(names: frozenset[str]) -> None:
     sources = {
         path.relative_to(base).as_posix()
         for base, package in ((ROOT, "memqos"), (ROOT / "cli", "memqos_cli"))
@@ -93,55 +90,51 @@ def test_wheel_holds_every_source_and_schema(names: frozenset[str]) -> None:
     assert {name for name in names if name.endswith((".py", ".json"))} == sources
 
 
-def test_wheel_names_its_command(metadata: PathDistribution, installed: Path) -> None:
-    """The entry points are `memqos` and the plugin of kubectl, and the first resolves."""
+def test_wheel_declares_cli_and_plugin_entry_points(
+    metadata: PathDistribution, installed: Path
+) -> None:
     assert {(entry.group, entry.name, entry.value) for entry in metadata.entry_points} == {
         ("console_scripts", "memqos", "memqos_cli.__main__:main"),
         ("console_scripts", "kubectl-memqos", "memqos_cli.kubectl:main"),
     }
-    done = run_installed(
+    result = run_installed(
         installed, "from memqos_cli.__main__ import main; print(callable(main))", cwd=installed
     )
-    assert (done.stdout, done.stderr) == ("True\n", "")
+    assert (result.stdout, result.stderr) == ("True\n", "")
 
 
-def test_wheel_has_the_version_of_the_library(metadata: PathDistribution) -> None:
-    """The version lives in `memqos/__init__.py` alone."""
+def test_wheel_version_matches_the_library(metadata: PathDistribution) -> None:
     assert metadata.version == memqos.__version__
 
 
-def test_wheel_carries_its_licence(metadata: PathDistribution) -> None:
-    """The licence text travels with the code it covers."""
+def test_wheel_includes_the_license(metadata: PathDistribution) -> None:
     assert metadata.metadata["License-Expression"] == "Apache-2.0"
     assert (metadata.read_text("licenses/LICENSE") or "").lstrip().startswith("Apache License")
 
 
 def test_installed_packages_come_from_the_wheel(installed: Path) -> None:
-    """Both packages import from the wheel, so the test below proves what it says."""
     program = (
         "import json, memqos, memqos_cli\n"
         "print(json.dumps([memqos.__file__, memqos_cli.__file__]))\n"
     )
-    done = run_installed(installed, program, cwd=installed.parent)
+    result = run_installed(installed, program, cwd=installed.parent)
 
-    assert done.stderr == ""
-    assert json.loads(done.stdout) == [
+    assert result.stderr == ""
+    assert json.loads(result.stdout) == [
         str(installed / "memqos" / "__init__.py"),
         str(installed / "memqos_cli" / "__init__.py"),
     ]
 
 
 @pytest.mark.parametrize("name", ["benchmarks", "cli", "examples", "tests"])
-def test_folders_of_the_repository_are_not_importable(installed: Path, name: str) -> None:
-    """The wheel leaks none of them."""
-    done = run_installed(installed, f"import {name}", cwd=installed.parent)
+def test_development_directories_are_not_installed(installed: Path, name: str) -> None:
+    result = run_installed(installed, f"import {name}", cwd=installed.parent)
 
-    assert done.stderr.splitlines()[-1:] == [f"ModuleNotFoundError: No module named '{name}'"]
+    assert result.stderr.splitlines()[-1:] == [f"ModuleNotFoundError: No module named '{name}'"]
 
 
-def test_module_runs_like_the_command() -> None:
-    """`python -m memqos_cli` is the `memqos` command by another name."""
-    done = subprocess.run(
+def test_python_m_runs_the_cli() -> None:
+    result = subprocess.run(
         [sys.executable, "-P", "-m", "memqos_cli", "--version"],
         capture_output=True,
         text=True,
@@ -149,5 +142,5 @@ def test_module_runs_like_the_command() -> None:
         timeout=60,
     )
 
-    assert (done.returncode, done.stderr) == (0, "")
-    assert memqos.__version__ in done.stdout
+    assert (result.returncode, result.stderr) == (0, "")
+    assert memqos.__version__ in result.stdout

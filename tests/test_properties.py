@@ -1,9 +1,4 @@
-"""What holds for every input, whatever it is.
-
-Two more are elsewhere: a recording replays to what the watch did
-(tests/adapters/oom/test_watcher.py),
-and a snapshot answers like its host (tests/cli/commands/test_snapshot.py).
-"""
+"""Property tests that check invariants on random input."""
 
 import json
 from collections.abc import Mapping
@@ -34,33 +29,33 @@ from tests.support.vectors import machine_of
 
 
 MIB = 1 << 20
-anything = given(chance=st.randoms(use_true_random=True))
+with_rng = given(rng=st.randoms(use_true_random=True))
 
 
 # --- Memory Manager ------------------------------------------------------------------------------
 
 
-def shuffled(value: Any, chance: Random) -> Any:
-    """Put the members of every object in another order."""
+def shuffled(value: Any, rng: Random) -> Any:
+    """Shuffle the keys of every mapping, recursively."""
     if isinstance(value, dict):
-        names = chance.sample(list(value), len(value))
-        return {name: shuffled(value[name], chance) for name in names}
-    return [shuffled(item, chance) for item in value] if isinstance(value, list) else value
+        names = rng.sample(list(value), len(value))
+        return {name: shuffled(value[name], rng) for name in names}
+    return [shuffled(item, rng) for item in value] if isinstance(value, list) else value
 
 
-def make_start(chance: Random, minor: int = 36) -> ValidationInput:
-    """Make a node, its configuration, and a checkpoint of it as it was, or nearly."""
-    asked = random_start(chance, minor)
+def make_start(rng: Random, minor: int = 36) -> ValidationInput:
+    """Generate a node, its configuration and a checkpoint that may have drifted."""
+    case = random_start(rng, minor)
     document = {
         "kind": "KubeletConfiguration",
-        "memoryManagerPolicy": asked["policy"],
-        "systemReserved": asked["reservation"],
+        "memoryManagerPolicy": case["policy"],
+        "systemReserved": case["reservation"],
         "evictionHard": {"memory.available": "0%"},
-        "reservedMemory": asked["reserved"],
+        "reservedMemory": case["reserved"],
     }
     return ValidationInput(
-        machine=machine_of(asked["nodes"]),
-        checkpoint=asked["checkpoint"].encode(),
+        machine=machine_of(case["nodes"]),
+        checkpoint=case["checkpoint"].encode(),
         kernel_image=None,
         config=parse_kubelet_config(document),
         minor_version=minor,
@@ -68,26 +63,24 @@ def make_start(chance: Random, minor: int = 36) -> ValidationInput:
 
 
 @settings(max_examples=20)
-@anything
-def test_a_new_baseline_is_exact(chance: Random) -> None:
-    """With the file that `rebaseline` makes, a kubelet without any tolerance starts."""
-    starts = (evolve(make_start(chance), drift_tolerance="64Mi") for _ in range(1000))
+@with_rng
+def test_rebaselined_checkpoint_matches_exactly(rng: Random) -> None:
+    starts = (evolve(make_start(rng), drift_tolerance="64Mi") for _ in range(1000))
     start = next(start for start in starts if rebaseline(start).checkpoint is not None)
-    made = rebaseline(start)
-    after = evolve(start, checkpoint=made.checkpoint, drift_tolerance=None)
+    repaired = rebaseline(start)
+    after = evolve(start, checkpoint=repaired.checkpoint, drift_tolerance=None)
     assert validate_checkpoint(after).verdict is Verdict.EXACT
     assert rebaseline(after).checkpoint is None
 
 
-@anything
-def test_the_order_in_a_checkpoint_decides_nothing(chance: Random) -> None:
-    """Members of objects and nodes of the machine may come in any order."""
-    start = make_start(chance)
+@with_rng
+def test_verdict_does_not_depend_on_key_or_node_order(rng: Random) -> None:
+    start = make_start(rng)
     document = json.loads(start.checkpoint or b"")
-    nodes = tuple(chance.sample(start.machine.nodes, len(start.machine.nodes)))
+    nodes = tuple(rng.sample(start.machine.nodes, len(start.machine.nodes)))
     other = evolve(
         start,
-        checkpoint=json.dumps(shuffled(document, chance)).encode(),
+        checkpoint=json.dumps(shuffled(document, rng)).encode(),
         machine=evolve(start.machine, nodes=nodes),
     )
     one, two = validate_checkpoint(start), validate_checkpoint(other)
@@ -98,16 +91,16 @@ def test_the_order_in_a_checkpoint_decides_nothing(chance: Random) -> None:
 # --- Memory QoS ----------------------------------------------------------------------------------
 
 
-def make_plan(chance: Random) -> tuple[KubeletConfig, NodeFacts, list[Pod], Driver]:
-    """Make a configuration, a node and a few pods that run there."""
-    asked = random_cgroups(chance, 37)
-    document = json.loads(asked["files"]["kubelet.json"])
-    node = NodeFacts(capacity_bytes=asked["capacity"], swap_bytes=asked["swap_capacity"])
+def make_plan(rng: Random) -> tuple[KubeletConfig, NodeFacts, list[Pod], Driver]:
+    """Generate a configuration, a node and its pods."""
+    case = random_cgroups(rng, 37)
+    document = json.loads(case["files"]["kubelet.json"])
+    node = NodeFacts(capacity_bytes=case["capacity"], swap_bytes=case["swap_capacity"])
     pods = []
-    for pod in asked["pods"]:
+    for pod in case["pods"]:
         status = {
             f"{kind}Statuses": [
-                {"name": each["name"], "containerID": f"cri-o://{chance.getrandbits(256):064x}"}
+                {"name": each["name"], "containerID": f"cri-o://{rng.getrandbits(256):064x}"}
                 for each in pod["spec"].get(f"{kind}s", ())
             ]
             for kind in ("container", "initContainer")
@@ -117,13 +110,13 @@ def make_plan(chance: Random) -> tuple[KubeletConfig, NodeFacts, list[Pod], Driv
 
 
 def read_back(name: str, text: str) -> str:
-    """Return what the kernel makes of a value: of sizes, whole pages."""
+    """Round a size down to whole pages, as the kernel does."""
     is_size = text.isdecimal() and name != "memory.oom.group"
     return str(int(text) // 4096 * 4096) if is_size else text
 
 
-def applied(made: Plan, pods: list[Pod]) -> CgroupTree:
-    """Make the tree of a node on which kubelet has written a plan."""
+def applied(plan: Plan, pods: list[Pod]) -> CgroupTree:
+    """Build the cgroup tree that results from applying a plan."""
     ids = {
         f"container:{pod.kind}/{pod.namespace}/{pod.name}/{name}": container_id
         for pod in pods
@@ -140,81 +133,78 @@ def applied(made: Plan, pods: list[Pod]) -> CgroupTree:
                     for name, text in {**defaults, **cgroup.files}.items()
                 },
             )
-            for cgroup in made.cgroups
+            for cgroup in plan.cgroups
         )
     )
 
 
 @settings(max_examples=50)
-@anything
-def test_what_was_planned_audits_clean(chance: Random) -> None:
-    """An audit of what kubelet wrote finds no value that differs or is missing."""
-    config, node, pods, driver = make_plan(chance)
-    made = plan_cgroups(config, node, pods, driver=driver)
-    assume(made.kubelet_starts)
-    found = audit_cgroups(applied(made, pods), config, node, pods, kubelet_version=37)
+@with_rng
+def test_applied_plan_has_no_wrong_or_missing_values(rng: Random) -> None:
+    config, node, pods, driver = make_plan(rng)
+    plan = plan_cgroups(config, node, pods, driver=driver)
+    assume(plan.kubelet_starts)
+    audit = audit_cgroups(applied(plan, pods), config, node, pods, kubelet_version=37)
     wrong = {FindingCode.VALUE_DIFFERS, FindingCode.VALUE_MISSING, FindingCode.CGROUP_MISSING}
-    assert [item for item in found.findings if item.code in wrong] == []
+    assert [item for item in audit.findings if item.code in wrong] == []
 
 
 @settings(max_examples=50)
-@anything
-def test_the_order_of_pods_plans_nothing_else(chance: Random) -> None:
-    """Each cgroup has the same files."""
-    config, node, pods, driver = make_plan(chance)
+@with_rng
+def test_plan_does_not_depend_on_pod_order(rng: Random) -> None:
+    config, node, pods, driver = make_plan(rng)
 
     def files(listed: list[Pod]) -> Mapping[str, Mapping[str, str]]:
-        made = plan_cgroups(config, node, listed, driver=driver)
-        return {f"{cgroup.role} {cgroup.path}": cgroup.files for cgroup in made.cgroups}
+        plan = plan_cgroups(config, node, listed, driver=driver)
+        return {f"{cgroup.role} {cgroup.path}": cgroup.files for cgroup in plan.cgroups}
 
-    assert files(pods) == files(chance.sample(pods, len(pods)))
+    assert files(pods) == files(rng.sample(pods, len(pods)))
 
 
-@anything
-def test_protection_is_within_parent_and_own(chance: Random) -> None:
-    """No cgroup has more than its parent hands down, nor, without recursion, than it asks for."""
-    is_recursive = chance.random() < 0.5
+@with_rng
+def test_effective_protection_is_limited_by_parent_and_own_value(rng: Random) -> None:
+    """Only memory_recursiveprot lets a cgroup exceed its own value."""
+    is_recursive = rng.random() < 0.5
     paths = [""]
-    for _ in range(chance.randint(1, 12)):
-        paths.append(f"{chance.choice(paths)}/{len(paths)}")
+    for _ in range(rng.randint(1, 12)):
+        paths.append(f"{rng.choice(paths)}/{len(paths)}")
     cgroups = [
         CgroupFiles(
             path,
             0,
             {
-                f"memory.{name}": str(chance.choice((0, 1, 4, 16, 64)) * MIB)
+                f"memory.{name}": str(rng.choice((0, 1, 4, 16, 64)) * MIB)
                 for name in ("current", "min", "low")
             },
         )
-        for path in chance.sample(paths[1:], len(paths) - 1)
+        for path in rng.sample(paths[1:], len(paths) - 1)
     ]
     tree = CgroupTree(cgroups=tuple(cgroups), recursive=is_recursive)
-    found = {item.cgroup.path: item for item in effective_protection(tree)}
-    for path, item in found.items():
-        parent = found.get(path.rpartition("/")[0])
-        for own, worth, above in (
+    by_path = {item.cgroup.path: item for item in effective_protection(tree)}
+    for path, item in by_path.items():
+        parent = by_path.get(path.rpartition("/")[0])
+        for own, effective, parent_effective in (
             (item.cgroup.min, item.effective_min, parent and parent.effective_min),
             (item.cgroup.low, item.effective_low, parent and parent.effective_low),
         ):
-            assert parent is None or (worth or 0) <= (above or 0)
-            assert is_recursive or (worth or 0) <= own
+            assert parent is None or (effective or 0) <= (parent_effective or 0)
+            assert is_recursive or (effective or 0) <= own
 
 
 # --- victims -------------------------------------------------------------------------------------
 
 
-@anything
-def test_the_order_of_cgroups_chooses_nobody_else(chance: Random) -> None:
-    """The victim is the same, whichever cgroup the kernel lists first."""
+@with_rng
+def test_victim_does_not_depend_on_cgroup_order(rng: Random) -> None:
     tree = {
         f"kubepods/{group}pod{number}": {
-            "memory.current": str(chance.choice((1, 2, 3)) * MIB),
-            "memory.max": chance.choice(("max", str(4 * MIB))),
+            "memory.current": str(rng.choice((1, 2, 3)) * MIB),
+            "memory.max": rng.choice(("max", str(4 * MIB))),
         }
-        for number, group in enumerate(chance.choices(("", "burstable/", "besteffort/"), k=6))
+        for number, group in enumerate(rng.choices(("", "burstable/", "besteffort/"), k=6))
     }
     tree |= {path: {} for path in ("kubepods", "kubepods/burstable", "kubepods/besteffort")}
     for strict in (True, False):
         config = parse_config(strict=strict)
         one = select_victim_in_tree(config, tree)
-        assert one.victim == select_victim_in_tree(config, shuffled(tree, chance)).victim
+        assert one.victim == select_victim_in_tree(config, shuffled(tree, rng)).victim

@@ -1,10 +1,10 @@
-"""The bill of materials of a release."""
+"""Tests for the software bill of materials."""
 
 from hack.release.sbom import bill, component
 
 
-def test_a_part_is_listed_once() -> None:
-    """CycloneDX wants unique components, and binary and image have packages in common."""
+def test_duplicate_component_is_listed_once() -> None:
+    """CycloneDX requires unique components, and the binary and the image share packages."""
     parts = [
         component(name, version, f"pkg:deb/debian/{name}")
         for name, version in (("libnsl2", "1.3.0-2"), ("zlib1g", "1:1.2"), ("libnsl2", "1.3.0-2"))

@@ -1,4 +1,4 @@
-"""What SECURITY.md says."""
+"""Check the claims in SECURITY.md."""
 
 import re
 from pathlib import Path
@@ -14,8 +14,7 @@ TEXT = (ROOT / "SECURITY.md").read_text(encoding="utf-8")
 UNITS = re.findall(r"^\| `([\w-]+\.service)` .* ([0-9]\.[0-9]) \|$", TEXT, re.MULTILINE)
 
 
-def test_each_promise_has_a_test() -> None:
-    """The tests that it names are there, and no promise lacks one."""
+def test_every_guarantee_names_an_existing_test() -> None:
     rows = [line for line in TEXT.splitlines() if line.startswith("| ") and line.count("|") == 5]
     named = [re.findall(r"`(tests/[\w/]+\.py)::(\w+)`", row) for row in rows[2:]]
     assert len(named) >= 10
@@ -27,14 +26,15 @@ def test_each_promise_has_a_test() -> None:
 
 @pytest.mark.tools
 @pytest.mark.parametrize(("unit", "exposure"), UNITS)
-def test_exposure(unit: str, exposure: str, tmp_path: Path) -> None:
-    """Systemd rates each unit as the table says, or as less exposed."""
+def test_unit_exposure_is_at_most_the_documented_score(
+    unit: str, exposure: str, tmp_path: Path
+) -> None:
     units = tmp_path / "etc/systemd/system"
     units.mkdir(parents=True)
     (units / unit).write_bytes((ROOT / "examples/systemd" / unit).read_bytes())
     threshold = f"--threshold={exposure.replace('.', '')}"
     review = ("security", "--offline=true", f"--root={tmp_path}", threshold, unit)
-    done = run_tool("systemd-analyze", *review)
-    if "unrecognized option" in done.stderr:
-        pytest.skip("this systemd-analyze reviews no files")
-    assert (done.returncode, done.stderr) == (0, "")
+    result = run_tool("systemd-analyze", *review)
+    if "unrecognized option" in result.stderr:
+        pytest.skip("this systemd-analyze does not support --offline")
+    assert (result.returncode, result.stderr) == (0, "")

@@ -1,4 +1,4 @@
-"""memqos.pyz: one file that needs Python and nothing else."""
+"""Tests for memqos.pyz, the single-file distribution."""
 
 import json
 import os
@@ -21,16 +21,16 @@ from tests.support.program import memqos
 
 ROOT = Path(__file__).parents[1]
 NODE = ROOT / "examples" / "kep-6232"
-#: Runs each command in one process, which is faster than one each.
+#: Loads all commands in a single process, for speed.
 ALL_COMMANDS = """
 import sys
-sys.modules["bz2"] = sys.modules["lzma"] = None  # a Python can be built without
+sys.modules["bz2"] = sys.modules["lzma"] = None  # optional in Python builds
 sys.path.insert(0, sys.argv[1])
 from memqos_cli.run import run
 print([name for name in sys.argv[2:] if run([name, "--help"]) != 0], file=sys.stderr)
 """
 #: A command of each kind.
-ANSWERED = (
+SAMPLE_COMMANDS = (
     "validate-checkpoint --root examples/kep-6232",
     "forecast-reboot --root examples/before-reboot",
     "plan-cgroups -f examples/ci/pods.yaml --capacity memory=64Gi",
@@ -39,32 +39,32 @@ ANSWERED = (
 )
 
 
-def build_here(folder: Path) -> Path:
-    """Build it of the packages at hand, so without a network."""
-    site = folder / "site"
+def build_here(directory: Path) -> Path:
+    """Build the zipapp offline, from the installed packages."""
+    site = directory / "site"
     for name in ("attr", "attrs", "click", "prometheus_client", "yaml"):
         spec = find_spec(name)
         assert spec is not None
         assert spec.origin is not None
         shutil.copytree(Path(spec.origin).parent, site / name)
-    target = folder / "memqos.pyz"
+    target = directory / "memqos.pyz"
     build(target, site)
     return target
 
 
 @pytest.fixture(scope="module")
 def archive(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return the file, in a folder of its own in which nothing can be written."""
-    folder = tmp_path_factory.mktemp("zipapp")
-    alone = folder / "alone"
+    """Return the zipapp, alone in a read-only directory."""
+    directory = tmp_path_factory.mktemp("zipapp")
+    alone = directory / "alone"
     alone.mkdir()
-    target = Path(shutil.move(build_here(folder), alone))
+    target = Path(shutil.move(build_here(directory), alone))
     alone.chmod(0o500)
     return target
 
 
 def python(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
-    """Run this Python without its packages, its variables or anything installed."""
+    """Run Python in isolated mode, without site-packages."""
     return subprocess.run(
         [os.path.realpath(sys.executable), "-I", "-S", *arguments],
         capture_output=True,
@@ -76,97 +76,97 @@ def python(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_it_answers(archive: Path) -> None:
-    """The main job, from the file alone, which leaves nothing beside it."""
-    done = python(archive, "validate-checkpoint", "--root", NODE)
-    assert (done.returncode, done.stderr) == (0, "")
-    assert done.stdout.startswith("TOLERATED: ")
+def test_zipapp_validates_a_checkpoint_without_creating_files(archive: Path) -> None:
+    result = python(archive, "validate-checkpoint", "--root", NODE)
+    assert (result.returncode, result.stderr) == (0, "")
+    assert result.stdout.startswith("TOLERATED: ")
     assert [path.name for path in archive.parent.iterdir()] == [archive.name]
 
 
-def test_the_next_step_names_it(archive: Path, tmp_path: Path) -> None:
-    """What `next` says works where memqos is not on PATH."""
+def test_suggested_command_works_without_memqos_on_path(archive: Path, tmp_path: Path) -> None:
     root = shutil.copytree(NODE, tmp_path / "node")
     options = ("--root", root, "--drift-tolerance", "off", "-o", "json")
     refused = python(archive, "validate-checkpoint", *options)
     words = shlex.split(json.loads(refused.stdout)["next"]["command"])
 
-    done = subprocess.run(words, capture_output=True, check=False, env={}, timeout=120)
+    result = subprocess.run(words, capture_output=True, check=False, env={}, timeout=120)
 
-    assert done.returncode == 0, done.stderr
+    assert result.returncode == 0, result.stderr
     assert python(archive, "validate-checkpoint", *options).returncode == 0
 
 
-def test_every_command_is_in_it(archive: Path) -> None:
-    """Each loads, with all that it imports."""
-    done = python("-c", ALL_COMMANDS, archive, *cli.list_commands(None))  # type: ignore[arg-type]  # it needs no context
-    assert (done.returncode, done.stderr) == (0, "[]\n")
+def test_zipapp_loads_every_command(archive: Path) -> None:
+    result = python("-c", ALL_COMMANDS, archive, *cli.list_commands(None))  # type: ignore[arg-type]  # it needs no context
+    assert (result.returncode, result.stderr) == (0, "[]\n")
 
 
 def test_zipapp_renders_metrics(archive: Path) -> None:
     """prometheus-client is bundled."""
-    done = python(archive, "validate-checkpoint", "--root", NODE, "-o", "prometheus")
-    assert "# TYPE memqos_kubelet_starts gauge\n" in done.stdout
+    result = python(archive, "validate-checkpoint", "--root", NODE, "-o", "prometheus")
+    assert "# TYPE memqos_kubelet_starts gauge\n" in result.stdout
 
 
-def test_schemas_are_in_it(archive: Path) -> None:
-    """`schema` reads its files out of the archive."""
+def test_zipapp_includes_the_schemas(archive: Path) -> None:
     kind = schema_kinds()[0]
     assert python(archive, "schema", kind).stdout.strip() == schema_text(kind).strip()
 
 
 def test_expression_command_exits_3_and_names_the_alternatives(archive: Path) -> None:
-    done = python(archive, "check-oom-config", ROOT / "examples/recordings/node-pressure.yaml")
-    assert (done.returncode, done.stdout) == (3, "")
-    assert all(word in done.stderr for word in ("cel-python", "binary", "image", "wheel"))
+    result = python(archive, "check-oom-config", ROOT / "examples/recordings/node-pressure.yaml")
+    assert (result.returncode, result.stdout) == (3, "")
+    assert all(word in result.stderr for word in ("cel-python", "binary", "image", "wheel"))
 
 
 def test_explain_oom_lists_the_ranking_as_skipped(archive: Path) -> None:
     case = ROOT / "tests/data/reports/oom-causes/why-this-pod"
-    done = python(archive, "explain-oom", case / "log.txt", "-f", case / "pods.json", "-o", "json")
-    assert done.returncode == 0, done.stderr
-    assert '"talos-ranking"' in done.stdout
+    result = python(
+        archive, "explain-oom", case / "log.txt", "-f", case / "pods.json", "-o", "json"
+    )
+    assert result.returncode == 0, result.stderr
+    assert '"talos-ranking"' in result.stdout
 
 
-def test_same_input_gives_the_same_bytes(
+def test_zipapp_build_is_reproducible(
     archive: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Neither the time, the zone nor the folder is in it."""
     monkeypatch.setenv("TZ", "Asia/Tokyo")
     assert build_here(tmp_path).read_bytes() == archive.read_bytes()
 
 
 @pytest.fixture(scope="module")
 def released(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return the file of `make zipapp`, with the packages that a release has."""
-    folder = tmp_path_factory.mktemp("released")
-    install(folder / "site")
-    build(folder / "memqos.pyz", folder / "site")
-    return folder / "memqos.pyz"
+    """Build the zipapp with its release dependencies, as `make zipapp` does."""
+    directory = tmp_path_factory.mktemp("released")
+    install(directory / "site")
+    build(directory / "memqos.pyz", directory / "site")
+    return directory / "memqos.pyz"
 
 
 @pytest.mark.tools
 @pytest.mark.parametrize(
     ("suite", "version"), [("bullseye", "3.9"), ("trixie", "3.13"), ("sid", "3.14")]
 )
-def test_other_pythons_give_the_same_answers(
+def test_output_is_identical_on_other_python_versions(
     suite: str, version: str, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The oldest Python that memqos supports and the newest ones, as Debian builds them."""
     if os.geteuid() != 0:
         pytest.skip("only root can change its root directory")
     root = debian_root(suite, f"python{version}-minimal", f"libpython{version}-stdlib")
     shutil.copytree(ROOT / "examples", root / "examples", dirs_exist_ok=True)
     shutil.copy(request.getfixturevalue("released"), root)  # not built for a test that skips
     monkeypatch.chdir(ROOT)
-    for line in ANSWERED:
+    for line in SAMPLE_COMMANDS:
         words = line.split()
-        done = subprocess.run(
+        result = subprocess.run(
             ["chroot", root, f"python{version}", "memqos.pyz", *words],
             capture_output=True, check=False, text=True, timeout=120,
         )  # fmt: skip
         ours = memqos(*words)
-        assert (done.returncode, done.stdout, done.stderr) == (ours.code, ours.out, ours.err), line
+        assert (result.returncode, result.stdout, result.stderr) == (
+            ours.code,
+            ours.out,
+            ours.err,
+        ), line
 
 
 @pytest.mark.tools

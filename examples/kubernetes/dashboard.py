@@ -123,7 +123,10 @@ def build_dashboard() -> dashboard.Dashboard:
     board = dashboard.Dashboard("memqos: cluster memory").uid("memqos-fleet")
     board.tags(["kubernetes", "memory"]).time("now-7d", "now").refresh("5m").with_variable(source)
     panels: list[stat.Panel | timeseries.Panel | table.Panel]
-    panels = [*(stat_panel(*item) for item in STATS), *(time_series_panel(*item) for item in TIME_SERIES)]
+    panels = [
+        *(stat_panel(*item) for item in STATS),
+        *(time_series_panel(*item) for item in TIME_SERIES),
+    ]
     columns = {"excludeByName": {"Time": True, "Value": True, "__name__": True}}
     nodes = (
         table.Panel()
@@ -141,4 +144,6 @@ def build_dashboard() -> dashboard.Dashboard:
 
 
 if __name__ == "__main__":
-    sys.stdout.write(JSONEncoder(sort_keys=True, indent=2).encode(build_dashboard().build()) + "\n")
+    sys.stdout.write(
+        JSONEncoder(sort_keys=True, indent=2).encode(build_dashboard().build()) + "\n"
+    )

@@ -1,4 +1,4 @@
-"""What people expect of any command line."""
+"""Tests for help, typo hints and the options that all commands share."""
 
 import re
 from pathlib import Path
@@ -42,16 +42,14 @@ OPTIONS = {
         (["schema", "xyz"], "is not one of CgroupAudit, CgroupPlan,"),
     ],
 )
-def test_nearest(arguments: list[str], near: str) -> None:
-    """A misspelt command, option or value brings the nearest, on one line."""
+def test_typo_exits_2_and_suggests_the_closest_match(arguments: list[str], near: str) -> None:
     answer = memqos(*arguments)
 
     assert (answer.code, answer.out, answer.err.count("\n")) == (2, "", 1)
     assert near in answer.err
 
 
-def test_no_command() -> None:
-    """Without a command there is help, and no answer that a script could take for yes."""
+def test_missing_command_prints_help_and_exits_2() -> None:
     answer = memqos()
 
     assert (answer.code, answer.out) == (2, "")
@@ -101,13 +99,11 @@ def test_help_works_with_an_invalid_settings_file(
         if any("prometheus" in getattr(param.type, "choices", ()) for param in options)
     ],
 )
-def test_textfile_goes_with_prometheus(name: str) -> None:
-    """What can print metrics can write them for node_exporter, too."""
+def test_command_with_prometheus_output_accepts_textfile(name: str) -> None:
     assert "--textfile" in {opt for param in OPTIONS[name] for opt in param.opts}
 
 
-def test_quiet() -> None:
-    """-q leaves out notes, and neither answer nor errors."""
+def test_quiet_hides_notes_but_not_results_or_errors() -> None:
     loud = memqos("plan-cgroups", "-f", "examples/ci/pods.yaml")
     quiet = memqos("plan-cgroups", "-f", "examples/ci/pods.yaml", "-q")
 
@@ -116,16 +112,14 @@ def test_quiet() -> None:
     assert memqos("plan-cgroups", "-f", "missing.yaml", "-q").err != ""
 
 
-def test_verbose() -> None:
-    """-v names the files that are read."""
-    done = run_program("validate-checkpoint", "-vv", "--root", DRIFTED)
+def test_double_verbose_lists_opened_files() -> None:
+    result = run_program("validate-checkpoint", "-vv", "--root", DRIFTED)
 
-    assert f"memqos: opens {DRIFTED}/proc/iomem\n" in done.stderr
-    assert ".pyc" not in done.stderr
+    assert f"memqos: opens {DRIFTED}/proc/iomem\n" in result.stderr
+    assert ".pyc" not in result.stderr
 
 
-def test_textfile(tmp_path: Path) -> None:
-    """The file has what -o prometheus prints."""
+def test_textfile_matches_prometheus_output(tmp_path: Path) -> None:
     group = tmp_path / "cgroup" / "kubepods.slice"
     group.mkdir(parents=True)
     (group.parent / "cgroup.controllers").write_text("memory\n")
@@ -140,8 +134,7 @@ def test_textfile(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("option", ["-k", "--kustomize"])
-def test_kustomize_is_piped(option: str) -> None:
-    """Who is used to `kubectl apply -k` is told what to pipe."""
+def test_kustomize_option_suggests_a_pipe(option: str) -> None:
     answer = memqos("plan-cgroups", option, "overlay")
 
     assert (answer.code, answer.out) == (2, "")

@@ -1,4 +1,4 @@
-"""What every command does when things go wrong around it."""
+"""Tests for usage errors, crashes, signals and unusable output streams."""
 
 import os
 import signal
@@ -43,8 +43,7 @@ DERIVE = ("derive-tolerance", "--root", str(ROOT))
         ["validate-checkpoint", "a\0b"],
     ],
 )
-def test_wrong_usage(arguments: list[str]) -> None:
-    """Wrong usage exits 2 with one line and nothing on stdout."""
+def test_usage_error_exits_2_with_one_line(arguments: list[str]) -> None:
     answer = memqos(*arguments)
 
     assert (answer.code, answer.out) == (2, "")
@@ -56,8 +55,7 @@ def test_wrong_usage(arguments: list[str]) -> None:
     "command", [[], ["validate-checkpoint"], ["derive-tolerance"], ["schema"]]
 )
 @pytest.mark.parametrize("option", ["-h", "--help"])
-def test_help(command: list[str], option: str) -> None:
-    """Help is everywhere, with an example."""
+def test_help_includes_an_example(command: list[str], option: str) -> None:
     answer = memqos(*command, option)
 
     assert answer.code == 0
@@ -65,16 +63,14 @@ def test_help(command: list[str], option: str) -> None:
     assert f"memqos {' '.join(command)}".strip() in answer.out
 
 
-def test_completion() -> None:
-    """The program answers the variable that the completion scripts set."""
-    done = run_program(env={**os.environ, "_MEMQOS_COMPLETE": "fish_source"})
+def test_completion_variable_prints_the_script() -> None:
+    result = run_program(env={**os.environ, "_MEMQOS_COMPLETE": "fish_source"})
 
-    assert done.returncode == 0
-    assert "_MEMQOS_COMPLETE" in done.stdout
+    assert result.returncode == 0
+    assert "_MEMQOS_COMPLETE" in result.stdout
 
 
-def test_a_bug_is_no_answer(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A crash of memqos itself exits 3 with one line, and shows a traceback with --debug."""
+def test_internal_error_exits_3_unless_debug_is_set(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def crash(*_args: Any) -> None:
         raise ZeroDivisionError("first\nsecond")
@@ -92,8 +88,9 @@ def test_a_bug_is_no_answer(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     ("error", "code"), [(KeyboardInterrupt(), 130), (MemoryError(), 3), (RecursionError(), 3)]
 )
-def test_other_ends(error: BaseException, code: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Ctrl-C is 130; running out of memory or stack is no answer."""
+def test_interrupt_or_exhaustion_exits_without_a_traceback(
+    error: BaseException, code: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
 
     def end(**_options: Any) -> None:
         raise error
@@ -106,8 +103,7 @@ def test_other_ends(error: BaseException, code: int, monkeypatch: pytest.MonkeyP
     assert answer.err.count("\n") <= 1
 
 
-def test_interrupt() -> None:
-    """Ctrl-C while standard input is awaited ends quietly with 130."""
+def test_sigint_while_reading_stdin_exits_130_silently() -> None:
     with subprocess.Popen(
         [PROGRAM, "derive-tolerance", "--iomem", "-"],
         stdin=subprocess.PIPE,
@@ -123,12 +119,11 @@ def test_interrupt() -> None:
     assert (process.returncode, out, err.strip()) == (130, b"", b"")
 
 
-def test_closed_pipe() -> None:
-    """`| head` ends quietly."""
+def test_closed_pipe_exits_141_silently() -> None:
     read, write = os.pipe()
     os.close(read)
     try:
-        done = run_program(
+        result = run_program(
             "schema",
             "CheckpointValidation",
             stdout=write,
@@ -138,12 +133,11 @@ def test_closed_pipe() -> None:
     finally:
         os.close(write)
 
-    assert (done.returncode, done.stderr) == (141, "")
+    assert (result.returncode, result.stderr) == (141, "")
 
 
 @pytest.mark.parametrize("arguments", [["--help"], ["plan-cgroups", "--help"]])
-def test_the_plugin_ends_as_quietly(arguments: list[str]) -> None:
-    """`kubectl memqos` writes a part of its help itself."""
+def test_plugin_help_handles_a_closed_pipe_and_a_full_disk(arguments: list[str]) -> None:
     plugin = [str(PROGRAM.with_name("kubectl-memqos")), *arguments]
     read, closed = os.pipe()
     os.close(read)
@@ -158,30 +152,29 @@ def test_the_plugin_ends_as_quietly(arguments: list[str]) -> None:
 
 
 @pytest.mark.parametrize("arguments", [DERIVE, ("schema",), ("--version",), ("-h",)])
-def test_full_disk(arguments: tuple[str, ...]) -> None:
-    """A full disk is no answer, with one line."""
+def test_full_stdout_exits_3_with_one_line(arguments: tuple[str, ...]) -> None:
     with Path("/dev/full").open("wb") as full:
-        done = run_program(*arguments, stdout=full, stderr=subprocess.PIPE, capture_output=False)
+        result = run_program(*arguments, stdout=full, stderr=subprocess.PIPE, capture_output=False)
 
-    assert done.returncode == 3
-    assert done.stderr.count("\n") == 1, done.stderr
-    assert "No space left" in done.stderr
+    assert result.returncode == 3
+    assert result.stderr.count("\n") == 1, result.stderr
+    assert "No space left" in result.stderr
 
 
-def test_full_disk_for_notes() -> None:
-    """The answer and its status stand, though nobody can read the notes."""
+def test_full_stderr_does_not_change_the_exit_code() -> None:
     with Path("/dev/full").open("wb") as full:
-        done = run_program("-h", stdout=subprocess.PIPE, stderr=full, capture_output=False)
+        result = run_program("-h", stdout=subprocess.PIPE, stderr=full, capture_output=False)
         wrong = run_program("--no", stdout=subprocess.PIPE, stderr=full, capture_output=False)
 
-    assert (done.returncode, wrong.returncode) == (0, 2)
+    assert (result.returncode, wrong.returncode) == (0, 2)
 
 
 @pytest.mark.parametrize(("descriptor", "option", "code"), [(1, "--help", 3), (2, "-n", 2)])
-def test_closed_descriptors_of_the_plugin(descriptor: int, option: str, code: int) -> None:
-    """`kubectl memqos` ends like memqos, also before it runs a command."""
+def test_plugin_with_a_closed_stream_prints_no_traceback(
+    descriptor: int, option: str, code: int
+) -> None:
     plugin = PROGRAM.with_name("kubectl-memqos")
-    done = subprocess.run(
+    result = subprocess.run(
         ["sh", "-c", f'exec "$@" {descriptor}>&-', "sh", plugin, option],
         capture_output=True,
         text=True,
@@ -189,16 +182,17 @@ def test_closed_descriptors_of_the_plugin(descriptor: int, option: str, code: in
         timeout=60,
     )
 
-    assert (done.returncode, "Traceback" in done.stderr) == (code, False)
+    assert (result.returncode, "Traceback" in result.stderr) == (code, False)
 
 
 @pytest.mark.parametrize("descriptor", [0, 1, 2])
 @pytest.mark.parametrize(
     "arguments", [DERIVE, ("derive-tolerance", "--iomem", "-"), ("--version",)]
 )
-def test_closed_descriptors(descriptor: int, arguments: tuple[str, ...]) -> None:
-    """A closed stdin, stdout or stderr makes no traceback and no bogus answer."""
-    done = subprocess.run(
+def test_closed_stream_causes_no_traceback_or_false_success(
+    descriptor: int, arguments: tuple[str, ...]
+) -> None:
+    result = subprocess.run(
         ["sh", "-c", f'exec "$@" {descriptor}>&-', "sh", PROGRAM, *arguments],
         capture_output=True,
         text=True,
@@ -207,40 +201,39 @@ def test_closed_descriptors(descriptor: int, arguments: tuple[str, ...]) -> None
         stdin=subprocess.DEVNULL,
     )
 
-    assert "Traceback" not in done.stderr
-    assert "internal error" not in done.stderr
+    assert "Traceback" not in result.stderr
+    assert "internal error" not in result.stderr
     if descriptor == 1:
-        assert done.returncode == 3
+        assert result.returncode == 3
     elif "-" in arguments:
-        assert done.returncode == (3 if descriptor == 0 else 1)
+        assert result.returncode == (3 if descriptor == 0 else 1)
     else:
-        assert done.returncode == 0
+        assert result.returncode == 0
 
 
 @pytest.mark.parametrize("locale", ["C", "POSIX", "C.UTF-8"])
-def test_locale(locale: str, tmp_path: Path) -> None:
-    """Output is UTF-8 in any locale, and file names may hold any byte."""
-    odd = os.fsencode(tmp_path) + b"/\xff\xc3\xa9"
+def test_non_utf8_file_name_is_reported_in_any_locale(locale: str, tmp_path: Path) -> None:
+    path = os.fsencode(tmp_path) + b"/\xff\xc3\xa9"
     environment = {"PATH": os.environ["PATH"], "LC_ALL": locale, "PYTHONUTF8": "0"}
     environment["PYTHONCOERCECLOCALE"] = "0"
 
-    done = subprocess.run(
-        [os.fsencode(PROGRAM), b"derive-tolerance", b"--iomem", odd],
+    result = subprocess.run(
+        [os.fsencode(PROGRAM), b"derive-tolerance", b"--iomem", path],
         capture_output=True,
         check=False,
         env=environment,
         timeout=60,
     )
 
-    assert done.returncode == 3
-    assert done.stderr.count(b"\n") == 1
-    assert b"Traceback" not in done.stderr
-    assert b"internal error" not in done.stderr
-    assert b"No such file" in done.stderr
+    assert result.returncode == 3
+    assert result.stderr.count(b"\n") == 1
+    assert b"Traceback" not in result.stderr
+    assert b"internal error" not in result.stderr
+    assert b"No such file" in result.stderr
 
 
 def on_a_terminal(**environment: str) -> str:
-    """Run a refused start with a terminal as stdout, and return what it shows."""
+    """Validate a corrupt checkpoint on a pseudoterminal and return the output."""
     leader, follower = os.openpty()
     env = {key: value for key, value in os.environ.items() if key != "NO_COLOR"}
     try:
@@ -258,8 +251,7 @@ def on_a_terminal(**environment: str) -> str:
         os.close(follower)
 
 
-def test_colour() -> None:
-    """Colour is for terminals, and NO_COLOR or a dumb terminal switches it off."""
+def test_color_is_used_only_on_a_capable_terminal() -> None:
     assert "\x1b[31mERROR\x1b[0m: " in on_a_terminal()
     assert "\x1b" not in on_a_terminal(NO_COLOR="1")
     assert "\x1b" not in on_a_terminal(TERM="dumb")

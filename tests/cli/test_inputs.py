@@ -1,7 +1,4 @@
-"""Every input that people hold, given to every option that takes a file.
-
-docs/inputs.md has the table; a new input or option belongs there.
-"""
+"""Pass every input format to every file option, and compare with the table in docs/inputs.md."""
 
 import json
 import re
@@ -79,8 +76,8 @@ OPTIONS = {
 }
 
 
-def ask(name: str, option: str, folder: Path) -> str:
-    """Give an input to an option; return what becomes of it."""
+def try_input(name: str, option: str, directory: Path) -> str:
+    """Pass an input to an option, and return "read" or "refused"."""
     for file, known in (
         ("state", "checkpoint"),
         ("machine", "cAdvisor's MachineInfo"),
@@ -88,9 +85,9 @@ def ask(name: str, option: str, folder: Path) -> str:
         ("pods", "PodList"),
         ("given", name),
     ):
-        (folder / file).write_text(INPUTS[known], encoding="utf-8")
-    places = {file: str(folder / file) for file in ("state", "machine", "iomem", "pods")}
-    command = [part.format(folder / "given", **places) for part in OPTIONS[option]]
+        (directory / file).write_text(INPUTS[known], encoding="utf-8")
+    paths = {file: str(directory / file) for file in ("state", "machine", "iomem", "pods")}
+    command = [part.format(directory / "given", **paths) for part in OPTIONS[option]]
     answer = memqos(*command)
     assert "internal error" not in answer.err
     if answer.code == 3:
@@ -101,20 +98,18 @@ def ask(name: str, option: str, folder: Path) -> str:
 
 
 def table() -> dict[str, list[str]]:
-    """Return what each option reads, as the page has it."""
+    """Return the documented input formats for each option."""
     text = (ROOT / "docs" / "inputs.md").read_text(encoding="utf-8")
     _, _, *rows = re.findall(r"^\| (.*) \| (.*) \|$", text, re.MULTILINE)
     return {option: inputs.split(", ") for option, inputs in rows}
 
 
-def test_the_table_is_whole() -> None:
-    """It has each option and each supported input."""
+def test_documented_table_lists_every_option_and_format() -> None:
     assert set(table()) == {*OPTIONS, "`--root`"}
     assert set(INPUTS) - set(chain.from_iterable(table().values())) == {"user data of a cloud"}
 
 
 @pytest.mark.parametrize("option", OPTIONS)
 @pytest.mark.parametrize("name", INPUTS)
-def test_an_input_is_read_or_refused(name: str, option: str, tmp_path: Path) -> None:
-    """As the table says; a refusal is one line."""
-    assert ask(name, option, tmp_path) == ("read" if name in table()[option] else "refused")
+def test_input_is_accepted_only_where_documented(name: str, option: str, tmp_path: Path) -> None:
+    assert try_input(name, option, tmp_path) == ("read" if name in table()[option] else "refused")

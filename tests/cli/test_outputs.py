@@ -1,4 +1,4 @@
-"""Every command answers alike in every output format, whatever the answer is."""
+"""Check that all output formats agree, even on corrupted input."""
 
 import json
 import re
@@ -30,7 +30,7 @@ FILES = {
 }
 START = "{state} --machine-info {machine} --iomem {iomem} --kubelet-config {config}"
 PLAN = "-f {pods} --kubelet-config {config} --capacity memory=16Gi"
-#: what each command is given; files and trees in braces are damaged copies
+#: The arguments for each command. Names in braces refer to corrupted copies of the inputs.
 ARGUMENTS = {
     "validate-checkpoint": START,
     "derive-tolerance": "--iomem {iomem}",
@@ -54,7 +54,7 @@ WORDS = ("", "0", "1", "x", "null", "true", "{}", "[]", "5%", "-1", "99999999999
 
 
 def outputs(name: str) -> tuple[str, ...]:
-    """Return the output formats of a command, none where it has no choice."""
+    """Return the choices of a command's -o option, if it has one."""
     command = cli.get_command(click.Context(cli), name)
     assert command is not None
     kinds = [param.type for param in command.params if param.name == "output"]
@@ -63,31 +63,30 @@ def outputs(name: str) -> tuple[str, ...]:
     )
 
 
-def damage(text: str, chance: Random) -> str:
-    """Put other words in some places."""
+def damage(text: str, rng: Random) -> str:
+    """Replace up to five random tokens."""
     parts = re.split(r"(\w+)", text)
-    for _ in range(chance.choice((0, 1, 1, 2, 5))):
-        parts[chance.randrange(len(parts))] = chance.choice(WORDS)
+    for _ in range(rng.choice((0, 1, 1, 2, 5))):
+        parts[rng.randrange(len(parts))] = rng.choice(WORDS)
     return "".join(parts)
 
 
-def write_inputs(folder: Path, chance: Random) -> dict[str, Path]:
+def write_inputs(directory: Path, rng: Random) -> dict[str, Path]:
     """Write damaged copies of all files and trees."""
     for name, text in FILES.items():
-        (folder / name).write_text(damage(text, chance), encoding="utf-8")
+        (directory / name).write_text(damage(text, rng), encoding="utf-8")
     node: dict[str, dict[str, str]] = {}
     for file in filter(Path.is_file, sorted(NODE.rglob("*"))):
-        place = node.setdefault(str(file.parent.relative_to(NODE)), {})
-        place[file.name] = file.read_text(encoding="utf-8")
+        files = node.setdefault(str(file.parent.relative_to(NODE)), {})
+        files[file.name] = file.read_text(encoding="utf-8")
     for name, tree in (("node", node), ("tree", captured("idle-systemd", "t0"))):
-        hit = chance.choice(sorted(tree))
-        damaged = {file: damage(text, chance) for file, text in tree[hit].items()}
-        write_tree(folder / name, {**tree, hit: damaged})
-    return {name: folder / name for name in (*FILES, "node", "tree")}
+        hit = rng.choice(sorted(tree))
+        damaged = {file: damage(text, rng) for file, text in tree[hit].items()}
+        write_tree(directory / name, {**tree, hit: damaged})
+    return {name: directory / name for name in (*FILES, "node", "tree")}
 
 
-def test_a_checkpoint_without_a_checksum(tmp_path: Path) -> None:
-    """What is known of a broken checkpoint is said, and no more."""
+def test_truncated_checkpoint_exits_1_in_every_format(tmp_path: Path) -> None:
     (tmp_path / "machine").write_text(FILES["machine"])
     state = rb'{"data":"{\"policyName\":"}'
     words = ("validate-checkpoint", "-", "--machine-info", tmp_path / "machine", "-o")
@@ -97,26 +96,24 @@ def test_a_checkpoint_without_a_checksum(tmp_path: Path) -> None:
     assert "standard input: format v3\n" in answers["text"].out
 
 
-def test_every_command_is_asked() -> None:
-    """Each command that has a choice of outputs stands in the table."""
+def test_arguments_cover_every_command_with_output_formats() -> None:
     assert set(ARGUMENTS) == {name for name in COMMANDS if outputs(name)}
 
 
 @pytest.mark.parametrize("name", ARGUMENTS)
-def test_outputs_agree(name: str, tmp_path: Path) -> None:
-    """Status and document are the same in every format, and no input is an internal error."""
+def test_exit_code_and_document_match_across_formats(name: str, tmp_path: Path) -> None:
     for number in range(ROUNDS):
-        folder = tmp_path / str(number)
-        folder.mkdir()
-        places = write_inputs(folder, Random(f"{name} {number}"))
+        directory = tmp_path / str(number)
+        directory.mkdir()
+        paths = write_inputs(directory, Random(f"{name} {number}"))
         answers = {}
         for output in outputs(name):
-            places["new"] = folder / f"new-{output}"
-            words = [word.format(**places) for word in ARGUMENTS[name].split()]
+            paths["new"] = directory / f"new-{output}"
+            words = [word.format(**paths) for word in ARGUMENTS[name].split()]
             answer = memqos(name, *words, "-o", output)
             assert "internal error" not in answer.err, (words, answer.err)
             answers[output] = answer
-        assert len({answer.code for answer in answers.values()}) == 1, (folder, answers)
+        assert len({answer.code for answer in answers.values()}) == 1, (directory, answers)
         if "yaml" in answers and answers["json"].out:
             as_yaml = answers["yaml"].out.replace("new-yaml", "new-json")
             assert yaml.safe_load(as_yaml) == answers["json"].json

@@ -1,6 +1,6 @@
-"""Captured boots in tests/data/boots, laid out as host roots, and figures read from them.
+"""Boots captured in tests/data/boots, each laid out as a host root.
 
-The figures are read here by hand, not with the library, so that they can judge it.
+The files are parsed without the library, so that the values can serve as expected results.
 """
 
 import os
@@ -27,10 +27,10 @@ class Boot:
     """One boot of a machine.
 
     Attributes:
-        root: the folder that stands for the host's root.
+        root: the host's root directory.
         memory: NUMA node to MemTotal in bytes.
         hugepages: NUMA node to page size in KiB to number of pages.
-        bound: kernel image span plus grace, None when there are no kernel lines.
+        bound: the automatic drift tolerance in bytes, or None if iomem lists no kernel image.
     """
 
     root: Path
@@ -40,7 +40,7 @@ class Boot:
 
     @property
     def name(self) -> str:
-        """Config and number."""
+        """The machine configuration and boot number."""
         return f"{self.root.parent.name}/{self.root.name}"
 
     @property
@@ -49,19 +49,19 @@ class Boot:
         return {node: frozenset(pages) for node, pages in self.hugepages.items()}
 
     def tables(self, node: int, reserved: int) -> dict[str, Table]:
-        """Lay out the memory map of an idle node with `reserved` bytes for the system."""
+        """Build the memory map of a NUMA node with no assignments and `reserved` bytes."""
         result = {}
-        taken = 0
+        hugepage_bytes = 0
         for kib, pages in self.hugepages[node].items():
             size = kib * 1024 * pages
-            taken += size
+            hugepage_bytes += size
             result[f"hugepages-{_SIZES[kib]}"] = _table(size, 0, size)
         total = self.memory[node]
-        result["memory"] = _table(total, reserved, (total - reserved - taken) % 2**64)
+        result["memory"] = _table(total, reserved, (total - reserved - hugepage_bytes) % 2**64)
         return result
 
     def document(self, reserved: dict[int, int]) -> dict[str, object]:
-        """Lay out the content of the checkpoint that an idle kubelet writes on this boot."""
+        """Build the checkpoint content that kubelet writes on this boot when it has no pods."""
         return {
             "policyName": "Static",
             "machineState": {
@@ -99,16 +99,16 @@ def boots(config: str) -> tuple[Boot, ...]:
 
 def _boot(root: Path) -> Boot:
     memory, hugepages = {}, {}
-    for folder in sorted((root / "sys/devices/system/node").glob("node[0-9]*")):
-        node = int(folder.name.removeprefix("node"))
-        found = re.search(r"MemTotal: +(\d+) kB", (folder / "meminfo").read_text())
-        assert found
-        memory[node] = int(found[1]) * 1024
+    for directory in sorted((root / "sys/devices/system/node").glob("node[0-9]*")):
+        node = int(directory.name.removeprefix("node"))
+        match = re.search(r"MemTotal: +(\d+) kB", (directory / "meminfo").read_text())
+        assert match
+        memory[node] = int(match[1]) * 1024
         hugepages[node] = {
             int(size.name.removeprefix("hugepages-").removesuffix("kB")): int(
                 (size / "nr_hugepages").read_text()
             )
-            for size in sorted(folder.glob("hugepages/*"))
+            for size in sorted(directory.glob("hugepages/*"))
         }
     lines = re.findall(
         r"^ *([0-9a-f]+)-([0-9a-f]+) : Kernel (?:code|data|bss)$",
@@ -122,9 +122,9 @@ def _boot(root: Path) -> Boot:
 
 
 def running_node(root: Path, *, page_size: int = os.sysconf("SC_PAGE_SIZE")) -> Path:
-    """Make the root of a node that runs, out of an example and what a snapshot leaves out."""
+    """Copy the example snapshot and add the /proc files that only a live node has."""
     shutil.copytree(EXAMPLE, root)
-    pages = (1 << 30) // page_size  # of each node
+    pages = (1 << 30) // page_size  # per NUMA node
     zones = "".join(
         f"Node {node}, zone    DMA32\n        spanned  {pages}\n  start_pfn:           {first}\n"
         for node, first in ((0, 0), (1, pages))

@@ -1,4 +1,4 @@
-"""The expressions of tests/data/vectors, and what they come to."""
+"""Evaluate the CEL test vectors in tests/data/vectors."""
 
 import json
 import math
@@ -17,12 +17,12 @@ NEVER_NS = 2**63 - 1
 
 def cases(name: str) -> list[dict[str, Any]]:
     """Return the cases of one file."""
-    found: list[dict[str, Any]] = json.loads((VECTORS / name).read_text(encoding="utf-8"))["cases"]
-    return found
+    items: list[dict[str, Any]] = json.loads((VECTORS / name).read_text(encoding="utf-8"))["cases"]
+    return items
 
 
 def ranking_values(candidate: dict[str, Any]) -> dict[str, Any]:
-    """Return what a candidate gives a ranking expression."""
+    """Return the ranking variables for a candidate."""
     return {
         **{name: candidate.get(name) for name in ("memory_max", "memory_current", "memory_peak")},
         "path": candidate["path"],
@@ -31,7 +31,7 @@ def ranking_values(candidate: dict[str, Any]) -> dict[str, Any]:
 
 
 def trigger_values(case: dict[str, Any]) -> dict[str, Any]:
-    """Return what a sample gives a trigger expression; what is not listed is zero."""
+    """Return the trigger variables for a case. Unlisted variables are zero."""
     values: dict[str, Any] = {}
     for name, kind in TRIGGER.variables.items():
         given = case["variables"].get(name)
@@ -49,7 +49,7 @@ def trigger_values(case: dict[str, Any]) -> dict[str, Any]:
 
 
 def spelled(value: object) -> object:
-    """Return a value as the vectors spell it."""
+    """Convert a value to its JSON representation in the vectors."""
     if isinstance(value, float) and math.isnan(value):
         return "NaN"
     return {math.inf: "Infinity", -math.inf: "-Infinity"}.get(value, value)  # type: ignore[call-overload]  # any key may be looked up
@@ -77,7 +77,7 @@ def outcome(case: dict[str, Any], *, legacy_cel: bool = False) -> dict[str, Any]
 
 
 def expression_question(case: dict[str, Any]) -> dict[str, Any]:
-    """Return a case as tests/conformance/talos reads it."""
+    """Convert a case to a request for tests/conformance/talos."""
     if case["kind"] == "rank":
         values = ranking_values(case["candidate"])
         return {
@@ -97,7 +97,7 @@ def expression_question(case: dict[str, Any]) -> dict[str, Any]:
 
 
 def talos_outcome(answer: dict[str, Any]) -> dict[str, Any]:
-    """Return Talos' answer as the vectors say it."""
+    """Convert Talos' response to the format of the vectors."""
     if "refused" in answer:
         return {"outcome": "invalid-expression"}
     if "failed" in answer:

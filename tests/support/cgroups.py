@@ -1,7 +1,7 @@
-"""cgroup trees as files: captures of real kernels, and small ones made by hand.
+"""Write captured or hand-made cgroup trees to disk.
 
-`tests/data/cgroups/<scenario>.json` holds, byte for byte, what kernels returned in a virtual
-machine: `trees` by point in time, cgroup and file; `pods` and `containers` name paths.
+`tests/data/cgroups/<scenario>.json` holds exact file contents from a real kernel. `trees` is keyed
+by capture time, cgroup and file. `pods` and `containers` map names to cgroup paths.
 g1 is Guaranteed (256Mi), b1 Burstable (128Mi/256Mi), b2 Burstable, e1 and e2 BestEffort.
 """
 
@@ -21,7 +21,7 @@ MIB = 1 << 20
 
 DRIFTED = Path(__file__).parents[2] / "examples/kep-6232"
 
-# What a node has in /proc/1/mounts.
+# The contents of /proc/1/mounts.
 MOUNTS = (
     "proc /proc proc rw 0 0\n"
     "//nas/share /mnt cifs rw,username=hunter2 0 0\n"
@@ -32,7 +32,7 @@ POD = "5f0c9a1e-0002-4b6d-9c3a-0d2e6f7a0002"  # b1 of the captures
 
 @cache
 def scenario(name: str) -> Any:
-    """Return everything of one scenario."""
+    """Load a captured scenario."""
     return json.loads((FOLDER / f"{name}.json").read_text(encoding="utf-8"))
 
 
@@ -42,23 +42,23 @@ def captured(name: str, time: str) -> Tree:
     return tree
 
 
-def write_tree(folder: Path, tree: Mapping[str, Mapping[str, object]]) -> Path:
+def write_tree(root: Path, tree: Mapping[str, Mapping[str, object]]) -> Path:
     """Write a tree as files."""
     for path, files in tree.items():
-        place = folder / path.lstrip("/")
-        place.mkdir(parents=True, exist_ok=True)
+        directory = root / path.lstrip("/")
+        directory.mkdir(parents=True, exist_ok=True)
         for name, text in files.items():
-            (place / name).write_text(text if isinstance(text, str) else f"{text}\n")
-    return folder
+            (directory / name).write_text(text if isinstance(text, str) else f"{text}\n")
+    return root
 
 
-def capture(folder: Path, name: str, time: str) -> Path:
+def capture(root: Path, name: str, time: str) -> Path:
     """Write the tree of a scenario at a point in time as files."""
-    return write_tree(folder / name / time, captured(name, time))
+    return write_tree(root / name / time, captured(name, time))
 
 
 def changed(tree: Tree, changes: Mapping[str, Mapping[str, object]]) -> Tree:
-    """Return a tree in which some files have other texts."""
+    """Return a copy of a tree with some file contents replaced."""
     return {
         path: {**files, **{name: f"{text}\n" for name, text in changes.get(path, {}).items()}}
         for path, files in tree.items()
@@ -66,12 +66,13 @@ def changed(tree: Tree, changes: Mapping[str, Mapping[str, object]]) -> Tree:
 
 
 def make_cgroup_host(root: Path) -> Path:
-    """Make a node with a captured tree, one pod of which has its logs."""
+    """Create a host root with a captured cgroup tree and the log directory of one pod."""
     shutil.copytree(DRIFTED, root)
-    more = {"cgroup.events": "populated 1\nfrozen 0\n", "memory.peak": "9641984\n"}
+    extra_files = {"cgroup.events": "populated 1\nfrozen 0\n", "memory.peak": "9641984\n"}
     tree = captured("oom-systemd", "t1-b1-after")
     write_tree(
-        root / "sys/fs/cgroup", {path: {**files, **more} for path, files in tree.items() if files}
+        root / "sys/fs/cgroup",
+        {path: {**files, **extra_files} for path, files in tree.items() if files},
     )
     write_tree(
         root,

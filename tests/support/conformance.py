@@ -1,6 +1,6 @@
-"""memqos' answers to the questions of judge/, in the words of kubelet's.
+"""Run conformance requests through memqos, and normalize kubelet's responses for comparison.
 
-A question is what judge/kubelet reads. Both answers are reduced to what they must agree on.
+A question is one JSON request to the Go program in tests/conformance/kubelet.
 """
 
 import json
@@ -31,7 +31,7 @@ _FIRST_WITHOUT_FACTOR = 37
 
 
 def memqos_answer(question: Question, minor: int) -> Answer | None:
-    """Return what memqos says kubelet 1.``minor`` answers; None where kubelet's is random."""
+    """Return memqos' prediction for a kubelet version, or None if kubelet is nondeterministic."""
     match question["kind"]:
         case "load":
             return {"loads": _load(question, minor) is not None}
@@ -45,7 +45,7 @@ def memqos_answer(question: Question, minor: int) -> Answer | None:
 
 
 def kubelet_answer(question: Question, answer: Mapping[str, Any]) -> Answer:
-    """Reduce kubelet's answer."""
+    """Reduce kubelet's response to the fields that are compared."""
     refused = bool(answer.get("error"))
     match question["kind"]:
         case "load":
@@ -62,7 +62,7 @@ def kubelet_answer(question: Question, answer: Mapping[str, Any]) -> Answer:
 
 
 def _compared(config: Mapping[str, Any]) -> Answer:
-    """Choose what memqos reads of kubelet's own record."""
+    """Select the fields of kubelet's internal configuration that memqos uses."""
     return {
         "policy": config["MemoryManagerPolicy"],
         "kube": config["KubeReserved"] or {},
@@ -78,11 +78,11 @@ def _compared(config: Mapping[str, Any]) -> Answer:
 
 def _configuration(question: Question, minor: int) -> Answer:
     files = sorted(question["files"].items(), key=lambda file: (file[0] != "kubelet.json", file))
-    whole, *above = [parse_fragment(text.encode(), name) for name, text in files]
+    base, *overlays = [parse_fragment(text.encode(), name) for name, text in files]
     flags = [text for text in question["args"] if not text.startswith("--config")]
     if flags:
-        above.append(parse_fragment("\n".join(flags).encode(), "flags"))
-    config = reduce(apply_overlay, above, whole).parse("kubelet.json")
+        overlays.append(parse_fragment("\n".join(flags).encode(), "flags"))
+    config = reduce(apply_overlay, overlays, base).parse("kubelet.json")
     if resolve_config(config, minor_version=minor).errors:
         return {"refused": True}
     return {
@@ -94,7 +94,7 @@ def _configuration(question: Question, minor: int) -> Answer:
         "driver": config.cgroup_driver or "cgroupfs",
         "enforced": list(config.enforce_node_allocatable),
         "single": config.single_process_oom_kill,
-        # Until 1.36 the default stands in the configuration itself.
+        # Before 1.37, kubelet writes the default into the configuration.
         "factor": 0.9
         if config.memory_throttling_factor is None and minor < _FIRST_WITHOUT_FACTOR
         else config.memory_throttling_factor,
@@ -127,14 +127,16 @@ def _start(question: Question, minor: int) -> Answer | None:
         )
         for item in question["reserved"]
     )
-    wanted = {name: parse_quantity(text) for name, text in question["reservation"].items()}
+    node_reservation = {
+        name: parse_quantity(text) for name, text in question["reservation"].items()
+    }
     gates = question.get("gates") or {}
     settings = MemoryManagerConfig(
         policy_name=question["policy"],
         policy_options={},
         drift_tolerance_gate=False,
         pod_level_gate=gates.get("PodLevelResourceManagers", False),
-        system_reserved=check_reserved_memory(reserved, wanted, machine),
+        system_reserved=check_reserved_memory(reserved, node_reservation, machine),
         minor_version=minor,
     )
     text = question["checkpoint"]
@@ -174,14 +176,14 @@ def plan_question(question: Question, minor: int) -> Plan:
 
 
 def _cgroups(question: Question, minor: int) -> Answer:
-    planned = plan_question(question, minor)
-    if not planned.kubelet_starts:
+    plan = plan_question(question, minor)
+    if not plan.kubelet_starts:
         return {"refused": True}
-    found = {}
-    for cgroup in planned.cgroups:
+    files_by_cgroup = {}
+    for cgroup in plan.cgroups:
         name = cgroup.path
         if cgroup.container is not None:
             name = f"container:{(cgroup.pod or '').removeprefix('Pod/')}/{cgroup.container}"
         if cgroup.files:
-            found[name] = dict(cgroup.files)
-    return {"cgroups": found}
+            files_by_cgroup[name] = dict(cgroup.files)
+    return {"cgroups": files_by_cgroup}

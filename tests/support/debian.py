@@ -1,4 +1,4 @@
-"""Programs of other Debian releases, unpacked by hack/release/debian.sh."""
+"""Unpack packages from any Debian release with hack/release/debian.sh."""
 
 import shutil
 import subprocess
@@ -10,25 +10,25 @@ import pytest
 
 
 ROOT = Path(__file__).parents[2]
-#: Exit status of hack/release/debian.sh where the packages cannot be had.
+#: Exit status of hack/release/debian.sh when the download fails.
 APT_FAILED = 100
 
 
 @contextmanager
 def debian_packages() -> Iterator[None]:
-    """Skip the test where what runs inside cannot get Debian's packages."""
+    """Skip the test if the enclosed code cannot download Debian packages."""
     if not shutil.which("apt-get"):
-        pytest.skip("needs a Debian")
+        pytest.skip("needs Debian")
     try:
         yield
     except subprocess.CalledProcessError as error:
         if error.returncode != APT_FAILED:
             raise
-        pytest.skip("apt-get cannot get Debian's packages")
+        pytest.skip("apt-get cannot download the packages")
 
 
 def debian_root(suite: str, *packages: str) -> Path:
-    """Return a folder with packages of a release and what they need, unpacked once."""
+    """Return a cached directory with the packages and their dependencies unpacked."""
     target = ROOT / ".cache" / "roots" / "-".join((suite, *packages))
     if not target.exists():
         new = target.with_suffix(".new")

@@ -32,10 +32,10 @@ def commands(text: str) -> list[list[str]]:
 
 
 def check_command(arguments: list[str]) -> None:
-    """Parse a command line with the program's own parser, and run nothing.
+    """Parse a memqos command line without running it.
 
     Raises:
-        click.UsageError: memqos would end with status 2.
+        click.UsageError: the command line is invalid.
     """
     group = cli.make_context("memqos", list(arguments))
     name, command, rest = cli.resolve_command(group, arguments)

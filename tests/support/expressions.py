@@ -64,37 +64,37 @@ _ORDER = ("<", "<=", ">", ">=", "==", "!=")
 
 
 class Maker:
-    """Writes expressions.
+    """A generator of random CEL expressions.
 
     Args:
-        chance: what decides.
-        wrong: how often an operand has another type than it should, of 1.
+        rng: the source of randomness.
+        wrong: the probability that an operand has the wrong type.
     """
 
-    def __init__(self, chance: Random, *, wrong: float = 0.0) -> None:
-        self.chance = chance
+    def __init__(self, rng: Random, *, wrong: float = 0.0) -> None:
+        self.rng = rng
         self.wrong = wrong
         self.loops: list[tuple[str, str]] = []
 
     def make(self, kind: str, depth: int) -> str:
-        """Write an expression of a type, or of another one where it goes wrong."""
-        if self.wrong and self.chance.random() < self.wrong:
-            kind = self.chance.choice(SCALARS)
+        """Generate an expression of type `kind`, or occasionally of a wrong type."""
+        if self.wrong and self.rng.random() < self.wrong:
+            kind = self.rng.choice(SCALARS)
         if depth <= 0:
             return self._leaf(kind)
         ways = getattr(self, f"_{kind}")(depth - 1)
-        return str(self.chance.choice(ways)())
+        return str(self.rng.choice(ways)())
 
     def _leaf(self, kind: str) -> str:
         names = [name for name, of in self.loops if of == kind]
-        if names and self.chance.random() < 0.5:
-            return self.chance.choice(names)
-        if self.chance.random() < 0.4:
-            return self.chance.choice(_VARIABLES[kind])
-        return self.chance.choice(_LITERALS[kind])
+        if names and self.rng.random() < 0.5:
+            return self.rng.choice(names)
+        if self.rng.random() < 0.4:
+            return self.rng.choice(_VARIABLES[kind])
+        return self.rng.choice(_LITERALS[kind])
 
     def _shared(self, kind: str, depth: int) -> list[Any]:
-        """List what can be of any type."""
+        """List the generators that work for every type."""
 
         def of(what: str) -> str:
             return self.make(what, depth)
@@ -102,12 +102,12 @@ class Maker:
         return [
             lambda: self._leaf(kind),
             lambda: f"({of('bool')} ? {of(kind)} : {of(kind)})",
-            lambda: f"({self.chance.choice(('true', 'false'))} ? {of(kind)} : {of(kind)})",
-            lambda: f"[{of(kind)}, {of(kind)}][{self.chance.choice(('0', '1', '1', '2', 'n'))}]",
+            lambda: f"({self.rng.choice(('true', 'false'))} ? {of(kind)} : {of(kind)})",
+            lambda: f"[{of(kind)}, {of(kind)}][{self.rng.choice(('0', '1', '1', '2', 'n'))}]",
             lambda: f"{{'a': {of(kind)}, 'b': {self._leaf(kind)}}}.a",
             lambda: f"optional.of({of(kind)}).orValue({of(kind)})",
             lambda: f"[{of(kind)}][?{self.make('int', depth)}].orValue({of(kind)})",
-            lambda: f"{{'a': {of(kind)}}}[?'{self.chance.choice('ab')}'].orValue({of(kind)})",
+            lambda: f"{{'a': {of(kind)}}}[?'{self.rng.choice('ab')}'].orValue({of(kind)})",
             lambda: f"optional.ofNonZeroValue({of(kind)}).or(optional.of({of(kind)})).value()",
             lambda: f"[{of(kind)}].map(w, w)[0]",
             lambda: f"[{of(kind)}, {of(kind)}].filter(w, w != {of(kind)})[0]",
@@ -116,7 +116,7 @@ class Maker:
     def _arithmetic(self, kind: str, depth: int, signs: str) -> list[Any]:
         def two() -> str:
             left, right = self.make(kind, depth), self.make(kind, depth)
-            return f"({left} {self.chance.choice(signs)} {right})"
+            return f"({left} {self.rng.choice(signs)} {right})"
 
         return [two, two, two, *self._shared(kind, depth)]
 
@@ -127,7 +127,7 @@ class Maker:
         return [
             *self._arithmetic("int", depth, "+-*/%"),
             lambda: f"-({self.make('int', depth)})",
-            lambda: f"int({self.make(self.chance.choice(('uint', 'int')), depth)})",
+            lambda: f"int({self.make(self.rng.choice(('uint', 'int')), depth)})",
             lambda: f"size({of('string')})",
             lambda: f"{of('string')}.size()",
             lambda: f"size([{of('int')}, {of('int')}])",
@@ -139,7 +139,7 @@ class Maker:
     def _uint(self, depth: int) -> list[Any]:
         return [
             *self._arithmetic("uint", depth, "+-*/%"),
-            lambda: f"uint({self.make(self.chance.choice(('uint', 'int')), depth)})",
+            lambda: f"uint({self.make(self.rng.choice(('uint', 'int')), depth)})",
             lambda: f"uint({self.make('double', depth)})",
             lambda: f"m[?{self.make('string', depth)}].orValue({self.make('uint', depth)})",
             lambda: "m[?'a'].optMap(w, w / 2u).or(m[?'b']).value()",
@@ -151,7 +151,7 @@ class Maker:
         return [
             *self._arithmetic("double", depth, "+-*/"),
             lambda: f"-{self.make('double', depth)}",
-            lambda: f"double({self.make(self.chance.choice(('uint', 'int', 'double')), depth)})",
+            lambda: f"double({self.make(self.rng.choice(('uint', 'int', 'double')), depth)})",
             lambda: f"q[{self.make('int', depth)}]",
             lambda: f"{{0: {self.make('double', depth)}, 1: x}}[{self.make('int', depth)}]",
             lambda: "double('2.5')",
@@ -163,7 +163,7 @@ class Maker:
 
         return [
             *self._arithmetic("string", depth, "+"),
-            lambda: f"string({of(self.chance.choice(('int', 'uint', 'string')))})",
+            lambda: f"string({of(self.rng.choice(('int', 'uint', 'string')))})",
             lambda: f"string({of('bool')})",
         ]
 
@@ -175,8 +175,8 @@ class Maker:
             return self.make(what, depth)
 
         def compare() -> str:
-            kind = self.chance.choice(SCALARS)
-            sign = self.chance.choice(_ORDER)
+            kind = self.rng.choice(SCALARS)
+            sign = self.rng.choice(_ORDER)
             return f"({of(kind)} {sign} {of(kind)})"
 
         return [
@@ -194,8 +194,8 @@ class Maker:
             *self._shared("bool", depth),
             lambda: f"({self.make('int', depth)} in q)",
             lambda: f"(m[?'a'] == m[?{of('string')}])",
-            lambda: f"has({{'a': {of('int')}}}.{self.chance.choice('ab')})",
-            lambda: f"m[?'{self.chance.choice('ac')}'].hasValue()",
+            lambda: f"has({{'a': {of('int')}}}.{self.rng.choice('ab')})",
+            lambda: f"m[?'{self.rng.choice('ac')}'].hasValue()",
             lambda: f"{of('string')}.matches('^[a-k]*$')",
             lambda: f"([{of('int')}] + [{of('int')}] == [{of('int')}, 0])",
             lambda: f"({{1: {of('int')}}} != {{{self.make('int', depth)}: 2}})",
@@ -204,10 +204,10 @@ class Maker:
         ]
 
     def _loop(self, depth: int) -> str:
-        kind = self.chance.choice(SCALARS)
-        name = self.chance.choice(("w", "z"))
-        elements = ", ".join(self.make(kind, depth - 1) for _ in range(self.chance.randint(1, 3)))
-        macro = self.chance.choice(("all", "exists", "exists_one"))
+        kind = self.rng.choice(SCALARS)
+        name = self.rng.choice(("w", "z"))
+        elements = ", ".join(self.make(kind, depth - 1) for _ in range(self.rng.randint(1, 3)))
+        macro = self.rng.choice(("all", "exists", "exists_one"))
         self.loops.append((name, kind))
         inner = self.make("bool", depth)
         self.loops.pop()

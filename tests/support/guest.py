@@ -1,8 +1,7 @@
-"""Running one script as root on a real kernel, in a machine that is thrown away.
+"""Run a script as root on a real kernel, in a disposable QEMU machine.
 
-QEMU emulates the machine, so that it needs no help of the processor: a boot takes seconds, and
-times inside are not those of hardware. One guest runs at a time: two, side by side on two
-processors, take longer than one after the other.
+QEMU uses software emulation, so KVM is not required and timings differ from hardware. Only one
+guest runs at a time, because concurrent guests are slower on a small host.
 """
 
 import ctypes
@@ -28,14 +27,14 @@ _ROOT = Path(__file__).parents[2]
 _DISK = "if=virtio,format=raw"
 _RESULT_BYTES = 64 << 20
 _PR_SET_PDEATHSIG = 1
-_KILLED = (124, 137)  # as timeout(1) says it
-# An emulated kernel, on a busy machine, may panic while it starts its processors; rarely twice.
+_KILLED = (124, 137)  # exit codes of timeout(1)
+# On a busy host, an emulated kernel occasionally panics while it starts its CPUs.
 _PANIC = b"Kernel panic - not syncing"
-_BOOTS = 3
-#: Of a machine whose time is counted: 2 to the power of its shift.
+_MAX_BOOTS = 3
+#: The virtual time per instruction with QEMU's ``-icount shift=1``.
 NS_PER_INSTRUCTION = 2
 
-#: What an installed memqos consists of.
+#: The packages to copy into the guest.
 _PACKAGES = (
     "memqos",
     "memqos_cli",
@@ -49,19 +48,19 @@ _PACKAGES = (
 
 
 class GuestError(Exception):
-    """The guest gave no answer; the message ends with the end of its console."""
+    """The guest returned no result. The message includes the last lines of its console."""
 
 
 @frozen
 class GuestResult:
-    """What a run left behind.
+    """The result of running a script in the guest.
 
     Attributes:
         status: the script's exit status.
-        stdout: its output.
-        stderr: its complaints.
-        files: what it left in its directory, by path.
-        console: what the kernel said on the console.
+        stdout: its standard output.
+        stderr: its standard error.
+        files: the files in its working directory, by path.
+        console: the kernel console log.
         seconds: from start to power-off.
     """
 
@@ -99,30 +98,30 @@ class Guest:
     ) -> GuestResult:
         """Boot, run a script as root, and power off.
 
-        The script runs in an empty directory and what it leaves there comes back. It finds
+        The script runs in an empty directory whose contents are returned. It has
         `memqos`, `memtool`, Python, bash and busybox on PATH, cgroup v2 mounted, and an empty
         /var/lib/kubelet. A kernel that panics is booted again, twice at most.
 
         Args:
             script: the text of a bash script, or the path of a Python script, which can import
-                those that lie beside it.
-            arguments: of the script.
+                the modules in its directory.
+            arguments: the script's arguments.
             nodes: NUMA nodes; memory and processors are split evenly.
-            memory_mib: memory in all.
+            memory_mib: total memory.
             append: more kernel parameters.
             cgroup_options: mount options of cgroup v2.
             systemd: whether systemd is the first process, and runs the script as a service.
-            files: what the script finds in /job/in, by path.
+            files: files to create in /job/in, by path.
             ports: adds a network, and forwards these loopback ports to those of the guest.
             scratch_mib: the size of an empty disk at /scratch, 0 for none.
-            scratch_mib_per_second: how fast it is read, 0 for as fast as it goes.
+            scratch_mib_per_second: that disk's read limit, 0 for none.
             counted: whether time is counted in instructions, `NS_PER_INSTRUCTION` each, so that a
-                busy host changes no measurement; while the machine idles, none passes outside.
+                busy host does not affect measurements. Idle time is skipped.
             timeout: seconds until the script is killed.
-            boot_timeout: seconds on top of it until the machine is killed.
+            boot_timeout: additional seconds until the machine is killed.
 
         Raises:
-            GuestError: one of them was killed, or there is no answer.
+            GuestError: a timeout expired, or the guest returned no result.
         """
         if isinstance(script, str):
             interpreter, name, scripts = "bash", "script.sh", {"script.sh": script.encode()}
@@ -147,14 +146,14 @@ class Guest:
             *("-append", parameters),
         ]
         with locked(CACHE / "run.lock"):
-            for others in reversed(range(_BOOTS)):
+            for retries_left in reversed(range(_MAX_BOOTS)):
                 with _emptied(CACHE / "run") as work:
                     disks = self._disks(work, job, scratch_mib, scratch_mib_per_second)
                     drives = [word for disk in disks for word in ("-drive", f"{disk},{_DISK}")]
                     serial = ["-serial", f"file:{work / 'console'}"]
                     start = time.monotonic()
                     _boot([*machine, *drives, *serial], work, timeout + boot_timeout)
-                    if others and _panicked(work):
+                    if retries_left and _panicked(work):
                         continue
                     result = _result(work, time.monotonic() - start)
                 break
@@ -185,14 +184,14 @@ class Guest:
 
 
 def prepare_guest() -> Guest:
-    """Make ready to run guests, or skip the test."""
+    """Build or reuse the guest image, or skip the test if that is not possible."""
     image = guest_image()
     return Guest(image, _site(image))
 
 
 @contextmanager
 def _emptied(work: Path) -> Iterator[Path]:
-    shutil.rmtree(work, ignore_errors=True)  # of a run that was killed
+    shutil.rmtree(work, ignore_errors=True)  # left by a run that was killed
     work.mkdir()
     try:
         yield work
@@ -220,7 +219,7 @@ def _network(ports: Mapping[int, int]) -> list[str]:
 
 
 def _boot(command: list[str], work: Path, timeout: int) -> None:
-    """Run QEMU to its end, or ours: timeout(1) ends it when it is told that we are gone."""
+    """Run QEMU until it exits or times out. QEMU is also stopped if this process dies."""
     bounded = ["timeout", "--signal=KILL", str(timeout + 5), *command]
     with (work / "qemu").open("w") as log:
         process = subprocess.Popen(
@@ -254,19 +253,19 @@ def _end_with_parent() -> None:
 def _result(work: Path, seconds: float) -> GuestResult:
     try:
         with tarfile.open(work / "out") as tar:
-            found = {
+            files = {
                 member.name: file.read()
                 for member in tar
                 if member.isreg() and (file := tar.extractfile(member))
             }
-        status = int(found["status"])
+        status = int(files["status"])
     except (tarfile.TarError, KeyError, ValueError):
         raise GuestError(f"no answer{_tail(work)}") from None
     return GuestResult(
         status,
-        found["stdout"].decode("utf-8", "replace"),
-        found["stderr"].decode("utf-8", "replace"),
-        {name[4:]: data for name, data in found.items() if name.startswith("out/")},
+        files["stdout"].decode("utf-8", "replace"),
+        files["stderr"].decode("utf-8", "replace"),
+        {name[4:]: data for name, data in files.items() if name.startswith("out/")},
         (work / "console").read_bytes().decode("utf-8", "replace"),
         seconds,
     )

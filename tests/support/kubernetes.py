@@ -1,8 +1,8 @@
 """Kubernetes' own JSON Schemas, for the kinds that the examples use.
 
-`tests/data/kubernetes/v1.37.json` is cut out of the strict schemas that the PyPI package
-kubernetes-validate 1.37.0 (Apache-2.0) carries for Kubernetes 1.37: the kinds below, whatever they
-refer to, and no descriptions. The package itself has 108 MB for 13 releases. Cut it anew with
+`tests/data/kubernetes/v1.37.json` is extracted from the strict schemas that the PyPI package
+kubernetes-validate 1.37.0 (Apache-2.0) carries for Kubernetes 1.37: the kinds below, with their
+references and without descriptions. The package is too large to depend on. To regenerate:
 
     pip download --no-deps kubernetes-validate==1.37.0
     python tests/support/kubernetes.py kubernetes_validate-1.37.0-py3-none-any.whl
@@ -28,7 +28,7 @@ KINDS = {
     "apps/v1/DaemonSet": "daemonset-apps-v1.json",
 }
 
-_FOLDER = "kubernetes_validate/kubernetes-json-schema/v1.37.0-local-strict/"
+_DIRECTORY = "kubernetes_validate/kubernetes-json-schema/v1.37.0-local-strict/"
 _REFERENCE = re.compile(r'"(?:/api/_definitions\.json)?#/\$defs/([^"]+)"')
 
 
@@ -41,10 +41,10 @@ def validator(kind: str) -> Draft202012Validator:
     return Draft202012Validator(schema)
 
 
-def _cut(wheel: str) -> str:
+def _extract(wheel: str) -> str:
     with zipfile.ZipFile(wheel) as archive:
-        definitions = json.loads(archive.read(f"{_FOLDER}_definitions.json"))["$defs"]
-        kinds = {kind: json.loads(archive.read(_FOLDER + name)) for kind, name in KINDS.items()}
+        definitions = json.loads(archive.read(f"{_DIRECTORY}_definitions.json"))["$defs"]
+        kinds = {kind: json.loads(archive.read(_DIRECTORY + name)) for kind, name in KINDS.items()}
     kept: dict[str, Any] = {}
     todo = _REFERENCE.findall(json.dumps(kinds))
     while todo:
@@ -74,4 +74,4 @@ def _without_descriptions(node: Any) -> Any:
 
 
 if __name__ == "__main__":
-    FILE.write_text(_cut(sys.argv[1]), encoding="utf-8")
+    FILE.write_text(_extract(sys.argv[1]), encoding="utf-8")

@@ -1,4 +1,4 @@
-"""What tests need of the network: the machine itself, at 127.0.0.1."""
+"""A marker for tests that need the loopback interface."""
 
 import socket
 

@@ -1,4 +1,4 @@
-"""Running memqos: in this process where only its answer matters, else as a program."""
+"""Run memqos in the test process or as a subprocess."""
 
 import io
 import json
@@ -16,13 +16,13 @@ from memqos.adapters.package_data import schema_text
 from memqos_cli.run import run
 
 
-#: The installed entry point, beside the interpreter that runs the tests.
+#: The installed entry point, next to the interpreter that runs the tests.
 PROGRAM = Path(sys.executable).with_name("memqos")
 
 
 @frozen
 class Answer:
-    """What a run left behind."""
+    """The exit code, standard output and standard error of a run."""
 
     code: int
     out: str
@@ -47,7 +47,7 @@ def validator(kind: str) -> Draft202012Validator:
 def memqos(*arguments: str | Path, stdin: bytes = b"") -> Answer:
     """Run memqos in this process."""
     out, err = (io.TextIOWrapper(io.BytesIO(), encoding="utf-8") for _ in range(2))
-    before = sys.stdin
+    original_stdin = sys.stdin
     sys.stdin = io.TextIOWrapper(io.BytesIO(stdin), encoding="utf-8")
     try:
         with redirect_stdout(out), redirect_stderr(err):
@@ -55,15 +55,15 @@ def memqos(*arguments: str | Path, stdin: bytes = b"") -> Answer:
             out.flush()
             err.flush()
     finally:
-        sys.stdin = before
-    texts = [stream.buffer.getvalue().decode() for stream in (out, err)]
-    return Answer(code, texts[0], texts[1])
+        sys.stdin = original_stdin
+    outputs = [stream.buffer.getvalue().decode() for stream in (out, err)]
+    return Answer(code, outputs[0], outputs[1])
 
 
 def run_program(*arguments: str | Path, **options: Any) -> subprocess.CompletedProcess[str]:
     """Run the installed program."""
     options = {"capture_output": True, "text": True, "timeout": 60} | options
-    done: subprocess.CompletedProcess[str] = subprocess.run(
+    result: subprocess.CompletedProcess[str] = subprocess.run(
         [PROGRAM, *arguments], check=False, **options
     )
-    return done
+    return result

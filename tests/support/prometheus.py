@@ -1,4 +1,4 @@
-"""A real Prometheus on samples of a fixed day: nothing is scraped, and nobody waits."""
+"""Run a real Prometheus on backfilled samples, so that tests never wait for a scrape."""
 
 import re
 import subprocess
@@ -14,36 +14,38 @@ _ADDRESS = re.compile(r'msg="Listening on" address=(\S+)')
 
 
 def labelled(text: str, labels: Mapping[str, str], times: Iterable[int]) -> Iterator[str]:
-    """Give each sample of a text exposition the labels of its target, once for each time."""
-    more = ",".join(f'{name}="{value}"' for name, value in labels.items())
+    """Add target labels to each sample of an exposition, and repeat it for each timestamp."""
+    target_labels = ",".join(f'{name}="{value}"' for name, value in labels.items())
     stamps = tuple(times)
     for line in text.splitlines():
         if line.startswith("#"):
             continue
         series, value = line.rsplit(" ", 1)
-        name, _, own = series.partition("{")
-        series = f"{name}{{{own[:-1] + ',' if own else ''}{more}}}"
+        name, _, sample_labels = series.partition("{")
+        series = f"{name}{{{sample_labels[:-1] + ',' if sample_labels else ''}{target_labels}}}"
         yield from (f"{series} {value} {stamp}" for stamp in stamps)
 
 
 def fill(data: Path, lines: Iterable[str]) -> None:
-    """Put samples into the folder of a Prometheus that does not run."""
+    """Backfill samples into the data directory of a stopped Prometheus."""
     file = data.with_suffix(".openmetrics")
     file.write_text("\n".join([*lines, "# EOF\n"]), encoding="utf-8")
-    done = run_tool("promtool", "tsdb", "create-blocks-from", "openmetrics", str(file), str(data))
-    assert done.returncode == 0, done.stderr
+    result = run_tool(
+        "promtool", "tsdb", "create-blocks-from", "openmetrics", str(file), str(data)
+    )
+    assert result.returncode == 0, result.stderr
 
 
 def record(url: str, rules: Path, start: int, data: Path) -> None:
-    """Put what rules give once within five minutes into the folder of another Prometheus."""
+    """Evaluate recording rules at `url` over five minutes, and store the results in `data`."""
     command = ["tsdb", "create-blocks-from", "rules", f"--url={url}", f"--output-dir={data}"]
-    done = run_tool("promtool", *command, f"--start={start}", f"--end={start + 300}", str(rules))
-    assert done.returncode == 0, done.stderr
+    result = run_tool("promtool", *command, f"--start={start}", f"--end={start + 300}", str(rules))
+    assert result.returncode == 0, result.stderr
 
 
 @contextmanager
 def prometheus(data: Path) -> Iterator[str]:
-    """Run a Prometheus on a folder, and give its URL."""
+    """Run Prometheus on a data directory and yield its URL."""
     config = data.with_suffix(".yaml")
     config.write_text("global: {}\n")
     command = [
@@ -58,8 +60,8 @@ def prometheus(data: Path) -> Iterator[str]:
         address, log = None, []
         for line in process.stderr:
             log.append(line)
-            found = _ADDRESS.search(line)
-            address = found[1] if found else address
+            match = _ADDRESS.search(line)
+            address = match[1] if match else address
             if _READY in line:
                 break
         assert address, "".join(log)

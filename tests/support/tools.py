@@ -1,7 +1,6 @@
-"""Programs of Debian packages that tests run where they can be had, and skip where not.
+"""Locate external programs for tests, and skip the test if one is unavailable.
 
-A program on PATH is taken. Else, for root on a Debian, it is unpacked, not installed, from its
-package into `.cache/tools`, once. All waiting is bounded.
+PATH is searched first. For root on Debian, a missing program is unpacked into `.cache/tools`.
 """
 
 import fcntl
@@ -19,7 +18,7 @@ import pytest
 
 CACHE = Path(__file__).parents[2] / ".cache" / "tools"
 
-#: Program to the Debian packages that hold it and the libraries of its own; the first names it.
+#: The Debian package of each program, followed by the packages that it needs.
 PACKAGES = {
     "busybox": ("busybox-static",),
     "containerd": ("containerd", "runc", "libseccomp2"),
@@ -37,21 +36,21 @@ _RETRY_SECONDS = 600
 
 @cache
 def tool(name: str) -> str:
-    """Return the path of a program, or skip the test that asks for it."""
-    beside = Path(sys.executable).with_name(name)
-    found = shutil.which(name) or (str(beside) if beside.exists() else None)
-    if found is None and name in PACKAGES:
-        found = _unpacked(name)
-    if found is None:
+    """Return the path of a program, or skip the test if it is unavailable."""
+    in_venv = Path(sys.executable).with_name(name)
+    path = shutil.which(name) or (str(in_venv) if in_venv.exists() else None)
+    if path is None and name in PACKAGES:
+        path = _unpacked(name)
+    if path is None:
         packages = " ".join(PACKAGES.get(name, ()))
-        pytest.skip(f"no {name} here" + (f"; Debian has it in {packages}" if packages else ""))
-    return found
+        pytest.skip(f"{name} not found" + (f"; install {packages}" if packages else ""))
+    return path
 
 
 def run_tool(
     name: str, *arguments: str | Path, **options: str
 ) -> subprocess.CompletedProcess[str]:
-    """Run a program, in `cwd`, with `input`."""
+    """Run a program and capture its output. Accepts the options `cwd` and `input`."""
     return subprocess.run(
         [tool(name), *arguments],
         check=False,
@@ -65,23 +64,23 @@ def run_tool(
 
 
 def conda_program(name: str, package: str) -> Path:
-    """Return a program from a package of conda-forge, or skip the test that asks for it."""
+    """Install a program from conda-forge and return its path, or skip the test."""
     micromamba = shutil.which("micromamba")
     if micromamba is None:
-        pytest.skip(f"no micromamba here, which installs {name} from conda-forge")
-    folder = CACHE / package
-    if not folder.exists():
+        pytest.skip(f"micromamba is needed to install {name} from conda-forge")
+    prefix = CACHE / package
+    if not prefix.exists():
         command = [micromamba, "create", "--yes", "--channel", "conda-forge", package]
         try:
-            _run([*command, "--prefix", f"{folder}.partial"], Path(), _DOWNLOAD_SECONDS)
+            _run([*command, "--prefix", f"{prefix}.partial"], Path(), _DOWNLOAD_SECONDS)
         except subprocess.SubprocessError:
-            pytest.skip(f"conda-forge does not give {package}")
-        Path(f"{folder}.partial").rename(folder)
-    return folder / "bin" / name
+            pytest.skip(f"cannot install {package} from conda-forge")
+        Path(f"{prefix}.partial").rename(prefix)
+    return prefix / "bin" / name
 
 
 def tool_environment(name: str) -> dict[str, str]:
-    """Return variables with which a program finds the programs and libraries that came with it."""
+    """Return the environment in which an unpacked program finds its helpers and libraries."""
     environment = dict(os.environ)
     path = Path(tool(name))
     if path.is_relative_to(CACHE):
@@ -99,8 +98,8 @@ def _unpacked(name: str) -> str | None:
     package = PACKAGES[name][0]
     target = CACHE / package
     with (CACHE / f".{package}.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # of several workers, one fetches and the others wait
-        if not target.exists() and not _failed_lately(package):
+        fcntl.flock(lock, fcntl.LOCK_EX)  # only one test worker downloads
+        if not target.exists() and not _failed_recently(package):
             try:
                 _fetch(PACKAGES[name], target)
             except (OSError, subprocess.SubprocessError):
@@ -108,7 +107,7 @@ def _unpacked(name: str) -> str | None:
     return next((str(path) for path in target.glob(f"usr/bin/{name}")), None)
 
 
-def _failed_lately(package: str) -> bool:
+def _failed_recently(package: str) -> bool:
     try:
         failed = (CACHE / f".{package}.failed").stat().st_mtime
     except FileNotFoundError:
@@ -117,7 +116,7 @@ def _failed_lately(package: str) -> bool:
 
 
 def _fetch(packages: tuple[str, ...], target: Path) -> None:
-    """Download with the system's package lists, else with lists of our own."""
+    """Download and unpack packages. If that fails, retry with fresh, private package lists."""
     work = CACHE / f".{packages[0]}.work"
     shutil.rmtree(work, ignore_errors=True)
     (work / "lists/partial").mkdir(parents=True)
@@ -132,12 +131,12 @@ def _fetch(packages: tuple[str, ...], target: Path) -> None:
         _run([*apt, *own, "download", *packages], work / "debs", _DOWNLOAD_SECONDS)
     for package in sorted((work / "debs").glob("*.deb")):
         _run(["dpkg-deb", "--extract", str(package), str(work / "root")], work, 60)
-    _tidy_links(work / "root")
+    _merge_usr(work / "root")
     (work / "root").rename(target)
     shutil.rmtree(work)
 
 
-def _tidy_links(root: Path) -> None:
+def _merge_usr(root: Path) -> None:
     """Merge /bin and /lib into /usr, as Debian does when it installs."""
     for name in ("bin", "lib"):
         if (root / name).is_dir():

@@ -1,4 +1,4 @@
-"""The vectors in tests/data/vectors, read once, and the values they describe."""
+"""Load the test vectors in tests/data/vectors and convert them to library types."""
 
 import base64
 import json
@@ -40,7 +40,7 @@ def named(name: str) -> list[Any]:
 
 
 def fnv1a(data: bytes) -> int:
-    """Hash as the checkpoint does; a second implementation, to test the first with."""
+    """Compute the 32-bit FNV-1a hash, independently of the library."""
     value = 0x811C9DC5
     for byte in data:
         value = (value ^ byte) * 0x01000193 % 2**32
@@ -62,13 +62,13 @@ def content(document: object) -> CheckpointContent:
 
 
 def checksum_bytes(case: Case) -> bytes:
-    """Return the file of a case of checksum.json."""
+    """Return the checkpoint file of a checksum.json case."""
     text = case["checkpoint_json_text"]
     return base64.b64decode(case["checkpoint_b64"]) if text is None else text.encode()
 
 
 def file_text(case: Case) -> str | None:
-    """Return the checkpoint file of a case of validate.json, None for no file."""
+    """Return the checkpoint file of a validate.json case, None for no file."""
     checkpoint = case["checkpoint"]
     if checkpoint is None:
         return None
@@ -76,12 +76,12 @@ def file_text(case: Case) -> str | None:
 
 
 def machine(case: Case) -> Machine:
-    """Return the machine of a case of validate.json."""
+    """Return the machine of a validate.json case."""
     return machine_of(case["machine"]["nodes"])
 
 
 def machine_of(documents: Iterable[Case]) -> Machine:
-    """Return the machine with these nodes, as validate.json and judge/ write them."""
+    """Build a machine from NUMA nodes in the format of validate.json."""
     nodes = tuple(
         NUMANode(
             node["id"],
@@ -103,7 +103,7 @@ def reservations(case: Case) -> list[tuple[int, dict[str, int]]]:
 
 
 def node_reservation(case: Case) -> dict[str, int]:
-    """Return what Node Allocatable sets aside, in bytes."""
+    """Return the Node Allocatable reservation for each resource, in bytes."""
     if case["system_reserved"] is None:
         return dict(case["reserved_config"]["node_allocatable_reservation"])
     totals: dict[str, int] = {}
@@ -114,19 +114,19 @@ def node_reservation(case: Case) -> dict[str, int]:
 
 
 def policy_options(case: Case) -> dict[str, str]:
-    """Return memoryManagerPolicyOptions; a case may give the bound in place of them."""
+    """Return memoryManagerPolicyOptions, using the case's `tolerance_bytes` if it is set."""
     if case.get("tolerance_bytes"):
         return {DRIFT_TOLERANCE: str(case["tolerance_bytes"])}
     return dict(case.get("policy_options") or {})
 
 
 def gates(case: Case) -> dict[str, bool]:
-    """Return the feature gates; a bound needs its own."""
+    """Return the feature gates, with the drift gate enabled if the case sets a tolerance."""
     return dict(case["gates"]) | ({GATE: True} if case.get("tolerance_bytes") else {})
 
 
 def settings(case: Case) -> MemoryManagerConfig:
-    """Return kubelet's settings of a case of validate.json."""
+    """Return the Memory Manager configuration of a validate.json case."""
     reserved = tuple(
         MemoryReservation(node, {name: bytes_quantity(value) for name, value in limits.items()})
         for node, limits in reservations(case)
@@ -144,12 +144,12 @@ def settings(case: Case) -> MemoryManagerConfig:
 
 
 def checkpoint(case: Case) -> LoadedCheckpoint | LoadFailure | None:
-    """Return the checkpoint of a case of validate.json as 1.38 loads it."""
+    """Return the checkpoint of a validate.json case as 1.38 loads it."""
     text = file_text(case)
     return None if text is None else load(text.encode(), minor_version=38)
 
 
 def image(case: Case) -> KernelImage | None:
-    """Return the kernel image of a case of validate.json."""
+    """Return the kernel image of a validate.json case."""
     text = case.get("iomem")
     return None if text is None else parse_iomem(text)

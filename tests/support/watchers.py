@@ -1,4 +1,4 @@
-"""Running the scripts about OOM watchers in the guest."""
+"""Run the OOM watcher scripts in the guest."""
 
 import json
 from collections.abc import Mapping
@@ -20,21 +20,21 @@ def run_watchers(
     systemd: bool = False,
     counted: bool = False,
 ) -> dict[str, Any]:
-    """Run a script of tests/guest/scripts on a small node with a slow disk; return its answer.
+    """Run a script on a small guest with a slow disk, and return its JSON result.
 
-    The slow disk makes it hurt to read again what was in memory.
+    The slow disk makes page cache refaults cause memory pressure.
 
     Args:
         guest: the machine.
-        script: its file name.
-        arguments: its own.
-        timeout: seconds until it is killed.
-        files: what it finds beside itself, by name.
+        script: a file name in tests/guest/scripts.
+        arguments: the script's arguments.
+        timeout: seconds until the script is killed.
+        files: input files for the script, by name.
         systemd: whether systemd is the first process.
         counted: whether time is counted in instructions.
 
     Raises:
-        GuestError: there is no answer.
+        GuestError: the guest returned no result.
         RuntimeError: the script failed.
     """
     result = guest.run(
@@ -49,12 +49,12 @@ def run_watchers(
         counted=counted,
         timeout=timeout,
     )
-    complaints = "".join(
+    error_logs = "".join(
         f"{name}: {text.decode('utf-8', 'replace')}\n"
         for name, text in sorted(result.files.items())
         if name.endswith(".err") and text
     )
-    told = f"{result.seconds:.1f} s\n{result.stdout}{result.stderr}{complaints}"
+    told = f"{result.seconds:.1f} s\n{result.stdout}{result.stderr}{error_logs}"
     if result.status:
         raise RuntimeError(f"{script}: status {result.status}: {told}")
     answer: dict[str, Any] = json.loads(result.files["answer"])

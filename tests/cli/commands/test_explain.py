@@ -1,4 +1,4 @@
-"""memqos explain, help, version and completion, and the texts of the codes."""
+"""Tests for explain, help, version and completion, and for the code reference."""
 
 from collections.abc import Iterable
 
@@ -25,7 +25,7 @@ from tests.support.program import memqos
 
 
 def prevents_startup(code: FindingCode) -> bool:
-    """Return whether kubelet does not start because of it."""
+    """Return whether a finding with this code prevents kubelet from starting."""
     step = fix(explanation="")
     return Finding(code=code, severity=Severity.ERROR, message="", advice=step).prevents_startup
 
@@ -46,20 +46,18 @@ PAGES: dict[str, Iterable[str]] = {
 
 
 def of_page(page: str) -> list[CodeText]:
-    """Return the texts of a page."""
+    """Return the entries on one reference page."""
     return [text for text in TEXTS if text.page == page]
 
 
 @pytest.mark.parametrize("page", PAGES)
-def test_every_code_has_a_text(page: str) -> None:
-    """Each code that an output can have is explained once in its family, and no other is."""
+def test_every_code_is_explained_exactly_once(page: str) -> None:
     codes = [text.code for text in of_page(page)]
 
     assert sorted(codes) == sorted(set(map(str, PAGES[page])))
 
 
-def test_pages() -> None:
-    """There is no page but those above, and each text is whole."""
+def test_every_entry_has_a_known_page_a_source_and_a_meaning() -> None:
     assert {text.page for text in TEXTS} == set(PAGES)
     for text in TEXTS:
         assert text.source == "memqos" or text.source.startswith("https://"), text.code
@@ -67,8 +65,7 @@ def test_pages() -> None:
 
 
 @pytest.mark.parametrize("text", of_page("oom-config"), ids=lambda text: text.code)
-def test_example_of_a_warning_brings_it(text: CodeText) -> None:
-    """The example of each warning about an OOMConfig is a line that brings this warning."""
+def test_oom_warning_example_triggers_that_warning(text: CodeText) -> None:
     header = "apiVersion: v1alpha1\nkind: OOMConfig\n"
     example = header + text.example.strip("`")
     if text.code == "patch-resets":
@@ -81,8 +78,7 @@ def test_example_of_a_warning_brings_it(text: CodeText) -> None:
     assert text.code in {warning.code for warning in lint_config(config)}
 
 
-def test_explain() -> None:
-    """A code is explained with cause, remedy, example and source; case and dashes do not count."""
+def test_explain_prints_all_sections_and_ignores_case() -> None:
     answer = memqos("explain", "drift_exceeds_bound")
 
     assert answer.code == 0
@@ -92,8 +88,7 @@ def test_explain() -> None:
     assert memqos("explain", "Drift-Exceeds-Bound").out == answer.out
 
 
-def test_explain_what_two_families_have() -> None:
-    """Where two families have a code of the same name, both are explained."""
+def test_ambiguous_code_prints_every_meaning() -> None:
     lines = memqos("explain", "error").out.splitlines()
 
     assert [line for line in lines if line.startswith("error ")] == [
@@ -102,8 +97,7 @@ def test_explain_what_two_families_have() -> None:
     ]
 
 
-def test_explain_lists_all() -> None:
-    """--list has every code at the start of a line."""
+def test_list_includes_every_code() -> None:
     answer = memqos("explain", "--list")
 
     assert {line.split(" ")[0] for line in answer.out.splitlines()} >= {t.code for t in TEXTS}
@@ -119,23 +113,20 @@ def test_explain_lists_all() -> None:
         (["oom", "--list"], "pass either a CODE or --list"),
     ],
 )
-def test_explain_wrong_usage(arguments: list[str], hint: str) -> None:
-    """A code that is not there brings the nearest one."""
+def test_unknown_or_missing_code_exits_2_with_a_hint(arguments: list[str], hint: str) -> None:
     answer = memqos("explain", *arguments)
 
     assert (answer.code, answer.out, answer.err.count("\n")) == (2, "", 1)
     assert hint in answer.err
 
 
-def test_help() -> None:
-    """Help is what --help prints, but has all options of a command."""
+def test_help_command_matches_the_help_option() -> None:
     assert memqos("help").out == memqos("--help").out
     assert "--debug" in memqos("help", "snapshot").out
     assert memqos("help", "snapshoot").code == 2
 
 
-def test_version() -> None:
-    """The version is that of the package."""
+def test_version_command_prints_the_package_version() -> None:
     assert memqos("version").out == memqos("--version").out == f"memqos, version {__version__}\n"
 
 
@@ -146,16 +137,14 @@ def test_version() -> None:
         (["explain"], ["recursiveprot-missing", "refused"]),
     ],
 )
-def test_completion_of_names(words: list[str], expected: list[str]) -> None:
-    """What a command takes is completed: a command, or a code."""
-    found = ShellComplete(cli, {}, "memqos", "").get_completions(words, "re")
+def test_shell_completes_commands_and_codes(words: list[str], expected: list[str]) -> None:
+    completions = ShellComplete(cli, {}, "memqos", "").get_completions(words, "re")
 
-    assert set(expected) <= {item.value for item in found}
+    assert set(expected) <= {item.value for item in completions}
 
 
 @pytest.mark.parametrize("shell", ["fish", "zsh"])
-def test_completion(shell: str) -> None:
-    """The script asks memqos for completions by the variable that click reads."""
+def test_completion_script_sets_the_click_variable(shell: str) -> None:
     answer = memqos("completion", shell)
 
     assert answer.code == 0

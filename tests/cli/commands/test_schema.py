@@ -1,4 +1,4 @@
-"""memqos schema, and the schemas themselves."""
+"""Tests for the schema command and the JSON Schemas."""
 
 import json
 from collections import Counter
@@ -21,8 +21,7 @@ from memqos.oom.victim import Eligibility, Preference
 from tests.support.program import memqos
 
 
-def test_kinds() -> None:
-    """Without a kind the kinds are listed, one a line."""
+def test_schema_without_an_argument_lists_the_kinds() -> None:
     answer = memqos("schema")
 
     assert answer.code == 0
@@ -31,8 +30,7 @@ def test_kinds() -> None:
 
 
 @pytest.mark.parametrize("kind", schema_kinds())
-def test_schema(kind: str) -> None:
-    """Each schema is valid, closed, and names its kind and version."""
+def test_schema_is_valid_and_rejects_unknown_fields(kind: str) -> None:
     answer = memqos("schema", kind)
 
     schema = json.loads(answer.out)
@@ -49,7 +47,7 @@ AUDIT = ("CgroupAudit", "EventDeltas")
 
 
 @pytest.mark.parametrize(
-    ("kind", "place", "words"),
+    ("kind", "path", "values"),
     [
         ("CheckpointValidation", "$defs.reason", Reason),
         ("CheckpointValidation", "$defs.verdict", Verdict),
@@ -74,21 +72,20 @@ AUDIT = ("CgroupAudit", "EventDeltas")
         ),
     ],
 )
-def test_enums(kind: str, place: str, words: Iterable[str | None]) -> None:
-    """The words in the schema are exactly those of the library."""
-    found = reduce(getitem, place.split("."), json.loads(schema_text(kind)))
+def test_schema_enum_matches_the_library(
+    kind: str, path: str, values: Iterable[str | None]
+) -> None:
+    definition = reduce(getitem, path.split("."), json.loads(schema_text(kind)))
 
-    assert Counter(found["enum"]) == Counter(word and str(word) for word in words)
+    assert Counter(definition["enum"]) == Counter(value and str(value) for value in values)
 
 
 @pytest.mark.parametrize("kind", AUDIT)
-def test_codes_of_an_audit(kind: str) -> None:
-    """Each is one of the library."""
+def test_audit_schema_lists_only_known_codes(kind: str) -> None:
     assert set(json.loads(schema_text(kind))["$defs"]["code"]["enum"]) <= set(FindingCode)
 
 
-def test_unknown_kind() -> None:
-    """A kind that is not there is wrong usage."""
+def test_unknown_kind_exits_2() -> None:
     answer = memqos("schema", "../schemas/DriftTolerance")
 
     assert (answer.code, answer.out, answer.err.count("\n")) == (2, "", 1)

@@ -1,4 +1,4 @@
-"""Settings of .memqos.yaml and of variables, and findings that somebody has judged."""
+"""Tests for option defaults and finding suppressions."""
 
 import json
 import os
@@ -23,8 +23,8 @@ KUBELET = "kind: KubeletConfiguration\nmemoryReservationPolicy: TieredReservatio
 
 
 @pytest.fixture
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Make a project whose pod requests one byte, which is a warning."""
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Create a project whose pod triggers the request-below-page warning."""
     (tmp_path / "pod.yaml").write_text(POD.format(name="web", ignore=""))
     (tmp_path / "kubelet.yaml").write_text(KUBELET)
     (tmp_path / ".memqos.yaml").write_text("kubelet-config: kubelet.yaml\ncapacity: memory=4Gi\n")
@@ -33,13 +33,12 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def plan(*options: str, file: str = "pod.yaml") -> Answer:
-    """Plan, and fail on a request of less than a page."""
+    """Run plan-cgroups with --fail-on request-below-page."""
     return memqos("plan-cgroups", "-f", file, "--fail-on", "request-below-page", *options)
 
 
-@pytest.mark.usefixtures("folder")
-def test_file_sets_options() -> None:
-    """What the file sets holds, and is said."""
+@pytest.mark.usefixtures("directory")
+def test_settings_file_is_applied_and_reported() -> None:
     answer = plan()
 
     assert answer.code == 1
@@ -47,9 +46,10 @@ def test_file_sets_options() -> None:
     assert "node-allocatable" not in answer.out
 
 
-@pytest.mark.usefixtures("folder")
-def test_precedence(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The command line goes before a variable, and that before the file."""
+@pytest.mark.usefixtures("directory")
+def test_command_line_overrides_environment_which_overrides_file(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     assert plan("-o", "json").json["nodeAllocatableBytes"] == 4 << 30
     answer = plan("--capacity=memory=2Gi")
     assert "memqos: .memqos.yaml sets kubelet-config\n" in answer.err
@@ -57,8 +57,8 @@ def test_precedence(monkeypatch: pytest.MonkeyPatch) -> None:
     answer = plan("-o", "json")
     assert answer.json["nodeAllocatableBytes"] == 8 << 30
     assert "memqos: .memqos.yaml sets kubelet-config\n" in answer.err
-    found = plan("-o", "json", "--capacity", "memory=2Gi").json
-    assert found["nodeAllocatableBytes"] == 2 << 30
+    document = plan("-o", "json", "--capacity", "memory=2Gi").json
+    assert document["nodeAllocatableBytes"] == 2 << 30
 
 
 @pytest.mark.parametrize(
@@ -80,9 +80,8 @@ def test_precedence(monkeypatch: pytest.MonkeyPatch) -> None:
         ("ignore: [{cod: oom, reason: x}]", "'cod' is not one of code, object and reason"),
     ],
 )
-def test_wrong_file(folder: Path, text: str, message: str) -> None:
-    """A file that cannot be understood is refused, with what was expected."""
-    (folder / ".memqos.yaml").write_text(text)
+def test_invalid_settings_file_exits_3(directory: Path, text: str, message: str) -> None:
+    (directory / ".memqos.yaml").write_text(text)
 
     answer = plan()
 
@@ -91,10 +90,9 @@ def test_wrong_file(folder: Path, text: str, message: str) -> None:
     assert message in answer.err
 
 
-def test_a_link_that_leads_nowhere(folder: Path) -> None:
-    """Settings that somebody meant to have are not left out in silence."""
-    (folder / ".memqos.yaml").unlink()
-    (folder / ".memqos.yaml").symlink_to("gone")
+def test_dangling_settings_symlink_exits_3(directory: Path) -> None:
+    (directory / ".memqos.yaml").unlink()
+    (directory / ".memqos.yaml").symlink_to("gone")
 
     answer = plan()
 
@@ -102,23 +100,21 @@ def test_a_link_that_leads_nowhere(folder: Path) -> None:
     assert answer.err == "memqos: .memqos.yaml: No such file or directory\n"
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
-def test_file_of_somebody_else(folder: Path) -> None:
-    """In a directory like /tmp, a file that another user left there is refused."""
-    os.chown(folder / ".memqos.yaml", 12345, 12345)
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can change a file's owner")
+def test_other_users_file_in_world_writable_directory_is_rejected(directory: Path) -> None:
+    os.chown(directory / ".memqos.yaml", 12345, 12345)
     assert plan().code == 1
-    folder.chmod(0o1777)
+    directory.chmod(0o1777)
     assert "owned by another user" in plan().err
 
 
 @pytest.mark.parametrize(
     "command", ["rebaseline-checkpoint", "validate-checkpoint", "forecast-reboot", "report-drift"]
 )
-def test_commands_that_decide_about_a_node_take_no_settings(
-    folder: Path, monkeypatch: pytest.MonkeyPatch, command: str
+def test_checkpoint_commands_ignore_settings(
+    directory: Path, monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
-    """Neither the file nor a variable reaches --write, --kill or what holds back a reboot."""
-    (folder / ".memqos.yaml").write_text("output: json\nkubelet-version: '1.30'\n")
+    (directory / ".memqos.yaml").write_text("output: json\nkubelet-version: '1.30'\n")
     for name, value in {"WRITE": "1", "KILL": "1", "OUTPUT": "json"}.items():
         monkeypatch.setenv(f"MEMQOS_{name}", value)
     node = Path(__file__).parents[3] / "examples" / "kep-6232"
@@ -131,9 +127,8 @@ def test_commands_that_decide_about_a_node_take_no_settings(
 
 
 @pytest.mark.parametrize("name", ["Pod/default/web", "*", "Pod/*"])
-def test_ignored_by_file(folder: Path, name: str) -> None:
-    """A finding with a reason to ignore it is left out, which is said; --no-ignores shows it."""
-    with (folder / ".memqos.yaml").open("a") as file:
+def test_ignore_rule_suppresses_and_reports_the_finding(directory: Path, name: str) -> None:
+    with (directory / ".memqos.yaml").open("a") as file:
         file.write(f"ignore: [{{code: request-below-page, object: '{name}', reason: a test}}]\n")
 
     answer = plan()
@@ -143,22 +138,20 @@ def test_ignored_by_file(folder: Path, name: str) -> None:
     assert plan("--no-ignores").code == 1
 
 
-def test_ignored_by_annotation(folder: Path) -> None:
-    """An annotation speaks for its own object only, and needs a reason."""
+def test_annotation_covers_only_its_pod_and_requires_a_reason(directory: Path) -> None:
     ignored = POD.format(name="api", ignore="request-below-page: a test")
-    (folder / "pod.yaml").write_text(ignored)
+    (directory / "pod.yaml").write_text(ignored)
     assert plan().code == 0
-    (folder / "pod.yaml").write_text(f"{ignored}---\n{POD.format(name='web', ignore='')}")
+    (directory / "pod.yaml").write_text(f"{ignored}---\n{POD.format(name='web', ignore='')}")
     assert plan().code == 1
-    (folder / "pod.yaml").write_text(POD.format(name="api", ignore="request-below-page"))
+    (directory / "pod.yaml").write_text(POD.format(name="api", ignore="request-below-page"))
     assert plan().code == 3
 
 
-def test_ignored_by_the_annotation_of_a_template(folder: Path) -> None:
-    """It is that of the pods which the workload makes."""
+def test_pod_template_annotation_suppresses_the_finding(directory: Path) -> None:
     pod = yaml.safe_load(POD.format(name="api", ignore="request-below-page: a test"))
     workload = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "api"}}
-    (folder / "pod.yaml").write_text(json.dumps({**workload, "spec": {"template": pod}}))
+    (directory / "pod.yaml").write_text(json.dumps({**workload, "spec": {"template": pod}}))
 
     answer = plan()
 
@@ -166,36 +159,37 @@ def test_ignored_by_the_annotation_of_a_template(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("place", ["file", "annotation"])
-def test_audit_ignores_by_the_name_of_the_pod(folder: Path, place: str) -> None:
-    """In an audit, a pod is called as the PodList calls it, not by its cgroup."""
+def test_audit_matches_ignore_rules_by_pod_name(directory: Path, place: str) -> None:
     uid = "5f0c9a1e-0001-4b6d-9c3a-0d2e6f7a0001"
     meta: dict[str, object] = {"name": "db-0", "namespace": "shop", "uid": uid}
     if place == "annotation":
         meta["annotations"] = {"memqos/ignore": "min-equals-max: writes no files"}
     pod = {"kind": "Pod", "metadata": meta}
-    (folder / "pods.json").write_text(json.dumps({**pod, "spec": {"containers": [{"name": "c"}]}}))
+    (directory / "pods.json").write_text(
+        json.dumps({**pod, "spec": {"containers": [{"name": "c"}]}})
+    )
     tree = Path(__file__).parents[3] / "examples" / "memory-qos.tar.gz"
     audit = ("audit-cgroups", "--root", tree, "-f", "pods.json", "-o", "json")
     if place == "file":
-        (folder / ".memqos.yaml").write_text(
+        (directory / ".memqos.yaml").write_text(
             "ignore: [{code: min-equals-max, object: shop/db-0, reason: writes no files}]"
         )
 
-    found = [
+    paths = [
         {item["path"] for item in memqos(*audit, *more).json["findings"] if "min-" in item["code"]}
         for more in ([], ["--no-ignores"])
     ]
 
-    assert found[0] == set()
-    assert all(uid.replace("-", "_") in path for path in found[1])
-    assert len(found[1]) == 1
+    assert paths[0] == set()
+    assert all(uid.replace("-", "_") in path for path in paths[1])
+    assert len(paths[1]) == 1
 
 
-def test_an_audit_goes_on_with_a_bad_annotation(folder: Path) -> None:
-    """The pod of one tenant must not keep the answer from the others."""
+def test_audit_continues_after_an_invalid_annotation(directory: Path) -> None:
+    """One tenant's pod must not block the audit of a node."""
     metadata = {"name": "a", "uid": "u", "annotations": {"memqos/ignore": "min-equals-max"}}
     pod = {"kind": "Pod", "metadata": metadata, "spec": {"containers": [{"name": "c"}]}}
-    (folder / "pods.json").write_text(json.dumps(pod))
+    (directory / "pods.json").write_text(json.dumps(pod))
     tree = Path(__file__).parents[3] / "examples" / "memory-qos.tar.gz"
 
     answer = memqos("audit-cgroups", "--root", tree, "-f", "pods.json")
@@ -207,20 +201,20 @@ def test_an_audit_goes_on_with_a_bad_annotation(folder: Path) -> None:
     )
 
 
-def test_refusals_cannot_be_ignored(folder: Path) -> None:
-    """That kubelet does not start is shown whatever the file says."""
-    (folder / "kubelet.yaml").write_text("kind: KubeletConfiguration\nmemoryThrottlingFactor: 7\n")
-    with (folder / ".memqos.yaml").open("a") as file:
+def test_kubelet_startup_error_cannot_be_ignored(directory: Path) -> None:
+    (directory / "kubelet.yaml").write_text(
+        "kind: KubeletConfiguration\nmemoryThrottlingFactor: 7\n"
+    )
+    with (directory / ".memqos.yaml").open("a") as file:
         file.write("ignore: [{code: factor-range, reason: a test}]\n")
 
     assert plan().code == 1
 
 
-def test_baseline(folder: Path) -> None:
-    """Only what the baseline does not have counts."""
-    (folder / "baseline.json").write_text(plan("-o", "json").out)
+def test_baseline_suppresses_only_existing_findings(directory: Path) -> None:
+    (directory / "baseline.json").write_text(plan("-o", "json").out)
     assert plan("--baseline", "baseline.json").code == 0
-    (folder / "new.yaml").write_text(POD.format(name="new", ignore=""))
+    (directory / "new.yaml").write_text(POD.format(name="new", ignore=""))
 
     answer = plan("--baseline", "baseline.json", "-f", "new.yaml", "-o", "json")
 
@@ -228,10 +222,9 @@ def test_baseline(folder: Path) -> None:
     assert [item["pod"] for item in json.loads(answer.out)["warnings"]] == ["Pod/default/new"]
 
 
-def test_baseline_of_several_runs(folder: Path) -> None:
-    """Documents one after the other count, all of them."""
+def test_baseline_accepts_concatenated_documents(directory: Path) -> None:
     empty = '{"kind": "CgroupAudit", "findings": []}'
-    (folder / "baseline.json").write_text(f"{empty}\n{plan('-o', 'json').out}")
+    (directory / "baseline.json").write_text(f"{empty}\n{plan('-o', 'json').out}")
 
     assert plan("--baseline", "baseline.json").code == 0
 
@@ -250,9 +243,10 @@ def test_baseline_of_several_runs(folder: Path) -> None:
         ),
     ],
 )
-def test_baseline_of_something_else(folder: Path, text: str, message: str) -> None:
-    """A baseline that is none is refused, with the place where it is none."""
-    (folder / "baseline.json").write_text(text)
+def test_invalid_baseline_exits_3_with_the_location(
+    directory: Path, text: str, message: str
+) -> None:
+    (directory / "baseline.json").write_text(text)
 
     answer = plan("--baseline", "baseline.json")
 
@@ -262,20 +256,20 @@ def test_baseline_of_something_else(folder: Path, text: str, message: str) -> No
 
 @pytest.mark.parametrize("prefix", ["w", "web"])
 def test_annotation_with_generate_name_does_not_cover_other_pods(
-    folder: Path, prefix: str
+    directory: Path, prefix: str
 ) -> None:
     annotated = POD.format(name="NAME", ignore="request-below-page: a test")
     annotated = annotated.replace("name: NAME", f"generateName: {prefix}")
-    (folder / "pod.yaml").write_text(f"{annotated}---\n{POD.format(name='web', ignore='')}")
+    (directory / "pod.yaml").write_text(f"{annotated}---\n{POD.format(name='web', ignore='')}")
     answer = memqos("plan-cgroups", "-f", "pod.yaml", "--fail-on", "request-below-page")
     assert answer.code == 1
     assert "1 finding suppressed" in answer.err
 
 
 def test_quiet_still_names_settings_and_counts_suppressions(
-    folder: Path, monkeypatch: pytest.MonkeyPatch
+    directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with (folder / ".memqos.yaml").open("a") as settings:
+    with (directory / ".memqos.yaml").open("a") as settings:
         settings.write("ignore: [{code: request-below-page, reason: a test}]\n")
     monkeypatch.setenv("MEMQOS_KUBELET_VERSION", "1.37")
     monkeypatch.setenv("MEMQOS_CAPACITY", "")
