@@ -76,7 +76,7 @@ class MetricsServer:
 
     Attributes:
         port: as it was chosen by the kernel, if 0 was asked for.
-        place: address and port, as in a URL.
+        endpoint: address and port, as in a URL.
 
     Raises:
         HostIOError: the address cannot be bound.
@@ -102,7 +102,7 @@ class MetricsServer:
         except OSError as error:
             raise host_io_error(f"{host}:{port}", error) from error
         self.port = self._server.server_port
-        self.place = f"{host}:{self.port}"
+        self.endpoint = f"{host}:{self.port}"
         Thread(target=self._server.serve_forever, daemon=True).start()
 
     def close(self) -> None:

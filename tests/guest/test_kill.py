@@ -94,7 +94,7 @@ def test_ourselves(answer: dict[str, Any]) -> None:
     """A cgroup in which memqos runs is refused, however deep."""
     found = answer["ourselves"]
     assert (found["outcome"], found["error"]) == ("refused", "memqos itself runs in it")
-    assert found["holds_us"] == {
+    assert found["contains_self"] == {
         "test": True,
         "test/victim": True,
         "test/victim/inner": True,

@@ -9,7 +9,7 @@ from typing import Any
 import click
 from attrs import evolve
 
-from memqos.adapters.oom.reader import Limits, read_history
+from memqos.adapters.oom.reader import RecordingLimits, read_history
 from memqos.errors import InputError
 from memqos.oom import CycleOutcome, evaluate_action, lint_variables, replay
 from memqos.versions import DEFAULT_TALOS
@@ -62,7 +62,7 @@ from memqos_cli.output.terminal import note, write
 @click.option(
     "--max-samples",
     type=click.IntRange(min=1),
-    default=Limits().samples,
+    default=RecordingLimits().samples,
     show_default=True,
     help="Read at most this many samples.",
 )
@@ -118,7 +118,7 @@ def command(
     )
     replays = []
     for config in configs:
-        source = read_history(recording, Limits(max_size, max_samples), on_cut=note)
+        source = read_history(recording, RecordingLimits(max_size, max_samples), on_truncated=note)
         if isinstance(source, tuple):
             if plot is not None:
                 raise click.UsageError("--plot needs a recording, not a log of actions")

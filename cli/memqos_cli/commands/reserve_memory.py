@@ -14,7 +14,7 @@ from memqos.adapters.node.checkpoint_reader import (
     read_own_checkpoint,
     read_pod_names,
 )
-from memqos.adapters.node.kubelet_version import read_release
+from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager import (
@@ -109,7 +109,7 @@ def command(
     """
     host = options["host"]
     config, machine, image = read_reservations(**options)
-    if kubelet_version is None and (detected := read_release(host)):
+    if kubelet_version is None and (detected := read_kubelet_version(host)):
         kubelet_version = detected[0]
     start = ValidationInput(
         machine=machine,

@@ -63,7 +63,7 @@ def command(
     """
     require_one_stdin(policy.config, guarding.preferences)
     config = policy.require()
-    if xattrs and cgroup_root is None and host.is_packed:
+    if xattrs and cgroup_root is None and host.is_archive:
         raise click.UsageError("--xattrs needs a live tree: an archive has no such attributes")
     guards = guarding.read()
     if cgroup_root is None:

@@ -63,7 +63,7 @@ def command(
         cache = MetricsCache(collectors, clock.now_ns, interval_ns + _MAX_COLLECTION_NS)
         cache.collect()
         with closing(MetricsServer(*listen, cache.render)) as server:
-            note(f"serving metrics on {server.place}")
+            note(f"serving metrics on {server.endpoint}")
             while True:
                 clock.wait(clock.now_ns() + interval_ns)
                 cache.collect()

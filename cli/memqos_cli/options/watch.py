@@ -61,7 +61,7 @@ class Destinations:
 
             server = MetricsServer(*self.listen, outputs.counters.render)
             context.call_on_close(server.close)
-            note(f"serving metrics on {server.place}")
+            note(f"serving metrics on {server.endpoint}")
         return outputs
 
 

@@ -161,7 +161,7 @@ class _ForwardReader:
 class Archive(Host):
     """A node's files, loaded into memory from a tar archive that may be compressed."""
 
-    is_packed = True
+    is_archive = True
 
     def __init__(self, root: str) -> None:
         super().__init__(root)

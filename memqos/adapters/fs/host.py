@@ -21,7 +21,7 @@ class Host:
     """
 
     #: Whether the files are in an archive, and so have no path on this machine.
-    is_packed = False
+    is_archive = False
     #: Whether sizes are rounded and pods have names instead of UIDs, as in ``talosctl cgroups``.
     is_rounded = False
 

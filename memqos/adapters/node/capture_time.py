@@ -26,7 +26,7 @@ def read_capture_time(host: Host, cgroup_root: str | None = None) -> float | Non
         return time.time() if os.path.ismount(cgroup_root) else None
     if recorded := _SECONDS.match(host.find_text(CAPTURE_TIME)):
         return float(recorded[0])
-    if not host.is_packed and os.path.ismount(host.resolve(MOUNT.lstrip("/"))):
+    if not host.is_archive and os.path.ismount(host.resolve(MOUNT.lstrip("/"))):
         return time.time()
     # collect.sh copies these two files.
     boot_time = _BOOT_TIME.search(host.find_text("proc/stat"))
@@ -40,6 +40,6 @@ def encode_capture_time(host: Host) -> bytes:
     A directory without a recorded time is assumed to be current. An archive is not.
     """
     seconds = read_capture_time(host)
-    if seconds is None and not host.is_packed:
+    if seconds is None and not host.is_archive:
         seconds = time.time()
     return b"" if seconds is None else f"{seconds:.3f}\n".encode()

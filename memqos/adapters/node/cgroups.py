@@ -136,7 +136,7 @@ def read_tree(
     Raises:
         HostIOError: there is no `top`, or as `unreadable` does.
     """
-    if root is None and host.is_packed:
+    if root is None and host.is_archive:
         yield from _walk_archive(cast("Archive", host), names, top, unreadable)
         return
     base = host.resolve(CGROUP_MOUNT) if root is None else root
@@ -285,7 +285,7 @@ def read_cgroups(
 def _refuse_bare_tree(host: Host) -> None:
     """Refuse a copy of /sys/fs/cgroup that is given as a node's root."""
     if any(host.exists(name) for name in ("cgroup.controllers", "kubepods.slice", "kubepods")):
-        what = "unpack it and " if host.is_packed else ""
+        what = "unpack it and " if host.is_archive else ""
         raise HostIOError(
             host.root, f"a cgroup tree, not a node's root; {what}give it as --cgroup-root"
         )
@@ -293,7 +293,7 @@ def _refuse_bare_tree(host: Host) -> None:
 
 def _mount_point(host: Host) -> str:
     """Return where a tree can be written: as on its node, unless it is mounted below the root."""
-    place = MOUNT if host.is_packed else host.resolve(CGROUP_MOUNT)
+    place = MOUNT if host.is_archive else host.resolve(CGROUP_MOUNT)
     return place if os.path.ismount(place) else MOUNT
 
 
@@ -329,7 +329,7 @@ def read_capture(name: str) -> CgroupTree:
     host = open_host(name)
     host.check()
     in_host = host.exists(CGROUP_MOUNT)
-    if not in_host and host.is_packed:
+    if not in_host and host.is_archive:
         _refuse_bare_tree(host)
         raise HostIOError(name, _NO_TREE)
     root = None if in_host else name
@@ -427,10 +427,10 @@ def _list(host: Host, folder: str) -> list[str]:
 
 def read_facts(host: Host) -> NodeFacts:
     """Read what a root says of its node; None for what it does not say."""
-    from memqos.adapters.node.kubelet_version import read_release  # few that read a tree need them
+    from memqos.adapters.node.kubelet_version import read_kubelet_version
     from memqos.manifests import NodeFacts
 
-    kubelet = read_release(host)
+    kubelet = read_kubelet_version(host)
     return NodeFacts(
         capacity_bytes=read_meminfo(host, "MemTotal"),
         swap_bytes=read_meminfo(host, "SwapTotal"),
@@ -448,7 +448,7 @@ def read_meminfo(host: Host, name: str) -> int | None:
 
 def read_page_size(host: Host) -> int | None:
     """Read the node's page size in bytes; return None if a copy does not record it."""
-    if not host.is_packed and os.path.ismount(host.resolve("proc")):
+    if not host.is_archive and os.path.ismount(host.resolve("proc")):
         return os.sysconf("SC_PAGE_SIZE")
     return meminfo_bytes(host.find_text(SMAPS), "KernelPageSize") or None
 

@@ -25,7 +25,7 @@ from memqos.adapters.node.kubelet_flags import (
     find_root_dir,
     read_recorded_root_dir,
 )
-from memqos.adapters.node.kubelet_version import read_release
+from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.adapters.node.memory import (
     CHECKPOINT,
     IOMEM,
@@ -427,7 +427,7 @@ def _release(host: Host, requested: int | None) -> tuple[int | None, str]:
     """Return kubelet's minor version, or None if it is unknown, and the source of that value."""
     if requested is not None:
         return requested, "as asked for"
-    return read_release(host) or (None, "assumed")
+    return read_kubelet_version(host) or (None, "assumed")
 
 
 def _read_checkpoint(

@@ -9,7 +9,7 @@ from memqos.adapters.fs.host import Host
 
 
 #: Where a snapshot keeps it, as no other file of a node has it.
-RELEASE = "memqos/kubelet-release"
+VERSION_RECORD = "memqos/kubelet-release"
 
 _PROGRAMS = (
     "/usr/bin/kubelet",
@@ -20,22 +20,22 @@ _PROGRAMS = (
 )
 
 
-def read_release(host: Host) -> tuple[int, str] | None:
+def read_kubelet_version(host: Host) -> tuple[int, str] | None:
     """Return NN of kubelet 1.NN and how it is known; None where it is not.
 
     Only this machine's own kubelet is asked: another root may hold any program.
     """
     if host.root != "/":
-        minor = _parse(host.find_text(RELEASE))
+        minor = _parse(host.find_text(VERSION_RECORD))
         return None if minor is None else (minor, "as the snapshot says")
     for program in _PROGRAMS:
-        minor = ask_program(program)
+        minor = query_version(program)
         if minor is not None:
             return minor, f"as {program} says"
     return None
 
 
-def ask_program(program: str) -> int | None:
+def query_version(program: str) -> int | None:
     """Run a kubelet for its release; return NN of 1.NN, None when there is no answer."""
     import subprocess  # slow to import, and a snapshot needs none
 

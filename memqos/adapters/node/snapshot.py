@@ -46,7 +46,7 @@ from memqos.adapters.node.kubelet_flags import (
     find_root_dir,
     read_recorded_root_dir,
 )
-from memqos.adapters.node.kubelet_version import RELEASE, read_release
+from memqos.adapters.node.kubelet_version import VERSION_RECORD, read_kubelet_version
 from memqos.adapters.node.memory import (
     CHECKPOINT,
     IOMEM,
@@ -204,9 +204,9 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
         snapshot.files[BOOTS] = encode_boots(boots).encode()
     if warning:
         snapshot.missing.append(warning)
-    release = read_release(host)
+    release = read_kubelet_version(host)
     if release is not None:
-        snapshot.files[RELEASE] = f"Kubernetes v1.{release[0]}.0\n".encode()
+        snapshot.files[VERSION_RECORD] = f"Kubernetes v1.{release[0]}.0\n".encode()
 
 
 def _add_cgroups(host: Host, snapshot: Snapshot) -> None:

@@ -163,7 +163,7 @@ def kill_cgroup(target: KillTarget) -> KillReport:
     )
 
 
-def holds_us(mount: str, relative: str) -> bool:
+def contains_self(mount: str, relative: str) -> bool:
     """Report whether this process runs in a cgroup or below it."""
     try:
         return os.getpid() in _pids(os.path.join(mount, relative))

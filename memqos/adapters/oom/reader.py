@@ -145,7 +145,7 @@ def _members(
     return tuple(path for path, _ in expand_selectors(parts, listed))
 
 
-def list_groups(mount: str) -> list[str]:
+def list_layout_cgroups(mount: str) -> list[str]:
     """List the cgroups from which a layout is told: those above pods, and services.
 
     Raises:
@@ -195,7 +195,7 @@ def _texts(folder: str, names: Collection[str]) -> dict[str, str]:
 _Stream = Union["io.BufferedReader[io.RawIOBase]", gzip.GzipFile]
 
 
-class Limits(NamedTuple):
+class RecordingLimits(NamedTuple):
     """How much of a recording is read: what is packed small can be very large.
 
     A line may have a 64th of the bytes.
@@ -205,10 +205,12 @@ class Limits(NamedTuple):
     samples: int = 200_000
 
 
-_LIMITS = Limits()
+_LIMITS = RecordingLimits()
 
 
-def read_recording(name: str | os.PathLike[str], limits: Limits = _LIMITS) -> Iterator[Sample]:
+def read_recording(
+    name: str | os.PathLike[str], limits: RecordingLimits = _LIMITS
+) -> Iterator[Sample]:
     """Stream a recording, gzipped or not; ``-`` is standard input.
 
     Raises:
@@ -223,7 +225,10 @@ def read_recording(name: str | os.PathLike[str], limits: Limits = _LIMITS) -> It
 
 
 def read_history(
-    name: str, limits: Limits = _LIMITS, *, on_cut: Callable[[str], None] | None = None
+    name: str,
+    limits: RecordingLimits = _LIMITS,
+    *,
+    on_truncated: Callable[[str], None] | None = None,
 ) -> Iterator[Sample] | tuple[ActionRecord, ...]:
     """Read what is left of a shortage: a recording as `read_recording` does, or a log of actions.
 
@@ -232,7 +237,7 @@ def read_history(
     Args:
         name: the file.
         limits: how much of it.
-        on_cut: is told when a recording ends within a sample, as where the node died; without it
+        on_truncated: is told when a recording ends within a sample; without it
             that is an error.
     """
     stack = ExitStack()
@@ -245,7 +250,7 @@ def read_history(
     if head.startswith(b'{"id"') or b"OOMAction" in head:
         with stack:
             return _read_actions(file.read(MAX_INPUT_BYTES), name)
-    return _samples(stack, file, name, limits, on_cut)
+    return _samples(stack, file, name, limits, on_truncated)
 
 
 def _read_actions(data: bytes, name: str) -> tuple[ActionRecord, ...]:
@@ -261,8 +266,8 @@ def _samples(
     stack: ExitStack,
     file: _Stream,
     name: str,
-    limits: Limits,
-    on_cut: Callable[[str], None] | None,
+    limits: RecordingLimits,
+    on_truncated: Callable[[str], None] | None,
 ) -> Iterator[Sample]:
     size = number = samples = 0
     longest = limits.size // 64
@@ -271,8 +276,8 @@ def _samples(
             try:
                 line = file.readline(longest + 1)
             except (OSError, EOFError, zlib.error) as error:
-                if on_cut is not None and samples and isinstance(error, EOFError):
-                    on_cut(f"{name}: ends within a sample, which is left out")
+                if on_truncated is not None and samples and isinstance(error, EOFError):
+                    on_truncated(f"{name}: ends within a sample, which is left out")
                     return
                 raise HostIOError(name, f"cannot be read to its end: {error}") from None
             if not line:
@@ -297,8 +302,8 @@ def _samples(
             except InputError as error:
                 raise error.locate(source=name, line=number) from None
             except (ValueError, RecursionError):
-                if on_cut is not None and samples > 1 and not line.endswith(b"\n"):
-                    on_cut(f"{name}: ends within a sample, which is left out")
+                if on_truncated is not None and samples > 1 and not line.endswith(b"\n"):
+                    on_truncated(f"{name}: ends within a sample, which is left out")
                     return
                 problem = "not a line of JSON" if samples > 1 else _NO_RECORDING
                 raise InputError(problem, source=name, line=number) from None

@@ -15,11 +15,11 @@ from memqos.adapters.node.cgroups import OOM_FILES, SWAP_FILES
 from memqos.adapters.oom.kill import (
     CgroupGoneError,
     KillReport,
-    holds_us,
+    contains_self,
     kill_cgroup,
     open_target,
 )
-from memqos.adapters.oom.reader import list_groups, read_attributes, read_layout
+from memqos.adapters.oom.reader import list_layout_cgroups, read_attributes, read_layout
 from memqos.cgroup import MGLRU, MOUNT, has_mglru, meminfo_bytes
 from memqos.errors import HostIOError, InputError
 from memqos.oom.action_log import ActionOutcome, ActionRecord, trigger_context
@@ -80,7 +80,7 @@ class Watcher:
 
     Attributes:
         mount: the cgroup2 mount.
-        detect: tells from the cgroups of `list_groups` which are whose. It is asked until pods
+        detect: tells from `list_layout_cgroups` which are whose. It is asked until pods
             have cgroups, which kubelet may make only later; while it raises InputError, the last
             layout stays.
         config: expressions, order, interval; see `replace_config`.
@@ -116,11 +116,11 @@ class Watcher:
 
     def __attrs_post_init__(self) -> None:
         """Find the layout; raises InputError where it cannot be told."""
-        self.layout = self.detect(list_groups(self.mount))
+        self.layout = self.detect(list_layout_cgroups(self.mount))
 
     def notes(self) -> Iterator[str]:
         """Say what may keep it from acting, or from holding back."""
-        tree = {path: {"": ""} for path in list_groups(self.mount)}
+        tree = {path: {"": ""} for path in list_layout_cgroups(self.mount)}
         yield from missing_cgroup_warnings(self.layout, tree, self.config.trigger.keys)
         is_default = self.config.trigger.text == DEFAULT_TRIGGER
         if is_default and has_mglru(self._read_proc(MGLRU).get(MGLRU, "")):
@@ -188,7 +188,7 @@ class Watcher:
 
     def _detect_layout(self) -> None:
         with suppress(InputError, HostIOError):
-            self.layout = self.detect(list_groups(self.mount))
+            self.layout = self.detect(list_layout_cgroups(self.mount))
 
     def _read_metrics(self) -> Tree:
         """Read only what the trigger reads: a handful of files, whatever the number of pods."""
@@ -223,7 +223,7 @@ class Watcher:
             if victim is None:
                 return record
             path = victim.candidate.path.removeprefix(f"{MOUNT}/")
-            if holds_us(self.mount, path):
+            if contains_self(self.mount, path):
                 self.guards = evolve(self.guards, own=self.guards.own | {path})
             else:
                 record = self._act_on(victim, record)

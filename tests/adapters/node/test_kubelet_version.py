@@ -5,7 +5,11 @@ from pathlib import Path
 import pytest
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.kubelet_version import RELEASE, ask_program, read_release
+from memqos.adapters.node.kubelet_version import (
+    VERSION_RECORD,
+    query_version,
+    read_kubelet_version,
+)
 from memqos.adapters.node.snapshot import take_snapshot
 
 
@@ -23,15 +27,15 @@ def test_a_program(says: str, minor: int | None, tmp_path: Path) -> None:
     program.write_text(f"#!/bin/sh\necho '{says}'\n")
     program.chmod(0o755)
 
-    assert ask_program(str(program)) == minor
-    assert ask_program(str(tmp_path / "none")) is None
+    assert query_version(str(program)) == minor
+    assert query_version(str(tmp_path / "none")) is None
 
 
 def test_a_snapshot_keeps_it(tmp_path: Path) -> None:
     """A snapshot, and a snapshot of that, have it in a file of their own."""
-    assert read_release(Host(str(tmp_path))) is None
+    assert read_kubelet_version(Host(str(tmp_path))) is None
     (tmp_path / "memqos").mkdir()
-    (tmp_path / RELEASE).write_text("Kubernetes v1.36.0\n")
+    (tmp_path / VERSION_RECORD).write_text("Kubernetes v1.36.0\n")
 
-    assert read_release(Host(str(tmp_path))) == (36, "as the snapshot says")
-    assert take_snapshot(Host(str(tmp_path))).files[RELEASE] == b"Kubernetes v1.36.0\n"
+    assert read_kubelet_version(Host(str(tmp_path))) == (36, "as the snapshot says")
+    assert take_snapshot(Host(str(tmp_path))).files[VERSION_RECORD] == b"Kubernetes v1.36.0\n"

@@ -14,8 +14,8 @@ import pytest
 from memqos.adapters.oom.kill import (
     CgroupGoneError,
     KillReport,
+    contains_self,
     find_kill_obstacle,
-    holds_us,
     kill_cgroup,
     open_target,
 )
@@ -139,10 +139,10 @@ class TestKillCgroup:
 
     def test_ourselves(self, tmp_path: Path, pod: Path) -> None:
         """Processes move between cgroups: by now memqos may be in one below the victim."""
-        assert not holds_us(str(tmp_path), POD)
+        assert not contains_self(str(tmp_path), POD)
         (pod / "inner").mkdir()
         (pod / "inner/cgroup.procs").write_text(f"{os.getpid()}\n")
-        assert holds_us(str(tmp_path), POD)
+        assert contains_self(str(tmp_path), POD)
         assert kill_pod(pod).outcome is ActionOutcome.REFUSED
         assert (pod / "cgroup.kill").read_text() == ""
 
@@ -155,7 +155,7 @@ class TestKillCgroup:
                 Path("cgroup.procs").touch()
             Path("cgroup.procs").write_text(f"{os.getpid()}\n")
 
-        assert holds_us(str(tmp_path), POD)
+        assert contains_self(str(tmp_path), POD)
         assert kill_pod(pod).error == "memqos itself runs in it"
 
     def test_not_listed(self, tmp_path: Path, pod: Path) -> None:

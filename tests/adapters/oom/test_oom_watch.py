@@ -27,7 +27,7 @@ from memqos.adapters.metrics_server import MetricsServer
 from memqos.adapters.oom import hooks
 from memqos.adapters.oom import reader as oom_files
 from memqos.adapters.oom.reader import (
-    list_groups,
+    list_layout_cgroups,
     read_attributes,
     read_layout,
     read_preferences,
@@ -72,9 +72,9 @@ class TestReadLayout:
         (tmp_path / "system.slice/a.service/x").mkdir(parents=True)
         (tmp_path / "file").write_text("")
         found = ["kubelet.slice", "system.slice", pods, "system.slice/a.service"]
-        assert list_groups(str(tmp_path)) == found
+        assert list_layout_cgroups(str(tmp_path)) == found
         with pytest.raises(HostIOError, match="No such file"):
-            list_groups(str(tmp_path / "gone"))
+            list_layout_cgroups(str(tmp_path / "gone"))
 
 
 class TestFollowLayout:
@@ -237,11 +237,11 @@ class TestMetricsServer:
 
     def test_metrics(self, server: MetricsServer) -> None:
         """The text of the last cycle, and 404 for the rest."""
-        with urllib.request.urlopen(f"http://{server.place}/metrics") as answer:
+        with urllib.request.urlopen(f"http://{server.endpoint}/metrics") as answer:
             assert answer.read() == b"memqos_x 1\n"
             assert answer.headers["Content-Type"].startswith("text/plain; version=0.0.4")
         with pytest.raises(urllib.error.HTTPError) as failed:
-            urllib.request.urlopen(f"http://{server.place}/")
+            urllib.request.urlopen(f"http://{server.endpoint}/")
         failed.value.close()
         assert failed.value.code == 404
         with pytest.raises(HostIOError, match="in use"):
@@ -256,7 +256,7 @@ class TestMetricsServer:
         except OSError as error:
             pytest.skip(f"no IPv6 here: {error}")
         with closing(MetricsServer(address, 0, lambda: "memqos_x 1\n")) as server:
-            assert server.place == f"[{address}]:{server.port}"
+            assert server.endpoint == f"[{address}]:{server.port}"
             with urllib.request.urlopen(f"http://[::1]:{server.port}/metrics") as answer:
                 assert answer.read() == b"memqos_x 1\n"
             with pytest.raises(HostIOError, match=rf"^\[{address}\]:{server.port}: .*in use"):
@@ -296,7 +296,7 @@ class TestMetricsServer:
         place = ("127.0.0.1", server.port)
         with ExitStack() as stack:
             slow = [stack.enter_context(socket.create_connection(place, 60)) for _ in range(100)]
-            with urllib.request.urlopen(f"http://{server.place}/metrics") as answer:
+            with urllib.request.urlopen(f"http://{server.endpoint}/metrics") as answer:
                 assert answer.read() == b"memqos_x 1\n"
             for client in slow[:85]:
                 assert client.recv(1) == b""
@@ -329,7 +329,7 @@ class TestMetricsServer:
             with socket.create_connection(("127.0.0.1", server.port), 20) as client:
                 assert client.recv(1) == b""
         monkeypatch.setattr(threading.Thread, "start", start)
-        with urllib.request.urlopen(f"http://{server.place}/metrics") as answer:
+        with urllib.request.urlopen(f"http://{server.endpoint}/metrics") as answer:
             assert answer.read() == b"memqos_x 1\n"
 
     def test_no_name_is_looked_up(self, monkeypatch: pytest.MonkeyPatch) -> None:

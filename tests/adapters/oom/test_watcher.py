@@ -64,7 +64,7 @@ def acted(seen: Observation) -> tuple[str, str]:
 @pytest.mark.parametrize("really", [True, False])
 def test_not_itself(really: bool, mount: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """When it runs in the largest pod itself, the next one is chosen, by a dry run, too."""
-    monkeypatch.setattr(watch, "holds_us", lambda _mount, path: path == LARGE)
+    monkeypatch.setattr(watch, "contains_self", lambda _mount, path: path == LARGE)
     watcher = make_watcher(mount)
     watcher.kill = really
     assert acted(run(watcher)) == ("killed" if really else "dry-run", SMALL)

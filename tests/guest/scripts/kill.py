@@ -314,12 +314,12 @@ def ourselves() -> dict[str, Any]:
     own = f"{VICTIM}/inner"
     (make(own) / "cgroup.procs").write_text(str(os.getpid()))
     answer = kill_chosen(VICTIM, choose(VICTIM))
-    answer["holds_us"] = {
-        path: kill.holds_us(str(MOUNT), path)
+    answer["contains_self"] = {
+        path: kill.contains_self(str(MOUNT), path)
         for path in ("test", VICTIM, own, "other", "test/vic")
     }
     (MOUNT / "cgroup.procs").write_text(str(os.getpid()))
-    answer["holds_us_later"] = kill.holds_us(str(MOUNT), VICTIM)
+    answer["holds_us_later"] = kill.contains_self(str(MOUNT), VICTIM)
     clear("test")
     return answer
 

@@ -130,7 +130,7 @@ def _find_config(host: Host | None, log: str) -> tuple[str, ConfigFragment | Non
         if program := re.search(_RANCHER, log):  # they give kubelet flags
             name = program[1] or "k3s"
             return f"kubelet-arg of /etc/rancher/{name}/config.yaml", ConfigFragment()
-        on_node = f"/{KUBELET_CONFIG}" if host.is_packed else host.display(KUBELET_CONFIG)
+        on_node = f"/{KUBELET_CONFIG}" if host.is_archive else host.display(KUBELET_CONFIG)
         return find_node_config(host) or (on_node, None)
     with suppress(MemqosError):  # a folder, or standard input, which is read by now
         return names[0], parse_fragment(read_input(names[0]), names[0])
