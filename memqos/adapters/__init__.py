@@ -1,14 +1,12 @@
-"""The only place that reads or writes the machine.
+"""The I/O layer: read files from a node and return plain data for the pure modules.
 
-What programs need, with the record that it gives; the rest is behind the commands.
-
-| function | reads |
+| Function | Reads |
 | --- | --- |
-| `read_validation_input` | what a start of kubelet is decided on |
-| `read_boots` | the record of a node's boots |
+| `read_validation_input` | the checkpoint, NUMA topology, kernel image and configuration |
+| `read_boots` | the node's boot record |
 | `read_cgroups` | a cgroup v2 tree, for `memqos.memory_qos` |
-| `read_oom_tree` | the same, for `memqos.oom` |
-| `read_recording` | what `memqos watch-oom --record` wrote |
+| `read_oom_tree` | a cgroup v2 tree, for `memqos.oom` |
+| `read_recording` | a recording from `memqos watch-oom` |
 | `read_kubelet_config` | a KubeletConfiguration with its drop-ins and flags |
 
 The first four take the root of a node: ``/``, a mounted host, or a snapshot.
@@ -36,7 +34,7 @@ __all__ = [
     "read_validation_input",
 ]
 
-if not TYPE_CHECKING:  # or every name would pass
+if not TYPE_CHECKING:  # type checkers would otherwise accept any name
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {

@@ -1,4 +1,4 @@
-"""Serving metrics over HTTP."""
+"""Serve Prometheus metrics over HTTP."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from typing import Any
 from memqos.adapters.fs.files import host_io_error
 
 
-_TYPE = "text/plain; version=0.0.4; charset=utf-8"
-# At a time. Each takes a thread and a descriptor, which the watch needs for itself.
-_MOST_CLIENTS = 16
-# For a whole request and its answer.
-_SECONDS = 5
+_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
+# Each connection uses a thread and a file descriptor, which the OOM watcher also needs.
+_MAX_CLIENTS = 16
+# The deadline covers both the request and the response.
+_TIMEOUT_SECONDS = 5
 
 
 class _Server(ThreadingHTTPServer):
-    """Answers each client in a thread; of too many, the one that waits longest has to go."""
+    """A threaded HTTP server that drops the oldest connection when there are too many."""
 
     request_queue_size = 128
 
@@ -33,68 +33,68 @@ class _Server(ThreadingHTTPServer):
         super().__init__((address, port), handler)
 
     def server_bind(self) -> None:
-        """Bind, without asking DNS for the name of this host as HTTPServer does."""
+        """Bind the socket, skipping HTTPServer's DNS lookup of the host name."""
         TCPServer.server_bind(self)
         self.server_name, self.server_port = str(self.server_address[0]), self.server_address[1]
 
     def process_request(self, request: Any, client_address: Any) -> None:
-        """Answer in a thread."""
-        for oldest in list(self._deadlines)[: 1 - _MOST_CLIENTS]:
-            self._hang_up(oldest)
-        self._deadlines[request] = monotonic() + _SECONDS
+        """Enforce the connection limit, then handle the request in a new thread."""
+        for oldest in list(self._deadlines)[: 1 - _MAX_CLIENTS]:
+            self._disconnect(oldest)
+        self._deadlines[request] = monotonic() + _TIMEOUT_SECONDS
         super().process_request(request, client_address)
 
     def service_actions(self) -> None:
-        """Hang up on clients that are out of time; called twice a second."""
+        """Disconnect clients that missed their deadline. Called twice per second."""
         now = monotonic()
         for request, deadline in list(self._deadlines.items()):
             if deadline <= now:
-                self._hang_up(request)
+                self._disconnect(request)
 
     def close_request(self, request: Any) -> None:
-        """Forget a client that has its answer."""
+        """Close a finished connection and cancel its deadline."""
         self._deadlines.pop(request, None)
         super().close_request(request)
 
-    def _hang_up(self, request: Any) -> None:
-        """End a client's thread: it reads or writes no more."""
+    def _disconnect(self, request: Any) -> None:
+        """Shut down a client's socket, which unblocks its thread."""
         self._deadlines.pop(request, None)
-        with suppress(OSError):  # it has hung up itself
+        with suppress(OSError):  # already disconnected
             request.shutdown(socket.SHUT_RDWR)
 
     def handle_error(self, *_arguments: Any) -> None:
-        """Keep quiet about clients that hang up: tracebacks would drown the kills."""
+        """Suppress tracebacks from failed requests, which would flood the log."""
 
 
 class MetricsServer:
-    """Serves ``/metrics`` from a thread.
+    """Serves ``/metrics`` from a background thread.
 
     Args:
-        address: where to listen.
-        port: 0 to have one chosen.
-        render: gives the text; called from another thread.
+        address: The address to listen on.
+        port: The TCP port, or 0 for any free port.
+        render: Returns the metrics text. It is called from other threads.
 
     Attributes:
-        port: as it was chosen by the kernel, if 0 was asked for.
-        endpoint: address and port, as in a URL.
+        port: The bound port.
+        endpoint: ``host:port``, as in a URL.
 
     Raises:
-        HostIOError: the address cannot be bound.
+        HostIOError: The address cannot be bound.
     """
 
     def __init__(self, address: str, port: int, render: Callable[[], str]) -> None:
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
-                found = self.path.partition("?")[0] == "/metrics"
-                body = render().encode() if found else b"not found: try /metrics\n"
-                self.send_response(200 if found else 404)
-                self.send_header("Content-Type", _TYPE)
+                is_metrics = self.path.partition("?")[0] == "/metrics"
+                body = render().encode() if is_metrics else b"not found: try /metrics\n"
+                self.send_response(200 if is_metrics else 404)
+                self.send_header("Content-Type", _CONTENT_TYPE)
                 self.send_header("Content-Length", str(len(body)))
                 self.end_headers()
                 self.wfile.write(body)
 
             def log_message(self, *_arguments: Any) -> None:
-                pass  # a line for each scrape would drown the kills
+                pass  # no access log
 
         host = f"[{address}]" if ":" in address else address
         try:

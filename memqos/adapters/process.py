@@ -1,4 +1,4 @@
-"""Signals of a long-running command: SIGTERM and SIGINT end it, SIGHUP asks it to reload."""
+"""Signal handling, memory locking and systemd notifications for long-running commands."""
 
 from __future__ import annotations
 
@@ -13,29 +13,31 @@ from contextlib import contextmanager, suppress
 from types import FrameType
 
 
-_LONGEST_WAIT_MS = 86_400_000
+_MAX_WAIT_MS = 86_400_000
 
 
 class SignalClock:
-    """The monotonic clock of a loop that signals interrupt.
+    """A monotonic clock whose waits are interrupted by signals.
 
-    While it is open, SIGTERM and SIGINT raise SystemExit (0 and 130) in the main thread, whatever
-    that is doing.
+    Inside its ``with`` block, SIGTERM and SIGINT raise SystemExit in the main thread, with
+    codes 0 and 130. SIGHUP requests a reload.
     """
 
     def __init__(self) -> None:
-        self._end: SystemExit | None = None
-        self._is_held = False
+        self._pending_exit: SystemExit | None = None
+        self._is_exit_deferred = False
         self._reload = False
         # Python writes a byte for each signal, so that `wait` also sees one that came before it.
-        self._woken, self._wakes = socket.socketpair()
-        self._wakes.setblocking(False)
+        self._wakeup_reader, self._wakeup_writer = socket.socketpair()
+        self._wakeup_writer.setblocking(False)
         self._poll = select.poll()
-        self._poll.register(self._woken, select.POLLIN)
+        self._poll.register(self._wakeup_reader, select.POLLIN)
 
-    def __enter__(self) -> SignalClock:  # noqa: PYI034  # typing.Self is of Python 3.11
+    def __enter__(self) -> SignalClock:  # noqa: PYI034  # typing.Self needs Python 3.11
         """Install the handlers."""
-        self._old_wakes = signal.set_wakeup_fd(self._wakes.fileno(), warn_on_full_buffer=False)
+        self._old_wakeup_fd = signal.set_wakeup_fd(
+            self._wakeup_writer.fileno(), warn_on_full_buffer=False
+        )
         self._old_handlers = {
             number: signal.signal(number, self._handle)
             for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
@@ -43,70 +45,68 @@ class SignalClock:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Restore the handlers; a process that ends ignores further signals."""
+        """Restore the handlers, or ignore further signals if the process is exiting."""
         for number, handler in self._old_handlers.items():
-            signal.signal(number, handler if self._end is None else signal.SIG_IGN)
-        signal.set_wakeup_fd(self._old_wakes)
-        self._woken.close()
-        self._wakes.close()
+            signal.signal(number, handler if self._pending_exit is None else signal.SIG_IGN)
+        signal.set_wakeup_fd(self._old_wakeup_fd)
+        self._wakeup_reader.close()
+        self._wakeup_writer.close()
 
     def _handle(self, number: int, _frame: FrameType | None) -> None:
         if number == signal.SIGHUP:
             self._reload = True
-        elif self._end is None:
-            self._end = SystemExit(130 if number == signal.SIGINT else 0)
-            if not self._is_held:
-                raise self._end
+        elif self._pending_exit is None:
+            self._pending_exit = SystemExit(130 if number == signal.SIGINT else 0)
+            if not self._is_exit_deferred:
+                raise self._pending_exit
 
     def now_ns(self) -> int:
-        """Return the monotonic time."""
+        """Return the monotonic time, in nanoseconds."""
         return time.monotonic_ns()
 
     def wait(self, until_ns: int) -> bool:
-        """Wait until a time or until SIGHUP; return whether SIGHUP came."""
-        self._check()
-        while not self._reload and (left := until_ns - self.now_ns()) > 0:
+        """Sleep until `until_ns` or SIGHUP; return whether SIGHUP was received."""
+        self._raise_pending_exit()
+        while not self._reload and (remaining_ns := until_ns - self.now_ns()) > 0:
             # Rounded up, so that it does not wake too early and wait again.
-            if self._poll.poll(min(left // 10**6 + 1, _LONGEST_WAIT_MS)):
-                self._woken.recv(4096)
-        reload, self._reload = self._reload, False
+            if self._poll.poll(min(remaining_ns // 10**6 + 1, _MAX_WAIT_MS)):
+                self._wakeup_reader.recv(4096)
+        reload = self._reload
+        self._reload = False
         return reload
 
     @contextmanager
-    def held(self) -> Iterator[None]:
-        """Let a block finish before SIGTERM or SIGINT ends the process."""
-        self._is_held = True
+    def defer_exit(self) -> Iterator[None]:
+        """Defer SIGTERM and SIGINT until the block has finished."""
+        self._is_exit_deferred = True
         try:
             yield
         finally:
-            self._is_held = False
-        self._check()
+            self._is_exit_deferred = False
+        self._raise_pending_exit()
 
-    def _check(self) -> None:
-        # Also for an exception that was lost: Python drops those raised within a finalizer.
-        if self._end is not None:
-            raise self._end
+    def _raise_pending_exit(self) -> None:
+        # This also recovers a SystemExit that Python dropped because a finalizer was running.
+        if self._pending_exit is not None:
+            raise self._pending_exit
 
 
 @contextmanager
 def exit_on_signals() -> Iterator[None]:
-    """Let SIGTERM, and SIGHUP of a terminal that closes, end a block as Ctrl-C does.
+    """Turn SIGTERM and SIGHUP into SystemExit within the block, so that cleanup code runs."""
 
-    They raise an exception in it, so that it can clean up.
-    """
-
-    def leave(number: int, _frame: FrameType | None) -> None:
+    def raise_exit(number: int, _frame: FrameType | None) -> None:
         raise SystemExit(128 + number)
 
     numbers = (signal.SIGHUP, signal.SIGTERM)
-    # nohup(1) has SIGHUP ignored.
-    ours = [number for number in numbers if signal.getsignal(number) is signal.SIG_DFL]
-    for number in ours:
-        signal.signal(number, leave)
+    # Keep ignored signals ignored, such as SIGHUP under nohup(1).
+    handled = [number for number in numbers if signal.getsignal(number) is signal.SIG_DFL]
+    for number in handled:
+        signal.signal(number, raise_exit)
     try:
         yield
     finally:
-        for number in ours:
+        for number in handled:
             signal.signal(number, signal.SIG_DFL)
 
 
@@ -115,7 +115,7 @@ _OOM_SCORE = "/proc/self/oom_score_adj"
 
 
 def lock_memory() -> str | None:
-    """Keep our pages in memory; return what went wrong, None if nothing did."""
+    """Lock this process's pages in memory; return an error message, or None on success."""
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT) == 0:
         return None
@@ -123,26 +123,25 @@ def lock_memory() -> str | None:
 
 
 def raise_oom_score() -> None:
-    """Set our oom_score_adj to 0 if it is lower.
+    """Reset a negative oom_score_adj to 0, so that a hook does not inherit OOM protection.
 
-    For a child that inherits it: a hook that eats memory must not outlive everything else. It runs
-    between fork and exec, so it imports nothing and takes no lock.
+    This runs between fork and exec, so it must not import modules or take locks.
     """
     with suppress(OSError):
         with open(_OOM_SCORE, "rb") as file:
-            is_lower = file.read().startswith(b"-")
-        if is_lower:
+            is_negative = file.read().startswith(b"-")
+        if is_negative:
             with open(_OOM_SCORE, "wb") as file:
                 file.write(b"0")
 
 
 def has_watchdog() -> bool:
-    """Tell whether the unit has a WatchdogSec=, so that systemd waits for ``WATCHDOG=1``."""
+    """Return whether systemd expects ``WATCHDOG=1`` messages from this process."""
     return "WATCHDOG_USEC" in os.environ
 
 
 def notify(message: str) -> None:
-    """Send systemd a message of sd_notify(3), such as ``READY=1``, if it asked for them."""
+    """Send an sd_notify(3) message, such as ``READY=1``. Does nothing outside systemd."""
     address = os.environ.get("NOTIFY_SOCKET")
     if not address:
         return
@@ -151,7 +150,7 @@ def notify(message: str) -> None:
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as client:
             client.connect(address)
-            # systemd may be stopped, or starved as we are: to wait for it would end the watch.
+            # Never block: systemd may itself be stalled by memory pressure.
             client.send(message.encode(), socket.MSG_DONTWAIT)
     except OSError:
-        return  # systemd's own watchdog notices
+        return  # the watchdog detects missing messages

@@ -56,7 +56,7 @@ def test_a_held_block_is_finished() -> None:
     """The end comes after it."""
     done = []
     with pytest.raises(SystemExit), SignalClock() as clock:
-        with clock.held():
+        with clock.defer_exit():
             signal.raise_signal(signal.SIGTERM)
             done.append("reported")
         done.append("went on")

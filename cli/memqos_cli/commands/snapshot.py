@@ -1,4 +1,4 @@
-"""``memqos snapshot``."""
+"""``memqos snapshot``: save a node's files for offline analysis."""
 
 from __future__ import annotations
 
@@ -56,8 +56,8 @@ def command(
       memqos audit-cgroups --root node-1.tar
     """
     host.check()
-    given = None if iomem is None else read_input(iomem)
-    snapshot = take_snapshot(host, cgroups=cgroups, iomem=given)
+    iomem_content = None if iomem is None else read_input(iomem)
+    snapshot = take_snapshot(host, cgroups=cgroups, iomem=iomem_content)
     if not snapshot.files:
         raise HostIOError(host.root, f"there is nothing to save: {snapshot.needed[0]}")
     if snapshot.needed and not allow_incomplete:
@@ -66,7 +66,7 @@ def command(
     for text in missing:
         note(f"not saved: {text}")
     if target == "-":
-        buffer = io.BytesIO()  # nothing is written of what turns out to be too large
+        buffer = io.BytesIO()  # avoid partial output if the archive is too large
         write_archive(snapshot, buffer, "standard output")
         write_bytes(buffer.getbuffer())
     else:
@@ -74,7 +74,7 @@ def command(
         with exit_on_signals():
             save_snapshot(snapshot, target)
         if output == "text":
-            slash = "/" if Path(target).is_dir() else ""  # whatever its name ends in
+            slash = "/" if Path(target).is_dir() else ""  # show that "node.zip" is a directory
             write(f"saved {counted(len(snapshot.files), 'file')} to {printable(target)}{slash}\n")
         else:
             fields = {

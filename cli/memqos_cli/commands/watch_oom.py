@@ -1,4 +1,4 @@
-"""The loop of ``memqos watch-oom``: a cycle each interval, and what SIGHUP reads again."""
+"""``memqos watch-oom``: run the OOM handler on a live node."""
 
 from __future__ import annotations
 
@@ -53,59 +53,60 @@ def watch(
     reloads: Iterable[Callable[[], None]],
     cycles: int | None,
 ) -> None:
-    """Run a cycle each interval, until a signal raises SystemExit or for so many cycles."""
+    """Run one cycle per interval, until a signal raises SystemExit or `cycles` have run."""
     tick = outputs.start_ns
     run_cycle = partial(_run_cycle, watcher, clock, outputs)
-    is_watched = has_watchdog()
+    uses_watchdog = has_watchdog()
     notify("READY=1")
     while cycles is None or cycles > 0:
         if clock.wait(tick):
             notify(f"RELOADING=1\nMONOTONIC_USEC={clock.now_ns() // 1000}")
             for reload in reloads:
-                _go_on(outputs, "reload", reload)
+                _run_step(outputs, "reload", reload)
             notify("READY=1")
             tick = min(tick, clock.now_ns() + watcher.config.interval_ns)
             if clock.now_ns() < tick:
                 continue
-        _go_on(outputs, "cycle", run_cycle)
-        if is_watched:
+        _run_step(outputs, "cycle", run_cycle)
+        if uses_watchdog:
             notify("WATCHDOG=1")
         now = clock.now_ns()
         tick, missed = watcher.next_tick(tick, now)
         if missed:
             outputs.report_missed(missed, now)
-        cycles = None if cycles is None else cycles - 1
+        if cycles is not None:
+            cycles -= 1
 
 
 def _run_cycle(watcher: Watcher, clock: SignalClock, outputs: WatchOutputs) -> None:
     layout = watcher.layout.name
-    seen = watcher.observe()
+    observation = watcher.observe()
     if watcher.layout.name != layout:
         announce(f"the layout is {watcher.layout.name} now; it was {layout}")
-    if not seen.fired:
-        outputs.report(seen)
+    if not observation.fired:
+        outputs.report(observation)
         return
-    with clock.held():  # what was killed is always reported
-        seen = watcher.act(seen)
-        if seen.action is not None:
-            outputs.report_action(seen.action)
-        outputs.report(seen)
+    with clock.defer_exit():  # a kill must always be reported
+        observation = watcher.act(observation)
+        if observation.action is not None:
+            outputs.report_action(observation.action)
+        outputs.report(observation)
 
 
-def _go_on(outputs: WatchOutputs, name: str, step: Callable[[], None]) -> None:
-    """Run a step of the loop; report whatever it raises, and go on with what there was."""
+def _run_step(outputs: WatchOutputs, name: str, step: Callable[[], None]) -> None:
+    """Run one step of the loop, and log any exception instead of exiting."""
     try:
         step()
     except BrokenPipeError:
-        raise  # the only output is closed: see WatchOutputs.is_sole
-    except Exception as error:  # noqa: BLE001  # a watcher that ended protects no node
-        outputs.complain(f"{name} error", f"the {name} failed: {type(error).__name__}: {error}")
+        raise  # the only output is closed: see WatchOutputs.stdout_only
+    except Exception as error:  # noqa: BLE001  # exiting would leave the node unprotected
+        outputs.warn_once(f"{name} error", f"the {name} failed: {type(error).__name__}: {error}")
     else:
-        outputs.complain(f"{name} error", None)
+        outputs.warn_once(f"{name} error", None)
 
 
 def reload_config(watcher: Watcher, policy: Policy) -> None:
-    """Read the configuration again; a bad one is reported, and the old one stays in force."""
+    """Reload the OOMConfig. If it is invalid, log the error and keep the previous one."""
     try:
         _require_file(policy.config)
         config = policy.read()
@@ -122,7 +123,7 @@ def reload_config(watcher: Watcher, policy: Policy) -> None:
 
 
 def reload_preferences(watcher: Watcher, name: str) -> None:
-    """Read the preferences again; bad ones are reported, and the old ones stay in force."""
+    """Reload the kill preferences. If they are invalid, log the error and keep the old ones."""
     try:
         _require_file(name)
         preferences = read_preferences(name)
@@ -131,7 +132,7 @@ def reload_preferences(watcher: Watcher, name: str) -> None:
         return
     watcher.guards = evolve(watcher.guards, preferences=preferences)
     announce("the preferences were read again")
-    for text in watcher.absent():
+    for text in watcher.missing_pod_warnings():
         announce(text)
 
 
@@ -192,7 +193,7 @@ def command(
     context.call_on_close(partial(gc.set_threshold, *gc.get_threshold()))
     gc.set_threshold(700, 10, 10)
     clock = context.with_resource(SignalClock())
-    policy = evolve(policy, talos=DEFAULT_TALOS)  # this handler has no faults of an earlier one
+    policy = evolve(policy, talos=DEFAULT_TALOS)  # do not emulate bugs of older Talos versions
     config = policy.require()
     mount = host.resolve(CGROUP_MOUNT) if cgroup_root is None else cgroup_root
     check_v2(host, root=cgroup_root)
@@ -215,10 +216,12 @@ def command(
     except InputError as error:
         raise error.locate(source=mount) from None
     require_cgroups(read_tree(host, OOM_FILES, root=mount, unreadable=lambda *_: None), mount)
-    for text in watcher.notes():
+    for text in watcher.startup_warnings():
         note(text)
     outputs = destinations.open(context, clock.now_ns(), kill=kill)
-    if (kill if protect_self is None else protect_self) and (problem := lock_memory()):
+    if protect_self is None:
+        protect_self = kill
+    if protect_self and (problem := lock_memory()):
         note(f"cannot protect itself: {problem}")
     outputs.start_ns = clock.now_ns()  # startup time is not a missed tick
     context.call_on_close(partial(notify, "STOPPING=1"))

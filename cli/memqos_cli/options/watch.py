@@ -1,4 +1,4 @@
-"""Where ``watch-oom`` writes, and the commands that it runs beside a kill."""
+"""The output and hook options of ``watch-oom``."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from memqos_cli.output.terminal import note
 
 @frozen(kw_only=True)
 class Destinations:
-    """The outputs that were asked for, None where one was not."""
+    """The watcher's output files and listen address. None disables an output."""
 
     record: str | None
     record_size: int
@@ -38,15 +38,15 @@ class Destinations:
         )
 
     def open(self, context: click.Context, start_ns: int, *, kill: bool) -> WatchOutputs:
-        """Open them until the context ends.
+        """Open the outputs, and close them when the click context exits.
 
         Raises:
-            HostIOError: a file or address cannot be used.
-            InputError: a file is there, and is something else.
+            HostIOError: A file or the listen address cannot be used.
+            InputError: An existing file has unrelated content.
         """
         outputs = WatchOutputs(
             start_ns=start_ns,
-            is_sole=not (kill or self.actions or self.textfile or self.record or self.listen),
+            stdout_only=not (kill or self.actions or self.textfile or self.record or self.listen),
             actions=None if self.actions is None else ActionLog(self.actions),
             textfile=self.textfile,
         )
@@ -57,7 +57,7 @@ class Destinations:
             outputs.recorder = Recorder(self.record, limit=self.record_size)
             context.call_on_close(outputs.recorder.close)
         if self.listen is not None:
-            from memqos.adapters.metrics_server import MetricsServer  # 3 MiB that few need
+            from memqos.adapters.metrics_server import MetricsServer  # uses 3 MiB
 
             server = MetricsServer(*self.listen, outputs.counters.render)
             context.call_on_close(server.close)
@@ -65,7 +65,7 @@ class Destinations:
         return outputs
 
 
-#: A command takes `destinations`, a `Destinations`.
+#: Passes a `Destinations` to the command as `destinations`.
 destination_options = option_group(
     "destinations",
     Destinations,
@@ -88,13 +88,13 @@ destination_options = option_group(
 
 
 class Hooks(NamedTuple):
-    """What is called with a victim's path before a kill, and with its outcome, too, after it."""
+    """Callbacks around a kill: ``before(path)`` and ``after(path, outcome)``."""
 
     before: Callable[[str], None] | None
     after: Callable[[str, str], None] | None
 
 
-def _hooks(before_kill: str | None, after_kill: str | None, hook_timeout: int) -> Hooks:
+def _build_hooks(before_kill: str | None, after_kill: str | None, hook_timeout: int) -> Hooks:
     before, after = (
         None if command is None else partial(_run_hook, command, hook_timeout / 1e9)
         for command in (before_kill, after_kill)
@@ -108,7 +108,7 @@ def _run_hook(command: str, seconds: float, path: str, outcome: str = "") -> Non
         announce(f"hook {command!r}: {problem}")
 
 
-def _command(_ctx: Any, _param: Any, value: str | None) -> str | None:
+def _validate_command(_ctx: Any, _param: Any, value: str | None) -> str | None:
     try:
         if value is not None and not "".join(shlex.split(value)[:1]):
             raise click.BadParameter(f"{value!r} names no program")
@@ -117,21 +117,21 @@ def _command(_ctx: Any, _param: Any, value: str | None) -> str | None:
     return value
 
 
-#: A command takes `hooks`, a `Hooks`.
+#: Passes a `Hooks` to the command as `hooks`.
 hook_options = option_group(
     "hooks",
-    _hooks,
+    _build_hooks,
     {
         "before_kill": click.option(
             "--before-kill",
             metavar="COMMAND",
-            callback=_command,
+            callback=_validate_command,
             help="Run before a kill; $MEMQOS_VICTIM is its path.",
         ),
         "after_kill": click.option(
             "--after-kill",
             metavar="COMMAND",
-            callback=_command,
+            callback=_validate_command,
             help="Run after a kill; see also $MEMQOS_OUTCOME.",
         ),
         "hook_timeout": duration_option(

@@ -1,4 +1,4 @@
-"""Reading a cgroup v2 tree: one pass, whatever vanishes meanwhile."""
+"""Read a cgroup v2 tree in one pass, tolerating cgroups that disappear during the walk."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from memqos.adapters.fs.files import host_io_error
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.capture_time import read_capture_time
+from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.cgroup import (
     DEFAULT_PAGE_SIZE,
     MGLRU,
@@ -31,18 +32,18 @@ if TYPE_CHECKING:
 
 
 CGROUP_MOUNT = "sys/fs/cgroup"
-#: These files show that a directory is a cgroup tree, and of which version.
+#: Files that identify a cgroup tree and its version.
 CGROUP_MARKERS = ("cgroup.controllers", "memory/cgroup.procs", "unified/cgroup.controllers")
-#: Process 1 sees the host's mounts, if it may be seen.
+#: PID 1 has the host's mount table. Our own is the fallback.
 MOUNT_TABLES = ("proc/1/mounts", "proc/mounts")
 #: Its first KernelPageSize line has the page size. Snapshots store only that line.
 SMAPS = "proc/self/smaps"
-#: Of pods and of containers, named after them.
+#: The entries in these directories are named after pods and containers.
 LOG_DIRECTORIES = ("var/log/pods", "var/log/containers")
 
-#: What a cgroup's protection is computed from.
+#: The inputs of effective protection.
 PROTECTION_FILES = ("memory.current", "memory.min", "memory.low")
-#: What an audit compares and judges.
+#: The files that an audit checks.
 AUDIT_FILES = (
     *PROTECTION_FILES,
     "memory.high",
@@ -51,7 +52,7 @@ AUDIT_FILES = (
     "memory.oom.group",
     "memory.pressure",
 )
-#: What changes under load.
+#: The files for measuring throttling, stalls and OOM kills.
 EVENT_FILES = (
     "memory.current",
     "memory.events",
@@ -61,21 +62,21 @@ EVENT_FILES = (
     "memory.swap.max",
     "memory.max",
 )
-#: What the OOM policy works on.
+#: The inputs of the OOM policy.
 OOM_FILES = ("memory.pressure", "memory.current", "memory.peak", "memory.max", "cgroup.events")
-#: And where its expressions may use the variables of swap.
+#: Additional inputs when swap variables are enabled.
 SWAP_FILES = ("memory.swap.current",)
-#: All that any command reads of a cgroup.
+#: Every cgroup file that memqos reads.
 TREE_FILES = frozenset({*AUDIT_FILES, *EVENT_FILES, *OOM_FILES, *SWAP_FILES})
 
-_LARGEST = 256 * 1024
-_CHUNK = 16 * 1024  # more than nearly all files; much larger buffers cost more than the read
-_FILE = os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC
-_FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
+_MAX_FILE_BYTES = 256 * 1024
+_CHUNK_BYTES = 16 * 1024  # fits most files; larger buffers are slower
+_FILE_FLAGS = os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC
+_DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 
-# What a cgroup that goes away under the reader answers with, and files that cannot be read. A path
-# can be longer than Linux takes: whoever makes such cgroups must not end an audit.
-_GONE = (
+# The cgroup was removed, the kernel does not support the file, or the path exceeds PATH_MAX. A pod
+# that nests cgroups that deeply must not be able to abort an audit.
+_SKIPPED_ERRORS = (
     errno.ENOENT,
     errno.ENODEV,
     errno.ENOTDIR,
@@ -86,12 +87,12 @@ _GONE = (
 
 
 class Mount(NamedTuple):
-    """How cgroups are mounted.
+    """The version and options of a node's cgroup mount.
 
     Attributes:
-        version: 1 or 2; None if it is not known.
-        hybrid: cgroup v1 with a cgroup2 mount beside it.
-        options: of the cgroup2 mount, None if they are not known.
+        version: 1 or 2; None if unknown.
+        hybrid: Whether a cgroup v1 node also has a cgroup2 mount.
+        options: The cgroup2 mount options; None if unknown.
     """
 
     version: int | None
@@ -105,7 +106,7 @@ class Mount(NamedTuple):
 
     @property
     def is_local(self) -> bool:
-        """Whether memory_localevents makes memory.events count a cgroup alone."""
+        """Whether memory_localevents is set, so that memory.events excludes descendants."""
         return "memory_localevents" in (self.options or ())
 
 
@@ -121,20 +122,20 @@ def read_tree(
     top: str = "/",
     unreadable: Callable[[str, HostIOError], None] = _raise,
 ) -> Iterator[CgroupFiles]:
-    """Walk a cgroup tree, parents before children, siblings by name.
+    """Walk a cgroup tree depth-first, with siblings sorted by name.
 
-    Links are not cgroups, and neither are directories with the name of one of `TREE_FILES`.
+    Symbolic links and directories named like one of `TREE_FILES` are not treated as cgroups.
 
     Args:
-        host: whose tree it is, unless `root` is given.
-        names: the files to read; those that a cgroup lacks are left out.
-        root: a directory that holds the tree.
-        top: where to begin, absolute within the mount.
-        unreadable: takes a file or cgroup that cannot be read for another reason than that it
-            vanished meanwhile, absolute within the mount, and the error; by default raises it.
+        host: The node.
+        names: The files to read. Missing files are omitted.
+        root: A directory with a cgroup tree to read instead of the node's.
+        top: The cgroup to start at, such as ``/kubepods``.
+        unreadable: Called with the path and the error for each file or cgroup that exists but
+            cannot be read. The default raises the error.
 
     Raises:
-        HostIOError: there is no `top`, or as `unreadable` does.
+        HostIOError: `top` does not exist, or `unreadable` raised.
     """
     if root is None and host.is_archive:
         yield from _walk_archive(cast("Archive", host), names, top, unreadable)
@@ -148,61 +149,64 @@ def read_tree(
         raise host_io_error(start, error) from error
     except ValueError as error:  # a NUL in the name
         raise HostIOError(start, str(error)) from error
-    # A stack, not recursion: (path within the mount, directory, inode).
-    todo = [(top, start, inode)]
-    while todo:
-        path, place, inode = todo.pop()
-        stem = "" if path == "/" else path
-        inner, files = [], []
+    # Entries are (cgroup path, local directory, inode). Recursion could overflow on deep trees.
+    pending = [(top, start, inode)]
+    while pending:
+        path, location, inode = pending.pop()
+        prefix = "" if path == "/" else path
+        children = []
+        files = []
         try:
-            folder = os.open(place, _FOLDER)
+            dir_fd = os.open(location, _DIRECTORY_FLAGS)
             try:
-                with os.scandir(folder) as entries:
+                with os.scandir(dir_fd) as entries:
                     for entry in entries:
                         name = entry.name
                         if name in wanted:
                             files.append(name)
                         elif name not in TREE_FILES and entry.is_dir(follow_symlinks=False):
-                            inner.append((name, entry.inode()))
-                texts = _read(folder, files, stem, place, unreadable)
+                            children.append((name, entry.inode()))
+                contents = _read_files(dir_fd, files, prefix, location, unreadable)
             finally:
-                os.close(folder)
+                os.close(dir_fd)
         except OSError as error:
-            if path == top or error.errno not in _GONE:
-                unreadable(path, host_io_error(place, error))
+            if path == top or error.errno not in _SKIPPED_ERRORS:
+                unreadable(path, host_io_error(location, error))
             continue
-        yield CgroupFiles(path, inode, texts)
-        inner.sort(reverse=True)
-        todo += [(f"{stem}/{name}", f"{place}/{name}", number) for name, number in inner]
+        yield CgroupFiles(path, inode, contents)
+        children.sort(reverse=True)
+        pending += [
+            (f"{prefix}/{name}", f"{location}/{name}", number) for name, number in children
+        ]
 
 
-def _read(
-    folder: int,
+def _read_files(
+    dir_fd: int,
     names: Iterable[str],
-    stem: str,
-    place: str,
+    prefix: str,
+    location: str,
     unreadable: Callable[[str, HostIOError], None],
 ) -> Mapping[str, str]:
-    """Read files of an open directory: the kernel looks up its path once, not for each file."""
-    texts = {}
+    """Read files relative to an open directory, which saves a path lookup per file."""
+    contents = {}
     for name in names:
         try:
-            descriptor = os.open(name, _FILE, dir_fd=folder)
+            descriptor = os.open(name, _FILE_FLAGS, dir_fd=dir_fd)
             try:
-                data = os.read(descriptor, _CHUNK)
-                while len(data) % _CHUNK == 0 and data and len(data) < _LARGEST:
-                    more = os.read(descriptor, _CHUNK)
+                data = os.read(descriptor, _CHUNK_BYTES)
+                while len(data) % _CHUNK_BYTES == 0 and data and len(data) < _MAX_FILE_BYTES:
+                    more = os.read(descriptor, _CHUNK_BYTES)
                     if not more:
                         break
                     data += more
             finally:
                 os.close(descriptor)
         except OSError as error:
-            if error.errno not in _GONE:
-                unreadable(f"{stem}/{name}", host_io_error(f"{place}/{name}", error))
+            if error.errno not in _SKIPPED_ERRORS:
+                unreadable(f"{prefix}/{name}", host_io_error(f"{location}/{name}", error))
             continue
-        texts[name] = data.decode("ascii", "replace")
-    return texts
+        contents[name] = data.decode("ascii", "replace")
+    return contents
 
 
 def _walk_archive(
@@ -211,23 +215,24 @@ def _walk_archive(
     top: str,
     unreadable: Callable[[str, HostIOError], None],
 ) -> Iterator[CgroupFiles]:
-    todo = [top]
-    while todo:
-        path = todo.pop()
-        stem = "" if path == "/" else path
-        place = f"{CGROUP_MOUNT}{stem}"
-        texts, inner = {}, []
-        for name in host.list(place):
+    pending = [top]
+    while pending:
+        path = pending.pop()
+        prefix = "" if path == "/" else path
+        location = f"{CGROUP_MOUNT}{prefix}"
+        contents = {}
+        children = []
+        for name in host.list(location):
             if name in names:
                 try:
-                    texts[name] = host.read(f"{place}/{name}").decode("ascii", "replace")
+                    contents[name] = host.read(f"{location}/{name}").decode("ascii", "replace")
                 except HostIOError as error:
-                    if error.errno not in _GONE:
-                        unreadable(f"{stem}/{name}", error)
-            elif name not in TREE_FILES and host.is_directory(f"{place}/{name}"):
-                inner.append(f"{stem}/{name}")
-        yield CgroupFiles(path, 0, texts)
-        todo += reversed(inner)
+                    if error.errno not in _SKIPPED_ERRORS:
+                        unreadable(f"{prefix}/{name}", error)
+            elif name not in TREE_FILES and host.is_directory(f"{location}/{name}"):
+                children.append(f"{prefix}/{name}")
+        yield CgroupFiles(path, 0, contents)
+        pending += reversed(children)
 
 
 def read_cgroups(
@@ -237,16 +242,19 @@ def read_cgroups(
     root: str | os.PathLike[str] | None = None,
     tops: Iterable[str] = ("/",),
 ) -> CgroupTree:
-    """Read a cgroup tree with what is known of its mount.
+    """Read a cgroup tree, its mount options and the node's memory settings.
 
     Args:
-        host: the node's root or snapshot; by default this machine.
-        names: the files to read; by default all that `memqos.memory_qos` looks at.
-        root: the directory of a copied tree, in place of the host's.
-        tops: the cgroups to read, with all below them.
+        host: The node's root directory or snapshot; this machine by default.
+        names: The files to read; by default, all that `memqos.memory_qos` uses.
+        root: A directory with a cgroup tree to read instead of the node's.
+        tops: The subtrees to read.
+
+    Returns:
+        The tree. On a cgroup v1 node it contains no cgroups.
 
     Raises:
-        HostIOError: there is no cgroup tree, or it cannot be read.
+        HostIOError: The tree is missing or cannot be read.
     """
     host = open_host(host)
     if host.is_rounded:
@@ -257,17 +265,17 @@ def read_cgroups(
     root = None if root is None else os.fspath(root)
     mount = read_mount(host, root=root)
     if mount.version is None:
-        _refuse_bare_tree(host)
+        _reject_bare_tree(host)
         raise HostIOError(host.display(CGROUP_MOUNT), "no cgroup2 mount and no cgroup tree")
     cgroups: tuple[CgroupFiles, ...] = ()
     if mount.version == 2:
         cgroups = tuple(
-            item for top in tops for item in read_tree(host, names, root=root, top=top)
+            cgroup for top in tops for cgroup in read_tree(host, names, root=root, top=top)
         )
-        place = root or host.display(CGROUP_MOUNT)
-        _refuse_empty_copies(cgroups, place)
+        location = root or host.display(CGROUP_MOUNT)
+        _reject_empty_files(cgroups, location)
         if names:
-            require_cgroups(cgroups, place)
+            require_cgroups(cgroups, location)
     return CgroupTree(
         cgroups=cgroups,
         version=mount.version,
@@ -282,8 +290,8 @@ def read_cgroups(
     )
 
 
-def _refuse_bare_tree(host: Host) -> None:
-    """Refuse a copy of /sys/fs/cgroup that is given as a node's root."""
+def _reject_bare_tree(host: Host) -> None:
+    """Raise HostIOError if a copy of /sys/fs/cgroup was passed as a node's root."""
     if any(host.exists(name) for name in ("cgroup.controllers", "kubepods.slice", "kubepods")):
         what = "unpack it and " if host.is_archive else ""
         raise HostIOError(
@@ -292,61 +300,61 @@ def _refuse_bare_tree(host: Host) -> None:
 
 
 def _mount_point(host: Host) -> str:
-    """Return where a tree can be written: as on its node, unless it is mounted below the root."""
-    place = MOUNT if host.is_archive else host.resolve(CGROUP_MOUNT)
-    return place if os.path.ismount(place) else MOUNT
+    """Return the mount point for suggested commands: the live mount, or the default for a copy."""
+    location = MOUNT if host.is_archive else host.resolve(CGROUP_MOUNT)
+    return location if os.path.ismount(location) else MOUNT
 
 
-def require_cgroups(cgroups: Iterable[CgroupFiles], place: str) -> None:
-    """Refuse directories that are no cgroups.
+def require_cgroups(cgroups: Iterable[CgroupFiles], location: str) -> None:
+    """Check that a directory walk found real cgroups.
 
     Raises:
-        HostIOError: none has a file that was asked for, and none is kubelet's by its name.
+        HostIOError: No directory has a requested file or a kubepods name.
     """
     if not any(cgroup.files or "kubepods" in cgroup.path for cgroup in cgroups):
-        raise HostIOError(place, _NO_TREE)
+        raise HostIOError(location, _NO_TREE)
 
 
-def _refuse_empty_copies(cgroups: Iterable[CgroupFiles], place: str) -> None:
-    """Refuse what tar makes of files that say they are empty: none of these ever is."""
+def _reject_empty_files(cgroups: Iterable[CgroupFiles], location: str) -> None:
+    """Reject a tree copied with tar, which saves cgroup files as empty because their size is 0."""
     for cgroup in cgroups:
         for name in ("memory.current", "memory.min", "memory.low", "memory.high", "memory.max"):
             text = cgroup.files.get(name)
             if text is not None and not text.strip("\0\n "):
                 raise HostIOError(
-                    f"{place}{cgroup.path}/{name}",
+                    f"{location}{cgroup.path}/{name}",
                     "empty, as tar copies it; save the tree with 'memqos snapshot', or give what "
                     "'grep -r . /sys/fs/cgroup' prints",
                 )
 
 
 def read_capture(name: str) -> CgroupTree:
-    """Read a capture: a snapshot with sys/fs/cgroup in it, or a directory that is such a tree.
+    """Read event counters from a snapshot or from a copy of /sys/fs/cgroup.
 
     Raises:
-        HostIOError: neither, or one of cgroup v1.
+        HostIOError: The path does not contain a cgroup v2 tree.
     """
     host = open_host(name)
     host.check()
-    in_host = host.exists(CGROUP_MOUNT)
-    if not in_host and host.is_archive:
-        _refuse_bare_tree(host)
+    is_snapshot = host.exists(CGROUP_MOUNT)
+    if not is_snapshot and host.is_archive:
+        _reject_bare_tree(host)
         raise HostIOError(name, _NO_TREE)
-    root = None if in_host else name
+    root = None if is_snapshot else name
     check_v2(host, root=root)
     tree = read_cgroups(host, EVENT_FILES, root=root)
-    # The inodes are the copy's.
-    return evolve(tree, cgroups=tuple(item._replace(inode=0) for item in tree.cgroups))
+    # A copy's inodes do not identify the original cgroups.
+    return evolve(tree, cgroups=tuple(cgroup._replace(inode=0) for cgroup in tree.cgroups))
 
 
 _NO_TREE = "no cgroup tree in it: nothing has a memory.current"
 
 
 def read_mount(host: Host, *, root: str | None = None) -> Mount:
-    """Return how cgroups are mounted, by the mount table and by what stands there.
+    """Detect the cgroup version and mount options from the mount table and marker files.
 
     Raises:
-        HostIOError: `root` is that of a node, not of a cgroup tree.
+        HostIOError: `root` is a node's root directory instead of a cgroup tree.
     """
     if root is not None:
         if os.path.isdir(os.path.join(root, CGROUP_MOUNT)):
@@ -354,8 +362,7 @@ def read_mount(host: Host, *, root: str | None = None) -> Mount:
                 root, f"a node's files, not a cgroup tree; that is {CGROUP_MOUNT} in it"
             )
         is_v2 = os.path.exists(os.path.join(root, "cgroup.controllers"))
-        # A captured tree may lack the root's own files; a v1 one has a directory a controller,
-        # and a hybrid one a cgroup2 mount beside them.
+        # A copy may lack the root cgroup's files, so assume v2 unless there are signs of v1.
         is_v1 = not is_v2 and any(
             os.path.exists(os.path.join(root, name))
             for name in ("memory/cgroup.procs", "memory.usage_in_bytes")
@@ -366,7 +373,7 @@ def read_mount(host: Host, *, root: str | None = None) -> Mount:
         return Mount(2, hybrid=False, options=None)
     v1 = v2 = hybrid = False
     options = None
-    for line in _mounts(host):
+    for line in _read_mount_table(host):
         fields = line.split(" ")
         if len(fields) < 4:
             continue
@@ -385,21 +392,21 @@ def read_mount(host: Host, *, root: str | None = None) -> Mount:
 
 
 def check_v2(host: Host, *, root: str | None = None) -> None:
-    """Make sure that cgroups are those of cgroup v2, as far as that is known.
+    """Check that the node uses cgroup v2. An unknown version passes.
 
     Raises:
-        HostIOError: the memory controller is on cgroup v1, or the root is a tree of cgroups.
+        HostIOError: The node uses cgroup v1, or its root directory is a bare cgroup tree.
     """
     mount = read_mount(host, root=root)
     if mount.version is None:
-        _refuse_bare_tree(host)
+        _reject_bare_tree(host)
     if mount.version == 1:
         kind = "hybrid hierarchy" if mount.hybrid else "hierarchy"
-        place = host.display(CGROUP_MOUNT) if root is None else root
-        raise HostIOError(place, f"a cgroup v1 {kind}; this needs cgroup v2")
+        location = host.display(CGROUP_MOUNT) if root is None else root
+        raise HostIOError(location, f"a cgroup v1 {kind}; this needs cgroup v2")
 
 
-def _mounts(host: Host) -> list[str]:
+def _read_mount_table(host: Host) -> list[str]:
     for table in MOUNT_TABLES:
         try:
             return host.read_text(table).splitlines()
@@ -409,26 +416,24 @@ def _mounts(host: Host) -> list[str]:
 
 
 def read_log_names(host: Host) -> tuple[list[str], list[str]]:
-    """List the log directories of pods, and the links to containers' logs.
+    """List the names in /var/log/pods and /var/log/containers, without reading any logs.
 
-    kubelet calls them ``NAMESPACE_NAME_UID`` and ``POD_NAMESPACE_CONTAINER-ID.log``; nothing in
-    them is read.
+    The formats are ``NAMESPACE_NAME_UID`` and ``POD_NAMESPACE_CONTAINER-ID.log``.
     """
     pods, containers = LOG_DIRECTORIES
-    return _list(host, pods), _list(host, containers)
+    return _list_or_empty(host, pods), _list_or_empty(host, containers)
 
 
-def _list(host: Host, folder: str) -> list[str]:
+def _list_or_empty(host: Host, directory: str) -> list[str]:
     try:
-        return host.list(folder)
+        return host.list(directory)
     except HostIOError:
         return []
 
 
 def read_facts(host: Host) -> NodeFacts:
-    """Read what a root says of its node; None for what it does not say."""
-    from memqos.adapters.node.kubelet_version import read_kubelet_version
-    from memqos.manifests import NodeFacts
+    """Read a node's memory capacity, page size and versions. Unknown fields are None."""
+    from memqos.manifests import NodeFacts  # slow, and the watcher needs none
 
     kubelet = read_kubelet_version(host)
     return NodeFacts(
@@ -442,7 +447,7 @@ def read_facts(host: Host) -> NodeFacts:
 
 
 def read_meminfo(host: Host, name: str) -> int | None:
-    """Read a line of ``/proc/meminfo``, such as SwapTotal, in bytes; None where there is none."""
+    """Read a ``/proc/meminfo`` field, such as SwapTotal, in bytes; return None if it is absent."""
     return meminfo_bytes(host.find_text("proc/meminfo"), name)
 
 
@@ -454,7 +459,7 @@ def read_page_size(host: Host) -> int | None:
 
 
 def read_mglru(host: Host) -> bool | None:
-    """Return whether the multi-generational LRU is on, None where it is not known."""
+    """Return whether the multi-generational LRU is enabled, or None if unknown."""
     return has_mglru(host.find_text(MGLRU))
 
 
@@ -462,7 +467,7 @@ def cgroup_of(host: Host, pid: int) -> str:
     """Return the cgroup v2 path of a process.
 
     Raises:
-        HostIOError: there is no such process, or it has none.
+        HostIOError: The process does not exist, or is not in a v2 cgroup.
     """
     for line in host.read_text(f"proc/{pid}/cgroup").splitlines():
         if line.startswith("0::/"):

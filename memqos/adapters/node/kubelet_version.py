@@ -1,4 +1,4 @@
-"""Which release of kubelet a node has."""
+"""Detect a node's kubelet version."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from memqos._util import parse_int
 from memqos.adapters.fs.host import Host
 
 
-#: Where a snapshot keeps it, as no other file of a node has it.
+#: The file in which a snapshot records the version.
 VERSION_RECORD = "memqos/kubelet-release"
 
 _PROGRAMS = (
@@ -21,31 +21,31 @@ _PROGRAMS = (
 
 
 def read_kubelet_version(host: Host) -> tuple[int, str] | None:
-    """Return NN of kubelet 1.NN and how it is known; None where it is not.
+    """Return kubelet's minor version and a description of its source, or None if unknown.
 
-    Only this machine's own kubelet is asked: another root may hold any program.
+    Programs under a root other than ``/`` are untrusted, and are never executed.
     """
     if host.root != "/":
-        minor = _parse(host.find_text(VERSION_RECORD))
-        return None if minor is None else (minor, "as the snapshot says")
+        minor_version = _parse(host.find_text(VERSION_RECORD))
+        return None if minor_version is None else (minor_version, "as the snapshot says")
     for program in _PROGRAMS:
-        minor = query_version(program)
-        if minor is not None:
-            return minor, f"as {program} says"
+        minor_version = query_version(program)
+        if minor_version is not None:
+            return minor_version, f"as {program} says"
     return None
 
 
 def query_version(program: str) -> int | None:
-    """Run a kubelet for its release; return NN of 1.NN, None when there is no answer."""
-    import subprocess  # slow to import, and a snapshot needs none
+    """Run ``program --version``; return the minor version, or None on failure."""
+    import subprocess  # slow to import, and only needed on a live node
 
     try:
-        done = subprocess.run(  # noqa: S603  # the node's own kubelet, which root runs anyway
+        result = subprocess.run(  # noqa: S603  # the node's own kubelet, which root runs anyway
             [program, "--version"], capture_output=True, text=True, timeout=10, check=False
         )
     except (OSError, subprocess.TimeoutExpired):
         return None
-    return _parse(done.stdout)
+    return _parse(result.stdout)
 
 
 def _parse(text: str) -> int | None:

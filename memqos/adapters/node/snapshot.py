@@ -16,6 +16,8 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from itertools import chain
+from shutil import rmtree
+from tempfile import mkdtemp
 from typing import BinaryIO
 
 from attrs import define, field
@@ -204,9 +206,9 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
         snapshot.files[BOOTS] = encode_boots(boots).encode()
     if warning:
         snapshot.missing.append(warning)
-    release = read_kubelet_version(host)
-    if release is not None:
-        snapshot.files[VERSION_RECORD] = f"Kubernetes v1.{release[0]}.0\n".encode()
+    version = read_kubelet_version(host)
+    if version is not None:
+        snapshot.files[VERSION_RECORD] = f"Kubernetes v1.{version[0]}.0\n".encode()
 
 
 def _add_cgroups(host: Host, snapshot: Snapshot) -> None:
@@ -319,8 +321,6 @@ def _locked(target: str) -> Iterator[tuple[str, bool]]:
 
 def _clear(target: str, location: str, *, has_lock: bool) -> None:
     """Require an empty directory, after removing the staging directories of killed runs."""
-    from shutil import rmtree
-
     names = os.listdir(location)
     if names and not (has_lock and all(name.startswith(_STAGING_PREFIX) for name in names)):
         raise HostIOError(target, "the directory is not empty")
@@ -330,9 +330,6 @@ def _clear(target: str, location: str, *, has_lock: bool) -> None:
 
 def _save_directory(snapshot: Snapshot, target: str) -> None:
     """Fill a directory so that an interrupted run does not leave a usable partial snapshot."""
-    from shutil import rmtree
-    from tempfile import mkdtemp
-
     stage = mkdtemp(prefix=_STAGING_PREFIX, dir=target)
     created = [stage]
     try:

@@ -1,8 +1,7 @@
-"""Killing one cgroup, whole, and reporting what ended.
+"""Kill all processes in a cgroup, and report which ones exited.
 
-The cgroup's directory is opened once, and its inode is compared with that of the cgroup that was
-chosen: until the next boot, the kernel gives no other cgroup the same number. From then on
-everything goes through this descriptor, which never leads to a cgroup that takes over the path.
+A new cgroup can reuse a victim's path, but not its inode number. The directory is therefore
+opened once and checked by inode, and all later access goes through that descriptor.
 """
 
 from __future__ import annotations
@@ -26,66 +25,65 @@ from memqos.oom.action_log import ActionOutcome
 from memqos.oom.candidates import parse_cgroup_size
 
 
-# What a cgroup that was removed answers: ENODEV if the file was open before.
+# Errors from a removed cgroup. A file that was already open returns ENODEV.
 _GONE = (errno.ENOENT, errno.ENODEV)
-# Names are read before the kill, which must not wait for those of a fork bomb.
-_MOST_NAMES = 100
-_LARGEST_PIDS = 64 * 1024 * 1024  # Linux has at most 4 million processes
-# Linux takes paths of 4,096 bytes, and whoever may make cgroups can make deeper ones; a name and
-# that of a file must still fit.
-_LONG_PATH = 3_500
+# Names are read before the kill, so a fork bomb must not be able to delay it.
+_MAX_NAMES = 100
+_MAX_PROCS_BYTES = 64 * 1024 * 1024  # Linux has at most 4 million processes
+# Cgroups can be nested beyond PATH_MAX (4,096 bytes). This leaves space for two more components.
+_MAX_PATH_BYTES = 3_500
 _WAIT_SECONDS = 5.0
 _PROCESS_MRELEASE = 448
 
 
 class CgroupGoneError(HostIOError):
-    """The cgroup that was chosen is no more what it was: removed, or with another limit."""
+    """The selected cgroup was removed or replaced, or its memory limit changed."""
 
 
 @frozen(kw_only=True)
 class KillTarget:
-    """The open directory of the cgroup that was chosen, and its path for messages."""
+    """The victim's open cgroup directory, and its path for messages."""
 
     path: str
     descriptor: int
 
     @property
-    def folder(self) -> str:
-        """The open directory, whatever its path is now."""
+    def directory(self) -> str:
+        """A path to the open directory that stays valid if the cgroup's path is reused."""
         return f"/proc/self/fd/{self.descriptor}"
 
     def require_limit(self, limit: int | None) -> None:
-        """Make sure that its ``memory.max`` is what it was when it was chosen.
+        """Check that ``memory.max`` has not changed since the victim was selected.
 
-        Kubelet sets it only after it has made the cgroup, and on a node without memory a file may
-        be unreadable for a moment: either makes a pod look as if it had no limit.
+        A pod can briefly appear unlimited: kubelet sets the limit after it creates the cgroup,
+        and reads can fail under memory pressure.
 
         Raises:
-            CgroupGoneError: it has another limit, or none can be read.
+            CgroupGoneError: The limit differs or cannot be read.
         """
         try:
-            now = read_file(f"{self.folder}/memory.max").decode("ascii", "replace")
+            current_limit = read_file(f"{self.directory}/memory.max").decode("ascii", "replace")
         except HostIOError as error:
             raise CgroupGoneError(self.path, "its memory.max cannot be read") from error
-        if parse_cgroup_size(now) != limit:
+        if parse_cgroup_size(current_limit) != limit:
             raise CgroupGoneError(self.path, "has another memory.max than when it was chosen")
 
 
 @frozen(kw_only=True)
 class KillReport:
-    """What was really done.
+    """The result of an attempt to kill a cgroup.
 
     Attributes:
-        outcome: one from ``killed`` on.
-        processes: (pid, name) of those that were in the cgroup and have ended. The name is that of
-            ``/proc/PID/comm``, up to 15 bytes, or the pid where it is not known.
-        left: pids of those that have not ended.
-        error: what went wrong, None if nothing did.
+        outcome: Whether the kill succeeded.
+        processes: The PID and name of each process that exited. The name comes from
+            ``/proc/PID/comm``, and falls back to the PID.
+        surviving_pids: The processes that are still running.
+        error: The reason for a failure, or None.
     """
 
     outcome: ActionOutcome
     processes: tuple[tuple[int, str], ...] = ()
-    left: tuple[int, ...] = ()
+    surviving_pids: tuple[int, ...] = ()
     error: str | None = None
 
 
@@ -93,17 +91,17 @@ class KillReport:
 def open_target(
     mount: str, relative: str, protected: Collection[str], inode: int | None
 ) -> Iterator[KillTarget]:
-    """Open the cgroup that was chosen, and no other.
+    """Open the selected cgroup, and verify its identity.
 
     Args:
-        mount: the cgroup2 mount.
-        relative: the cgroup's path below it.
-        protected: paths of cgroups that are only parents of victims.
-        inode: of the cgroup's directory when it was chosen, None if it was not there.
+        mount: The cgroup2 mount point.
+        relative: The cgroup's path, relative to the mount point.
+        protected: The paths of parent cgroups, which must never be killed.
+        inode: The directory's inode at selection time; None if it did not exist.
 
     Raises:
-        CgroupGoneError: it was removed, even if another one has its path.
-        HostIOError: it must never be killed, or cannot be opened.
+        CgroupGoneError: The cgroup was removed or replaced.
+        HostIOError: The cgroup is protected or cannot be opened.
     """
     path = os.path.join(mount, relative)
     if any(part in ("", ".", "..") for part in relative.split("/")):
@@ -125,20 +123,19 @@ def open_target(
 
 
 def kill_cgroup(target: KillTarget) -> KillReport:
-    """Kill every process of a cgroup, and wait up to 5 seconds until they have ended.
+    """Kill a cgroup through ``cgroup.kill``, and wait up to 5 seconds for its processes to exit.
 
-    The kill is one write to ``cgroup.kill``. Before it, only pids and names are read: a command
-    line is in the victim's memory, so that reading it can wait for a lock or for the disk.
+    Command lines are not read: they are in the victim's memory, so reading them can block.
     """
-    folder = target.folder
+    directory = target.directory
     try:
         with (
-            open(os.open(f"{folder}/cgroup.kill", os.O_WRONLY), "wb", buffering=0) as kill,
-            open(f"{folder}/cgroup.events", "rb", buffering=0) as events,
+            open(os.open(f"{directory}/cgroup.kill", os.O_WRONLY), "wb", buffering=0) as kill,
+            open(f"{directory}/cgroup.events", "rb", buffering=0) as events,
         ):
-            names = {pid: _name(pid) for pid in _pids(folder)[:_MOST_NAMES]}
-            # Again: before its name was read, a pid may have passed to a process elsewhere.
-            pids = _pids(folder)
+            names = {pid: _process_name(pid) for pid in _list_pids(directory)[:_MAX_NAMES]}
+            # List again, because a PID may have been reused while the names were read.
+            pids = _list_pids(directory)
             if os.getpid() in pids:
                 return KillReport(outcome=ActionOutcome.REFUSED, error="memqos itself runs in it")
             if not pids:
@@ -146,33 +143,33 @@ def kill_cgroup(target: KillTarget) -> KillReport:
             kill.write(b"1")
             _start_release(pids)
             deadline = time.monotonic() + _WAIT_SECONDS
-            is_empty = _becomes_empty(events.fileno(), deadline)
+            is_empty = _wait_until_empty(events.fileno(), deadline)
     except OSError as error:
         if error.errno in _GONE:
             return KillReport(outcome=ActionOutcome.GONE, error="it was removed")
         return KillReport(outcome=ActionOutcome.FAILED, error=f"cannot kill it: {error.strerror}")
-    ended = {pid: names.get(pid) or str(pid) for pid in pids if _has_ended(pid, deadline)}
-    processes = tuple(ended.items())
+    exited = {pid: names.get(pid) or str(pid) for pid in pids if _wait_for_exit(pid, deadline)}
+    processes = tuple(exited.items())
     if is_empty:
         return KillReport(outcome=ActionOutcome.KILLED, processes=processes)
     return KillReport(
-        outcome=ActionOutcome.PARTLY_KILLED if ended else ActionOutcome.FAILED,
+        outcome=ActionOutcome.PARTLY_KILLED if exited else ActionOutcome.FAILED,
         processes=processes,
-        left=tuple(pid for pid in pids if pid not in ended),
+        surviving_pids=tuple(pid for pid in pids if pid not in exited),
         error="it still has processes",
     )
 
 
 def contains_self(mount: str, relative: str) -> bool:
-    """Report whether this process runs in a cgroup or below it."""
+    """Return whether this process runs in the cgroup or one of its descendants."""
     try:
-        return os.getpid() in _pids(os.path.join(mount, relative))
+        return os.getpid() in _list_pids(os.path.join(mount, relative))
     except OSError:
-        return False  # `kill_cgroup` looks again
+        return False  # `kill_cgroup` checks again
 
 
 def find_kill_obstacle(mount: str) -> str | None:
-    """Return why memqos cannot kill below a cgroup2 mount, None if it can. Nothing is written."""
+    """Return the reason that cgroups under a mount cannot be killed, or None if they can."""
     files = glob(f"{escape(mount)}/*/cgroup.kill")
     if not files:
         return f"{mount}: no cgroup has a file cgroup.kill, which Linux has from 5.14 on"
@@ -181,84 +178,84 @@ def find_kill_obstacle(mount: str) -> str | None:
     return None
 
 
-def _pids(folder: str) -> list[int]:
-    """List the processes of a cgroup and all below it; 0 is one outside of our PID namespace.
+def _list_pids(directory: str) -> list[int]:
+    """List the PIDs in a cgroup's subtree. A process outside our PID namespace appears as 0.
 
     Raises:
-        OSError: they cannot be listed.
+        OSError: The processes cannot be listed.
     """
-    found: list[int] = []
-    folders = [folder]
-    while folders:
-        path = folders.pop()
+    pids: list[int] = []
+    pending = [directory]
+    while pending:
+        path = pending.pop()
         try:
-            if len(os.fsencode(path)) > _LONG_PATH:
+            if len(os.fsencode(path)) > _MAX_PATH_BYTES:
                 descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
                 try:
-                    found += _pids(f"/proc/self/fd/{descriptor}")
+                    pids += _list_pids(f"/proc/self/fd/{descriptor}")
                 finally:
                     os.close(descriptor)
                 continue
-            found += _read_pids(f"{path}/cgroup.procs")
+            pids += _read_pids(f"{path}/cgroup.procs")
             with os.scandir(path) as entries:
-                folders += [entry.path for entry in entries if entry.is_dir(follow_symlinks=False)]
+                pending += [entry.path for entry in entries if entry.is_dir(follow_symlinks=False)]
         except OSError as error:
-            # The processes of a threaded cgroup (EOPNOTSUPP) are listed further up.
+            # The processes of a threaded cgroup (EOPNOTSUPP) are listed in an ancestor.
             if error.errno not in (*_GONE, errno.EOPNOTSUPP):
                 raise
-    return found
+    return pids
 
 
 def _read_pids(path: str) -> list[int]:
     try:
-        words = read_file(path, limit=_LARGEST_PIDS).split()
+        words = read_file(path, limit=_MAX_PROCS_BYTES).split()
     except HostIOError as error:
-        number = error.errno or errno.EINVAL  # it is not that of a kernel
+        number = error.errno or errno.EINVAL  # no errno: not a regular file, or too large
         raise OSError(number, os.strerror(number)) from None
     return [parse_int(word) for word in words if word.isdigit()]
 
 
-def _name(pid: int) -> str:
+def _process_name(pid: int) -> str:
     try:
         return read_file(f"/proc/{pid}/comm").decode("utf-8", "replace").rstrip("\n")
     except HostIOError:
         return ""
 
 
-def _becomes_empty(events: int, deadline: float) -> bool:
-    """Wait until a cgroup has no processes; False if it has some at the deadline."""
+def _wait_until_empty(events: int, deadline: float) -> bool:
+    """Wait for a cgroup to become empty; return False on timeout."""
     try:
         while b"populated 1" in os.pread(events, 4096, 0):
-            if not _polls(events, select.POLLPRI, deadline):  # until the file changes
+            if not _poll_until(events, select.POLLPRI, deadline):  # until the file changes
                 return False
     except OSError as error:
         return error.errno in _GONE  # only an empty cgroup can be removed
     return True
 
 
-def _has_ended(pid: int, deadline: float) -> bool:
-    """Wait until a process has ended; False also if its pid has passed to another one."""
+def _wait_for_exit(pid: int, deadline: float) -> bool:
+    """Wait for a process to exit; return False on timeout, or if its PID was reused."""
     try:
         descriptor = os.pidfd_open(pid)
     except OSError as error:
         # EINVAL: it was reaped, but its pid still names a process group (Linux 6.12).
         return error.errno in (errno.ESRCH, errno.EINVAL)
     try:
-        return _polls(descriptor, select.POLLIN, deadline)
+        return _poll_until(descriptor, select.POLLIN, deadline)
     finally:
         os.close(descriptor)
 
 
-def _polls(descriptor: int, event: int, deadline: float) -> bool:
+def _poll_until(descriptor: int, event: int, deadline: float) -> bool:
     poll = select.poll()
     poll.register(descriptor, event)
     return bool(poll.poll(max(0, deadline - time.monotonic()) * 1000))
 
 
 def _start_release(pids: Iterable[int]) -> None:
-    """Have the kernel free the memory of dying processes, even of those that cannot end.
+    """Free the memory of killed processes early, with process_mrelease(2).
 
-    The call waits for a lock of theirs, maybe forever: hence a thread, and never a second one.
+    The call can block indefinitely on a victim's lock, so it runs in a single background thread.
     """
     name = "process_mrelease"
     if all(thread.name != name for thread in threading.enumerate()):
@@ -269,8 +266,8 @@ def _start_release(pids: Iterable[int]) -> None:
 def _release(pids: Iterable[int]) -> None:
     libc = ctypes.CDLL(None)
     for pid in pids:
-        with suppress(OSError):  # it has ended
+        with suppress(OSError):  # the process has exited
             descriptor = os.pidfd_open(pid)
-            # The kernel refuses it unless the process is dying: a pid may have been reused.
+            # A reused PID is harmless: the call fails unless the process is dying.
             libc.syscall(_PROCESS_MRELEASE, descriptor, 0)
             os.close(descriptor)

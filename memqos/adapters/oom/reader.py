@@ -1,4 +1,4 @@
-"""Reading what the OOM policy works on: cgroup trees, recordings, OOMConfig files."""
+"""Read cgroup trees, recordings and kill preferences for the OOM handler."""
 
 from __future__ import annotations
 
@@ -10,7 +10,9 @@ import zlib
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, suppress
 from functools import lru_cache
-from typing import IO, TYPE_CHECKING, NamedTuple, Union, cast
+from typing import IO, Union, cast
+
+from attrs import frozen
 
 from memqos.adapters.fs.files import (
     MAX_INPUT_BYTES,
@@ -29,29 +31,27 @@ from memqos.adapters.node.cgroups import (
 )
 from memqos.errors import HostIOError, InputError
 from memqos.formats.compression import GZIP_MAGIC
+from memqos.oom.action_log import ActionRecord, parse_actions
 from memqos.oom.candidates import ATTRIBUTES, parse_preferences
 from memqos.oom.layout import MAX_DEPTH, CgroupSelector, Tree, expand_selectors, is_kubepods
 from memqos.oom.recording import Sample, parse_sample
 from memqos.oom.victim import Preference
 
 
-if TYPE_CHECKING:
-    from memqos.oom.action_log import ActionRecord
-
-_LARGEST_FILE = 64 * 1024
+_MAX_FILE_BYTES = 64 * 1024
 _NO_RECORDING = (
     "no recording; expected what memqos watch-oom --record or talosctl get oomactions -o yaml "
     "prints; explain-oom reads logs"
 )
-_BUFFER = 1024 * 1024  # a line of a recording has some 100 KiB
+_BUFFER_BYTES = 1024 * 1024  # one sample is about 100 KiB
 
 
 def read_preferences(name: str | None) -> dict[str, Preference]:
-    """Read a file of preferences, by UID; none without a file.
+    """Read kill preferences, keyed by pod UID. The result is empty if `name` is None.
 
     Raises:
-        HostIOError: it cannot be read.
-        InputError: a line is malformed.
+        HostIOError: The file cannot be read.
+        InputError: A line is malformed.
     """
     if name is None:
         return {}
@@ -62,41 +62,44 @@ def read_preferences(name: str | None) -> dict[str, Preference]:
 
 
 def read_attributes(mount: str, path: str) -> tuple[str, ...]:
-    """List the preferences that are set, as "1", on a cgroup's directory: names of `ATTRIBUTES`.
+    """Return the names of the OOM preference attributes that are set to "1" on a cgroup.
 
-    Those of systemd, ``user.…``, count on directories of root only: whoever owns a directory can
-    set them, so that a delegated cgroup could exempt itself. systemd-oomd has the same rule, and
-    lets a cgroup's owner decide below an ancestor of his own; there is no such ancestor here.
-    ``trusted.…`` take CAP_SYS_ADMIN to set and to see, and ``user.…`` Linux 5.7.
+    As in systemd-oomd, ``user.*`` attributes are ignored unless root owns the directory.
+    Otherwise, a delegated cgroup could exempt itself. They need Linux 5.7, and reading
+    ``trusted.*`` attributes needs CAP_SYS_ADMIN.
     """
-    folder = os.path.join(mount, path)
+    directory = os.path.join(mount, path)
     try:
-        is_roots = os.stat(folder).st_uid == 0
+        is_owned_by_root = os.stat(directory).st_uid == 0
     except OSError:
         return ()
     return tuple(
         name
         for name in ATTRIBUTES
-        if (is_roots or not name.startswith("user.")) and _attribute(folder, name) == b"1"
+        if (is_owned_by_root or not name.startswith("user."))
+        and _read_attribute(directory, name) == b"1"
     )
 
 
-def _attribute(folder: str, name: str) -> bytes | None:
+def _read_attribute(directory: str, name: str) -> bytes | None:
     try:
-        return os.getxattr(folder, name)
+        return os.getxattr(directory, name)
     except OSError:
-        return None  # not set (ENODATA), not known here (ENOTSUP), or gone (ENOENT)
+        return None  # unset (ENODATA), unsupported (ENOTSUP) or removed (ENOENT)
 
 
 def read_oom_tree(host: Root = "/", *, root: str | None = None) -> Tree:
-    """Read a node's cgroup tree for `memqos.oom.select_victim_in_tree`; ``""`` is the root.
+    """Read a node's cgroup tree for `memqos.oom.select_victim_in_tree`.
 
     Args:
-        host: the node's root or snapshot; by default this machine.
-        root: the directory of a copied tree, in place of the host's.
+        host: The node's root directory or snapshot; this machine by default.
+        root: A directory with a cgroup tree to read instead of the node's.
+
+    Returns:
+        File contents by relative cgroup path and file name. The root cgroup's path is ``""``.
 
     Raises:
-        HostIOError: the root cannot be read, or has no cgroups.
+        HostIOError: The tree cannot be read, or has no cgroups.
     """
     host = open_host(host)
     tree = tuple(read_tree(host, (*OOM_FILES, *SWAP_FILES), root=root))
@@ -106,62 +109,60 @@ def read_oom_tree(host: Root = "/", *, root: str | None = None) -> Tree:
 
 def read_layout(
     mount: str,
-    parts: tuple[CgroupSelector, ...],
+    selectors: tuple[CgroupSelector, ...],
     names: Collection[str],
     inodes: dict[str, int] | None = None,
     *,
     root: bool = True,
 ) -> Tree:
-    """Read the files of a layout's parts, and of the root, and nothing else.
-
-    What vanishes meanwhile, or cannot be read, is left out.
+    """Read files from the selected cgroups, skipping any that are missing or unreadable.
 
     Args:
-        mount: the cgroup2 mount.
-        parts: which cgroups.
-        names: which of their files.
-        inodes: takes each cgroup's, as it was before its files were read.
-        root: whether the root's files are read.
+        mount: The cgroup2 mount point.
+        selectors: The cgroups to read.
+        names: The files to read in each cgroup.
+        inodes: If provided, receives each cgroup's inode before its files are read.
+        root: Whether to include the root cgroup.
     """
-    parents = {part.path for part in parts if part.each}
-    below = tuple((path, _directories(f"{mount}/{path}")) for path in parents)
-    tree = {"": _texts(mount, names)} if root else {}
-    for path in _members(parts, below):
+    parents = {selector.path for selector in selectors if selector.each}
+    children = tuple((path, _list_children(f"{mount}/{path}")) for path in parents)
+    tree = {"": _read_files(mount, names)} if root else {}
+    for path in _members(selectors, children):
         if path in tree:
             continue
-        folder = f"{mount}/{path}"
+        directory = f"{mount}/{path}"
         if inodes is not None:
             with suppress(OSError):
-                inodes[path] = os.stat(folder).st_ino
-        tree[path] = _texts(folder, names)
+                inodes[path] = os.stat(directory).st_ino
+        tree[path] = _read_files(directory, names)
     return tree
 
 
-@lru_cache(maxsize=4)  # cgroups seldom come and go
+@lru_cache(maxsize=4)  # the set of cgroups rarely changes between cycles
 def _members(
-    parts: tuple[CgroupSelector, ...], below: tuple[tuple[str, tuple[str, ...]], ...]
+    selectors: tuple[CgroupSelector, ...], children: tuple[tuple[str, tuple[str, ...]], ...]
 ) -> tuple[str, ...]:
-    listed = {path: sorted(names, key=os.fsencode) for path, names in below}
-    return tuple(path for path, _ in expand_selectors(parts, listed))
+    listed = {path: sorted(names, key=os.fsencode) for path, names in children}
+    return tuple(path for path, _ in expand_selectors(selectors, listed))
 
 
 def list_layout_cgroups(mount: str) -> list[str]:
-    """List the cgroups from which a layout is told: those above pods, and services.
+    """List the upper levels of the tree for layout detection, down to kubepods and services.
 
     Raises:
-        HostIOError: the mount, or another directory, cannot be listed.
+        HostIOError: The mount point cannot be listed.
     """
     try:
-        found = sorted(_list_directories(mount), key=os.fsencode)
+        paths = sorted(_list_directories(mount), key=os.fsencode)
     except OSError as error:
         raise host_io_error(mount, error) from error
-    for path in found:  # which grows meanwhile
+    for path in paths:  # breadth-first: the loop extends the list
         if path.count("/") < MAX_DEPTH - 1 and not (
             is_kubepods(path) or path.endswith(".service")
         ):
-            names = sorted(_directories(f"{mount}/{path}"), key=os.fsencode)
-            found += [f"{path}/{name}" for name in names]
-    return found
+            names = sorted(_list_children(f"{mount}/{path}"), key=os.fsencode)
+            paths += [f"{path}/{name}" for name in names]
+    return paths
 
 
 def _list_directories(path: str) -> tuple[str, ...]:
@@ -169,76 +170,77 @@ def _list_directories(path: str) -> tuple[str, ...]:
         return tuple([entry.name for entry in entries if entry.is_dir(follow_symlinks=False)])
 
 
-def _directories(path: str) -> tuple[str, ...]:
+def _list_children(path: str) -> tuple[str, ...]:
     try:
         return _list_directories(path)
     except OSError:
         return ()
 
 
-def _texts(folder: str, names: Collection[str]) -> dict[str, str]:
-    texts = {}
+def _read_files(directory: str, names: Collection[str]) -> dict[str, str]:
+    contents = {}
     for name in names:
         try:
-            descriptor = os.open(f"{folder}/{name}", os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+            descriptor = os.open(f"{directory}/{name}", os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
         except OSError:
             continue
         try:
-            texts[name] = os.read(descriptor, _LARGEST_FILE).decode("ascii", "replace")
+            contents[name] = os.read(descriptor, _MAX_FILE_BYTES).decode("ascii", "replace")
         except OSError:
-            continue  # it went away, or has no pressure (EOPNOTSUPP)
+            continue  # the cgroup was removed, or PSI is disabled (EOPNOTSUPP)
         finally:
             os.close(descriptor)
-    return texts
+    return contents
 
 
 _Stream = Union["io.BufferedReader[io.RawIOBase]", gzip.GzipFile]
 
 
-class RecordingLimits(NamedTuple):
-    """How much of a recording is read: what is packed small can be very large.
+@frozen
+class RecordingLimits:
+    """Size limits that protect against decompression bombs.
 
-    A line may have a 64th of the bytes.
+    Attributes:
+        size: The maximum uncompressed size, in bytes. One line may use 1/64 of it.
+        samples: The maximum number of samples.
     """
 
     size: int = 512 * 1024 * 1024
     samples: int = 200_000
 
 
-_LIMITS = RecordingLimits()
+_DEFAULT_LIMITS = RecordingLimits()
 
 
 def read_recording(
-    name: str | os.PathLike[str], limits: RecordingLimits = _LIMITS
+    name: str | os.PathLike[str], limits: RecordingLimits = _DEFAULT_LIMITS
 ) -> Iterator[Sample]:
-    """Stream a recording, gzipped or not; ``-`` is standard input.
+    """Stream the samples of a plain or gzip-compressed recording. ``-`` is standard input.
 
     Raises:
-        HostIOError: it cannot be read.
-        InputError: a line is no sample, or it is beyond the limits.
+        HostIOError: The file cannot be read.
+        InputError: A line is not a sample, or the recording exceeds `limits`.
     """
     name = os.fspath(name)
-    found = read_history(name, limits)
-    if isinstance(found, tuple):
+    history = read_history(name, limits)
+    if isinstance(history, tuple):
         raise InputError("a log of actions, not a recording", source=name)
-    return found
+    return history
 
 
 def read_history(
     name: str,
-    limits: RecordingLimits = _LIMITS,
+    limits: RecordingLimits = _DEFAULT_LIMITS,
     *,
     on_truncated: Callable[[str], None] | None = None,
 ) -> Iterator[Sample] | tuple[ActionRecord, ...]:
-    """Read what is left of a shortage: a recording as `read_recording` does, or a log of actions.
-
-    The log is that of ``watch-oom --actions``, or what ``talosctl get oomactions -o yaml`` prints.
+    """Read a recording, or an action log from memqos or Talos. Raises like `read_recording`.
 
     Args:
-        name: the file.
-        limits: how much of it.
-        on_truncated: is told when a recording ends within a sample; without it
-            that is an error.
+        name: The file, or ``-`` for standard input.
+        limits: The size limits for a recording.
+        on_truncated: Receives a warning if the last sample is incomplete, as after a node crash.
+            Without it, a truncated recording is an error.
     """
     stack = ExitStack()
     try:
@@ -250,31 +252,29 @@ def read_history(
     if head.startswith(b'{"id"') or b"OOMAction" in head:
         with stack:
             return _read_actions(file.read(MAX_INPUT_BYTES), name)
-    return _samples(stack, file, name, limits, on_truncated)
+    return _stream_samples(stack, file, name, limits, on_truncated)
 
 
 def _read_actions(data: bytes, name: str) -> tuple[ActionRecord, ...]:
-    from memqos.oom.action_log import parse_actions  # few need it
-
     try:
         return parse_actions(data)
     except InputError as error:
         raise error.locate(source=name) from None
 
 
-def _samples(
+def _stream_samples(
     stack: ExitStack,
     file: _Stream,
     name: str,
     limits: RecordingLimits,
     on_truncated: Callable[[str], None] | None,
 ) -> Iterator[Sample]:
-    size = number = samples = 0
-    longest = limits.size // 64
+    size = line_number = samples = 0
+    max_line_bytes = limits.size // 64
     with stack:
         while True:
             try:
-                line = file.readline(longest + 1)
+                line = file.readline(max_line_bytes + 1)
             except (OSError, EOFError, zlib.error) as error:
                 if on_truncated is not None and samples and isinstance(error, EOFError):
                     on_truncated(f"{name}: ends within a sample, which is left out")
@@ -282,47 +282,48 @@ def _samples(
                 raise HostIOError(name, f"cannot be read to its end: {error}") from None
             if not line:
                 return
-            is_empty = line.isspace()
-            number, size, samples = number + 1, size + len(line), samples + (not is_empty)
+            line_number += 1
+            size += len(line)
             problem = None
-            if len(line) > longest:
-                problem = f"longer than {longest} bytes; --max-size raises that"
+            if len(line) > max_line_bytes:
+                problem = f"longer than {max_line_bytes} bytes; --max-size raises that"
             elif size > limits.size:
                 problem = (
                     f"the recording has more than {limits.size} bytes; --max-size raises that"
                 )
-            elif number > limits.samples:  # an empty line takes its time, too
+            elif line_number > limits.samples:  # blank lines also cost time
                 problem = f"more than {limits.samples} samples; --max-samples raises that"
             if problem is not None:
-                raise InputError(problem, source=name, line=number)
-            if is_empty:
+                raise InputError(problem, source=name, line=line_number)
+            if line.isspace():
                 continue
+            samples += 1
             try:
-                yield _read_sample(line, is_first=samples == 1)
+                yield _parse_line(line, is_first=samples == 1)
             except InputError as error:
-                raise error.locate(source=name, line=number) from None
+                raise error.locate(source=name, line=line_number) from None
             except (ValueError, RecursionError):
                 if on_truncated is not None and samples > 1 and not line.endswith(b"\n"):
                     on_truncated(f"{name}: ends within a sample, which is left out")
                     return
                 problem = "not a line of JSON" if samples > 1 else _NO_RECORDING
-                raise InputError(problem, source=name, line=number) from None
+                raise InputError(problem, source=name, line=line_number) from None
 
 
-def _read_sample(line: bytes, *, is_first: bool) -> Sample:
+def _parse_line(line: bytes, *, is_first: bool) -> Sample:
     document = json.loads(line)
     if is_first and not (isinstance(document, dict) and "tree" in document):
-        raise ValueError  # another kind of file
+        raise ValueError  # valid JSON, but not a recording
     return parse_sample(document)
 
 
 def _open(stack: ExitStack, name: str) -> _Stream:
-    """Open a recording, unpacked if it is gzipped, which its first bytes say."""
+    """Open a recording, and decompress it if it starts with the gzip magic number."""
     if name != "-":
         raw: IO[bytes] = stack.enter_context(open_file(name))
     else:
         raw = standard_input()
-    stream = io.BufferedReader(cast("io.RawIOBase", raw), _BUFFER)
-    stack.callback(stream.detach)  # standard input is not ours to close
-    packed = stream.peek(2).startswith(GZIP_MAGIC)
-    return gzip.GzipFile(fileobj=stream) if packed else stream
+    stream = io.BufferedReader(cast("io.RawIOBase", raw), _BUFFER_BYTES)
+    stack.callback(stream.detach)  # leave standard input open
+    is_compressed = stream.peek(2).startswith(GZIP_MAGIC)
+    return gzip.GzipFile(fileobj=stream) if is_compressed else stream

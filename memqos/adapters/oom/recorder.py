@@ -1,4 +1,4 @@
-"""Writing a recording of cgroup samples, rotated by size."""
+"""Write the OOM watcher's recording and action log."""
 
 from __future__ import annotations
 
@@ -12,19 +12,18 @@ from memqos.oom.action_log import ActionRecord, append_record, parse_log
 from memqos.oom.recording import Sample
 
 
-# How each line begins.
-_HEAD = b'{"t":'
-_CHUNK = 64 * 1024
+_LINE_PREFIX = b'{"t":'
+_CHUNK_BYTES = 64 * 1024
 
 
 class Recorder:
-    """Appends samples as JSON Lines; at `limit` bytes the file becomes ``FILE.1``.
+    """Appends samples to a JSON Lines file, and rotates it to ``FILE.1`` at `limit` bytes.
 
-    A recording of an earlier run goes on, without the half line that a power loss may have left.
-    The first sample after a gap, and in each file, is marked: a replay cannot know the one before.
+    An existing recording is continued, after removing a partial last line. The first sample in
+    a file or after a gap includes the last trigger time, which a replay could not derive.
 
     Raises:
-        HostIOError: the file cannot be opened or written, is no regular file or no recording.
+        HostIOError: The file cannot be written, or exists and is not a recording.
     """
 
     def __init__(self, path: str, *, limit: int) -> None:
@@ -42,44 +41,44 @@ class Recorder:
         if sample.acted is not None:
             document["acted"] = sample.acted
         try:
-            descriptor = self._opened()
-            if not self._is_there(descriptor):
+            descriptor = self._ensure_open()
+            if not self._is_current_file(descriptor):
                 self.close()
-                descriptor = self._opened()
-            line = self._line(document, sample)
+                descriptor = self._ensure_open()
+            line = self._encode(document, sample)
             size = os.fstat(descriptor).st_size
             if size and size + len(line) > self._limit:
                 self.close()
                 os.replace(self._path, f"{self._path}.1")
-                descriptor, size = self._opened(), 0
-                line = self._line(document, sample)
-            self._has_gap = True  # unless it is written
+                descriptor, size = self._ensure_open(), 0
+                line = self._encode(document, sample)
+            self._has_gap = True  # until the write succeeds
             if os.write(descriptor, line) != len(line):
-                os.ftruncate(descriptor, size)  # half a line would spoil the recording
+                os.ftruncate(descriptor, size)  # a partial line would corrupt the recording
                 raise HostIOError(self._path, "the disk is full")
         except OSError as error:
             raise host_io_error(self._path, error) from error
         self._has_gap = False
 
-    def _line(self, document: dict[str, object], sample: Sample) -> bytes:
+    def _encode(self, document: dict[str, object], sample: Sample) -> bytes:
         if self._has_gap or sample.restarts:
             document["last_trigger"] = sample.last_trigger
         return f"{json.dumps(document, separators=(',', ':'))}\n".encode()
 
     def close(self) -> None:
-        """Close the file; what is added later opens it again."""
+        """Close the file. The next `add` reopens it."""
         self._has_gap = True
         descriptor, self._descriptor = self._descriptor, None
         if descriptor is not None:
             os.close(descriptor)
 
-    def _opened(self) -> int:
-        if self._descriptor is None:  # it could not be opened after the last rotation
+    def _ensure_open(self) -> int:
+        if self._descriptor is None:
             self._descriptor = self._open()
         return self._descriptor
 
-    def _is_there(self, descriptor: int) -> bool:
-        """Tell whether the file still has its name; logrotate(8) takes that away."""
+    def _is_current_file(self, descriptor: int) -> bool:
+        """Return whether the path still refers to the open file, which logrotate may rename."""
         try:
             return os.path.samestat(os.lstat(self._path), os.fstat(descriptor))
         except FileNotFoundError:
@@ -88,56 +87,56 @@ class Recorder:
     def _open(self) -> int:
         descriptor = open_own(self._path, os.O_RDWR | os.O_APPEND | os.O_CREAT)
         try:
-            if not _HEAD.startswith(os.pread(descriptor, len(_HEAD), 0)):
+            if not _LINE_PREFIX.startswith(os.pread(descriptor, len(_LINE_PREFIX), 0)):
                 os.close(descriptor)
                 raise HostIOError(self._path, "is not a recording")
             os.fchmod(descriptor, 0o600)
-            _cut_half_line(descriptor)
+            _truncate_partial_line(descriptor)
         except OSError as error:
             os.close(descriptor)
             raise host_io_error(self._path, error) from error
         return descriptor
 
 
-def _cut_half_line(descriptor: int) -> None:
+def _truncate_partial_line(descriptor: int) -> None:
     end = os.fstat(descriptor).st_size
     while end:
-        start = max(0, end - _CHUNK)
-        found = os.pread(descriptor, end - start, start).rfind(b"\n")
-        if found >= 0:
-            os.ftruncate(descriptor, start + found + 1)
+        start = max(0, end - _CHUNK_BYTES)
+        newline = os.pread(descriptor, end - start, start).rfind(b"\n")
+        if newline >= 0:
+            os.ftruncate(descriptor, start + newline + 1)
             return
         end = start
     os.ftruncate(descriptor, 0)
 
 
 class ActionLog:
-    """The last actions as JSON Lines, those of earlier runs among them.
+    """A JSON Lines file with the most recent actions, kept across restarts.
 
     Args:
-        path: of the file, which need not be there yet.
+        path: The file. It is created at the first action.
 
     Raises:
-        HostIOError: it is there and cannot be read or is another's, or its directory is missing.
-        InputError: it is no action log, so it must not be replaced.
+        HostIOError: The file is unreadable or owned by another user, or its directory is missing.
+        InputError: The file exists and is not an action log.
     """
 
     def __init__(self, path: str) -> None:
         self._path = path
-        self._lines = _earlier(path)
+        self._lines = _read_existing_log(path)
 
     def add(self, record: ActionRecord) -> None:
         """Add an action, and rewrite the file.
 
         Raises:
-            HostIOError: it cannot be written; the next one is written with this one.
+            HostIOError: The write failed. The action is kept, and saved with the next one.
         """
         self._lines = append_record(self._lines, record)
         text = "".join(f"{line}\n" for line in self._lines)
         write_atomically(self._path, text.encode(), mode=0o600)
 
 
-def _earlier(path: str) -> tuple[str, ...]:
+def _read_existing_log(path: str) -> tuple[str, ...]:
     try:
         return parse_log(read_own(path).decode("utf-8", "replace"))
     except HostIOError as error:

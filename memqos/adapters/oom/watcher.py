@@ -1,4 +1,4 @@
-"""One cycle of the OOM handler on a live node: read, decide, and kill if that was asked for."""
+"""Run the OOM handler on a live node: read metrics, evaluate the policy, and kill the victim."""
 
 from __future__ import annotations
 
@@ -33,29 +33,29 @@ from memqos.oom.victim import Candidate, ScoredCandidate, Selection, select_vict
 
 
 _MEMINFO = "proc/meminfo"
-#: Files of /proc and /sys that a replay reads, by path below the root.
+#: The /proc and /sys files in a recording, keyed by their path relative to the root.
 PATHS: Final = {name: f"/{name}" for name in (_MEMINFO, MGLRU)}
 _MGLRU_IS_ON = (
     "the multi-generational LRU is on: the kernel may not count the refaults of services as "
     "stalls, and the default trigger may never fire"
 )
-# A victim that is gone before the kill is chosen again, in one cycle at most so often.
-_MOST_CHOICES = 10
+# How many victims to try in one cycle if they keep disappearing before the kill.
+_MAX_ATTEMPTS = 10
 
 
 class Observation(NamedTuple):
-    """One cycle, and what was done.
+    """The inputs and results of one cycle.
 
     Attributes:
-        time_ns: when it began.
-        time: the same as a date, in seconds since the epoch.
-        tree: what was read; with the candidates only when `Watcher.record` is set.
-        proc: files of /proc that were read, by path.
-        cycle: what the policy decided.
-        action: what was done, None unless the trigger fired.
-        acted_ns: when the action ended, None without one. The cool-down counts from here.
-        restarts: whether rates began at 0 in it.
-        last_trigger_ns: when the trigger last fired before it, None if never.
+        time_ns: The monotonic start time.
+        time: The start time, in seconds since the epoch.
+        tree: The cgroup files that were read. Candidates are included only when recording.
+        proc: The /proc and /sys files that were read, by path.
+        cycle: The policy's decision.
+        action: The action taken, or None if the trigger did not fire.
+        acted_ns: When the action finished and the cooldown began, or None.
+        restarts: Whether there was no previous sample, so that all rates are 0.
+        last_trigger_ns: When the trigger previously fired, or None.
     """
 
     time_ns: int
@@ -76,24 +76,22 @@ class Observation(NamedTuple):
 
 @define(kw_only=True)
 class Watcher:
-    """The handler's memory between cycles.
+    """An OOM handler that keeps its state between cycles.
 
     Attributes:
-        mount: the cgroup2 mount.
-        detect: tells from `list_layout_cgroups` which are whose. It is asked until pods
-            have cgroups, which kubelet may make only later; while it raises InputError, the last
-            layout stays.
-        config: expressions, order, interval; see `replace_config`.
-        guards: what is held back; may be replaced between cycles.
-        xattrs: whether extended attributes of cgroups count as preferences.
-        kill: whether victims are really killed.
-        record: whether each cycle reads everything that a replay needs, not only what the trigger
-            reads.
-        paths: where the files of /proc and /sys are that a recording has.
-        clock: returns the monotonic time in nanoseconds.
-        calendar: returns the date, in seconds since the epoch.
-        before: called with a victim's path before it is killed.
-        after: called with its path and outcome afterwards.
+        mount: The cgroup2 mount point.
+        detect: Returns the layout for a list of cgroup paths. It is called every cycle until
+            kubelet creates the pod cgroups. If it raises InputError, the previous layout is kept.
+        config: The OOM policy. Change it with `replace_config`.
+        guards: Rules that exempt cgroups or inhibit kills. They may be replaced between cycles.
+        xattrs: Whether to read kill preferences from extended attributes.
+        kill: Whether to kill victims. False is a dry run.
+        record: Whether to read everything that a replay needs, or only the trigger's inputs.
+        paths: The local path of each file in `PATHS`.
+        clock: Returns the monotonic time, in nanoseconds.
+        calendar: Returns the time in seconds since the epoch.
+        before: Called with the victim's path before a kill.
+        after: Called with the victim's path and the outcome after a kill.
     """
 
     mount: str
@@ -111,15 +109,15 @@ class Watcher:
     layout: Layout = field(init=False)
     _last: Cycle = field(factory=initial_cycle, init=False)
     _actions: int = field(default=0, init=False)
-    # Of each candidate's directory when its files were read.
+    # The inode of each candidate's directory when its files were read.
     _inodes: dict[str, int] = field(factory=dict, init=False)
 
     def __attrs_post_init__(self) -> None:
-        """Find the layout; raises InputError where it cannot be told."""
+        """Detect the layout, and raise InputError if it is ambiguous."""
         self.layout = self.detect(list_layout_cgroups(self.mount))
 
-    def notes(self) -> Iterator[str]:
-        """Say what may keep it from acting, or from holding back."""
+    def startup_warnings(self) -> Iterator[str]:
+        """Yield a warning for each condition that makes the trigger or a guard ineffective."""
         tree = {path: {"": ""} for path in list_layout_cgroups(self.mount)}
         yield from missing_cgroup_warnings(self.layout, tree, self.config.trigger.keys)
         is_default = self.config.trigger.text == DEFAULT_TRIGGER
@@ -127,31 +125,35 @@ class Watcher:
             yield _MGLRU_IS_ON
         if self.guards.available_bytes is not None and self._available_bytes() is None:
             yield "MemAvailable cannot be read, so --unless-available holds nothing back"
-        yield from self.absent()
+        yield from self.missing_pod_warnings()
 
-    def absent(self) -> Iterator[str]:
-        """Say which pods are to be spared or preferred, and are not there."""
+    def missing_pod_warnings(self) -> Iterator[str]:
+        """Yield warnings about protected or preferred pods that are not on the node."""
         if self.guards.protected or self.guards.preferences:
             yield from unknown_uid_warnings(
-                self.guards, (each.path for each in self._candidates())
+                self.guards, (candidate.path for candidate in self._candidates())
             )
 
     def replace_config(self, config: OOMConfig) -> None:
-        """Use other expressions from the next cycle on.
+        """Apply a new policy from the next cycle on.
 
-        Rates begin at 0 again: the new trigger may read what the old one did not.
+        Rates restart at 0, because the new trigger may use metrics that have no previous sample.
         """
         self.config = config
         self._last = initial_cycle(self._last.state.last_trigger_ns)
 
     def observe(self) -> Observation:
-        """Run one cycle now: read, and decide. `act` does what follows when the trigger fires."""
-        now, date = self.clock(), self.calendar()
+        """Read the metrics and evaluate the policy. Pass the result to `act`."""
+        now = self.clock()
+        wall_time = self.calendar()
         if not self.layout.has_pods:
             self._detect_layout()
         tree = self._read_metrics()
-        wanted = PATHS if self.record else (_MEMINFO,) if self.config.swap else ()
-        proc = self._read_proc(*wanted)
+        proc = {}
+        if self.record:
+            proc = self._read_proc(*PATHS)
+        elif self.config.swap:
+            proc = self._read_proc(_MEMINFO)
         cycle = run_cycle(
             self.config,
             tree,
@@ -159,28 +161,29 @@ class Watcher:
             before=self._last,
             layout=self.layout,
             meminfo=proc.get(_MEMINFO, ""),
-            # A recording has the figures that the choice was made on.
+            # Select from the recorded values, so that a replay selects the same victim.
             candidates=partial(self._candidates, tree if self.record else None),
         )
-        before, self._last = self._last.state, cycle
+        previous_state = self._last.state
+        self._last = cycle
         return Observation(
             time_ns=now,
-            time=date,
+            time=wall_time,
             tree=tree,
             proc=proc,
             cycle=cycle,
-            restarts=not before.previous,
-            last_trigger_ns=before.last_trigger_ns,
+            restarts=not previous_state.previous,
+            last_trigger_ns=previous_state.last_trigger_ns,
         )
 
-    def act(self, seen: Observation) -> Observation:
-        """Kill the victim if that was asked for; return the cycle with what was done."""
-        if seen.cycle.selection is None:
-            return seen
-        action = self._act(seen.cycle, seen.cycle.selection)
+    def act(self, observation: Observation) -> Observation:
+        """Kill the victim, unless this is a dry run; return the observation with its action."""
+        if observation.cycle.selection is None:
+            return observation
+        action = self._act(observation.cycle, observation.cycle.selection)
         acted = self.clock()
         self._last = self._last.acted(acted)
-        return seen._replace(action=action, acted_ns=acted)
+        return observation._replace(action=action, acted_ns=acted)
 
     def next_tick(self, tick_ns: int, now_ns: int) -> tuple[int, int]:
         """Return when the next cycle is due, and how many were missed; see `handler.next_tick`."""
@@ -191,13 +194,13 @@ class Watcher:
             self.layout = self.detect(list_layout_cgroups(self.mount))
 
     def _read_metrics(self) -> Tree:
-        """Read only what the trigger reads: a handful of files, whatever the number of pods."""
+        """Read the trigger's inputs, or all metrics and candidates when recording."""
         if self.record:
             parts = (*self.layout.metrics, *self.layout.candidates)
             return self._read_candidates(parts)
         trigger = self.config.trigger
-        wanted = trigger_inputs(trigger.names, trigger.keys, self.layout.metrics)
-        return read_layout(self.mount, wanted.parts, wanted.files, root=wanted.root)
+        inputs = trigger_inputs(trigger.names, trigger.keys, self.layout.metrics)
+        return read_layout(self.mount, inputs.parts, inputs.files, root=inputs.root)
 
     def _read_candidates(self, parts: tuple[CgroupSelector, ...]) -> Tree:
         files = (*OOM_FILES, *SWAP_FILES) if self.config.swap else OOM_FILES
@@ -218,7 +221,7 @@ class Watcher:
             trigger_context=trigger_context(cycle.values, self.config.trigger),
         )
         self._actions += 1
-        for _ in range(_MOST_CHOICES):
+        for _ in range(_MAX_ATTEMPTS):
             victim = selection.victim
             if victim is None:
                 return record
@@ -239,7 +242,7 @@ class Watcher:
             path=victim.candidate.path,
             oom_class=victim.candidate.oom_class,
         )
-        if self._is_held_back():
+        if self._has_enough_memory():
             return evolve(record, outcome=ActionOutcome.HELD_BACK)
         if not self.kill:
             return evolve(record, outcome=ActionOutcome.DRY_RUN)
@@ -269,18 +272,20 @@ class Watcher:
             self.after(path, str(report.outcome))
         return report
 
-    def _is_held_back(self) -> bool:
-        floor = self.guards.available_bytes
-        available = None if floor is None else self._available_bytes()
-        return floor is not None and available is not None and available >= floor
+    def _has_enough_memory(self) -> bool:
+        threshold = self.guards.available_bytes
+        if threshold is None:
+            return False
+        available = self._available_bytes()
+        return available is not None and available >= threshold
 
     def _available_bytes(self) -> int | None:
         return meminfo_bytes(self._read_proc(_MEMINFO).get(_MEMINFO, ""), "MemAvailable")
 
     def _read_proc(self, *names: str) -> dict[str, str]:
-        """Return what can be read of some of `paths`."""
-        found = {}
+        """Read the named files in `paths`, skipping unreadable ones."""
+        contents = {}
         for name in names:
             with suppress(HostIOError):
-                found[name] = read_file(self.paths[name]).decode("ascii", "replace")
-        return found
+                contents[name] = read_file(self.paths[name]).decode("ascii", "replace")
+        return contents

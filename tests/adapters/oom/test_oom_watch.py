@@ -474,7 +474,7 @@ def test_a_hook_that_does_not_start(monkeypatch: pytest.MonkeyPatch) -> None:
         answers.wait()
         raise OSError
 
-    monkeypatch.setattr(hooks, "_END_SECONDS", 0)
+    monkeypatch.setattr(hooks, "_EXIT_WAIT_SECONDS", 0)
     monkeypatch.setattr(subprocess, "Popen", start)
     assert hooks.run_hook("true", 0.01, victim="/v", outcome="") == "did not start within 0.01 s"
     answers.set()

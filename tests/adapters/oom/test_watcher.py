@@ -201,7 +201,7 @@ def test_a_replay_decides_the_same(seed: int, mount: Path, tmp_path: Path) -> No
     recording.clock = plain.clock = lambda: now
     recording.calendar = lambda: 1e9 + now / SECOND
     path = str(tmp_path / "recording.jsonl")
-    outputs = WatchOutputs(start_ns=now, is_sole=False, recorder=Recorder(path, limit=1 << 30))
+    outputs = WatchOutputs(start_ns=now, stdout_only=False, recorder=Recorder(path, limit=1 << 30))
     observations = []
     for number in range(60):
         if number in (20, 40):

@@ -675,7 +675,7 @@ class Loop:
         interval_ns = interval_ms * 10**6
         self.watcher = Mock(config=Mock(interval_ns=interval_ns))
         self.watcher.next_tick = lambda tick, now: next_tick(tick, interval_ns, now)
-        self.outputs = WatchOutputs(start_ns=clock.now, is_sole=False)
+        self.outputs = WatchOutputs(start_ns=clock.now, stdout_only=False)
         self.start = clock.now
         self.reloads = 0
         #: When cycles ran, in ms since the start.

@@ -142,7 +142,7 @@ def kill_chosen(path: str, inode: int, seconds: float = 60) -> dict[str, Any]:
     return {
         "outcome": report.outcome,
         "names": sorted(name for _, name in report.processes),
-        "left": len(report.left),
+        "left": len(report.surviving_pids),
         "error": report.error,
     }
 

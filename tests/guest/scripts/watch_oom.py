@@ -190,7 +190,7 @@ def replayed() -> dict[str, Any]:
     watcher = Watcher(
         mount=str(MOUNT), detect=detect_layout, config=config, kill=True, record=True
     )
-    outputs = WatchOutputs(start_ns=time.monotonic_ns(), is_sole=False)
+    outputs = WatchOutputs(start_ns=time.monotonic_ns(), stdout_only=False)
     outputs.recorder = Recorder("replayed.jsonl", limit=1 << 30)
     (MOUNT / "system.slice/stalled.service/memory.high").write_text(str(24 * MIB))
     run("system.slice/stalled.service", "memtool", "hot", "64", "50", adj=SERVICE_ADJ)

@@ -1,4 +1,4 @@
-"""Where ``memqos watch-oom`` reports what it does: lines, action log, recording, metrics."""
+"""The outputs of ``watch-oom``: log lines, the action log, the recording and metrics."""
 
 from __future__ import annotations
 
@@ -27,30 +27,29 @@ def _zeros(names: Iterable[str]) -> Counter[str]:
 
 @define
 class Counters:
-    """What has happened since the start.
+    """Counts of cycles and actions since the watcher started.
 
-    Every outcome is there from the start, with 0: to Prometheus' increase(), a series that begins
-    with 1 has not increased.
+    Every outcome starts at 0, because Prometheus' increase() misses a series that starts at 1.
     """
 
     _cycles: Counter[str] = field(factory=lambda: _zeros(CycleOutcome), init=False)
     _actions: Counter[str] = field(factory=lambda: _zeros(ActionOutcome), init=False)
     _processes: int = field(default=0, init=False)
-    _late: int = field(default=0, init=False)
+    _missed_ticks: int = field(default=0, init=False)
 
     def add(self, cycle: Cycle, action: ActionRecord | None) -> None:
-        """Count a cycle and what was done."""
+        """Count a cycle and its action."""
         self._cycles[cycle.outcome] += 1
         if action is not None:
             self._actions[action.outcome] += 1
             self._processes += len(action.processes)
 
-    def late(self, ticks: int) -> None:
+    def add_missed_ticks(self, ticks: int) -> None:
         """Count ticks that were missed."""
-        self._late += ticks
+        self._missed_ticks += ticks
 
     def render(self) -> str:
-        """Write them as Prometheus text."""
+        """Return the counters in the Prometheus text format."""
         return render(
             (
                 counter(
@@ -71,16 +70,16 @@ class Counters:
                 counter(
                     "memqos_oom_missed_ticks_total",
                     "Ticks that were missed because a cycle was late.",
-                    (({}, self._late),),
+                    (({}, self._missed_ticks),),
                 ),
             )
         )
 
 
-# Nobody looks more often.
+# The minimum time between textfile updates, unless there is an action to report.
 _TEXTFILE_SECONDS = 5
-# A node that is too slow for the interval is late all the time.
-_LATE_SECONDS = 10
+# A slow node misses ticks continuously, so the warning is rate-limited.
+_LATE_WARNING_SECONDS = 10
 _NO_PRESSURE = "no cgroup that the trigger reads has a memory.pressure: stalls cannot be detected"
 _VERBS: Mapping[str, str] = {
     ActionOutcome.DRY_RUN: "would kill",
@@ -90,115 +89,118 @@ _VERBS: Mapping[str, str] = {
 
 @define(kw_only=True)
 class WatchOutputs:
-    """Where a cycle is reported.
+    """Reports each cycle to all enabled outputs.
 
     Attributes:
-        start_ns: monotonic time of the first tick; seconds count from here.
-        is_sole: whether standard output is the only output: the watch ends when its reader does.
+        start_ns: The monotonic time of the first tick. Recorded times are relative to it.
+        stdout_only: Whether standard output is the only output. If so, a closed pipe stops the
+            watcher.
     """
 
     start_ns: int
-    is_sole: bool
+    stdout_only: bool
     actions: ActionLog | None = None
     textfile: str | None = None
     recorder: Recorder | None = None
     counters: Counters = field(factory=Counters)
     _next_textfile: float = 0
-    _next_late: float = 0
+    _next_late_warning: float = 0
     _problems: dict[str, str] = field(factory=dict)
 
-    def report(self, seen: Observation) -> None:
-        """Report a cycle on every output; a full disk must not end the watch."""
-        self.counters.add(seen.cycle, seen.action)
-        self.complain("cycle", _NO_PRESSURE if seen.cycle.is_blind else seen.cycle.error)
-        seconds = self._seconds(seen.time_ns)
+    def report(self, observation: Observation) -> None:
+        """Count and record a cycle. Write errors, such as a full disk, are only logged."""
+        self.counters.add(observation.cycle, observation.action)
+        self.warn_once(
+            "cycle", _NO_PRESSURE if observation.cycle.is_blind else observation.cycle.error
+        )
+        seconds = self._seconds(observation.time_ns)
         if self.recorder is not None:
             acted, last_trigger = (
                 None if time_ns is None else self._seconds(time_ns)
-                for time_ns in (seen.acted_ns, seen.last_trigger_ns)
+                for time_ns in (observation.acted_ns, observation.last_trigger_ns)
             )
-            with self._writing("recording"):
+            with self._warn_on_write_error("recording"):
                 self.recorder.add(
                     Sample(
                         seconds=seconds,
-                        tree=seen.tree,
-                        proc=seen.proc,
+                        tree=observation.tree,
+                        proc=observation.proc,
                         acted=acted,
-                        restarts=seen.restarts,
+                        restarts=observation.restarts,
                         last_trigger=last_trigger,
-                        time=seen.time,
+                        time=observation.time,
                     )
                 )
-        if seen.action is not None or seconds >= self._next_textfile:
+        if observation.action is not None or seconds >= self._next_textfile:
             self._next_textfile = seconds + _TEXTFILE_SECONDS
             self.write_textfile()
 
     def report_action(self, action: ActionRecord) -> None:
-        """Report an action: in the action log, which is to last, then on standard output."""
+        """Save an action to the action log, then print it."""
         if self.actions is not None:
-            with self._writing("actions"):
+            with self._warn_on_write_error("actions"):
                 self.actions.add(action)
-        with self._writing("output"):
+        with self._warn_on_write_error("output"):
             try:
-                offer(sys.stdout, f"{_line(action)}\n")
+                offer(sys.stdout, f"{_format_action(action)}\n")
             except BrokenPipeError:
-                if self.is_sole:
+                if self.stdout_only:
                     raise
                 raise HostIOError("standard output", os.strerror(errno.EPIPE)) from None
             except OSError as error:
                 raise host_io_error("standard output", error) from error
 
     def report_missed(self, missed: int, now_ns: int) -> None:
-        """Count missed ticks, and report them every now and then."""
-        self.counters.late(missed)
+        """Count missed ticks, and log a rate-limited warning."""
+        self.counters.add_missed_ticks(missed)
         seconds = self._seconds(now_ns)
-        if seconds >= self._next_late:
-            self._next_late = seconds + _LATE_SECONDS
+        if seconds >= self._next_late_warning:
+            self._next_late_warning = seconds + _LATE_WARNING_SECONDS
             announce(
                 f"a cycle took longer than the interval, and missed {counted(missed, 'tick')}"
             )
 
     def write_textfile(self) -> None:
-        """Write the metrics, if that was asked for."""
+        """Write the metrics to the textfile, if one is configured."""
         if self.textfile is not None:
-            with self._writing("textfile"):
-                # Nobody needs it after a crash, and a slow disk would hold up the watch.
+            with self._warn_on_write_error("textfile"):
+                # Skip fsync: metrics need not survive a crash, and a slow disk would delay kills.
                 write_atomically(self.textfile, self.counters.render().encode(), sync=False)
 
-    def complain(self, about: str, problem: str | None) -> None:
-        """Report a problem once while it stays the same; None when there is none any more."""
+    def warn_once(self, topic: str, problem: str | None) -> None:
+        """Log a problem unless it repeats the topic's last one. None clears the topic."""
         if problem is None:
-            self._problems.pop(about, None)
-        elif self._problems.get(about) != problem:
-            self._problems[about] = problem
+            self._problems.pop(topic, None)
+        elif self._problems.get(topic) != problem:
+            self._problems[topic] = problem
             announce(problem)
 
     @contextmanager
-    def _writing(self, output: str) -> Iterator[None]:
+    def _warn_on_write_error(self, output: str) -> Iterator[None]:
         try:
             yield
         except MemqosError as error:
-            self.complain(output, f"cannot write: {error}")
+            self.warn_once(output, f"cannot write: {error}")
         else:
-            self.complain(output, None)
+            self.warn_once(output, None)
 
     def _seconds(self, time_ns: int) -> float:
         return (time_ns - self.start_ns) / 1e9
 
 
 def announce(text: str) -> None:
-    """Write one line to standard error, without waiting for a reader."""
+    """Write one line to standard error without blocking."""
     with suppress(OSError):
         offer(sys.stderr, f"memqos: {printable(text)}\n")
 
 
-def _line(action: ActionRecord) -> str:
+def _format_action(action: ActionRecord) -> str:
     if action.path is None:
         return "trigger fired: no cgroup is eligible"
-    who = f"{printable(action.path)} (score {action.score:g})"
+    victim = f"{printable(action.path)} (score {action.score:g})"
     verb = _VERBS.get(action.outcome)
     if verb is not None:
-        return f"trigger fired: {verb} {who}"
-    gone = counted(len(action.processes), "process")
+        return f"trigger fired: {verb} {victim}"
+    processes = counted(len(action.processes), "process")
     error = "" if action.error is None else f": {printable(action.error)}"
-    return f"trigger fired: {action.outcome} {who}, {gone} gone{error}"
+    return f"trigger fired: {action.outcome} {victim}, {processes} gone{error}"
