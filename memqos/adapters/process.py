@@ -119,7 +119,7 @@ def lock_memory() -> str | None:
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT) == 0:
         return None
-    return f"its memory cannot be locked: {os.strerror(ctypes.get_errno())}"
+    return f"mlockall failed: {os.strerror(ctypes.get_errno())}"
 
 
 def raise_oom_score() -> None:

@@ -93,7 +93,7 @@ def test_a_process_that_cannot_end(answer: dict[str, Any]) -> None:
 def test_ourselves(answer: dict[str, Any]) -> None:
     """A cgroup in which memqos runs is refused, however deep."""
     found = answer["ourselves"]
-    assert (found["outcome"], found["error"]) == ("refused", "memqos itself runs in it")
+    assert (found["outcome"], found["error"]) == ("refused", "memqos runs in this cgroup")
     assert found["contains_self"] == {
         "test": True,
         "test/victim": True,

@@ -114,7 +114,7 @@ def test_as_shipped_it_only_tells(watch: dict[str, Any]) -> None:
 def test_reload(watch: dict[str, Any]) -> None:
     """Its configuration is read again."""
     assert watch["reload"] == ""
-    assert watch["reloaded"] == "memqos: the configuration was read again\n"
+    assert watch["reloaded"] == "memqos: reloaded the configuration\n"
 
 
 def test_with_the_drop_in_it_kills(watch: dict[str, Any]) -> None:
@@ -149,8 +149,8 @@ def test_it_has_nothing_to_complain_of(watch: dict[str, Any]) -> None:
     """Apart from late ticks, and what it says on purpose."""
     told = re.compile(
         r"memqos: (serving metrics on 127\.0\.0\.1:9810"
-        r"|the layout is systemd now; it was cgroupfs"
-        r"|the configuration was read again"
+        r"|cgroup layout changed from cgroupfs to systemd"
+        r"|reloaded the configuration"
         r"|no pods found: .*|no cgroup of the .* found, .*"  # before there are any
         r"|a cycle took longer than the interval, and missed [0-9]+ ticks?)"
     )

@@ -148,7 +148,7 @@ def test_a_copy_without_the_files_of_kubelet(tmp_path: Path) -> None:
     answer = memqos("validate-checkpoint", "--root", tmp_path)
 
     assert (answer.code, answer.out) == (3, "")
-    assert "has a kubelet run here? memqos snapshot copies all that is needed" in answer.err
+    assert "has a kubelet run here? Use 'memqos snapshot' to copy all required files" in answer.err
 
 
 @pytest.mark.parametrize(

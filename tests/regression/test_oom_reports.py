@@ -165,9 +165,9 @@ def test_the_table_of_talosctl() -> None:
     ("given", "message"),
     [
         (".", "a node's files, not a cgroup tree; that is sys/fs/cgroup in it"),
-        ("proc", "no cgroup tree in it: nothing has a memory.current"),
-        ("sys/fs/cgroup/memory", "a cgroup v1 hierarchy; this needs cgroup v2"),
-        ("sys/fs/cgroup/memory/kubepods", "a cgroup v1 hierarchy; this needs cgroup v2"),
+        ("proc", "no cgroup tree found: no directory contains memory.current"),
+        ("sys/fs/cgroup/memory", "a cgroup v1 hierarchy is not supported; use cgroup v2"),
+        ("sys/fs/cgroup/memory/kubepods", "a cgroup v1 hierarchy is not supported; use cgroup v2"),
     ],
 )
 @pytest.mark.parametrize("command", ["select-victim", "effective-protection"])
@@ -311,7 +311,7 @@ def test_a_recording_of_a_node_that_died(packed: bool, tmp_path: Path) -> None:
     answer = memqos("replay-oom", file, "-o", "json")
     assert answer.code == 0
     assert answer.json["steps"]
-    assert "ends within a sample, which is left out" in answer.err
+    assert "skipped the last sample, which is truncated" in answer.err
 
 
 def test_a_kill_without_its_reason(tmp_path: Path) -> None:

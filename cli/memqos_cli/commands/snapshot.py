@@ -25,29 +25,29 @@ from memqos_cli.output.terminal import note, note_replaced, printable, write, wr
 @click.option(
     "--cgroups/--no-cgroups",
     default=True,
-    help="Whether to save the cgroup tree; report-drift and forecast-reboot do not need it.",
+    help="Include the cgroup tree; report-drift and forecast-reboot do not need it.",
 )
 @file_option(
     "--iomem",
-    help="Save this copy of /proc/iomem, made by root; a container sees no addresses in its own.",
+    help="Use this copy of /proc/iomem. Unprivileged containers cannot see its addresses.",
 )
 @click.option(
     "--allow-incomplete",
     is_flag=True,
-    help="Save what is there, even if some commands cannot use the snapshot.",
+    help="Save the snapshot even if required files are missing.",
 )
 @output_option()
 @debug_option
 def command(
     target: str, host: Host, cgroups: bool, iomem: str | None, allow_incomplete: bool, output: str
 ) -> None:
-    """Save the files that the commands read, to run the commands elsewhere with --root.
+    """Save a node's files for offline analysis with --root.
 
-    FILE.tar, .tar.gz, .tgz, .tar.bz2 or .tar.xz makes an archive, "-" writes one to standard
-    output, and any other name makes a new directory. The snapshot has no command lines and no
-    environment of processes. It has only those fields of the kubelet configuration that memqos
-    reads, and only the names of the pods' logs. Exits 3 and writes nothing when a file is missing
-    that a command needs.
+    A name that ends in .tar, .tar.gz, .tgz, .tar.bz2 or .tar.xz creates an archive, and "-"
+    writes one to standard output. Any other name creates a directory.
+
+    Snapshots contain pod names and the kubelet settings that memqos uses, but no command lines,
+    environment variables or logs. If a required file is missing, exits 3 and saves nothing.
 
     \b
     Examples:
@@ -61,7 +61,7 @@ def command(
     if not snapshot.files:
         raise HostIOError(host.root, f"there is nothing to save: {snapshot.needed[0]}")
     if snapshot.needed and not allow_incomplete:
-        raise InputError(f"{snapshot.needed[0]} (--allow-incomplete saves the rest)")
+        raise InputError(f"{snapshot.needed[0]}; use --allow-incomplete to save the other files")
     missing = [*snapshot.needed, *snapshot.missing]
     for text in missing:
         note(f"not saved: {text}")

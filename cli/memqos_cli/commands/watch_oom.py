@@ -82,7 +82,7 @@ def _run_cycle(watcher: Watcher, clock: SignalClock, outputs: WatchOutputs) -> N
     layout = watcher.layout.name
     observation = watcher.observe()
     if watcher.layout.name != layout:
-        announce(f"the layout is {watcher.layout.name} now; it was {layout}")
+        announce(f"cgroup layout changed from {layout} to {watcher.layout.name}")
     if not observation.fired:
         outputs.report(observation)
         return
@@ -112,12 +112,12 @@ def reload_config(watcher: Watcher, policy: Policy) -> None:
         config = policy.read()
     except ConfigError as error:
         for problem in error.problems:
-            announce(f"the configuration stays as it was: {problem}")
+            announce(f"reload failed; keeping the previous configuration: {problem}")
     except MemqosError as error:
-        announce(f"the configuration stays as it was: {error}")
+        announce(f"reload failed; keeping the previous configuration: {error}")
     else:
         watcher.replace_config(config)
-        announce("the configuration was read again")
+        announce("reloaded the configuration")
         for text in config.notes:
             announce(f"{policy.config}: {text}")
 
@@ -128,10 +128,10 @@ def reload_preferences(watcher: Watcher, name: str) -> None:
         _require_file(name)
         preferences = read_preferences(name)
     except MemqosError as error:
-        announce(f"the preferences stay as they were: {error}")
+        announce(f"reload failed; keeping the previous preferences: {error}")
         return
     watcher.guards = evolve(watcher.guards, preferences=preferences)
-    announce("the preferences were read again")
+    announce("reloaded the preferences")
     for text in watcher.missing_pod_warnings():
         announce(text)
 
@@ -147,7 +147,7 @@ def _require_file(name: str | None) -> None:
 @layout_options
 @policy_options("config", "swap")
 @click.option("--kill", is_flag=True, help="Kill the victim. Without this option, only report it.")
-@click.option("--once", is_flag=True, help="Run two cycles, an interval apart, and end.")
+@click.option("--once", is_flag=True, help="Run two cycles, print a verdict and exit.")
 @destination_options
 @hook_options
 @timed_guard_options
@@ -155,7 +155,7 @@ def _require_file(name: str | None) -> None:
 @click.option(
     "--protect-self/--no-protect-self",
     default=None,
-    help="Lock the memory of memqos. The unit in examples/systemd also sets the OOM score and "
+    help="Lock memqos in memory. The unit in examples/systemd also sets the OOM score and "
     "memory.min.  [default: with --kill]",
 )
 @debug_option
@@ -172,11 +172,14 @@ def command(
     xattrs: bool,
     protect_self: bool | None,
 ) -> None:
-    """Watch a live node, and report which cgroup the OOM handler would kill; --kill kills it.
+    """Run an OOM policy on a live node, as a dry run by default.
 
-    Each cycle reads the metrics, evaluates the trigger and, if it fires, chooses one cgroup.
-    SIGTERM ends the watch, SIGHUP reads the configuration and the preferences again. With
-    --layout auto each cycle detects the layout, so it may start before kubelet does.
+    Each cycle reads memory metrics and evaluates the trigger. If it fires, memqos selects a
+    victim, and kills it if --kill is set. SIGHUP reloads the configuration and preferences, and
+    SIGTERM stops the watcher. With --layout auto, it can start before kubelet.
+
+    With --once, exits 0 if the trigger did not fire, 1 if it fired, and 3 if it could not be
+    evaluated.
 
     \b
     Examples:
@@ -198,7 +201,7 @@ def command(
     mount = host.resolve(CGROUP_MOUNT) if cgroup_root is None else cgroup_root
     check_v2(host, root=cgroup_root)
     if kill and (problem := find_kill_obstacle(mount)) is not None:
-        raise HostIOError(mount, f"memqos cannot kill here: {problem}")
+        raise HostIOError(mount, f"cannot use --kill: {problem}")
     try:
         watcher = Watcher(
             mount=mount,
@@ -222,7 +225,7 @@ def command(
     if protect_self is None:
         protect_self = kill
     if protect_self and (problem := lock_memory()):
-        note(f"cannot protect itself: {problem}")
+        note(f"cannot protect memqos from reclaim: {problem}; raise the memlock limit")
     outputs.start_ns = clock.now_ns()  # startup time is not a missed tick
     context.call_on_close(partial(notify, "STOPPING=1"))
     reloads = [partial(reload_config, watcher, policy)]

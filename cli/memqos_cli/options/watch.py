@@ -34,7 +34,7 @@ class Destinations:
             ("--actions", self.actions),
             ("--textfile", self.textfile),
             ("--record", self.record),
-            ("--record, once it is full,", self.record and f"{self.record}.1"),
+            ("--record (after rotation)", self.record and f"{self.record}.1"),
         )
 
     def open(self, context: click.Context, start_ns: int, *, kill: bool) -> WatchOutputs:
@@ -111,7 +111,7 @@ def _run_hook(command: str, seconds: float, path: str, outcome: str = "") -> Non
 def _validate_command(_ctx: Any, _param: Any, value: str | None) -> str | None:
     try:
         if value is not None and not "".join(shlex.split(value)[:1]):
-            raise click.BadParameter(f"{value!r} names no program")
+            raise click.BadParameter("the command is empty")
     except ValueError as error:
         raise click.BadParameter(f"{value!r}: {error}") from None
     return value
@@ -126,17 +126,17 @@ hook_options = option_group(
             "--before-kill",
             metavar="COMMAND",
             callback=_validate_command,
-            help="Run before a kill; $MEMQOS_VICTIM is its path.",
+            help="Run before each kill, with the cgroup's path in $MEMQOS_VICTIM.",
         ),
         "after_kill": click.option(
             "--after-kill",
             metavar="COMMAND",
             callback=_validate_command,
-            help="Run after a kill; see also $MEMQOS_OUTCOME.",
+            help="Run after each kill, with $MEMQOS_VICTIM and $MEMQOS_OUTCOME set.",
         ),
         "hook_timeout": duration_option(
             "--hook-timeout",
-            help_text="Time limit of each --before-kill and --after-kill.",
+            help_text="Timeout for each --before-kill or --after-kill command.",
             default="2s",
             above_zero=True,
         ),

@@ -181,7 +181,9 @@ class Archive(Host):
             advice = "unpack it, and give the directory"
             raise HostIOError(self.root, f"too large for a snapshot: {error}; {advice}") from None
         except ImportError as error:
-            raise HostIOError(root, f"this Python cannot unpack it: {error}") from None
+            raise HostIOError(
+                root, f"this Python build cannot decompress the file: {error}"
+            ) from None
         except _READ_ERRORS as error:
             if isinstance(error, OSError) and error.errno is not None:
                 raise host_io_error(root, error) from error

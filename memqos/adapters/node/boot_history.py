@@ -88,7 +88,7 @@ def read_boots(host: Root = "/") -> BootRecord:
             return record
         return record._replace(boots=add_boot(record.boots, read_boot(host)))
     except MemqosError as error:
-        return BootRecord((), f"without the record of boots: {error}")
+        return BootRecord((), f"ignoring the boot record: {error}")
 
 
 def is_rebaselined(host: Host) -> bool:

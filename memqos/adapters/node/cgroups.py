@@ -260,7 +260,7 @@ def read_cgroups(
     if host.is_rounded:
         raise HostIOError(
             host.root,
-            "talosctl rounds sizes; give what 'grep -r . /sys/fs/cgroup' prints on the node",
+            "talosctl rounds sizes; pass the output of 'grep -r . /sys/fs/cgroup' instead",
         )
     root = None if root is None else os.fspath(root)
     mount = read_mount(host, root=root)
@@ -323,8 +323,8 @@ def _reject_empty_files(cgroups: Iterable[CgroupFiles], location: str) -> None:
             if text is not None and not text.strip("\0\n "):
                 raise HostIOError(
                     f"{location}{cgroup.path}/{name}",
-                    "empty, as tar copies it; save the tree with 'memqos snapshot', or give what "
-                    "'grep -r . /sys/fs/cgroup' prints",
+                    "file is empty, because tar cannot copy cgroup files; use 'memqos snapshot' "
+                    "or the output of 'grep -r . /sys/fs/cgroup'",
                 )
 
 
@@ -347,7 +347,7 @@ def read_capture(name: str) -> CgroupTree:
     return evolve(tree, cgroups=tuple(cgroup._replace(inode=0) for cgroup in tree.cgroups))
 
 
-_NO_TREE = "no cgroup tree in it: nothing has a memory.current"
+_NO_TREE = "no cgroup tree found: no directory contains memory.current"
 
 
 def read_mount(host: Host, *, root: str | None = None) -> Mount:
@@ -358,9 +358,7 @@ def read_mount(host: Host, *, root: str | None = None) -> Mount:
     """
     if root is not None:
         if os.path.isdir(os.path.join(root, CGROUP_MOUNT)):
-            raise HostIOError(
-                root, f"a node's files, not a cgroup tree; that is {CGROUP_MOUNT} in it"
-            )
+            raise HostIOError(root, f"not a cgroup tree; pass its {CGROUP_MOUNT} subdirectory")
         is_v2 = os.path.exists(os.path.join(root, "cgroup.controllers"))
         # A copy may lack the root cgroup's files, so assume v2 unless there are signs of v1.
         is_v1 = not is_v2 and any(
@@ -403,7 +401,7 @@ def check_v2(host: Host, *, root: str | None = None) -> None:
     if mount.version == 1:
         kind = "hybrid hierarchy" if mount.hybrid else "hierarchy"
         location = host.display(CGROUP_MOUNT) if root is None else root
-        raise HostIOError(location, f"a cgroup v1 {kind}; this needs cgroup v2")
+        raise HostIOError(location, f"a cgroup v1 {kind} is not supported; use cgroup v2")
 
 
 def _read_mount_table(host: Host) -> list[str]:

@@ -31,7 +31,7 @@ _MAX_NAME_BYTES = 255
 _DIGEST_LENGTH = 12
 
 # Replacements for strerror() messages that would be misleading here.
-_ERROR_MESSAGES = {errno.EBUSY: "is a mount of its own; give the file that is mounted there"}
+_ERROR_MESSAGES = {errno.EBUSY: "is a bind mount; pass the mount's source file"}
 
 #: The number of backups that are kept in the checkpoint's directory.
 MAX_BACKUPS = 10

@@ -107,7 +107,7 @@ def _files(name: str) -> Iterator[str]:
         yield file
     if not has_drop_ins:
         raise HostIOError(
-            name, f"a directory without drop-ins: kubelet reads files that end in {_DROP_IN}"
+            name, f"directory has no drop-ins; kubelet only reads files that end in {_DROP_IN}"
         )
 
 

@@ -27,11 +27,11 @@ def read_kubelet_version(host: Host) -> tuple[int, str] | None:
     """
     if host.root != "/":
         minor_version = _parse(host.find_text(VERSION_RECORD))
-        return None if minor_version is None else (minor_version, "as the snapshot says")
+        return None if minor_version is None else (minor_version, "from the snapshot")
     for program in _PROGRAMS:
         minor_version = query_version(program)
         if minor_version is not None:
-            return minor_version, f"as {program} says"
+            return minor_version, f"from {program}"
     return None
 
 

@@ -97,7 +97,7 @@ def _suggest_location(host: Host) -> str:
                 return f"the node's files are below {inner}/; pass that directory"
     if host.root == "/":
         return "has a kubelet run here?"
-    return "has a kubelet run here? memqos snapshot copies all that is needed"
+    return "has a kubelet run here? Use 'memqos snapshot' to copy all required files"
 
 
 def read_image(host: Host) -> KernelImage:
@@ -167,7 +167,7 @@ def _read_node(host: Host, node_id: int, path: str, warnings: list[str]) -> NUMA
         if not host.exists(path):
             warnings.append(f"NUMA node {node_id} vanished while it was read")
             return None
-        warnings.append(f"{error}; kubelet counts NUMA node {node_id} as 0 bytes then")
+        warnings.append(f"{error}; kubelet counts NUMA node {node_id} as 0 bytes")
         meminfo = "MemTotal: 0 kB"
     cpus = host.find_text(f"{path}/cpulist")
     try:

@@ -130,7 +130,7 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
         # A partial topology would look like a different machine.
         snapshot.files, snapshot.directories = {}, set()
     except InputError as error:
-        snapshot.missing.append(f"{error}; it is saved as it is")
+        snapshot.missing.append(f"{error}; the file is saved unchanged")
     _add_iomem(recorder, snapshot, iomem)
     _add_checkpoint(host, snapshot)
     _add_kubelet(host, snapshot)
@@ -257,7 +257,7 @@ def _add_tree(host: Host, snapshot: Snapshot) -> None:
         for name, text in cgroup.files.items():
             snapshot.files[f"{directory}/{name}"] = text.encode()
     if problems:
-        more = f", and {len(problems) - 1} more of the tree" if len(problems) > 1 else ""
+        more = f", and {len(problems) - 1} more cgroup errors" if len(problems) > 1 else ""
         snapshot.needed.append(f"{problems[0]}{more}")
 
 
@@ -306,7 +306,7 @@ def _locked(target: str) -> Iterator[tuple[str, bool]]:
     try:
         status = os.fstat(descriptor)
         if status.st_uid != os.geteuid() or status.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
-            raise HostIOError(target, "others can write to the directory; give a new one")
+            raise HostIOError(target, "others can write to the directory; pass a new one")
         has_lock = True
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -53,7 +53,7 @@ def _run(command: str, seconds: float, victim: str, outcome: str) -> str | None:
     try:
         argv = shlex.split(command)
         if not argv:
-            return "names no program"
+            return "the command is empty"
         process = subprocess.Popen(  # noqa: S603  # the operator's own command
             argv,
             env={**os.environ, "MEMQOS_VICTIM": victim, "MEMQOS_OUTCOME": outcome},
@@ -73,7 +73,7 @@ def _run(command: str, seconds: float, victim: str, outcome: str) -> str | None:
         return f"timed out after {seconds:g} s, and was killed"
     _signal_group(process.pid, signal.SIGKILL)  # its background jobs
     if status < 0:
-        return f"ended by signal {-status}"
+        return f"terminated by signal {-status}"
     return f"exit status {status}" if status else None
 
 

@@ -66,7 +66,7 @@ class KillTarget:
         except HostIOError as error:
             raise CgroupGoneError(self.path, "its memory.max cannot be read") from error
         if parse_cgroup_size(current_limit) != limit:
-            raise CgroupGoneError(self.path, "has another memory.max than when it was chosen")
+            raise CgroupGoneError(self.path, "memory.max changed after the victim was selected")
 
 
 @frozen(kw_only=True)
@@ -107,7 +107,7 @@ def open_target(
     if any(part in ("", ".", "..") for part in relative.split("/")):
         raise HostIOError(path, "is not a cgroup below the mount")
     if relative in protected:
-        raise HostIOError(path, "is a parent of victims, not a victim")
+        raise HostIOError(path, "is a parent cgroup, which is never killed")
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     except OSError as error:
@@ -116,7 +116,7 @@ def open_target(
         raise host_io_error(path, error) from error
     try:
         if os.fstat(descriptor).st_ino != inode:
-            raise CgroupGoneError(path, "was removed, and another cgroup has its path")
+            raise CgroupGoneError(path, "was replaced by a new cgroup")
         yield KillTarget(path=path, descriptor=descriptor)
     finally:
         os.close(descriptor)
@@ -137,17 +137,19 @@ def kill_cgroup(target: KillTarget) -> KillReport:
             # List again, because a PID may have been reused while the names were read.
             pids = _list_pids(directory)
             if os.getpid() in pids:
-                return KillReport(outcome=ActionOutcome.REFUSED, error="memqos itself runs in it")
+                return KillReport(
+                    outcome=ActionOutcome.REFUSED, error="memqos runs in this cgroup"
+                )
             if not pids:
-                return KillReport(outcome=ActionOutcome.EMPTY, error="it has no processes")
+                return KillReport(outcome=ActionOutcome.EMPTY, error="the cgroup is empty")
             kill.write(b"1")
             _start_release(pids)
             deadline = time.monotonic() + _WAIT_SECONDS
             is_empty = _wait_until_empty(events.fileno(), deadline)
     except OSError as error:
         if error.errno in _GONE:
-            return KillReport(outcome=ActionOutcome.GONE, error="it was removed")
-        return KillReport(outcome=ActionOutcome.FAILED, error=f"cannot kill it: {error.strerror}")
+            return KillReport(outcome=ActionOutcome.GONE, error="the cgroup was removed")
+        return KillReport(outcome=ActionOutcome.FAILED, error=f"kill failed: {error.strerror}")
     exited = {pid: names.get(pid) or str(pid) for pid in pids if _wait_for_exit(pid, deadline)}
     processes = tuple(exited.items())
     if is_empty:
@@ -156,7 +158,7 @@ def kill_cgroup(target: KillTarget) -> KillReport:
         outcome=ActionOutcome.PARTLY_KILLED if exited else ActionOutcome.FAILED,
         processes=processes,
         surviving_pids=tuple(pid for pid in pids if pid not in exited),
-        error="it still has processes",
+        error="some processes are still running",
     )
 
 
@@ -172,9 +174,9 @@ def find_kill_obstacle(mount: str) -> str | None:
     """Return the reason that cgroups under a mount cannot be killed, or None if they can."""
     files = glob(f"{escape(mount)}/*/cgroup.kill")
     if not files:
-        return f"{mount}: no cgroup has a file cgroup.kill, which Linux has from 5.14 on"
+        return "cgroup.kill not found; Linux 5.14 or later is required"
     if not any(os.access(file, os.W_OK) for file in files):
-        return f"{files[0]}: cannot be written; {mount} may be mounted read-only"
+        return f"{files[0]} is not writable; run as root, with a read-write mount"
     return None
 
 

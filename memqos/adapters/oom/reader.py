@@ -40,8 +40,8 @@ from memqos.oom.victim import Preference
 
 _MAX_FILE_BYTES = 64 * 1024
 _NO_RECORDING = (
-    "no recording; expected what memqos watch-oom --record or talosctl get oomactions -o yaml "
-    "prints; explain-oom reads logs"
+    "not a recording; expected a memqos watch-oom recording or the output of "
+    "'talosctl get oomactions -o yaml'. For logs, use explain-oom"
 )
 _BUFFER_BYTES = 1024 * 1024  # one sample is about 100 KiB
 
@@ -224,7 +224,7 @@ def read_recording(
     name = os.fspath(name)
     history = read_history(name, limits)
     if isinstance(history, tuple):
-        raise InputError("a log of actions, not a recording", source=name)
+        raise InputError("expected a recording, got an action log", source=name)
     return history
 
 
@@ -277,9 +277,9 @@ def _stream_samples(
                 line = file.readline(max_line_bytes + 1)
             except (OSError, EOFError, zlib.error) as error:
                 if on_truncated is not None and samples and isinstance(error, EOFError):
-                    on_truncated(f"{name}: ends within a sample, which is left out")
+                    on_truncated(f"{name}: skipped the last sample, which is truncated")
                     return
-                raise HostIOError(name, f"cannot be read to its end: {error}") from None
+                raise HostIOError(name, f"file is truncated or corrupt: {error}") from None
             if not line:
                 return
             line_number += 1
@@ -304,9 +304,9 @@ def _stream_samples(
                 raise error.locate(source=name, line=line_number) from None
             except (ValueError, RecursionError):
                 if on_truncated is not None and samples > 1 and not line.endswith(b"\n"):
-                    on_truncated(f"{name}: ends within a sample, which is left out")
+                    on_truncated(f"{name}: skipped the last sample, which is truncated")
                     return
-                problem = "not a line of JSON" if samples > 1 else _NO_RECORDING
+                problem = "line is not valid JSON" if samples > 1 else _NO_RECORDING
                 raise InputError(problem, source=name, line=line_number) from None
 
 

@@ -36,8 +36,8 @@ _MEMINFO = "proc/meminfo"
 #: The /proc and /sys files in a recording, keyed by their path relative to the root.
 PATHS: Final = {name: f"/{name}" for name in (_MEMINFO, MGLRU)}
 _MGLRU_IS_ON = (
-    "the multi-generational LRU is on: the kernel may not count the refaults of services as "
-    "stalls, and the default trigger may never fire"
+    "the multi-generational LRU is on: the kernel may not count refaults in system services as "
+    "stalls, so the default trigger may never fire"
 )
 # How many victims to try in one cycle if they keep disappearing before the kill.
 _MAX_ATTEMPTS = 10
@@ -124,7 +124,7 @@ class Watcher:
         if is_default and has_mglru(self._read_proc(MGLRU).get(MGLRU, "")):
             yield _MGLRU_IS_ON
         if self.guards.available_bytes is not None and self._available_bytes() is None:
-            yield "MemAvailable cannot be read, so --unless-available holds nothing back"
+            yield "cannot read MemAvailable; the available-memory threshold is ignored"
         yield from self.missing_pod_warnings()
 
     def missing_pod_warnings(self) -> Iterator[str]:

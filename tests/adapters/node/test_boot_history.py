@@ -105,7 +105,7 @@ def test_unreadable_record_warns_and_is_not_overwritten(root: Path) -> None:
     (root / BOOTS).mkdir(parents=True)
     host = Host(str(root))
 
-    assert read_boots(host) == ((), f"without the record of boots: {root / BOOTS}: is a directory")
+    assert read_boots(host) == ((), f"ignoring the boot record: {root / BOOTS}: is a directory")
     with pytest.raises(HostIOError, match="is a directory"):
         record_boot(host)
 

@@ -79,7 +79,7 @@ def test_a_tree_that_tar_copied(tmp_path: Path) -> None:
     """Files of a cgroup say that they are empty, so tar keeps nothing of them."""
     (tmp_path / "kubepods").mkdir()
     (tmp_path / "kubepods" / "memory.min").touch()
-    with pytest.raises(HostIOError, match="empty, as tar copies it"):
+    with pytest.raises(HostIOError, match="tar cannot copy cgroup files"):
         read_cgroups(root=str(tmp_path))
 
 

@@ -37,5 +37,5 @@ def test_a_snapshot_keeps_it(tmp_path: Path) -> None:
     (tmp_path / "memqos").mkdir()
     (tmp_path / VERSION_RECORD).write_text("Kubernetes v1.36.0\n")
 
-    assert read_kubelet_version(Host(str(tmp_path))) == (36, "as the snapshot says")
+    assert read_kubelet_version(Host(str(tmp_path))) == (36, "from the snapshot")
     assert take_snapshot(Host(str(tmp_path))).files[VERSION_RECORD] == b"Kubernetes v1.36.0\n"

@@ -174,7 +174,9 @@ def test_missing_compression_module_is_reported(
     with tarfile.open(path, f"w:{ending.rpartition('.')[2]}") as tar:  # type: ignore[call-overload]  # two modes
         tar.add(EXAMPLES / "drifted", ".")
     monkeypatch.setitem(sys.modules, module, None)
-    with pytest.raises(HostIOError, match=f"this Python cannot unpack it: .*{module}"):
+    with pytest.raises(
+        HostIOError, match=f"this Python build cannot decompress the file: .*{module}"
+    ):
         Archive(str(path))
 
 

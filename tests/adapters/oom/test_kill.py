@@ -89,7 +89,7 @@ class TestOpenTarget:
     def test_a_class(self, tmp_path: Path, pod: Path) -> None:
         """The parent of all victims is refused."""
         with (
-            pytest.raises(HostIOError, match="is a parent of victims"),
+            pytest.raises(HostIOError, match="is a parent cgroup"),
             open_target(str(tmp_path), "kubepods", ("kubepods",), pod.parent.stat().st_ino),
         ):
             pytest.fail("opened")
@@ -98,7 +98,7 @@ class TestOpenTarget:
         """A service that was restarted has its old path, and is another cgroup."""
         for inode in (pod.stat().st_ino + 1, None):
             with (
-                pytest.raises(CgroupGoneError, match="another cgroup has its path"),
+                pytest.raises(CgroupGoneError, match="replaced by a new cgroup"),
                 open_target(str(tmp_path), POD, (), inode),
             ):
                 pytest.fail("opened")
@@ -129,7 +129,9 @@ class TestKillCgroup:
     def test_gone(self, pod: Path) -> None:
         """Without a file cgroup.kill the cgroup is gone: no process gets a signal otherwise."""
         (pod / "cgroup.kill").unlink()
-        assert kill_pod(pod) == KillReport(outcome=ActionOutcome.GONE, error="it was removed")
+        assert kill_pod(pod) == KillReport(
+            outcome=ActionOutcome.GONE, error="the cgroup was removed"
+        )
 
     def test_empty(self, pod: Path) -> None:
         """There is nothing to kill."""
@@ -156,7 +158,7 @@ class TestKillCgroup:
             Path("cgroup.procs").write_text(f"{os.getpid()}\n")
 
         assert contains_self(str(tmp_path), POD)
-        assert kill_pod(pod).error == "memqos itself runs in it"
+        assert kill_pod(pod).error == "memqos runs in this cgroup"
 
     def test_not_listed(self, tmp_path: Path, pod: Path) -> None:
         """Where the processes cannot be listed, we could be among them: nobody is killed."""
@@ -164,7 +166,7 @@ class TestKillCgroup:
         with free_descriptors(3), open_target(str(tmp_path), POD, (), inode) as target:
             report = kill_cgroup(target)
         assert report.outcome is ActionOutcome.FAILED
-        assert report.error == "cannot kill it: Too many open files"
+        assert report.error == "kill failed: Too many open files"
         assert (pod / "cgroup.kill").read_text() == ""
 
     def test_not_written(self, pod: Path) -> None:
@@ -173,7 +175,7 @@ class TestKillCgroup:
         (pod / "cgroup.kill").mkdir()
         report = kill_pod(pod)
         assert (report.outcome, report.processes) == (ActionOutcome.FAILED, ())
-        assert report.error == "cannot kill it: Is a directory"
+        assert report.error == "kill failed: Is a directory"
 
 
 class TestFindKillObstacle:

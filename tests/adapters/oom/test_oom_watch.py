@@ -456,9 +456,9 @@ def test_hooks_get_no_lowered_score(
     ("command", "expected"),
     [
         ("true", None),
-        (" ", "names no program"),
+        (" ", "the command is empty"),
         ("sh -c 'exit 3'", "exit status 3"),
-        ("sh -c 'kill -9 $$'", "ended by signal 9"),
+        ("sh -c 'kill -9 $$'", "terminated by signal 9"),
     ],
 )
 def test_hooks_that_fail_are_told(command: str, expected: str | None) -> None:

@@ -784,7 +784,7 @@ def test_a_directory_that_is_no_cgroup_tree(tmp_path: Path) -> None:
 
     assert [answer.code for answer in answers] == [3, 3]
     assert "that is sys/fs/cgroup in it" in answers[0].err
-    assert "no cgroup tree in it" in answers[1].err
+    assert "no cgroup tree found" in answers[1].err
 
 
 @pytest.mark.parametrize("name", ["memory.high", "memory.max", "memory.min", "memory.current"])

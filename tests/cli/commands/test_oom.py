@@ -622,8 +622,8 @@ class TestReplayOOM:
         ("data", "place"),
         [
             (b"", "no samples"),
-            (b"{}\n", "no recording; expected what memqos watch-oom --record or talosctl get"),
-            (b"some avg10=14.02 avg60=5.11\n", "no recording; expected"),
+            (b"{}\n", "not a recording; expected a memqos watch-oom recording"),
+            (b"some avg10=14.02 avg60=5.11\n", "not a recording; expected"),
             (b'{"t": null, "tree": {}}\n', "$.t"),
             (b"\xff\xfe\n", "line 1"),
             (b"[" * 100_000, "line 1"),

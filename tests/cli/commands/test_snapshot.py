@@ -229,7 +229,8 @@ def test_there_is_no_answer_on_cgroup_v1(change: Change, tmp_path: Path) -> None
         answer = memqos(command, "--root", root)
         assert (answer.code, answer.out) == (3, ""), command
         assert answer.err == (
-            f"memqos: {root}/sys/fs/cgroup: a cgroup v1 hybrid hierarchy; this needs cgroup v2\n"
+            f"memqos: {root}/sys/fs/cgroup: "
+            "a cgroup v1 hybrid hierarchy is not supported; use cgroup v2\n"
         )
 
 
@@ -381,8 +382,8 @@ def make_capture(folder: Path, kind: str) -> Path:
         ("tar", None),
         ("directory", None),
         ("tree", None),
-        ("none-tar", "no cgroup tree in it"),
-        ("none-directory", "no cgroup tree in it"),
+        ("none-tar", "no cgroup tree found"),
+        ("none-directory", "no cgroup tree found"),
         ("v1-tar", "a cgroup v1 hybrid hierarchy"),
         ("v1-directory", "a cgroup v1 hybrid hierarchy"),
         ("v1-tree", "a cgroup v1 hybrid hierarchy"),
@@ -439,7 +440,7 @@ def test_what_a_command_needs(name: str, tmp_path: Path) -> None:
     refused = memqos("snapshot", "--root", root, target)
 
     assert (refused.code, refused.out, refused.err.count("\n")) == (3, "", 1)
-    assert "(--allow-incomplete saves the rest)" in refused.err
+    assert "use --allow-incomplete" in refused.err
     assert not target.exists()
     assert memqos("snapshot", "--root", root, "--allow-incomplete", target).code == 0
 

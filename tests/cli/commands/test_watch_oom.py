@@ -174,7 +174,7 @@ def test_hooks_that_fail(mount: Path, tmp_path: Path) -> None:
     [
         (["--protect-uid", "1234abcd"], "no cgroup is eligible"),
         (["--protect-uid", "1234abcd_0a01"], "no cgroup is eligible"),
-        (["--unless-available", "1"], "held back from"),
+        (["--unless-available", "1"], "enough memory is available; not killing"),
         (["--unless-available", "1Ei"], "would kill"),
         (["--skip-unpopulated"], "would kill"),
     ],
@@ -227,12 +227,12 @@ def test_preferences_are_read_again(two: Path, tmp_path: Path) -> None:
         read_until(process, UID)
         preferences.write_text(f"{UID} prefer\nnonsense\n")
         process.send_signal(signal.SIGHUP)
-        line = read_until(process, "the preferences stay as they were", err=True)
+        line = read_until(process, "reload failed; keeping the previous preferences", err=True)
         assert f"{preferences}: line 2: " in line
         read_until(process, UID)
         preferences.write_text(f"{UID} never\n")
         process.send_signal(signal.SIGHUP)
-        read_until(process, "the preferences were read again", err=True)
+        read_until(process, "reloaded the preferences", err=True)
         read_until(process, "no cgroup is eligible")
         process.send_signal(signal.SIGTERM)
         assert process.wait(20) == 0
@@ -245,7 +245,7 @@ def test_standard_input_is_read_once(mount: Path, tmp_path: Path) -> None:
     with watching(*arguments, stdin=f"{UID} never\n") as process:
         read_until(process, "would kill")
         process.send_signal(signal.SIGHUP)
-        line = read_until(process, "the preferences stay as they were", err=True)
+        line = read_until(process, "reload failed; keeping the previous preferences", err=True)
         assert "standard input cannot be read again" in line
 
 
@@ -290,15 +290,17 @@ def test_signals(mount: Path, tmp_path: Path) -> None:
         read_until(process, "would kill")
         config_file(tmp_path, trigger="nonsense")
         process.send_signal(signal.SIGHUP)
-        line = read_until(process, "stays as it was", err=True)
+        line = read_until(process, "keeping the previous configuration", err=True)
         assert "undeclared reference to 'nonsense'" in line
         read_until(process, "would kill")
         config.unlink()
         process.send_signal(signal.SIGHUP)
-        assert "No such file" in read_until(process, "stays as it was", err=True)
+        assert "No such file" in read_until(
+            process, "keeping the previous configuration", err=True
+        )
         config_file(tmp_path, trigger="false")
         process.send_signal(signal.SIGHUP)
-        read_until(process, "was read again", err=True)
+        read_until(process, "reloaded the configuration", err=True)
         process.send_signal(signal.SIGTERM)
         assert process.wait(20) == 0
 
@@ -388,7 +390,7 @@ def test_no_cgroups(tmp_path: Path) -> None:
 
     assert (answer.code, answer.out) == (3, "")
     assert answer.err == (
-        f"memqos: {tmp_path}: no cgroup tree in it: nothing has a memory.current\n"
+        f"memqos: {tmp_path}: no cgroup tree found: no directory contains memory.current\n"
     )
 
 
@@ -403,8 +405,8 @@ def test_kubelet_comes_later(tmp_path: Path) -> None:
         pod.mkdir(parents=True)
         (pod / "memory.current").write_text("5\n")
         (pod / "memory.max").write_text("max\n")
-        line = read_until(process, "the layout is", err=True)
-        assert line == "memqos: the layout is systemd now; it was cgroupfs\n"
+        line = read_until(process, "layout changed", err=True)
+        assert line == "memqos: cgroup layout changed from cgroupfs to systemd\n"
         read_until(process, f"would kill /sys/fs/cgroup/{pod.relative_to(root)} (score 5)")
 
 
@@ -607,9 +609,7 @@ def test_another_file_as_the_action_log(mount: Path, tmp_path: Path, text: str) 
     assert path.read_text() == text
 
 
-UNSEEN = (
-    "memqos: no cgroup that the trigger reads has a memory.pressure: stalls cannot be detected\n"
-)
+UNSEEN = "memqos: memory.pressure is missing, so stalls cannot be detected; enable PSI (psi=1)\n"
 STALLED = "memory_full_avg10 > 99.0"
 
 
@@ -821,11 +821,11 @@ def test_a_configuration_without_its_document(mount: Path, tmp_path: Path) -> No
         read_until(process, "would kill")
         config.write_text("")
         process.send_signal(signal.SIGHUP)
-        line = read_until(process, "stays as it was", err=True)
+        line = read_until(process, "keeping the previous configuration", err=True)
         assert "no OOMConfig in it: found nothing" in line
         config.write_text("{version: v1alpha1, machine: {}}")
         process.send_signal(signal.SIGHUP)
-        read_until(process, "was read again", err=True)
+        read_until(process, "reloaded the configuration", err=True)
         line = read_until(process, "no OOMConfig in", err=True)
         assert line.endswith("in this machine configuration: Talos' defaults apply\n")
 

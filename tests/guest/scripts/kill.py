@@ -246,14 +246,14 @@ def reaped() -> dict[str, Any]:
     leader, member = Process("one", VICTIM), Process("innocent", "test/other")
     for process in (leader, member):
         os.setpgid(process.pid, leader.pid)
-    becomes_empty = kill._becomes_empty
+    becomes_empty = kill._wait_until_empty
 
     def reap(events: int, deadline: float) -> bool:
         is_empty = becomes_empty(events, deadline)
         os.waitpid(leader.pid, 0)
         return is_empty
 
-    with patch.object(kill, "_becomes_empty", reap):
+    with patch.object(kill, "_wait_until_empty", reap):
         answer = kill_chosen(VICTIM, choose(VICTIM))
     answer["alive"] = member.lives()
     member.end()

@@ -59,7 +59,7 @@ class Counters:
                 ),
                 counter(
                     "memqos_oom_actions_total",
-                    "Firings of the trigger, by what was done.",
+                    "Actions taken when the trigger fired, by outcome.",
                     tuple(({"outcome": name}, n) for name, n in sorted(self._actions.items())),
                 ),
                 counter(
@@ -80,10 +80,10 @@ class Counters:
 _TEXTFILE_SECONDS = 5
 # A slow node misses ticks continuously, so the warning is rate-limited.
 _LATE_WARNING_SECONDS = 10
-_NO_PRESSURE = "no cgroup that the trigger reads has a memory.pressure: stalls cannot be detected"
+_NO_PRESSURE = "memory.pressure is missing, so stalls cannot be detected; enable PSI (psi=1)"
 _VERBS: Mapping[str, str] = {
     ActionOutcome.DRY_RUN: "would kill",
-    ActionOutcome.HELD_BACK: "held back from",
+    ActionOutcome.HELD_BACK: "enough memory is available; not killing",
 }
 
 
