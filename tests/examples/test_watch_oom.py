@@ -130,8 +130,8 @@ def test_pod_never_chooses_itself(tmp_path: Path) -> None:
 
     answer = memqos(*here, "--once", "--config", config)
 
-    assert answer.code == 0
-    (line,) = set(answer.out.splitlines())
+    assert answer.code == 1
+    (line,) = set(answer.out.splitlines()[:-1])
     assert line.startswith("trigger fired: would kill ")
     assert line.endswith(f"/kubepods-besteffort-pod{other}.slice (score 5)")
 

@@ -164,7 +164,7 @@ def test_the_table_of_talosctl() -> None:
 @pytest.mark.parametrize(
     ("given", "message"),
     [
-        (".", "a node's files, not a cgroup tree; that is sys/fs/cgroup in it"),
+        (".", "not a cgroup tree; pass its sys/fs/cgroup subdirectory"),
         ("proc", "no cgroup tree found: no directory contains memory.current"),
         ("sys/fs/cgroup/memory", "a cgroup v1 hierarchy is not supported; use cgroup v2"),
         ("sys/fs/cgroup/memory/kubepods", "a cgroup v1 hierarchy is not supported; use cgroup v2"),
@@ -253,7 +253,7 @@ class TestActions:
             "triggerExpression: 'qos_memory_current[System] > 1.0'}"
         )
         arguments = ("--cgroup-root", tree, "--config", config, "--actions", log)
-        assert memqos("watch-oom", "--once", *arguments).code == 0
+        assert memqos("watch-oom", "--once", *arguments).code == 1
         found = memqos("replay-oom", log, "--config", config, "-o", "json").json["actions"]
         assert [action["victim"].rpartition("/")[2] for action in found] == [POD, POD]
         assert [action["verdicts"][0]["outcome"] for action in found] == ["fire", "fire"]

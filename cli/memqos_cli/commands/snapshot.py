@@ -13,9 +13,10 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.snapshot import save_snapshot, take_snapshot, write_archive
 from memqos.adapters.process import exit_on_signals
 from memqos.errors import HostIOError, InputError
-from memqos_cli.exit_codes import YES
+from memqos_cli.exit_codes import OK
 from memqos_cli.options.common import debug_option, file_option, output_option, root_option
 from memqos_cli.output import document
+from memqos_cli.output.screen import verdict_line
 from memqos_cli.output.terminal import note, note_replaced, printable, write, write_bytes
 
 
@@ -75,7 +76,8 @@ def command(
             save_snapshot(snapshot, target)
         if output == "text":
             slash = "/" if Path(target).is_dir() else ""  # show that "node.zip" is a directory
-            write(f"saved {counted(len(snapshot.files), 'file')} to {printable(target)}{slash}\n")
+            files = counted(len(snapshot.files), "file")
+            write(verdict_line(True, f"Saved {files} to {printable(target)}{slash}"))
         else:
             fields = {
                 "path": target,
@@ -83,4 +85,4 @@ def command(
                 "missing": missing,
             }
             write(document.render("Snapshot", fields, output))
-    click.get_current_context().exit(YES)
+    click.get_current_context().exit(OK)

@@ -45,6 +45,9 @@ from memqos_cli.output.oom.watch import WatchOutputs, announce
 from memqos_cli.output.terminal import note
 
 
+_ONCE_CYCLES = 2  # a rate needs two samples
+
+
 def watch(
     watcher: Watcher,
     clock: SignalClock,
@@ -231,4 +234,5 @@ def command(
     reloads = [partial(reload_config, watcher, policy)]
     if guarding.preferences is not None:
         reloads.append(partial(reload_preferences, watcher, guarding.preferences))
-    watch(watcher, clock, outputs, reloads=reloads, cycles=2 if once else None)
+    watch(watcher, clock, outputs, reloads=reloads, cycles=_ONCE_CYCLES if once else None)
+    context.exit(outputs.report_verdict(_ONCE_CYCLES, kill=kill))  # only --once gets here

@@ -176,7 +176,7 @@ def find_kill_obstacle(mount: str) -> str | None:
     if not files:
         return "cgroup.kill not found; Linux 5.14 or later is required"
     if not any(os.access(file, os.W_OK) for file in files):
-        return f"{files[0]} is not writable; run as root, with a read-write mount"
+        return f"{files[0]} is not writable; run as root, and do not mount cgroups read-only"
     return None
 
 

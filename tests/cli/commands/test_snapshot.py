@@ -515,4 +515,5 @@ def test_a_directory_is_called_one(tmp_path: Path) -> None:
     """A name that ends in .zip makes no zip file."""
     target = tmp_path / "node.zip"
     answer = memqos("snapshot", "--root", "examples/kep-6232", target)
-    assert answer.out.endswith(f" files to {target}/\n")
+    assert answer.out.startswith("OK: Saved ")
+    assert answer.out.endswith(f" {target}/\n")

@@ -32,6 +32,7 @@ from tests.support.program import PROGRAM, memqos, run_program
 
 
 VICTIM = "kubepods/besteffort/pod1234abcd-0a01"
+FIRED = "FAIL: The OOM trigger fired in 2 of 2 cycles. Dry run: nothing was killed.\n"
 
 
 @pytest.fixture
@@ -102,9 +103,9 @@ def test_dry_run(mount: Path, tmp_path: Path) -> None:
         *("watch-oom", "--cgroup-root", mount, "--once", "--config", config),
         *("--actions", actions, "--textfile", metrics, "--record", recording),
     )
-    assert (answer.code, answer.err) == (0, "")
+    assert (answer.code, answer.err) == (1, "")
     line = f"trigger fired: would kill /sys/fs/cgroup/{VICTIM} (score 5)\n"
-    assert answer.out == line * 2
+    assert answer.out == line * 2 + FIRED
     records = [json.loads(text) for text in actions.read_text().splitlines()]
     assert [(r["id"], r["outcome"], r["class"]) for r in records] == [
         ("0", "dry-run", "Besteffort"),
@@ -130,7 +131,9 @@ def test_a_copy_without_processes(mount: Path, tmp_path: Path, kind: str) -> Non
         "watch-oom", "--cgroup-root", mount, "--once", "--config", config_file(tmp_path)
     )
 
-    assert done.stdout == f"trigger fired: would kill /sys/fs/cgroup/{VICTIM} (score 5)\n" * 2
+    assert (
+        done.stdout == f"trigger fired: would kill /sys/fs/cgroup/{VICTIM} (score 5)\n" * 2 + FIRED
+    )
 
 
 def test_kill(mount: Path, tmp_path: Path) -> None:
@@ -146,7 +149,7 @@ def test_kill(mount: Path, tmp_path: Path) -> None:
         *("--kill", "--no-protect-self", "--actions", actions),
         *("--before-kill", f"{hook} before", "--after-kill", f"{hook} after"),
     )
-    assert answer.code == 0
+    assert answer.code == 1
     assert kill_file.read_text() == "1"
     assert answer.out.startswith(f"trigger fired: killed /sys/fs/cgroup/{VICTIM} (score 5)")
     path = f"/sys/fs/cgroup/{VICTIM}"
@@ -163,7 +166,7 @@ def test_hooks_that_fail(mount: Path, tmp_path: Path) -> None:
         *("--kill", "--no-protect-self", "--hook-timeout", "50ms"),
         *("--before-kill", "sleep 60", "--after-kill", "/nonexistent"),
     )
-    assert answer.code == 0
+    assert answer.code == 1
     assert "timed out" in answer.err
     assert "/nonexistent" in answer.err
     assert answer.out.startswith("trigger fired: killed")
@@ -184,7 +187,7 @@ def test_guards(mount: Path, tmp_path: Path, arguments: list[str], expected: str
     (mount / VICTIM / "cgroup.events").write_text("populated 1\n")
     config = config_file(tmp_path)
     answer = memqos("watch-oom", "--cgroup-root", mount, "--once", "--config", config, *arguments)
-    assert answer.code == 0
+    assert answer.code == 1
     assert expected in answer.out
 
 
@@ -269,8 +272,8 @@ def test_swap(two: Path, tmp_path: Path) -> None:
     swap: list[Any] = ["--config", config, "--swap-variables"]
     answer = memqos("watch-oom", *arguments, *swap, "--record", recording)
     victim = f"/sys/fs/cgroup/kubepods/besteffort/pod{UID}"
-    assert (answer.code, answer.err) == (0, "")
-    assert answer.out == f"trigger fired: would kill {victim} (score 8)\n" * 2
+    assert (answer.code, answer.err) == (1, "")
+    assert answer.out == f"trigger fired: would kill {victim} (score 8)\n" * 2 + FIRED
     replayed = memqos("replay-oom", recording, *swap, "--metrics", "-o", "json").json
     assert replayed["summary"]["victims"] == [victim, victim]
     assert replayed["steps"][0]["metrics"]["qos_memory_swap_current"]["Besteffort"] == 15.0
@@ -326,7 +329,7 @@ def test_listen_on_ipv6(mount: Path, tmp_path: Path) -> None:
     if answer.code == 3:
         assert re.fullmatch(r"memqos: \[::1\]:0: [^\n]+\n", answer.err)
         pytest.skip(f"no IPv6 here: {answer.err}")
-    assert answer.code == 0
+    assert answer.code == 1
     assert re.fullmatch(r"memqos: serving metrics on \[::1\]:[0-9]+\n", answer.err)
 
 
@@ -359,7 +362,7 @@ def test_outcomes_that_have_not_come_are_exported(mount: Path, tmp_path: Path) -
     metrics = tmp_path / "m.prom"
     config = config_file(tmp_path)
     arguments: list[Any] = ["watch-oom", "--cgroup-root", mount, "--once", "--config", config]
-    assert memqos(*arguments, "--textfile", metrics).code == 0
+    assert memqos(*arguments, "--textfile", metrics).code == 1
     found = dict(line.rsplit(" ", 1) for line in metrics.read_text().splitlines() if "{" in line)
     cycles = ("fire", "no-fire", "eval-error", "collect-error")
     actions = (
@@ -416,7 +419,7 @@ def test_collect_errors_are_told(mount: Path, tmp_path: Path) -> None:
     (mount / "system/memory.pressure").write_text("some avg10=0.00\n")
     config = config_file(tmp_path, trigger="qos_memory_full_avg10[System] > 5.0")
     answer = memqos("watch-oom", "--cgroup-root", mount, "--once", "--config", config)
-    assert answer.code == 0
+    assert answer.code == 3
     assert answer.err.count("cannot populate PSI context") == 1
 
 
@@ -425,7 +428,7 @@ def test_a_full_disk_does_not_end_the_watch(mount: Path, tmp_path: Path) -> None
     config = config_file(tmp_path)
     arguments: list[Any] = ["watch-oom", "--cgroup-root", mount, "--once", "--config", config]
     answer = memqos(*arguments, "--textfile", tmp_path / "gone/m.prom")
-    assert answer.code == 0
+    assert answer.code == 1
     assert answer.err.count("cannot write") == 1
     assert memqos(*arguments, "--record", tmp_path / "gone/r.jsonl").code == 3
 
@@ -493,7 +496,7 @@ def test_standard_output_fails(mount: Path, tmp_path: Path, output: str) -> None
         os.close(stdout)
     message = "No space left on device" if output == "full" else "Broken pipe"
     line = f"memqos: cannot write: standard output: {message}\n"
-    assert done.returncode == 0
+    assert done.returncode == 1
     assert done.stderr.count(line) == 1
     assert len(actions.read_text().splitlines()) == 2
 
@@ -550,7 +553,7 @@ def test_outputs_fail_alone(mount: Path, tmp_path: Path) -> None:
         *("watch-oom", "--cgroup-root", mount, "--once", "--record", recording),
         *("--config", config_file(tmp_path), "--actions", "/proc/self/a.jsonl"),
     )
-    assert answer.code == 0
+    assert answer.code == 1
     assert answer.err.count("cannot write") == 1
     assert len(recording.read_text().splitlines()) == 2
 
@@ -560,7 +563,7 @@ def test_the_action_log_goes_on(mount: Path, tmp_path: Path) -> None:
     actions = tmp_path / "a.jsonl"
     arguments = ("--cgroup-root", mount, "--config", config_file(tmp_path), "--actions", actions)
     for times in (1, 2):
-        assert memqos("watch-oom", "--once", *arguments).code == 0
+        assert memqos("watch-oom", "--once", *arguments).code == 1
         ids = [json.loads(line)["id"] for line in actions.read_text().splitlines()]
         assert ids == ["0", "1"] * times
 
@@ -618,7 +621,7 @@ def test_a_complaint_is_told_once(mount: Path, tmp_path: Path) -> None:
     (mount / "memory.pressure").unlink()
     config = config_file(tmp_path, trigger=STALLED)
     answer = memqos("watch-oom", "--once", "--cgroup-root", mount, "--config", config)
-    assert (answer.code, answer.err) == (0, UNSEEN)
+    assert (answer.code, answer.err) == (3, UNSEEN)
 
 
 def test_another_complaint_is_told(mount: Path, tmp_path: Path) -> None:
@@ -771,7 +774,7 @@ def test_systemd_is_notified(mount: Path, tmp_path: Path) -> None:
         server.bind(str(tmp_path / "s"))
         config = config_file(tmp_path)
         arguments = ("--cgroup-root", mount, "--config", config)
-        assert run_program("watch-oom", "--once", *arguments, env=environment).returncode == 0
+        assert run_program("watch-oom", "--once", *arguments, env=environment).returncode == 1
         server.setblocking(False)
         told = []
         with suppress(BlockingIOError):
@@ -785,7 +788,7 @@ def test_recordings_rotate(mount: Path, tmp_path: Path) -> None:
     recording = tmp_path / "r.jsonl"
     config = config_file(tmp_path)
     arguments = ("--cgroup-root", mount, "--config", config, "--record", recording)
-    assert memqos("watch-oom", "--once", *arguments, "--record-size", "1").code == 0
+    assert memqos("watch-oom", "--once", *arguments, "--record-size", "1").code == 1
     first, second = (json.loads(Path(f"{recording}{end}").read_text()) for end in (".1", ""))
     assert first["t"] < second["t"]
 
@@ -800,7 +803,7 @@ def test_mglru_is_told(enabled: str, own: bool, mount: Path, tmp_path: Path) -> 
     config = config_file(tmp_path, trigger="false")
     arguments = ("--config", config) if own else ()
     answer = memqos("watch-oom", "--once", "--root", tmp_path, "--cgroup-root", mount, *arguments)
-    assert answer.code == 0
+    assert answer.code == (0 if own else 3)  # the default trigger's cgroups are missing
     assert ("multi-generational LRU is on" in answer.err) is (enabled == "0x0007" and not own)
 
 
@@ -898,7 +901,7 @@ def test_nothing_is_imported_after_memory_is_locked(mount: Path, tmp_path: Path)
     command += [f"--cgroup-root={mount}", f"--config={config}", "--before-kill=true"]
     command += [f"--{name}={tmp_path / name}" for name in ("textfile", "actions", "record")]
     output = subprocess.check_output(command, text=True, timeout=120)
-    assert output.splitlines()[-1] == "0 []"
+    assert output.splitlines()[-1] == "1 []"
 
 
 def test_watcher_collects_garbage_promptly(mount: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -914,3 +917,22 @@ def test_watcher_collects_garbage_promptly(mount: Path, monkeypatch: pytest.Monk
     monkeypatch.setattr(watch_oom, "watch", create_garbage)
     memqos("watch-oom", "--cgroup-root", mount)
     assert uncollected[0] < 2_000
+
+
+@pytest.mark.parametrize(
+    ("trigger", "code", "verdict"),
+    [
+        (STALLED, 0, "OK: The OOM trigger did not fire in 2 cycles.\n"),
+        (
+            "1 / int(memory_full_avg10) > 0",
+            3,
+            "UNKNOWN: The OOM trigger could not be evaluated.\n",
+        ),
+    ],
+)
+def test_once_prints_a_verdict_without_any_action(
+    trigger: str, code: int, verdict: str, mount: Path, tmp_path: Path
+) -> None:
+    config = config_file(tmp_path, trigger)
+    answer = memqos("watch-oom", "--once", "--cgroup-root", mount, "--config", config)
+    assert (answer.code, answer.out) == (code, verdict)

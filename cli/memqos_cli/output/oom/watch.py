@@ -17,7 +17,9 @@ from memqos.adapters.oom.recorder import ActionLog, Recorder
 from memqos.adapters.oom.watcher import Observation
 from memqos.errors import HostIOError, MemqosError
 from memqos.oom import ActionOutcome, ActionRecord, Cycle, CycleOutcome, Sample
+from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
 from memqos_cli.output.prometheus import counter, render
+from memqos_cli.output.screen import verdict_line
 from memqos_cli.output.terminal import offer, printable
 
 
@@ -32,14 +34,14 @@ class Counters:
     Every outcome starts at 0, because Prometheus' increase() misses a series that starts at 1.
     """
 
-    _cycles: Counter[str] = field(factory=lambda: _zeros(CycleOutcome), init=False)
+    cycles: Counter[str] = field(factory=lambda: _zeros(CycleOutcome), init=False)
     _actions: Counter[str] = field(factory=lambda: _zeros(ActionOutcome), init=False)
     _processes: int = field(default=0, init=False)
     _missed_ticks: int = field(default=0, init=False)
 
     def add(self, cycle: Cycle, action: ActionRecord | None) -> None:
         """Count a cycle and its action."""
-        self._cycles[cycle.outcome] += 1
+        self.cycles[cycle.outcome] += 1
         if action is not None:
             self._actions[action.outcome] += 1
             self._processes += len(action.processes)
@@ -55,7 +57,7 @@ class Counters:
                 counter(
                     "memqos_oom_cycles_total",
                     "Cycles of the OOM handler, by outcome.",
-                    tuple(({"outcome": name}, n) for name, n in sorted(self._cycles.items())),
+                    tuple(({"outcome": name}, n) for name, n in sorted(self.cycles.items())),
                 ),
                 counter(
                     "memqos_oom_actions_total",
@@ -140,9 +142,25 @@ class WatchOutputs:
         if self.actions is not None:
             with self._warn_on_write_error("actions"):
                 self.actions.add(action)
+        self._print(f"{_format_action(action)}\n")
+
+    def report_verdict(self, cycles: int, *, kill: bool) -> int:
+        """Print the verdict for a run of `cycles` cycles, and return the exit code."""
+        if fired := self.counters.cycles[CycleOutcome.FIRE]:
+            suffix = "" if kill else " Dry run: nothing was killed."
+            text = f"The OOM trigger fired in {fired} of {cycles} cycles.{suffix}"
+            self._print(verdict_line(False, text))
+            return FAIL
+        if self.counters.cycles[CycleOutcome.NO_FIRE] < cycles or "cycle" in self._problems:
+            self._print(verdict_line(None, "The OOM trigger could not be evaluated."))
+            return UNKNOWN
+        self._print(verdict_line(True, f"The OOM trigger did not fire in {cycles} cycles."))
+        return OK
+
+    def _print(self, text: str) -> None:
         with self._warn_on_write_error("output"):
             try:
-                offer(sys.stdout, f"{_format_action(action)}\n")
+                offer(sys.stdout, text)
             except BrokenPipeError:
                 if self.stdout_only:
                     raise
