@@ -6,7 +6,8 @@ import pytest
 
 from memqos_cli import kubectl
 from memqos_cli.plugin.arguments import CONNECTION_OPTIONS, parse_arguments
-from tests.support.program import Answer
+from memqos_cli.plugin.inputs import COMMAND_INPUTS
+from tests.support.program import Answer, memqos
 
 
 Plugin = Callable[[str], Answer]
@@ -34,6 +35,11 @@ def test_namespace_accepts_every_kubectl_spelling(option: str) -> None:
     assert (arguments.value("--namespace"), arguments.rest) == ("shop", ("plan-cgroups", "-ojson"))
 
 
+@pytest.mark.parametrize("name", COMMAND_INPUTS)
+def test_plugin_supplies_only_options_that_the_command_has(name: str) -> None:
+    assert set(COMMAND_INPUTS[name].options) <= set(memqos(name, "--help").out.split())
+
+
 def test_repeated_options_are_all_forwarded() -> None:
     arguments = parse_arguments(["--as-group", "a", "--as-group=b", "-lapp=web", "-A=false"])
 
@@ -49,6 +55,10 @@ def test_repeated_options_are_all_forwarded() -> None:
         ("plan-cgroups --image memqos", 2, "remove --image"),
         ("audit-cgroups --node node-1", 2, "pass a memqos image with --image"),
         ("audit-cgroups --node node-1 --image memqos --typo", 2, "--typo"),
+        ("audit-cgroups --node node-1 --image memqos -o jsn", 2, "did you mean json?"),
+        ("audit-cgroups --node node-1 --image memqos --root /", 2, "remove --root"),
+        ("watch-oom --once", 2, "run 'memqos watch-oom' on the node"),
+        ("stauts", 2, "did you mean status?"),
         ("status -n shop", 2, "status does not take --namespace"),
         ("status", 3, "kubectl: not found on PATH"),
     ],

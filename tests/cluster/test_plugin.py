@@ -124,7 +124,9 @@ def test_status_sums_all_namespaces_and_groups_by_workload(cluster: ControlPlane
     assert yaml.safe_load(plugin(cluster, "status -o yaml").out) == status
 
 
-@pytest.mark.parametrize("selector", ["-l pool=batch", "--field-selector metadata.name=node-3"])
+@pytest.mark.parametrize(
+    "selector", ["-l pool=batch", "--node node/node-3", "--field-selector metadata.name=node-3"]
+)
 def test_status_selects_nodes(cluster: ControlPlane, selector: str) -> None:
     nodes = plugin(cluster, f"status {selector} -o json").json["nodes"]
 
@@ -266,6 +268,17 @@ def test_plan_adds_manifests_to_a_node_without_pods(cluster: ControlPlane) -> No
 
     assert plan["kubeletVersion"] == "1.36"
     assert {cgroup["pod"] for cgroup in plan["cgroups"]} == {None, "Pod/shop/new"}
+
+
+def test_local_settings_do_not_override_the_real_node(cluster: ControlPlane) -> None:
+    result = subprocess.run(
+        ["kubectl", "memqos", "plan-cgroups", "--node=node-3"],
+        env=cluster.environment | {"MEMQOS_KUBELET_VERSION": "1.37", "MEMQOS_OUTPUT": "json"},
+        capture_output=True,
+        check=True,
+    )
+
+    assert json.loads(result.stdout)["kubeletVersion"] == "1.36"
 
 
 def test_plan_treats_the_old_default_factor_as_unset(cluster: ControlPlane) -> None:

@@ -16,6 +16,7 @@ from memqos._util import did_you_mean
 from memqos.adapters.fs.files import read_input
 from memqos.errors import InputError
 from memqos.formats import fields
+from memqos_cli.options.hidden_pods import HiddenPods
 from memqos_cli.output.terminal import note
 
 
@@ -35,6 +36,7 @@ PRESETS = (
     "source-dir",
     "talos-version",
 )
+_PLUGIN_PRESETS = ("config", "output", "source-dir", "talos-version")
 
 
 @frozen
@@ -50,13 +52,16 @@ def apply_settings(
 ) -> None:
     """Set option defaults from the environment and the file, and name those that take effect."""
     file_options = read_settings().options
+    # The plugin reads the real node, which settings meant for CI must not override.
+    is_plugin = context.find_object(HiddenPods) is not None
+    presets = _PLUGIN_PRESETS if is_plugin else PRESETS
     probe = click.Context(command, parent=context, resilient_parsing=True)
     _, _, on_command_line = command.make_parser(probe).parse_args(list(arguments))
     defaults: dict[str, object] = {}
     from_file = []
     for param in command.params:
         option = param.opts[-1].removeprefix("--")
-        if not isinstance(param, click.Option) or option not in PRESETS:
+        if not isinstance(param, click.Option) or option not in presets:
             continue
         param.envvar = f"MEMQOS_{option.upper().replace('-', '_')}"
         if param in on_command_line:

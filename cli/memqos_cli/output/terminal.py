@@ -21,7 +21,6 @@ VERBOSE = "memqos.verbose"
 
 WIDTH = 80
 _MAX_TEXT_LENGTH = 2000
-_PROGRESS_DELAY_SECONDS = 1.0
 
 _Item = TypeVar("_Item")
 
@@ -117,19 +116,23 @@ def _is_terminal(stream: TextIO) -> bool:
     return stream.isatty() and os.environ.get("TERM") != "dumb"
 
 
-def progress(items: Iterable[_Item], label: str, length: int | None = None) -> Iterator[_Item]:
-    """Yield the items. After a second, show a progress bar if standard error is a terminal."""
-    if _is_set(QUIET) or not _is_terminal(sys.stderr):
+def progress(
+    items: Iterable[_Item], label: str, length: int | None = None, *, delay_seconds: float = 1
+) -> Iterator[_Item]:
+    """Yield the items. After a delay, show a progress bar if standard error is a terminal."""
+    if _is_set(QUIET) or not sys.stderr.isatty():
         yield from items
         return
     if isinstance(items, Sized):
         length = len(items)
     remaining = iter(items)
-    show_at = monotonic() + _PROGRESS_DELAY_SECONDS
+    show_at = monotonic() + delay_seconds
     for done, item in enumerate(remaining, start=1):
         yield item
         if monotonic() >= show_at:
-            with click.progressbar(remaining, length=length, label=label, file=sys.stderr) as bar:
+            with click.progressbar(
+                remaining, length=length, label=label, show_pos=True, file=sys.stderr
+            ) as bar:
                 bar.update(done)
                 yield from bar
 

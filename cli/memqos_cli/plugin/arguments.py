@@ -101,5 +101,7 @@ def parse_arguments(arguments: Sequence[str]) -> PluginArguments:
             value = "true" if name in _FLAGS else next(words, "")
         if not value or (value.startswith("-") and name in NODE_OPTIONS):
             raise click.UsageError(f"{name} requires a value")
+        if name == "--node":
+            value = re.sub("^nodes?/(?=.)", "", value)  # as printed by kubectl get -o name
         options.append((name, value))
     return PluginArguments(tuple(options), tuple(rest))

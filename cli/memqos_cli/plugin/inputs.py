@@ -147,7 +147,7 @@ def _image(command: str, arguments: PluginArguments) -> str | None:
 def _get_node(kubectl: Kubectl, arguments: PluginArguments) -> Any:
     """Return the node named by --node, or else the only node of the selected pods."""
     if name := arguments.value("--node"):
-        return kubectl.get(f"node/{name.removeprefix('node/').removeprefix('nodes/')}")
+        return kubectl.get(f"node/{name}")
     pods = _require_pods(_selected_pods(kubectl, arguments, ""))
     names = {pod["spec"].get("nodeName") for pod in pods} - {None}
     if len(names) != 1:

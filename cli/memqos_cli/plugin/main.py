@@ -10,7 +10,7 @@ import click
 
 from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.process import exit_on_signals
-from memqos_cli.exit_codes import YES
+from memqos_cli.exit_codes import OK
 from memqos_cli.main import COMMANDS, cli
 from memqos_cli.output.terminal import write
 from memqos_cli.plugin import status
@@ -27,6 +27,14 @@ from memqos_cli.run import invoke, run
 
 _NAME: Final = "kubectl memqos"
 _HELP_OPTIONS: Final = frozenset({"-h", "--help"})
+# Through kubectl, users would expect these to act on a cluster node instead of their workstation.
+_NODE_ONLY_COMMANDS: Final = (
+    "rebaseline-checkpoint",
+    "record-boot",
+    "serve-metrics",
+    "snapshot",
+    "watch-oom",
+)
 _OPTIONS_HELP: Final = """\
 Plugin options:
   --node NAME    The node to inspect. Optional if the selected pods share one.
@@ -51,7 +59,7 @@ Usage: kubectl memqos COMMAND [OPTIONS]
 Commands:
   status                 Show memory settings and findings for every node.
 {commands}
-  Other memqos commands also work, but do not read the cluster.
+  Commands that read only files, such as explain-oom, also work.
 
 {options}"""
 
@@ -70,16 +78,20 @@ def _dispatch(words: list[str], name: str) -> int:
     if command in _HELP_OPTIONS:
         commands = "".join(f"  {each:<22} {COMMANDS[each]}\n" for each in COMMAND_INPUTS)
         write(_HELP.format(commands=commands, options=_OPTIONS_HELP))
-        return YES
+        return OK
     if command == "status":
         return _run_status(arguments, ["--help"] if wants_help else options)
     if command not in COMMAND_INPUTS:
+        if command in _NODE_ONLY_COMMANDS and not wants_help:
+            raise click.UsageError(
+                f"{command} would act on this machine; run 'memqos {command}' on the node"
+            )
         return invoke(cli, words, name)
     if wants_help:
         invoke(cli, list(arguments.rest), name)
         supplied = ", ".join(COMMAND_INPUTS[command].options)
         write(f"\n{_OPTIONS_HELP}\nThe plugin supplies {supplied}.\n")
-        return YES
+        return OK
     _check_syntax(command, options)
     with exit_on_signals(), TemporaryDirectory(prefix="memqos-") as directory:
         inputs, hidden_pods = fetch_inputs(command, arguments, Path(directory))
@@ -88,19 +100,24 @@ def _dispatch(words: list[str], name: str) -> int:
 
 def _run_status(arguments: PluginArguments, options: list[str]) -> int:
     for name in NODE_OPTIONS:
-        if arguments.value(name):
+        if name != "--node" and arguments.value(name):
             message = (
                 f"status does not take {name}; it covers all pods of the nodes selected by -l"
             )
             raise click.UsageError(message)
     kubectl = Kubectl(arguments.forward(CONNECTION_OPTIONS))
-    options = [*arguments.forward(SELECTORS), *options]
+    options = [*arguments.forward(("--node", *SELECTORS)), *options]
     with exit_on_signals():
         return invoke(status.command, options, f"{_NAME} status", kubectl)
 
 
 def _check_syntax(name: str, options: list[str]) -> None:
-    """Reject unknown options before any request is made or a privileged pod is started."""
+    """Reject invalid options before any request is made or a privileged pod is started."""
     if command := cli.get_command(click.Context(cli), name):
         context = click.Context(command, info_name=f"{_NAME} {name}")
-        command.make_parser(context).parse_args(list(options))
+        values, _, params = command.make_parser(context).parse_args(list(options))
+        for param in params:
+            if conflicts := {"--root", "--cgroup-root", "--node-file"}.intersection(param.opts):
+                context.fail(f"the node is read from the cluster; remove {conflicts.pop()}")
+            if isinstance(param.type, click.Choice):
+                param.type_cast_value(context, values[str(param.name)])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Sequence
 from functools import partial
 from typing import Final
@@ -16,32 +15,33 @@ from memqos.adapters.fs.files import read_input
 from memqos.errors import HostIOError, InputError
 from memqos.kubelet.loader import parse_fragment
 from memqos.manifests import NodeFacts, parse_node
-from memqos.memory_qos import PLAN_CODES, Health, Proposal, Severity, cluster_status
-from memqos_cli.exit_codes import NO, NO_ANSWER, YES
-from memqos_cli.options.common import KubeletVersion, duration_option, file_option, output_option
+from memqos.memory_qos import PLAN_CODES, Health, Proposal, cluster_status
+from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
+from memqos_cli.options.common import (
+    KubeletVersion,
+    debug_option,
+    duration_option,
+    fail_on_option,
+    file_option,
+    output_option,
+)
 from memqos_cli.output import document
+from memqos_cli.output.help import CONTEXT_SETTINGS, GroupedCommand
 from memqos_cli.output.memory_qos.cluster import status_fields, status_text
-from memqos_cli.output.terminal import note, write
+from memqos_cli.output.terminal import is_verbose, note, progress, write
 
 
-_EXIT_CODES: Final = {Health.OK: YES, Health.FAIL: NO, Health.UNKNOWN: NO_ANSWER}
+_EXIT_CODES: Final = {Health.OK: OK, Health.FAIL: FAIL, Health.UNKNOWN: UNKNOWN}
 _ACTIVE_PODS: Final = "status.phase!=Succeeded,status.phase!=Failed"
 
 
-@click.command(context_settings={"help_option_names": ["-h", "--help"]})
+@click.command(cls=GroupedCommand, context_settings=CONTEXT_SETTINGS)
+@click.option("--node", metavar="NAME", help="Select one node by name.")
 @click.option("-l", "--selector", default="", help="Select nodes by label, such as pool=batch.")
 @click.option("--field-selector", default="", help="Select nodes by field, such as metadata.name.")
 @file_option("--diff", help="Preview merging this KubeletConfiguration into each node's.")
 @click.option("--diff-version", type=KubeletVersion(), help="Preview this kubelet version.")
-@click.option(
-    "--fail-on",
-    type=click.Choice([*sorted(map(str, PLAN_CODES)), *map(str, Severity)]),
-    multiple=True,
-    default=[str(Severity.ERROR)],
-    show_default=True,
-    metavar="CODE|SEVERITY",
-    help="Exit 1 for findings with this code, or at or above this severity; repeatable.",
-)
+@fail_on_option(PLAN_CODES)
 @click.option("--no-ignores", is_flag=True, help="Disregard memqos/ignore annotations.")
 @click.option(
     "--concurrency",
@@ -59,13 +59,11 @@ _ACTIVE_PODS: Final = "status.phase!=Succeeded,status.phase!=Failed"
     help_text="How long to wait for each kubelet.",
 )
 @output_option("wide")
-@click.option("-v", "--verbose", is_flag=True, help="Show all findings, including info.")
-@click.option(
-    "--debug", is_flag=True, expose_value=False, help="Show a traceback on internal errors."
-)
+@debug_option
 @click.pass_obj
 def command(
     kubectl: Kubectl,
+    node: str | None,
     selector: str,
     field_selector: str,
     diff: str | None,
@@ -75,7 +73,6 @@ def command(
     concurrency: int,
     timeout_ns: int,
     output: str,
-    verbose: bool,
 ) -> None:
     """Show memory settings and findings for every node.
 
@@ -90,10 +87,13 @@ def command(
       kubectl memqos status --diff-version 1.37 --diff kubelet-next.yaml
     """
     proposal = _read_proposal(diff, diff_version)
+    if node:
+        by_name = f"metadata.name={node}"
+        field_selector = f"{field_selector},{by_name}" if field_selector else by_name
     with open_proxy(kubectl) as api:
         nodes = list(map(parse_node, api.list("nodes", labels=selector, fields=field_selector)))
         if not nodes:
-            raise InputError("no nodes found; check the context and the selectors")
+            raise InputError("no nodes found; check the context, --node and the selectors")
         configz = _fetch_configz(api, nodes, concurrency, timeout_ns / 1e9)
         evaluate = partial(
             cluster_status, proposal=proposal, fail_on=fail_on, use_annotations=not no_ignores
@@ -103,7 +103,7 @@ def command(
         except HostIOError as error:
             status = evaluate(nodes, configz, error)
     if output in ("text", "wide"):
-        write(status_text(status, wide=output == "wide", verbose=verbose))
+        write(status_text(status, wide=output == "wide", verbose=is_verbose()))
     else:
         write(document.render("ClusterStatus", status_fields(status), output))
     click.get_current_context().exit(_EXIT_CODES[status.health])
@@ -123,9 +123,4 @@ def _fetch_configz(
 ) -> dict[str, object]:
     names = [node.name for node in nodes if node.name]
     responses = api.fetch_configz(names, concurrency=concurrency, timeout=timeout)
-    if not sys.stderr.isatty():
-        return dict(responses)
-    with click.progressbar(
-        responses, length=len(names), label="Querying kubelets", show_pos=True, file=sys.stderr
-    ) as progress:
-        return dict(progress)
+    return dict(progress(responses, "Querying kubelets", len(names), delay_seconds=0))

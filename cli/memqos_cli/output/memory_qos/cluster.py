@@ -22,25 +22,21 @@ from memqos.memory_qos import (
 from memqos.quantity import format_bytes
 from memqos_cli.output.document import pick
 from memqos_cli.output.results import advice_fields, advice_text
-from memqos_cli.output.terminal import colour, table, wrap
+from memqos_cli.output.screen import finding_block, paragraph, sections, summary_line, verdict_line
+from memqos_cli.output.terminal import table
 
 
 _MAX_NAMES: Final = 3
 _MAX_GROUPS_PER_CODE: Final = 10
 _COLUMNS: Final = ("NODE", "KUBELET", "KERNEL", "FACTOR", "POLICY", "MANAGER", "PROTECTED")
 _WIDE_COLUMNS: Final = ("PODS", "MIN", "LOW", "ALLOCATABLE", "SWAP", "RUNTIME", "STATUS")
-_HEALTH_COLORS: Final = {Health.OK: "green", Health.FAIL: "red", Health.UNKNOWN: "yellow"}
-_SEVERITY_COLORS: Final = {
-    Severity.ERROR: "red",
-    Severity.WARNING: "yellow",
-    Severity.INFO: "cyan",
-}
+_PASSED: Final = {Health.OK: True, Health.FAIL: False, Health.UNKNOWN: None}
 
 
 def status_text(status: ClusterStatus, *, wide: bool, verbose: bool) -> str:
     """Format the verdict, the node table, findings, differences and a summary."""
     header = (*_COLUMNS, *(_WIDE_COLUMNS if wide else ()), "FINDINGS")
-    sections = [
+    return sections(
         _verdict(status),
         table(header, [_row(node, wide=wide) for node in status.nodes]),
         _paragraphs(*_legend(status)),
@@ -48,9 +44,8 @@ def status_text(status: ClusterStatus, *, wide: bool, verbose: bool) -> str:
         *_unchecked_nodes(status),
         *_findings(status, verbose=verbose),
         _differences(status, wide=wide),
-        _paragraphs(*status.assumptions, _summary(status, verbose=verbose)),
-    ]
-    return "\n".join(filter(None, sections))
+        _paragraphs(*status.assumptions) + _summary(status, verbose=verbose),
+    )
 
 
 def status_fields(status: ClusterStatus) -> dict[str, Any]:
@@ -75,9 +70,9 @@ def _verdict(status: ClusterStatus) -> str:
     counts = Counter(node.health for node in status.nodes)
     words = {Health.OK: "passed", Health.FAIL: "failed"}
     parts = [f"{counts[each]} {words.get(each, each.lower())}" for each in Health if counts[each]]
-    verdict = colour(status.health, _HEALTH_COLORS[status.health])
     scope = " with the proposed change" if status.proposal else ""
-    return f"{verdict}: {counted(len(status.nodes), 'node')}{scope}: {', '.join(parts)}\n"
+    nodes = counted(len(status.nodes), "node")
+    return verdict_line(_PASSED[status.health], f"{nodes}{scope}: {', '.join(parts)}")
 
 
 def _row(status: NodeStatus, *, wide: bool) -> list[str]:
@@ -129,7 +124,7 @@ def _legend(status: ClusterStatus) -> Iterator[str]:
     settings = [state.settings for state in states if state.settings]
     policies = {each.memory_reservation_policy for each in settings}
     if any(each.factor_is_old_default for each in settings):
-        yield "*: kubelet reports 0.9, the default before 1.37. It may not be set explicitly."
+        yield "*: 0.9 was the default before 1.37, so it might not have been set explicitly."
     if "TieredReservation" in policies:
         yield "Tiered: TieredReservation protects requests with memory.min and memory.low."
     if "Legacy" in policies:
@@ -162,36 +157,40 @@ def _unchecked_nodes(status: ClusterStatus) -> Iterator[str]:
             groups[re.sub(r"(\d+\.){3}\d+", "", cause)].append(node)
     for nodes in groups.values():
         names = _names([node.node.name or "" for node in nodes])
-        yield _paragraphs(f"{names}: {nodes[0].health}") + _indented(nodes[0].reason or "")
+        yield _paragraphs(f"{names}: {nodes[0].health}") + paragraph(nodes[0].reason or "", 2)
+
+
+def _shown_groups(status: ClusterStatus, *, verbose: bool) -> list[FindingGroup]:
+    criteria = {Severity.INFO if verbose else Severity.WARNING, *status.fail_on}
+    return [group for group in status.findings if group.example.matches(criteria)]
 
 
 def _findings(status: ClusterStatus, *, verbose: bool) -> Iterator[str]:
-    """Format one section for each code: its workloads, then one example with its advice."""
+    """Format the findings. Unless `verbose`, show one per code and list its other workloads."""
     by_code = defaultdict(list)
-    for group in status.findings:
-        finding = group.example
-        if verbose or finding.severity is not Severity.INFO or finding.matches(status.fail_on):
-            by_code[finding.severity, finding.code].append(group)
-    for (severity, code), groups in by_code.items():
-        title = colour(f"{severity}[{code}]", _SEVERITY_COLORS[severity])
+    for group in _shown_groups(status, verbose=verbose):
+        by_code[group.example.severity, group.example.code].append(group)
+    for groups in by_code.values():
         if verbose:
-            yield from (f"{title}\n{_details(group)}" for group in groups)
+            yield from map(_details, groups)
             continue
         first, *others = groups
-        text = f"{title}\n{_details(first)}"
+        text = _details(first)
         if others:
-            text += _indented(f"{len(others)} more (show details with -v):")
-            text += "".join(_indented(_subject(each), 4) for each in others[:_MAX_GROUPS_PER_CODE])
+            text += paragraph(f"{len(others)} more (show details with -v):", 2)
+            text += "".join(paragraph(_subject(each), 4) for each in others[:_MAX_GROUPS_PER_CODE])
         if len(others) > _MAX_GROUPS_PER_CODE:
-            text += _indented("...", 4)
+            text += paragraph("...", 4)
         yield text
 
 
 def _details(group: FindingGroup) -> str:
-    message = group.example.message
+    finding = group.example
+    message = finding.message
     if group.workload is None and len(group.nodes) > 1:
         message = f"On {group.nodes[0]}: {message}"
-    return _indented(_subject(group)) + _indented(message) + advice_text(group.example.advice, 2)
+    problem = finding_block(finding.severity, finding.code, _subject(group), message)
+    return problem + advice_text(finding.advice, indent=2)
 
 
 def _subject(group: FindingGroup) -> str:
@@ -214,17 +213,13 @@ def _differences(status: ClusterStatus, *, wide: bool) -> str:
 
 
 def _summary(status: ClusterStatus, *, verbose: bool) -> str:
-    counts = Counter(group.example.severity for group in status.findings)
-    hint = "" if verbose or not counts[Severity.INFO] else " (show with -v)"
-    parts = [
-        f"{counted(sum(node.pods or 0 for node in status.nodes), 'pod')} checked",
-        counted(counts[Severity.ERROR], "error"),
-        counted(counts[Severity.WARNING], "warning"),
-        f"{counts[Severity.INFO]} info{hint}",
-    ]
+    scope = f"{counted(sum(node.pods or 0 for node in status.nodes), 'pod')} checked"
     if ignored := sum(node.ignored for node in status.nodes):
-        parts.append(f"{ignored} ignored by annotations")
-    return ", ".join(parts)
+        scope += f", {counted(ignored, 'finding')} ignored by annotations"
+    hidden = len(status.findings) - len(_shown_groups(status, verbose=verbose))
+    return summary_line(
+        scope, (group.example.severity for group in status.findings), hidden=hidden
+    )
 
 
 def _names(names: Sequence[str]) -> str:
@@ -233,11 +228,7 @@ def _names(names: Sequence[str]) -> str:
 
 
 def _paragraphs(*texts: str) -> str:
-    return "".join(f"{wrap(text)}\n" for text in texts)
-
-
-def _indented(text: str, indent: int = 2) -> str:
-    return f"{' ' * indent}{wrap(text, indent)}\n"
+    return "".join(paragraph(text, hanging=2) for text in texts)
 
 
 def _node_fields(status: NodeStatus) -> dict[str, Any]:
