@@ -26,6 +26,8 @@ FIELDS = (
     "reservedSystemCPUs",
     "topologyManagerPolicy",
     "topologyManagerPolicyOptions",
+    "topologyManagerScope",
+    "qosReserved",
     "systemReserved",
     "kubeReserved",
     "evictionHard",
@@ -112,6 +114,8 @@ class KubeletConfig:
     reserved_system_cpus: str = ""
     topology_manager_policy: str = "none"
     topology_manager_policy_options: Mapping[str, str] = Factory(dict)
+    topology_manager_scope: str = "container"
+    qos_reserved: Mapping[str, str] = Factory(dict)
     system_reserved: Mapping[str, str] = Factory(dict)
     kube_reserved: Mapping[str, str] = Factory(dict)
     eviction_hard: Mapping[str, str] | None = None
@@ -230,6 +234,8 @@ def parse_kubelet_config(
         topology_manager_policy_options=fields.string_map(
             config.get("topologyManagerPolicyOptions"), "$.topologyManagerPolicyOptions"
         ),
+        topology_manager_scope=_string(config, "topologyManagerScope") or "container",
+        qos_reserved=fields.string_map(config.get("qosReserved"), "$.qosReserved"),
         system_reserved=fields.string_map(config.get("systemReserved"), "$.systemReserved"),
         kube_reserved=fields.string_map(config.get("kubeReserved"), "$.kubeReserved"),
         eviction_hard=None if eviction is None else fields.string_map(eviction, "$.evictionHard"),

@@ -124,12 +124,14 @@ FLAGS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "kube-reserved": ("kubeReserved", _resources),
     "kube-reserved-cgroup": ("kubeReservedCgroup", str),
     "memory-manager-policy": ("memoryManagerPolicy", str),
+    "qos-reserved": ("qosReserved", _options),
     "reserved-cpus": ("reservedSystemCPUs", str),
     "reserved-memory": ("reservedMemory", _reservations),
     "system-reserved": ("systemReserved", _resources),
     "system-reserved-cgroup": ("systemReservedCgroup", str),
     "topology-manager-policy": ("topologyManagerPolicy", str),
     "topology-manager-policy-options": ("topologyManagerPolicyOptions", _options),
+    "topology-manager-scope": ("topologyManagerScope", str),
 }
 
 #: Fields that are often mistaken for flags. kubelet exits on an unknown flag.

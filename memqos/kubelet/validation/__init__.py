@@ -4,15 +4,19 @@ from __future__ import annotations
 
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import resolve_gates
-from memqos.kubelet.validation.allocatable import enforce_errors, reservation_errors
+from memqos.kubelet.validation.allocatable import (
+    enforce_errors,
+    qos_reserved_errors,
+    reservation_errors,
+)
 from memqos.kubelet.validation.error import ConfigError
 from memqos.kubelet.validation.eviction import eviction_errors
 from memqos.kubelet.validation.features import gate_errors, gated_field_errors, swap_errors
 from memqos.kubelet.validation.memory_manager import (
     memory_manager_errors,
     reserved_memory_errors,
-    topology_errors,
 )
+from memqos.kubelet.validation.topology import topology_errors
 
 
 __all__ = ["ConfigError", "memory_manager_errors", "validate_config"]
@@ -41,5 +45,6 @@ def validate_config(
         *reservation_errors(config, minor_version),
         *eviction_errors(config),
         *swap_errors(config, gates.on, minor_version),
-        *topology_errors(config),
+        *topology_errors(config, gates.on, minor_version),
+        *qos_reserved_errors(config),
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 from memqos._util import nearest
@@ -120,3 +121,15 @@ def reservation_errors(config: KubeletConfig, minor_version: int) -> Iterator[Co
         if message := "; ".join(filter(None, errors)):
             fields = {name: repair_reservation(amounts, minor_version)}
             yield reject("reservation-invalid", f"{name}: {message}", **fields)
+
+
+def qos_reserved_errors(config: KubeletConfig) -> Iterator[ConfigError]:
+    """Validate ``qosReserved``, which kubelet parses even if its feature gate is off."""
+    valid = {
+        resource: percent
+        for resource, percent in config.qos_reserved.items()
+        if resource == "memory" and re.fullmatch(r"(\+?0*([0-9]{1,2}|100)|-0+)%+", percent)
+    }
+    if valid != config.qos_reserved:
+        message = "qosReserved accepts only memory, as an integer percentage from 0% to 100%"
+        yield reject("reservation-invalid", message, qosReserved=valid or None)

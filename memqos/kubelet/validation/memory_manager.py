@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from memqos._util import nearest
 from memqos.formats.fields import redact
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
@@ -13,14 +12,13 @@ from memqos.kubelet.config import (
     eviction_threshold_bytes,
 )
 from memqos.kubelet.reservations import allocatable_reservation
-from memqos.kubelet.validation.error import INVALID, ConfigError, reject
+from memqos.kubelet.validation.error import ConfigError, reject
 from memqos.quantity import Quantity, bytes_quantity, parse_quantity
 
 
 NO_RESERVED_MEMORY = "[memorymanager] you should specify the system reserved memory"
 
 _MEMORY = "memory"
-_TOPOLOGY_POLICIES = ("none", "best-effort", "restricted", "single-numa-node")
 _INVALIDATES_CHECKPOINT = (
     "A node whose Memory Manager checkpoint has different settings must be drained, and its "
     "checkpoint reset."
@@ -124,18 +122,6 @@ def reserved_memory_errors(config: KubeletConfig) -> Iterator[ConfigError]:
     if problems:
         yield reject(
             "reserved-memory-invalid", "; ".join(problems), reservedMemory=_entries(valid)
-        )
-
-
-def topology_errors(config: KubeletConfig) -> Iterator[ConfigError]:
-    """Validate ``topologyManagerPolicy``."""
-    policy = config.topology_manager_policy
-    if policy not in _TOPOLOGY_POLICIES:
-        yield reject(
-            "manager-policy-invalid",
-            f'{INVALID}topologyManagerPolicy "{redact(policy)}" must be one of: '
-            + ", ".join(_TOPOLOGY_POLICIES),
-            topologyManagerPolicy=nearest(policy.lower(), _TOPOLOGY_POLICIES) or "none",
         )
 
 
