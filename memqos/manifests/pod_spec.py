@@ -110,9 +110,10 @@ def parse_pod(
 
 
 def _apply_status(pod: Pod, status: Mapping[str, object], path: str) -> Pod:
-    pod = _apply_resize(pod, status, path)
+    dra = _dra_memory(status, path)
+    pod = _apply_resize(pod, status, dra, path)
     containers = pod.containers
-    if dra := _dra_memory(status, path):
+    if dra:
         containers = tuple(
             container._replace(dra=dra.get(container.name, NO_DRA_MEMORY))
             for container in containers
@@ -130,7 +131,9 @@ def _apply_status(pod: Pod, status: Mapping[str, object], path: str) -> Pod:
     )
 
 
-def _apply_resize(pod: Pod, status: Mapping[str, object], path: str) -> Pod:
+def _apply_resize(
+    pod: Pod, status: Mapping[str, object], dra: Mapping[str, DRAMemory], path: str
+) -> Pod:
     """Use the resources in the status while a resize is unfinished, as kubelet does."""
     states = _resize_states(status, path)
     if not states:
@@ -143,12 +146,28 @@ def _apply_resize(pod: Pod, status: Mapping[str, object], path: str) -> Pod:
         if entry.get("resources"):
             name = parse_name(entry.get("name"), f"{entry_path}.name")
             requests, limits = _status_resources(entry["resources"], f"{entry_path}.resources")
+            state = entry.get("state")
+            if name in dra and isinstance(state, dict) and "running" in state:
+                # The runtime reports the cgroup's limit, which includes the memory of devices.
+                limits = _subtract_memory(limits, dra[name].limit)
             if name in containers:
                 containers[name] = containers[name]._replace(requests=requests, limits=limits)
     if pod.requests is not None and status.get("resources"):
         requests, limits = _status_resources(status["resources"], f"{path}.resources")
-        pod = evolve(pod, requests=requests, limits=limits)
+        # Unlike the spec, the status includes the overhead (getEffectiveAllocatedResources).
+        overhead = pod.overhead.memory or 0
+        pod = evolve(
+            pod,
+            requests=_subtract_memory(requests, overhead),
+            limits=_subtract_memory(limits, overhead),
+        )
     return evolve(pod, containers=tuple(containers.values()), resize=resize)
+
+
+def _subtract_memory(resources: Resources, amount: int) -> Resources:
+    if resources.memory is None or resources.memory <= amount:
+        return resources
+    return resources._replace(memory=resources.memory - amount)
 
 
 def _container_statuses(
