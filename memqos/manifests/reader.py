@@ -70,15 +70,7 @@ def parse_manifests(
         InputError: A document is invalid, or the API server would reject a pod's resources.
     """
     reader = ManifestReader()
-    if isinstance(text, str):
-        documents = parse_documents(text.encode("utf-8", "replace"), "text", hint=FORMAT_HINT)
-    else:
-        objects: Iterable[Any] = [text] if isinstance(text, (Mapping, bytes)) else text
-        documents = [
-            wrap_mapping(item)._replace(number=number) for number, item in enumerate(objects, 1)
-        ]
-    for document in documents:
-        reader.add(document, source="text")
+    reader.add_all(text)
     pods = tuple([workload.pod for workload in reader.workloads(NodeFacts(name=node))])
     return Manifests(pods, tuple(reader.nodes), tuple(reader.notes()))
 
@@ -138,6 +130,19 @@ class ManifestReader:
         except InputError as error:
             line = document.locate(error.path or "$") or document.line
             raise error.locate(source=source, document=document.number, line=line) from None
+
+    def add_all(self, text: str | Mapping[str, Any] | Iterable[Mapping[str, Any]]) -> None:
+        """Add YAML or JSON text, one decoded object, or several decoded objects."""
+        if isinstance(text, str):
+            documents = parse_documents(text.encode("utf-8", "replace"), "text", hint=FORMAT_HINT)
+        else:
+            objects: Iterable[Any] = [text] if isinstance(text, (Mapping, bytes)) else text
+            documents = [
+                wrap_mapping(item)._replace(number=number)
+                for number, item in enumerate(objects, 1)
+            ]
+        for document in documents:
+            self.add(document, source="text")
 
     def workloads(self, node: NodeFacts = ANY_NODE) -> Iterator[Workload]:
         """Yield each active workload, with the API server's defaults applied.

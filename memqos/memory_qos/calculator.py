@@ -29,7 +29,7 @@ from memqos.manifests.pod import (
     qos_class,
     to_bytes,
 )
-from memqos.memory_qos.config import MemoryQOSConfig
+from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version
 from memqos.memory_qos.findings import FindingCode
 from memqos.memory_qos.model import (
     BESTEFFORT,
@@ -49,7 +49,6 @@ from memqos.versions import (
     Feature,
     first_kubelet,
     kubelet_has,
-    parse_kubelet_version,
 )
 
 
@@ -95,7 +94,8 @@ def container_memory(
     Source: KEP-2570, and generateLinuxContainerResources in kubelet.
 
     Args:
-        qos_class: The pod's class: ``Guaranteed``, ``Burstable`` or ``BestEffort``.
+        qos_class: The pod's class: ``Guaranteed``, ``Burstable`` or ``BestEffort``. It is not
+            checked against the sizes, because it also depends on the rest of the pod.
         request_bytes: The memory request. Defaults to the limit, as in the API server.
         limit_bytes: The memory limit. None or 0 means no limit.
         throttling_factor: ``memoryThrottlingFactor``, above 0 and at most 1. None is kubelet's
@@ -187,14 +187,12 @@ def _container_max(limit: int, dra_limit: int, pod_limit_bytes: int | None) -> i
 
 
 def _validate_version(version: str | int | None) -> int:
-    if version is None:
+    minor_version = known_minor_version(version)
+    if minor_version is None:
         return DEFAULT_KUBELET
-    if not isinstance(version, int):
-        require_type(version, str, "kubelet_version")
-        version = parse_kubelet_version(version)
-    if not kubelet_has(version, Feature.MEMORY_QOS):
+    if not kubelet_has(minor_version, Feature.MEMORY_QOS):
         raise InputError(f"kubelet_version must be 1.{first_kubelet(Feature.MEMORY_QOS)} or later")
-    return version
+    return minor_version
 
 
 def _validate_choice(choices: type[_Choice], value: str, name: str) -> _Choice:
@@ -227,7 +225,7 @@ def _validate_factor(factor: object, minor_version: int) -> float | None:
 
 def _validate_sizes(**sizes: object) -> None:
     for name, size in sizes.items():
-        if size is None:
+        if size is None and name not in ("page_size", "dra_request_bytes", "dra_limit_bytes"):
             continue
         if isinstance(size, bool) or not isinstance(size, int):
             raise TypeError(
@@ -420,9 +418,13 @@ def _container_files(
     values[_SWAP_MAX] = container_swap_max(config, node, pod, container, qos)
     if not config.enabled:
         return _files({**values, _HIGH: "max" if config.is_beta else None})
+    request = to_bytes(container.requests.memory)
+    if pod.resize and limit:
+        # The status takes the two values from different sources, so either can change first.
+        request = min(request, limit)
     memory = container_memory(
         qos_class=qos,
-        request_bytes=to_bytes(container.requests.memory),
+        request_bytes=request,
         limit_bytes=limit,
         throttling_factor=config.factor,
         reservation_policy=config.policy,

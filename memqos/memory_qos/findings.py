@@ -146,6 +146,7 @@ class Finding:
     actual: str | None = None
     ancestor: str | None = None
     cleared_by: When | None = None
+    duplicate_of: FindingCode | None = None
 
     def __attrs_post_init__(self) -> None:
         """Reject a warning or error that needs no action."""

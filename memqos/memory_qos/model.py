@@ -137,6 +137,7 @@ class Plan:
     changes: tuple[PlanChange, ...] | None = None
     skipped: tuple[SkippedCheck, ...] = ()
     version_assumed: bool = False
+    notes: tuple[str, ...] = ()
 
     def without_pods(self, pods: Collection[str]) -> Plan:
         """Omit pods by ``Kind/namespace/name``. They still count toward the node's totals."""

@@ -13,6 +13,7 @@ from memqos._util import did_you_mean
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.manifests.pod import Pod
+from memqos.memory_qos.duplicates import mark_duplicates
 from memqos.memory_qos.findings import Finding, FindingCode
 
 
@@ -87,7 +88,7 @@ def apply_suppressions(
             suppressed.append(SuppressedFinding(finding, rule))
         else:
             active.append(finding)
-    return tuple(active), tuple(suppressed)
+    return mark_duplicates(active), tuple(suppressed)
 
 
 def parse_ignore_rules(entries: object, source: str) -> tuple[IgnoreRule, ...]:

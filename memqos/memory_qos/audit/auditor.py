@@ -6,11 +6,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import partial
 
 from attrs import evolve, frozen
 
 from memqos._util import counted
-from memqos.cgroup import MAX, CgroupTree, is_below, parse_pressure
+from memqos.cgroup import DEFAULT_PAGE_SIZE, MAX, CgroupTree, is_below, parse_pressure
 from memqos.errors import InputError, require_type
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
@@ -29,11 +30,13 @@ from memqos.memory_qos.audit.node_checks import cgroup_v1, environment_findings
 from memqos.memory_qos.audit.protection_checks import protection_findings
 from memqos.memory_qos.audit.value_checks import value_findings
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
+from memqos.memory_qos.duplicates import mark_duplicates
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.hierarchy import Identity, identify, is_kubepods, pods_of_node
+from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS, Plan
 from memqos.memory_qos.paths import Driver
-from memqos.memory_qos.plan.planner import UNKNOWN_NODE, validate_and_calculate
+from memqos.memory_qos.plan.planner import validate_and_calculate
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import EffectiveProtection
 from memqos.results import MissingInput, SkippedCheck
@@ -43,7 +46,7 @@ _GATE_OFF = KubeletConfig(feature_gates={"MemoryQoS": False})
 
 
 @frozen(kw_only=True)
-class ContainerMemory:
+class AuditedContainer:
     """A container's memory usage and settings, in bytes.
 
     Attributes:
@@ -83,7 +86,7 @@ class Audit:
     findings: tuple[Finding, ...]
     protected: Mapping[str, EffectiveProtection]
     notes: tuple[str, ...] = ()
-    containers: tuple[ContainerMemory, ...] = ()
+    containers: tuple[AuditedContainer, ...] = ()
     skipped: tuple[SkippedCheck, ...] = ()
     all_skipped: bool = False
     has_config: bool = False
@@ -102,7 +105,9 @@ class Audit:
     def _select(self, keep: Callable[[str], bool]) -> Audit:
         return evolve(
             self,
-            findings=tuple(item for item in self.findings if item.path is None or keep(item.path)),
+            findings=mark_duplicates(
+                item for item in self.findings if item.path is None or keep(item.path)
+            ),
             containers=tuple(item for item in self.containers if keep(item.path)),
             protected={path: item for path, item in self.protected.items() if keep(path)},
         )
@@ -110,37 +115,42 @@ class Audit:
 
 def audit_cgroups(
     tree: CgroupTree,
-    kubelet: KubeletConfig | None = None,
-    node: NodeFacts = UNKNOWN_NODE,
-    pods: Sequence[Pod] | None = None,
+    kubelet: ConfigInput | None = None,
+    node: NodeFacts | None = None,
+    pods: PodsInput | None = None,
     *,
     kubelet_version: str | int | None = None,
     before: CgroupTree | None = None,
     rollback: bool = False,
     reread: Callable[[], CgroupTree] | None = None,
 ) -> Audit:
-    """Judge a live cgroup tree.
+    """Find wrong, stale and ineffective memory values in a node's cgroup tree.
 
-    With pods, every value is compared with the plan for those of them that are this node's.
-    Without, the tree speaks for itself: protection that an ancestor voids, over-commitment, values
-    that contradict one another, pressure. Values of a feature that the configuration disables are
-    reported as stale in either case.
+    The tree alone shows ineffective protection, contradictory values and pressure. A configuration
+    also reveals stale values. With a configuration and pods, every value is compared with the
+    result of `plan_cgroups`.
 
     Args:
-        tree: as it was read.
-        kubelet: its configuration. None: not known, so that no value is compared with a plan; with
-            `rollback`, the gate off.
-        node: what is known of the node; its name chooses its pods.
-        pods: with their UIDs and container ids, of this node or of many; None: not known.
+        tree: The node's cgroups.
+        kubelet: The kubelet configuration, as YAML or JSON text, a mapping or a `KubeletConfig`.
+        node: Facts about the node. Its name selects its pods. Defaults to the tree's page size
+            and swap capacity.
+        pods: A pod list from the API server, as text, mappings or parsed pods. Pods of other
+            nodes are skipped.
         kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37.
-        before: an earlier reading of the tree: judge what the counters did since.
-        rollback: Memory QoS was turned off; report only what is left of it.
-        reread: reads the tree again. Usage moves while a tree is read, so protection is called
-            ineffective only if it is so both times.
+        before: An earlier reading of the tree, to report throttling and OOM kills since then.
+        rollback: Report only the values that remain after Memory QoS is turned off. Without a
+            configuration, the feature gate is assumed to be off.
+        reread: Returns a new reading of the tree. Usage changes during a reading, so ineffective
+            protection is then reported only if both readings show it.
+
+    Returns:
+        The findings, each container's values, and the checks that lacked their input.
 
     Raises:
-        InputError: a file of the tree cannot be understood, the tree is kubepods alone, or
-            memqos does not know the release.
+        InputError: An input is malformed, the tree starts at kubepods, or the kubelet version is
+            not supported.
+        TypeError: An argument has the wrong type.
 
     Example:
         >>> from memqos.cgroup import CgroupFiles, CgroupTree
@@ -150,25 +160,40 @@ def audit_cgroups(
         ['min-equals-max']
     """
     require_type(tree, CgroupTree, "tree")
-    tree = tree.ordered()
+    if node is None:
+        node = NodeFacts(page_size=tree.page_size or DEFAULT_PAGE_SIZE, swap_bytes=tree.swap_bytes)
+    require_type(node, NodeFacts, "node")
     has_config = kubelet is not None
-    kubelet = kubelet or (_GATE_OFF if rollback else KubeletConfig())
-    require_type(kubelet, KubeletConfig, "kubelet")
-    config = resolve_config(kubelet, minor_version=known_minor_version(kubelet_version, node))
-    audit = _audit(tree, config, node, pods, before, has_config=has_config, rollback=rollback)
+    if kubelet is None:
+        kubelet = _GATE_OFF if rollback else KubeletConfig()
+    minor_version = known_minor_version(kubelet_version, node)
+    config = resolve_config(as_config(kubelet), minor_version=minor_version)
+    audit_tree = partial(
+        _audit,
+        config=config,
+        node=node,
+        pods=None if pods is None else pods_to_audit(pods),
+        before=before,
+        has_config=has_config,
+        rollback=rollback,
+    )
+    audit = audit_tree(tree.ordered())
+    findings = audit.findings
     ineffective = _ineffective(audit)
     if reread is not None and ineffective:
-        audit = _audit(
-            reread(), config, node, pods, before, has_config=has_config, rollback=rollback
+        audit = audit_tree(reread().ordered())
+        findings = tuple(
+            finding
+            for finding in audit.findings
+            if finding.code is not FindingCode.INEFFECTIVE_ANCESTOR
+            or (finding.path, finding.file) in ineffective
         )
-        confirmed = tuple(
-            item
-            for item in audit.findings
-            if item.code is not FindingCode.INEFFECTIVE_ANCESTOR
-            or (item.path, item.file) in ineffective
-        )
-        audit = evolve(audit, findings=confirmed)
-    return evolve(audit, has_config=has_config, version_assumed=config.version_assumed)
+    return evolve(
+        audit,
+        findings=mark_duplicates(findings),
+        has_config=has_config,
+        version_assumed=config.version_assumed,
+    )
 
 
 def _ineffective(found: Audit) -> set[tuple[str | None, str | None]]:
@@ -254,11 +279,11 @@ def _needs_version(plan: Plan) -> bool:
     return plan.config.version_assumed and codes == {FindingCode.GATE_INVALID}
 
 
-def _containers(node: AuditedNode) -> Iterator[ContainerMemory]:
+def _containers(node: AuditedNode) -> Iterator[AuditedContainer]:
     for cgroup in node.cgroups:
         if cgroup.kind == "container" and cgroup.actual is not None:
             high, limit = cgroup.sizes["memory.high"], cgroup.sizes["memory.max"]
-            yield ContainerMemory(
+            yield AuditedContainer(
                 path=cgroup.path,
                 usage=cgroup.usage,
                 min=cgroup.sizes["memory.min"],

@@ -11,6 +11,7 @@ from memqos._util import counted
 from memqos.cgroup import DEFAULT_PAGE_SIZE, MAX, MOUNT, parent_of
 from memqos.memory_qos.advice import fix, no_action, workaround, write_file
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
+from memqos.memory_qos.duplicates import mark_duplicates
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.quantity import format_bytes
 from memqos.results import Advice, AdviceType, Command, Step
@@ -78,6 +79,10 @@ def event_findings(deltas: Mapping[str, EventDelta], *, mount: str = MOUNT) -> I
         deltas: the result of `measure_events`.
         mount: the directory of the tree, for suggested commands.
     """
+    yield from mark_duplicates(_check_tree(deltas, mount))
+
+
+def _check_tree(deltas: Mapping[str, EventDelta], mount: str) -> Iterator[Finding]:
     children: dict[str, list[str]] = defaultdict(list)
     for path in deltas:
         children[parent_of(path)].append(path)

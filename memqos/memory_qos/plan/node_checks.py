@@ -9,6 +9,7 @@ from memqos.kubelet.config import smaller_reservations
 from memqos.kubelet.reservations import reserved_hugepages, without_reservation
 from memqos.kubelet.validation import memory_manager_errors
 from memqos.kubelet.validation.features import DRA_GATE
+from memqos.kubelet.validation.topology import numa_limit_errors
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod, pod_request, to_bytes
 from memqos.memory_qos.advice import (
@@ -113,8 +114,9 @@ def _config_errors(plan: Plan) -> Iterator[Finding]:
     if not errors:
         yield from _check_reserved_hugepages(plan)
         hugepages = dict(plan.node.hugepages_by_size or ()) or None
-        errors = tuple(
-            memory_manager_errors(plan.config.kubelet, plan.node.capacity_bytes, hugepages)
+        errors = (
+            *numa_limit_errors(plan.config.kubelet),
+            *memory_manager_errors(plan.config.kubelet, plan.node.capacity_bytes, hugepages),
         )
     for error in errors:
         yield _finding(
@@ -166,7 +168,7 @@ def node_findings(
             disable_throttling("Disable throttling, if that was the intent.", plan.config),
         )
     if plan.config.protects:
-        yield from _check_total(plan, _requests_on_one_node(pods, colocated=colocated))
+        yield from _check_total(plan, _requests_on_one_node(plan, pods, colocated=colocated))
         yield from _check_protection(plan)
 
 
@@ -314,7 +316,7 @@ def _check_reserved_cgroup(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Findin
         )
 
 
-def _requests_on_one_node(pods: Sequence[Pod], *, colocated: bool) -> int:
+def _requests_on_one_node(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> int:
     """Return the largest total of memory requests that must share a node, in bytes.
 
     The scheduler spreads unbound pods, so each of them only has to fit by itself.
@@ -322,7 +324,7 @@ def _requests_on_one_node(pods: Sequence[Pod], *, colocated: bool) -> int:
     on_every_node = largest_pod = 0
     by_node: Counter[str] = Counter()
     for pod in pods:
-        request = to_bytes(pod_request(pod))
+        request = to_bytes(pod_request(pod, dra=plan.config.dra_memory))
         largest_pod = max(largest_pod, request)
         if colocated or pod.kind == "DaemonSet":
             on_every_node += request

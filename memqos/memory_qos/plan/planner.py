@@ -6,13 +6,13 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from memqos.errors import require_type
-from memqos.kubelet.config import KubeletConfig
+from memqos.errors import InputError, require_type
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.calculator import plan_files
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
 from memqos.memory_qos.findings import Finding
+from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.diff import change_findings, changes_between
@@ -22,55 +22,60 @@ from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effec
 from memqos.results import MissingInput, SkippedCheck
 
 
-UNKNOWN_NODE = NodeFacts()
-
-
 def plan_cgroups(
-    kubelet: KubeletConfig,
-    node: NodeFacts = UNKNOWN_NODE,
-    pods: Iterable[Pod] = (),
+    kubelet: ConfigInput,
+    node: NodeFacts | None = None,
+    pods: PodsInput = (),
     *,
     kubelet_version: str | int | None = None,
     driver: Driver | None = None,
     colocated: bool = False,
 ) -> Plan:
-    """Plan what kubelet writes into every memory cgroup of a node, and say what is wrong with it.
+    """Calculate the values that kubelet writes to a node's memory cgroups, and check them.
 
-    A configuration that kubelet refuses is not planned on: `Plan.kubelet_starts` is False then,
-    and `Plan.findings` has the reasons. The rules are those of KEP-2570 and of kubelet's source.
+    Source: KEP-2570 and kubelet's cm package.
 
     Args:
-        kubelet: its configuration.
-        node: what is known of the node.
-        pods: the node's pods, as the API server stores them.
+        kubelet: The kubelet configuration, as YAML or JSON text, a mapping or a `KubeletConfig`.
+        node: Facts about the node. Defaults to the Node object in the manifests, if any.
+        pods: Manifests as text or mappings, or parsed pods.
         kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37.
-        driver: by default that of the configuration, else systemd.
-        colocated: whether all pods run on this one node. By default, only bound pods and
-            DaemonSets count toward findings about node totals.
+        driver: The cgroup driver. Defaults to the configured one, then to systemd.
+        colocated: Whether all pods and their replicas run on this node. By default, only bound
+            pods and DaemonSets count toward findings about node totals.
+
+    Returns:
+        The plan. If kubelet rejects the configuration, `Plan.kubelet_starts` is False and the
+        findings explain why. Use `apply_suppressions` to honor ``memqos/ignore`` annotations.
 
     Raises:
-        InputError: memqos does not know this release.
+        InputError: An input is malformed, or the node or kubelet version is not supported.
+        TypeError: An argument has the wrong type.
 
     Example:
-        >>> from memqos.kubelet.config import KubeletConfig
-        >>> from memqos.manifests import NodeFacts
-        >>> node = NodeFacts(capacity_bytes=8 << 30)
-        >>> plan_cgroups(KubeletConfig(), node).cgroups[0].files["memory.max"]
-        '8589934592'
+        >>> container = {"name": "app", "resources": {"requests": {"memory": "256Mi"}}}
+        >>> pod = {"kind": "Pod", "metadata": {"name": "web"}, "spec": {"containers": [container]}}
+        >>> plan = plan_cgroups({"memoryReservationPolicy": "TieredReservation"}, pods=pod)
+        >>> plan.cgroups[-1].files["memory.low"]
+        '268435456'
     """
-    require_type(kubelet, KubeletConfig, "kubelet")
-    config = resolve_config(kubelet, minor_version=known_minor_version(kubelet_version, node))
-    pods = tuple(pod for pod in pods if pod.active)
-    plan = validate_and_calculate(
-        config, node, pods, driver or Driver(kubelet.cgroup_driver or Driver.SYSTEMD)
-    )
-    plan = evolve(plan, version_assumed=config.version_assumed)
+    kubelet = as_config(kubelet)
+    if node is not None:
+        require_type(node, NodeFacts, "node")
+    requested_version = known_minor_version(kubelet_version)
+    active, node, notes = pods_to_plan(pods, node, requested_version, replicas=colocated)
+    if node.system == "windows":
+        raise InputError(f"node {node.name} runs Windows, which has no cgroups")
+    config = resolve_config(kubelet, minor_version=requested_version or node.minor_version)
+    driver = Driver(driver or kubelet.cgroup_driver or Driver.SYSTEMD)
+    plan = validate_and_calculate(config, node, active, driver)
+    plan = evolve(plan, version_assumed=config.version_assumed, notes=(*kubelet.notes, *notes))
     if not plan.kubelet_starts:
         return plan
     return evolve(
         plan,
-        findings=(*node_findings(plan, pods, colocated=colocated), *_check_pods(plan, pods)),
-        skipped=tuple(_skipped_checks(plan, pods, colocated=colocated)),
+        findings=(*node_findings(plan, active, colocated=colocated), *_check_pods(plan, active)),
+        skipped=tuple(_skipped_checks(plan, active, colocated=colocated)),
     )
 
 

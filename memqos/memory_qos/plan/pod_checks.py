@@ -53,11 +53,15 @@ def lower_requests(pod: Pod) -> Advice:
 
 
 def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
-    request = to_bytes(pod_request(pod, pod_level=plan.config.pod_level_resources))
+    request = to_bytes(
+        pod_request(pod, pod_level=plan.config.pod_level_resources, dra=plan.config.dra_memory)
+    )
     schedulable = plan.allocatable.status
     if schedulable is None or request <= schedulable:
         return
-    overhead = to_bytes(pod.overhead.memory)
+    declared = to_bytes(pod_request(pod, pod_level=plan.config.pod_level_resources))
+    device_memory = request - declared
+    overhead = to_bytes(pod.overhead.memory) + device_memory
     advice = fix("Use a larger node.")
     if overhead < schedulable:
         factor = (schedulable - overhead) / (request - overhead)

@@ -26,6 +26,7 @@ ON: dict[str, Any] = {"featureGates": {"MemoryQoS": True}}
 OFF: dict[str, Any] = {"featureGates": {"MemoryQoS": False}}
 SWAP: dict[str, Any] = {"memorySwap": {"swapBehavior": "LimitedSwap"}, "failSwapOn": False}
 STATIC: dict[str, Any] = {"memoryManagerPolicy": "Static"}
+ALIGNED: dict[str, Any] = {"topologyManagerPolicy": "restricted"}
 SYSTEM: dict[str, Any] = {
     "enforceNodeAllocatable": ["pods", "system-reserved"],
     "systemReserved": {"memory": "1Gi"},
@@ -571,6 +572,16 @@ REFUSED: list[Any] = [
     ({"reservedMemory": [{"limits": {"memory": "0"}}]}, ["reserved-memory-invalid"]),
     ({"reservedMemory": [{"limits": {"memory": "1Gi"}}]}, []),
     (STATIC | {"reservedMemory": [{"limits": {"memory": "100Mi"}}]}, []),
+    ({"topologyManagerScope": "Pod"}, ["manager-policy-invalid"]),
+    ({"topologyManagerScope": "pod", "qosReserved": {"memory": "50%"}}, []),
+    ({"topologyManagerPolicyOptions": {"ignored-without-a-policy": "true"}}, []),
+    *(
+        (ALIGNED | {"topologyManagerPolicyOptions": {name: "4"}}, ["manager-policy-invalid"])
+        for name in ("max-allowable-numa-nodes", "prefer-closest-numa-nodes", "unknown")
+    ),
+    (ALIGNED | {"topologyManagerPolicyOptions": {"max-allowable-numa-nodes": "8"}}, []),
+    ({"qosReserved": {"memory": "1Gi"}}, ["reservation-invalid"]),
+    ({"qosReserved": {"cpu": "50%"}}, ["reservation-invalid"]),
     (STATIC, ["reserved-memory-invalid"]),
     (STATIC | {"evictionHard": {}}, ["reserved-memory-invalid"]),
     (STATIC | {"evictionHard": {"memory.available": "5%"}}, ["reserved-memory-invalid"]),
@@ -647,3 +658,45 @@ def test_places_and_figures() -> None:
 def test_pods_of_the_same_name() -> None:
     """Pods that cannot be told apart are no reason to fail."""
     assert "besteffort-throttled" in findings(FACTOR, PLAIN, PLAIN, PLAIN)
+
+
+RESIZING = {"conditions": [{"type": "PodResizeInProgress", "status": "True"}]}
+
+
+@pytest.mark.parametrize(("state", "reported_limit"), [("running", "3Gi"), ("waiting", "2Gi")])
+def test_device_memory_counts_once_during_a_resize(state: str, reported_limit: str) -> None:
+    device = resources("1Gi", "1Gi")
+    container = {"name": "c0", "state": {state: {}}, "resources": resources("1Gi", reported_limit)}
+    status = {
+        **RESIZING,
+        "containerStatuses": [container],
+        "extraNodeAllocatableResources": [device, {"containerName": "c0", **device}],
+    }
+    settings = {"featureGates": {"DRANodeAllocatableResources": True}}
+
+    plan = planned(settings, pod(resources("1Gi", "8Gi"), status=status), minor_version=38)
+
+    assert [cgroup.files["memory.max"] for cgroup in plan.cgroups[-2:]] == [str(3 << 30)] * 2
+
+
+def test_overhead_counts_once_during_a_pod_level_resize() -> None:
+    status = {**RESIZING, "resources": resources("2Gi", "3Gi")}
+    resizing = pod(
+        {}, status=status, resources=resources("1Gi", "8Gi"), overhead={"memory": "1Gi"}
+    )
+
+    assert planned({}, resizing).cgroups[-2].files["memory.max"] == str(3 << 30)
+
+
+def test_status_with_a_request_above_its_limit_is_planned() -> None:
+    status = {
+        **RESIZING,
+        "containerStatuses": [{"name": "c0", "resources": resources("2Gi", "1Gi")}],
+    }
+
+    assert "resize-in-progress" in findings(FACTOR, pod(resources("1Gi", "1Gi"), status=status))
+
+
+@pytest.mark.parametrize("size", ["100Ei", "1e30", "9223372036854775808"])
+def test_limit_beyond_int64_does_not_prevent_the_plan(size: str) -> None:
+    assert planned(FACTOR | TIERED, pod(resources("1Gi", size))).kubelet_starts

@@ -1,0 +1,62 @@
+"""Configurations and manifests as text and mappings."""
+
+import json
+from typing import Any
+
+import pytest
+
+from memqos.cgroup import CgroupFiles, CgroupTree
+from memqos.errors import InputError
+from memqos.memory_qos import audit_cgroups, plan_cgroups
+
+
+CONFIG = {"kind": "KubeletConfiguration", "memoryThrottlingFactor": 0.5}
+POD: dict[str, Any] = {
+    "apiVersion": "v1",
+    "kind": "Pod",
+    "metadata": {"name": "web"},
+    "spec": {"containers": [{"name": "app"}]},
+}
+NODE = {
+    "apiVersion": "v1",
+    "kind": "Node",
+    "metadata": {"name": "a"},
+    "status": {"capacity": {"memory": "8Gi"}},
+}
+LIST = {"apiVersion": "v1", "kind": "List", "items": [POD, NODE]}
+TREE = CgroupTree(cgroups=(CgroupFiles("/kubepods", 0, {"memory.min": "4096"}),))
+
+
+@pytest.mark.parametrize(
+    ("config", "manifests"),
+    [(CONFIG, LIST), (CONFIG, [POD, NODE]), (json.dumps(CONFIG), json.dumps(LIST))],
+)
+def test_plan_takes_pods_and_node_from_plain_data(config: Any, manifests: Any) -> None:
+    assert plan_cgroups(config, pods=manifests).cgroups[-1].files["memory.high"] == str(4 << 30)
+
+
+def test_plan_notes_a_misspelled_field() -> None:
+    assert "memoryThrotlingFactor" in plan_cgroups({"memoryThrotlingFactor": 0.5}).notes[0]
+
+
+def test_plan_rejects_manifests_with_two_nodes() -> None:
+    with pytest.raises(InputError, match="2 nodes"):
+        plan_cgroups(CONFIG, pods=[NODE, {**NODE, "metadata": {"name": "b"}}])
+
+
+@pytest.mark.parametrize("name", ["kubelet", "node", "pods", "kubelet_version"])
+def test_plan_names_an_argument_of_the_wrong_type(name: str) -> None:
+    arguments: dict[str, Any] = {"kubelet": CONFIG, name: 1.37}
+    with pytest.raises(TypeError, match=name):
+        plan_cgroups(**arguments)
+
+
+def test_audit_treats_an_empty_mapping_as_the_default_configuration() -> None:
+    (finding,) = audit_cgroups(TREE, {}).findings
+
+    assert finding.code == "stale-protection-effective"
+
+
+def test_audit_rejects_manifests_without_pod_uids() -> None:
+    with pytest.raises(InputError, match="no pod has a UID"):
+        audit_cgroups(TREE, CONFIG, pods=POD)
