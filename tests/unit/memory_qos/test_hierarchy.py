@@ -1,4 +1,4 @@
-"""Roles off the paths of a tree, names, and the cgroups of one pod."""
+"""Identify and name cgroups from their paths."""
 
 import pytest
 
@@ -15,12 +15,11 @@ ID = "0201" * 16
 
 
 def roles(*paths: str) -> dict[str, str]:
-    """Identify, and return the roles of what is kubelet's."""
+    """Return the roles of the cgroups that kubelet manages."""
     return {path: item.role for path, item in identify(paths).items() if item.role}
 
 
-def test_cgroup_root() -> None:
-    """A cgroupRoot is a level, or several, above; a static pod's UID is a hash."""
+def test_static_pod_is_identified_below_a_custom_cgroup_root() -> None:
     top = "/edge.slice/edge-kubepods.slice"
     pod = f"{top}/edge-kubepods-besteffort.slice/edge-kubepods-besteffort-pod{STATIC}.slice"
     paths = ["/edge.slice", top, f"{top}/edge-kubepods-besteffort.slice", pod]
@@ -28,12 +27,11 @@ def test_cgroup_root() -> None:
     assert list(roles(*paths).values()) == ["kubepods", "qos:besteffort", f"pod:{STATIC}"]
 
 
-def test_cruns_inner_cgroup_is_the_containers() -> None:
-    """What is below a container has no role, and nothing is expected of it."""
+def test_cgroup_below_a_container_has_no_role() -> None:
     pod = f"/kubepods/pod{UID}"
-    found = identify(["/kubepods", pod, f"{pod}/crio-{ID}", f"{pod}/crio-{ID}/container"])
+    identities = identify(["/kubepods", pod, f"{pod}/crio-{ID}", f"{pod}/crio-{ID}/container"])
 
-    assert found[f"{pod}/crio-{ID}/container"].role == ""
+    assert identities[f"{pod}/crio-{ID}/container"].role == ""
 
 
 @pytest.mark.parametrize(
@@ -47,8 +45,7 @@ def test_cruns_inner_cgroup_is_the_containers() -> None:
         ],
     ],
 )
-def test_node_system_partition(paths: list[str]) -> None:
-    """The gate's subtree is known, and its QoS cgroups are not taken for the node's."""
+def test_system_partition_has_separate_roles(paths: list[str]) -> None:
     assert list(roles(*paths).values()) == ["kubepods", "system:kubepods", "system:qos:burstable"]
     pod = f"{paths[-1]}/" + (
         f"kubepods-system-burstable-pod{ESCAPED}.slice" if "slice" in paths[0] else f"pod{UID}"
@@ -56,15 +53,13 @@ def test_node_system_partition(paths: list[str]) -> None:
     assert identify([*paths, pod])[pod] == Identity(f"pod:{UID}", UID, None, QOSClass.BURSTABLE)
 
 
-def test_others_are_not_kubelets() -> None:
-    """A service of that name elsewhere, a strange directory within: no role."""
+def test_similarly_named_cgroups_have_no_role() -> None:
     assert roles("/system.slice", "/system.slice/kubepods-helper.service") == {}
     assert roles("/kubepods", "/kubepods/x", "/kubepods/x/pod1") == {"/kubepods": "kubepods"}
 
 
 @pytest.mark.parametrize("node", ["/kubepods/poda/0123456789ab", "/docker/0123456789ab"])
-def test_a_cluster_in_a_container_is_not_kubelets(node: str) -> None:
-    """The cgroups of kind's nodes look the same; the node's own kubepods is the outermost."""
+def test_nested_cluster_has_no_roles(node: str) -> None:
     inner = f"{node}/kubelet/kubepods"
     paths = ["/kubepods", "/kubepods/poda", node, f"{node}/kubelet", inner, f"{inner}/podb"]
 
@@ -72,27 +67,23 @@ def test_a_cluster_in_a_container_is_not_kubelets(node: str) -> None:
     assert list(roles(*paths[2:]).values()) in ([], ["kubepods", "pod:b"])
 
 
-# --- names -------------------------------------------------------------------------------------
-
-
-PLACE = f"/kubepods/pod{UID}"
-PATHS = [f"{PLACE}/{ID}", f"{PLACE}/{ID}/container", f"{PLACE}/{'01' * 32}"]
+POD_PATH = f"/kubepods/pod{UID}"
+PATHS = [f"{POD_PATH}/{ID}", f"{POD_PATH}/{ID}/container", f"{POD_PATH}/{'01' * 32}"]
 PODS = [
     Pod(kind="Pod", namespace="shop", name="web", uid=UID, container_ids=(("app", ID),)),
     Pod(kind="Pod", namespace="shop", name="planned"),
 ]
 LOGS = (
-    [f"shop_web_{UID}", f"kube-system_etcd-a_{STATIC}", "lost+found", "a_b", "_x_y"],
+    [f"shop_web_{UID}", f"kube-system_etcd-a_{STATIC}", "lost+identities", "a_b", "_x_y"],
     [f"web_shop_app-{ID}.log", "README", f"web_shop_{ID}.log"],
 )
 NAMES, NO_NAMES = name_cgroups(PATHS, PODS), name_cgroups(PATHS)
 
 
 @pytest.mark.parametrize("names", [NAMES, name_cgroups(PATHS, logs=LOGS)])
-def test_labels(names: CgroupNames) -> None:
-    """A PodList tells all names, and so do kubelet's logs; a sandbox has its ID."""
+def test_labels_come_from_pods_or_log_names(names: CgroupNames) -> None:
     assert names.labels == {
-        PLACE: "shop/web",
+        POD_PATH: "shop/web",
         PATHS[0]: "shop/web app",
         PATHS[2]: "shop/web 010101010101",
     }
@@ -102,14 +93,15 @@ def test_labels(names: CgroupNames) -> None:
 @pytest.mark.parametrize(
     ("names", "pod", "container", "expected"),
     [
-        (NAMES, "shop/web", None, PLACE),
-        (NO_NAMES, UID, None, PLACE),
+        (NAMES, "shop/web", None, POD_PATH),
+        (NO_NAMES, UID, None, POD_PATH),
         (NAMES, "shop/web", "app", PATHS[0]),
         (NO_NAMES, UID, ID[:12], PATHS[0]),
     ],
 )
-def test_find(names: CgroupNames, pod: str, container: str | None, expected: str) -> None:
-    """By name or UID, and a container by name or the beginning of its id."""
+def test_find_accepts_names_and_ids(
+    names: CgroupNames, pod: str, container: str | None, expected: str
+) -> None:
     assert names.find(pod, container) == (expected,)
 
 
@@ -119,32 +111,33 @@ def test_find(names: CgroupNames, pod: str, container: str | None, expected: str
         (NAMES, "shop/db", None, "no such pod in the tree"),
         (NAMES, "web", None, "no such pod in the tree; did you mean shop/web?"),
         (NAMES, "shop/wbe", None, "no such pod in the tree; did you mean shop/web?"),
-        (NO_NAMES, "shop/web", None, "give its UID"),
+        (NO_NAMES, "shop/web", None, "pass its UID"),
         (NAMES, "shop/web", "sidecar", "no such container"),
         (NO_NAMES, UID, "02", "no such container"),
     ],
 )
-def test_no_such_pod(names: CgroupNames, pod: str, container: str | None, message: str) -> None:
-    """What is not there is an error, not an empty answer."""
+def test_find_rejects_an_unknown_pod_or_container(
+    names: CgroupNames, pod: str, container: str | None, message: str
+) -> None:
     with pytest.raises(InputError, match=message):
         names.find(pod, container)
 
 
-HERE = identify(["/kubepods", "/kubepods/poda", "/kubepods/podb", "/kubepods/podc"])
+IDENTITIES = identify(["/kubepods", "/kubepods/poda", "/kubepods/podb", "/kubepods/podc"])
 
 
 @pytest.mark.parametrize(
     ("nodes", "node", "expected"),
     [
-        # What most of the tree's pods say; what is in the tree is there, whatever it says.
+        # The majority determines the node. Pods in the tree are always selected.
         ({"a": "n1", "b": "n1", "x": "n1", "y": "n2", "z": None}, None, "abx"),
         ({"a": "n1", "b": "n1", "c": "n2", "x": "n2"}, None, "abc"),
         ({"a": "n1", "b": None, "c": None, "x": "n1", "y": "n2"}, None, "abcx"),
         ({"a": None, "x": "n1", "y": "n2"}, None, "a"),
-        # Nobody says anything: manifests, or the pods of one node.
+        # No pod is bound to a node.
         ({"a": None, "x": None}, None, "ax"),
         ({"a": None, "x": None}, "n1", "ax"),
-        # None is in the tree: one name is this node's, of several nothing is known.
+        # No pod is in the tree, so the node is inferred only if all pods agree.
         ({"x": "n1", "y": "n1", "z": None}, None, "xy"),
         ({"x": "n1", "y": "n2", "z": None}, None, ""),
         # The name is known.
@@ -154,10 +147,11 @@ HERE = identify(["/kubepods", "/kubepods/poda", "/kubepods/podb", "/kubepods/pod
         ({}, None, ""),
     ],
 )
-def test_pods_of_a_node(nodes: dict[str, str | None], node: str | None, expected: str) -> None:
-    """Pods of the tree always, those of the node besides, and those of other nodes never."""
+def test_pods_are_selected_if_in_the_tree_or_bound_to_its_node(
+    nodes: dict[str, str | None], node: str | None, expected: str
+) -> None:
     pods = [
         Pod(kind="Pod", namespace="d", name=uid, uid=uid, node=name) for uid, name in nodes.items()
     ]
 
-    assert "".join(pod.name for pod in pods_of_node(pods, HERE, node)) == expected
+    assert "".join(pod.name for pod in pods_of_node(pods, IDENTITIES, node)) == expected

@@ -1,4 +1,4 @@
-"""Effective protection: who limits whom, and what real kernels kept."""
+"""Effective protection, compared with measurements from real kernels."""
 
 import pytest
 
@@ -6,15 +6,15 @@ from memqos.memory_qos.protection import CgroupMemory, EffectiveProtection, prot
 from tests.support.cgroups import MIB, captured, scenario
 
 
-def by_path(found: tuple[EffectiveProtection, ...]) -> dict[str, EffectiveProtection]:
+def by_path(protections: tuple[EffectiveProtection, ...]) -> dict[str, EffectiveProtection]:
     """Return results by path."""
-    return {item.cgroup.path: item for item in found}
+    return {item.cgroup.path: item for item in protections}
 
 
 def shares(
     *cgroups: tuple[str, int, int, int], recursive: bool = True
 ) -> dict[str, EffectiveProtection]:
-    """Compute for (path, usage, min, low) in MiB under global pressure."""
+    """Calculate effective protection for (path, usage, min, low) tuples in MiB."""
     return by_path(
         protect(
             [CgroupMemory(path, *(value * MIB for value in values)) for path, *values in cgroups],
@@ -24,25 +24,25 @@ def shares(
     )
 
 
-def test_an_ancestor_without_protection_is_to_blame() -> None:
-    """A claim is limited by the first ancestor that has nothing."""
-    found = shares(("/k", 300, 0, 0), ("/k/p", 200, 0, 128), ("/k/p/c", 200, 0, 128))
+def test_unprotected_ancestor_cancels_protection() -> None:
+    protections = shares(("/k", 300, 0, 0), ("/k/p", 200, 0, 128), ("/k/p/c", 200, 0, 128))
 
-    assert (found["/k/p"].effective_low, found["/k/p"].low_limited_by) == (0, "/k")
-    assert (found["/k/p/c"].effective_low, found["/k/p/c"].low_limited_by) == (0, "/k")
-
-
-def test_nothing_limits_what_is_covered() -> None:
-    """All that is used is protected."""
-    found = shares(("/k", 300, 300, 0), ("/k/a", 200, 256, 0))
-
-    assert (found["/k/a"].effective_min, found["/k/a"].min_limited_by) == (200 * MIB, None)
-    assert found["/k/a"].claimed_min == 200 * MIB
+    assert (protections["/k/p"].effective_low, protections["/k/p"].low_limited_by) == (0, "/k")
+    assert (protections["/k/p/c"].effective_low, protections["/k/p/c"].low_limited_by) == (0, "/k")
 
 
-def test_unused_is_not_evaluated() -> None:
-    """Less than a page in use, or a usage that cannot be read, is no protection at all."""
-    found = by_path(
+def test_fully_protected_cgroup_has_no_limiting_ancestor() -> None:
+    protections = shares(("/k", 300, 300, 0), ("/k/a", 200, 256, 0))
+
+    assert (protections["/k/a"].effective_min, protections["/k/a"].min_limited_by) == (
+        200 * MIB,
+        None,
+    )
+    assert protections["/k/a"].claimed_min == 200 * MIB
+
+
+def test_cgroup_without_usage_has_no_effective_values() -> None:
+    protections = by_path(
         protect(
             [CgroupMemory("/a", 4095, MIB, MIB), CgroupMemory("/b", None, MIB, 0)],
             recursive=True,
@@ -50,28 +50,26 @@ def test_unused_is_not_evaluated() -> None:
         )
     )
 
-    assert {(item.effective_min, item.effective_low) for item in found.values()} == {(None, None)}
+    assert {(item.effective_min, item.effective_low) for item in protections.values()} == {
+        (None, None)
+    }
 
 
-def test_children_that_grew_after_their_parent_was_read() -> None:
-    """A cgroup uses at least what its children do; what was read is what is shown."""
-    found = shares(("/k", 0, 100, 0), ("/k/a", 60, 60, 0), ("/k/b", 40, 40, 0))
+def test_outdated_parent_usage_does_not_reduce_protection() -> None:
+    protections = shares(("/k", 0, 100, 0), ("/k/a", 60, 60, 0), ("/k/b", 40, 40, 0))
 
-    assert [found[path].effective_min for path in ("/k/a", "/k/b")] == [60 * MIB, 40 * MIB]
-    assert found["/k"].cgroup.usage == 0
+    assert [protections[path].effective_min for path in ("/k/a", "/k/b")] == [60 * MIB, 40 * MIB]
+    assert protections["/k"].cgroup.usage == 0
 
 
-def test_order_does_not_matter() -> None:
-    """Children may come before their parents; the answer is parents first."""
+def test_results_list_parents_first_for_any_input_order() -> None:
     cgroups = [CgroupMemory("/a/b", MIB, MIB, 0), CgroupMemory("/a", MIB, MIB, 0)]
-    found = protect(cgroups, recursive=True, page_size=4096)
+    protections = protect(cgroups, recursive=True, page_size=4096)
 
-    assert [item.cgroup.path for item in found] == ["/a", "/a/b"]
+    assert [item.cgroup.path for item in protections] == ["/a", "/a/b"]
 
 
-# --- what real kernels kept --------------------------------------------------------------------
-
-# Four cgroups held 200 MiB of page cache each, and a hog took what was left.
+# Four cgroups held 200 MiB of page cache each, while another process exhausted the memory.
 RESULTS = scenario("protect-results")
 HELD = [
     ("protect-full", "t0-full-before", True, ["protect-full", "protect-full-b", "protect-full-c"]),
@@ -87,7 +85,7 @@ HELD = [
 
 
 def predict(name: str, time: str, *, recursive: bool) -> dict[str, EffectiveProtection]:
-    """Compute protection of a captured tree, by the names of its pods' containers."""
+    """Calculate effective protection in a captured tree, by container name."""
     cgroups = [
         CgroupMemory(
             path,
@@ -97,14 +95,15 @@ def predict(name: str, time: str, *, recursive: bool) -> dict[str, EffectiveProt
         )
         for path, files in captured(name, time).items()
     ]
-    found = by_path(protect(cgroups, recursive=recursive, page_size=4096))
+    protections = by_path(protect(cgroups, recursive=recursive, page_size=4096))
     names = scenario(name)["containers"].items()
-    return {key: found[path] for key, path in names if path in found}
+    return {key: protections[path] for key, path in names if path in protections}
 
 
 @pytest.mark.parametrize(("name", "time", "recursive", "runs"), HELD)
-def test_memory_min_held(name: str, time: str, recursive: bool, runs: list[str]) -> None:
-    """In every run g1 kept what its effective memory.min says, under MGLRU, too."""
+def test_kernel_kept_the_effective_memory_min(
+    name: str, time: str, recursive: bool, runs: list[str]
+) -> None:
     expected = predict(name, time, recursive=recursive)["g1"].effective_min
 
     assert expected is not None
@@ -121,27 +120,26 @@ def test_memory_min_held(name: str, time: str, recursive: bool, runs: list[str])
         ("protect-full-nomglru", True, "protect-full-nomglru"),
     ],
 )
-def test_memory_low_held_without_mglru(name: str, recursive: bool, run: str) -> None:
-    """Without MGLRU b1 kept its effective memory.low, and not more where nothing is shared."""
+def test_kernel_without_mglru_kept_the_effective_memory_low(
+    name: str, recursive: bool, run: str
+) -> None:
     expected = predict(name, "t0-full-before", recursive=recursive)["b1"].effective_low
 
     assert expected is not None
     assert RESULTS[run]["b1"] == pytest.approx(expected, abs=2 * MIB)
 
 
-def test_memory_low_did_not_hold_with_mglru() -> None:
-    """The counterexample: with MGLRU b1 lost most of what memory.low should keep."""
+def test_kernel_with_mglru_reclaimed_below_memory_low() -> None:
     expected = predict("protect-full", "t0-full-before", recursive=True)["b1"].effective_low
 
     assert expected is not None
-    assert expected > 200 * MIB  # all of its page cache, and what else it uses
+    assert expected > 200 * MIB  # more than its page cache
     assert RESULTS["protect-full-b"]["b1"] < 20 * MIB
 
 
-def test_shared_protection_held_together() -> None:
-    """With kubepods alone at 400 MiB its children shared it, and kept some 400 MiB together."""
-    found = predict("protect-top-6.1", "t0-top-before", recursive=True)
-    expected = sum(found[name].effective_min or 0 for name in ("g1", "b1", "e1"))
+def test_kernel_shared_a_parents_protection_among_its_children() -> None:
+    protections = predict("protect-top-6.1", "t0-top-before", recursive=True)
+    expected = sum(protections[name].effective_min or 0 for name in ("g1", "b1", "e1"))
     kept = sum(RESULTS["protect-top-6.1"][name] for name in ("g1", "b1", "e1"))
 
     assert expected == pytest.approx(400 * MIB, abs=2 * MIB)
@@ -149,8 +147,7 @@ def test_shared_protection_held_together() -> None:
     assert RESULTS["protect-top-6.1"]["other"] == 0
 
 
-def test_stale_leaves_lost_like_the_unprotected() -> None:
-    """Leaf values below ancestors at 0 are worth nothing, to the formula and to the kernel."""
+def test_kernel_ignored_protection_below_an_unprotected_parent() -> None:
     tree = predict("protect-full-6.1", "t0-full-before", recursive=True)
     stale = [
         CgroupMemory("/k", 600 * MIB, 0, 0),
@@ -158,8 +155,10 @@ def test_stale_leaves_lost_like_the_unprotected() -> None:
         CgroupMemory("/k/b1", 200 * MIB, 0, tree["b1"].cgroup.low),
         CgroupMemory("/k/e1", 200 * MIB, 0, 0),
     ]
-    found = protect(stale, recursive=True, page_size=4096)
+    protections = protect(stale, recursive=True, page_size=4096)
     kept = RESULTS["protect-stale-6.1"]
 
-    assert {item.effective_min for item in found} | {item.effective_low for item in found} == {0}
+    assert {item.effective_min for item in protections} | {
+        item.effective_low for item in protections
+    } == {0}
     assert len(set(kept.values())) == 1

@@ -1,4 +1,4 @@
-"""Vectors of memoryqos.json that only the library can run."""
+"""The vectors in memoryqos.json that cannot be run through the CLI."""
 
 import json
 from collections.abc import Mapping
@@ -21,12 +21,12 @@ from memqos.memory_qos.paths import Driver, kubepods_path, pod_path, qos_path, r
 VECTORS = Path(__file__).parents[2] / "data" / "vectors" / "memoryqos.json"
 CASES: list[dict[str, Any]] = json.loads(VECTORS.read_text(encoding="utf-8"))["cases"]
 
-# The vectors' harness gives a node this much where a case does not say.
+# The default node capacity of the vectors.
 CAPACITY = "16Gi"
 
 
-# Given to a kubelet as no API server would, or with a configuration that kubelet refuses.
-NOT_FOR_THE_COMMAND = (
+# The API server or kubelet would reject the input of these vectors.
+LIBRARY_ONLY = (
     "allocatable-zero",
     "pod-level-gate-off",
     "pod-level-request-overrides",
@@ -39,14 +39,14 @@ def of_kind(kind: str) -> list[Any]:
     return [
         pytest.param(case["input"], case["expect"], case, id=case["name"])
         for case in CASES
-        if case["kind"] == kind and (kind != "plan" or case["name"] in NOT_FOR_THE_COMMAND)
+        if case["kind"] == kind and (kind != "plan" or case["name"] in LIBRARY_ONLY)
     ]
 
 
-def config_of(given: Mapping[str, Any]) -> MemoryQOSConfig:
-    """Return Memory QoS as the case's kubelet takes it."""
-    minor_version = int(given["kubeletVersion"].split(".")[1])
-    return resolve_config(parse_kubelet_config(given["config"]), minor_version=minor_version)
+def config_of(inputs: Mapping[str, Any]) -> MemoryQOSConfig:
+    """Return the effective Memory QoS settings of a vector."""
+    minor_version = int(inputs["kubeletVersion"].split(".")[1])
+    return resolve_config(parse_kubelet_config(inputs["config"]), minor_version=minor_version)
 
 
 def bytes_of(value: object) -> int:
@@ -54,44 +54,43 @@ def bytes_of(value: object) -> int:
     return fields.quantity(value, "$").value
 
 
-@pytest.mark.parametrize(("given", "expect", "case"), of_kind("plan"))
-def test_plan(given: Any, expect: Any, case: Any) -> None:
-    """Every cgroup has just the files and values of the vector, and the metrics agree."""
-    capacity = bytes_of(given["node"].get("memoryCapacity", CAPACITY))
+@pytest.mark.parametrize(("inputs", "expect", "case"), of_kind("plan"))
+def test_plan_matches_the_vector(inputs: Any, expect: Any, case: Any) -> None:
+    capacity = bytes_of(inputs["node"].get("memoryCapacity", CAPACITY))
     pods = [
-        parse_pod("Pod", manifest["metadata"], manifest["spec"]) for manifest in given["manifests"]
+        parse_pod("Pod", manifest["metadata"], manifest["spec"])
+        for manifest in inputs["manifests"]
     ]
-    plan = plan_files(config_of(given), NodeFacts(capacity_bytes=capacity), pods)
+    plan = plan_files(config_of(inputs), NodeFacts(capacity_bytes=capacity), pods)
 
     assert {item.role: dict(item.files) for item in plan.cgroups} == expect["cgroups"], case
     assert {item.pod: item.qos for item in plan.cgroups if item.pod} == expect["qos"]
     assert plan.metrics == expect["metrics"]
 
 
-@pytest.mark.parametrize(("given", "expect", "case"), of_kind("path"))
-def test_paths_match_the_vector(given: Any, expect: Any, case: Any) -> None:
+@pytest.mark.parametrize(("inputs", "expect", "case"), of_kind("path"))
+def test_paths_match_the_vector(inputs: Any, expect: Any, case: Any) -> None:
     """Each expected path is computed or, for a container, recognized."""
-    driver = Driver(given["cgroupDriver"])
-    root = given.get("cgroupRoot", "/")
+    driver = Driver(inputs["cgroupDriver"])
+    root = inputs.get("cgroupRoot", "/")
     paths = {
         "kubepods": kubepods_path(driver, root),
         "qos:burstable": qos_path(QOSClass.BURSTABLE, driver, root),
     }
-    if "reservedCgroup" in given:
-        paths["reserved"] = reserved_path(given["reservedCgroup"], driver)
-    if "containerID" in given:
-        paths["pod"] = pod_path(QOSClass(given["qosClass"]), given["podUID"], driver, root)
+    if "reservedCgroup" in inputs:
+        paths["reserved"] = reserved_path(inputs["reservedCgroup"], driver)
+    if "containerID" in inputs:
+        paths["pod"] = pod_path(QOSClass(inputs["qosClass"]), inputs["podUID"], driver, root)
         container = f"/{expect['container']}"
         identity = name_cgroups([container]).identities[container]
-        assert identity.container_id == given["containerID"]
-        assert (identity.uid, identity.qos) == (given["podUID"], given["qosClass"])
+        assert identity.container_id == inputs["containerID"]
+        assert (identity.uid, identity.qos) == (inputs["podUID"], inputs["qosClass"])
 
     expected = {role: path for role, path in expect.items() if role != "container"}
     assert expected
     assert {role: paths[role] for role in expected} == expected, case["source"]
 
 
-@pytest.mark.parametrize(("given", "expect", "case"), of_kind("readback"))
-def test_readback(given: Any, expect: Any, case: Any) -> None:
-    """The kernel gives back whole pages."""
-    assert page_floor(given["written"], given["pageSize"]) == expect["read"], case["source"]
+@pytest.mark.parametrize(("inputs", "expect", "case"), of_kind("readback"))
+def test_page_floor_matches_the_value_read_back(inputs: Any, expect: Any, case: Any) -> None:
+    assert page_floor(inputs["written"], inputs["pageSize"]) == expect["read"], case["source"]

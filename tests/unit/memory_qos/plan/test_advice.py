@@ -41,8 +41,9 @@ SET = "systemctl set-property --runtime "
     ],
 )
 @pytest.mark.usefixtures("as_root")
-def test_systemd_is_told(path: str, value: object, command: str | None) -> None:
-    """What is written past it comes back with the next daemon-reload."""
+def test_write_file_uses_systemctl_for_systemd_units(
+    path: str, value: object, command: str | None
+) -> None:
     file = f"/sys/fs/cgroup/{path}"
 
     on_host, in_copy = write_file(file, value).command, write_file(f"/host{file}", value).command
@@ -54,33 +55,33 @@ def test_systemd_is_told(path: str, value: object, command: str | None) -> None:
 
 
 def follow(advice: Advice, old: Mapping[str, Any], pods_and_node: Mapping[str, Any]) -> Any:
-    """Apply advice; return the KubeletConfiguration, and the pods and node."""
-    settings, given = dict(old), json.loads(json.dumps(pods_and_node))
+    """Apply advice, and return the new configuration with the new pods and node."""
+    settings, inputs = dict(old), json.loads(json.dumps(pods_and_node))
     for edit in advice.edits:
         match edit.target:
             case "the KubeletConfiguration":
                 settings |= edit.fields
             case "the kernel's command line":
                 assert edit.fields == {"systemd.unified_cgroup_hierarchy": 1}
-                given["cgroup_version"] = 2
+                inputs["cgroup_version"] = 2
             case "the node" if "kubelet" in edit.fields:
-                given["minor_version"] = int(str(edit.fields["kubelet"]).removeprefix("1."))
+                inputs["minor_version"] = int(str(edit.fields["kubelet"]).removeprefix("1."))
             case "the node":
-                given |= edit.fields
+                inputs |= edit.fields
             case target:
                 assert target == "Pod/default/p"
                 for path, value in edit.fields.items():
-                    set_field(given["pods"][0]["spec"], path, value)
+                    set_field(inputs["pods"][0]["spec"], path, value)
                 if "resources" in edit.fields:  # the recreated pod gets a new QoS class
-                    given["pods"][0]["status"] = None
+                    inputs["pods"][0]["status"] = None
     for command in advice.commands:
         if command.argv[1] != "drain":
-            run(list(command.argv), given)
-    return settings, given
+            run(list(command.argv), inputs)
+    return settings, inputs
 
 
 def set_field(spec: Any, path: str, value: object) -> None:
-    """Set a field of a PodSpec; a container is called by its name."""
+    """Set a PodSpec field. The path selects containers by name."""
     if path.startswith("containers["):
         name, _, path = path.removeprefix("containers[").partition("].")
         spec = next(
@@ -95,40 +96,40 @@ def set_field(spec: Any, path: str, value: object) -> None:
     spec[last] = value
 
 
-def run(words: list[str], given: dict[str, Any]) -> None:
-    """Do what a command does to a node."""
+def run(words: list[str], inputs: dict[str, Any]) -> None:
+    """Simulate the effect of a command on the node."""
     assert words[:6] == ["kubectl", "-n", "default", "patch", "pod", "p"]
     patch = json.loads(words[words.index("--patch") + 1])
-    containers = given["pods"][0]["spec"]["containers"]
+    containers = inputs["pods"][0]["spec"]["containers"]
     for container, change in zip(containers, patch["spec"]["containers"], strict=True):
         container.update(change)
-    given["pods"][0]["status"] = {}  # as kubelet has nothing to do any more
+    inputs["pods"][0]["status"] = {}  # as kubelet has nothing to do any more
 
 
-def plan_of(settings: Any, given: Mapping[str, Any]) -> Plan:
+def plan_of(settings: Any, inputs: Mapping[str, Any]) -> Plan:
     """Plan the pods and node of a case."""
-    options = {name: value for name, value in given.items() if name != "pods"}
-    return planned(settings, *given.get("pods", ()), **options)
+    options = {name: value for name, value in inputs.items() if name != "pods"}
+    return planned(settings, *inputs.get("pods", ()), **options)
 
 
-def codes(settings: Any, given: Mapping[str, Any]) -> list[str]:
-    """Return the codes of a plan."""
-    return [str(item.code) for item in plan_of(settings, given).findings]
+def codes(settings: Any, inputs: Mapping[str, Any]) -> list[str]:
+    """Return the finding codes of a plan."""
+    return [str(item.code) for item in plan_of(settings, inputs).findings]
 
 
 @pytest.mark.parametrize("case", CASES)
 def test_fix_removes_its_finding_and_announces_every_change(case: Any) -> None:
-    """Each case also runs with other features on, where a fix has more to disturb."""
-    base, given = case[2]
+    """Each case also runs with other features enabled, to expose more side effects."""
+    base, inputs = case[2]
     for extra in ({}, FACTOR, TIERED | FACTOR, TIERED | FACTOR | SYSTEM):
         settings = extra | base
-        before = plan_of(settings, given)
+        before = plan_of(settings, inputs)
         for finding in before.findings:
             if not finding.advice.steps:
                 is_manual = finding.code == "protection-exceeds-allocatable"
                 assert is_manual or finding.advice.type is AdviceType.NO_ACTION
                 continue
-            after = plan_of(*follow(finding.advice, settings, given))
+            after = plan_of(*follow(finding.advice, settings, inputs))
             old_codes = Counter(item.code for item in before.findings)
             new_codes = Counter(item.code for item in after.findings)
             assert new_codes[finding.code] < old_codes[finding.code]
@@ -142,23 +143,23 @@ def test_fix_removes_its_finding_and_announces_every_change(case: Any) -> None:
 
 
 @pytest.mark.parametrize("settings", [settings for settings, codes in REFUSED if codes])
-def test_kubelet_starts(settings: Any) -> None:
-    """What kubelet refuses is mended, each thing in one step."""
-    given: dict[str, Any] = {"pods": [SMALL]}
-    for _ in codes(settings, given):
+def test_fixes_make_a_rejected_configuration_valid(settings: Any) -> None:
+    inputs: dict[str, Any] = {"pods": [SMALL]}
+    for _ in codes(settings, inputs):
         found = planned(settings, SMALL)
         if found.kubelet_starts:
             break
-        settings, given = follow(found.findings[0].advice, settings, given)
-        assert found.findings[0].code not in codes(settings, given)
+        settings, inputs = follow(found.findings[0].advice, settings, inputs)
+        assert found.findings[0].code not in codes(settings, inputs)
     assert planned(settings, SMALL).kubelet_starts
 
 
 @pytest.mark.parametrize(
     ("code", "before", "after"), [case[:3] for case in CHANGES if case[3] is True]
 )
-def test_nothing_is_left_behind(code: str, before: Any, after: Any) -> None:
-    """A change leaves nothing on a node without pods, and files are written by hand."""
+def test_fix_resolves_a_finding_about_a_configuration_change(
+    code: str, before: Any, after: Any
+) -> None:
     now, then = (
         planned(settings, SMALL, minor_version=minor_version)
         for minor_version, settings in (before, after)

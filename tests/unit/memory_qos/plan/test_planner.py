@@ -1,4 +1,4 @@
-"""Planning: each finding when it should be there, and beside it when it should not."""
+"""Planned values, and the conditions that trigger each plan finding."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -35,7 +35,7 @@ SYSTEM: dict[str, Any] = {
 
 
 def planned(settings: Mapping[str, Any], *pods: Any, minor_version: int = 37, **node: Any) -> Plan:
-    """Plan a node of 16Gi."""
+    """Plan a node with 16Gi of memory."""
     driver = node.pop("driver", None)
     facts = NodeFacts(**({"capacity_bytes": 16 << 30} | node))
     parsed = [parse_pod("Pod", {"name": "p"}, item["spec"], item["status"]) for item in pods]
@@ -45,13 +45,13 @@ def planned(settings: Mapping[str, Any], *pods: Any, minor_version: int = 37, **
 
 
 def resources(request: str | None = None, limit: str | None = None) -> dict[str, Any]:
-    """Make resources of a container."""
+    """Build a container's memory request and limit."""
     named = {"requests": request, "limits": limit}
     return {name: {"memory": value} for name, value in named.items() if value is not None}
 
 
 def pod(*containers: Mapping[str, Any], status: Any = None, **spec: Any) -> Any:
-    """Make a pod of containers with these resources."""
+    """Build a pod with one container for each set of resources."""
     items = [{"name": f"c{n}", "resources": item} for n, item in enumerate(containers)]
     return {"spec": {"containers": items, **spec}, "status": status}
 
@@ -63,7 +63,7 @@ GUARANTEED = {
 
 
 def findings(settings: Mapping[str, Any], *pods: Any, **node: Any) -> dict[str, Finding]:
-    """Return code to finding."""
+    """Return the findings of a plan, by code."""
     return {item.code: item for item in planned(settings, *pods, **node).findings}
 
 
@@ -79,7 +79,7 @@ def with_init(request: str, init: str, **more: Any) -> dict[str, Any]:
     return {"pods": [pod(resources(request), initContainers=containers)]}
 
 
-# code, severity, arguments with which it is found, and some each with which it is not
+# Each case has a code, a severity, an input that triggers the finding, and inputs that do not.
 CASES: list[Any] = [
     (
         "cgroup-v1",
@@ -224,7 +224,7 @@ CASES: list[Any] = [
     (
         "protection-exceeds-allocatable",
         "warning",
-        # between what kubectl shows, 100Mi less, and the absolute allocatable
+        # above the schedulable memory, but below the limit of kubepods
         (TIERED, {"pods": [pod(resources("16Gi"))]}),
         (TIERED, {"pods": [pod(resources("16284Mi"))]}),
     ),
@@ -258,7 +258,7 @@ CASES: list[Any] = [
             TIERED,
             {"pods": [pod(GUARANTEED, initContainers=[{"name": "i", "resources": GUARANTEED}])]},
         ),
-        # together they would, but they never run together
+        # their sum reaches the limit, but they never run at the same time
         (
             TIERED,
             {
@@ -296,7 +296,7 @@ CASES: list[Any] = [
         ({}, {"pods": [pod(resources("1Gi"), resources={}, status={"qosClass": "BestEffort"})]}),
         ({}, {"pods": [pod(resources("1Gi"), resources={})]}),
     ),
-    # 512m are one byte: no container starts, whatever Memory QoS is
+    # 512m rounds up to one byte, so the container cannot start
     (
         "limit-below-page",
         "error",
@@ -363,11 +363,10 @@ CASES: list[Any] = [
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_finding(case: Any) -> None:
-    """Each is found where it is, with its severity, and not in the cases next to it."""
+def test_finding_is_reported_only_for_its_trigger(case: Any) -> None:
     code, severity, (settings, options), *silent = case
-    found = findings(settings, *options.get("pods", ()), **_without_pods(options))
-    assert found[code].severity is Severity(severity)
+    by_code = findings(settings, *options.get("pods", ()), **_without_pods(options))
+    assert by_code[code].severity is Severity(severity)
     for settings, options in silent:
         assert code not in findings(settings, *options.get("pods", ()), **_without_pods(options))
 
@@ -394,8 +393,8 @@ LATER_LIMITS = pod(
     ],
 )
 
-# What neither the vectors nor the records of judge/ have; worked out from kubelet's source. Each
-# has the settings, a pod, the node, and what is written where.
+# Values derived from kubelet's source, which no vector or conformance recording covers. Each case
+# has the settings, a pod, the node, and the expected (cgroup, file, value).
 FILES: list[Any] = [
     # pod-level CPU is enough for a memory.high of the pod: 64Mi + 0.9 * 192Mi, down to a page
     (
@@ -404,7 +403,7 @@ FILES: list[Any] = [
         {},
         ("pod", "memory.high", "248299520"),
     ),
-    # until 1.36 a sidecar without a limit hid behind one that has one
+    # before 1.37, a sidecar needs no limit if an earlier sidecar has one
     (ON, LATER_LIMITS, {"minor_version": 36}, ("pod", "memory.max", str(2 << 30))),
     (ON, LATER_LIMITS, {"minor_version": 37}, ("pod", "memory.max", None)),
     # without the gate, pod-level amounts count neither as a limit nor for the class
@@ -427,7 +426,7 @@ FILES: list[Any] = [
         {},
         ("pod", "memory.max", None),
     ),
-    # a share of swap, all of it, and none for a request that no node of this size can have
+    # a share of swap, all of it, and none for a request above the node's capacity
     (SWAP, pod(resources("4Gi")), {"swap_bytes": 4096}, ("container", "memory.swap.max", "1024")),
     (SWAP, pod(resources("16Gi")), {"swap_bytes": 4096}, ("container", "memory.swap.max", "4096")),
     (SWAP, pod(resources("17Gi")), {"swap_bytes": 4096}, ("container", "memory.swap.max", "0")),
@@ -446,48 +445,45 @@ FILES: list[Any] = [
 ]
 
 
-@pytest.mark.parametrize(("settings", "given", "node", "expected"), FILES)
-def test_file(settings: Any, given: Any, node: Any, expected: tuple[str, str, str | None]) -> None:
-    """The pod's or its container's cgroup gets this value; None: nobody writes the file."""
+@pytest.mark.parametrize(("settings", "manifest", "node", "expected"), FILES)
+def test_planned_file_has_the_value_from_kubelets_source(
+    settings: Any, manifest: Any, node: Any, expected: tuple[str, str, str | None]
+) -> None:
     role, name, value = expected
     (cgroup,) = [
-        item for item in planned(settings, given, **node).cgroups if item.role.startswith(role)
+        item for item in planned(settings, manifest, **node).cgroups if item.role.startswith(role)
     ]
 
     assert cgroup.files.get(name) == value
 
 
-def test_a_node_without_memory() -> None:
-    """It has no shares of swap, and is refused like any that is too small."""
-    found = planned(SWAP, pod(resources("0", "1Gi")), swap_bytes=4096, capacity_bytes=0)
+def test_node_without_memory_is_rejected() -> None:
+    plan = planned(SWAP, pod(resources("0", "1Gi")), swap_bytes=4096, capacity_bytes=0)
 
-    assert [item.code for item in found.findings] == ["reservation-exceeds-capacity"]
+    assert [item.code for item in plan.findings] == ["reservation-exceeds-capacity"]
 
 
 def test_hugepages_are_not_allocatable() -> None:
-    """`kubectl get node` shows 16Gi less 1Gi of them and the default threshold of 100Mi."""
     allocatable = planned({}, hugepage_bytes=1 << 30).allocatable
 
     assert allocatable.status == (15 << 30) - (100 << 20)
     assert allocatable.absolute == 16 << 30
 
 
-def test_a_pod_that_has_ended() -> None:
-    """It has no cgroup; those after it have theirs."""
-    found = planned({}, pod(GUARANTEED, status={"phase": "Succeeded"}), SMALL)
+def test_finished_pod_has_no_cgroup() -> None:
+    plan = planned({}, pod(GUARANTEED, status={"phase": "Succeeded"}), SMALL)
 
-    assert [cgroup.role for cgroup in found.cgroups[3:]] == [
+    assert [cgroup.role for cgroup in plan.cgroups[3:]] == [
         "pod:Pod/default/p",
         "container:Pod/default/p/c0",
     ]
-    assert (found.guaranteed_bytes, found.burstable_bytes) == (0, 64 << 20)
+    assert (plan.guaranteed_bytes, plan.burstable_bytes) == (0, 64 << 20)
 
 
-def test_cgroup_root() -> None:
-    """All pods lie below it."""
-    found = planned({"cgroupRoot": "/edge"}, SMALL, driver=Driver.CGROUPFS)
+def test_cgroup_root_prefixes_every_path() -> None:
+    plan = planned({"cgroupRoot": "/edge"}, SMALL, driver=Driver.CGROUPFS)
 
-    assert [cgroup.path for cgroup in found.cgroups] == [
+    assert [cgroup.path for cgroup in plan.cgroups] == [
         "edge/kubepods",
         "edge/kubepods/burstable",
         "edge/kubepods/besteffort",
@@ -500,7 +496,7 @@ CHANGES: list[Any] = [
     ("throttling-dropped", (36, ON), (37, ON), True),
     ("throttling-dropped", (36, ON | FACTOR), (37, ON | FACTOR), False),
     ("throttling-dropped", (36, {}), (37, {}), False),
-    ("throttling-dropped", (37, FACTOR), (37, {}), False),  # somebody took it out
+    ("throttling-dropped", (37, FACTOR), (37, {}), False),  # removed on purpose
     ("stale-throttling", (37, FACTOR), (37, {}), True),
     ("stale-throttling", (37, FACTOR), (37, OFF), True),
     ("stale-throttling", (37, FACTOR), (37, FACTOR | TIERED), False),
@@ -515,13 +511,15 @@ CHANGES: list[Any] = [
 
 
 @pytest.mark.parametrize(("code", "before", "after", "fires"), CHANGES)
-def test_change(code: str, before: Any, after: Any, *, fires: bool) -> None:
-    now, then = (
+def test_comparison_reports_dropped_delayed_and_stale_values(
+    code: str, before: Any, after: Any, *, fires: bool
+) -> None:
+    current, proposed = (
         planned(settings, SMALL, minor_version=minor_version)
         for minor_version, settings in (before, after)
     )
 
-    assert (code in {item.code for item in compare_plans(now, then).findings}) is fires
+    assert (code in {item.code for item in compare_plans(current, proposed).findings}) is fires
 
 
 REFUSED: list[Any] = [
@@ -593,25 +591,25 @@ REFUSED: list[Any] = [
     ),
     (OFF | {"memoryThrottlingFactor": 0.8}, ["factor-gate-off"]),
     (OFF | TIERED, ["policy-gate-off"]),
-    # kubelet stops at the gate: nobody can tell which others would be on
+    # kubelet exits on an unknown gate before it validates the gated fields
     ({"featureGates": {"MemoryQOS": True}} | TIERED, ["gate-invalid"]),
     ({"kubeReserved": {"memory": "16Gi"}}, ["reservation-exceeds-capacity"]),
 ]
 
 
 @pytest.mark.parametrize(("settings", "codes"), REFUSED)
-def test_what_kubelet_refuses_is_not_planned_on(settings: Any, codes: list[str]) -> None:
-    """Kubelet does not start with these: the reasons are all there is."""
-    found = planned(settings, SMALL)
+def test_rejected_configuration_yields_errors_and_no_cgroups(
+    settings: Any, codes: list[str]
+) -> None:
+    plan = planned(settings, SMALL)
 
     if codes:
-        assert [item.code for item in found.findings] == codes
-    assert found.kubelet_starts is not bool(codes)
-    assert bool(found.cgroups) is not bool(codes)
+        assert [item.code for item in plan.findings] == codes
+    assert plan.kubelet_starts is not bool(codes)
+    assert bool(plan.cgroups) is not bool(codes)
 
 
-def test_every_code_is_tested() -> None:
-    """No finding of a plan is without its test."""
+def test_every_plan_code_has_a_test_case() -> None:
     refused = {code for _, codes in REFUSED for code in codes}
     assert {case[0] for case in (*CASES, *CHANGES)} | refused == set(PLAN_CODES)
 
@@ -620,8 +618,9 @@ def test_every_code_is_tested() -> None:
     ("version", "minor_version"),
     [("v1.36.2", 36), ("v1.35.0-eks-1", 35), (None, 37), ("weird", 37)],
 )
-def test_the_release_is_the_nodes_own(version: str | None, minor_version: int) -> None:
-    """Unless another is asked for; the newest that is released where the node does not say."""
+def test_kubelet_version_defaults_to_that_of_the_node(
+    version: str | None, minor_version: int
+) -> None:
     node = NodeFacts(kubelet_version=version)
 
     assert plan_cgroups(parse_kubelet_config({}), node).config.minor_version == minor_version
@@ -642,21 +641,19 @@ def test_newer_version_gets_the_newest_rules_and_a_warning() -> None:
     assert "newer than any verified version" in plan.config.warnings[0]
 
 
-def test_places_and_figures() -> None:
-    """A finding names its pod and container, and its sentence has the figures."""
-    found = findings(FACTOR, pod(resources("95Mi", "100Mi")))["request-near-limit"]
+def test_finding_names_its_container_and_sizes() -> None:
+    finding = findings(FACTOR, pod(resources("95Mi", "100Mi")))["request-near-limit"]
 
-    assert found.subject == "Pod/default/p/c0"
+    assert finding.subject == "Pod/default/p/c0"
     # 100Mi less (95Mi + 0.9 * 5Mi), and down to a page
-    assert "The request is 95% of the limit" in found.message
-    assert "throttling starts only 512Ki below it" in found.message
+    assert "The request is 95% of the limit" in finding.message
+    assert "throttling starts only 512Ki below it" in finding.message
     # a gap of less than a page has no memory.high at all
     near = findings(FACTOR, pod(resources("1048570", "1Mi")))["request-near-limit"]
     assert "sets no memory.high" in near.message
 
 
-def test_pods_of_the_same_name() -> None:
-    """Pods that cannot be told apart are no reason to fail."""
+def test_pods_with_the_same_name_are_accepted() -> None:
     assert "besteffort-throttled" in findings(FACTOR, PLAIN, PLAIN, PLAIN)
 
 

@@ -1,4 +1,4 @@
-"""memqos.memory_qos.plan.policies: what each reservation policy protects, and for whom."""
+"""The protection that each reservation policy provides."""
 
 from typing import Any
 
@@ -36,9 +36,9 @@ PODS = (
 USAGE = {"a": 512 * MIB, "b": 1536 * MIB, "c": 1024 * MIB}
 
 
-def shares(found: PolicyComparison, policy: str) -> Shares:
-    """Return owner to what is never reclaimed and what is reclaimed last, in MiB."""
-    effect = next(effect for effect in found.effects if effect.policy == policy)
+def shares(comparison: PolicyComparison, policy: str) -> Shares:
+    """Return the hard and soft protection in MiB, by owner."""
+    effect = next(effect for effect in comparison.effects if effect.policy == policy)
     return {
         share.owner: (round(share.hard_bytes / MIB, 1), round(share.soft_bytes / MIB, 1))
         for share in effect.shares
@@ -49,8 +49,8 @@ def shares(found: PolicyComparison, policy: str) -> Shares:
     ("policy", "expected"),
     [
         ("None", {"Guaranteed": (0, 0), "Burstable": (0, 0), "BestEffort": (0, 0)}),
-        # The memory.min of kubepods covers Burstable, which has none of its own: what is over is
-        # shared by usage, 1 GiB as 1536 to 1024.
+        # memory.min of kubepods includes 1Gi for Burstable pods, which do not claim it. The
+        # kernel divides it in proportion to usage, 1536 to 1024.
         (
             "TieredReservation",
             {"Guaranteed": (512, 0), "Burstable": (614.4, 409.6), "BestEffort": (409.6, 0)},
@@ -59,31 +59,30 @@ def shares(found: PolicyComparison, policy: str) -> Shares:
         ("Soft", {"Guaranteed": (0, 512), "Burstable": (0, 1024), "BestEffort": (0, 0)}),
     ],
 )
-def test_protection_with_the_usage_of_a_node(policy: str, expected: Shares) -> None:
-    """With memory_recursiveprot, as systemd mounts cgroup2."""
-    found = compare_policies(KubeletConfig(), NODE, PODS, kubelet_version=37, usage=USAGE)
+def test_policy_protects_the_expected_share_of_measured_usage(
+    policy: str, expected: Shares
+) -> None:
+    comparison = compare_policies(KubeletConfig(), NODE, PODS, kubelet_version=37, usage=USAGE)
 
-    assert shares(found, policy) == expected
+    assert shares(comparison, policy) == expected
 
 
-def test_without_recursiveprot_a_tier_protects_what_it_says() -> None:
-    """Requests alone: hard for Guaranteed, soft for Burstable."""
-    found = compare_policies(
+def test_tiered_without_recursiveprot_protects_only_requests() -> None:
+    comparison = compare_policies(
         KubeletConfig(), NODE, PODS, kubelet_version=37, usage=USAGE, recursive=False
     )
 
-    assert shares(found, "TieredReservation") == {
+    assert shares(comparison, "TieredReservation") == {
         "Guaranteed": (512, 0),
         "Burstable": (0, 1024),
         "BestEffort": (0, 0),
     }
 
 
-def test_what_no_kubelet_has_is_marked() -> None:
-    """Hard and Soft need 1.38."""
-    found = compare_policies(KubeletConfig(), NODE, PODS, kubelet_version=37)
+def test_hard_and_soft_need_an_upgrade_from_1_37() -> None:
+    comparison = compare_policies(KubeletConfig(), NODE, PODS, kubelet_version=37)
 
-    assert [(effect.policy, effect.needs_upgrade) for effect in found.effects] == [
+    assert [(effect.policy, effect.needs_upgrade) for effect in comparison.effects] == [
         ("None", False),
         ("TieredReservation", False),
         ("Hard", True),
@@ -91,8 +90,7 @@ def test_what_no_kubelet_has_is_marked() -> None:
     ]
 
 
-def test_a_reserved_cgroup_is_protected_under_each_policy() -> None:
-    """Kubelet writes memory.min there as soon as the gate is on."""
+def test_reserved_cgroup_is_protected_under_every_policy() -> None:
     config = parse_kubelet_config(
         {
             "systemReserved": {"memory": "256Mi"},
@@ -101,37 +99,34 @@ def test_a_reserved_cgroup_is_protected_under_each_policy() -> None:
         }
     )
 
-    found = compare_policies(config, NODE, PODS, kubelet_version=37, usage=USAGE)
+    comparison = compare_policies(config, NODE, PODS, kubelet_version=37, usage=USAGE)
 
-    assert {shares(found, effect.policy)["system-reserved"] for effect in found.effects} == {
-        (256, 0)
-    }
+    assert {
+        shares(comparison, effect.policy)["system-reserved"] for effect in comparison.effects
+    } == {(256, 0)}
 
 
 def test_containers_above_memory_high_are_throttled() -> None:
-    """With a factor of 0.5, memory.high lies in the middle of request and allocatable."""
     config = parse_kubelet_config({"memoryThrottlingFactor": 0.5})
     middle = (1024 + 4096) // 2 * MIB
 
-    found = [
+    throttled = [
         compare_policies(config, NODE, PODS, kubelet_version=37, usage={"b" * 12: used}).throttled
         for used in (middle, middle + 1)
     ]
 
-    assert found == [(), ("Pod/default/b/main",)]
+    assert throttled == [(), ("Pod/default/b/main",)]
 
 
-def test_a_refused_configuration_is_not_compared() -> None:
-    """The reasons are those of kubelet."""
+def test_rejected_configuration_yields_only_startup_errors() -> None:
     config = parse_kubelet_config({"memoryThrottlingFactor": 2})
 
-    found = compare_policies(config, NODE, PODS, kubelet_version=37)
+    comparison = compare_policies(config, NODE, PODS, kubelet_version=37)
 
-    assert found.effects == ()
-    assert "memoryThrottlingFactor 2 must be" in found.startup_errors[0].message
+    assert comparison.effects == ()
+    assert "memoryThrottlingFactor 2 must be" in comparison.startup_errors[0].message
 
 
-def test_an_old_kubelet_has_no_policies() -> None:
-    """MemoryReservationPolicy came with 1.36."""
+def test_kubelet_before_1_36_is_rejected() -> None:
     with pytest.raises(InputError, match=r"kubelet 1\.35 has no memoryReservationPolicy"):
         compare_policies(KubeletConfig(), NODE, PODS, kubelet_version=35)
