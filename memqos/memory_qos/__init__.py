@@ -1,23 +1,22 @@
-"""kubelet's Memory QoS (KEP-2570): what goes into which cgroup, and what that is worth.
+"""Plan, audit and measure kubelet's Memory QoS (KEP-2570).
 
-The jobs, in the order in which people need them:
-
-| function | answers |
+| Function | Purpose |
 | --- | --- |
-| `plan_cgroups` | What will kubelet write for these pods, and what is wrong with that? |
-| `compare_plans` | What changes with another configuration or release, and when? |
-| `compare_policies` | What does each reservation policy protect, and for whom? |
-| `cluster_status` | What are the settings and findings of every node in a cluster? |
-| `audit_cgroups` | Is a live tree what it should be? |
-| `effective_protection` | What are memory.min and memory.low of each cgroup worth? |
-| `measure_events` | What happened in each cgroup between two readings? |
-| `compare_measurements` | Did a change help, according to two `measure_workloads` results? |
-| `event_findings` | Which of it is a problem? |
-| `throttled_pods` | Which pods have exceeded memory.high? |
-| `name_cgroups` | Which cgroup is which pod's or container's? |
+| `container_memory` | Calculate one container's memory.min, low, high and max. |
+| `plan_cgroups` | Calculate and check the cgroup values of a node and its pods. |
+| `compare_plans` | Show the effect of a new configuration or kubelet version. |
+| `compare_policies` | Compare the memory that each reservation policy protects. |
+| `cluster_status` | Report the settings and findings of every node in a cluster. |
+| `audit_cgroups` | Find wrong, stale and ineffective values on a running node. |
+| `effective_protection` | Calculate the protection that the kernel actually applies. |
+| `measure_events` | Count memory events and stalls between two readings. |
+| `event_findings` | Report the problems among those events. |
+| `compare_measurements` | Compare two `measure_workloads` results. |
+| `throttled_pods` | List the pods that have exceeded memory.high. |
+| `name_cgroups` | Map cgroups to pod and container names. |
 
-Sizes are bytes. Input that cannot be understood raises `memqos.errors.InputError`; what kubelet
-refuses is a value with its reasons.
+Sizes are in bytes. Malformed input raises `memqos.errors.InputError`. A configuration that kubelet
+rejects is not an exception: the result lists the reasons as findings.
 """
 
 from typing import TYPE_CHECKING
@@ -147,7 +146,7 @@ __all__ = [
     "throttled_pods",
 ]
 
-if not TYPE_CHECKING:  # or every name would pass
+if not TYPE_CHECKING:  # A type checker would accept any name from __getattr__.
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {

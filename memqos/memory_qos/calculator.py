@@ -236,13 +236,13 @@ def _validate_sizes(**sizes: object) -> None:
 
 
 def node_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
-    """Work out node allocatable; amounts that kubelet refuses count as 0."""
+    """Calculate node allocatable memory. An invalid reservation or threshold counts as 0."""
     capacity = node.capacity_bytes
     reserved = config.system_reserved_bytes + config.kube_reserved_bytes
     if capacity is None:
         return Allocatable(reservation=None, status=None, absolute=None, kubepods_max=None)
-    refused = any(error.code == FindingCode.EVICTION_INVALID for error in config.errors)
-    threshold = None if refused else config.kubelet.memory_available
+    is_invalid = any(error.code == FindingCode.EVICTION_INVALID for error in config.errors)
+    threshold = None if is_invalid else config.kubelet.memory_available
     reservation = reserved + eviction_threshold_bytes(threshold, capacity)
     absolute = max(0, capacity - reserved)
     return Allocatable(
@@ -256,24 +256,24 @@ def node_allocatable(config: MemoryQOSConfig, node: NodeFacts) -> Allocatable:
 def plan_files(
     config: MemoryQOSConfig, node: NodeFacts, pods: Iterable[Pod], driver: Driver = Driver.SYSTEMD
 ) -> Plan:
-    """Work out the files of a node with its pods, and judge nothing."""
+    """Calculate the cgroup values of a node and its pods, without running any checks."""
     allocatable = node_allocatable(config, node)
-    sums = {QOSClass.GUARANTEED: 0, QOSClass.BURSTABLE: 0, QOSClass.BEST_EFFORT: 0}
-    planned: list[PlannedCgroup] = []
+    requests = {QOSClass.GUARANTEED: 0, QOSClass.BURSTABLE: 0, QOSClass.BEST_EFFORT: 0}
+    pod_cgroups: list[PlannedCgroup] = []
     for pod in pods:
         if not pod.active:
             continue
         qos = qos_class(pod, pod_level=config.pod_level_resources)
         # kubelet counts pod-level requests here even with PodLevelResources off.
-        sums[qos] += to_bytes(pod_request(pod, dra=config.dra_memory))
-        planned += _pod_cgroups(config, node, pod, qos, allocatable, driver)
-    guaranteed, burstable = sums[QOSClass.GUARANTEED], sums[QOSClass.BURSTABLE]
-    own = _node_cgroups(config, node, allocatable, guaranteed, burstable, driver)
+        requests[qos] += to_bytes(pod_request(pod, dra=config.dra_memory))
+        pod_cgroups += _pod_cgroups(config, node, pod, qos, allocatable, driver)
+    guaranteed, burstable = requests[QOSClass.GUARANTEED], requests[QOSClass.BURSTABLE]
+    node_cgroups = _node_cgroups(config, node, allocatable, guaranteed, burstable, driver)
     return Plan(
         config=config,
         node=node,
         driver=driver,
-        cgroups=(*own, *planned),
+        cgroups=(*node_cgroups, *pod_cgroups),
         allocatable=allocatable,
         guaranteed_bytes=guaranteed,
         burstable_bytes=burstable,
@@ -288,7 +288,7 @@ def _node_cgroups(
     burstable: int,
     driver: Driver,
 ) -> list[PlannedCgroup]:
-    """Plan kubepods, the QoS cgroups and the reserved ones."""
+    """Calculate the values of kubepods, the QoS class cgroups and the reserved cgroups."""
     root = config.kubelet.cgroup_root
     protection = _qos_protection(config, guaranteed, burstable) if node.cgroup_version == 2 else {}
     paths = {
@@ -308,7 +308,7 @@ def _node_cgroups(
     ):
         if role in config.kubelet.enforce_node_allocatable and cgroup and size:
             files = {"memory.max": str(size)}
-            if config.enabled and node.cgroup_version == 2:  # whatever the policy
+            if config.enabled and node.cgroup_version == 2:  # under every policy
                 files["memory.min"] = str(size)
             cgroups.append(PlannedCgroup(role, reserved_path(cgroup, driver), files))
     return cgroups
@@ -352,7 +352,7 @@ def _pod_cgroups(
     allocatable: Allocatable,
     driver: Driver,
 ) -> list[PlannedCgroup]:
-    """Plan a pod's own cgroup and its containers'."""
+    """Return a pod's cgroup, followed by the cgroups of its containers."""
     path = pod_path(qos, pod.uid or _UNKNOWN, driver, config.kubelet.cgroup_root)
     name = pod.path
     files = _pod_files(config, node, pod, qos) if config.kubelet.cgroups_per_qos else {}
@@ -403,7 +403,7 @@ def _container_files(
     qos: QOSClass,
     allocatable: Allocatable,
 ) -> dict[str, str]:
-    """Return what the runtime writes for a container; the sandbox gets none of it."""
+    """Return the values that kubelet passes to the runtime for a container."""
     limit = to_bytes(container.limits.memory)
     inherited = to_bytes(pod.limits.memory) if config.pod_level_resources and pod.limits else None
     dra = container.dra if config.dra_memory else NO_DRA_MEMORY
@@ -441,27 +441,29 @@ def _container_files(
 def memory_high(
     request: int, limit: int, allocatable: int | None, factor: float, page_size: int
 ) -> int | None:
-    """Return memory.high in bytes, None where kubelet writes none.
+    """Calculate memory.high in bytes, or return None if kubelet does not set it.
+
+    The value is ``request + factor * (limit - request)``, rounded down to a page.
 
     Args:
-        request: of the container or pod; bytes.
-        limit: 0 for none; bytes.
-        allocatable: stands in for an absent limit; the absolute one, None if it is not known.
+        request: The memory request of the container or pod, in bytes.
+        limit: The memory limit in bytes, or 0 for no limit.
+        allocatable: `Allocatable.absolute`, which replaces a missing limit. None if unknown.
         factor: ``memoryThrottlingFactor``.
-        page_size: bytes.
+        page_size: The page size in bytes.
     """
-    top = limit or allocatable
-    if not top:
+    ceiling = limit or allocatable
+    if not ceiling:
         return None
-    # IEEE doubles in this very order: exact arithmetic gives another page for some factors.
-    x = float(request) + (float(top) - float(request)) * factor
-    high = int(float(floor(x)) / float(page_size)) * page_size
+    # Keep kubelet's order of float64 operations: exact arithmetic can round to a different page.
+    threshold = float(request) + (float(ceiling) - float(request)) * factor
+    high = int(float(floor(threshold)) / float(page_size)) * page_size
     return high if high > request else None
 
 
-@lru_cache(maxsize=4096)  # most are one of a few
+@lru_cache(maxsize=4096)  # Most cgroups share a few values.
 def page_floor(text: str, page_size: int) -> str:
-    """Return what the kernel reads back after a value was written: whole pages, or ``max``."""
-    if text == "max" or parse_int(text) >= 2**63 - 1:
+    """Round a written value down to whole pages, as the kernel does when it stores it."""
+    if text == "max" or parse_int(text) >= MAX_INT64:
         return "max"
     return str(parse_int(text) // page_size * page_size)

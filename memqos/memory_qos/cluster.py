@@ -53,7 +53,7 @@ class Proposal:
     Attributes:
         patch: KubeletConfiguration fields, merged over each node's own as a drop-in file is.
             A value of None removes the field.
-        minor_version: NN of the kubelet 1.NN to move to; None keeps each node's version.
+        minor_version: the kubelet minor version to upgrade to; None keeps each node's version.
     """
 
     patch: Mapping[str, Any] = field(factory=dict)
@@ -115,7 +115,7 @@ class NodeChange:
 
 @frozen(kw_only=True)
 class NodeStatus:
-    """The result for one node. What could not be determined is None, never a default.
+    """The result for one node. Unknown values are None.
 
     Attributes:
         node: the facts from the Node object.
@@ -159,7 +159,7 @@ class FindingGroup:
 
 @frozen(kw_only=True)
 class SettingDifference:
-    """The `nodes` on which a `setting` has another `value` than its most `common` one."""
+    """A setting whose value on some nodes differs from the most common value in the cluster."""
 
     setting: str
     value: str
@@ -175,7 +175,7 @@ class ClusterStatus:
         nodes: sorted by name.
         findings: the most severe first, then by workload.
         differences: between the nodes' current settings.
-        assumptions: what the result relies on but the API does not show, one sentence each.
+        assumptions: facts that were assumed because the API does not report them.
         proposal: the change that was evaluated, if any.
         fail_on: the codes and severities that fail a node.
     """

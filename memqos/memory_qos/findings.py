@@ -1,4 +1,4 @@
-"""What a plan or an audit finds: one record, its codes, its severities. Codes are public."""
+"""The findings of plans and audits. Their codes are part of the public interface."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from memqos.results import Advice, AdviceType
 
 
 class Severity(StrEnum):
-    """How bad; in rising order."""
+    """The severity of a finding, from lowest to highest."""
 
     INFO = "info"
     WARNING = "warning"
@@ -23,14 +23,14 @@ _SEVERITIES = [str(severity) for severity in Severity]
 
 
 class FindingCode(StrEnum):
-    """What kind."""
+    """The stable identifier of each kind of finding."""
 
-    # of a plan and of an audit
+    # Plans and audits
     CGROUP_V1 = "cgroup-v1"
     KERNEL_LIVELOCK = "kernel-livelock"
     PROTECTION_EXCEEDS_ALLOCATABLE = "protection-exceeds-allocatable"
     MIN_EQUALS_MAX = "min-equals-max"
-    # of a plan: the node
+    # The planned node
     RESERVATION_EXCEEDS_CAPACITY = "reservation-exceeds-capacity"
     GATE_NOT_PLANNED = "gate-not-planned"
     SETTING_IGNORED = "setting-ignored"
@@ -47,12 +47,12 @@ class FindingCode(StrEnum):
     RESERVED_SERVICE = "reserved-service"
     PROTECTION_NODE_WIDE = "protection-node-wide"
     BURSTABLE_PROTECTION_VOID = "burstable-protection-void"
-    # of a comparison
+    # Comparisons of two plans
     THROTTLING_DROPPED = "throttling-dropped"
     STALE_THROTTLING = "stale-throttling"
     STALE_PROTECTION = "stale-protection"
     PROTECTION_DELAYED = "protection-delayed"
-    # of a plan: pods and containers
+    # Planned pods and containers
     REQUEST_ABOVE_ALLOCATABLE = "request-above-allocatable"
     REQUEST_BELOW_PAGE = "request-below-page"
     EMPTY_POD_RESOURCES = "empty-pod-resources"
@@ -67,7 +67,7 @@ class FindingCode(StrEnum):
     BESTEFFORT_THROTTLED = "besteffort-throttled"
     BESTEFFORT_OVERHEAD = "besteffort-overhead"
     EPHEMERAL_THROTTLED = "ephemeral-throttled"
-    # a KubeletConfiguration that kubelet refuses
+    # Configurations that kubelet rejects
     GATE_INVALID = "gate-invalid"
     FACTOR_RANGE = "factor-range"
     FACTOR_GATE_OFF = "factor-gate-off"
@@ -87,7 +87,7 @@ class FindingCode(StrEnum):
     MANAGER_POLICY_INVALID = "manager-policy-invalid"
     RESERVED_MEMORY_INVALID = "reserved-memory-invalid"
     CGROUP_V1_REFUSED = "cgroup-v1-refused"
-    # of an audit
+    # Audits
     CGROUP_HYBRID = "cgroup-hybrid"
     RECURSIVEPROT_MISSING = "recursiveprot-missing"
     LOW_NOT_FLOOR = "low-not-floor"
@@ -104,7 +104,7 @@ class FindingCode(StrEnum):
     PROTECTION_LEAK = "protection-leak"
     HIGH_NOT_BELOW_MAX = "high-not-below-max"
     HIGH_BELOW_PROTECTION = "high-below-protection"
-    # of two readings of a cgroup's counters
+    # Event counters and pressure
     THROTTLED = "throttled"
     MAX_HIT = "max-hit"
     OOM = "oom"
@@ -117,21 +117,24 @@ class FindingCode(StrEnum):
 
 @frozen(kw_only=True)
 class Finding:
-    """One finding.
+    """A problem or observation about a node, pod or cgroup, with advice.
+
+    Attributes that do not apply to a finding are None.
 
     Attributes:
-        code: what kind.
-        severity: how bad.
-        message: the problem, for people.
-        pod: ``Kind/namespace/name``, None for the node and where only the cgroup is known.
-        container: its name, None for a pod or the node.
-        path: the cgroup of an audit, None for the node and in a plan.
-        file: the cgroup's file, None where it is not about one.
-        expected: what should be there, None if unknown; of protection, what the file claims.
-        actual: what is there, None if nothing is; of protection, what it is worth.
-        ancestor: the cgroup that voids a protection, None where it is not about that.
-        advice: what to do. A finding that needs no action must be informational.
-        cleared_by: the event that clears a stale value, None for other findings.
+        code: The kind of finding.
+        severity: Its severity. A finding that needs no action must be informational.
+        message: A description of the problem.
+        advice: The fix or workaround.
+        pod: The pod or workload, as ``Kind/namespace/name``.
+        container: The container's name.
+        path: The cgroup's path. Only audits and measurements set it.
+        file: The cgroup file, such as ``memory.min``.
+        expected: The expected value. For ineffective protection, the claimed bytes.
+        actual: The observed value. For ineffective protection, the effective bytes.
+        ancestor: The cgroup that makes the protection ineffective.
+        cleared_by: The event that clears a stale value.
+        duplicate_of: The code of another finding that already reports the same problem.
     """
 
     code: FindingCode
@@ -155,18 +158,18 @@ class Finding:
 
     @property
     def subject(self) -> str:
-        """The pod, with its container if it is about one; empty for the node."""
+        """The pod and container, joined by a slash. Empty for a finding about the node."""
         return "/".join(part for part in (self.pod, self.container) if part)
 
     @property
     def prevents_startup(self) -> bool:
-        """Whether kubelet does not start because of it."""
+        """Whether the problem prevents kubelet from starting."""
         return self.code in _STARTUP_ERRORS
 
-    def matches(self, wanted: Collection[str]) -> bool:
-        """Return whether its code is wanted, or a severity that it reaches."""
+    def matches(self, selectors: Collection[str]) -> bool:
+        """Return whether the finding matches any of the given codes or minimum severities."""
         reached = _SEVERITIES[: _SEVERITIES.index(self.severity) + 1]
-        return self.code in wanted or any(severity in wanted for severity in reached)
+        return self.code in selectors or any(severity in selectors for severity in reached)
 
 
 _STARTUP_ERRORS = frozenset(
@@ -196,5 +199,5 @@ _STARTUP_ERRORS = frozenset(
     }
 )
 
-#: What a plan can have: the codes above the audit's own.
+#: The codes that a plan can report.
 PLAN_CODES = tuple(FindingCode)[: tuple(FindingCode).index(FindingCode.CGROUP_V1_REFUSED) + 1]

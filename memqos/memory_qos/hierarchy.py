@@ -1,4 +1,4 @@
-"""Which cgroup is what: kubelet's roles, pods and containers, read off the paths of a tree."""
+"""Identify the QoS class, pod and container of each cgroup from its path."""
 
 from __future__ import annotations
 
@@ -28,20 +28,20 @@ _POD = re.compile(
     r"pod([0-9a-zA-Z_-]+?)(\.slice)?"
 )
 _CONTAINER = re.compile(r"(?:cri-containerd-|crio-|docker-)?([0-9a-f]{12,64})(?:\.scope)?")
-# What runc's cgroupfs driver makes of the name that a systemd driver would take apart.
+# With the cgroupfs driver, runc uses systemd's "slice:prefix:name" literally as a directory name.
 _STRAY = re.compile(r"[^:]+\.slice:[^:]+:([0-9a-f]{12,64})")
 _CLASSES = {"burstable": QOSClass.BURSTABLE, "besteffort": QOSClass.BEST_EFFORT}
 
 
 class Identity(NamedTuple):
-    """What a cgroup is.
+    """The position of a cgroup in kubelet's hierarchy.
 
     Attributes:
-        role: as plans name it; ``pod:<uid>`` and ``container:<uid>/<id>`` before a plan is
-            matched; empty for what is not kubelet's.
-        uid: the pod's, None outside pods.
-        container_id: None outside containers.
-        qos: the class, None outside pods.
+        role: A node-level role such as ``kubepods``, or ``pod:<uid>``, or
+            ``container:<uid>/<id>``. Empty if kubelet does not manage the cgroup.
+        uid: The pod's UID, or None outside a pod.
+        container_id: The container's ID, or None outside a container.
+        qos: The pod's QoS class, or None outside a pod.
     """
 
     role: str
@@ -54,39 +54,39 @@ _OTHER = Identity("")
 
 
 def identify(paths: Iterable[str]) -> Mapping[str, Identity]:
-    """Return what each cgroup is, for either driver and any cgroupRoot.
+    """Return the identity of each cgroup by path, for either driver and any cgroupRoot.
 
-    Of several kubepods the one nearest to the root is the node's: the others are those of a
-    cluster that runs in containers, as kind does, and are not kubelet's here.
+    The node's kubepods is the one closest to the root. Deeper ones belong to nested clusters, such
+    as kind, and get no role.
 
     Args:
-        paths: absolute within the mount, parents before children.
+        paths: Absolute paths within the cgroup mount, with parents before their children.
     """
     return _identify_all(tuple(paths))
 
 
 def is_kubepods(paths: Iterable[str]) -> bool:
-    """Tell the tree of kubepods alone, whose own name is not in it."""
+    """Return whether the tree starts at kubepods instead of the root cgroup."""
     return any(_QOS.fullmatch(path[1:]) for path in paths if parent_of(path) == "/")
 
 
-@lru_cache(maxsize=1)  # names, counters and an audit ask for the same tree
+@lru_cache(maxsize=1)  # One command identifies the same tree several times.
 def _identify_all(paths: tuple[str, ...]) -> Mapping[str, Identity]:
-    tops = {path for path in paths if _KUBEPODS.fullmatch(path.rpartition("/")[2])}
-    depth = min((path.count("/") for path in tops), default=0)
-    found: dict[str, Identity] = {}
+    kubepods_paths = {path for path in paths if _KUBEPODS.fullmatch(path.rpartition("/")[2])}
+    depth = min((path.count("/") for path in kubepods_paths), default=0)
+    identities: dict[str, Identity] = {}
     for path in paths:
-        parent = found.get(parent_of(path), _OTHER)
+        parent = identities.get(parent_of(path), _OTHER)
         if not parent.role and parent.uid is None:
-            is_top = path.count("/") == depth and path in tops
-            found[path] = Identity(KUBEPODS) if is_top else _OTHER
+            is_outermost = path.count("/") == depth and path in kubepods_paths
+            identities[path] = Identity(KUBEPODS) if is_outermost else _OTHER
         else:
-            found[path] = _identify(path, parent)
-    return found
+            identities[path] = _identify(path, parent)
+    return identities
 
 
 def _identify(path: str, parent: Identity) -> Identity:
-    """Return what a cgroup below kubepods is."""
+    """Identify a cgroup below kubepods, given the identity of its parent."""
     name = path.rpartition("/")[2]
     if parent.uid is not None:
         match = _CONTAINER.fullmatch(name)
@@ -108,9 +108,9 @@ def _identify(path: str, parent: Identity) -> Identity:
 
 
 def stray_containers(paths: Iterable[str]) -> Mapping[str, str]:
-    """Return the path of each container outside its pod's cgroup, by its ID.
+    """Return the paths of containers that are outside their pod's cgroup, by container ID.
 
-    containerd makes such where kubelet uses the systemd driver and runc does not.
+    This happens when kubelet uses the systemd driver and containerd uses cgroupfs.
     """
     matches = [(path, _STRAY.fullmatch(path.rpartition("/")[2])) for path in paths]
     return {match[1]: path for path, match in matches if match and "kubepods" in match[0]}
@@ -119,15 +119,14 @@ def stray_containers(paths: Iterable[str]) -> Mapping[str, str]:
 def pods_of_node(
     pods: Sequence[Pod], identities: Mapping[str, Identity], node: str | None = None
 ) -> tuple[Pod, ...]:
-    """Choose the pods of the node that a tree is of: those in it, and those that should be.
+    """Select the pods that have a cgroup in the tree or are bound to its node.
 
-    Those of other nodes have no cgroup in it, and neither have pods that are not scheduled. Where
-    no pod says its node, all count as its own.
+    If no pod is bound to any node, all pods are selected.
 
     Args:
-        pods: of one node or of many.
-        identities: of every path.
-        node: its name; by default that of `node_of`.
+        pods: The pods of one or more nodes.
+        identities: The result of `identify` for the tree.
+        node: The node's name. Defaults to the result of `node_of`.
     """
     present = {item.uid for item in identities.values()}
     if not any(pod.node for pod in pods):
@@ -137,15 +136,16 @@ def pods_of_node(
 
 
 def node_of(pods: Iterable[Pod], identities: Mapping[str, Identity]) -> str | None:
-    """Return the name of the node that a tree is of, None where the pods do not say.
+    """Infer the name of a tree's node from the pods, or return None.
 
-    It is the one that most pods in the tree say, or the only one that pods say at all.
+    The most common node among the pods in the tree wins. If none is in the tree, all bound pods
+    must be on the same node.
     """
     present = {item.uid for item in identities.values()}
-    named = [pod for pod in pods if pod.node]
-    inside = [pod for pod in named if pod.uid in present]
-    names = Counter(pod.node for pod in inside or named)
-    return names.most_common(1)[0][0] if inside or len(names) == 1 else None
+    bound = [pod for pod in pods if pod.node]
+    in_tree = [pod for pod in bound if pod.uid in present]
+    names = Counter(pod.node for pod in in_tree or bound)
+    return names.most_common(1)[0][0] if in_tree or len(names) == 1 else None
 
 
 _LOG = re.compile(r"[^_]+_[^_]+_([^_]+)-([0-9a-f]{12,64})\.log")
@@ -153,13 +153,13 @@ _LOG = re.compile(r"[^_]+_[^_]+_([^_]+)-([0-9a-f]{12,64})\.log")
 
 @frozen(kw_only=True)
 class CgroupNames:
-    """What the pods and containers of a tree are called, as far as that is known.
+    """The known names of the pods and containers in a cgroup tree.
 
     Attributes:
-        identities: what each cgroup is, by path.
-        pods: UID to ``namespace/name``.
-        containers: id to the container's name.
-        node: the name of the node that the tree is of, None where no pod says it.
+        identities: The identity of each cgroup, by path.
+        pods: ``namespace/name`` by pod UID.
+        containers: Container names by container ID.
+        node: The node's name, or None if it is unknown.
     """
 
     identities: Mapping[str, Identity]
@@ -169,7 +169,7 @@ class CgroupNames:
 
     @property
     def labels(self) -> Mapping[str, str]:
-        """``namespace/name`` of pods, with the container's name for containers, by path."""
+        """Display names by cgroup path: ``namespace/pod`` or ``namespace/pod container``."""
         if not self.pods:
             return {}
         labels = {path: self._label(item) for path, item in self.identities.items()}
@@ -179,49 +179,51 @@ class CgroupNames:
         if identity.uid is None or not identity.role:
             return ""
         pod = self.pods.get(identity.uid, "")
-        identifier = identity.container_id or ""  # the sandbox and what has ended have no name
+        identifier = identity.container_id or ""  # Sandboxes and exited containers have no name.
         return f"{pod} {self.containers.get(identifier, identifier[:12])}".strip()
 
     def find(self, pod: str, container: str | None = None) -> tuple[str, ...]:
-        """Return the paths of a pod, or of its containers of a name.
+        """Return the cgroup paths of a pod, or of one of its containers.
 
         Args:
             pod: ``namespace/name``, or a UID.
-            container: its name, or the beginning of its id.
+            container: A container name, or at least the first six characters of its ID.
 
         Raises:
-            InputError: there is no such pod or container.
+            InputError: The pod or container is not in the tree.
         """
         uids = {uid for uid, name in self.pods.items() if name == pod} or {pod}
-        found = {
-            path: item for path, item in self.identities.items() if item.uid in uids and item.role
+        container_ids = {
+            path: identity.container_id
+            for path, identity in self.identities.items()
+            if identity.uid in uids and identity.role
         }
-        if not found:
+        if not container_ids:
             raise InputError(f"no such pod in the tree{self._hint(pod)}", source=pod)
-        if container is None:
-            return tuple(path for path, item in found.items() if item.container_id is None)
-        inner = tuple(
+        paths = tuple(
             path
-            for path, item in found.items()
-            if item.container_id is not None
-            and (
-                self.containers.get(item.container_id) == container
-                or (len(container) >= 6 and item.container_id.startswith(container))
-            )
+            for path, container_id in container_ids.items()
+            if self._matches(container_id, container)
         )
-        if not inner:
+        if not paths:
             raise InputError("no such container in the pod", source=f"{pod}: {container}")
-        return inner
+        return paths
+
+    def _matches(self, container_id: str | None, query: str | None) -> bool:
+        if container_id is None or query is None:
+            return container_id == query  # None selects the pod's own cgroup.
+        is_prefix = len(query) >= 6 and container_id.startswith(query)
+        return is_prefix or self.containers.get(container_id) == query
 
     def _hint(self, pod: str) -> str:
-        """Say which pod may have been meant."""
+        """Return a suggestion to append to the error for an unknown pod."""
         if not self.pods:
-            return "; names are known from --pods or /var/log/pods only, so give its UID"
-        here = {item.uid for item in self.identities.values()}
-        names = [name for uid, name in self.pods.items() if uid in here]
-        same = (name for name in names if name.endswith(f"/{pod}"))
-        near = next(same, None) or nearest(pod, names)
-        return f"; did you mean {near}?" if near else ""
+            return "; pod names are unknown, so pass its UID or a pod list"
+        present = {item.uid for item in self.identities.values()}
+        names = [name for uid, name in self.pods.items() if uid in present]
+        in_any_namespace = (name for name in names if name.endswith(f"/{pod}"))
+        suggestion = next(in_any_namespace, None) or nearest(pod, names)
+        return f"; did you mean {suggestion}?" if suggestion else ""
 
 
 def name_cgroups(
@@ -229,43 +231,43 @@ def name_cgroups(
     pods: Sequence[Pod] | None = None,
     logs: tuple[Iterable[str], Iterable[str]] = ((), ()),
 ) -> CgroupNames:
-    """Find out what the cgroups of a tree are called.
+    """Map cgroups to the names of their pods and containers.
 
     Args:
-        paths: absolute within the mount; their ancestors are added.
-        pods: with their UIDs and container ids; None: not known.
-        logs: without pods, the names of kubelet's log directories of pods, such as
-            ``kube-system_coredns-x_5f0c9a1e-…``, and of its links to containers' logs, such as
-            ``coredns-x_kube-system_coredns-0201….log``.
+        paths: Absolute paths within the cgroup mount. Missing ancestors are added.
+        pods: Pods with UIDs and container IDs, or None to take the names from `logs`.
+        logs: The entry names in /var/log/pods and in /var/log/containers.
     """
-    # What a cgroup is depends on what it is in, up to the root.
-    every: dict[str, None] = {}
+    # A cgroup's identity depends on all of its ancestors.
+    all_paths: dict[str, None] = {}
     for path in paths:
-        new = []
-        while path and path not in every:
-            new.append(path)
-            path = parent_of(path)  # noqa: PLW2901  # up to the first that is known
-        every.update(dict.fromkeys(reversed(new)))
-    identities = identify(every)
+        missing = []
+        while path and path not in all_paths:
+            missing.append(path)
+            path = parent_of(path)  # noqa: PLW2901  # walks up the tree
+        all_paths.update(dict.fromkeys(reversed(missing)))
+    identities = identify(all_paths)
     if pods is None:
         return CgroupNames(
-            identities=identities, pods=_of_pods(logs[0]), containers=_of_logs(logs[1])
+            identities=identities,
+            pods=_parse_pod_logs(logs[0]),
+            containers=_parse_container_logs(logs[1]),
         )
-    known = [pod for pod in pods if pod.uid is not None]
+    running = [pod for pod in pods if pod.uid is not None]
     return CgroupNames(
         identities=identities,
-        pods={pod.uid or "": f"{pod.namespace}/{pod.name}" for pod in known},
-        containers={identifier: name for pod in known for name, identifier in pod.container_ids},
+        pods={pod.uid or "": f"{pod.namespace}/{pod.name}" for pod in running},
+        containers={identifier: name for pod in running for name, identifier in pod.container_ids},
         node=node_of(pods, identities),
     )
 
 
-def _of_pods(names: Iterable[str]) -> Mapping[str, str]:
-    """Read UID and name of directories; others than those of pods are left out."""
+def _parse_pod_logs(names: Iterable[str]) -> Mapping[str, str]:
+    """Map pod UIDs to names, given log directories named ``namespace_name_uid``."""
     parts = (name.split("_") for name in names)
     return {part[2]: f"{part[0]}/{part[1]}" for part in parts if len(part) == 3 and all(part)}
 
 
-def _of_logs(names: Iterable[str]) -> Mapping[str, str]:
+def _parse_container_logs(names: Iterable[str]) -> Mapping[str, str]:
     matches = (_LOG.fullmatch(name) for name in names)
     return {match[2]: match[1] for match in matches if match is not None}

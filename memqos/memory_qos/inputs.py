@@ -11,6 +11,7 @@ from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.loader import parse_kubelet
 from memqos.manifests import ManifestReader, NodeFacts, replicate
+from memqos.manifests.node import select_nodes
 from memqos.manifests.pod import Pod
 
 
@@ -72,8 +73,7 @@ def _parse(pods: object, *, replicas: bool) -> tuple[Pod, ...] | ManifestReader:
 
 
 def _only_node(reader: ManifestReader) -> NodeFacts:
-    name = reader.pod_node
-    nodes = [node for node in reader.nodes if node.name == name] or reader.nodes
+    nodes = select_nodes(reader.nodes, pod_node=reader.pod_node)
     if len(nodes) > 1:
         raise InputError(f"the manifests contain {len(nodes)} nodes; pass one as node")
     return nodes[0] if nodes else NodeFacts()

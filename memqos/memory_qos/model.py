@@ -1,9 +1,8 @@
-"""The records of a plan: cgroups with their files, what changes, and when."""
+"""The result types of `plan_cgroups` and `compare_plans`."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from typing import NamedTuple
 
 from attrs import evolve, frozen
 
@@ -23,7 +22,7 @@ BESTEFFORT = "qos:besteffort"
 SYSTEM_RESERVED = "system-reserved"
 KUBE_RESERVED = "kube-reserved"
 
-#: What a new cgroup has before anybody writes.
+#: The initial values in a new cgroup.
 KERNEL_DEFAULTS: Mapping[str, str] = {
     "memory.min": "0",
     "memory.low": "0",
@@ -34,16 +33,17 @@ KERNEL_DEFAULTS: Mapping[str, str] = {
 }
 
 
-class PlannedCgroup(NamedTuple):
-    """One cgroup.
+@frozen
+class PlannedCgroup:
+    """A cgroup and the values that kubelet sets in it.
 
     Attributes:
-        role: ``kubepods``, ``qos:burstable``, ``pod:Kind/namespace/name``, …
-        path: relative to the cgroup2 mount; ``?`` stands for an id that does not exist yet.
-        files: file name to the text that is written.
-        pod: ``Kind/namespace/name``, None for the node's own.
-        container: its name, None for a pod.
-        qos: the pod's class, None for the node's own.
+        role: A unique key, such as ``kubepods``, ``qos:burstable`` or ``pod:Kind/namespace/name``.
+        path: The path relative to the cgroup mount. ``?`` replaces an ID that does not exist yet.
+        files: The written text, by file name.
+        pod: ``Kind/namespace/name``, or None for a node-level cgroup.
+        container: The container's name, or None for other cgroups.
+        qos: The pod's QoS class, or None for a node-level cgroup.
     """
 
     role: str
@@ -55,7 +55,7 @@ class PlannedCgroup(NamedTuple):
 
     @property
     def child_qos(self) -> QOSClass | None:
-        """The class of the pods that lie in it, None where none do."""
+        """The QoS class of the pods directly below this cgroup, or None if it cannot have any."""
         return _CLASS_OF_ROLE.get(self.role)
 
 
@@ -66,16 +66,17 @@ _CLASS_OF_ROLE = {
 }
 
 
-class PlanChange(NamedTuple):
-    """One file whose value changes.
+@frozen
+class PlanChange:
+    """A cgroup file whose value differs between two plans.
 
     Attributes:
-        role: of the cgroup.
-        path: of the cgroup, in the new plan; in the old one where only that has it.
-        file: its name.
-        before: the value now, None where the cgroup is not managed now.
-        after: the value in the end, None where the cgroup is not managed any more.
-        when: the first event that brings it; until then the file is stale.
+        role: The cgroup's role.
+        path: Its path in the proposed plan, or else in the current one.
+        file: The file name.
+        before: The current value, or None if kubelet does not manage the cgroup yet.
+        after: The proposed value, or None if kubelet stops managing the cgroup.
+        when: The first event that applies the change.
     """
 
     role: str
@@ -88,15 +89,13 @@ class PlanChange(NamedTuple):
 
 @frozen(kw_only=True)
 class Allocatable:
-    """Node allocatable in bytes; None where the capacity is not known.
-
-    memory.high and kubepods' memory.max use the absolute one, which knows neither the eviction
-    threshold nor hugepages.
+    """Node allocatable memory in bytes. All values are None if the capacity is unknown.
 
     Attributes:
-        reservation: systemReserved + kubeReserved + hard eviction threshold.
-        status: what ``kubectl get node`` shows as allocatable.
-        absolute: capacity less systemReserved and kubeReserved.
+        reservation: The sum of systemReserved, kubeReserved and the hard eviction threshold.
+        status: The schedulable memory, as reported in the Node's ``status.allocatable``.
+        absolute: Capacity minus systemReserved and kubeReserved. kubelet uses this for
+            memory.high, without subtracting the eviction threshold or hugepages.
         kubepods_max: memory.max of kubepods.
     """
 
@@ -108,22 +107,22 @@ class Allocatable:
 
 @frozen(kw_only=True)
 class Plan:
-    """What kubelet writes on a node, and what is wrong with that.
+    """The cgroup values that kubelet sets on a node, and the findings about them.
 
     Attributes:
-        config: Memory QoS as kubelet takes it from its configuration.
-        node: the node.
-        driver: kubelet's cgroup driver.
-        cgroups: kubepods, the QoS cgroups, the reserved ones, then each pod with its containers;
-            none where kubelet does not start.
-        allocatable: node allocatable.
-        guaranteed_bytes: requests of all Guaranteed pods; with `burstable_bytes`, what the QoS
-            cgroups are made of.
-        burstable_bytes: requests of all Burstable pods.
-        findings: the node's, then each pod's; why kubelet does not start, where it does not.
-        changes: what differs from the plan that it was compared with, None without one.
-        skipped: the checks that lacked their input.
-        version_assumed: whether the kubelet version is the default instead of the node's.
+        config: The effective Memory QoS settings.
+        node: The facts about the node.
+        driver: The cgroup driver.
+        cgroups: The node-level cgroups, then each pod followed by its containers. Empty if kubelet
+            does not start.
+        allocatable: Node allocatable memory.
+        guaranteed_bytes: The total memory request of Guaranteed pods.
+        burstable_bytes: The total memory request of Burstable pods.
+        findings: Findings about the node, then about each pod.
+        changes: The differences from an earlier plan. Only `compare_plans` sets them.
+        skipped: The checks that lacked their input.
+        version_assumed: Whether the kubelet version is the default instead of the node's.
+        notes: Assumptions made and input skipped during parsing.
     """
 
     config: MemoryQOSConfig
@@ -142,12 +141,14 @@ class Plan:
     def without_pods(self, pods: Collection[str]) -> Plan:
         """Omit pods by ``Kind/namespace/name``. They still count toward the node's totals."""
         roles = {cgroup.role for cgroup in self.cgroups if cgroup.pod in pods}
+        changes = self.changes
+        if changes is not None:
+            changes = tuple(change for change in changes if change.role not in roles)
         return evolve(
             self,
             cgroups=tuple(cgroup for cgroup in self.cgroups if cgroup.role not in roles),
             findings=tuple(finding for finding in self.findings if finding.pod not in pods),
-            changes=self.changes
-            and tuple(each for each in self.changes if each.role not in roles),
+            changes=changes,
         )
 
     @property
@@ -157,7 +158,7 @@ class Plan:
 
     @property
     def metrics(self) -> Mapping[str, int]:
-        """What kubelet exports, by the metric's name; bytes."""
+        """The expected values of kubelet's Memory QoS metrics, in bytes, by metric name."""
         hard, soft = self.guaranteed_bytes, self.burstable_bytes
         if not self.config.protects or self.node.cgroup_version != 2:
             hard, soft = 0, 0

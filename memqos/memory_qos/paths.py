@@ -1,4 +1,4 @@
-"""Where kubelet's cgroups lie, relative to the cgroup2 mount."""
+"""Build the paths of kubelet's cgroups, relative to the cgroup mount."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ class Driver(StrEnum):
 
 
 def cgroup_name(components: tuple[str, ...], driver: Driver) -> str:
-    """Join kubelet's internal components.
+    """Convert the components of a kubelet cgroup name to a path.
 
-    With systemd ``-`` becomes ``_`` inside a component, the components are joined by ``-``, and
-    every prefix is a directory of its own.
+    >>> cgroup_name(("kubepods", "pod1-2"), Driver.SYSTEMD)
+    'kubepods.slice/kubepods-pod1_2.slice'
     """
     if driver is Driver.CGROUPFS:
         return "/".join(components)
@@ -27,12 +27,12 @@ def cgroup_name(components: tuple[str, ...], driver: Driver) -> str:
 
 
 def kubepods_path(driver: Driver, cgroup_root: str = "/") -> str:
-    """Return the path of kubepods; `cgroup_root` is a cgroupfs path whatever the driver."""
+    """Return the path of kubepods. `cgroup_root` uses cgroupfs syntax with either driver."""
     return cgroup_name(_kubepods(cgroup_root), driver)
 
 
 def qos_path(qos: QOSClass, driver: Driver, cgroup_root: str = "/") -> str:
-    """Return the path of a class' cgroup; Guaranteed pods are directly in kubepods."""
+    """Return the path of a QoS class cgroup. For Guaranteed pods, this is kubepods."""
     return cgroup_name(_qos(qos, cgroup_root), driver)
 
 
@@ -44,7 +44,7 @@ def pod_path(qos: QOSClass, uid: str, driver: Driver, cgroup_root: str = "/") ->
 def reserved_path(cgroup: str, driver: Driver) -> str:
     """Return the path of ``systemReservedCgroup`` or ``kubeReservedCgroup``.
 
-    With systemd only the base name counts, less ``.slice``; each ``-`` in it is a level.
+    The systemd driver uses only the last component, in which each hyphen starts a nested slice.
     """
     if driver is Driver.CGROUPFS:
         return cgroup.strip("/")

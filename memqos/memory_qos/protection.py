@@ -1,24 +1,28 @@
-"""The kernel's effective protection: what memory.min and memory.low are worth.
+"""Calculate effective memory.min and memory.low as the kernel does.
 
-Source: mm/page_counter.c, effective_protection (before 6.12 in mm/memcontrol.c). Whole pages,
-unsigned integers, truncating division.
+Source: effective_protection in mm/page_counter.c (mm/memcontrol.c before Linux 6.12). Like the
+kernel, this module counts whole pages and rounds divisions down.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
+
+from attrs import frozen
 
 from memqos.cgroup import MAX, CgroupFiles, CgroupTree, parent_of, parse_size
 from memqos.errors import InputError, require_type
 
 
-class CgroupMemory(NamedTuple):
-    """One cgroup; bytes, None where a file could not be read.
+@frozen
+class CgroupMemory:
+    """A cgroup's memory usage and protection settings, in bytes.
 
     Attributes:
-        path: absolute within the mount, such as ``/kubepods.slice``.
-        usage: memory.current.
+        path: The absolute path within the cgroup mount, such as ``/kubepods.slice``.
+        usage: memory.current, or None if it could not be read.
         min: memory.min.
         low: memory.low.
     """
@@ -29,20 +33,19 @@ class CgroupMemory(NamedTuple):
     low: int
 
 
-class EffectiveProtection(NamedTuple):
-    """What a reclaim leaves a cgroup; bytes.
+@frozen
+class EffectiveProtection:
+    """The protection that the kernel applies to a cgroup during reclaim, in bytes.
 
     Attributes:
-        cgroup: the cgroup.
-        effective_min: None where the kernel does not evaluate it (no usage).
-        effective_low: the same for memory.low.
-        min_limited_by: the cgroup whose setting makes memory.min worth less than it could be:
-            itself where its setting is below its usage, an ancestor that has too little to give,
-            None where nothing limits it.
-        low_limited_by: the same for memory.low.
-        claimed_min: what memory.min would keep if all ancestors had enough: whole pages, no more
-            than is used; nothing for the reclaim's target.
-        claimed_low: the same for memory.low.
+        cgroup: The cgroup's usage and settings.
+        effective_min: The effective memory.min, or None if the cgroup uses no memory.
+        effective_low: The same for memory.low.
+        min_limited_by: The path of the cgroup whose memory.min limits the protection: this cgroup
+            or an ancestor. None if all usage is protected.
+        low_limited_by: The same for memory.low.
+        claimed_min: The smaller of memory.min and usage. It is 0 for the reclaim root.
+        claimed_low: The same for memory.low.
     """
 
     cgroup: CgroupMemory
@@ -57,20 +60,20 @@ class EffectiveProtection(NamedTuple):
 def effective_protection(
     tree: CgroupTree, *, page_size: int = 4096, reclaim_root: str = "/"
 ) -> tuple[EffectiveProtection, ...]:
-    """Work out what memory.min and memory.low of every cgroup are worth, as the kernel does.
+    """Calculate the effective memory.min and memory.low of every cgroup in a tree.
 
     Args:
-        tree: with memory.current, memory.min and memory.low; where the mount options are not
-            known, memory_recursiveprot counts as set.
-        page_size: bytes.
-        reclaim_root: ``/`` for global pressure, else the cgroup whose limit was hit: it is not
-            protected by its own values.
+        tree: Cgroups with memory.current, memory.min and memory.low. If the mount options are
+            unknown, memory_recursiveprot is assumed.
+        page_size: The page size in bytes.
+        reclaim_root: The cgroup that reached its limit, or ``/`` for node-wide pressure. Its own
+            protection does not apply.
 
     Returns:
-        One for each cgroup at or below `reclaim_root`, sorted by path.
+        One result for each cgroup at or below `reclaim_root`, sorted by path.
 
     Raises:
-        InputError: a file cannot be understood, or there is no such cgroup.
+        InputError: A file is malformed, or `reclaim_root` is not in the tree.
 
     Example:
         >>> from memqos.cgroup import CgroupFiles, CgroupTree
@@ -81,7 +84,7 @@ def effective_protection(
     """
     require_type(tree, CgroupTree, "tree")
     tree = tree.ordered()
-    cgroups = [memory_of(cgroup) for cgroup in tree.cgroups if cgroup.path != "/"]
+    cgroups = [_parse_memory(cgroup) for cgroup in tree.cgroups if cgroup.path != "/"]
     if reclaim_root != "/" and reclaim_root not in {cgroup.path for cgroup in cgroups}:
         raise InputError("there is no such cgroup", source=reclaim_root)
     return protect(
@@ -92,8 +95,8 @@ def effective_protection(
     )
 
 
-def memory_of(cgroup: CgroupFiles) -> CgroupMemory:
-    """Read the three values; protection that a cgroup without the memory controller lacks is 0."""
+def _parse_memory(cgroup: CgroupFiles) -> CgroupMemory:
+    """Parse a cgroup's usage and protection. A missing protection file counts as 0."""
     return CgroupMemory(
         cgroup.path,
         cgroup.value("memory.current", parse_size),
@@ -109,37 +112,33 @@ def protect(
     page_size: int,
     reclaim_root: str = "/",
 ) -> tuple[EffectiveProtection, ...]:
-    """Work out the protection of every cgroup below the reclaim's target.
+    """Calculate `effective_protection` from parsed values.
 
     Args:
-        cgroups: all of them, parents and children in any order; unmanaged siblings count, too.
-        recursive: the mount option memory_recursiveprot.
-        page_size: bytes.
-        reclaim_root: ``/`` for global pressure, else the cgroup whose limit was hit: it is not
-            protected by its own values.
-
-    Returns:
-        One for each cgroup at or below the target, sorted by path.
+        cgroups: All cgroups in any order, including those that kubelet does not manage.
+        recursive: Whether the mount option memory_recursiveprot is set.
+        page_size: The page size in bytes.
+        reclaim_root: The cgroup that reached its limit, or ``/`` for node-wide pressure.
     """
-    read = {cgroup.path: cgroup for cgroup in cgroups if cgroup.path != "/"}
-    order = sorted(read, key=lambda path: path.split("/"))
-    known = _in_pages(read, order, page_size)
+    by_path = {cgroup.path: cgroup for cgroup in cgroups if cgroup.path != "/"}
+    order = sorted(by_path, key=lambda path: path.split("/"))
+    pages_by_path = _in_pages(by_path, order, page_size)
     children: dict[str, list[_Pages]] = {}
     for path in order:
-        children.setdefault(parent_of(path), []).append(known[path])
-    found: list[EffectiveProtection] = []
+        children.setdefault(parent_of(path), []).append(pages_by_path[path])
+    results: list[EffectiveProtection] = []
     # Parents before children: each level needs its parents' effective values.
-    todo: list[tuple[_Pages | None, _Effective, _Effective]] = []
-    if reclaim_root in known:
-        found.append(EffectiveProtection(read[reclaim_root], 0, 0, None, None))
-    if reclaim_root == "/" or reclaim_root in known:
-        todo.append((None, _NOTHING, _NOTHING))
-    while todo:
-        parent, parent_min, parent_low = todo.pop()
+    stack: list[tuple[_Pages | None, _Effective, _Effective]] = []
+    if reclaim_root in pages_by_path:
+        results.append(EffectiveProtection(by_path[reclaim_root], 0, 0, None, None))
+    if reclaim_root == "/" or reclaim_root in pages_by_path:
+        stack.append((None, _UNPROTECTED, _UNPROTECTED))
+    while stack:
+        parent, parent_min, parent_low = stack.pop()
         if parent is not None:
-            found.append(
+            results.append(
                 EffectiveProtection(
-                    read[parent.path],
+                    by_path[parent.path],
                     parent_min.pages * page_size if parent.usage else None,
                     parent_low.pages * page_size if parent.usage else None,
                     parent_min.limited_by,
@@ -148,16 +147,16 @@ def protect(
                     parent_low.claim * page_size,
                 )
             )
-        inner = children.get(reclaim_root if parent is None else parent.path)
-        if inner:
-            mins = _share(inner, parent, "min", parent_min, recursive=recursive)
-            lows = _share(inner, parent, "low", parent_low, recursive=recursive)
-            todo += reversed([*zip(inner, mins, lows)])
-    return tuple(found)
+        siblings = children.get(reclaim_root if parent is None else parent.path)
+        if siblings:
+            mins = _distribute(siblings, parent, "min", parent_min, recursive=recursive)
+            lows = _distribute(siblings, parent, "low", parent_low, recursive=recursive)
+            stack += reversed([*zip(siblings, mins, lows)])
+    return tuple(results)
 
 
 class _Pages(NamedTuple):
-    """One cgroup in whole pages."""
+    """A cgroup's usage and protection settings, in pages."""
 
     path: str
     usage: int
@@ -166,42 +165,49 @@ class _Pages(NamedTuple):
 
 
 def _in_pages(
-    read: Mapping[str, CgroupMemory], order: Sequence[str], page_size: int
+    cgroups: Mapping[str, CgroupMemory], order: Sequence[str], page_size: int
 ) -> Mapping[str, _Pages]:
-    """Count in pages, and give each cgroup at least the usage of its children.
+    """Convert sizes to pages, raising each cgroup's usage to at least that of its children.
 
-    The kernel counts so, but children are read after their parent, and may have grown meanwhile.
+    Children are read after their parent, so their usage may have grown in between.
     """
-    found: dict[str, _Pages] = {}
-    inner: dict[str, int] = {}
+    pages = {}
+    child_usage: Counter[str] = Counter()
     for path in reversed(order):
-        _, usage, hard, soft = read[path]
-        usage = 0 if usage is None else max(usage, inner.get(path, 0))
-        found[path] = _Pages(
-            path, usage // page_size, min(hard, MAX) // page_size, min(soft, MAX) // page_size
+        cgroup = cgroups[path]
+        usage = 0 if cgroup.usage is None else max(cgroup.usage, child_usage[path])
+        pages[path] = _Pages(
+            path,
+            usage // page_size,
+            min(cgroup.min, MAX) // page_size,
+            min(cgroup.low, MAX) // page_size,
         )
-        above = parent_of(path)
-        inner[above] = inner.get(above, 0) + usage
-    return found
+        child_usage[parent_of(path)] += usage
+    return pages
 
 
 class _Effective(NamedTuple):
-    """What a cgroup gets of one file, and what it claims; pages."""
+    """The effective and claimed protection from memory.min or memory.low, in pages."""
 
     pages: int
     limited_by: str | None
     claim: int
 
 
-_NOTHING = _Effective(0, None, 0)
+_UNPROTECTED = _Effective(0, None, 0)
 
 
-def _share(
-    inner: list[_Pages], parent: _Pages | None, knob: str, given: _Effective, *, recursive: bool
+def _distribute(
+    children: list[_Pages],
+    parent: _Pages | None,
+    field: str,
+    inherited: _Effective,
+    *,
+    recursive: bool,
 ) -> list[_Effective]:
-    """Share what a parent has among its children; `parent` is None for the reclaim's target."""
-    settings = [getattr(cgroup, knob) for cgroup in inner]
-    claims = [min(setting, cgroup.usage) for setting, cgroup in zip(settings, inner)]
+    """Divide a parent's protection among its children. A parent of None is the reclaim root."""
+    settings = [getattr(cgroup, field) for cgroup in children]
+    claims = [min(setting, cgroup.usage) for setting, cgroup in zip(settings, children)]
     if parent is None:
         return [
             _Effective(
@@ -209,26 +215,26 @@ def _share(
                 cgroup.path if setting < cgroup.usage else None,
                 claim,
             )
-            for cgroup, setting, claim in zip(inner, settings, claims)
+            for cgroup, setting, claim in zip(children, settings, claims)
         ]
-    claimed, pool = sum(claims), given.pages
-    found = []
-    for cgroup, claim in zip(inner, claims):
+    claimed, pool = sum(claims), inherited.pages
+    shares = []
+    for cgroup, claim in zip(children, claims):
         usage, pages = cgroup.usage, claim
         limiter = cgroup.path if claim < usage else None
         if claimed > pool:
             pages = claim * pool // claimed
             if claim:
-                limiter = _limiter(parent, given, knob)
+                limiter = _limiter(parent, inherited, field)
         elif recursive and pool > claimed and parent.usage > claimed and usage > claim:
             pages += (pool - claimed) * (usage - claim) // (parent.usage - claimed)
             limiter = None if pages >= usage else limiter
-        found.append(_Effective(pages if usage else 0, limiter if usage else None, claim))
-    return found
+        shares.append(_Effective(pages if usage else 0, limiter if usage else None, claim))
+    return shares
 
 
-def _limiter(parent: _Pages, given: _Effective, knob: str) -> str:
-    """Name who is to blame for a parent's short pool: itself, or who limits it in turn."""
-    if given.limited_by is None or given.pages >= getattr(parent, knob):
+def _limiter(parent: _Pages, inherited: _Effective, field: str) -> str:
+    """Return the cgroup that limits a parent's protection: the parent or one of its ancestors."""
+    if inherited.limited_by is None or inherited.pages >= getattr(parent, field):
         return parent.path
-    return given.limited_by
+    return inherited.limited_by

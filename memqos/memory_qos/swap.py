@@ -22,7 +22,7 @@ from memqos.versions import Feature, kubelet_has
 
 
 def pod_swap_max(config: MemoryQOSConfig, node: NodeFacts, pod: Pod, qos: QOSClass) -> str | None:
-    """Return the value for a pod cgroup, or None if kubelet sets none or it is unknown."""
+    """Return a pod's memory.swap.max, or None if it is unset or unknown."""
     if node.swap_bytes is None or not kubelet_has(config.minor_version, Feature.POD_LEVEL_SWAP):
         return None
     if config.honors_swap_limits and pod.swap_limit_bytes is not None:
@@ -37,7 +37,7 @@ def pod_swap_max(config: MemoryQOSConfig, node: NodeFacts, pod: Pod, qos: QOSCla
 def container_swap_max(
     config: MemoryQOSConfig, node: NodeFacts, pod: Pod, container: Container, qos: QOSClass
 ) -> str | None:
-    """Return the value for a container, or None if kubelet sets none or it is unknown."""
+    """Return a container's memory.swap.max, or None if it is unset or unknown."""
     if node.swap_bytes is None:
         return None
     if (explicit := explicit_swap_limit(config, pod, container)) is not None:

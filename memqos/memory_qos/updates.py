@@ -1,4 +1,4 @@
-"""When a running node picks up a changed value. Plans and audits share this model.
+"""Determine when a running node applies a changed value. Plans and audits share this model.
 
 A resize sends the runtime exactly the files that a new container would get, and leaves the others
 unchanged (generateLinuxContainerResources in kuberuntime_container_linux.go). So in 1.37:
@@ -43,7 +43,7 @@ def update_event(kind: str, file: str, *, is_written: bool, minor_version: int) 
 
 
 def describe_event(event: When, runtime: str | None) -> str:
-    """Complete the sentence "The value changes ..." for a runtime, which may be unknown."""
+    """Describe when a value changes, such as "on container restart". The runtime may be None."""
     if event is When.RESIZE and (runtime or "").startswith("cri-o"):
         # cri-o/cri-o#9816
         return "on container restart or resize (CRI-O before March 2026: restart only)"

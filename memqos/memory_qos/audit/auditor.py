@@ -1,7 +1,4 @@
-"""The audit: what kubelet should have written against what is there, and what that is worth.
-
-"The gate is on" proves nothing; values, the ancestors' sums and the deltas under load do.
-"""
+"""Audit a node's cgroups against the values that kubelet should have written."""
 
 from __future__ import annotations
 
@@ -68,18 +65,18 @@ class AuditedContainer:
 
 @frozen(kw_only=True)
 class Audit:
-    """What an audit says.
+    """The result of `audit_cgroups`.
 
     Attributes:
-        config: Memory QoS of the kubelet that the values were compared with.
-        findings: the node's first, then in the order of the tree.
-        protected: what the protection of each cgroup is worth under global pressure, by path.
-        notes: assumptions, and details about the skipped checks.
-        containers: the usage and settings of each container.
-        skipped: the checks that lacked their input.
-        all_skipped: whether the tree had nothing to check.
-        has_config: whether `config` is the node's, and not assumed.
-        version_assumed: whether the kubelet version is the default instead of the node's.
+        config: The Memory QoS settings that the values were compared with.
+        findings: Findings about the node, then about each cgroup.
+        protected: The effective protection under node-wide pressure, by cgroup path.
+        notes: Assumptions, and details about the skipped checks.
+        containers: The usage and settings of each container.
+        skipped: The checks that lacked their input.
+        all_skipped: Whether the tree had nothing to check.
+        has_config: Whether the kubelet configuration was provided.
+        version_assumed: Whether the kubelet version is the default instead of the node's.
     """
 
     config: MemoryQOSConfig
@@ -92,9 +89,9 @@ class Audit:
     has_config: bool = False
     version_assumed: bool = False
 
-    def below(self, tops: Collection[str]) -> Audit:
-        """Return the part about some cgroups, what is below them, and the node."""
-        return self._select(lambda path: is_below(path, tops))
+    def below(self, roots: Collection[str]) -> Audit:
+        """Limit the audit to the given subtrees. Findings about the node are kept."""
+        return self._select(lambda path: is_below(path, roots))
 
     def without_pods(self, uids: Collection[str]) -> Audit:
         """Omit the cgroups of some pods. They still count toward the sums of their parents."""
@@ -196,11 +193,11 @@ def audit_cgroups(
     )
 
 
-def _ineffective(found: Audit) -> set[tuple[str | None, str | None]]:
+def _ineffective(audit: Audit) -> set[tuple[str | None, str | None]]:
     return {
-        (item.path, item.file)
-        for item in found.findings
-        if item.code is FindingCode.INEFFECTIVE_ANCESTOR
+        (finding.path, finding.file)
+        for finding in audit.findings
+        if finding.code is FindingCode.INEFFECTIVE_ANCESTOR
     }
 
 
@@ -218,20 +215,24 @@ def _audit(
         return Audit(config=config, findings=(cgroup_v1(tree, node.name),), protected={})
     identities = identify(cgroup.path for cgroup in tree.cgroups)
     if is_kubepods(identities):
-        raise InputError("this is kubepods alone: give the cgroup tree that it is in")
+        raise InputError("the tree starts at kubepods; pass the complete cgroup tree")
     notes = []
     if pods is not None and not pods and any(item.uid for item in identities.values()):
-        notes.append("the list has no pods, and the tree has some")
+        notes.append("ignored the empty pod list, because the node has pod cgroups")
         pods = None
-    own = pods_of_node([pod for pod in pods or () if pod.uid is not None], identities, node.name)
+    node_pods = pods_of_node(
+        [pod for pod in pods or () if pod.uid is not None], identities, node.name
+    )
     is_systemd = any(
         path.endswith(".slice") and item.role == KUBEPODS for path, item in identities.items()
     )
     driver = Driver.SYSTEMD if is_systemd else Driver.CGROUPFS
     is_preview = rollback and (config.protects or config.throttles)
     if is_preview:
-        notes.append("the kubelet configuration still has Memory QoS on: no rollback yet")
-    plan = validate_and_calculate(_turned_off(config) if is_preview else config, node, own, driver)
+        notes.append("the kubelet configuration still has Memory QoS on; previewing a rollback")
+    plan = validate_and_calculate(
+        _turned_off(config) if is_preview else config, node, node_pods, driver
+    )
     # A kubelet cannot be running with a configuration that it rejects.
     is_comparable = (has_config or rollback) and plan.kubelet_starts
     if not is_comparable:
@@ -239,18 +240,18 @@ def _audit(
     elif pods is None or rollback:
         cgroups = expect_config(tree, identities, plan, rollback=rollback)
     else:
-        sandboxed = [pod for pod in own if is_sandboxed(pod, identities)]
-        cgroups = expect_plan(tree, identities, plan, own, sandboxed)
-        notes += _pod_notes(pods, own, sandboxed, identities, node)
-    audited = audited_node(tree, plan, cgroups, own, has_config=is_comparable)
-    findings = list(_judge(audited, before))
+        sandboxed = [pod for pod in node_pods if is_sandboxed(pod, identities)]
+        cgroups = expect_plan(tree, identities, plan, node_pods, sandboxed)
+        notes += _pod_notes(pods, node_pods, sandboxed, identities, node)
+    audited = audited_node(tree, plan, cgroups, node_pods, has_config=is_comparable)
+    findings = list(_run_checks(audited, before))
     if not rollback and _needs_version(plan):
         notes += [f"assuming 1.{config.minor_version}, {item.message}" for item in plan.findings]
         needs_version = SkippedCheck("cgroup-values", MissingInput.KUBELET_VERSION)
         plan = evolve(plan, findings=(), skipped=(needs_version,))
     skipped = list(plan.skipped)
     if rollback:
-        findings = [item for item in findings if _is_left(item)]
+        findings = [item for item in findings if _is_rollback_finding(item)]
     else:
         skipped += _skipped_checks(
             audited,
@@ -260,8 +261,10 @@ def _audit(
         )
     has_kubepods = any(item.role == KUBEPODS for item in identities.values())
     if not has_kubepods:
-        notes.append("there is no kubepods cgroup: no kubelet manages pods in this tree")
+        notes.append("there is no kubepods cgroup, so this tree contains no Kubernetes pods")
         skipped.append(SkippedCheck("pod-cgroups", MissingInput.POD_CGROUPS))
+    has_results = bool(has_kubepods or findings or plan.findings)
+    checked_other_cgroups = bool(cgroups) and not rollback
     return Audit(
         config=config,
         findings=(*plan.findings, *findings),
@@ -269,12 +272,12 @@ def _audit(
         notes=(*notes, *tree.notes),
         containers=tuple(_containers(audited)),
         skipped=tuple(skipped),
-        all_skipped=not (has_kubepods or findings or plan.findings) and (rollback or not cgroups),
+        all_skipped=not (has_results or checked_other_cgroups),
     )
 
 
 def _needs_version(plan: Plan) -> bool:
-    """Return whether only feature gates are rejected, which the node's real version may know."""
+    """Return whether the startup errors could be due to assuming the wrong kubelet version."""
     codes = {finding.code for finding in plan.findings}
     return plan.config.version_assumed and codes == {FindingCode.GATE_INVALID}
 
@@ -316,29 +319,29 @@ def _skipped_checks(
 
 
 def _turned_off(config: MemoryQOSConfig) -> MemoryQOSConfig:
-    """Return the configuration after a rollback, on which depends who clears what is left."""
+    """Return the configuration with Memory QoS disabled, to preview a rollback."""
     kubelet = config.kubelet.with_fields(config.turned_off())
     return resolve_config(
         kubelet, minor_version=None if config.version_assumed else config.minor_version
     )
 
 
-def _judge(node: AuditedNode, before: CgroupTree | None) -> Iterator[Finding]:
-    found: list[Finding] = []
+def _run_checks(node: AuditedNode, before: CgroupTree | None) -> Iterator[Finding]:
+    findings: list[Finding] = []
     for cgroup in node.cgroups:
-        found += value_findings(cgroup, node)
+        findings += value_findings(cgroup, node)
         if cgroup.actual is not None:
-            found += protection_findings(cgroup, node)
+            findings += protection_findings(cgroup, node)
         if cgroup.kind == "pod" and cgroup.pod is not None:
             resizes = resize_findings(node.pods[cgroup.pod])
-            found += (evolve(item, path=cgroup.path) for item in resizes)
-    found += _event_findings(node.tree, before)
-    yield from environment_findings(node, found)
-    yield from found
+            findings += (evolve(item, path=cgroup.path) for item in resizes)
+    findings += _event_findings(node.tree, before)
+    yield from environment_findings(node, findings)
+    yield from findings
 
 
 def _event_findings(tree: CgroupTree, before: CgroupTree | None) -> Iterator[Finding]:
-    """Judge the counters since an earlier reading; without one, only pressure is known."""
+    """Check the events since an earlier reading. Without one, check only the current pressure."""
     if before is not None:
         old = evolve(before, local_events=tree.local_events)
         deltas = measure_events(old, tree)
@@ -355,8 +358,8 @@ def _event_findings(tree: CgroupTree, before: CgroupTree | None) -> Iterator[Fin
     return event_findings(deltas, mount=tree.mount)
 
 
-def _is_left(finding: Finding) -> bool:
-    """Return whether a finding is about what Memory QoS leaves, or makes the question void."""
+def _is_rollback_finding(finding: Finding) -> bool:
+    """Return whether a finding belongs in a rollback audit."""
     return finding.code.startswith("stale-") or (
         finding.code is FindingCode.MIN_EQUALS_MAX and finding.severity is Severity.WARNING
     )
@@ -364,43 +367,44 @@ def _is_left(finding: Finding) -> bool:
 
 def _pod_notes(
     pods: Sequence[Pod],
-    own: Sequence[Pod],
+    node_pods: Sequence[Pod],
     sandboxed: Sequence[Pod],
     identities: Mapping[str, Identity],
     node: NodeFacts,
 ) -> Iterator[str]:
-    """Say which pods were not compared, and why."""
+    """Explain which pods were skipped, and why."""
     listed = [pod for pod in pods if pod.uid is not None]
     if len(listed) < len(pods):
-        yield f"left out {counted(len(pods) - len(listed), 'object')} without the UID of a pod"
-    if listed and not own and node.name is None:
-        yield "none of the pods is in the tree; give --node to say which should be"
-    elif len(own) < len(listed):
-        yield f"left out {counted(len(listed) - len(own), 'pod')} of other nodes"
-    unknown = {item.uid for item in identities.values() if item.uid} - {pod.uid for pod in own}
-    if unknown:
+        yield f"skipped {counted(len(pods) - len(listed), 'object')} without a pod UID"
+    if listed and not node_pods and node.name is None:
+        yield "none of the listed pods has a cgroup here; specify the node to select its pods"
+    elif len(node_pods) < len(listed):
+        yield f"skipped {counted(len(listed) - len(node_pods), 'pod')} on other nodes"
+    present = {identity.uid for identity in identities.values() if identity.uid}
+    if unlisted := present - {pod.uid for pod in node_pods}:
         yield (
-            f"not compared: {counted(len(unknown), 'pod')} of the tree without an entry in the "
-            "list, and the protection that kubelet sums up over all pods"
+            f"skipped the expected values of {counted(len(unlisted), 'pod')} missing from the pod "
+            "list, and the node's protection totals"
         )
-    if (kubelets := [item.role for item in identities.values()].count(KUBEPODS)) > 1:
-        yield f"not compared: the protection of kubepods, of which the tree has {kubelets}"
-    running = {item.uid for item in identities.values() if item.container_id}
-    nameless = [
+    kubelets = sum(identity.role == KUBEPODS for identity in identities.values())
+    if kubelets > 1:
+        yield f"skipped the protection totals, because the tree has {kubelets} kubepods cgroups"
+    running = {identity.uid for identity in identities.values() if identity.container_id}
+    without_ids = [
         pod
-        for pod in own
+        for pod in node_pods
         if pod.uid in running
-        and not (pod.container_ids or pod.ended_ids)  # one that crashes leaves its sandbox
+        and not (pod.container_ids or pod.ended_ids)  # A crashed pod still has its sandbox.
         and pod not in sandboxed
     ]
-    if nameless:
+    if without_ids:
         yield (
-            f"not compared: the containers of {counted(len(nameless), 'pod')} without container "
-            "IDs in status.containerStatuses"
+            f"skipped the containers of {counted(len(without_ids), 'pod')} without container IDs "
+            "in status.containerStatuses"
         )
     if sandboxed:
         names = ", ".join(sorted({pod.runtime_class or "" for pod in sandboxed}))
         yield (
-            f"not compared: the containers of {counted(len(sandboxed), 'pod')}, for which "
-            f"runtimeClassName {names} makes a sandbox"
+            f"skipped the containers of {counted(len(sandboxed), 'sandboxed pod')} "
+            f"(runtimeClassName {names})"
         )

@@ -1,7 +1,7 @@
-"""Two readings of a cgroup's counters: what happened between them.
+"""Calculate the change in cgroup event counters, stalls and usage between two readings.
 
-``memory.events`` counts a cgroup with its descendants, ``memory.events.local`` itself; to blame a
-level takes the latter. A restarted container is a new cgroup whose counters begin at 0.
+``memory.events`` includes a cgroup's descendants, and ``memory.events.local`` does not. A
+restarted container gets a new cgroup whose counters start at 0.
 """
 
 from __future__ import annotations
@@ -64,16 +64,16 @@ def measurement_window(before: CgroupTree, after: CgroupTree) -> Window | None:
 
 
 class CounterSample(NamedTuple):
-    """One reading; None for what could not be read.
+    """A cgroup's counters at one time. Values that could not be read are None.
 
     Attributes:
-        id: differs for a later cgroup of the same path, such as its inode.
+        id: The inode number, which changes when the cgroup is recreated.
         events: ``memory.events``.
         local: ``memory.events.local``.
         pressure: ``memory.pressure``.
         usage: ``memory.current`` in bytes.
         stat: ``memory.stat``; sizes are bytes.
-        swap_max: ``memory.swap.max`` in bytes, 0 where the node has no swap.
+        swap_max: ``memory.swap.max`` in bytes, or 0 if the node has no swap.
         limit: ``memory.max`` in bytes.
     """
 
@@ -88,7 +88,7 @@ class CounterSample(NamedTuple):
 
 
 class CgroupState(StrEnum):
-    """What became of a cgroup between two readings."""
+    """Whether a cgroup persisted, was recreated, appeared or vanished between two readings."""
 
     SAME = "same"
     RESET = "reset"
@@ -96,22 +96,22 @@ class CgroupState(StrEnum):
     VANISHED = "vanished"
 
 
-class EventDelta(NamedTuple):
-    """What happened in a cgroup.
+@frozen
+class EventDelta:
+    """The change in a cgroup between two readings. Unknown values are None.
 
     Attributes:
-        state: whether it is the same cgroup.
-        events: growth of each counter, descendants included; None if unknown.
-        local: growth of the cgroup's own counters; None if unknown.
-        stall_some_us: microseconds in which some task waited for memory; None if unknown.
-        stall_full_us: microseconds in which all did; None if unknown.
-        pressure: the later reading.
-        usage: the later reading, bytes.
-        usage_change: bytes, None if unknown.
-        reclaimable: bytes of page cache that the kernel can take from it at the later reading;
-            None if unknown, or where it may swap as well.
-        limit: memory.max at the later reading, bytes; None if unknown.
-        window: the times of the two readings; None if unknown.
+        state: Whether the cgroup is the same in both readings.
+        events: The increase of each event counter, including descendants.
+        local: The increase of each event counter, excluding descendants.
+        stall_some_us: Microseconds in which at least one task waited for memory.
+        stall_full_us: Microseconds in which all tasks waited for memory.
+        pressure: The final memory.pressure.
+        usage: The final usage in bytes.
+        usage_change: The change in usage, in bytes.
+        reclaimable: The final reclaimable page cache in bytes. None if the cgroup can also swap.
+        limit: The final memory.max in bytes.
+        window: The times of the two readings.
     """
 
     state: CgroupState
@@ -140,12 +140,12 @@ class EventDelta(NamedTuple):
 
 
 def measure_events(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventDelta]:
-    """Return what happened in every cgroup between two readings of a tree, by path.
+    """Return each cgroup's events, stalls and usage between two readings, by path.
 
     Args:
-        before: with memory.events, memory.events.local, memory.pressure and memory.current, as
-            far as a cgroup has them.
-        after: the same, later.
+        before: The earlier reading, with memory.events, memory.events.local, memory.pressure and
+            memory.current. Missing files yield None values.
+        after: The later reading.
 
     Raises:
         InputError: a file is malformed, or `before` was captured later than `after`.
@@ -160,10 +160,11 @@ def measure_events(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventD
         {'oom_kill': 2}
     """
     roots = [{item.inode for item in tree.cgroups if item.path == "/"} for tree in (before, after)]
-    if roots[0] != roots[1]:  # copies, whose inodes tell nothing: that of a mount's root stays
+    if roots[0] != roots[1]:
+        # A mount's root keeps its inode, so these are copies whose inodes are meaningless.
         before = evolve(before, cgroups=tuple(item._replace(inode=0) for item in before.cgroups))
     old, new = (
-        {item.path: reading_of(item, tree) for item in tree.cgroups if item.files}
+        {item.path: _parse_sample(item, tree) for item in tree.cgroups if item.files}
         for tree in (before, after)
     )
     paths = sorted({*old, *new}, key=lambda path: path.split("/"))
@@ -172,9 +173,9 @@ def measure_events(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventD
 
 
 def pod_events(tree: CgroupTree) -> Mapping[str, int]:
-    """Return what memory.events has counted in all pods of a node, those that are gone as well.
+    """Return the total event counts of a node's pods, including deleted pods.
 
-    Empty where it counts a cgroup alone (memory_localevents), and without pods.
+    The result is empty without a kubepods cgroup, or with the mount option memory_localevents.
     """
     roles = identify(cgroup.path for cgroup in tree.cgroups)
     for cgroup in tree.cgroups:
@@ -183,8 +184,8 @@ def pod_events(tree: CgroupTree) -> Mapping[str, int]:
     return {}
 
 
-def reading_of(cgroup: CgroupFiles, tree: CgroupTree) -> CounterSample:
-    """Parse the counters of a cgroup of a tree."""
+def _parse_sample(cgroup: CgroupFiles, tree: CgroupTree) -> CounterSample:
+    """Parse a cgroup's counters. The tree provides the mount options and swap capacity."""
     events = cgroup.value("memory.events", parse_flat)
     local = cgroup.value("memory.events.local", parse_flat)
     return CounterSample(
@@ -205,9 +206,9 @@ _EMPTY = CounterSample(events={}, local={})
 def event_delta(
     before: CounterSample | None, after: CounterSample | None, window: Window | None = None
 ) -> EventDelta:
-    """Compare two readings of one path; None where the cgroup was not there.
+    """Compare two samples of one cgroup. None means that the cgroup did not exist at that time.
 
-    A different id, or any counter that went down, is a reset: the later values are the growth.
+    If the ID changed or a counter decreased, the cgroup was recreated and counts start from 0.
     """
     if after is None:
         return EventDelta(CgroupState.VANISHED, None, None, None, None, None, None, None)
@@ -217,18 +218,19 @@ def event_delta(
         state, old = CgroupState.RESET, _EMPTY
     else:
         state, old = CgroupState.SAME, before
-    fresh = state is not CgroupState.SAME
+    baseline = before if state is CgroupState.SAME else None
+    usage_change = None
+    if old.usage is not None and after.usage is not None:
+        usage_change = after.usage - old.usage
     return EventDelta(
         state,
-        _growth(old.events, after.events),
-        _growth(old.local, after.local),
-        _stall(None if fresh else before, after, "some"),
-        _stall(None if fresh else before, after, "full"),
+        _increase(old.events, after.events),
+        _increase(old.local, after.local),
+        _stall(baseline, after, "some"),
+        _stall(baseline, after, "full"),
         after.pressure,
         after.usage,
-        None
-        if fresh or before is None or before.usage is None or after.usage is None
-        else after.usage - before.usage,
+        usage_change,
         _reclaimable(after),
         after.limit,
         window,
@@ -238,7 +240,7 @@ def event_delta(
 def _reclaimable(reading: CounterSample) -> int | None:
     if reading.swap_max != 0 or reading.stat is None or "file" not in reading.stat:
         return None
-    return reading.stat["file"] - reading.stat.get("shmem", 0)  # tmpfs counts as a file
+    return reading.stat["file"] - reading.stat.get("shmem", 0)  # tmpfs needs swap to be reclaimed.
 
 
 def _is_reset(before: CounterSample, after: CounterSample) -> bool:
@@ -254,7 +256,7 @@ def _is_reset(before: CounterSample, after: CounterSample) -> bool:
     )
 
 
-def _growth(
+def _increase(
     old: Mapping[str, int] | None, new: Mapping[str, int] | None
 ) -> Mapping[str, int] | None:
     if new is None or old is None:

@@ -1,4 +1,4 @@
-"""What should be in the cgroups of a live tree: by a plan, after a rollback, or not known."""
+"""Pair each cgroup in a tree with the values that kubelet is expected to set in it."""
 
 from __future__ import annotations
 
@@ -34,18 +34,18 @@ SIZES = (*PROTECTION, "memory.high", "memory.max", "memory.swap.max")
 
 @frozen(kw_only=True)
 class AuditedCgroup:
-    """One cgroup of the node.
+    """The expected and actual values of one cgroup.
 
     Attributes:
-        path: absolute within the mount.
-        role: as plans name it (``kubepods``, ``pod:…``), or empty for one that is not kubelet's.
-        desired: the files that kubelet writes; None where nothing is known to be desired.
-        actual: the files as read; None where the directory is missing.
-        sizes: the same as bytes, with the kernel's default where a file is missing.
-        usage: memory.current in bytes, None if unknown.
-        unchecked: files whose right value is not known.
-        pod: ``Kind/namespace/name`` of a plan, None where no plan names it.
-        container: its name, None outside the containers of a plan.
+        path: The absolute path within the cgroup mount.
+        role: The role in the plan, such as ``kubepods``. Empty if kubelet does not manage it.
+        desired: The values that kubelet writes, or None if they are unknown.
+        actual: The file contents, or None if the cgroup is missing.
+        sizes: The actual values in bytes. A missing file has the kernel's default.
+        usage: memory.current in bytes, or None if it is unknown.
+        unchecked: The files whose expected value is unknown.
+        pod: ``Kind/namespace/name``, if the cgroup belongs to a planned pod.
+        container: The container's name, if the cgroup is a planned container.
     """
 
     path: str
@@ -60,21 +60,20 @@ class AuditedCgroup:
 
     @property
     def parent(self) -> str:
-        """The path of the cgroup above."""
+        """The path of the parent cgroup."""
         return parent_of(self.path)
 
     def is_stale(self, file: str) -> bool:
-        """Return whether a file has a value although the configuration gives it none."""
+        """Return whether a file is set although it should have the kernel's default."""
         if self.desired is None or file in self.unchecked:
             return False
         default = KERNEL_DEFAULTS[file]
-        return self.desired.get(file, default) == default and self.sizes[file] != parse_size(
-            default
-        )
+        expects_default = self.desired.get(file, default) == default
+        return expects_default and self.sizes[file] != parse_size(default)
 
     @property
     def kind(self) -> str:
-        """``pod``, ``container``, or the whole role of another cgroup."""
+        """``pod`` or ``container``, or the role for any other cgroup."""
         kind, colon, _ = self.role.partition(":")
         return kind if colon and kind in ("pod", "container") else self.role
 
@@ -84,24 +83,24 @@ Children = Mapping[str, "list[AuditedCgroup]"]
 
 @frozen(kw_only=True)
 class AuditedNode:
-    """All that the rules look at.
+    """The input of the audit checks: a node's cgroups, its plan and lookup tables.
 
     Attributes:
-        tree: as it was read.
-        plan: for the pods that are known; its configuration and node count in any case.
-        cgroups: parents before children.
-        known: the same by path.
-        children: the same by their parent's path.
-        claims: the sum of a file over the children of a path, by both; bytes.
-        protected: effective protection under global pressure, by path.
-        pods: the known pods, by ``Kind/namespace/name``.
-        has_config: whether the plan's configuration is the node's, and not assumed.
+        tree: The cgroup tree.
+        plan: The plan for the listed pods, which may be none.
+        cgroups: All cgroups, with parents before their children.
+        by_path: The cgroups by path.
+        children: The cgroups by their parent's path.
+        claims: The total protection of a cgroup's children in bytes, by (path, file name).
+        protected: The effective protection under node-wide pressure, by path.
+        pods: The listed pods, by ``Kind/namespace/name``.
+        has_config: Whether the values can be compared with the plan's configuration.
     """
 
     tree: CgroupTree
     plan: Plan
     cgroups: tuple[AuditedCgroup, ...]
-    known: Mapping[str, AuditedCgroup]
+    by_path: Mapping[str, AuditedCgroup]
     children: Children
     claims: Counter[tuple[str, str]]
     protected: Mapping[str, EffectiveProtection]
@@ -118,7 +117,7 @@ class AuditedNode:
         return (self.plan.node.runtime or "").partition("://")[0] or None
 
     def file(self, path: str, name: str) -> str:
-        """Return where a cgroup's file can be written."""
+        """Return the filesystem path of a cgroup file on the node."""
         return f"{self.tree.mount}{path}/{name}"
 
 
@@ -130,17 +129,17 @@ def audited_node(
     *,
     has_config: bool,
 ) -> AuditedNode:
-    """Put the cgroups in order, and work out what their protection is worth."""
-    every = tuple(cgroups)
+    """Index the cgroups and calculate their effective protection."""
+    all_cgroups = tuple(cgroups)
     children: dict[str, list[AuditedCgroup]] = {}
     claims: Counter[tuple[str, str]] = Counter()
-    for cgroup in every:
+    for cgroup in all_cgroups:
         parent = cgroup.parent
         children.setdefault(parent, []).append(cgroup)
         for file in PROTECTION:
             claims[parent, file] += cgroup.sizes[file]
-    usages = _usages(every)
-    found = protect(
+    usages = _usages(all_cgroups)
+    protections = protect(
         [
             CgroupMemory(
                 cgroup.path,
@@ -148,7 +147,7 @@ def audited_node(
                 cgroup.sizes["memory.min"],
                 cgroup.sizes["memory.low"],
             )
-            for cgroup in every
+            for cgroup in all_cgroups
         ],
         recursive=tree.recursive is not False,
         page_size=plan.node.page_size,
@@ -156,29 +155,28 @@ def audited_node(
     return AuditedNode(
         tree=tree,
         plan=plan,
-        cgroups=every,
+        cgroups=all_cgroups,
         pods={pod.path: pod for pod in pods},
         has_config=has_config,
-        known={cgroup.path: cgroup for cgroup in every},
+        by_path={cgroup.path: cgroup for cgroup in all_cgroups},
         children=children,
         claims=claims,
-        protected={item.cgroup.path: item for item in found},
+        protected={item.cgroup.path: item for item in protections},
     )
 
 
-def _usages(every: tuple[AuditedCgroup, ...]) -> Mapping[str, int]:
-    """Return what each cgroup uses; one that does not say counts with what is claimed in it."""
-    found: dict[str, int] = {}
-    inner: dict[str, int] = {}
-    for cgroup in reversed(every):
-        if cgroup.usage is None:
-            own = max(cgroup.sizes[file] for file in PROTECTION)
-            usage = max(own if own < MAX else 0, inner.get(cgroup.path, 0))
-        else:
-            usage = cgroup.usage
-        found[cgroup.path] = usage
-        inner[cgroup.parent] = inner.get(cgroup.parent, 0) + usage
-    return found
+def _usages(cgroups: tuple[AuditedCgroup, ...]) -> Mapping[str, int]:
+    """Return each cgroup's usage. If it is unknown, assume that all protected memory is used."""
+    usages = {}
+    child_usage: Counter[str] = Counter()
+    for cgroup in reversed(cgroups):
+        usage = cgroup.usage
+        if usage is None:
+            protected = max(cgroup.sizes[file] for file in PROTECTION)
+            usage = max(protected if protected < MAX else 0, child_usage[cgroup.path])
+        usages[cgroup.path] = usage
+        child_usage[cgroup.parent] += usage
+    return usages
 
 
 _DEFAULT_SIZES = {file: parse_size(KERNEL_DEFAULTS[file]) for file in SIZES}
@@ -187,10 +185,10 @@ _RUNC = re.compile("runc|crun|youki|nvidia", re.IGNORECASE)
 
 
 def is_sandboxed(pod: Pod, identities: Mapping[str, Identity]) -> bool:
-    """Return whether a pod's containers have no cgroups as runc makes them.
+    """Return whether a pod runs in a sandbox, such as gVisor or Kata, without container cgroups.
 
-    gVisor and Kata run them in one sandbox. A RuntimeClass can have any name: where it says
-    nothing, a pod counts as such if none of its containers has a cgroup.
+    If the RuntimeClass name is not recognized, the pod counts as sandboxed when none of its
+    containers has a cgroup.
     """
     if pod.runtime_class is None or _RUNC.search(pod.runtime_class):
         return False
@@ -206,12 +204,12 @@ def expect_plan(
     pods: Iterable[Pod],
     sandboxed: Collection[Pod],
 ) -> list[AuditedCgroup]:
-    """Lay a plan over a tree: what it names, what else is there, and what is missing."""
+    """Match a tree's cgroups with a plan, and add the planned cgroups that are missing."""
     pods = tuple(pods)
     listed = {pod.uid for pod in pods}
     resets = _files_by_kind(plan)
     roles = {f"pod:{pod.uid}": f"pod:{pod.path}" for pod in pods}
-    # Other containers of a pod, its sandbox among them, are left alone.
+    # Containers that the pod status does not list, such as the sandbox, are not checked.
     strays = stray_containers(identities)
     containers = {
         identifier: f"container:{pod.path}/{name}"
@@ -226,24 +224,24 @@ def expect_plan(
         for role in (SYSTEM_RESERVED, KUBE_RESERVED)
         if role in planned
     }
-    found = []
+    audited = []
     for item in tree.cgroups:
         identity = identities[item.path]
         role = reserved.get(item.path) or roles.get(identity.role, identity.role)
         if identity.container_id is not None:
             role = containers.get(identity.container_id, "") if identity.role else ""
         if identity.uid and identity.uid not in listed:
-            found.append(_expect_disabled(item, identity.role, resets, plan))
+            audited.append(_expect_disabled(item, identity.role, resets, plan))
         elif item.path != "/":
-            found.append(_audited(item, role, planned.get(role), plan))
+            audited.append(_parse_cgroup(item, role, planned.get(role), plan))
     if plan.config.kubelet.cgroups_per_qos:
-        # A pod whose containers do not run yet may have no cgroup yet, either.
-        present = {cgroup.role for cgroup in found}
+        # A pod without running containers may not have a cgroup yet.
+        present = {cgroup.role for cgroup in audited}
         running = {
             *(f"pod:{pod.path}" for pod in pods if pod.container_ids),
             *containers.values(),
         }
-        found += [
+        audited += [
             AuditedCgroup(
                 path=f"/{cgroup.path}",
                 role=role,
@@ -257,21 +255,19 @@ def expect_plan(
             if role not in present and (cgroup.pod is None or role in running)
         ]
     resizing = {pod.path for pod in pods if pod.resize and pod.resize.in_progress}
-    found = _unjudge(found, {item.role for item in found if item.pod in resizing}, SIZES)
-    if plan.config.protects and (
-        resizing
-        or any(item.uid and item.uid not in listed for item in identities.values())
-        or [cgroup.role for cgroup in found].count(KUBEPODS) > 1
-    ):
-        # kubelet sums up the requests of all its pods: some are unknown or changing.
-        found = _unjudge(found, (KUBEPODS, BURSTABLE), {"memory.min", "memory.low"})
-    return _beside_partition(found, identities)
+    audited = _skip_files(audited, {item.role for item in audited if item.pod in resizing}, SIZES)
+    has_unlisted_pods = any(item.uid and item.uid not in listed for item in identities.values())
+    kubelets = sum(cgroup.role == KUBEPODS for cgroup in audited)
+    if plan.config.protects and (resizing or has_unlisted_pods or kubelets > 1):
+        # These cgroups hold the total of all requests, some of which are unknown or changing.
+        audited = _skip_files(audited, (KUBEPODS, BURSTABLE), {"memory.min", "memory.low"})
+    return _skip_partition_totals(audited, identities)
 
 
 def expect_config(
     tree: CgroupTree, identities: Mapping[str, Identity], plan: Plan, *, rollback: bool
 ) -> list[AuditedCgroup]:
-    """Expect no value from a feature that the configuration disables, whatever the pods are.
+    """Expect default values for disabled features. This does not require a pod list.
 
     An administrator may protect a reserved cgroup that kubelet does not enforce, so such a cgroup
     is checked only for an explicit `rollback`.
@@ -291,7 +287,7 @@ def expect_config(
         for item in tree.cgroups
         if item.path != "/"
     ]
-    return _beside_partition(cgroups, identities)
+    return _skip_partition_totals(cgroups, identities)
 
 
 def _files_by_kind(plan: Plan) -> Mapping[str, Mapping[str, str]]:
@@ -306,7 +302,7 @@ def _expect_disabled(
     item: CgroupFiles, role: str, files_by_kind: Mapping[str, Mapping[str, str]], plan: Plan
 ) -> AuditedCgroup:
     """Check only the files of a cgroup that belong to a disabled feature."""
-    cgroup = _audited(item, role, None, plan)
+    cgroup = _parse_cgroup(item, role, None, plan)
     written = files_by_kind.get(cgroup.kind, {})
     disabled: set[str] = set()
     if role in (SYSTEM_RESERVED, KUBE_RESERVED):
@@ -326,19 +322,19 @@ def _expect_disabled(
     return evolve(cgroup, desired=desired, unchecked=set(SIZES) - disabled)
 
 
-def _beside_partition(
+def _skip_partition_totals(
     cgroups: list[AuditedCgroup], identities: Mapping[str, Identity]
 ) -> list[AuditedCgroup]:
-    """Leave memory.low of the QoS cgroups out where pods of a system partition share in it."""
+    """Skip memory.low of the QoS class cgroups if the node has a system partition."""
     if not any(item.role.startswith(PARTITION) for item in identities.values()):
         return cgroups
-    return _unjudge(cgroups, (BURSTABLE, BESTEFFORT), {"memory.low"})
+    return _skip_files(cgroups, (BURSTABLE, BESTEFFORT), {"memory.low"})
 
 
-def _unjudge(
+def _skip_files(
     cgroups: Iterable[AuditedCgroup], roles: Collection[str], files: Collection[str]
 ) -> list[AuditedCgroup]:
-    """Say that the right values of some files are not known."""
+    """Mark files as unchecked in the cgroups that have one of the given roles."""
     return [
         evolve(cgroup, unchecked={*cgroup.unchecked, *files}) if cgroup.role in roles else cgroup
         for cgroup in cgroups
@@ -348,15 +344,15 @@ def _unjudge(
 def expect_nothing(
     tree: CgroupTree, identities: Mapping[str, Identity], plan: Plan
 ) -> list[AuditedCgroup]:
-    """Compare no values."""
+    """Return a tree's cgroups without expected values, for an unknown configuration."""
     return [
-        _audited(item, identities[item.path].role, None, plan)
+        _parse_cgroup(item, identities[item.path].role, None, plan)
         for item in tree.cgroups
         if item.path != "/"
     ]
 
 
-def _audited(
+def _parse_cgroup(
     item: CgroupFiles, role: str, planned: PlannedCgroup | None, plan: Plan
 ) -> AuditedCgroup:
     return AuditedCgroup(
@@ -369,22 +365,22 @@ def _audited(
             for file, default in _DEFAULT_SIZES.items()
         },
         usage=item.value("memory.current", parse_size),
-        unchecked=() if planned is None else _unjudged(role, planned.files, plan),
+        unchecked=() if planned is None else _unchecked_files(role, planned.files, plan),
         pod=None if planned is None else planned.pod,
         container=None if planned is None else planned.container,
     )
 
 
-def _unjudged(role: str, files: Mapping[str, str], plan: Plan) -> Collection[str]:
-    """Name the files whose right value is not known."""
-    found = set()
+def _unchecked_files(role: str, files: Mapping[str, str], plan: Plan) -> Collection[str]:
+    """Return the files whose expected value depends on missing node facts."""
+    unchecked = set()
     if plan.node.capacity_bytes is None:
         if role == KUBEPODS:
-            found.add("memory.max")
-        # Without a limit memory.high comes from what the node can allocate.
+            unchecked.add("memory.max")
+        # Without a limit, memory.high depends on node allocatable memory.
         if plan.config.throttles and "memory.high" not in files:
-            found.add("memory.high")
+            unchecked.add("memory.high")
     # Without swap it does not matter whether the runtime wrote memory.swap.max.
     if not role.startswith("container:") or not plan.node.swap_bytes:
-        found.add("memory.swap.max")
-    return found
+        unchecked.add("memory.swap.max")
+    return unchecked

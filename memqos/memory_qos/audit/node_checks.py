@@ -1,4 +1,4 @@
-"""An audit's findings about the node: its mount, its kernel, its sums."""
+"""Audit a node's cgroup mount, kernel, cgroup driver and total protection."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedN
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.hierarchy import stray_containers
 from memqos.memory_qos.plan.node_checks import kernel_livelock
+from memqos.quantity import format_bytes
 from memqos.results import Command, Step
 
 
@@ -24,31 +25,46 @@ _REMOUNT = ("mount", "-o", "remount,nsdelegate,memory_recursiveprot", "none")
 
 
 def cgroup_v1(tree: CgroupTree, node_name: str | None) -> Finding:
-    """Return the one finding of a node on cgroup v1."""
+    """Return the finding for a node whose memory controller uses cgroup v1."""
     return Finding(
         code=FindingCode.CGROUP_HYBRID if tree.hybrid else FindingCode.CGROUP_V1,
         severity=Severity.ERROR,
-        message="the memory controller is on cgroup v1, where Memory QoS has no effect",
+        message="The memory controller uses cgroup v1, where Memory QoS has no effect.",
         advice=enable_cgroup_v2(node_name),
     )
 
 
-def environment_findings(node: AuditedNode, found: Iterable[Finding]) -> Iterator[Finding]:
-    """Judge the node.
+def environment_findings(
+    node: AuditedNode, cgroup_findings: Iterable[Finding]
+) -> Iterator[Finding]:
+    """Check the node as a whole, taking the findings about its cgroups into account."""
+    codes = {finding.code for finding in cgroup_findings}
+    yield from _check_driver(node)
+    if livelock := kernel_livelock(node.plan.node, _livelock_severity(node, codes)):
+        yield livelock
+    if FindingCode.INEFFECTIVE_ANCESTOR not in codes:
+        yield from _check_mount_options(node)
+    if node.tree.mglru and any(item.effective_low for item in node.protected.values()):
+        yield Finding(
+            code=FindingCode.LOW_NOT_FLOOR,
+            severity=Severity.INFO,
+            message="The multi-generational LRU is enabled. It respects memory.min, but can "
+            "reclaim below memory.low.",
+            advice=no_action("Rely only on memory.min for memory that must stay resident."),
+        )
+    yield from _check_total(node)
 
-    Args:
-        node: the node.
-        found: what was found of its cgroups.
-    """
-    # Kata's shim leaves empty ones behind.
+
+def _check_driver(node: AuditedNode) -> Iterator[Finding]:
+    # Kata's shim leaves empty cgroups with such names behind.
     strays = stray_containers(cgroup.path for cgroup in node.cgroups if cgroup.usage != 0)
     if strays:
         yield Finding(
             code=FindingCode.CGROUP_MISSING,
             severity=Severity.ERROR,
-            message="containerd does not use kubelet's cgroup driver, systemd: the limits and "
-            f"protection of their pods do not reach {counted(len(strays), 'container')}, such as "
-            f"{next(iter(strays.values()))}",
+            message="kubelet uses the systemd cgroup driver, but containerd does not. Pod limits "
+            f"and protection do not apply to {counted(len(strays), 'container')}, such as "
+            f"{next(iter(strays.values()))}.",
             advice=while_drained(
                 "Use the systemd driver in containerd.",
                 node.plan.node.name,
@@ -56,74 +72,73 @@ def environment_findings(node: AuditedNode, found: Iterable[Finding]) -> Iterato
                 Step("Restart containerd and kubelet."),
             ),
         )
-    codes = {finding.code for finding in found}
-    throttled = codes & {FindingCode.THROTTLED, FindingCode.LIVELOCK_SUSPECTED}
-    finite = any(
-        cgroup.sizes["memory.high"] < MAX
-        or (cgroup.desired or {}).get("memory.high", "max") != "max"
-        for cgroup in node.cgroups
+
+
+def _livelock_severity(node: AuditedNode, codes: set[FindingCode]) -> Severity:
+    if FindingCode.THROTTLED in codes:
+        return Severity.ERROR
+    for cgroup in node.cgroups:
+        expects_high = cgroup.desired and cgroup.desired.get("memory.high", "max") != "max"
+        if expects_high or cgroup.sizes["memory.high"] < MAX:
+            return Severity.WARNING
+    return Severity.INFO
+
+
+def _check_mount_options(node: AuditedNode) -> Iterator[Finding]:
+    has_protection = any(cgroup.sizes[file] for cgroup in node.cgroups for file in PROTECTION)
+    if node.tree.recursive is not False or not has_protection:
+        return
+    message = (
+        "cgroup2 is mounted without memory_recursiveprot, so cgroups do not inherit protection "
+        "from their parent."
     )
-    severity = Severity.WARNING if finite else Severity.INFO
-    livelock = kernel_livelock(node.plan.node, Severity.ERROR if throttled else severity)
-    if livelock is not None:
-        yield livelock
-    protects = any(cgroup.sizes[file] for cgroup in node.cgroups for file in PROTECTION)
-    is_void = FindingCode.INEFFECTIVE_ANCESTOR in codes
-    if node.tree.recursive is False and protects and not is_void:
-        relying = [cgroup.path for cgroup in node.cgroups if _relies_on_parent(cgroup, node)]
-        yield Finding(
-            code=FindingCode.RECURSIVEPROT_MISSING,
-            severity=Severity.WARNING if relying else Severity.INFO,
-            message="cgroup2 is mounted without memory_recursiveprot: a cgroup without a value "
-            "of its own gets no protection from its parent"
-            + (f", as below {relying[0]} and {len(relying) - 1} more" if relying else ""),
-            advice=workaround(
-                "Set the mount option until the next reboot.",
-                Step(command=Command((*_REMOUNT, node.tree.mount), needs_root=True)),
-            ),
-        )
-    if node.tree.mglru and any(item.effective_low for item in node.protected.values()):
-        yield Finding(
-            code=FindingCode.LOW_NOT_FLOOR,
-            severity=Severity.INFO,
-            message="the multi-generational LRU is on: it respects memory.min, but can reclaim "
-            "below memory.low",
-            advice=no_action("Rely only on memory.min for memory that must stay resident."),
-        )
-    yield from _promised(node)
+    affected = [cgroup.path for cgroup in node.cgroups if _has_unprotected_children(cgroup, node)]
+    if affected:
+        message += f" This affects {counted(len(affected), 'cgroup')}, such as {affected[0]}."
+    yield Finding(
+        code=FindingCode.RECURSIVEPROT_MISSING,
+        severity=Severity.WARNING if affected else Severity.INFO,
+        message=message,
+        advice=workaround(
+            "Set the mount option until the next reboot.",
+            Step(command=Command((*_REMOUNT, node.tree.mount), needs_root=True)),
+        ),
+    )
 
 
-def _promised(node: AuditedNode) -> Iterator[Finding]:
-    """Compare all hard protection with the machine."""
+def _check_total(node: AuditedNode) -> Iterator[Finding]:
+    """Check that the top-level cgroups do not protect more memory than the node has."""
     capacity = node.plan.node.capacity_bytes
-    tops = node.children.get("/", [])
-    promised = node.claims["/", "memory.min"]
-    if capacity is not None and promised > capacity:
-        largest = max(tops, key=lambda cgroup: cgroup.sizes["memory.min"])
-        fits = max(0, largest.sizes["memory.min"] - (promised - capacity))
+    top_level = node.children.get("/", [])
+    total = node.claims["/", "memory.min"]
+    if capacity is not None and total > capacity:
+        largest = max(top_level, key=lambda cgroup: cgroup.sizes["memory.min"])
+        reduced = max(0, largest.sizes["memory.min"] - (total - capacity))
         yield Finding(
             code=FindingCode.PROTECTION_EXCEEDS_ALLOCATABLE,
             severity=Severity.ERROR,
             file="memory.min",
             expected=str(capacity),
-            actual=str(promised),
-            message=f"the top-level cgroups' memory.min is {promised} bytes together, more than "
-            f"the {capacity} the machine has",
+            actual=str(total),
+            message=f"memory.min of the top-level cgroups totals {format_bytes(total)}, but the "
+            f"node has only {format_bytes(capacity)}.",
             advice=workaround(
                 "Lower the largest value until you can reduce reservations or move pods.",
-                write_file(node.file(largest.path, "memory.min"), fits),
+                write_file(node.file(largest.path, "memory.min"), reduced),
             ),
         )
 
 
-def _relies_on_parent(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
-    """Return whether all that a pod or container uses is in children without values of their own.
+def _has_unprotected_children(cgroup: AuditedCgroup, node: AuditedNode) -> bool:
+    """Return whether a pod or container is protected, but none of its children is.
 
-    crun's ``container`` below its scope is such, and containers older than the policy.
+    This happens with crun's nested ``container`` cgroup, and with containers that started before
+    the policy was set.
     """
     if cgroup.kind not in ("pod", "container"):
         return False
-    inner = node.children.get(cgroup.path, [])
-    return any(child.usage for child in inner) and any(
-        cgroup.sizes[file] and not any(child.sizes[file] for child in inner) for file in PROTECTION
+    children = node.children.get(cgroup.path, [])
+    return any(child.usage for child in children) and any(
+        cgroup.sizes[file] and not any(child.sizes[file] for child in children)
+        for file in PROTECTION
     )

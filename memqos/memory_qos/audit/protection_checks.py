@@ -1,10 +1,9 @@
-"""An audit's findings about protection and limits: what the values there are worth."""
+"""Find ineffective, overcommitted and contradictory protection in a cgroup tree."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from memqos._util import counted
 from memqos.cgroup import MAX
 from memqos.memory_qos.advice import fix, no_action, workaround, write_file
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
@@ -17,36 +16,32 @@ from memqos.results import Advice
 
 
 def protection_findings(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
-    """Judge the values that a cgroup has, whoever wrote them."""
-    yield from _ineffective(cgroup, node)
-    yield from _order(cgroup, node)
-    yield from _min_equals_max(cgroup, node)
-    yield from _overcommit(cgroup, node)
-    yield from _leak(cgroup, node)
+    """Check a cgroup's actual protection and limits, regardless of who set them."""
+    yield from _check_effective(cgroup, node)
+    yield from _check_high(cgroup, node)
+    yield from _check_min_equals_max(cgroup, node)
+    yield from _check_overcommit(cgroup, node)
+    yield from _check_allocatable(cgroup, node)
+    yield from _check_leak(cgroup, node)
 
 
-def _ineffective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
-    item = node.protected[cgroup.path]
+def _check_effective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
+    protection = node.protected[cgroup.path]
     page_size = node.plan.node.page_size
     for file in PROTECTION:
-        # Where nothing is known to be desired, only a value that is worth nothing is reported.
+        # Without an expected value, report only protection that has no effect at all.
         unplanned = (cgroup.desired is None or file in cgroup.unchecked) and cgroup.role != ""
-        wanted = "?" if unplanned else (cgroup.desired or {}).get(file, "0")
+        is_expected = cgroup.desired and cgroup.desired.get(file, "0") not in ("0", "max")
         setting = cgroup.sizes[file] // page_size * page_size
-        if wanted in ("0", "max") or not setting:
+        if not setting or not (unplanned or is_expected):
             continue
         is_min = file == "memory.min"
-        effective = item.effective_min if is_min else item.effective_low
-        claim = item.claimed_min if is_min else item.claimed_low
+        effective = protection.effective_min if is_min else protection.effective_low
+        claim = protection.claimed_min if is_min else protection.claimed_low
         if effective is None or effective >= claim or (unplanned and effective):
             continue
-        ancestor = cgroup.parent
-        # Up to the first one that is too small for this claim alone, or has nothing itself.
-        while ancestor in node.known and node.known[ancestor].sizes[file] >= claim:
-            ancestor = node.known[ancestor].parent
-        if ancestor not in node.known:  # each is large enough, but its siblings claim as well
-            ancestor = cgroup.parent
-        above = node.known.get(ancestor)
+        ancestor = _limiting_ancestor(cgroup, file, claim, node)
+        available = node.by_path[ancestor].sizes[file] if ancestor in node.by_path else 0
         yield Finding(
             code=FindingCode.INEFFECTIVE_ANCESTOR,
             severity=Severity.ERROR,
@@ -57,14 +52,24 @@ def _ineffective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
             ancestor=ancestor,
             message=f"{file} ({format_bytes(setting)}) protects {format_bytes(effective)} "
             f"instead of {format_bytes(claim)}, because {ancestor} has "
-            f"{format_bytes(above.sizes[file] if above else 0)}.",
+            f"{format_bytes(available)}.",
             advice=_protect_parent(ancestor, file, node),
         )
 
 
+def _limiting_ancestor(cgroup: AuditedCgroup, file: str, claim: int, node: AuditedNode) -> str:
+    """Return the nearest ancestor whose protection is smaller than a claim, or else the parent."""
+    path = cgroup.parent
+    while ancestor := node.by_path.get(path):
+        if ancestor.sizes[file] < claim:
+            return path
+        path = ancestor.parent
+    return cgroup.parent
+
+
 def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
     """Advise raising a cgroup's protection to the sum of its children's."""
-    cgroup = node.known.get(path)
+    cgroup = node.by_path.get(path)
     role = "" if cgroup is None else cgroup.role
     if role in (KUBEPODS, BURSTABLE) and not node.has_config:
         return fix(
@@ -79,23 +84,23 @@ def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
         cause = "kubelet does so when the pod is recreated."
     else:
         cause = "kubelet does not manage it."
-    steps = (write_file(target, size) for target, size in _missing(path, file, node))
+    steps = (write_file(target, size) for target, size in _required_writes(path, file, node))
     return workaround(f"Protect the parent cgroup. {cause}", *steps)
 
 
-def _missing(path: str, file: str, node: AuditedNode) -> Iterator[tuple[str, int]]:
-    """Return what to write, also into ancestors that have too little for it."""
+def _required_writes(path: str, file: str, node: AuditedNode) -> Iterator[tuple[str, int]]:
+    """Yield the files and sizes to write, from a cgroup up to its last underprotected ancestor."""
     needed = node.claims[path, file]
     yield node.file(path, file), needed
-    while (cgroup := node.known.get(path)) and cgroup.parent in node.known:
+    while (cgroup := node.by_path.get(path)) and cgroup.parent in node.by_path:
         needed += node.claims[cgroup.parent, file] - cgroup.sizes[file]
         path = cgroup.parent
-        if path == "/" or node.known[path].sizes[file] >= needed:
+        if path == "/" or node.by_path[path].sizes[file] >= needed:
             break
         yield node.file(path, file), needed
 
 
-def _order(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
+def _check_high(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     """Compare a cgroup's memory.high with its protection and its limit."""
     if cgroup.is_stale("memory.high"):
         return
@@ -109,8 +114,8 @@ def _order(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
             path=cgroup.path,
             file="memory.high",
             actual=str(high),
-            message=f"memory.high {high} is not below memory.max {limit}: nothing is throttled "
-            "before the limit",
+            message=f"memory.high ({format_bytes(high)}) has no effect because it is not below "
+            f"memory.max ({format_bytes(limit)}).",
             advice=no_action("Throttling requires a memoryThrottlingFactor below 1."),
         )
     if high < protected:
@@ -120,12 +125,13 @@ def _order(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
             path=cgroup.path,
             file="memory.high",
             actual=str(high),
-            message=f"memory.high {high} throttles inside the protected {protected} bytes",
+            message=f"memory.high ({format_bytes(high)}) throttles the cgroup before it can use "
+            f"its protected memory ({format_bytes(protected)}).",
             advice=workaround("Remove memory.high.", write_file(high_file, "max")),
         )
 
 
-def _min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
+def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     """Check whether reclaim at a limit finds all memory protected, including page cache.
 
     A cgroup's own memory.min does not apply at its own limit; its children's does. Without known
@@ -135,7 +141,7 @@ def _min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Findin
     is_filled = _is_filled_by_children(cgroup, node)
     if not is_filled and not 0 < minimum == limit < MAX:
         return
-    parent = node.known.get(cgroup.parent)
+    parent = node.by_path.get(cgroup.parent)
     if (
         parent is not None
         and parent.kind in ("pod", "container")
@@ -196,53 +202,57 @@ def _burstable_effects(node: AuditedNode) -> Iterator[str]:
         yield "The pod gets a memory.high and can be throttled."
 
 
-def _overcommit(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
+def _check_overcommit(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     for file in PROTECTION:
-        own, children = cgroup.sizes[file], node.claims[cgroup.path, file]
-        if own and children > own and not cgroup.is_stale(file):
+        setting = cgroup.sizes[file]
+        claimed = node.claims[cgroup.path, file]
+        if setting and claimed > setting and not cgroup.is_stale(file):
             yield Finding(
                 code=FindingCode.PROTECTION_OVERCOMMIT,
                 severity=Severity.WARNING,
                 path=cgroup.path,
                 file=file,
-                expected=str(children),
-                actual=str(own),
-                message=f"it has {own} bytes of {file}, and "
-                f"{counted(len(node.children[cgroup.path]), 'cgroup')} directly below it "
-                f"{children} together: each gets only its share",
+                expected=str(claimed),
+                actual=str(setting),
+                message=f"{file} is {format_bytes(setting)}, but the child cgroups claim "
+                f"{format_bytes(claimed)}. Each child gets only a proportional share.",
                 advice=_protect_parent(cgroup.path, file, node),
             )
+
+
+def _check_allocatable(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     allocatable = node.plan.allocatable
     if cgroup.role != KUBEPODS or allocatable.absolute is None or allocatable.status is None:
         return
-    own = cgroup.sizes["memory.min"]
-    if own > min(allocatable.absolute, allocatable.status):
-        over = own > allocatable.absolute
-        limit = allocatable.absolute if over else allocatable.status
+    setting = cgroup.sizes["memory.min"]
+    if setting > min(allocatable.absolute, allocatable.status):
+        exceeds_absolute = setting > allocatable.absolute
+        limit = allocatable.absolute if exceeds_absolute else allocatable.status
         yield Finding(
             code=FindingCode.PROTECTION_EXCEEDS_ALLOCATABLE,
-            severity=Severity.ERROR if over else Severity.WARNING,
+            severity=Severity.ERROR if exceeds_absolute else Severity.WARNING,
             path=cgroup.path,
             file="memory.min",
             expected=str(limit),
-            actual=str(own),
-            message=f"memory.min {own} is more than the {limit} bytes allocatable",
+            actual=str(setting),
+            message=f"memory.min ({format_bytes(setting)}) exceeds node allocatable memory "
+            f"({format_bytes(limit)}).",
             advice=fix("Move pods to other nodes, or lower their requests."),
         )
 
 
-def _leak(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
+def _check_leak(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     if cgroup.role not in (BURSTABLE, BESTEFFORT) or cgroup.usage is None:
         return
-    item = node.protected[cgroup.path]
-    effective = item.effective_min or 0
-    if effective > item.claimed_min:
+    protection = node.protected[cgroup.path]
+    effective = protection.effective_min or 0
+    if effective > protection.claimed_min:
         yield Finding(
             code=FindingCode.PROTECTION_LEAK,
             severity=Severity.INFO,
             path=cgroup.path,
             file="memory.min",
-            expected=str(item.claimed_min),
+            expected=str(protection.claimed_min),
             actual=str(effective),
             message=f"memory_recursiveprot gives this cgroup {format_bytes(effective)} of hard "
             "protection that its siblings do not use.",

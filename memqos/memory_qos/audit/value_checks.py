@@ -1,4 +1,4 @@
-"""An audit's findings about values: what kubelet writes against what is there."""
+"""Compare actual cgroup values with the values that kubelet writes."""
 
 from __future__ import annotations
 
@@ -94,7 +94,9 @@ def _wrong_value(
     cgroup: AuditedCgroup, file: str, expected: str, actual: str, node: AuditedNode
 ) -> Finding:
     is_default = actual == KERNEL_DEFAULTS[file]
-    shown = f"the kernel's default, {actual}" if is_default else actual
+    expected_text, actual_text = _format_difference(file, expected, actual)
+    if is_default:
+        actual_text += " (the kernel's default)"
     return Finding(
         code=FindingCode.VALUE_MISSING if is_default else FindingCode.VALUE_DIFFERS,
         severity=Severity.ERROR,
@@ -102,9 +104,17 @@ def _wrong_value(
         file=file,
         expected=expected,
         actual=actual,
-        message=f"{file} should be {expected} and is {shown}.",
+        message=f"{file} is {actual_text}, but should be {expected_text}.",
         advice=_correct_value(cgroup, file, expected, node),
     )
+
+
+def _format_difference(file: str, *values: str) -> tuple[str, ...]:
+    """Format sizes as quantities, unless rounding would make them look equal."""
+    if file not in SIZES:
+        return values
+    texts = tuple(value if value == "max" else format_bytes(parse_size(value)) for value in values)
+    return texts if len(set(texts)) == len(texts) else values
 
 
 def _correct_value(cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode) -> Advice:

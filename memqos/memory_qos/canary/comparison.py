@@ -65,7 +65,7 @@ class ContainerRates:
 
 @frozen(kw_only=True)
 class ContainerComparison:
-    """One container of a workload in both windows, with the reasons that it is not comparable."""
+    """A container's rates in both windows. `caveats` lists any reasons not to compare them."""
 
     workload: str
     container: str

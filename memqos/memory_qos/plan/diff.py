@@ -1,7 +1,6 @@
-"""What stays behind: cgroup files after a kubelet restart, a roll-back, a resize.
+"""Compare two plans, and find the values that stay stale after a configuration change.
 
-A plan says what kubelet writes; this says when. Files of running pods and containers change only
-where kubelet or the runtime writes them again.
+Running pods and containers keep their values until kubelet or the runtime writes them again.
 """
 
 from __future__ import annotations
@@ -9,27 +8,30 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from memqos._util import counted
+from memqos._util import counted, parse_int
 from memqos.cgroup import MOUNT
 from memqos.memory_qos.advice import configure, fix, while_drained, write_file
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import KERNEL_DEFAULTS, Plan, PlanChange
 from memqos.memory_qos.updates import When, describe_event, update_event
+from memqos.quantity import format_bytes
 from memqos.results import Advice, Step
 
 
 def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
-    """Compare a node whose pods were all started under one plan with the kubelet of another."""
-    now, then = ({cgroup.role: cgroup for cgroup in plan.cgroups} for plan in (old, new))
+    """List the files that change when kubelet restarts with a new plan under running pods."""
+    current = {cgroup.role: cgroup for cgroup in old.cgroups}
+    proposed = {cgroup.role: cgroup for cgroup in new.cgroups}
     changes = []
-    for role, cgroup in {**now, **then}.items():
-        written, planned = (of[role].files if role in of else {} for of in (now, then))
+    for role, cgroup in {**current, **proposed}.items():
+        written = current[role].files if role in current else {}
+        planned = proposed[role].files if role in proposed else {}
         for file, default in KERNEL_DEFAULTS.items():
-            # What a plan writes counts as managed, and only that can be compared.
+            # The value of a file that neither plan writes is unknown.
             if file not in written and file not in planned:
                 continue
-            before = written.get(file, default) if role in now else None
-            after = planned.get(file, default) if role in then else None
+            before = written.get(file, default) if role in current else None
+            after = planned.get(file, default) if role in proposed else None
             if before == after:
                 continue
             when = update_event(
@@ -45,7 +47,7 @@ def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
 
 
 def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding]:
-    """Yield what a change of configuration or version leaves behind on a running node."""
+    """Report the values that a new configuration or version drops, delays or leaves stale."""
     was_default = old.config.throttles and old.config.kubelet.memory_throttling_factor is None
     if was_default and new.config.enabled and not new.config.throttles:
         yield _warning(
@@ -93,9 +95,10 @@ def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iter
 
 
 def _stale_protection(change: PlanChange) -> Finding:
+    size = format_bytes(parse_int(change.before or "0"))
     return _warning(
         FindingCode.STALE_PROTECTION,
-        f"{change.path} keeps {change.file}={change.before}, because kubelet does not reset it.",
+        f"{change.path} keeps {change.file}={size}, because kubelet does not reset it.",
         fix(
             "Reset the value after kubelet has restarted.",
             write_file(f"{MOUNT}/{change.path}/{change.file}", change.after or 0),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
+from memqos._util import parse_int
 from memqos.kubelet.config import smaller_reservations
 from memqos.kubelet.reservations import reserved_hugepages, without_reservation
 from memqos.kubelet.validation import memory_manager_errors
@@ -29,7 +30,7 @@ from memqos.results import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step
 from memqos.versions import Feature, kubelet_has
 
 
-# Gates that add cgroups or amounts which memqos does not plan; alpha and off.
+# Alpha feature gates whose cgroups and values are not modeled.
 _NOT_PLANNED = ("QOSReserved", DRA_GATE, "NodeSystemPartition")
 _FIRST_KERNEL = (5, 9)  # memory.high can livelock before it (kernel commit b3ff92916af3)
 
@@ -56,10 +57,10 @@ def startup_errors(plan: Plan) -> Iterator[Finding]:
     """Yield the reasons why kubelet does not start on this node."""
     yield from _config_errors(plan)
     minor_version = plan.config.minor_version
-    fails = plan.config.kubelet.fail_cgroup_v1
-    if plan.node.cgroup_version == 1 and (
-        kubelet_has(minor_version, Feature.FAIL_CGROUP_V1) if fails is None else fails
-    ):
+    requires_v2 = plan.config.kubelet.fail_cgroup_v1
+    if requires_v2 is None:
+        requires_v2 = kubelet_has(minor_version, Feature.FAIL_CGROUP_V1)
+    if plan.node.cgroup_version == 1 and requires_v2:
         yield _finding(
             FindingCode.CGROUP_V1_REFUSED,
             Severity.ERROR,
@@ -80,7 +81,9 @@ def startup_errors(plan: Plan) -> Iterator[Finding]:
             Severity.ERROR,
             f"kubelet refuses to start: {format_bytes(reservation)} is reserved, but the node "
             f"has {format_bytes(capacity)}.",
-            configure("Reserve less.", **smaller_reservations(plan.config.kubelet, capacity)),
+            configure(
+                "Lower the reservations.", **smaller_reservations(plan.config.kubelet, capacity)
+            ),
         )
     if plan.driver is not Driver.SYSTEMD:
         return
@@ -290,7 +293,7 @@ def _check_reserved_cgroup(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Findin
         f"kubelet stops managing the memory of {cgroup.path}, and does not reset its values.",
         enforceNodeAllocatable=_enforced_without(plan, cgroup.role, f"{cgroup.role}-compressible"),
     )
-    limit = cgroup.files["memory.max"]
+    limit = format_bytes(parse_int(cgroup.files["memory.max"]))
     if "memory.min" not in cgroup.files:
         yield _finding(
             FindingCode.RESERVED_LIMITED,

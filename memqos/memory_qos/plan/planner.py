@@ -1,4 +1,4 @@
-"""Planning a node's cgroups, and comparing two plans."""
+"""Plan a node's cgroups, and compare two plans."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def plan_cgroups(
 def validate_and_calculate(
     config: MemoryQOSConfig, node: NodeFacts, pods: Iterable[Pod], driver: Driver
 ) -> Plan:
-    """Plan the files without checking them, or report why kubelet does not start."""
+    """Calculate the cgroup values, or return a plan that lists only kubelet's startup errors."""
     # A rejected value, such as an infinite factor, must not reach the formulas for pods.
     empty = plan_files(config, node, (), driver)
     if reasons := tuple(startup_errors(empty)):
@@ -133,25 +133,25 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
         yield SkippedCheck("node-totals", MissingInput.POD_PLACEMENT)
 
 
-def compare_plans(now: Plan, then: Plan) -> Plan:
-    """Say what changes, and when, on a node that runs under one plan and gets another.
+def compare_plans(current: Plan, proposed: Plan) -> Plan:
+    """Determine which values change, and when, if a running node switches to a new plan.
 
     Args:
-        now: the plan under which every running pod was started.
-        then: the plan of the kubelet that starts next, for the same pods.
+        current: The plan under which the running pods were started.
+        proposed: The plan for the same pods with a new configuration or kubelet version.
 
     Returns:
-        The second plan with its `changes`, and with what they leave behind before its own
-        findings. Where kubelet refuses either configuration, there are no changes.
+        The proposed plan with `changes` set, and with findings about stale values added.
+        `changes` is None if kubelet rejects either configuration.
     """
-    if not now.kubelet_starts:
-        reasons = tuple(
-            evolve(item, message=f"the configuration to compare with: {item.message}")
-            for item in now.findings
+    if not current.kubelet_starts:
+        errors = tuple(
+            evolve(finding, message=f"With the current configuration, {finding.message}")
+            for finding in current.findings
         )
-        return evolve(then, findings=(*reasons, *then.findings))
-    if not then.kubelet_starts:
-        return then
-    changes = changes_between(now, then)
-    found = change_findings(now, then, changes)
-    return evolve(then, changes=changes, findings=(*found, *then.findings))
+        return evolve(proposed, findings=(*errors, *proposed.findings))
+    if not proposed.kubelet_starts:
+        return proposed
+    changes = changes_between(current, proposed)
+    findings = (*change_findings(current, proposed, changes), *proposed.findings)
+    return evolve(proposed, changes=changes, findings=findings)

@@ -1,9 +1,8 @@
-"""The reservation policies side by side: what each protects on a node with its pods."""
+"""Compare how much memory each reservation policy protects on a node."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple
 
 from attrs import evolve, frozen
 
@@ -29,26 +28,27 @@ from memqos.versions import (
 )
 
 
-_ROOMS = {
+_CLASS_PATHS = {
     QOSClass.GUARANTEED: "/kubepods",
     QOSClass.BURSTABLE: "/kubepods/burstable",
     QOSClass.BEST_EFFORT: "/kubepods/besteffort",
 }
-_PATHS = {
-    KUBEPODS: _ROOMS[QOSClass.GUARANTEED],
-    BURSTABLE: _ROOMS[QOSClass.BURSTABLE],
-    BESTEFFORT: _ROOMS[QOSClass.BEST_EFFORT],
+_ROLE_PATHS = {
+    KUBEPODS: _CLASS_PATHS[QOSClass.GUARANTEED],
+    BURSTABLE: _CLASS_PATHS[QOSClass.BURSTABLE],
+    BESTEFFORT: _CLASS_PATHS[QOSClass.BEST_EFFORT],
 }
 
 
-class Share(NamedTuple):
-    """What a policy protects for the pods of one class, or for a reserved cgroup; bytes.
+@frozen
+class ProtectedShare:
+    """The memory that a policy protects for one QoS class or reserved cgroup.
 
     Attributes:
-        owner: the QoS class, or the role of the reserved cgroup.
-        used_bytes: what they use.
-        hard_bytes: what the kernel never takes back, however short the node is.
-        soft_bytes: what it takes back only when there is nothing else.
+        owner: The QoS class, or the role of the reserved cgroup.
+        used_bytes: The memory in use.
+        hard_bytes: The part that the kernel never reclaims.
+        soft_bytes: The part that the kernel reclaims only after all unprotected memory.
     """
 
     owner: str
@@ -59,36 +59,35 @@ class Share(NamedTuple):
 
 @frozen(kw_only=True)
 class PolicyEffect:
-    """What one policy does.
+    """The memory that one reservation policy protects.
 
     Attributes:
-        policy: value of ``memoryReservationPolicy``.
-        needs_upgrade: this kubelet version lacks it; the rules of a later one are shown.
-        shares: who is protected.
+        policy: The value of ``memoryReservationPolicy``.
+        needs_upgrade: Whether the policy requires a later kubelet, whose rules were then used.
+        shares: The protection for each QoS class and reserved cgroup.
     """
 
     policy: str
     needs_upgrade: bool
-    shares: tuple[Share, ...]
+    shares: tuple[ProtectedShare, ...]
 
     @property
     def hard_bytes(self) -> int:
-        """What the kernel can never take back."""
+        """The total memory that the kernel never reclaims."""
         return sum(share.hard_bytes for share in self.shares)
 
 
 @frozen(kw_only=True)
 class PolicyComparison:
-    """The policies side by side.
+    """The result of `compare_policies`.
 
     Attributes:
-        minor_version: NN of kubelet 1.NN.
-        effects: one for each policy.
-        throttled: containers, and pods with pod-level resources, that use more than their
-            memory.high; the same under each policy.
-        startup_errors: why kubelet does not start; there is nothing else then.
-        notes: assumptions, and why no policy protects anything.
-        skipped: the checks that lacked their input.
+        minor_version: The kubelet minor version.
+        effects: One entry per policy. Empty if kubelet does not start.
+        throttled: The containers and pods whose usage exceeds memory.high, under any policy.
+        startup_errors: The reasons why kubelet does not start.
+        notes: Assumptions, and conditions that make protection ineffective.
+        skipped: The checks that lacked their input.
     """
 
     minor_version: int
@@ -108,19 +107,19 @@ def compare_policies(
     usage: Mapping[str, int] | None = None,
     recursive: bool = True,
 ) -> PolicyComparison:
-    """Work out what each ``memoryReservationPolicy`` protects when the node runs short of memory.
+    """Calculate the memory that each ``memoryReservationPolicy`` protects under node pressure.
 
     Args:
-        kubelet: its configuration; the gate MemoryQoS counts as on.
-        node: what is known of the node.
-        pods: those that run there.
+        kubelet: The kubelet configuration. The MemoryQoS gate is treated as enabled.
+        node: Facts about the node.
+        pods: The pods on the node.
         kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37.
-        usage: what each pod and container uses in bytes, by UID and by container id. None where it
-            is not known: each container uses its limit then, or else its request.
-        recursive: the mount option memory_recursiveprot.
+        usage: Memory usage in bytes, by pod UID and by container ID. By default, each container
+            is assumed to use its limit, or its request if it has no limit.
+        recursive: Whether the mount option memory_recursiveprot is set.
 
     Raises:
-        InputError: this kubelet has no such policies.
+        InputError: The kubelet version has no reservation policies.
     """
     known_version = known_minor_version(kubelet_version, node)
     minor_version = known_version or DEFAULT_KUBELET
@@ -137,7 +136,9 @@ def compare_policies(
         return PolicyComparison(
             minor_version=minor_version, startup_errors=tiered.findings, skipped=tiered.skipped
         )
-    void = [item for item in tiered.findings if item.code is FindingCode.CGROUP_ROOT_UNPROTECTED]
+    root_findings = [
+        item for item in tiered.findings if item.code is FindingCode.CGROUP_ROOT_UNPROTECTED
+    ]
     used = _assumed_usage(tiered) if usage is None else _measured_usage(pods, usage)
     effects = []
     for policy in Policy:
@@ -147,7 +148,7 @@ def compare_policies(
         version = first_kubelet(Feature.HARD_AND_SOFT) if needs_upgrade else minor_version
         config = evolve(tiered.config, policy=policy, minor_version=version)
         cgroups = plan_files(config, node, pods, tiered.driver).cgroups
-        if void:  # Pods cannot be protected more than kubepods is.
+        if root_findings:  # Pods cannot be protected more than kubepods is.
             cgroups = tuple(map(_unprotect_kubepods, cgroups))
         shares = _shares(cgroups, used, recursive=recursive, page_size=node.page_size)
         effects.append(
@@ -163,22 +164,22 @@ def compare_policies(
         effects=tuple(effects),
         throttled=tuple(throttled),
         skipped=tuple(item for item in tiered.skipped if item.needs is MissingInput.NODE_CAPACITY),
-        notes=(*tiered.config.warnings, *(item.message for item in void)),
+        notes=(*tiered.config.warnings, *(item.message for item in root_findings)),
     )
 
 
 def _measured_usage(pods: Iterable[Pod], usage: Mapping[str, int]) -> Mapping[str, int]:
-    """Return what pods and containers use, by role; those without a cgroup use nothing."""
-    found = {}
+    """Return the usage of pods and containers by role. A missing cgroup counts as 0."""
+    by_role = {}
     for pod in pods:
-        found[f"pod:{pod.path}"] = usage.get(pod.uid or "", 0)
+        by_role[f"pod:{pod.path}"] = usage.get(pod.uid or "", 0)
         for name, identifier in pod.container_ids:
-            found[f"container:{pod.path}/{name}"] = usage.get(identifier, 0)
-    return found
+            by_role[f"container:{pod.path}/{name}"] = usage.get(identifier, 0)
+    return by_role
 
 
 def _assumed_usage(tiered: Plan) -> Mapping[str, int]:
-    """Let everybody use the limit, or without one the request."""
+    """Assume that each pod and container uses its limit, or its request if it has no limit."""
     return {
         cgroup.role: parse_int(cgroup.files.get("memory.max") or str(_request(cgroup)))
         for cgroup in tiered.cgroups
@@ -187,36 +188,35 @@ def _assumed_usage(tiered: Plan) -> Mapping[str, int]:
 
 
 def _request(cgroup: PlannedCgroup) -> int:
-    """Return what a plan with TieredReservation protects, hard or soft; it is the request."""
+    """Return the memory request of a cgroup that was planned with TieredReservation."""
     return max(parse_int(cgroup.files.get(file, "0")) for file in ("memory.min", "memory.low"))
 
 
 def _unprotect_kubepods(cgroup: PlannedCgroup) -> PlannedCgroup:
-    return cgroup._replace(files={}) if cgroup.role == KUBEPODS else cgroup
+    return evolve(cgroup, files={}) if cgroup.role == KUBEPODS else cgroup
 
 
 def _shares(
     cgroups: Iterable[PlannedCgroup], used: Mapping[str, int], *, recursive: bool, page_size: int
-) -> tuple[Share, ...]:
-    """Sum up by class what the kernel leaves the pods when the whole node is short."""
+) -> tuple[ProtectedShare, ...]:
+    """Add up the effective protection under node pressure by QoS class and reserved cgroup."""
     owners: dict[str, str] = {}
     memory = []
     for number, cgroup in enumerate(cgroups):
         if cgroup.container is not None:
             continue
-        path = _PATHS.get(cgroup.role, f"/{cgroup.role}")
+        path = _ROLE_PATHS.get(cgroup.role, f"/{cgroup.role}")
         usage = parse_int(cgroup.files.get("memory.max", "0"))
         if cgroup.qos is not None:
-            path, usage = f"{_ROOMS[cgroup.qos]}/{number}", used.get(cgroup.role, 0)
-        if cgroup.role in _PATHS:
-            usage = 0  # the sum of what is in it
+            path, usage = f"{_CLASS_PATHS[cgroup.qos]}/{number}", used.get(cgroup.role, 0)
+        if cgroup.role in _ROLE_PATHS:
+            usage = 0  # protect() raises it to the sum of the children.
         else:
             owners[path] = cgroup.qos or cgroup.role
-        low, hard = (
-            parse_int(cgroup.files.get(file, "0")) for file in ("memory.low", "memory.min")
-        )
-        memory.append(CgroupMemory(path, usage, hard, low))
-    sums: dict[str, Share] = {}
+        minimum = parse_int(cgroup.files.get("memory.min", "0"))
+        low = parse_int(cgroup.files.get("memory.low", "0"))
+        memory.append(CgroupMemory(path, usage, minimum, low))
+    sums: dict[str, ProtectedShare] = {}
     for item in protect(memory, recursive=recursive, page_size=page_size):
         owner = owners.get(item.cgroup.path)
         if owner is None:
@@ -224,8 +224,8 @@ def _shares(
         usage = item.cgroup.usage or 0
         hard = min(usage, item.effective_min or 0)
         soft = max(0, min(usage, item.effective_low or 0) - hard)
-        before = sums.get(owner, Share(owner, 0, 0, 0))
-        sums[owner] = Share(
+        before = sums.get(owner, ProtectedShare(owner, 0, 0, 0))
+        sums[owner] = ProtectedShare(
             owner, before.used_bytes + usage, before.hard_bytes + hard, before.soft_bytes + soft
         )
     order = [*QOSClass, *sums]

@@ -23,7 +23,7 @@ SideEffectCache = dict[tuple[Pod, Pod], tuple[str, ...]]
 def with_side_effects(
     advice: Advice, plan: Plan, pod: Pod, cache: SideEffectCache | None = None
 ) -> Advice:
-    """Add to the advice what else changes when its edit is applied to the pod.
+    """Return the advice with the side effects of its manifest edit added.
 
     With a `cache`, pods that differ only in their names are planned once.
     """
@@ -38,7 +38,7 @@ def with_side_effects(
 
 
 def guaranteed_losses(kubelet: KubeletConfig) -> Iterator[str]:
-    """Describe what a pod loses with its Guaranteed class: the static policies skip it."""
+    """Describe the CPU and NUMA pinning that a pod loses when it is no longer Guaranteed."""
     if kubelet.memory_manager_policy == "Static":
         yield "The pod loses its NUMA memory pinning (memoryManagerPolicy: Static)."
     if kubelet.cpu_manager_policy == "static":

@@ -36,7 +36,9 @@ def test_plan_takes_pods_and_node_from_plain_data(config: Any, manifests: Any) -
 
 
 def test_plan_notes_a_misspelled_field() -> None:
-    assert "memoryThrotlingFactor" in plan_cgroups({"memoryThrotlingFactor": 0.5}).notes[0]
+    assert (
+        "memoryThrotlingFactor" in plan_cgroups(CONFIG | {"memoryThrotlingFactor": 0.5}).notes[0]
+    )
 
 
 def test_plan_rejects_manifests_with_two_nodes() -> None:

@@ -47,7 +47,7 @@ def comparison_text(found: PolicyComparison, capacity_bytes: int | None, *, meas
         (
             "" if number else f"{effect.policy}{suffix if effect.needs_upgrade else ''}",
             share.owner,
-            *map(_size, share[1:]),
+            *map(_size, (share.used_bytes, share.hard_bytes, share.soft_bytes)),
         )
         for effect in found.effects
         for number, share in enumerate(effect.shares)

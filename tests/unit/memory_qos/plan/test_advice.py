@@ -32,7 +32,7 @@ SET = "systemctl set-property --runtime "
     [
         ("kubepods.slice/memory.low", 0, f"{SET}kubepods.slice MemoryLow=0"),
         ("a.slice/a-b.slice/c-1.scope/memory.high", "max", f"{SET}c-1.scope MemoryHigh=infinity"),
-        # no unit, a file that is no property, and a unit of another systemd
+        # not a unit, not a unit property, and a unit of a nested systemd
         ("kubepods/burstable/memory.low", 0, None),
         ("kubepods.slice/memory.oom.group", 1, None),
         ("system.slice/docker-1.scope/kubepods.slice/memory.low", 0, None),
@@ -103,7 +103,7 @@ def run(words: list[str], inputs: dict[str, Any]) -> None:
     containers = inputs["pods"][0]["spec"]["containers"]
     for container, change in zip(containers, patch["spec"]["containers"], strict=True):
         container.update(change)
-    inputs["pods"][0]["status"] = {}  # as kubelet has nothing to do any more
+    inputs["pods"][0]["status"] = {}  # kubelet clears the resize condition.
 
 
 def plan_of(settings: Any, inputs: Mapping[str, Any]) -> Plan:
