@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from memqos.memory_manager.allocation import Allocation, Holding, summarize_allocation
     from memqos.memory_manager.config import DriftAssumption
     from memqos.memory_manager.drift import DriftResult, compare_drift
+    from memqos.memory_manager.drift_cause import explain_drift
     from memqos.memory_manager.fleet.report import DriftReport, report_drift
     from memqos.memory_manager.fleet.results import NodeFailure, NodeResult, node_result, what_if
     from memqos.memory_manager.iomem import KernelImage, parse_iomem
@@ -55,7 +56,7 @@ if TYPE_CHECKING:
         reserve_memory,
     )
     from memqos.memory_manager.remediation.steps import NodeAccess, main_command, plan_steps
-    from memqos.memory_manager.result import ValidationResult
+    from memqos.memory_manager.result import NodeDrift, ValidationResult
     from memqos.memory_manager.validate import (
         UnknownAnswerError,
         ValidationInput,
@@ -80,6 +81,7 @@ __all__ = [
     "Machine",
     "NUMANode",
     "NodeAccess",
+    "NodeDrift",
     "NodeFailure",
     "NodeResult",
     "Placement",
@@ -97,6 +99,7 @@ __all__ = [
     "advise_failure",
     "compare_drift",
     "evaluate",
+    "explain_drift",
     "explain_log",
     "forecast_reboot",
     "keep_reservation",
@@ -135,7 +138,8 @@ if not TYPE_CHECKING:  # or every name would pass
             "remediation.advice": "advise_failure Action Remedy advise",
             "remediation.rebaseline": "RebaselineResult rebaseline",
             "remediation.reserved_memory": "keep_reservation Reservation reserve_memory",
-            "result": "ValidationResult",
+            "drift_cause": "explain_drift",
+            "result": "NodeDrift ValidationResult",
             "validate": "UnknownAnswerError ValidationInput evaluate validate_checkpoint",
         },
     )

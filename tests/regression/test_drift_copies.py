@@ -29,7 +29,7 @@ def test_hugepages_that_were_not_seen(tmp_path: Path) -> None:
 
     assert (judged.code, judged.out) == (3, "")
     assert "the hugepages of this machine are not known" in judged.err
-    assert "the hugepages of this machine are not known" in reserved.err
+    assert "the machine's hugepages are unknown" in reserved.err
 
 
 @pytest.mark.parametrize(
@@ -57,7 +57,7 @@ def test_a_checkpoint_from_a_terminal(change: Callable[[str], str], tmp_path: Pa
     judged = memqos("validate-checkpoint", copy, *options)
     written = memqos("rebaseline-checkpoint", copy, *options, "--write")
 
-    assert (judged.code, judged.out[:5]) == (0, "EXACT")
+    assert (judged.code, judged.out.split()[-1]) == (0, "exact")
     assert "whole, as its checksum shows; the rest is left out" in judged.err
     assert (written.code, "a copy with other text" in written.err) == (2, True)
 
@@ -138,7 +138,7 @@ def test_an_archive_without_a_configuration(tmp_path: Path) -> None:
 
     answer = memqos("reserve-memory", "--root", tmp_path / "sysinfo.tgz")
 
-    assert answer.out.startswith("set in /var/lib/kubelet/config.yaml:\n")
+    assert "Set in /var/lib/kubelet/config.yaml:\n" in answer.out
 
 
 def test_a_copy_without_the_files_of_kubelet(tmp_path: Path) -> None:
@@ -183,6 +183,6 @@ def test_the_machine_in_the_log_of_kubelet(tmp_path: Path) -> None:
     (tmp_path / "cut").write_text(line[: line.index("{Id:1")])
     cut = memqos("validate-checkpoint", STATE, "--machine-info", tmp_path / "cut")
 
-    assert (judged.code, judged.out[:5]) == (0, "EXACT")
+    assert (judged.code, judged.out.split()[-1]) == (0, "exact")
     assert (refused.code, "the logs of 2 machines" in refused.err) == (3, True)
     assert (cut.code, "is cut" in cut.err) == (3, True)

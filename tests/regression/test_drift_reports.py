@@ -47,7 +47,7 @@ def test_a_pod_counted_twice(gate: str, what: str) -> None:
     code, words = ask("pod-level-twice", f"--feature-gates=PodLevelResourceManagers={gate}")
 
     assert code == 1
-    assert "the assignments of the pods do not add up to the recorded machine state" in words
+    assert "The assignments of the pods do not add up to the recorded machine state" in words
     assert what in words
 
 

@@ -7,26 +7,30 @@ import click
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.memory import IOMEM, read_image, read_image_file
 from memqos.memory_manager import KernelImage
-from memqos.quantity import mebibytes
-from memqos_cli.exit_codes import NO, YES
+from memqos.quantity import format_bytes
+from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import debug_option, file_option, output_option, root_option
 from memqos_cli.output import document
+from memqos_cli.output.screen import paragraph, sections, verdict_line
 from memqos_cli.output.terminal import note, table, write
 
 
 @click.command()
 @root_option
-@file_option("--iomem", help="Read this instead of ROOT/proc/iomem.")
-@output_option()
+@file_option("--iomem", help="Read this file instead of ROOT/proc/iomem.")
+@output_option("wide")
 @debug_option
 def command(host: Host, iomem: str | None, output: str) -> None:
-    """Derive the bound of memory-drift-tolerance "auto" from /proc/iomem.
+    """Calculate this node's automatic drift tolerance from /proc/iomem.
 
-    The bound is the size of the running kernel's image plus 64 MiB. Exits 1 when it cannot be
-    derived. Needs root, because the kernel hides the addresses from others.
+    The tolerance is the size of the kernel image plus a 64Mi safety margin, as KEP-6232 defines
+    it. rebaseline-checkpoint accepts drift up to this size. Run as root: the kernel hides the
+    addresses from other users.
+
+    Exits 1 if the tolerance cannot be calculated.
 
     \b
-    Example:
+    Examples:
       memqos derive-tolerance
       memqos derive-tolerance --iomem - < iomem.txt
     """
@@ -38,11 +42,11 @@ def command(host: Host, iomem: str | None, output: str) -> None:
     source = host.display(IOMEM) if iomem is None else iomem
     if image.warning:
         note(f"{source}: {image.warning}")
-    if output == "text":
-        write(_text(image, source))
+    if output in ("text", "wide"):
+        write(_text(image, source, wide=output == "wide"))
     else:
         write(document.render("DriftTolerance", _fields(image), output))
-    click.get_current_context().exit(NO if image.size_bytes is None else YES)
+    click.get_current_context().exit(FAIL if image.size_bytes is None else OK)
 
 
 def _fields(image: KernelImage) -> dict[str, object]:
@@ -58,27 +62,26 @@ def _fields(image: KernelImage) -> dict[str, object]:
     }
 
 
-def _text(image: KernelImage, source: str) -> str:
-    size, bound = image.size_bytes, image.tolerance_bytes
-    if size is None or bound is None:
-        why = {
-            "hidden": f"addresses of the kernel image are hidden in {source}",
-            "absent": f"there is no entry for the kernel image in {source}",
-        }[image.status]
-        if image.is_incomplete:
-            why = f"{source} is not a whole /proc/iomem"
-        if image.is_inconclusive:
-            return f"not known: {why}\n"
-        head = f"no bound: {why}; kubelet would compare exactly\n"
-    else:
-        head = (
-            f"the bound is {bound} bytes ({mebibytes(bound)}): the kernel image spans {size} "
-            f"bytes ({mebibytes(size)}), plus {image.GRACE_BYTES} of grace\n"
-        )
-    if not image.segments:
-        return head
+def _text(image: KernelImage, source: str, *, wide: bool) -> str:
+    if image.size_bytes is None or image.tolerance_bytes is None:
+        return _failure_text(image, source)
+    size = str if wide else format_bytes
     rows = [
-        (segment.name, f"{segment.start:#x}", f"{segment.end:#x}", str(segment.size_bytes))
+        (segment.name, f"{segment.start:#x}", f"{segment.end:#x}", size(segment.size_bytes))
         for segment in image.segments
     ]
-    return head + "\n" + table(("SEGMENT", "START", "END", "BYTES"), rows)
+    return sections(
+        verdict_line(True, f"the automatic drift tolerance is {size(image.tolerance_bytes)}."),
+        table(("SEGMENT", "START", "END", "SIZE"), rows, figures=(3,)),
+        f"{size(image.size_bytes)} kernel image + {size(image.GRACE_BYTES)} safety margin",
+    )
+
+
+def _failure_text(image: KernelImage, source: str) -> str:
+    if image.is_incomplete:
+        reason = f"{source} is not a complete /proc/iomem."
+    elif image.status == "hidden":
+        reason = f"The addresses of the kernel image are hidden in {source}."
+    else:
+        reason = f"{source} has no entry for the kernel image, so kubelet would compare exactly."
+    return verdict_line(False, "cannot calculate the drift tolerance.") + paragraph(reason, 2)

@@ -31,20 +31,24 @@ from memqos.memory_manager import (
     validate_checkpoint,
     what_if,
 )
-from memqos_cli.exit_codes import NO, YES
+from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import output_option, textfile_option
 from memqos_cli.options.kubelet import checkpoint_options, note_missing_inputs, read_node
 from memqos_cli.output import document
-from memqos_cli.output.memory_manager.checkpoint import Outcome, rebaseline_text, validation_fields
 from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_manager.next_step import CheckpointCommand
+from memqos_cli.output.memory_manager.rebaseline import (
+    WriteResult,
+    rebaseline_fields,
+    rebaseline_text,
+)
 from memqos_cli.output.terminal import note, write
 
 
 @click.command(cls=CheckpointCommand)
 @checkpoint_options
 @textfile_option
-@output_option()
+@output_option("wide")
 @click.option(
     "--write",
     "do_write",
@@ -52,10 +56,10 @@ from memqos_cli.output.terminal import note, write
     help="Replace the file. Without this option, only show the changes.",
 )
 @click.option(
-    "--backup-dir", metavar="DIR", help="Put the backup here.  [default: beside the checkpoint]"
+    "--backup-dir", metavar="DIR", help="Directory for the backup.  [default: the checkpoint's]"
 )
-@click.option("--no-backup", is_flag=True, help="Make no backup.")
-@click.option("--force", is_flag=True, help="Write even if kubelet is running, or may be.")
+@click.option("--no-backup", is_flag=True, help="Do not save a backup.")
+@click.option("--force", is_flag=True, help="Write even if kubelet may be running.")
 def command(
     *,
     output: str,
@@ -66,13 +70,15 @@ def command(
     force: bool,
     **options: Any,
 ) -> None:
-    """Update the Memory Manager CHECKPOINT to the machine state of this boot.
+    """Repair a drifted Memory Manager checkpoint without draining the node.
 
-    Shows what would change. With --write, makes a backup and replaces the file atomically; its
-    format, assignments, owner and mode stay the same. Refuses a drift that is larger than kubelet
-    tolerates or, where kubelet has no tolerance, larger than memory-drift-tolerance: auto would
-    allow. Exits 0 when kubelet starts with the file, or will once it is written, and 1 when memqos
-    refuses.
+    This is a dry run unless you pass --write, which saves a backup and replaces CHECKPOINT
+    atomically. Its assignments, format, owner and mode are preserved. Drift above the tolerance is
+    refused. Unless one is configured or passed, the tolerance is the one that derive-tolerance
+    prints. -o wide lists every changed field.
+
+    Exits 0 if the checkpoint was updated, can be updated or already matches, and 1 if the update
+    is refused.
 
     \b
     Examples:
@@ -87,83 +93,87 @@ def command(
         with suppress(HostIOError):  # reported when the metrics are published
             write_atomically(textfile, b"")  # an error must not leave the last boot's verdict
     inputs = read_node(**options)
-    start, path = inputs.validation, inputs.checkpoint_file
-    if start is None:
+    validation = inputs.validation
+    path = inputs.checkpoint_file
+    if validation is None:
         raise InputError(
-            "a kubelet log; give the checkpoint itself", source=inputs.checkpoint_path
+            "file is a kubelet log; pass memory_manager_state instead",
+            source=inputs.checkpoint_path,
         )
     if do_write and path is None:
         raise click.UsageError(
             "--write cannot change an archive, or a copy with other text in it; run this on the "
             "node, or on the unpacked files"
         )
-    validate_checkpoint(start)  # raises where the answer is not known
-    made = rebaseline(start)
-    outcome = Outcome(refusal=made.refusal)
+    validate_checkpoint(validation)  # raises if a required input is missing
+    update = rebaseline(validation)
+    outcome = WriteResult(refusal=update.refusal)
     try:
         if do_write and path is not None:
             backup_dir = None if no_backup else backup_dir or parent_directory(path)
             outcome = _write(
-                options["host"], path, start, made, backup_dir=backup_dir, force=force
+                options["host"], path, validation, update, backup_dir=backup_dir, force=force
             )
     finally:
         if textfile is not None:
-            _publish(textfile, options["host"], inputs, start, made, written=outcome.written)
-    _report(inputs, made, advise(start, made.decision), outcome, output)
-    for warning in (*start.assumptions, *inputs.warnings, *made.decision.warnings):
+            _publish(
+                textfile, options["host"], inputs, validation, update, written=outcome.written
+            )
+    _report(inputs, update, advise(validation, update.decision), outcome, output)
+    for warning in (*validation.assumptions, *inputs.warnings, *update.decision.warnings):
         note(warning)
     note_missing_inputs(inputs)
-    click.get_current_context().exit(NO if outcome.refusal else YES)
+    click.get_current_context().exit(FAIL if outcome.refusal else OK)
 
 
 def _write(
     host: Host,
     path: str,
-    start: ValidationInput,
-    result: RebaselineResult,
+    validation: ValidationInput,
+    update: RebaselineResult,
     *,
     backup_dir: str | None,
     force: bool,
-) -> Outcome:
-    if result.checkpoint is None:
-        _tidy(path, backup_dir)
-        return Outcome(refusal=result.refusal)
+) -> WriteResult:
+    if update.checkpoint is None:
+        _clean_up(path, backup_dir)
+        return WriteResult(refusal=update.refusal)
     try:
         backup = replace_checkpoint(
             path,
-            expected=start.checkpoint or b"",
-            new=result.checkpoint,
+            expected=validation.checkpoint or b"",
+            new=update.checkpoint,
             backup_dir=backup_dir,
             host=host,
             force=force,
         )
     except KubeletRunningError as error:
-        return Outcome(refusal=f"{error}; stop kubelet, or use --force to write anyway")
+        return WriteResult(refusal=f"{error}; stop kubelet, or use --force to write anyway")
     except StateFileError as error:
-        return Outcome(refusal=str(error))
-    return Outcome(written=True, backup=backup)
+        return WriteResult(refusal=str(error))
+    return WriteResult(written=True, backup=backup)
 
 
 def _publish(
     textfile: str,
     host: Host,
     inputs: NodeInputs,
-    start: ValidationInput,
-    result: RebaselineResult,
+    validation: ValidationInput,
+    update: RebaselineResult,
     *,
     written: bool,
 ) -> None:
     """Write metrics for the checkpoint that is now on disk. A failure is only a warning."""
-    checkpoint = result.checkpoint if written else start.checkpoint
+    checkpoint = update.checkpoint if written else validation.checkpoint
     # --drift-tolerance bounds the re-baseline, but kubelet does not run with it.
-    current = evolve(start, checkpoint=checkpoint, drift_tolerance=None)
-    results = what_if(current, kernel_release=read_kernel(host), boots=read_boots(host).boots)
-    is_pending = result.checkpoint is not None and not written
-    is_unknown = results["configured"].verdict is None
-    decision = (
-        None if is_unknown or (is_pending and evaluate(current).starts) else evaluate(current)
-    )
-    metrics = validation_metrics(inputs, decision, results, before=result.decision)
+    current = evolve(validation, checkpoint=checkpoint, drift_tolerance=None)
+    scenarios = what_if(current, kernel_release=read_kernel(host), boots=read_boots(host).boots)
+    is_pending = update.checkpoint is not None and not written
+    is_unknown = scenarios["configured"].verdict is None
+    decision = None if is_unknown else evaluate(current)
+    if decision and decision.starts and is_pending:
+        decision = None  # do not report success for an update that was not written
+    metrics = validation_metrics(inputs, decision, scenarios, before=update.decision)
     try:
         write_atomically(textfile, metrics.encode())
     except HostIOError as error:
@@ -171,17 +181,12 @@ def _publish(
 
 
 def _report(
-    inputs: NodeInputs, made: RebaselineResult, advice: Remedy, outcome: Outcome, output: str
+    inputs: NodeInputs, update: RebaselineResult, remedy: Remedy, outcome: WriteResult, output: str
 ) -> None:
-    if output == "text":
-        text = rebaseline_text(inputs, made, advice, outcome)
+    if is_text := output in ("text", "wide"):
+        text = rebaseline_text(inputs, update, remedy, outcome, wide=output == "wide")
     else:
-        fields = validation_fields(inputs, made.decision, advice)
-        fields |= {
-            "written": outcome.written,
-            "backup": outcome.backup,
-            "changes": [change._asdict() for change in made.changes if not outcome.refusal],
-        }
+        fields = rebaseline_fields(inputs, update, remedy, outcome)
         text = document.render("CheckpointRebaseline", fields, output)
     try:
         write(text)
@@ -190,12 +195,12 @@ def _report(
             file = inputs.checkpoint_file
             note(f"{file} is re-baselined, but standard output cannot be written")
         raise
-    if outcome.refusal and output != "text":
+    if outcome.refusal and not is_text:
         note(f"refused: {outcome.refusal}")
 
 
-def _tidy(path: str, backup_dir: str | None) -> None:
-    """Remove what a killed run left; the answer does not depend on it."""
+def _clean_up(path: str, backup_dir: str | None) -> None:
+    """Remove temporary files of an interrupted run. A failure is only a warning."""
     try:
         remove_leftovers(path, backup_dir=backup_dir)
     except HostIOError as error:

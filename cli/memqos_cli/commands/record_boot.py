@@ -7,8 +7,9 @@ import click
 from memqos._util import counted
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.boot_history import record_boot
-from memqos_cli.exit_codes import YES
+from memqos_cli.exit_codes import OK
 from memqos_cli.options.common import debug_option, live_root_option
+from memqos_cli.output.screen import verdict_line
 from memqos_cli.output.terminal import note, printable, write
 
 
@@ -16,26 +17,26 @@ from memqos_cli.output.terminal import note, printable, write
 @live_root_option()
 @debug_option
 def command(host: Host) -> None:
-    """Add this boot to the node's record: the kernel image's place, and each NUMA node's size.
+    """Record this boot's kernel placement and NUMA memory sizes.
 
-    Run it once at each boot, before kubelet; examples/systemd has a unit. The record is
-    ROOT/var/lib/memqos/boots.jsonl and keeps the last 100 boots. forecast-reboot learns from it
-    how much memory moves, and report-drift how far reboots changed each node.
+    Run this once per boot, before kubelet; examples/systemd has a unit. The last 100 boots are
+    kept in ROOT/var/lib/memqos/boots.jsonl. forecast-reboot and report-drift use this history to
+    measure how much memory moves between NUMA nodes.
 
     \b
-    Example:
+    Examples:
       memqos record-boot
     """
     host.check()
     path, (boots, warning) = record_boot(host)
     boot = boots[-1]
-    place = "on an unknown NUMA node"
+    location = "on an unknown NUMA node"
     if boot.image_node is not None:
-        place = f"on NUMA node {boot.image_node}"
-    write(f"recorded in {printable(path)}, with {counted(len(boots) - 1, 'earlier boot')}: ")
-    write(f"kernel {printable(boot.kernel)}, its image {place}\n")
+        location = f"on NUMA node {boot.image_node}"
+    write(verdict_line(True, f"recorded this boot. Kernel {boot.kernel} is {location}."))
+    write(f"{counted(len(boots), 'boot')} in {printable(path)}\n")
     if boot.image_bytes is None:
-        note("the kernel shows the place of its image only to CAP_SYS_ADMIN: run this as root")
+        note("the kernel image addresses are hidden without CAP_SYS_ADMIN; run as root")
     if warning:
         note(warning)
-    click.get_current_context().exit(YES)
+    click.get_current_context().exit(OK)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from itertools import chain
 from operator import attrgetter
@@ -16,8 +17,8 @@ from memqos.adapters.fleet.reader import (
     find_inputs,
     read_fleet,
 )
-from memqos.memory_manager import NodeFailure, NodeResult, report_drift
-from memqos_cli.exit_codes import NO, NO_ANSWER, YES
+from memqos.memory_manager import DriftReport, NodeFailure, NodeResult, report_drift
+from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
 from memqos_cli.options.common import (
     debug_option,
     kubelet_version_option,
@@ -29,21 +30,30 @@ from memqos_cli.output import document
 from memqos_cli.output.memory_manager.drift import (
     csv_header,
     csv_rows,
+    report_assumptions,
     report_fields,
-    report_notes,
+    report_problems,
     report_text,
 )
 from memqos_cli.output.memory_manager.drift_plot import save_drift_plot
 from memqos_cli.output.plot import PlotFile
-from memqos_cli.output.terminal import note, write
+from memqos_cli.output.terminal import note, progress, write
 
 
 @click.command()
 @click.argument(
     "snapshots",
-    metavar="[SNAPSHOT...]",
+    metavar="[SNAPSHOT]...",
     nargs=-1,
     type=click.Path(readable=False, allow_dash=True),
+)
+@click.option(
+    "--root",
+    "roots",
+    type=click.Path(readable=False),
+    multiple=True,
+    metavar="DIR|TAR",
+    help="The same as a SNAPSHOT argument.",
 )
 @valid_drift_tolerance_option
 @kubelet_version_option
@@ -51,14 +61,14 @@ from memqos_cli.output.terminal import note, write
 @click.option(
     "--anonymous",
     is_flag=True,
-    help="Leave out what identifies a node, so that you can share the report.",
+    help="Omit names and other identifying data, so that you can share the report.",
 )
-@output_option("csv")
+@output_option("wide", "csv")
 @click.option(
     "--plot",
     type=PlotFile(),
     metavar="FILE.svg|.html|.png",
-    help="Also draw the distribution against bound and grace; needs matplotlib.",
+    help="Also save a histogram of the drift. Requires matplotlib.",
 )
 @click.option(
     "--attention",
@@ -66,18 +76,19 @@ from memqos_cli.output.terminal import note, write
     default=20,
     show_default=True,
     metavar="N",
-    help="How many nodes to list that need attention.",
+    help="Maximum number of nodes to list, most urgent first.",
 )
 @click.option(
     "--jobs",
     type=click.IntRange(1, 1024),
     metavar="N",
-    help="Worker processes.  [default: the cores this process may use]",
+    help="Number of worker processes.  [default: available CPUs]",
 )
 @debug_option
 def command(
     *,
     snapshots: tuple[str, ...],
+    roots: tuple[str, ...],
     drift_tolerance: str | None,
     kubelet_version: int | None,
     anonymous: bool,
@@ -87,15 +98,14 @@ def command(
     jobs: int | None,
     **prometheus: Any,
 ) -> None:
-    """Show how far the memory of many nodes drifts, and which kubelets would refuse to start.
+    """Summarize NUMA memory drift across nodes, and list those where kubelet would fail.
 
-    SNAPSHOT is a snapshot (a directory or tar archive, as "memqos snapshot" saves it), a directory
-    of snapshots, a .json or .jsonl file of results of "validate-checkpoint -o json", or "-" for
-    such results on standard input. To name the node of a result, add a "name" to it. CSV has one
-    row for each NUMA node, and a ' before text that a spreadsheet would read as a formula.
+    SNAPSHOT is the output of "memqos snapshot", a directory of snapshots, or a .json or .jsonl
+    file with results of "validate-checkpoint -o json" ("-" reads results from standard input). Add
+    a "name" field to a result to identify its node. -o wide adds exact bytes and a histogram.
+    -o csv prints one row per NUMA node.
 
-    Exits 1 when a kubelet would refuse to start. Otherwise exits 3 when the answer for a node is
-    unknown.
+    Exits 1 if kubelet would fail on any node. Otherwise, exits 3 if any verdict is unknown.
 
     \b
     Examples:
@@ -103,55 +113,63 @@ def command(
       memqos report-drift snapshots/*.tar --drift-tolerance auto -o csv > drift.csv
       memqos report-drift --prometheus http://localhost:9090 --anonymous -o json
     """
+    snapshots += roots
     if prometheus["prometheus"] is not None:
         if snapshots or kubelet_version is not None:
             raise click.UsageError(
                 "--prometheus cannot be used with SNAPSHOT or --kubelet-version"
             )
-        found = read_prometheus(**prometheus, drift_tolerance=drift_tolerance)
+        results = read_prometheus(**prometheus, drift_tolerance=drift_tolerance)
     elif not snapshots or snapshots.count("-") > 1:
-        raise click.UsageError("give SNAPSHOTs, one of which can be '-', or --prometheus URL")
+        raise click.UsageError("pass one or more SNAPSHOTs (at most one '-'), or --prometheus URL")
     else:
         require_prometheus()
         options = FleetOptions(kubelet_version=kubelet_version, drift_tolerance=drift_tolerance)
         inputs = chain.from_iterable(map(find_inputs, snapshots))
-        found = read_fleet(inputs, options, jobs=jobs or available_cores())
-    fleet = LatestPerNode(found)
+        results = read_fleet(inputs, options, jobs=jobs or available_cores())
+    fleet = LatestPerNode(results if output == "csv" else progress(results, "Reading nodes"))
     outcomes = iter(fleet)
     if anonymous:
-        from secrets import token_bytes  # loads OpenSSL
-
-        key = token_bytes(16)
-        hidden = [outcome.anonymize(key) for outcome in outcomes]
-        outcomes = iter(sorted(hidden, key=attrgetter("name")))  # the order could tell, too
+        key = os.urandom(16)
+        anonymized = [outcome.anonymize(key) for outcome in outcomes]
+        # The input order could identify nodes.
+        outcomes = iter(sorted(anonymized, key=attrgetter("name")))
     nodes: list[NodeResult] = []
-    summary = report_drift(_passing(outcomes, output, nodes), attention=attention)
+    report = report_drift(_tee(outcomes, output, nodes), attention=attention)
     if plot is not None:
-        save_drift_plot(plot, summary)
-    if output == "text":
-        write(report_text(summary))
-    elif output != "csv":
-        write(document.render("DriftReport", report_fields(summary, nodes), output))
-    notes = [*report_notes(summary), *fleet.warnings]
-    if drift_tolerance is not None and any(map(_is_result, snapshots)):
-        notes.append("--drift-tolerance changes nothing for results, which are decided already")
-    code = NO if summary.refused else YES if summary.is_complete else NO_ANSWER
-    for text in notes[:1] if code == NO_ANSWER else notes:
+        save_drift_plot(plot, report)
+    notes = [*report_problems(report), *fleet.warnings]
+    if output in ("text", "wide"):
+        write(report_text(report, wide=output == "wide"))
+    else:
+        notes += report_assumptions(report)
+    if output in ("json", "yaml"):
+        write(document.render("DriftReport", report_fields(report, nodes), output))
+    if drift_tolerance is not None and any(map(_is_result_file, snapshots)):
+        notes.append("--drift-tolerance has no effect on saved results; pass snapshots instead")
+    code = _exit_code(report)
+    for text in notes[:1] if code == UNKNOWN else notes:  # exit code 3 has a single error line
         note(text)
     click.get_current_context().exit(code)
 
 
-def _passing(
+def _exit_code(report: DriftReport) -> int:
+    if report.refused:
+        return FAIL
+    return OK if report.is_complete else UNKNOWN
+
+
+def _tee(
     outcomes: Iterator[NodeResult | NodeFailure], output: str, nodes: list[NodeResult]
 ) -> Iterator[NodeResult | NodeFailure]:
-    """Print or keep each outcome on its way into the report, as the format needs it."""
+    """Yield each outcome, after printing it (CSV) or appending it to `nodes` (JSON, YAML)."""
     for number, outcome in enumerate(outcomes):
         if output == "csv":
             write(("" if number else csv_header()) + csv_rows(outcome))
-        elif output != "text" and isinstance(outcome, NodeResult):
+        elif output in ("json", "yaml") and isinstance(outcome, NodeResult):
             nodes.append(outcome)
         yield outcome
 
 
-def _is_result(name: str) -> bool:
+def _is_result_file(name: str) -> bool:
     return name == "-" or name.endswith((".json", ".jsonl"))

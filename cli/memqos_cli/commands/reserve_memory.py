@@ -17,6 +17,7 @@ from memqos.adapters.node.checkpoint_reader import (
 from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.validation import validate_config
 from memqos.memory_manager import (
     Reservation,
     ValidationInput,
@@ -27,27 +28,29 @@ from memqos.memory_manager import (
     reserve_memory,
     summarize_allocation,
 )
-from memqos.quantity import mebibytes
+from memqos.quantity import format_bytes
 from memqos.results import MissingInput
 from memqos.versions import kubelet_warning
-from memqos_cli.exit_codes import NO, YES
+from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import kubelet_version_option, output_option
 from memqos_cli.options.kubelet import read_reservations, reservation_options
 from memqos_cli.output import document
 from memqos_cli.output.memory_manager.allocation import admission_fields, admission_text
-from memqos_cli.output.memory_manager.next_step import config_step, remedy_fields, remedy_text
+from memqos_cli.output.memory_manager.formatting import sentence
+from memqos_cli.output.memory_manager.next_step import config_text, remedy_fields, remedy_text
 from memqos_cli.output.memory_manager.reservation import (
     reservation_fields,
     reservation_text,
+    reservation_verdict,
 )
 from memqos_cli.output.results import HINTS, skipped_fields, skipped_text
+from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import note, write
 
 
-_NO_CONFIG = "no kubelet configuration found: defaults are assumed for what the options do not set"
-
+_NO_CONFIG = "no kubelet configuration found; defaults are assumed for unset fields"
 _NOT_STATIC = "memoryManagerPolicy is {}: kubelet uses reservedMemory only with Static"
-_NO_HUGEPAGES = "the hugepages of this machine are not known: pods get less where it has some"
+_NO_HUGEPAGES = "the machine's hugepages are unknown; if it has any, less memory is left for pods"
 _HINTS = HINTS | {MissingInput.CHECKPOINT: "Run on the node, or pass a snapshot with --root."}
 _STALE = "kubelet will fail at its next start; run memqos validate-checkpoint"
 
@@ -67,7 +70,7 @@ def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int]
     type=click.IntRange(0),
     multiple=True,
     metavar="N",
-    help="Reserve on this NUMA node; repeatable.  [default: the same on each that has CPUs]",
+    help="Reserve on this NUMA node; repeatable.  [default: split evenly over those with CPUs]",
 )
 @click.option(
     "--pod-size",
@@ -77,7 +80,7 @@ def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int]
     help="Show whether kubelet admits a Guaranteed pod with one container of this size.",
 )
 @kubelet_version_option
-@output_option()
+@output_option("wide")
 def command(
     *,
     system_reserved: dict[str, Any],
@@ -89,17 +92,18 @@ def command(
     output: str,
     **options: Any,
 ) -> None:
-    """Print a reservedMemory that kubelet accepts, now and after the next reboot.
+    """Calculate a valid reservedMemory, or check whether a pod would be admitted.
 
-    kubelet's Static memory policy requires reservedMemory to equal the sum of systemReserved,
-    kubeReserved and the hard eviction threshold. These come from the options, --kubelet-config or
-    the node. The last column is what pods may have of a NUMA node, so that they still fit when the
-    kernel image moves there at a boot; kubelet does not keep to it. Exits 1 when the machine is
-    too small, or a pod of --pod-size is rejected.
+    The Static policy requires reservedMemory to equal the sum of systemReserved, kubeReserved and
+    the hard eviction threshold. These are read from the options, --kubelet-config or the node.
+    Pods that stay within SAFE FOR PODS still fit if the kernel moves to their NUMA node at boot.
+    kubelet does not enforce that limit.
 
     --pod-size uses the current checkpoint and topology policy, and lists the assignments that
-    block the pod. With a new reservation, it assumes an idle machine. CPUs and devices are not
+    block the pod. With a new reservation, it assumes an empty node. CPUs and devices are not
     modeled.
+
+    Exits 1 if no valid reservation exists, or if the pod is rejected.
 
     \b
     Examples:
@@ -111,7 +115,7 @@ def command(
     config, machine, image = read_reservations(**options)
     if kubelet_version is None and (detected := read_kubelet_version(host)):
         kubelet_version = detected[0]
-    start = ValidationInput(
+    validation = ValidationInput(
         machine=machine,
         checkpoint=None,
         kernel_image=image,
@@ -122,48 +126,55 @@ def command(
     reservation = None
     if requests and not overrides and not numa_nodes:
         if options["machine_info"] is None or host.root != "/":
-            start = evolve(start, checkpoint=read_own_checkpoint(host))
-        reservation = keep_reservation(start)
+            validation = evolve(validation, checkpoint=read_own_checkpoint(host))
+        reservation = keep_reservation(validation)
     reservation = reservation or reserve_memory(
         config or KubeletConfig(),
         machine,
         reservations=overrides,
         image_bytes=image.size_bytes if image else None,
         numa_nodes=numa_nodes,
-        minor_version=start.minor_version,
+        minor_version=validation.minor_version,
     )
-    is_accepted = _report(host, start, reservation, requests, output)
-    click.get_current_context().exit(YES if is_accepted else NO)
+    is_accepted = _report(host, validation, reservation, requests, output)
+    click.get_current_context().exit(OK if is_accepted else FAIL)
 
 
 def _report(
     host: Host,
-    start: ValidationInput,
+    validation: ValidationInput,
     reservation: Reservation,
     requests: dict[str, int] | None,
     output: str,
 ) -> bool:
     """Print the result, and return whether kubelet accepts the reservation and the pod."""
-    warnings = list(_warnings(start, reservation))
+    warnings = list(_warnings(validation, reservation))
     fields = reservation_fields(reservation) | {"pod": None, "next": None, "warnings": warnings}
     fields["skippedChecks"] = skipped_fields(reservation.skipped, _HINTS)
-    parts = []
-    if reservation.fields:
-        parts.append(reservation_text(reservation, config_step(reservation.fields)))
-    if rollout := reservation.rollout(start.config):
+    verdict = reservation_verdict(reservation)
+    is_accepted = reservation.refusal is None
+    steps = ""
+    if rollout := reservation.rollout(validation.config):
         node = read_node_access(host)
         fields["next"] = remedy_fields(rollout, node)
-        parts.append(f"{rollout.explanation}.\n{remedy_text(rollout, node)}")
-    is_accepted = reservation.refusal is None
+        steps = paragraph(sentence(rollout.explanation)) + remedy_text(rollout, node)
+    elif is_accepted:
+        steps = config_text(reservation.fields)
     if requests and is_accepted:
         allocation = summarize_allocation(reservation.state, read_pod_names(host))
-        admission = admit_container(allocation, requests, start.config, start.minor_version)
+        admission = admit_container(
+            allocation, requests, validation.config, validation.minor_version
+        )
         is_accepted = admission.admitted
         fields["pod"] = admission_fields(admission, requests)
-        scope = "With this reservation, on an idle machine:\n" if reservation.fields else ""
-        parts.append(scope + admission_text(admission, allocation))
-    if output == "text":
-        write("\n".join(parts) + skipped_text(reservation.skipped, _HINTS))
+        verdict = admission_text(admission, allocation)
+        if reservation.fields:
+            verdict += "This assumes an empty node with the following reservation.\n"
+    if output in ("text", "wide"):
+        proposal = (
+            reservation_text(reservation, wide=output == "wide") if reservation.fields else ""
+        )
+        write(sections(verdict, proposal, steps, skipped_text(reservation.skipped, _HINTS)))
     else:
         write(document.render("MemoryReservation", fields, output))
     for warning in warnings:
@@ -171,21 +182,32 @@ def _report(
     return is_accepted
 
 
-def _warnings(start: ValidationInput, reservation: Reservation) -> Iterator[str]:
-    config = start.config
+def _warnings(validation: ValidationInput, reservation: Reservation) -> Iterator[str]:
+    config = validation.config
     yield from config.notes if config else ()
-    if warning := kubelet_warning(start.minor_version):
+    if warning := kubelet_warning(validation.minor_version):
         yield warning
     if not reservation.fields:
-        if not evaluate(start).starts:
+        if not evaluate(validation).starts:
             yield _STALE
         return
+    yield from _unrelated_errors(validation, reservation)
     if config is None:
         yield _NO_CONFIG
     elif config.memory_manager_policy != "Static":
         yield _NOT_STATIC.format(config.memory_manager_policy)
-    if start.kernel_image is None or start.kernel_image.size_bytes is None:
-        headroom = mebibytes(reservation.image_bytes)
-        yield f"the size of the kernel image is not known: {headroom} is kept for it"
-    if any(node.hugepages is None for node in start.machine.nodes):
+    if validation.kernel_image is None or validation.kernel_image.size_bytes is None:
+        headroom = format_bytes(reservation.image_bytes)
+        yield f"the kernel image size is unknown; assuming {headroom}"
+    if any(node.hugepages is None for node in validation.machine.nodes):
         yield _NO_HUGEPAGES
+
+
+def _unrelated_errors(validation: ValidationInput, reservation: Reservation) -> Iterator[str]:
+    """Yield the configuration errors in fields that the reservation does not set."""
+    if validation.config is None:
+        return
+    has_kep = evaluate(validation).assumption is not None
+    for error in validate_config(validation.config, validation.minor_version, kep_6232=has_kep):
+        if not error.fields.keys() & reservation.fields.keys():
+            yield f"kubelet rejects another setting: {error.message}"

@@ -7,11 +7,14 @@ from typing import Any
 
 import click
 
+from memqos import memory_manager
 from memqos.adapters.fs.files import write_atomically
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import InputError
-from memqos.memory_manager import advise, validate_checkpoint
-from memqos_cli.exit_codes import NO, YES
+from memqos.memory_manager import Remedy, ValidationResult, advise, validate_checkpoint
+from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import output_option
 from memqos_cli.options.kubelet import checkpoint_options, note_missing_inputs, read_node
 from memqos_cli.output import document
@@ -19,6 +22,7 @@ from memqos_cli.output.memory_manager.checkpoint import (
     validation_fields,
     validation_text,
 )
+from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_manager.next_step import CheckpointCommand
 from memqos_cli.output.terminal import note, write
 
@@ -33,14 +37,14 @@ _NOTHING_CHECKED = (
 @checkpoint_options
 @output_option("wide", "prometheus")
 def command(output: str, textfile: str | None, **options: Any) -> None:
-    """Show whether kubelet starts with its Memory Manager CHECKPOINT, or why not and what helps.
+    """Check whether kubelet accepts its Memory Manager checkpoint, and show how to fix it.
 
-    CHECKPOINT defaults to memory_manager_state in kubelet's --root-dir. It can also be a kubelet
-    log, as journalctl prints it. Also checks cpu_manager_state and the Topology Manager's NUMA
-    node limit. On a machine that is not a node, --kubelet-config checks the configuration alone.
-    -o wide lists which containers hold memory.
+    CHECKPOINT defaults to memory_manager_state in kubelet's --root-dir. You can also pass a
+    kubelet log. The command also checks cpu_manager_state and the Topology Manager's NUMA node
+    limit. On a machine that is not a node, --kubelet-config checks the configuration alone.
+    -o wide adds exact bytes and lists the containers that hold memory.
 
-    Exits 0 when the checks pass, and 1 when one fails. Writes only --textfile.
+    Exits 0 if the checks pass, and 1 if one fails.
 
     \b
     Examples:
@@ -50,46 +54,56 @@ def command(output: str, textfile: str | None, **options: Any) -> None:
       journalctl -u kubelet | memqos validate-checkpoint -
     """
     inputs = read_node(**options)
-    results: Mapping[str, Any] = {}
-    with_metrics = textfile is not None or output == "prometheus"
-    if with_metrics:
-        from memqos.adapters.node.boot_history import read_boots
-        from memqos.memory_manager import what_if
-        from memqos_cli.output.memory_manager.metrics import validation_metrics
-    if inputs.validation is not None:
-        if with_metrics:
-            kernel, (boots, warning) = read_kernel(options["host"]), read_boots(options["host"])
-            results = what_if(inputs.validation, kernel_release=kernel, boots=boots)
-            if warning:
-                note(warning)
-        if textfile is not None and results["configured"].verdict is None:
-            # The metrics say that it is not known, and the error that follows says why.
-            write_atomically(textfile, validation_metrics(inputs, None, results).encode())
-        decision = validate_checkpoint(inputs.validation)
-        if decision.starts and not inputs.validation.has_input and not options["first_start"]:
-            if textfile is not None:
-                write_atomically(textfile, b"")  # do not leave an earlier verdict
-            raise InputError(_NOTHING_CHECKED, source=inputs.checkpoint_path)
-        advice = advise(inputs.validation, decision)
-    else:
-        from memqos.memory_manager import explain_log
+    needs_metrics = textfile is not None or output == "prometheus"
+    scenarios = _evaluate_scenarios(inputs, options["host"]) if needs_metrics else {}
+    if textfile is not None and scenarios and scenarios["configured"].verdict is None:
+        # Publish "unknown" now, because validation is about to raise the reason.
+        write_atomically(textfile, validation_metrics(inputs, None, scenarios).encode())
 
-        try:
-            answer = explain_log(inputs.log or "", inputs.image)
-        except InputError as error:
-            raise error.locate(source=inputs.checkpoint_path) from None
-        decision, advice = answer.decision, answer.advice
+    result, remedy = _validate(inputs)
+    has_input = inputs.validation is None or inputs.validation.has_input
+    if result.starts and not has_input and not options["first_start"]:
+        if textfile is not None:
+            write_atomically(textfile, b"")  # do not leave an earlier verdict
+        raise InputError(_NOTHING_CHECKED, source=inputs.checkpoint_path)
+
     if textfile is not None:
-        write_atomically(textfile, validation_metrics(inputs, decision, results).encode())
+        write_atomically(textfile, validation_metrics(inputs, result, scenarios).encode())
     if output in ("text", "wide"):
-        write(validation_text(inputs, decision, advice, wide=output == "wide"))
+        write(validation_text(inputs, result, remedy, wide=output == "wide"))
     elif output == "prometheus":
-        write(validation_metrics(inputs, decision, results))
+        write(validation_metrics(inputs, result, scenarios))
     else:
-        fields = validation_fields(inputs, decision, advice)
+        fields = validation_fields(inputs, result, remedy)
         write(document.render("CheckpointValidation", fields, output))
     assumptions = inputs.validation.assumptions if inputs.validation else ()
-    for text in (*assumptions, *inputs.warnings, *decision.warnings):
+    for text in (*assumptions, *inputs.warnings, *result.warnings):
         note(text)
     note_missing_inputs(inputs)
-    click.get_current_context().exit(YES if decision.starts else NO)
+    click.get_current_context().exit(OK if result.starts else FAIL)
+
+
+def _validate(inputs: NodeInputs) -> tuple[ValidationResult, Remedy]:
+    if inputs.validation is not None:
+        result = validate_checkpoint(inputs.validation)
+        return result, advise(inputs.validation, result)
+    try:
+        # The package loads the log parser on first use.
+        diagnosis = memory_manager.explain_log(inputs.log or "", inputs.image)
+    except InputError as error:
+        raise error.locate(source=inputs.checkpoint_path) from None
+    return diagnosis.decision, diagnosis.advice
+
+
+def _evaluate_scenarios(inputs: NodeInputs, host: Host) -> Mapping[str, memory_manager.NodeResult]:
+    """Validate with each drift tolerance that the metrics report."""
+    from memqos.adapters.node.boot_history import read_boots  # startup time
+
+    if inputs.validation is None:
+        return {}
+    history = read_boots(host)
+    if history.warning:
+        note(history.warning)
+    return memory_manager.what_if(
+        inputs.validation, kernel_release=read_kernel(host), boots=history.boots
+    )

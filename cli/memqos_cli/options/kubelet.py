@@ -28,7 +28,7 @@ from memqos_cli.output.terminal import note
 
 
 def _flag(help_text: str, *, metavar: str, repeatable: bool = False) -> dict[str, Any]:
-    """Describe one of kubelet's flags; its value is the field that it sets."""
+    """Return option settings for a kubelet flag. Its value is parsed into config fields."""
 
     def convert(_ctx: Any, param: click.Parameter, value: Any) -> dict[str, Any]:
         if not value:
@@ -50,16 +50,16 @@ def _flag(help_text: str, *, metavar: str, repeatable: bool = False) -> dict[str
 _RESERVATIONS = (
     click.option(
         "--system-reserved",
-        **_flag("As kubelet's.", metavar="memory=QUANTITY", repeatable=True),
+        **_flag("Same as the kubelet flag.", metavar="memory=QUANTITY", repeatable=True),
     ),
     click.option(
         "--kube-reserved",
-        **_flag("As kubelet's.", metavar="memory=QUANTITY", repeatable=True),
+        **_flag("Same as the kubelet flag.", metavar="memory=QUANTITY", repeatable=True),
     ),
     click.option(
         "--eviction-hard",
         **_flag(
-            "As kubelet's; '=' is read as '<'.  [default: memory.available<100Mi]",
+            "Same as the kubelet flag; '=' is read as '<'.  [default: memory.available<100Mi]",
             metavar="memory.available<QUANTITY|PERCENT",
             repeatable=True,
         ),
@@ -67,10 +67,10 @@ _RESERVATIONS = (
 )
 _MACHINE_INFO = file_option(
     "--machine-info",
-    help="cAdvisor's MachineInfo, or a kubelet log of -v=1 that has it, instead of ROOT/sys.",
+    help="Read the NUMA topology from cAdvisor's MachineInfo or from a kubelet log (-v=1).",
 )
 
-#: What the checkpoint commands share; `read_node` takes them all as keywords.
+#: The options of the checkpoint commands. Pass their values to `read_node`.
 checkpoint_options = combine(
     click.argument(
         "checkpoint",
@@ -92,7 +92,7 @@ checkpoint_options = combine(
     click.option(
         "--reserved-memory",
         **_flag(
-            "As kubelet's flag; repeatable.",
+            "Same as the kubelet flag; repeatable.",
             metavar="NODE:RESOURCE=QUANTITY[,...][;...]",
             repeatable=True,
         ),
@@ -100,17 +100,21 @@ checkpoint_options = combine(
     *_RESERVATIONS,
     click.option(
         "--feature-gates",
-        **_flag("As kubelet's; repeatable.", metavar="GATE=true|false[,...]", repeatable=True),
+        **_flag(
+            "Same as the kubelet flag; repeatable.",
+            metavar="GATE=true|false[,...]",
+            repeatable=True,
+        ),
     ),
     drift_tolerance_option,
     _MACHINE_INFO,
-    file_option("--iomem", help=f"Read this instead of ROOT/{IOMEM}."),
+    file_option("--iomem", help=f"Read this file instead of ROOT/{IOMEM}."),
     kubelet_version_option,
     debug_option,
 )
 
 
-#: What describes a machine and what is to be reserved on it.
+#: The options that select a machine and its memory reservations.
 reservation_options = combine(
     root_option, kubelet_config_option, *_RESERVATIONS, _MACHINE_INFO, debug_option
 )
@@ -136,7 +140,7 @@ def read_node(
     kubelet_version: int | None,
     **flags: dict[str, Any],
 ) -> NodeInputs:
-    """Read every input, wherever the options point."""
+    """Read the node's checkpoint, configuration and topology, as the options specify."""
     require_one_stdin(checkpoint, *kubelet_config, machine_info, iomem)
     return read_node_inputs(
         host,
@@ -152,7 +156,7 @@ def read_node(
 
 
 def note_missing_inputs(inputs: NodeInputs) -> None:
-    """Name the options that supply what a copy of a node lacks."""
+    """Print the options that would supply the inputs missing from a snapshot."""
     if inputs.validation is not None and inputs.validation.missing_inputs:
         hints = " ".join(HINTS[name] for name in inputs.validation.missing_inputs)
         note(f"this result is based on assumptions. {hints}")

@@ -1,4 +1,4 @@
-"""Options that read nodes from a Prometheus in place of files."""
+"""Options for reading node results from Prometheus instead of files."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ _DURATION = re.compile(r"(\d+(ms|[smhdwy]))+")
 _LABEL = re.compile(r"[a-zA-Z_]\w*", re.ASCII)
 
 
-def _range(_ctx: Any, _param: Any, value: str) -> str:
+def _check_duration(_ctx: Any, _param: Any, value: str) -> str:
     if not _DURATION.fullmatch(value):
         raise click.BadParameter(f"{value!r} is not a Prometheus duration, such as 7d or 12h")
     return value
 
 
-def _labels(_ctx: Any, _param: Any, value: tuple[str, ...]) -> tuple[str, ...]:
+def _check_labels(_ctx: Any, _param: Any, value: tuple[str, ...]) -> tuple[str, ...]:
     for label in value:
         if not _LABEL.fullmatch(label):
-            raise click.BadParameter(f"{label!r} is not a label")
+            raise click.BadParameter(f"{label!r} is not a label name")
     return value
 
 
-#: A command takes them all as keywords, and `read_prometheus`, too.
+#: Pass the values of these options to `read_prometheus`.
 prometheus_options = combine(
     click.option(
         "--prometheus",
@@ -43,23 +43,23 @@ prometheus_options = combine(
         "--selector",
         default="",
         metavar="MATCHERS",
-        help="""Only nodes with these labels, such as 'cluster="eu",pool=~"db.*"'.""",
+        help="""Select nodes by label, such as 'cluster="eu",pool=~"db.*"'.""",
     ),
     click.option(
         "--node-label",
         multiple=True,
         default=("instance",),
         show_default=True,
-        callback=_labels,
+        callback=_check_labels,
         metavar="LABEL",
-        help="The label that names a node; repeat it if one is not enough.",
+        help="Label that identifies a node. Repeat to combine labels.",
     ),
     click.option(
         "--range",
         "lookback",
         default="7d",
         show_default=True,
-        callback=_range,
+        callback=_check_duration,
         metavar="DURATION",
         help="Report nodes as silent if they stopped reporting within this time.",
     ),
@@ -73,17 +73,13 @@ prometheus_options = combine(
         "--bearer-token-file",
         type=click.Path(readable=False),
         metavar="FILE",
-        help="A file with the token for Prometheus.",
+        help="File that contains the bearer token for Prometheus.",
     ),
 )
 
 
 def require_prometheus() -> None:
-    """Refuse an option that only Prometheus can heed.
-
-    Raises:
-        UsageError: one is on the command line.
-    """
+    """Raise UsageError if an option that requires --prometheus is on the command line."""
     context = click.get_current_context()
     for name in ("selector", "node_label", "lookback", "at", "bearer_token_file"):
         if context.get_parameter_source(name) is ParameterSource.COMMANDLINE:
@@ -101,13 +97,13 @@ def read_prometheus(
     bearer_token_file: str | None,
     drift_tolerance: str | None,
 ) -> Iterator[NodeResult | NodeFailure]:
-    """Read what each node last told about its Memory Manager."""
+    """Read each node's latest Memory Manager metrics."""
     if drift_tolerance not in (None, "auto", "off"):
-        raise click.UsageError("with --prometheus, --drift-tolerance is auto or off")
+        raise click.UsageError("with --prometheus, --drift-tolerance must be auto or off")
     from memqos.adapters.fleet.prometheus import Prometheus  # loads OpenSSL
 
-    moment = None if at is None else at.timestamp()
-    server = Prometheus(url=prometheus, token_file=bearer_token_file, time=moment)
+    timestamp = None if at is None else at.timestamp()
+    server = Prometheus(url=prometheus, token_file=bearer_token_file, time=timestamp)
     return server.read_nodes(
         matchers=selector.strip().strip("{},"),
         node_labels=node_label,

@@ -60,7 +60,7 @@ COMMAND_INPUTS: Final = {
         pods="--filename", snapshot="--root", reads_cgroups=True
     ),
     "forecast-reboot": CommandInputs(
-        pods="--pods", version="--kubelet-version", snapshot="--root"
+        pods="--filename", version="--kubelet-version", snapshot="--root"
     ),
     "list-killable": CommandInputs(pods="--filename"),
     "plan-cgroups": CommandInputs(

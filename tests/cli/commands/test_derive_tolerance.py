@@ -21,12 +21,12 @@ def test_vectors(case: Case) -> None:
     assert document["status"] == case["status"]
     assert document["kernelImageBytes"] == case["image_bytes"]
     assert document["toleranceBytes"] == case["bound_bytes"]
-    text = memqos(COMMAND, "--iomem", "-", stdin=case["iomem"].encode())
+    text = memqos(COMMAND, "--iomem", "-", "-o", "wide", stdin=case["iomem"].encode())
     assert answer.code == text.code == (0 if case["status"] == "ok" else 1)
     if case["status"] == "ok":
-        assert f"the bound is {case['bound_bytes']} bytes" in text.out
+        assert f"tolerance is {case['bound_bytes']}." in text.out
     else:
-        assert text.out.startswith(("no bound: ", "not known: "))
+        assert text.out.startswith("FAIL: ")
 
 
 def test_unprivileged() -> None:
@@ -37,7 +37,8 @@ def test_unprivileged() -> None:
     assert (answer.code, answer.json["status"]) == (1, "hidden")
     assert "as root" in answer.err
     text = memqos(COMMAND, "--iomem", iomem).out
-    assert text == f"not known: addresses of the kernel image are hidden in {iomem}\n"
+    assert "addresses of the kernel image are hidden" in text
+    assert "exactly" not in text
 
 
 def test_implausible() -> None:
@@ -77,16 +78,16 @@ def test_missing(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("lines", "words", "head"),
+    ("lines", "words", "is_exact"),
     [
-        (3, "parts of the kernel are missing", "not known"),  # code
-        (4, "parts of the kernel are missing", "not known"),  # and rodata
-        (5, "parts of the kernel are missing", "not known"),  # and data, where x86 has bss as well
-        (2, "no entry for the kernel image", "no bound"),
-        (0, "an empty one", "not known"),
+        (3, "parts of the kernel are missing", False),  # code
+        (4, "parts of the kernel are missing", False),  # and rodata
+        (5, "parts of the kernel are missing", False),  # and data, where x86 has bss as well
+        (2, "no entry for the kernel image", True),
+        (0, "an empty one", False),
     ],
 )
-def test_a_cut_copy(lines: int, words: str, head: str, tmp_path: Path) -> None:
+def test_a_cut_copy(lines: int, words: str, is_exact: bool, tmp_path: Path) -> None:
     """A part of the kernel image gives no bound: it would be too small."""
     text = (
         "00001000-0009ffff : System RAM\n00100000-3fffffff : System RAM\n"
@@ -99,7 +100,7 @@ def test_a_cut_copy(lines: int, words: str, head: str, tmp_path: Path) -> None:
 
     assert (answer.code, answer.json["toleranceBytes"]) == (1, None)
     assert words in answer.err
-    assert memqos(COMMAND, "--iomem", tmp_path / "iomem").out.startswith(f"{head}: ")
+    assert ("exactly" in memqos(COMMAND, "--iomem", tmp_path / "iomem").out) == is_exact
 
 
 def test_copies_of_two_machines(tmp_path: Path) -> None:

@@ -7,6 +7,7 @@ from click.shell_completion import ShellComplete
 
 from memqos import __version__
 from memqos.adapters.package_data import CodeText, code_texts
+from memqos.memory_manager.other_managers import CPU_STATE_CHECK, NUMA_LIMIT_CHECK
 from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 from memqos.memory_manager.reboot.forecast import RebootOutcome
 from memqos.memory_manager.remediation.advice import Action
@@ -34,7 +35,7 @@ TEXTS = code_texts()
 EXITS = [str(code) for name, code in vars(exit_codes).items() if name.isupper()]
 PAGES: dict[str, Iterable[str]] = {
     "exit-status": EXITS,
-    "memory-manager": [*Verdict, *Reason, *UnknownReason],
+    "memory-manager": [*Verdict, *Reason, CPU_STATE_CHECK, NUMA_LIMIT_CHECK, *UnknownReason],
     "memory-qos-plan": [code for code in PLAN_CODES if not prevents_startup(code)],
     "memory-qos-refusals": [code for code in FindingCode if prevents_startup(code)],
     "memory-qos-audit": [code for code in FindingCode if code not in PLAN_CODES],

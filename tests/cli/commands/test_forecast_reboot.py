@@ -37,7 +37,7 @@ def test_a_tolerant_kubelet_starts_after_any_reboot(root: Path) -> None:
 
     assert (answer.code, answer.err) == (0, "")
     assert answer.out.startswith(
-        "STARTS: the startup checks pass, wherever the kernel image lies. This verdict assumes"
+        "OK: the startup checks pass after a reboot.\n  This verdict assumes"
     )
 
 
@@ -48,9 +48,7 @@ def test_an_exact_kubelet_holds_the_reboot_back(root: Path) -> None:
     answer = memqos("forecast-reboot", "--root", root)
 
     assert answer.code == 1
-    assert "STAYS DOWN: kubelet does not start if the kernel image lies on NUMA node 1" in (
-        answer.out
-    )
+    assert re.search(r"^node 1 +50% +fails ", answer.out, re.MULTILINE)
     assert "Re-baseline the checkpoint before each start of kubelet" in answer.out
     assert memqos("forecast-reboot", "--root", root, "--rebaselined").code == 0
 
@@ -70,7 +68,7 @@ def test_an_enabled_rebaseline_is_found(root: Path, tmp_path: Path, name: str) -
     for place in (root, tmp_path / "saved"):
         answer = memqos("forecast-reboot", "--root", place)
         assert answer.code == 0
-        assert "the checkpoint is re-baselined before each start of kubelet" in answer.out
+        assert "The checkpoint is re-baselined before each start of kubelet" in answer.out
         assert memqos("forecast-reboot", "--root", place, "--not-rebaselined").code == 1
     files = (file for file in (tmp_path / "saved").rglob("*") if file.is_file())
     assert not any(b"hunter2" in file.read_bytes() for file in files)
@@ -147,14 +145,14 @@ def test_pods_without_room_are_called_by_name(root: Path) -> None:
         ],
     }
     listed = memqos(
-        "forecast-reboot", "--root", root, *size, "--pods", "-", stdin=json.dumps(pods).encode()
+        "forecast-reboot", "--root", root, *size, "-f", "-", stdin=json.dumps(pods).encode()
     )
 
     assert answer.code == listed.code == 1
     assert re.search(
-        r"no room     shop/db-0 \S+: \S+ MiB of memory short with the image on node ", answer.out
+        r"shop/db-0 \S+ lacks \S+Mi of memory if the kernel is on NUMA node ", answer.out
     )
-    assert "no room     shop/db-1 " in listed.out
+    assert "  shop/db-1 " in listed.out
 
 
 def test_a_fleet_is_one_line_a_node(root: Path, tmp_path: Path) -> None:
@@ -172,25 +170,26 @@ def test_a_fleet_is_one_line_a_node(root: Path, tmp_path: Path) -> None:
 
     lines = answer.out.splitlines()
     assert answer.code == 1
-    assert lines[0] == (
-        "1 of 3 kubelets will pass the checks after a reboot with the same kernel, and about 1 "
-        "will stay down; of 1 it is not known"
-    )
-    update = memqos("forecast-reboot", folder, "--kernel-image-size", "60Mi")
-    assert (
-        "after a reboot with the other kernel, and at least about 1 will stay down" in update.out
-    )
-    assert lines[3].startswith("1      1       re-baseline the checkpoint before each start of ")
-    assert [line.split()[0].rpartition("/")[2] for line in lines[6:9]] == ["b.tar", "c", "a.tar"]
-    assert lines[9].startswith("Skipped on 2 nodes: cpu-manager-state.")
-    assert [re.split(" {3,}", line)[2] for line in lines[6:9]] == ["1", "-", "-"]
-    assert "the kernel image of that boot, which is not known" in lines[7]
+    assert lines[0] == "FAIL: kubelet may not start after a reboot on 1 of 3 nodes."
+    rows = [re.split(" {3,}", line) for line in lines if line.startswith(str(folder))]
+    assert [(Path(name).name, status, fix) for name, status, _, fix in rows] == [
+        ("b.tar", "may fail", "1"),
+        ("c", "unknown", "-"),
+        ("a.tar", "starts", "-"),
+    ]
+    assert "KEP-6232" in lines[1]
+    assert "Fix 1 (1 node): Enable memqos-rebaseline.service" in answer.out
+    assert "/proc/iomem" in answer.out.partition("Unknown:")[2]
+    assert "Skipped on 2 nodes: cpu-manager-state." in answer.out
+    assert lines[-1] == "With the same kernel, expect about 1 node to fail."
+    upgrade = memqos("forecast-reboot", folder, "--kernel-image-size", "60Mi")
+    assert "With the new kernel, expect at least 1 node to fail." in upgrade.out
 
 
 def test_the_image_of_another_kernel() -> None:
     """One size is given, and the range is explained."""
     answer = memqos("forecast-reboot", "--root", EXAMPLE, "--kernel-image-size", "44Mi")
-    assert "33.00 MiB to 44.00 MiB, as at least three quarters of the given size" in answer.out
+    assert "33Mi to 44Mi (75% to 100% of --kernel-image-size)" in answer.out
 
 
 def test_a_bug_is_one_failure(root: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -253,8 +252,7 @@ def test_record_boot_says_what_it_wrote(root: Path) -> None:
 
     assert (answer.code, answer.err) == (0, "")
     assert answer.out == (
-        f"recorded in {root / BOOTS}, with 0 earlier boots: kernel 6.12.117, its image on NUMA "
-        "node 0\n"
+        f"OK: recorded this boot. Kernel 6.12.117 is on NUMA node 0.\n1 boot in {root / BOOTS}\n"
     )
     assert (root / BOOTS).read_text().count("\n") == 1
 

@@ -140,7 +140,7 @@ def test_the_steps_let_kubelet_start(
 
     again = memqos(*asked)
     assert again.code == 0, again.out
-    assert again.out.startswith("STARTS: the startup checks pass, wherever the kernel image lies")
+    assert again.out.startswith("OK: the startup checks pass after a reboot.")
 
 
 def test_no_landing_makes_room(root: Path) -> None:

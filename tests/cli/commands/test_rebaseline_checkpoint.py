@@ -91,7 +91,7 @@ def test_every_tolerated_vector_as_a_file(case: Case, format_: str, tmp_path: Pa
 def test_dry_by_default(root: Path) -> None:
     """Without --write the diff is printed, and no byte changes."""
     before = (root / STATE).read_bytes()
-    answer = memqos("rebaseline-checkpoint", "--root", root)
+    answer = memqos("rebaseline-checkpoint", "--root", root, "-o", "wide")
     assert answer.code == 0
     assert "$.machineState.0.memoryMap.memory.total         1055453184   1016893440" in answer.out
     assert re.findall(r"\$\S+", answer.out) == [
@@ -107,8 +107,8 @@ def test_dry_by_default(root: Path) -> None:
 @pytest.mark.parametrize(
     ("options", "says"),
     [
-        (["--drift-tolerance", "36Mi"], "the verdict is rejected (drift_exceeds_bound)"),
-        (["--memory-manager-policy", "None"], "the verdict is error"),
+        (["--drift-tolerance", "36Mi"], "The verdict is rejected (drift_exceeds_bound)"),
+        (["--memory-manager-policy", "None"], "The verdict is error"),
     ],
 )
 def test_refuses_without_tolerance(root: Path, options: list[str], says: str) -> None:
@@ -155,7 +155,7 @@ def test_writes_when_processes_show_no_kubelet(root: Path) -> None:
     (root / "proc" / "1" / "comm").write_text("systemd\n", encoding="utf-8")
     (root / "proc" / "1" / "cmdline").write_text("/sbin/init\0", encoding="utf-8")
     answer = memqos("rebaseline-checkpoint", "--root", root, "--write")
-    assert (answer.code, answer.out.split()[0]) == (0, "re-baselined")
+    assert (answer.code, answer.out.split()[1]) == (0, "re-baselined")
 
 
 def test_removes_what_a_killed_run_left(root: Path) -> None:
@@ -179,10 +179,14 @@ def test_no_work_needs_no_right_to_write(root: Path, monkeypatch: pytest.MonkeyP
 
     monkeypatch.setattr(os, "unlink", refuse)
     answer = memqos(*command)
-    assert (answer.code, answer.out.split(":")[0], answer.err) == (0, "nothing to re-baseline", "")
+    assert (answer.code, answer.out.split(".")[0], answer.err) == (
+        0,
+        "OK: nothing to re-baseline",
+        "",
+    )
     (root / "var/lib/kubelet/.memory_manager_state.memqos").touch()
     answer = memqos(*command)
-    assert (answer.code, answer.out.split(":")[0]) == (0, "nothing to re-baseline")
+    assert (answer.code, answer.out.split(".")[0]) == (0, "OK: nothing to re-baseline")
     assert "cannot remove a temporary file of an earlier run" in answer.err
     assert "Read-only file system" in answer.err
 
@@ -196,7 +200,8 @@ def test_kubelet_does_not_start_with_an_exact_checkpoint(root: Path) -> None:
     answer = memqos("rebaseline-checkpoint", "--root", root)
 
     assert answer.code == 0
-    assert answer.out.startswith("nothing to re-baseline: the Memory Manager starts, but kubelet")
+    assert answer.out.startswith("OK: nothing to re-baseline, but another check fails.")
+    assert "error[reservation-exceeds-capacity]" in answer.out
 
 
 def test_json_says_why_it_was_not_written(root: Path) -> None:
@@ -238,7 +243,7 @@ def test_v3_file_on_an_older_kubelet(root: Path) -> None:
         assert isinstance(loaded, LoadedCheckpoint)
         assert loaded.format is format_
     check = memqos("validate-checkpoint", "--root", root, "--kubelet-version", "1.36")
-    assert check.out.startswith("EXACT")
+    assert check.out.endswith("exact\n")
 
 
 def test_v3_file_whose_copy_contradicts(root: Path) -> None:
@@ -259,7 +264,7 @@ def test_v3_file_whose_copy_contradicts(root: Path) -> None:
     (root / "var/lib/kubelet/config.yaml").unlink()
     answer = memqos("rebaseline-checkpoint", "--root", root, *options, "--write", "--force")
     assert answer.code == 1
-    assert "contradicts" in answer.out or "the verdict is" in answer.out
+    assert "contradicts" in answer.out or "The verdict is" in answer.out
 
 
 def test_an_answer_that_is_lost(root: Path) -> None:

@@ -137,21 +137,15 @@ def test_text() -> None:
     answer = memqos(COMMAND, NODES)
 
     assert answer.code == 1
-    assert answer.out.startswith(
-        "kubelet starts on 1 of 3 nodes, and would refuse to start on 2\n"
-    )
-    assert "drift_exceeds_bound   1" in answer.out
-    assert "32 to 48 MiB      3" in answer.out
-    assert "grace       64.00 MiB beside the kernel image: 0 KiB of it was needed" in answer.out
-    assert "auto bound  108.00 MiB: 1 NUMA node drifted beyond its own\n" in answer.out
-    lines = answer.out.splitlines()
-    first = lines[lines.index(next(line for line in lines if line.startswith("LOOK AT"))) + 1]
-    # 547006464 / 113246208 = 4.83
-    place = str(NODES / "lost-dimm")
-    assert first.startswith(place)
-    assert first.removeprefix(place).split() == [
-        *("rejected", "drift_exceeds_bound", "0", "-521.67", "MiB", "108.00", "MiB", "483", "%"),
-    ]
+    verdict, _, _, first, *_ = answer.out.splitlines()
+    assert verdict == "FAIL: kubelet would refuse to start on 2 of 3 nodes."
+    assert first.startswith(str(NODES / "lost-dimm"))
+    assert first.split()[-3:] == ["fails", "drift_exceeds_bound", "-521.7Mi"]
+    assert "drift_exceeds_bound       1" in answer.out
+    assert "Safety margin:  0 of 64Mi used" in answer.out
+    assert "Auto tolerance: 108Mi, exceeded by 1 NUMA node\n" in answer.out
+    assert "32Mi to 48Mi" not in answer.out
+    assert "32Mi to 48Mi 3 #" in " ".join(memqos(COMMAND, NODES, "-o", "wide").out.split())
 
 
 def test_text_of_odd_results() -> None:
@@ -161,14 +155,15 @@ def test_text_of_odd_results() -> None:
         + results(1, orderDependent=True, kernelImageBytes=64 << 20)
         + results(1, driftPerNode={"0": 1 << 31}, assumptions=["none found"])
     )
-    answer = memqos(COMMAND, "-", stdin=lines.encode())
+    answer = memqos(COMMAND, "-", "-o", "wide", stdin=lines.encode())
 
-    assert "unknown for 2 NUMA nodes" in answer.out
-    assert "108.00 MiB to 128.00 MiB: 1 NUMA node drifted" in answer.out
-    assert "the random order of pods decides on 1 node\n" in answer.out
-    assert "tolerated or not" in answer.out
-    assert "1024 MiB or more" in answer.out
-    assert "1 of 3 without a kubelet configuration" in answer.err
+    assert "3 of 3 nodes: This verdict assumes a kubelet with KEP-6232" in answer.out
+    assert "unknown for 2 NUMA nodes" in " ".join(answer.out.split())
+    assert "108Mi to 128Mi, exceeded by 1 NUMA node" in answer.out
+    assert "decides the verdict on 1 node\n" in answer.out
+    assert "may fail" in answer.out
+    assert "1024Mi or more" in answer.out
+    assert "1 of 3 nodes: no kubelet configuration" in answer.out
 
 
 def test_csv(tmp_path: Path) -> None:
@@ -284,7 +279,10 @@ def test_a_kernel_image_that_was_not_seen(iomem: str | None, tmp_path: Path) -> 
     (only,) = report["nodes"]
     assert (only["verdict"], only["kubeletStarts"], only["toleranceBytes"]) == (None, None, None)
     assert only["driftPerNode"] == {"0": -DRIFTED, "1": DRIFTED}  # which is known
-    assert "unknown: collected without /proc/iomem (not root?)" in memqos(COMMAND, node).out
+    assert (
+        "Unknown for 1 of 1 node: collected without /proc/iomem (not root?)"
+        in memqos(COMMAND, node).out
+    )
 
 
 def test_an_answer_that_needs_no_kernel_image(tmp_path: Path) -> None:
@@ -369,7 +367,7 @@ def test_what_if_of_results() -> None:
     answer = memqos(COMMAND, "-", "--drift-tolerance", "off", stdin=results(1).encode())
 
     assert answer.code == 0
-    assert "--drift-tolerance changes nothing for results" in answer.err
+    assert "--drift-tolerance has no effect on saved results" in answer.err
 
 
 @pytest.mark.parametrize(("limit", "expected"), [("0", 0), ("2", 2), ("5", 3)])
@@ -378,7 +376,7 @@ def test_attention(limit: str, expected: int) -> None:
     answer = memqos(COMMAND, NODES, "-o", "json", "--attention", limit)
 
     assert len(answer.json["attention"]) == expected
-    assert ("LOOK AT" in memqos(COMMAND, NODES, "--attention", limit).out) == (expected > 0)
+    assert ("KUBELET" in memqos(COMMAND, NODES, "--attention", limit).out) == (expected > 0)
 
 
 @pytest.mark.parametrize(
@@ -399,7 +397,7 @@ def test_exit_status(names: list[str], code: int, output: str) -> None:
 
     assert answer.code == code
     assert problems(answer.err).count("\n") == names.count("no")
-    assert answer.out.count("NOT READ") == (output == "text" and "no" in names)
+    assert answer.out.count("Unreadable inputs") == (output == "text" and "no" in names)
 
 
 def test_failures_are_named_up_to_twenty() -> None:
@@ -410,7 +408,7 @@ def test_failures_are_named_up_to_twenty() -> None:
     assert answer.err.startswith("memqos: -: line 1: $: not a CheckpointValidation")
     assert "(and 22 more that could not be read)" in answer.err
     assert answer.out.count("not a CheckpointValidation") == 20
-    assert answer.out.endswith("and 3 more\n")
+    assert "  and 3 more\n" in answer.out
 
 
 def test_no_answer_is_one_line(tmp_path: Path) -> None:
@@ -420,7 +418,7 @@ def test_no_answer_is_one_line(tmp_path: Path) -> None:
 
     assert (answer.code, answer.err.count("\n")) == (3, 1)
     assert answer.err.startswith("memqos: -: line 2:")
-    assert "for 1 the kubelet configuration is assumed" in answer.out
+    assert "1 of 1 node: no kubelet configuration" in answer.out
 
 
 @pytest.mark.parametrize(
@@ -552,9 +550,10 @@ def test_plot(ending: str, output: str, tmp_path: Path) -> None:
     for words in (
         "Memory drift of 4 NUMA nodes in 3 snapshots",
         "0 exact, 1 tolerated, 1 rejected, 1 error",
-        "grace 64 MiB",
-        "auto bound 108.0 MiB",
-        "beyond the node's own bound: 1",
+        "safety margin 64 MiB",
+        "auto tolerance 108.0 MiB",
+        "exceeds auto tolerance: 1",
+        "lost-dimm (-521.7Mi)",
     ):
         assert words in picture.replace("&#x27;", "'")
 

@@ -9,6 +9,7 @@ from tests.support.boots import EXAMPLE
 from tests.support.program import memqos
 
 
+REJECTED = "FAIL: kubelet would reject this reservation.\n  "
 MACHINE = Path(__file__).parents[2] / "data/reports/stories/machine.json"
 
 
@@ -16,17 +17,18 @@ def test_the_lines_can_be_put_into_the_configuration() -> None:
     """The text names the file, and the lines are YAML; the parts that add up follow."""
     answer = memqos("reserve-memory", "--root", EXAMPLE)
 
-    head, _, rest = answer.out.partition("\n\n")
-    place, _, lines = head.partition("\n")
+    verdict, _, explanation, edit = answer.out.split("\n\n")
+    place, _, lines = edit.partition(":\n")
     assert (answer.code, answer.err) == (0, "")
-    assert place == f"set in {EXAMPLE}/var/lib/kubelet/config.yaml:"
+    assert verdict == "OK: reserve a total of 300Mi on 2 NUMA nodes."
+    assert place.split() == f"Set in {EXAMPLE}/var/lib/kubelet/config.yaml".split()
     assert yaml.safe_load(lines) == {
         "reservedMemory": [
             {"numaNode": 0, "limits": {"memory": "150Mi"}},
             {"numaNode": 1, "limits": {"memory": "150Mi"}},
         ]
     }
-    assert rest.startswith("reservedMemory must add up to 300Mi: 100Mi systemReserved")
+    assert explanation.startswith("reservedMemory must add up to 300Mi: 100Mi systemReserved")
 
 
 def test_flags_are_answered_with_flags(tmp_path: Path) -> None:
@@ -60,7 +62,7 @@ def test_a_described_machine_needs_no_node(size: str, code: int, nodes: list[int
 
     assert answer.code == code
     assert answer.json["pod"]["numaNodes"] == nodes
-    assert "size of the kernel image is not known: 128.00 MiB" in answer.err
+    assert "kernel image size is unknown; assuming 128Mi" in answer.err
 
 
 @pytest.mark.parametrize(
@@ -85,7 +87,7 @@ def test_a_machine_that_is_too_small_is_refused() -> None:
     answer = memqos("reserve-memory", "--root", EXAMPLE, "--system-reserved", "memory=20Gi")
 
     assert answer.code == 1
-    assert answer.out.startswith("refused: 20.20 GiB must be reserved")
+    assert answer.out.startswith(f"{REJECTED}20.20 GiB must be reserved")
 
 
 def test_what_the_options_set_is_printed() -> None:
@@ -147,7 +149,7 @@ def test_what_kubelet_cannot_reserve(amount: str, message: str) -> None:
     answer = memqos("reserve-memory", "--machine-info", MACHINE, "--system-reserved", amount)
 
     assert answer.code == 1
-    assert answer.out.startswith(f"refused: {message}")
+    assert answer.out.startswith(f"{REJECTED}{message}")
 
 
 def test_a_change_needs_a_new_checkpoint(tmp_path: Path) -> None:
@@ -160,3 +162,9 @@ def test_a_change_needs_a_new_checkpoint(tmp_path: Path) -> None:
 
     assert changed.out.index("kubectl drain") < changed.out.index(" mv /var/lib/kubelet/memory_")
     assert other.err.startswith("memqos: memoryManagerPolicy is None: ")
+
+
+def test_feature_gate_that_stops_kubelet_is_reported() -> None:
+    answer = memqos("reserve-memory", "--root", EXAMPLE, "--kubelet-version", "1.38")
+
+    assert "unrecognized feature gate: MemoryManagerDriftTolerance" in answer.err

@@ -209,7 +209,7 @@ def test_vectors(case: Case, tmp_path: Path) -> None:
     assert yaml.safe_load(as_yaml.out) == document
     text = memqos(*from_yaml)
     assert text.code == as_yaml.code == (0 if document["kubeletStarts"] else 1)
-    assert text.out.startswith(f"{document['verdict'].upper()}: ")
+    assert text.out.startswith("OK: " if document["kubeletStarts"] else "FAIL: ")
     metrics = samples(memqos(*from_json, "-o", "prometheus").out)
     assert metrics["memqos_checkpoint_verdict"] == {
         (name,): float(name == document["verdict"])

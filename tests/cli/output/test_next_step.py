@@ -37,7 +37,9 @@ def follow(step: dict[str, Any], config: Path) -> None:
         document = json.loads(config.read_text()) | step["kubeletConfiguration"]
         config.write_text(json.dumps(document))
         return
-    program, *arguments = shlex.split(step["command"])
+    commands = [item["argv"] for item in step["steps"] if item["argv"]]
+    assert step["command"] == " && ".join(map(shlex.join, commands))  # includes any drain
+    program, *arguments = next(argv for argv in commands if argv[0] != "kubectl")
     if program == "memqos":
         done = memqos(*arguments)
         assert done.code == 0, done
@@ -187,7 +189,7 @@ def test_more_is_set_aside_than_there_is(tmp_path: Path) -> None:
     answer = memqos(*command)
     assert (answer.code, answer.json["kubeletStarts"]) == (1, False)
     assert 'starts="false"' in memqos(*command, "-o", "prometheus").out
-    assert "what if" not in memqos(*command, "-o", "text").out
+    assert "What if" not in memqos(*command, "-o", "wide").out
     (tmp_path / "result.json").write_text(answer.out)
     assert memqos("report-drift", tmp_path / "result.json", "-o", "json").json["refused"] == 1
     step = answer.json["next"]
@@ -232,7 +234,7 @@ def test_flags_of_a_distribution(tmp_path: Path) -> None:
 
     answer = memqos("validate-checkpoint", tmp_path / "state", "--first-start", *options)
 
-    assert f" {config}:\n       reserved-memory=0:memory=2Gi\n" in answer.out
+    assert f" {config}:\n         reserved-memory=0:memory=2Gi\n" in answer.out
 
 
 def test_a_misspelt_amount_is_kept(tmp_path: Path) -> None:
@@ -354,7 +356,7 @@ def test_a_flag_is_changed_where_it_stands(tmp_path: Path) -> None:
 
     answer = memqos("validate-checkpoint", "--root", root)
 
-    step = "Set in kubelet's flags:\n       reserved-memory=0:memory=150Mi;1:memory=150Mi\n"
+    step = "Set in kubelet's flags:\n         reserved-memory=0:memory=150Mi;1:memory=150Mi\n"
     assert step in answer.out
 
 

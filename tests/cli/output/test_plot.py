@@ -190,13 +190,13 @@ def test_drift_picture() -> None:
 
     for text in (
         "Memory drift of 6 NUMA nodes in 6 snapshots",
-        "kubelet's verdict: 0 exact, 6 tolerated, 0 rejected, 0 error, 1 unreadable",
-        "grace 64 MiB",
-        "auto bound 108.0 MiB",
+        "Checkpoint verdicts: 0 exact, 6 tolerated, 0 rejected, 0 error, 1 unreadable",
+        "safety margin 64 MiB",
+        "auto tolerance 108.0 MiB",
         "no drift: 2",
-        "within the node's own bound: 3 (2 MiB a bar)",
-        "beyond the node's own bound: 1",
-        "absolute drift of a NUMA node (MiB); with signs -36.8 to +120.0",
+        "within auto tolerance: 3 (2 MiB per bar)",
+        "exceeds auto tolerance: 1",
+        "Absolute drift (MiB); signed range -36.8 to +120.0",
         "NUMA nodes",
         "none",
     ):
@@ -217,7 +217,7 @@ def test_far_away() -> None:
     texts = words(picture(report_drift(results(1, 500, 5000), attention=0)))
 
     assert "≥ 224" in texts
-    assert "beyond the node's own bound: 2" in texts
+    assert "exceeds auto tolerance: 2" in texts
 
 
 def test_range_of_bounds() -> None:
@@ -225,15 +225,15 @@ def test_range_of_bounds() -> None:
     outcomes = [*results(1), *results(1, bound_mib=116), *results(1, bound_mib=None)]
     texts = words(picture(report_drift(outcomes, attention=0)))
 
-    assert "auto bound 108.0 to 116.0 MiB" in texts
-    assert "within the node's own bound: 3, 1 of unknown bound (4 MiB a bar)" in texts
+    assert "auto tolerance 108.0 to 116.0 MiB" in texts
+    assert "within auto tolerance: 3, 1 with unknown tolerance (4 MiB per bar)" in texts
 
 
 def test_implausible_bound() -> None:
     """A bound off the scale is written at the edge."""
     texts = words(picture(report_drift(results(2000, bound_mib=4096), attention=0)))
 
-    assert "auto bound 4096.0 MiB →" in texts
+    assert "auto tolerance 4096.0 MiB →" in texts
     assert "≥ 1024" in texts
 
 
@@ -241,8 +241,8 @@ def test_no_bound() -> None:
     """Without a bound only the grace is shown."""
     texts = words(picture(report_drift(results(1, bound_mib=None), attention=0)))
 
-    assert "grace 64 MiB" in texts
-    assert not any("auto bound" in text for text in texts)
+    assert "safety margin 64 MiB" in texts
+    assert not any("auto tolerance" in text for text in texts)
 
 
 def test_logarithmic() -> None:
@@ -257,7 +257,7 @@ def test_nothing_to_draw() -> None:
     """Without any drift the picture says so."""
     texts = words(picture(report_drift((), attention=0)))
 
-    assert "no drift is known" in texts
+    assert "No drift data" in texts
 
 
 def test_a_matplotlib_that_cannot_be_loaded(

@@ -8,7 +8,8 @@ from typing import Any
 from memqos.memory_manager import Admission, Allocation, Holding
 from memqos.quantity import format_bytes
 from memqos_cli.output import document
-from memqos_cli.output.terminal import table, wrap
+from memqos_cli.output.screen import paragraph, sections, verdict_line
+from memqos_cli.output.terminal import table
 
 
 def allocation_fields(allocation: Allocation) -> dict[str, Any]:
@@ -42,16 +43,15 @@ def admission_fields(admission: Admission, requests: Mapping[str, int]) -> dict[
 
 def admission_text(admission: Admission, allocation: Allocation) -> str:
     """Format an admission decision, the free memory, and the assignments that block the pod."""
-    verdict = "OK: the pod is admitted."
-    if not admission.admitted:
-        verdict = f"FAIL: the pod is rejected with {admission.rejection}."
-    parts = [f"{verdict}\n{wrap(admission.message)}\n"]
+    outcome = "admitted" if admission.admitted else f"rejected with {admission.rejection}"
+    verdict = verdict_line(admission.admitted, f"the pod is {outcome}.")
+    parts = [verdict + paragraph(admission.message, indent=2)]
     if allocation.nodes:
         parts.append(_free_table(allocation))
     if admission.blocked_by:
         parts.append(f"Blocked by:\n{_holdings_table(admission.blocked_by)}")
-    parts.append("".join(f"{wrap(assumption)}\n" for assumption in admission.assumptions))
-    return "\n".join(parts)
+    parts.append("".join(map(paragraph, admission.assumptions)))
+    return sections(*parts)
 
 
 def _holding_fields(holding: Holding) -> dict[str, Any]:

@@ -1,15 +1,19 @@
-"""A decision on a start of kubelet: as fields, as text, and as metrics."""
+"""Render a checkpoint validation result as JSON or text."""
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from collections.abc import Sequence
+from typing import Any
+
+from attrs import evolve
 
 from memqos._util import counted
 from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.memory_manager import (
     Action,
     Allocation,
-    RebaselineResult,
+    NodeDrift,
+    Reason,
     Remedy,
     ValidationInput,
     ValidationResult,
@@ -17,51 +21,62 @@ from memqos.memory_manager import (
     advise_failure,
     summarize_allocation,
 )
-from memqos.quantity import mebibytes
+from memqos.quantity import format_bytes
 from memqos_cli.output import document
 from memqos_cli.output.memory_manager.allocation import allocation_fields, allocation_text
-from memqos_cli.output.memory_manager.assumptions import verdict_message
+from memqos_cli.output.memory_manager.formatting import (
+    assumption_text,
+    format_change,
+    sentence,
+    verdict_message,
+)
 from memqos_cli.output.memory_manager.next_step import node_access, remedy_fields, remedy_text
 from memqos_cli.output.results import skipped_fields, skipped_text
-from memqos_cli.output.terminal import colour, printable, table, wrap
+from memqos_cli.output.screen import finding_block, labeled, paragraph, sections, verdict_line
+from memqos_cli.output.terminal import is_verbose, table
+
+
+_DRIFT_REASONS = (Reason.TOTAL_DIFFERS, Reason.DRIFT_EXCEEDS_BOUND)
+_REFUSES = "kubelet refuses to start"
+_PASSES = "the startup checks pass"
 
 
 def validation_fields(
-    inputs: NodeInputs, decision: ValidationResult, advice: Remedy
+    inputs: NodeInputs, result: ValidationResult, remedy: Remedy
 ) -> dict[str, Any]:
-    """Lay out a decision as the contract has it."""
-    tolerance = decision.tolerance
-    other = decision.other_order
-    difference = decision.difference
-    start = inputs.validation
+    """Convert a result to a CheckpointValidation document."""
+    tolerance = result.tolerance
+    other = result.other_order
+    difference = result.difference
+    validation = inputs.validation
     node = node_access(inputs)
     return {
-        "verdict": decision.verdict,
-        "reason": decision.reason,
-        "message": verdict_message(decision.message, decision.assumption),
-        "kubeletStarts": decision.starts,
+        "verdict": result.verdict,
+        "reason": result.reason,
+        "message": verdict_message(result.message, result.assumption),
+        "kubeletStarts": result.starts,
         "toleranceBytes": None if tolerance is None else tolerance.bytes,
         "toleranceSource": None if tolerance is None else tolerance.source,
         "kernelImageBytes": inputs.image.size_bytes if inputs.image else None,
-        "driftPerNode": {str(drift.numa_node): drift.drift_bytes for drift in decision.drifts},
-        "where": decision.where,
+        "driftPerNode": {str(drift.numa_node): drift.drift_bytes for drift in result.drifts},
+        "where": result.where,
         "difference": difference and document.pick(difference, "field recorded expected"),
-        "orderDependent": decision.order_dependent,
+        "orderDependent": result.order_dependent,
         "otherOrder": None if other is None else {"verdict": other[0], "reason": other[1]},
-        "checkpoint": _checkpoint_fields(start),
-        "fileRewritten": decision.file_rewritten,
-        "stateAfter": decision.state_document,
-        "advice": [item._asdict() for item in advice.what_if],
-        "next": remedy_fields(advice, node),
+        "checkpoint": _checkpoint_fields(validation),
+        "fileRewritten": result.file_rewritten,
+        "stateAfter": result.state_document,
+        "advice": [document.pick(item, "option verdict reason") for item in remedy.what_if],
+        "next": remedy_fields(remedy, node),
         "otherFailures": [
-            {"check": check, "message": remedy.explanation, "next": remedy_fields(remedy, node)}
-            for check, remedy in _other_remedies(start, decision).items()
+            {"check": check, "message": fix.explanation, "next": remedy_fields(fix, node)}
+            for check, fix in _other_remedies(validation, result).items()
         ],
-        "skippedChecks": skipped_fields(decision.skipped),
+        "skippedChecks": skipped_fields(result.skipped),
         "allocation": allocation_fields(_allocation(inputs)),
-        "kubeletVersion": f"1.{start.minor_version}" if start else None,
-        "assumptions": list(start.assumptions if start else ()),
-        "warnings": [*inputs.warnings, *decision.warnings],
+        "kubeletVersion": f"1.{validation.minor_version}" if validation else None,
+        "assumptions": list(validation.assumptions if validation else ()),
+        "warnings": [*inputs.warnings, *result.warnings],
     }
 
 
@@ -72,24 +87,18 @@ def _allocation(inputs: NodeInputs) -> Allocation:
 
 
 def _other_remedies(
-    start: ValidationInput | None, decision: ValidationResult
+    validation: ValidationInput | None, result: ValidationResult
 ) -> dict[str, Remedy]:
     """Return the remedy for each failed check of the CPU and Topology Managers."""
-    if start is None:
+    if validation is None:
         return {}
-    return {failure.check: advise_failure(start, failure) for failure in decision.other_failures}
+    return {
+        failure.check: advise_failure(validation, failure) for failure in result.other_failures
+    }
 
 
-def _remedies_text(inputs: NodeInputs, decision: ValidationResult, first: Remedy) -> str:
-    others = _other_remedies(inputs.validation, decision).values()
-    remedies = [first, *(other for other in others if other.explanation != first.explanation)]
-    node = node_access(inputs)
-    return "\n".join(remedy_text(remedy, node, log=inputs.log or "") for remedy in remedies)
-
-
-def _checkpoint_fields(start: ValidationInput | None) -> dict[str, Any]:
-    """Summarise the file: format, checksum, policy name, number of assigned blocks."""
-    loaded = start.loaded if start else None
+def _checkpoint_fields(validation: ValidationInput | None) -> dict[str, Any]:
+    loaded = validation.loaded if validation else None
     return {
         "format": loaded.format if loaded else "none",
         "checksum": loaded.checksum_status if loaded else "absent",
@@ -99,142 +108,135 @@ def _checkpoint_fields(start: ValidationInput | None) -> dict[str, Any]:
 
 
 def validation_text(
-    inputs: NodeInputs, decision: ValidationResult, advice: Remedy, *, wide: bool = False
+    inputs: NodeInputs, result: ValidationResult, remedy: Remedy, *, wide: bool = False
 ) -> str:
-    """Write a decision for a person; `wide` adds the assignments and free memory."""
-    # An accepted checkpoint must not head a failure.
-    fails_elsewhere = decision.state_after is not None and not decision.starts
-    verdict = "FAIL" if fails_elsewhere else decision.verdict.upper()
-    message = verdict_message(decision.message, decision.assumption)
-    sentence = wrap(f"{verdict}: {message}").removeprefix(verdict)
-    hue = {"EXACT": "green", "TOLERATED": "yellow"}.get(verdict, "red")
-    parts = [f"{colour(verdict, hue)}{sentence}\n"]
-    if decision.drifts:
-        parts.append(_drift_table(decision))
-    if wide and (allocation := _allocation(inputs)).nodes:
-        parts.append(allocation_text(allocation))
-    facts = [("reason", _reason(decision))]
-    if decision.order_dependent:
-        other = decision.other_order
-        found = f"{other[0]} ({other[1]})" if other else "not all could be tried"
-        facts.append(("order", f"NUMA groups overlap; with other orders of the pods: {found}"))
-    facts.append(("checkpoint", _checkpoint(inputs)))
-    if inputs.validation is not None:
-        facts.append(("kubelet", f"1.{inputs.validation.minor_version}, {inputs.version_source}"))
-        facts.append(("tolerance", _tolerance(inputs, decision)))
-    if advice.action is not Action.NOTHING and advice.explanation not in message:
-        facts.append(("why", advice.explanation))
-    facts += _what_if(decision, advice)
-    parts.append("".join(f"{name:<11} {wrap(text, 12)}\n" for name, text in facts))
-    parts.append(_remedies_text(inputs, decision, advice) + skipped_text(decision.skipped))
-    return "\n".join(parts)
+    """Format a result. `wide` adds exact bytes, assignments, free memory and file details."""
+    allocation = _allocation(inputs) if wide else Allocation()
+    tolerance_bytes = result.tolerance.bytes if result.tolerance else None
+    return sections(
+        verdict_line(result.starts, _headline(result)) + assumption_text(result.assumption),
+        drift_table(result.drifts, tolerance_bytes, wide=wide),
+        allocation_text(allocation) if allocation.nodes else "",
+        findings_text(inputs, result, remedy),
+        _details(inputs, result, remedy) if wide or is_verbose() else "",
+        skipped_text(result.skipped),
+        _summary(inputs, result),
+    )
 
 
-def _what_if(decision: ValidationResult, advice: Remedy) -> list[tuple[str, str]]:
-    """Name the tolerances that would let kubelet start; none where they do not matter."""
-    if decision.verdict in (Verdict.EXACT, Verdict.TOLERATED) or decision.expected is None:
-        return []
-    helping = [item for item in advice.what_if if item.verdict is Verdict.TOLERATED]
-    if not helping:
-        return [("what if", "no sensible memory-drift-tolerance helps")]
-    return [
-        (
-            "" if index else "what if",
-            f"with KEP-6232, memory-drift-tolerance {item.option}: {item.verdict}",
-        )
-        for index, item in enumerate(helping)
-    ]
+def drift_table(drifts: Sequence[NodeDrift], tolerance_bytes: int | None, *, wide: bool) -> str:
+    """Format the recorded and current memory of each NUMA node."""
 
+    def size(value: int | None) -> str:
+        if value is None:
+            return "-"
+        return str(value) if wide else format_bytes(value)
 
-def _drift_table(decision: ValidationResult) -> str:
-    bound = str(decision.tolerance.bytes) if decision.tolerance else "-"
-    rows = []
-    for drift in decision.drifts:
-        moved = f"{drift.drift_bytes:+d}" if drift.drift_bytes else "0"
-        if drift.drift_bytes:
-            moved += f" ({mebibytes(drift.drift_bytes, sign=True)})"
-        sizes = (str(drift.recorded_bytes), str(drift.current_bytes))
-        rows.append((str(drift.numa_node), *sizes, moved, bound))
-    return table(("NUMA NODE", "RECORDED BYTES", "BYTES NOW", "DRIFT", "BOUND"), rows)
-
-
-def _reason(decision: ValidationResult) -> str:
-    if decision.memory_checks_pass and decision.other_failures:
-        return ", ".join(failure.check for failure in decision.other_failures)
-    if decision.where is None:
-        return decision.reason
-    place = ", ".join(f"{key} {value}" for key, value in decision.where.items())
-    return f"{decision.reason} at {place}"
-
-
-def _checkpoint(inputs: NodeInputs) -> str:
-    path = inputs.checkpoint_path
-    if inputs.validation is None:
-        return f"{path}: a kubelet log, which is enough"
-    if inputs.validation.loaded is None:
-        return f"{path}: none"
-    names = {"format": "format", "checksum": "checksum", "policyName": "policy"}
-    summary = _checkpoint_fields(inputs.validation)
-    known = [f"{name} {summary[key]}" for key, name in names.items() if summary[key] is not None]
-    if summary["assignments"] is not None:
-        known.append(counted(summary["assignments"], "assigned block"))
-    return f"{path}: {', '.join(known) or 'cannot be decoded'}"
-
-
-def _tolerance(inputs: NodeInputs, decision: ValidationResult) -> str:
-    tolerance = decision.tolerance
-    image = inputs.image.size_bytes if inputs.image else None
-    kernel = "size unknown" if image is None else f"{image} bytes ({mebibytes(image)})"
-    if tolerance is None:
-        return f"not reached; kernel image {kernel}"
-    return f"{tolerance.bytes} bytes ({tolerance.source}); kernel image {kernel}"
-
-
-class Outcome(NamedTuple):
-    """What became of a re-baseline.
-
-    Attributes:
-        written: the file was replaced.
-        backup: where the old one is.
-        refusal: why nothing is written.
-    """
-
-    written: bool = False
-    backup: str | None = None
-    refusal: str | None = None
-
-
-def rebaseline_text(
-    inputs: NodeInputs,
-    made: RebaselineResult,
-    advice: Remedy,
-    outcome: Outcome,
-) -> str:
-    """Write for a person what a re-baseline changes, or why there is none."""
-    path = printable(inputs.checkpoint_path)
-    if outcome.refusal is not None:
-        lines = [wrap(f"refused: {outcome.refusal}")]
-        if made.refusal is not None:
-            lines += [wrap(made.decision.message), "", f"why   {wrap(advice.explanation, 6)}"]
-            lines += _remedies_text(inputs, made.decision, advice).splitlines()
-        return "".join(f"{line}\n" for line in lines)
-    if made.checkpoint is None:
-        return wrap(f"nothing to re-baseline: {made.decision.message}") + "\n"
-    where = "" if inputs.checkpoint_file else " on the node, or on the unpacked files"
-    head = f"would re-baseline {path}; --write does it{where}"
-    if outcome.written:
-        head = f"re-baselined {path}"
-    if outcome.backup is not None:
-        head += f"; the old file is {printable(outcome.backup)}"
     rows = [
-        (change.path, str(change.recorded), str(change.now), _delta(change.recorded, change.now))
-        for change in made.changes
+        (
+            str(drift.numa_node),
+            size(drift.recorded_bytes),
+            size(drift.current_bytes),
+            format_change(drift.drift_bytes, exact=wide),
+            "none" if tolerance_bytes == 0 else size(tolerance_bytes),
+        )
+        for drift in drifts
     ]
-    text = f"{head}\n\n" + table(("FIELD", "RECORDED", "NOW", "CHANGE"), rows)
-    return text if made.decision.starts else f"{text}\n{wrap(made.decision.message)}\n"
+    header = ("NUMA NODE", "CHECKPOINT", "CURRENT", "DRIFT", "TOLERANCE")
+    return table(header, rows, figures=(1, 2, 3)) if rows else ""
 
 
-def _delta(recorded: object, now: object) -> str:
-    if isinstance(recorded, int) and isinstance(now, int):
-        return mebibytes(now - recorded, sign=True)
-    return "-"
+def findings_text(inputs: NodeInputs, result: ValidationResult, remedy: Remedy) -> str:
+    """Format each failed check with its cause and fix, or state that no action is needed."""
+    node = node_access(inputs)
+    problem = _memory_message(result)
+    if remedy.action is Action.NOTHING:
+        return paragraph(problem) + remedy_text(remedy, node)
+
+    findings = []
+    if not result.memory_checks_pass or result.order_dependent:
+        severity = "warning" if result.memory_checks_pass else "error"
+        code = "reservation-exceeds-capacity" if result.excess else result.reason
+        text = finding_block(severity, code, _subject(inputs, result), problem)
+        if remedy.explanation.lower() not in problem.lower():
+            text += paragraph(f"Cause: {sentence(remedy.explanation)}", indent=2, hanging=2)
+        findings.append(text + remedy_text(remedy, node, log=inputs.log or "", indent=2))
+    for check, fix in _other_remedies(inputs.validation, result).items():
+        text = finding_block("error", check, "", sentence(fix.explanation))
+        findings.append(text + remedy_text(fix, node, indent=2))
+    return sections(*findings)
+
+
+def _headline(result: ValidationResult) -> str:
+    if result.order_dependent:
+        return "kubelet may start or fail, depending on the order of its pods."
+    if result.starts and result.state_after is None:
+        return "the configuration checks pass."
+    if result.starts and result.assumption:
+        return f"{_PASSES} on a kubelet with KEP-6232."
+    if result.starts:
+        return f"{_PASSES}."
+    if result.reason in _DRIFT_REASONS:
+        return f"{_REFUSES}. NUMA memory differs from the checkpoint."
+    return f"{_REFUSES}."
+
+
+def _memory_message(result: ValidationResult) -> str:
+    """Return the Memory Manager's message, without the parts that are printed separately."""
+    if result.starts and result.state_after is None:
+        return "Only the configuration was checked."
+    message = evolve(result, assumption=None, other_failures=()).message
+    for prefix in (f"{_REFUSES}: ", f"{_PASSES}: ", f"{_PASSES}, and "):
+        message = message.removeprefix(prefix)
+    quotes_kubelet = not result.memory_checks_pass and result.difference is None
+    return message if quotes_kubelet else sentence(message)
+
+
+def _subject(inputs: NodeInputs, result: ValidationResult) -> str:
+    """Name the pod or NUMA node that a failure concerns, or return an empty string."""
+    where = {key: str(value) for key, value in (result.where or {}).items()}
+    if "pod" in where:
+        pod = inputs.pod_names.get(where["pod"], where["pod"])
+        return f"{pod}, container {where['container']}" if where.get("container") else pod
+    return f"NUMA node {where['node']}" if "node" in where else ""
+
+
+def _summary(inputs: NodeInputs, result: ValidationResult) -> str:
+    validation = inputs.validation
+    if validation is None:
+        return labeled("kubelet log", inputs.checkpoint_path)
+    version = f"1.{validation.minor_version}"
+    if result.assumption:
+        version = "assumed to have KEP-6232"
+    elif validation.version_assumed:
+        version += " (assumed; override with --kubelet-version)"
+    facts = [("kubelet", f"{version}, policy {validation.settings.policy_name}")]
+    if validation.loaded is None:
+        facts.append(("Checkpoint", "none"))
+    else:
+        count = validation.loaded.assignments
+        assignments = "" if count is None else f"{counted(count, 'assignment')}, "
+        facts.append(("File", inputs.checkpoint_path))
+        facts.append(("Checkpoint", f"{assignments}verdict {result.verdict}"))
+    return "".join(labeled(label, text, width=12) for label, text in facts)
+
+
+def _details(inputs: NodeInputs, result: ValidationResult, remedy: Remedy) -> str:
+    details: list[tuple[str, str]] = [("Reason", result.reason)]
+    if validation := inputs.validation:
+        details.append(("Version", f"1.{validation.minor_version} ({inputs.version_source})"))
+        if (loaded := validation.loaded) and loaded.format:
+            details.append(("Format", f"{loaded.format}, checksum {loaded.checksum_status}"))
+    if inputs.image and inputs.image.size_bytes is not None:
+        details.append(("Kernel image", f"{inputs.image.size_bytes} bytes"))
+    if tolerance := result.tolerance:
+        details.append(("Tolerance", f"{tolerance.bytes} bytes ({tolerance.source})"))
+    if result.other_order:
+        verdict, reason = result.other_order
+        details.append(("Other order", f"{verdict} ({reason})"))
+    if result.verdict is Verdict.REJECTED:
+        details += [
+            ("What if", f"with KEP-6232, memory-drift-tolerance {item.option}: {item.verdict}")
+            for item in remedy.what_if
+        ]
+    return "".join(labeled(label, text, width=14) for label, text in details)

@@ -1,23 +1,31 @@
-"""A drift report as text, as rows of CSV, and as the fields of a document."""
+"""Render a fleet drift report as text, CSV or JSON."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from math import ceil
 from typing import Any
 
 from memqos._util import counted
 from memqos.memory_manager import (
+    DriftAssumption,
     DriftReport,
     KernelImage,
+    NodeDrift,
     NodeFailure,
     NodeResult,
     Verdict,
 )
-from memqos.quantity import mebibytes
+from memqos.quantity import format_bytes
 from memqos.versions import kubelet_warning
-from memqos_cli.output.memory_manager.assumptions import verdict_message
-from memqos_cli.output.terminal import printable, table
+from memqos_cli.output.memory_manager.formatting import (
+    format_change,
+    sentence,
+    verdict_message,
+)
+from memqos_cli.output.screen import labeled, paragraph, sections, verdict_line
+from memqos_cli.output.terminal import is_verbose, printable, table
 
 
 _COLUMNS = (
@@ -34,14 +42,16 @@ _COLUMNS = (
 )
 
 
-# What a spreadsheet takes for a formula; "-:1" is a line of standard input.
+_HISTOGRAM_EDGES_MIB = (0, 1, 16, 32, 48, 64, 96, 128, 192, 256, 512, 1024)
+_MAX_BAR_WIDTH = 40
+# The start of a spreadsheet formula. The exception, "-:1", names a line of standard input.
 _FORMULA = re.compile(r"[=+@]|-(?!:\d+\Z)")
 
 
 def csv_rows(outcome: NodeResult | NodeFailure) -> str:
-    """Write one row per NUMA node; what is not known is empty.
+    """Format one CSV row per NUMA node. Unknown values are empty.
 
-    A name that a spreadsheet would take for a formula gets a ``'`` in front.
+    Text that a spreadsheet would evaluate as a formula is prefixed with an apostrophe.
     """
     if isinstance(outcome, NodeFailure):
         return _csv_row((outcome.name, *[None] * (len(_COLUMNS) - 1)))
@@ -61,7 +71,7 @@ def csv_rows(outcome: NodeResult | NodeFailure) -> str:
 
 
 def csv_header() -> str:
-    """Write the names of the columns."""
+    """Format the CSV header row."""
     return _csv_row(_COLUMNS)
 
 
@@ -73,66 +83,70 @@ def _csv_field(value: object) -> str:
     text = "" if value is None else printable(str(value))
     if isinstance(value, str) and _FORMULA.match(text):
         text = f"'{text}"
-    return f'"{text.replace(chr(34), 2 * chr(34))}"' if re.search('[,"]', text) else text
+    if "," in text or '"' in text:
+        return '"' + text.replace('"', '""') + '"'
+    return text
 
 
-def report_fields(summary: DriftReport, nodes: Iterable[NodeResult]) -> dict[str, Any]:
-    """Lay out the report and every node in it."""
-    bounds = summary.bound_range or (None, None)
-    drifts = summary.drift_range or (None, None)
+def report_fields(report: DriftReport, nodes: Iterable[NodeResult]) -> dict[str, Any]:
+    """Convert a report and its nodes to a DriftReport document."""
+    bounds = report.bound_range or (None, None)
+    drifts = report.drift_range or (None, None)
     return {
-        "nodes": [_node(result) for result in nodes],
-        "snapshots": summary.results,
-        "unreadable": summary.failures,
-        "refused": summary.refused,
-        "unknown": summary.unknown,
-        "orderDependent": summary.order_dependent,
-        "assumedConfiguration": summary.assumed,
-        "verdicts": {str(verdict): summary.verdicts.get(verdict, 0) for verdict in Verdict},
-        "reasons": {str(reason): count for reason, count in _by_count(summary)},
+        "nodes": [_node_fields(result) for result in nodes],
+        "snapshots": report.results,
+        "unreadable": report.failures,
+        "refused": report.refused,
+        "unknown": report.unknown,
+        "orderDependent": report.order_dependent,
+        "assumedConfiguration": report.assumed,
+        "verdicts": {str(verdict): report.verdicts.get(verdict, 0) for verdict in Verdict},
+        "reasons": {str(reason): count for reason, count in _reasons_by_count(report)},
         "autoBoundBytes": {"min": bounds[0], "max": bounds[1]},
         "graceBytes": KernelImage.GRACE_BYTES,
         "drift": {
-            "numaNodes": summary.numa_nodes,
-            "unchanged": summary.unchanged,
-            "graceUsedBytes": summary.grace_used_bytes,
-            "overBound": summary.over_bound,
-            "boundUnknown": summary.bound_unknown,
+            "numaNodes": report.numa_nodes,
+            "unchanged": report.unchanged,
+            "graceUsedBytes": report.grace_used_bytes,
+            "overBound": report.over_bound,
+            "boundUnknown": report.bound_unknown,
             "minBytes": drifts[0],
             "maxBytes": drifts[1],
             "bucketBytes": DriftReport.BUCKET_BYTES,
-            "histogram": [
-                {
-                    "fromBytes": bucket * DriftReport.BUCKET_BYTES,
-                    "toBytes": None
-                    if bucket * DriftReport.BUCKET_BYTES >= DriftReport.OVERFLOW_BYTES
-                    else (bucket + 1) * DriftReport.BUCKET_BYTES,
-                    "numaNodes": count,
-                    "overBound": summary.histogram_over_bound.get(bucket, 0),
-                }
-                for bucket, count in sorted(summary.histogram.items())
-            ],
+            "histogram": [_bucket_fields(report, bucket) for bucket in sorted(report.histogram)],
         },
         "reboots": {
-            "recorded": summary.reboots,
-            "largestMoveBytes": summary.largest_move_bytes,
+            "recorded": report.reboots,
+            "largestMoveBytes": report.largest_move_bytes,
         },
-        "attention": [_node(result) for result in summary.attention],
+        "attention": [_node_fields(result) for result in report.attention],
         "failures": [
             {"name": _utf8(failure.name), "message": _utf8(failure.message)}
-            for failure in summary.first_failures
+            for failure in report.first_failures
         ],
     }
 
 
-def _node(result: NodeResult) -> dict[str, Any]:
+def _bucket_fields(report: DriftReport, bucket: int) -> dict[str, Any]:
+    start = bucket * DriftReport.BUCKET_BYTES
+    is_last = start >= DriftReport.OVERFLOW_BYTES
+    return {
+        "fromBytes": start,
+        "toBytes": None if is_last else start + DriftReport.BUCKET_BYTES,
+        "numaNodes": report.histogram[bucket],
+        "overBound": report.histogram_over_bound.get(bucket, 0),
+    }
+
+
+def _node_fields(result: NodeResult) -> dict[str, Any]:
+    message = result.message
+    if message is not None:
+        message = _utf8(verdict_message(message, result.drift_assumption))
     return {
         "name": _utf8(result.name),
         "verdict": result.verdict,
         "reason": result.reason,
-        "message": None
-        if result.message is None
-        else _utf8(verdict_message(result.message, result.drift_assumption)),
+        "message": message,
         "kubeletStarts": result.starts,
         "orderDependent": result.order_dependent,
         "toleranceBytes": result.tolerance_bytes,
@@ -150,155 +164,170 @@ def _version(result: NodeResult) -> str | None:
 
 
 def _utf8(text: str) -> str:
-    """Replace what a file name can hold and a document cannot."""
+    """Replace the bytes of a file name that are not valid UTF-8."""
     return text.encode("utf-8", "replace").decode()
 
 
-def _by_count(summary: DriftReport) -> list[tuple[str, int]]:
-    return sorted(summary.reasons.items(), key=lambda item: (-item[1], item[0]))
+def _reasons_by_count(report: DriftReport) -> list[tuple[str, int]]:
+    return sorted(report.reasons.items(), key=lambda item: (-item[1], item[0]))
 
 
-def report_notes(summary: DriftReport) -> list[str]:
-    """Say in lines what the report lacks or assumes, the worst first."""
-    notes = []
-    if summary.failures:
-        more = summary.failures - 1
-        text = f" (and {more} more that could not be read)" if more else ""
-        notes.append(summary.first_failures[0].message + text)
-    notes += [
-        f"{count:,} of {counted(summary.results, 'node')}: {reason.message}"
-        for reason, count in summary.unknown.items()
-        if count
-    ]
-    if summary.assumed:
-        notes.append(
-            f"{summary.assumed:,} of {summary.results:,} without a kubelet configuration: policy "
-            "and reservations are taken from the checkpoint, or assumed"
+def report_problems(report: DriftReport) -> list[str]:
+    """List the reasons that a report is incomplete, most serious first."""
+    problems = []
+    if report.failures:
+        more = report.failures - 1
+        suffix = f" (and {more} more that could not be read)" if more else ""
+        problems.append(report.first_failures[0].message + suffix)
+    return problems + _unknown_nodes(report)
+
+
+def report_assumptions(report: DriftReport) -> list[str]:
+    """List the assumptions behind the verdicts, with the number of affected nodes."""
+    lines = []
+    if report.assumed:
+        lines.append(
+            f"{_share(report.assumed, report)}: no kubelet configuration found; the policy and "
+            "reservations are assumed from the checkpoint"
         )
-    for assumption, count in summary.drift_assumptions.items():
-        message = verdict_message(assumption.message, assumption)
-        notes.append(f"{count:,} of {counted(summary.results, 'node')}: {message}")
-    if warning := kubelet_warning(summary.newest_kubelet):
-        notes.append(warning)
-    return notes
+    assumptions = report.drift_assumptions
+    # Saved results and metrics do not carry the assumption, but this verdict implies it.
+    if not assumptions and (tolerated := report.verdicts.get(Verdict.TOLERATED)):
+        assumptions = {DriftAssumption.NEWER_VERSION: tolerated}
+    for assumption, count in assumptions.items():
+        lines.append(f"{_share(count, report)}: {verdict_message(assumption.message, assumption)}")
+    if warning := kubelet_warning(report.newest_kubelet):
+        lines.append(warning)
+    return lines
 
 
-# --- text ----------------------------------------------------------------------------------------
-
-# The edges of the text's ranges in MiB; the grace is one of them.
-_EDGES = (0, 1, 16, 32, 48, 64, 96, 128, 192, 256, 512, 1024)
-_BAR = 40
-
-
-def report_text(summary: DriftReport) -> str:
-    """Write the report for a person."""
-    parts = [_head(summary)]
-    verdicts = [(str(verdict), f"{summary.verdicts.get(verdict, 0)}") for verdict in Verdict]
-    verdicts += [
-        (f"unknown: {reason.message}", str(count))
-        for reason, count in summary.unknown.items()
-        if count
-    ]
-    parts.append(table(("VERDICT", "NODES"), verdicts))
-    if summary.reasons:
-        rows = [(reason, str(count)) for reason, count in _by_count(summary)]
-        parts.append(table(("REASON", "NODES"), rows))
-    if summary.numa_nodes:
-        parts += [_histogram(summary), _limits(summary)]
-    if summary.largest_move_bytes is not None:
-        parts.append(
-            f"of {counted(summary.reboots, 'recorded reboot')}, the largest changed a NUMA node "
-            f"by {mebibytes(summary.largest_move_bytes)}\n"
-        )
-    if summary.attention:
-        parts.append(_attention(summary))
-    if summary.failures:
-        parts.append(_failures(summary))
-    return "\n".join(parts)
-
-
-def _head(summary: DriftReport) -> str:
-    text = (
-        f"kubelet starts on {summary.starting:,} of {counted(summary.results, 'node')}, and would "
-        f"refuse to start on {summary.refused:,}"
+def report_text(report: DriftReport, *, wide: bool) -> str:
+    """Format a report. `wide` adds exact bytes and the drift histogram."""
+    reasons = [(reason, f"{count:,}") for reason, count in _reasons_by_count(report)]
+    return sections(
+        _verdict(report),
+        _attention_table(report, wide=wide) if report.attention else "",
+        table(("REASON", "NODES"), reasons, figures=(1,)) if reasons else "",
+        _histogram(report) if report.numa_nodes and (wide or is_verbose()) else "",
+        _statistics(report),
+        _failures(report),
+        _summary(report),
     )
-    unknown = sum(summary.unknown.values())
-    if unknown:
-        text += f"; of {unknown:,} it is not known"
-    if summary.failures:
-        text += f"; {counted(summary.failures, 'input')} could not be read"
-    if summary.assumed:
-        text += f"; for {summary.assumed:,} the kubelet configuration is assumed"
-    return text + "\n"
 
 
-def _histogram(summary: DriftReport) -> str:
-    ranges = [("none", summary.unchanged)]
-    buckets = summary.histogram.items()
-    for low, high in zip(_EDGES, _EDGES[1:]):
-        count = sum(number for bucket, number in buckets if low <= bucket < high)
-        ranges.append((f"{low} to {high} MiB", count))
-    ranges.append((f"{_EDGES[-1]} MiB or more", summary.histogram.get(_EDGES[-1], 0)))
+def largest_drift(result: NodeResult) -> NodeDrift | None:
+    """Return the drift with the largest magnitude, or None if no state was compared."""
+    return max(result.drifts, key=lambda drift: abs(drift.drift_bytes), default=None)
+
+
+def _share(count: int, report: DriftReport) -> str:
+    return f"{count:,} of {counted(report.results, 'node')}"
+
+
+def _unknown_nodes(report: DriftReport) -> list[str]:
+    return [
+        f"{_share(count, report)}: {reason.message}"
+        for reason, count in report.unknown.items()
+        if count
+    ]
+
+
+def _verdict(report: DriftReport) -> str:
+    if report.refused:
+        return verdict_line(
+            False, f"kubelet would refuse to start on {_share(report.refused, report)}."
+        )
+    if not report.is_complete:
+        missing = report.failures + sum(report.unknown.values())
+        total = counted(report.failures + report.results, "input")
+        return verdict_line(None, f"no verdict for {missing:,} of {total}.")
+    return verdict_line(True, f"the startup checks pass on {_share(report.starting, report)}.")
+
+
+def _attention_table(report: DriftReport, *, wide: bool) -> str:
+    header = ["NODE", "KUBELET", "REASON", "DRIFT"]
+    if wide:
+        header += ["NUMA NODE", "AUTO TOLERANCE", "VERDICT"]
+    rows = (_attention_row(result, wide=wide)[: len(header)] for result in report.attention)
+    text = table(header, rows, figures=(3, 5))
+    if (hidden := report.refused - len(report.attention)) > 0:
+        text += f"{counted(hidden, 'more failing node')} hidden; raise --attention to list them.\n"
+    return text
+
+
+def _attention_row(result: NodeResult, *, wide: bool) -> tuple[str, ...]:
+    drift = largest_drift(result)
+    status = {True: "starts", False: "fails", None: "unknown"}[result.starts]
+    fails_elsewhere = result.starts is False and result.verdict in (
+        Verdict.EXACT,
+        Verdict.TOLERATED,
+    )
+    return (
+        result.name,
+        "may fail" if result.order_dependent else status,
+        "(another check)" if fails_elsewhere else result.reason,
+        format_change(drift.drift_bytes, exact=wide) if drift else "-",
+        str(drift.numa_node) if drift else "-",
+        str(result.auto_bound_bytes or "unknown"),
+        result.verdict or "unknown",
+    )
+
+
+def _histogram(report: DriftReport) -> str:
+    edges = _HISTOGRAM_EDGES_MIB
+    ranges = [("none", report.unchanged)]
+    for low, high in zip(edges, edges[1:]):
+        count = sum(report.histogram.get(bucket, 0) for bucket in range(low, high))
+        ranges.append((f"{low}Mi to {high}Mi", count))
+    ranges.append((f"{edges[-1]}Mi or more", report.histogram.get(edges[-1], 0)))
     while not ranges[-1][1]:
         ranges.pop()
-    most = max(count for _, count in ranges)
-    rows = [(name, str(count), "#" * -(-_BAR * count // most)) for name, count in ranges]
-    return table(("DRIFT", "NUMA NODES", ""), rows)
-
-
-def _limits(summary: DriftReport) -> str:
-    low, high = summary.drift_range or (0, 0)
-    facts = [
-        (
-            "drift",
-            f"{mebibytes(low, sign=True)} to {mebibytes(high, sign=True)}, counted by the MiB",
-        ),
+    largest = max(count for _, count in ranges)
+    rows = [
+        (name, str(count), "#" * ceil(_MAX_BAR_WIDTH * count / largest)) for name, count in ranges
     ]
-    if summary.bound_range is not None:
-        least, largest = summary.bound_range
-        bound = mebibytes(least)
-        if least != largest:
-            bound += f" to {mebibytes(largest)}"
-        over_bound = counted(summary.over_bound, "NUMA node")
-        whose = "its" if summary.over_bound == 1 else "their"
-        facts.append(("auto bound", f"{bound}: {over_bound} drifted beyond {whose} own"))
-    if summary.bound_unknown:
-        facts.append(("", f"unknown for {counted(summary.bound_unknown, 'NUMA node')}"))
-    if summary.grace_used_bytes is not None:
-        grace, used = KernelImage.GRACE_BYTES, summary.grace_used_bytes
-        text = f"{mebibytes(grace)} beside the kernel image: {mebibytes(used)} of it was needed"
-        facts.append(("grace", text))
-    if summary.order_dependent:
-        nodes = counted(summary.order_dependent, "node")
-        facts.append(("order", f"the random order of pods decides on {nodes}"))
-    return "".join(f"{name:<11} {text}\n" for name, text in facts)
+    return table(("DRIFT", "NUMA NODES", ""), rows, figures=(1,))
 
 
-def _attention(summary: DriftReport) -> str:
-    rows = []
-    for result in summary.attention:
-        worst = max(result.drifts, key=lambda drift: abs(drift.drift_bytes), default=None)
-        bound = result.auto_bound_bytes
-        rows.append(
-            (
-                result.name,
-                f"{result.verdict or 'unknown'}{' or not' if result.order_dependent else ''}",
-                result.reason,
-                "-" if worst is None else str(worst.numa_node),
-                "-" if worst is None else mebibytes(worst.drift_bytes, sign=True),
-                "unknown" if bound is None else mebibytes(bound),
-                "-"
-                if bound is None or worst is None
-                else f"{100 * abs(worst.drift_bytes) / bound:.0f} %",
-            )
+def _statistics(report: DriftReport) -> str:
+    facts = []
+    if report.drift_range is not None:
+        span = " to ".join(map(format_change, report.drift_range))
+        facts.append(("Drift", f"{span} on {counted(report.numa_nodes, 'NUMA node')}"))
+    tolerance = []
+    if report.bound_range is not None:
+        span = " to ".join(map(format_bytes, sorted(set(report.bound_range))))
+        tolerance.append(f"{span}, exceeded by {counted(report.over_bound, 'NUMA node')}")
+    if report.bound_unknown:
+        tolerance.append(f"unknown for {counted(report.bound_unknown, 'NUMA node')}")
+    if tolerance:
+        facts.append(("Auto tolerance", "; ".join(tolerance)))
+    if report.grace_used_bytes is not None:
+        used = format_bytes(report.grace_used_bytes)
+        facts.append(("Safety margin", f"{used} of {format_bytes(KernelImage.GRACE_BYTES)} used"))
+    if report.order_dependent:
+        facts.append(
+            ("Pod order", f"decides the verdict on {counted(report.order_dependent, 'node')}")
         )
-    header = ("LOOK AT", "VERDICT", "REASON", "NUMA NODE", "DRIFT", "AUTO BOUND", "OF BOUND")
-    return table(header, rows)
+    if report.largest_move_bytes is not None:
+        change = format_bytes(report.largest_move_bytes)
+        facts.append(("Reboots", f"{report.reboots:,} recorded; the largest change was {change}"))
+    return "".join(labeled(label, text, width=16) for label, text in facts)
 
 
-def _failures(summary: DriftReport) -> str:
-    lines = [failure.message for failure in summary.first_failures]
-    more = summary.failures - len(lines)
-    return table(("NOT READ",), [(line,) for line in lines]) + (
-        f"and {more} more\n" if more else ""
-    )
+def _failures(report: DriftReport) -> str:
+    if not report.failures:
+        return ""
+    lines = [failure.message for failure in report.first_failures]
+    if more := report.failures - len(lines):
+        lines.append(f"and {more} more")
+    return "Unreadable inputs:\n" + "".join(paragraph(line, indent=2, hanging=2) for line in lines)
+
+
+def _summary(report: DriftReport) -> str:
+    lines = [f"Unknown for {text}" for text in _unknown_nodes(report)]
+    lines += map(sentence, report_assumptions(report))
+    lines.append("For a node's fix and skipped checks, run memqos validate-checkpoint on it.")
+    counts = ", ".join(f"{report.verdicts.get(verdict, 0):,} {verdict}" for verdict in Verdict)
+    lines.append(f"{counted(report.results, 'node')}: {counts}")
+    return "".join(paragraph(line, hanging=2) for line in lines)

@@ -1,14 +1,18 @@
-"""The picture of a drift report: how far NUMA nodes drifted, against the bound and the grace."""
+"""Plot a histogram of NUMA memory drift against the automatic tolerance."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
+from math import ceil
 from typing import TYPE_CHECKING
 
 from memqos._util import counted
 from memqos.memory_manager import DriftReport, KernelImage, Verdict
+from memqos_cli.output.memory_manager.drift import largest_drift
+from memqos_cli.output.memory_manager.formatting import format_change
 from memqos_cli.output.plot import BLUE, GREY, INK, VERMILION, save_plot
+from memqos_cli.output.terminal import escape
 
 
 if TYPE_CHECKING:
@@ -17,174 +21,193 @@ if TYPE_CHECKING:
 
 
 _MIB = 1024 * 1024
-_MOST_BARS = 64
-_LOG_FROM = 30  # a bar this many times lower than the highest could hardly be seen
+_MAX_BARS = 64
+_MAX_NAMES = 3
+_MAX_NAME_LENGTH = 32
+_LOG_SCALE_RATIO = 30  # beyond this ratio, the shortest bar is barely visible
 
 
-def save_drift_plot(path: str, summary: DriftReport) -> None:
-    """Draw the report into a file, in the format that its ending names."""
+def save_drift_plot(path: str, report: DriftReport) -> None:
+    """Save the plot in the format that the file extension selects."""
 
     def draw(figure: Figure) -> None:
-        draw_drift(figure, summary)
+        draw_drift(figure, report)
 
-    save_plot(path, drift_title(summary), draw, drift_description(summary))
+    save_plot(path, drift_title(report), draw, drift_description(report))
 
 
-def drift_title(summary: DriftReport) -> str:
-    """Say what is shown."""
+def drift_title(report: DriftReport) -> str:
+    """Return the title of the plot."""
     return (
-        f"Memory drift of {counted(summary.numa_nodes, 'NUMA node')} "
-        f"in {counted(summary.results, 'snapshot')}"
+        f"Memory drift of {counted(report.numa_nodes, 'NUMA node')} "
+        f"in {counted(report.results, 'snapshot')}"
     )
 
 
-def draw_drift(figure: Figure, summary: DriftReport) -> None:
+def draw_drift(figure: Figure, report: DriftReport) -> None:
     """Draw the histogram of absolute drift."""
     axes = figure.add_subplot()
-    axes.set_title(drift_title(summary), loc="left", fontsize=13, fontweight="bold", pad=34)
-    axes.text(0, 1.045, _subtitle(summary), transform=axes.transAxes, fontsize=10.5, va="bottom")
-    label = "absolute drift of a NUMA node (MiB)"
-    if summary.drift_range is not None:
-        low, high = (value / _MIB for value in summary.drift_range)
-        label += f"; with signs {low:+,.1f} to {high:+,.1f}"
+    axes.set_title(drift_title(report), loc="left", fontsize=13, fontweight="bold", pad=34)
+    axes.text(0, 1.045, _subtitle(report), transform=axes.transAxes, fontsize=10.5, va="bottom")
+    label = "Absolute drift (MiB)"
+    if report.drift_range is not None:
+        low, high = (value / _MIB for value in report.drift_range)
+        label += f"; signed range {low:+,.1f} to {high:+,.1f}"
     axes.set_xlabel(label)
     axes.set_ylabel("NUMA nodes")
-    limit, step = _scale(summary)
-    top = _draw_bars(axes, summary, limit, step)
-    _draw_limits(axes, summary, limit, top)
+    limit, step = _scale(report)
+    top = _draw_bars(axes, report, limit, step)
+    _draw_limits(axes, report, limit, top)
+    _list_failing_nodes(axes, report)
     axes.set_xlim(-1.6 * _margin(limit), limit + 1.6 * _margin(limit))
 
 
-def _subtitle(summary: DriftReport) -> str:
-    parts = [f"{summary.verdicts.get(verdict, 0):,} {verdict}" for verdict in Verdict]
-    unknown = sum(summary.unknown.values())
+def _list_failing_nodes(axes: Axes, report: DriftReport) -> None:
+    failing = [result for result in report.attention if result.starts is False][:_MAX_NAMES]
+    if not failing:
+        return
+    lines = ["kubelet does not start on:"]
+    for result in failing:
+        name = escape(result.name)
+        if len(name) > _MAX_NAME_LENGTH:
+            name = "…" + name[-_MAX_NAME_LENGTH:]
+        drift = largest_drift(result)
+        lines.append(f"{name} ({format_change(drift.drift_bytes)})" if drift else name)
+    if more := report.refused - len(failing):
+        lines.append(f"and {more:,} more")
+    axes.text(0.6, -0.17, "\n".join(lines), transform=axes.transAxes, va="top", parse_math=False)
+
+
+def _subtitle(report: DriftReport) -> str:
+    parts = [f"{report.verdicts.get(verdict, 0):,} {verdict}" for verdict in Verdict]
+    unknown = sum(report.unknown.values())
     if unknown:
         parts.append(f"{unknown:,} unknown")
-    if summary.failures:
-        parts.append(f"{summary.failures:,} unreadable")
-    return "kubelet's verdict: " + ", ".join(parts)
+    if report.failures:
+        parts.append(f"{report.failures:,} unreadable")
+    return "Checkpoint verdicts: " + ", ".join(parts)
 
 
-def drift_description(summary: DriftReport) -> str:
-    """Say what there is to see."""
-    beyond = sum(summary.histogram_over_bound.values())
-    return f"{_subtitle(summary)}. {counted(beyond, 'NUMA node')} drifted beyond the bound."
+def drift_description(report: DriftReport) -> str:
+    """Return the alternative text for screen readers."""
+    beyond = sum(report.histogram_over_bound.values())
+    return f"{_subtitle(report)}. {counted(beyond, 'NUMA node')} exceeded the automatic tolerance."
 
 
-def _scale(summary: DriftReport) -> tuple[int, int]:
-    """Choose where the axis ends and how wide a bar is, in MiB."""
-    bound = max(KernelImage.GRACE_BYTES, *(summary.bound_range or (0,)))
-    bound_mib = -(-min(bound, DriftReport.OVERFLOW_BYTES) // _MIB)
-    last = max(summary.histogram, default=0) * DriftReport.BUCKET_BYTES // _MIB + 1
-    wanted = min(
-        max(min(last, 2 * bound_mib), bound_mib * 9 // 8), DriftReport.OVERFLOW_BYTES // _MIB
-    )
+def _scale(report: DriftReport) -> tuple[int, int]:
+    """Return the upper limit of the x-axis and the bar width, in MiB."""
+    tolerance = max(KernelImage.GRACE_BYTES, *(report.bound_range or (0,)))
+    tolerance_mib = ceil(min(tolerance, DriftReport.OVERFLOW_BYTES) / _MIB)
+    last = max(report.histogram, default=0) * DriftReport.BUCKET_BYTES // _MIB + 1
+    # Show the tolerance with some space to its right, and drift up to twice the tolerance.
+    limit = max(min(last, 2 * tolerance_mib), tolerance_mib * 9 // 8)
+    limit = min(limit, DriftReport.OVERFLOW_BYTES // _MIB)
     step = 1
-    while wanted > step * _MOST_BARS:
+    while limit > step * _MAX_BARS:
         step *= 2
-    edge = _tick(wanted)
-    return -(-wanted // edge) * edge, step
+    tick = _tick_interval(limit)
+    return ceil(limit / tick) * tick, step
 
 
 def _margin(limit: int) -> float:
-    """Place the bars beside the axis: far enough away for their labels."""
+    """Return the gap in MiB that sets off the "none" and overflow bars."""
     return limit / 25
 
 
 def _bars(histogram: Mapping[int, int], limit: int, step: int) -> Counter[float]:
-    """Put buckets together into bars, at their middle; the last one is beyond the limit."""
+    """Merge buckets into bars, keyed by each bar's center. Overflow gets a single bar."""
     bars: Counter[float] = Counter()
     for bucket, count in histogram.items():
         start = bucket * DriftReport.BUCKET_BYTES // _MIB
-        place = limit + _margin(limit) if start >= limit else start // step * step + step / 2
-        bars[place] += count
+        position = limit + _margin(limit) if start >= limit else start // step * step + step / 2
+        bars[position] += count
     return bars
 
 
-def _draw_bars(axes: Axes, summary: DriftReport, limit: int, step: int) -> float:
-    from matplotlib.ticker import MaxNLocator
-
-    every = _bars(summary.histogram, limit, step)
-    beyond = _bars(summary.histogram_over_bound, limit, step)
-    within = every - beyond
-    tallest = max([*every.values(), summary.unchanged, 1])
-    lowest = min([count for count in (*every.values(), *beyond.values()) if count], default=1)
-    logarithmic = tallest > _LOG_FROM * lowest
+def _draw_bars(axes: Axes, report: DriftReport, limit: int, step: int) -> float:
+    bars = _bars(report.histogram, limit, step)
+    beyond = _bars(report.histogram_over_bound, limit, step)
+    within = bars - beyond
+    tallest = max([*bars.values(), report.unchanged, 1])
+    lowest = min([count for count in (*bars.values(), *beyond.values()) if count], default=1)
+    logarithmic = tallest > _LOG_SCALE_RATIO * lowest
     if logarithmic:
         axes.set_yscale("log")
         axes.set_ylabel("NUMA nodes (logarithmic)")
     else:
-        axes.yaxis.set_major_locator(MaxNLocator(integer=True))
+        axes.locator_params(axis="y", integer=True)
     width = step * 0.9
-    unit = f"{step} MiB a bar"
-    unknown = f", {summary.bound_unknown:,} of unknown bound" if summary.bound_unknown else ""
-    if summary.unchanged:
+    unit = f"{step} MiB per bar"
+    unknown = f", {report.bound_unknown:,} with unknown tolerance" if report.bound_unknown else ""
+    if report.unchanged:
         axes.bar(
             -_margin(limit),
-            summary.unchanged,
+            report.unchanged,
             width,
             color=GREY,
-            label=f"no drift: {summary.unchanged:,}",
+            label=f"no drift: {report.unchanged:,}",
         )
     inside = sum(within.values())
     if inside:
-        label = f"within the node's own bound: {inside:,}{unknown} ({unit})"
+        label = f"within auto tolerance: {inside:,}{unknown} ({unit})"
         axes.bar(list(within), list(within.values()), width, color=BLUE, label=label)
     if beyond:
         axes.bar(
             list(beyond),
             list(beyond.values()),
             width,
-            [within[place] for place in beyond],
+            [within[position] for position in beyond],
             color=VERMILION,
             edgecolor="white",
             linewidth=0,
             hatch="////",
-            label=f"beyond the node's own bound: {sum(beyond.values()):,}",
+            label=f"exceeds auto tolerance: {sum(beyond.values()):,}",
         )
     top = tallest * (4.0 if logarithmic else 1.22)
     axes.set_ylim(0.6 if logarithmic else 0, top)
     axes.yaxis.set_major_formatter(lambda value, _: f"{value:,.0f}" if value % 1 == 0 else "")
-    ticks: list[float] = list(range(0, limit + 1, _tick(limit)))
-    labels = [f"{place:g}" for place in ticks]
-    if summary.unchanged:
-        ticks, labels = [-_margin(limit), *ticks], ["none", *labels]
-    if any(place > limit for place in every):
-        ticks[-1], labels[-1] = limit + _margin(limit), f"≥ {limit}"
+    ticks: list[float] = list(range(0, limit + 1, _tick_interval(limit)))
+    labels = [f"{position:g}" for position in ticks]
+    if report.unchanged:
+        ticks.insert(0, -_margin(limit))
+        labels.insert(0, "none")
+    if any(position > limit for position in bars):
+        ticks[-1] = limit + _margin(limit)
+        labels[-1] = f"≥ {limit}"
     axes.set_xticks(ticks, labels)
-    if summary.numa_nodes:
+    if report.numa_nodes:
         axes.legend(loc="upper left", bbox_to_anchor=(0, -0.13), ncols=1)
     else:
-        axes.text(0.02, 0.5, "no drift is known", transform=axes.transAxes)
+        axes.text(0.02, 0.5, "No drift data", transform=axes.transAxes)
     return top
 
 
-def _tick(limit: int) -> int:
+def _tick_interval(limit: int) -> int:
     return next((step for step in (8, 16, 32, 64, 128) if limit <= 10 * step), 256)
 
 
-def _draw_limits(axes: Axes, summary: DriftReport, limit: int, top: float) -> None:
+def _draw_limits(axes: Axes, report: DriftReport, limit: int, top: float) -> None:
     grace = KernelImage.GRACE_BYTES / _MIB
     axes.axvline(grace, color=INK, linewidth=1.2, linestyle=(0, (2, 2)))
-    _label(axes, f"grace {grace:g} MiB", (grace, top), left=True)
-    if summary.bound_range is None:
+    _label(axes, f"safety margin {grace:g} MiB", (grace, top), left=True)
+    if report.bound_range is None:
         return
-    low, high = (value / _MIB for value in summary.bound_range)
+    low, high = (value / _MIB for value in report.bound_range)
     text = f"{low:.1f}" if low == high else f"{low:.1f} to {high:.1f}"
     if low != high:
         axes.axvspan(low, high, color=INK, alpha=0.1, linewidth=0, zorder=0)
-    for place in sorted({low, high}):
-        axes.axvline(place, color=INK, linewidth=1.4)
+    for position in sorted({low, high}):
+        axes.axvline(position, color=INK, linewidth=1.4)
     if high <= limit:
-        _label(axes, f"auto bound {text} MiB", (high, top), left=False)
+        _label(axes, f"auto tolerance {text} MiB", (high, top), left=False)
     else:
-        _label(axes, f"auto bound {text} MiB →", (limit, top), left=True)
+        _label(axes, f"auto tolerance {text} MiB →", (limit, top), left=True)
 
 
-def _label(axes: Axes, text: str, place: tuple[float, float], *, left: bool) -> None:
+def _label(axes: Axes, text: str, position: tuple[float, float], *, left: bool) -> None:
     axes.annotate(
         text,
-        place,
+        position,
         (-5 if left else 5, -2),
         textcoords="offset points",
         ha="right" if left else "left",

@@ -1,4 +1,4 @@
-"""What the next reboot does to one node, or to many: as fields and as text."""
+"""Render the reboot forecast for a node or a fleet as JSON or text."""
 
 from __future__ import annotations
 
@@ -6,38 +6,47 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from attrs import evolve
+
 from memqos._util import counted
 from memqos.adapters.fleet.forecast import NodeForecast
 from memqos.adapters.fs.host import Host
-from memqos.memory_manager import Forecast, NodeAccess, Placement, RebootOutcome, Remedy
-from memqos.quantity import mebibytes
+from memqos.memory_manager import Forecast, Placement, RebootOutcome, Remedy
+from memqos.quantity import format_bytes
 from memqos.results import MissingInput
 from memqos_cli.output import document
-from memqos_cli.output.memory_manager.assumptions import verdict_message
+from memqos_cli.output.memory_manager.formatting import (
+    assumption_text,
+    format_change,
+    sentence,
+    verdict_message,
+)
 from memqos_cli.output.memory_manager.next_step import remedy_fields, remedy_text
 from memqos_cli.output.results import HINTS, skipped_fields, skipped_text
-from memqos_cli.output.terminal import colour, printable, table, wrap
+from memqos_cli.output.screen import finding_block, paragraph, sections, verdict_line
+from memqos_cli.output.terminal import table
 
 
-_WORDS = {
-    RebootOutcome.STARTS: ("starts", "green"),
-    RebootOutcome.UNCERTAIN: ("may stay down", "yellow"),
-    RebootOutcome.STAYS_DOWN: ("stays down", "red"),
+#: The KUBELET column, worst outcome first. None is a node without a forecast.
+_STATUS = {
+    RebootOutcome.STAYS_DOWN: "fails",
+    RebootOutcome.UNCERTAIN: "may fail",
+    None: "unknown",
+    RebootOutcome.STARTS: "starts",
 }
-_SOURCES = {
-    "measured": "as an earlier boot shows",
-    "iomem": "by /proc/iomem",
-    "given": "as at least three quarters of the given size stay occupied",
+_IMAGE_SOURCES = {
+    "measured": "measured on an earlier boot",
+    "iomem": "estimated from /proc/iomem",
+    "given": "75% to 100% of --kernel-image-size",
 }
 _HINTS = HINTS | {
     MissingInput.CHECKPOINT: "Needs the node's memory_manager_state file.",
     MissingInput.IOMEM: "Run as root, or take the snapshot as root.",
 }
-_UNIT = "memqos-rebaseline.service in examples/systemd does it"
 
 
-def fields(reports: Sequence[NodeForecast]) -> dict[str, Any]:
-    """Lay out forecasts as the schema has it."""
+def forecast_fields(reports: Sequence[NodeForecast]) -> dict[str, Any]:
+    """Convert forecasts to a RebootForecast document."""
     return {"nodes": [_node_fields(report) for report in reports]}
 
 
@@ -47,188 +56,242 @@ def _message(forecast: Forecast) -> str:
 
 def _node_fields(report: NodeForecast) -> dict[str, Any]:
     forecast = report.forecast
-    image = forecast.image_bytes if forecast else None
     return {
         "name": report.name,
         "outcome": forecast.outcome if forecast else None,
         "message": _message(forecast) if forecast else report.error,
         "kubeletVersion": report.kubelet_version and f"1.{report.kubelet_version}",
         "rebaselined": report.rebaselined,
-        "kernelImage": forecast
-        and image
-        and {
-            "numaNode": forecast.image_node,
-            "lowestBytes": image.lowest,
-            "highestBytes": image.highest,
-            "source": forecast.image_source,
-        },
+        "kernelImage": _image_fields(forecast),
         "landings": [
-            _landing_fields(landing, report.pods)
-            for landing in (forecast.placements if forecast else ())
+            _placement_fields(placement, report.pods)
+            for placement in (forecast.placements if forecast else ())
         ],
-        "next": [remedy_fields(step, report.access) for step in report.steps],
+        "next": [remedy_fields(remedy, report.access) for remedy in report.steps],
         "skippedChecks": skipped_fields(forecast.decision.skipped if forecast else (), _HINTS),
         "warnings": list(report.warnings),
     }
 
 
-def _landing_fields(landing: Placement, pods: Mapping[str, str]) -> dict[str, Any]:
+def _image_fields(forecast: Forecast | None) -> dict[str, Any] | None:
+    if forecast is None or forecast.image_bytes is None:
+        return None
     return {
-        "numaNode": landing.numa_node,
-        "chance": round(landing.probability, 3),
-        **document.pick(landing, "outcome reason"),
+        "numaNode": forecast.image_node,
+        "lowestBytes": forecast.image_bytes.lowest,
+        "highestBytes": forecast.image_bytes.highest,
+        "source": forecast.image_source,
+    }
+
+
+def _placement_fields(placement: Placement, pods: Mapping[str, str]) -> dict[str, Any]:
+    return {
+        "numaNode": placement.numa_node,
+        "chance": round(placement.probability, 3),
+        **document.pick(placement, "outcome reason"),
         "memory": [
             document.pick(node, "numa_node now_bytes lowest_bytes highest_bytes")
-            for node in landing.memory
+            for node in placement.memory
         ],
         "misfits": [
             {
-                "uid": misfit.pod,
-                "pod": pods.get(misfit.pod),
-                "container": misfit.container or None,
-                "resource": misfit.resource,
-                "missingBytes": misfit.missing_bytes,
+                "uid": assignment.pod,
+                "pod": pods.get(assignment.pod),
+                "container": assignment.container or None,
+                "resource": assignment.resource,
+                "missingBytes": assignment.missing_bytes,
             }
-            for misfit in landing.unsatisfiable
+            for assignment in placement.unsatisfiable
         ],
     }
 
 
-def fleet_text(reports: Sequence[NodeForecast]) -> str:
-    """Lay out many nodes, one a line, those that may stay down first; before them what is due."""
-    order = (RebootOutcome.STAYS_DOWN, RebootOutcome.UNCERTAIN, None, RebootOutcome.STARTS)
-    steps = Counter(_sentence(step) for report in reports for step in report.steps)
-    numbers = {text: str(number) for number, (text, _) in enumerate(steps.most_common(), 1)}
-
-    def rank(report: NodeForecast) -> int:
-        return order.index(report.forecast.outcome if report.forecast else None)
-
+def fleet_text(reports: Sequence[NodeForecast], *, wide: bool) -> str:
+    """Format one row per node, worst first, then the fixes. `wide` adds each node's message."""
+    reports = sorted(reports, key=lambda report: list(_STATUS).index(_outcome(report)))
+    forecasts = [report.forecast for report in reports if report.forecast]
+    fixes = Counter(_fix_summary(remedy) for report in reports for remedy in report.steps)
+    numbers = {text: str(number) for number, (text, _) in enumerate(fixes.most_common(), 1)}
     rows = [
         (
             report.name,
-            _WORDS[report.forecast.outcome][0] if report.forecast else "unknown",
-            ", ".join(numbers[_sentence(step)] for step in report.steps) or "-",
-            _message(report.forecast) if report.forecast else report.error or "",
+            _node_status(report),
+            f"{report.forecast.failure_probability:.0%}" if report.forecast else "-",
+            " then ".join(numbers[_fix_summary(remedy)] for remedy in report.steps) or "-",
+            _message(report.forecast) if wide and report.forecast else "",
         )
-        for report in sorted(reports, key=rank)
+        for report in reports
     ]
-    text = f"{_fleet_head(reports)}\n\n"
-    if steps:
-        due = ((number, f"{steps[step]:,}", step) for step, number in numbers.items())
-        text += table(("STEP", "NODES", "WHAT TO DO"), due) + "\n"
-    text += table(("NODE", "KUBELET", "STEPS", "WHY"), rows)
-    skipped = Counter(
-        item for report in reports if report.forecast for item in report.forecast.decision.skipped
+    assumptions = dict.fromkeys(forecast.decision.assumption for forecast in forecasts)
+    findings = [
+        f"Fix {number} ({counted(fixes[text], 'node')}): {text}"
+        for text, number in numbers.items()
+    ]
+    findings += [f"Unknown: {_named_error(report)}" for report in reports if report.error]
+    return sections(
+        _fleet_verdict(reports) + "".join(map(assumption_text, assumptions)),
+        table(("NODE", "KUBELET", "RISK", "FIX", "MESSAGE" if wide else ""), rows, figures=(2,)),
+        "".join(paragraph(text, hanging=2) for text in findings),
+        _fleet_summary(forecasts),
     )
-    return text + "".join(
-        wrap(f"Skipped on {counted(count, 'node')}: {item.check}. {_HINTS[item.needs]}", 2) + "\n"
-        for item, count in skipped.items()
-    )
-
-
-def _fleet_head(reports: Sequence[NodeForecast]) -> str:
-    known = [report.forecast for report in reports if report.forecast is not None]
-    up = sum(forecast.outcome is RebootOutcome.STARTS for forecast in known)
-    down = sum(forecast.failure_probability for forecast in known)
-    is_other = any(forecast.image_source == "given" for forecast in known)
-    text = (
-        f"{up:,} of {counted(len(reports), 'kubelet')} will pass the checks after a reboot with "
-    )
-    text += "the other kernel" if is_other else "the same kernel"
-    if down:  # another kernel leaves other sizes everywhere, and hardly ever the same to the page
-        about = "at least about" if is_other else "about"
-        text += f", and {about} {max(1, round(down)):,} will stay down"
-    if unknown := len(reports) - len(known):
-        text += f"; of {unknown:,} it is not known"
-    return text
 
 
 def fleet_warnings(reports: Sequence[NodeForecast]) -> Iterator[str]:
-    """Say each warning once, with the first node that it is about."""
-    found: dict[str, list[str]] = {}
+    """Yield each distinct warning once, with the first affected node and a count."""
+    nodes_by_warning: dict[str, list[str]] = {}
     for report in reports:
-        for text in report.warnings:
-            found.setdefault(text.replace(f"{report.name}/", ""), []).append(report.name)
-    for text, names in found.items():
-        more = f" and {len(names) - 1:,} more" if names[1:] else ""
-        yield f"{names[0]}{more}: {text}"
+        for warning in report.warnings:
+            text = warning.replace(f"{report.name}/", "")
+            nodes_by_warning.setdefault(text, []).append(report.name)
+    for text, (first, *others) in nodes_by_warning.items():
+        more = f" and {len(others):,} more" if others else ""
+        yield f"{first}{more}: {text}"
 
 
-def node_text(report: NodeForecast, host: Host) -> str:
-    """Lay out one node for somebody who has to decide now.
+def _outcome(report: NodeForecast) -> RebootOutcome | None:
+    return report.forecast.outcome if report.forecast else None
 
-    `host` shows where kubelet's configuration is.
-    """
+
+def _node_status(report: NodeForecast) -> str:
     forecast = report.forecast
-    assert forecast is not None  # noqa: S101  # the caller has raised the error
-    word, shade = _WORDS[forecast.outcome]
-    text = wrap(f"{word.upper()}: {_message(forecast)}") + "\n"
-    text = text.replace(word.upper(), colour(word.upper(), shade), 1)
-    steps = "".join(_step(step, forecast.message, report.access, host) for step in report.steps)
-    steps += skipped_text(forecast.decision.skipped, _HINTS)
-    if not forecast.placements:
-        return text + (f"\n{steps}" if steps else "")
-    rows = [row for landing in forecast.placements for row in _rows(landing, forecast.image_node)]
-    header = ("IMAGE ON", "CHANCE", "KUBELET", "NUMA NODE", "BYTES NOW", "BYTES AFTER", "CHANGE")
-    text += "\n" + table(header, rows)
-    if forecast.image_bytes is not None:
-        lowest, highest = forecast.image_bytes
-        source = _SOURCES[forecast.image_source or ""]
-        text += f"\nimage       {_range(lowest, highest)}, {source}"
-        if report.steps and forecast.image_source != "given":
-            text += "; --kernel-image-size forecasts another kernel"
-        text += "\n"
-    if report.rebaselined:
-        text += "start       the checkpoint is re-baselined before each start of kubelet\n"
-    return text + _misfits(forecast, report.pods) + steps
+    if forecast is None or forecast.outcome is RebootOutcome.STARTS:
+        return _STATUS[_outcome(report)]
+    return "fails" if _always_fails(forecast) else "may fail"
 
 
-def _misfits(forecast: Forecast, pods: Mapping[str, str]) -> str:
-    """Name each pod that no longer fits, with the landing that leaves it the least."""
-    worst: dict[tuple[str, str], tuple[int, int, str]] = {}
-    for landing in forecast.placements:
-        for misfit in landing.unsatisfiable:
-            key = (misfit.pod, misfit.container)
-            found = (misfit.missing_bytes or 0, landing.numa_node, misfit.resource or "memory")
-            worst[key] = max(worst.get(key, found), found)
-    text = ""
-    for (uid, container), (missing, node, resource) in worst.items():
-        name = f"{pods.get(uid, uid)} {container}".strip()
-        short = f"{mebibytes(missing)} of {resource} short with the image on node {node}"
-        text += f"no room     {printable(name)}: {short}\n"
+def _always_fails(forecast: Forecast) -> bool:
+    return all(item.outcome is RebootOutcome.STAYS_DOWN for item in forecast.placements)
+
+
+def _named_error(report: NodeForecast) -> str:
+    error = str(report.error)
+    return error if error.startswith(report.name) else f"{report.name}: {error}"
+
+
+def _fix_summary(remedy: Remedy) -> str:
+    if remedy.at_every_boot:
+        return "Enable memqos-rebaseline.service (examples/systemd)."
+    return f"{sentence(remedy.explanation)} For the steps, run memqos forecast-reboot SNAPSHOT."
+
+
+def _fleet_verdict(reports: Sequence[NodeForecast]) -> str:
+    outcomes = Counter(map(_outcome, reports))
+    total = counted(len(reports), "node")
+    if at_risk := outcomes[RebootOutcome.STAYS_DOWN] + outcomes[RebootOutcome.UNCERTAIN]:
+        return verdict_line(
+            False, f"kubelet may not start after a reboot on {at_risk:,} of {total}."
+        )
+    if outcomes[None]:
+        return verdict_line(None, f"no forecast for {outcomes[None]:,} of {total}.")
+    return verdict_line(True, f"the startup checks pass after a reboot on all {total}.")
+
+
+def _fleet_summary(forecasts: Sequence[Forecast]) -> str:
+    skipped = Counter(item for forecast in forecasts for item in forecast.decision.skipped)
+    lines = [
+        f"Skipped on {counted(count, 'node')}: {item.check}. {_HINTS[item.needs]}"
+        for item, count in skipped.items()
+    ]
+    if expected := sum(forecast.failure_probability for forecast in forecasts):
+        nodes = counted(max(1, round(expected)), "node")
+        # A new kernel almost always changes the sizes, even on the same NUMA node.
+        if any(forecast.image_source == "given" for forecast in forecasts):
+            lines.append(f"With the new kernel, expect at least {nodes} to fail.")
+        else:
+            lines.append(f"With the same kernel, expect about {nodes} to fail.")
+    return "".join(paragraph(line, hanging=2) for line in lines)
+
+
+def node_text(report: NodeForecast, host: Host, *, wide: bool) -> str:
+    """Format one node's forecast. `host` is used to locate its kubelet configuration."""
+    forecast = report.forecast
+    assert forecast is not None  # noqa: S101  # the caller raises report.error instead
+    passes = forecast.outcome is RebootOutcome.STARTS
+    if passes:
+        headline = "the startup checks pass after a reboot."
+    elif _always_fails(forecast):
+        headline = "kubelet will not start after a reboot."
+    else:
+        headline = "kubelet may not start after a reboot."
+    return sections(
+        verdict_line(passes, headline) + assumption_text(forecast.decision.assumption),
+        _placement_table(forecast, wide=wide) if forecast.placements else "",
+        _finding(report, forecast, host),
+        skipped_text(forecast.decision.skipped, _HINTS) + _node_summary(report, forecast),
+    )
+
+
+def _finding(report: NodeForecast, forecast: Forecast, host: Host) -> str:
+    # The assumption is already part of the verdict.
+    message = evolve(forecast, decision=evolve(forecast.decision, assumption=None)).message
+    if forecast.outcome is RebootOutcome.STARTS:
+        return "" if forecast.placements else paragraph(sentence(message))
+    text = finding_block("error", forecast.outcome, "", sentence(message))
+    text += _unsatisfiable_text(forecast, report.pods)
+    for remedy in report.steps:
+        if not remedy.at_every_boot and remedy.explanation not in message:
+            text += paragraph(f"Cause: {sentence(remedy.explanation)}", indent=2, hanging=2)
+        text += remedy_text(remedy, report.access, host=host, indent=2)
     return text
 
 
-def _rows(landing: Placement, image_node: int | None) -> list[tuple[str, ...]]:
-    """Show the nodes whose memory changes; a node that is not shown stays as it is."""
-    place = f"node {landing.numa_node}{' (now)' if landing.numa_node == image_node else ''}"
+def _node_summary(report: NodeForecast, forecast: Forecast) -> str:
+    lines = []
+    if report.rebaselined:
+        lines.append("The checkpoint is re-baselined before each start of kubelet.")
+    if (image := forecast.image_bytes) and forecast.image_source:
+        size = _range(format_bytes(image.lowest), format_bytes(image.highest))
+        lines.append(
+            f"The kernel image occupies {size} ({_IMAGE_SOURCES[forecast.image_source]})."
+        )
+        if forecast.image_source != "given":
+            lines.append("For a kernel upgrade, pass --kernel-image-size.")
+    return "".join(map(paragraph, lines))
+
+
+def _unsatisfiable_text(forecast: Forecast, pods: Mapping[str, str]) -> str:
+    """List each pod that would no longer fit, with its largest shortfall."""
+    worst: dict[tuple[str, str], tuple[int, int, str]] = {}
+    for placement in forecast.placements:
+        for item in placement.unsatisfiable:
+            key = (item.pod, item.container)
+            shortfall = (item.missing_bytes or 0, placement.numa_node, item.resource or "memory")
+            worst[key] = max(worst.get(key, shortfall), shortfall)
+    text = ""
+    for (uid, container), (missing_bytes, node, resource) in worst.items():
+        name = pods.get(uid, uid) + (f" ({container})" if container else "")
+        amount = f"{format_bytes(missing_bytes)} of {resource}"
+        text += paragraph(f"{name} lacks {amount} if the kernel is on NUMA node {node}.", 2, 2)
+    return text
+
+
+def _placement_table(forecast: Forecast, *, wide: bool) -> str:
+    header = ["KERNEL ON", "PROBABILITY", "KUBELET", "NUMA NODE", "MEMORY CHANGE"]
+    if wide:
+        header += ["BYTES NOW", "BYTES AFTER"]
     rows = []
-    for node in landing.memory:
-        if node.lowest_bytes == node.highest_bytes == node.now_bytes:
-            continue
-        lowest, highest = node.lowest_bytes, node.highest_bytes
-        after = str(lowest) if lowest == highest else f"{lowest} to {highest}"
-        change = _range(lowest - node.now_bytes, highest - node.now_bytes, sign=True)
-        rows.append((str(node.numa_node), str(node.now_bytes), after, change))
-    rows = rows or [("all", "-", "as now", "a few pages at most")]
-    first = (place, f"{landing.probability:.0%}", _WORDS[landing.outcome][0])
-    heads = [first] + [("", "", "")] * (len(rows) - 1)
-    return [(*head, *row) for head, row in zip(heads, rows)]
+    for placement in forecast.placements:
+        location = f"node {placement.numa_node}"
+        if placement.numa_node == forecast.image_node:
+            location += " (now)"
+        first, *others = _memory_changes(placement)
+        rows.append((location, f"{placement.probability:.0%}", _STATUS[placement.outcome], *first))
+        rows += [("", "", "", *change) for change in others]
+    return table(header, (row[: len(header)] for row in rows), figures=(1,))
 
 
-def _range(lowest: int, highest: int, *, sign: bool = False) -> str:
-    if lowest == highest:
-        return mebibytes(lowest, sign=sign)
-    return f"{mebibytes(lowest, sign=sign)} to {mebibytes(highest, sign=sign)}"
+def _memory_changes(placement: Placement) -> list[tuple[str, ...]]:
+    """Return table cells for each NUMA node whose memory would change."""
+    changes: list[tuple[str, ...]] = []
+    for node in placement.memory:
+        lowest = node.lowest_bytes - node.now_bytes
+        highest = node.highest_bytes - node.now_bytes
+        if lowest or highest:
+            change = _range(format_change(lowest), format_change(highest))
+            after = _range(str(node.lowest_bytes), str(node.highest_bytes))
+            changes.append((str(node.numa_node), change, str(node.now_bytes), after))
+    return changes or [("all", "a few pages at most", "-", "-")]
 
 
-def _step(remedy: Remedy, message: str, node: NodeAccess, host: Host) -> str:
-    is_known = remedy.at_every_boot or remedy.explanation in message
-    cause = "" if is_known else f"why         {wrap(remedy.explanation, 12)}\n"
-    return cause + remedy_text(remedy, node, host=host)
-
-
-def _sentence(step: Remedy) -> str:
-    if step.at_every_boot:
-        return f"{step.explanation}; {_UNIT}"
-    return f"{step.explanation}; forecast this node alone for the steps"
+def _range(lowest: str, highest: str) -> str:
+    return lowest if lowest == highest else f"{lowest} to {highest}"

@@ -1,4 +1,4 @@
-"""What a node tells Prometheus about its Memory Manager."""
+"""Render a node's Memory Manager state as Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -6,12 +6,14 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from memqos.adapters.node.checkpoint_reader import NodeInputs
-from memqos.memory_manager import NodeResult, ValidationResult, Verdict
+from memqos.memory_manager import ValidationResult, Verdict
 from memqos_cli.output.prometheus import gauge, render
 
 
 if TYPE_CHECKING:
     from prometheus_client import Metric
+
+    from memqos.memory_manager import NodeResult
 
 
 def validation_metrics(
@@ -21,15 +23,15 @@ def validation_metrics(
     *,
     before: ValidationResult | None = None,
 ) -> str:
-    """Write the gauges of a node in the text exposition of Prometheus.
+    """Format a node's gauges in the Prometheus text format.
 
     Args:
-        inputs: what the decision was made on.
-        decision: kubelet's, None when it depends on something that was not seen.
-        results: what `memqos.memory_manager.what_if` gives; empty for a log of kubelet.
-        before: the decision before a re-baseline, whose drift is reported instead.
+        inputs: the node's files.
+        decision: the validation result, or None if a required input is missing.
+        results: the output of `memqos.memory_manager.what_if`; empty for a kubelet log.
+        before: the result before a re-baseline. If set, its drift is reported.
     """
-    gauges = _decided(decision) if decision else []
+    gauges = _verdict_gauges(decision) if decision else []
     drifts = (before or decision or results["configured"]).drifts
     size = inputs.image.size_bytes if inputs.image else None
     node = results.get("configured")
@@ -37,39 +39,39 @@ def validation_metrics(
     gauges += [
         gauge(
             "memqos_numa_node_memory_drift_bytes",
-            "Current minus recorded memory of a NUMA node, whatever the verdict.",
+            "Current minus recorded memory of a NUMA node, regardless of the verdict.",
             tuple(({"numa_node": str(drift.numa_node)}, drift.drift_bytes) for drift in drifts),
         ),
         gauge(
             "memqos_kernel_image_bytes",
-            "Span of the running kernel's image.",
+            "Size of the running kernel image.",
             () if size is None else (({}, size),),
         ),
         gauge(
             "memqos_checkpoint_decision",
-            "What kubelet decides and why, as it is configured and with other drift tolerances.",
-            tuple((_decision(option, result), 1) for option, result in results.items()),
+            "Checkpoint verdict and reason, for the configured and for what-if drift tolerances.",
+            tuple((_decision_labels(option, result), 1) for option, result in results.items()),
         ),
         gauge(
             "memqos_node_info",
-            "The node's kubelet and kernel, and whether a kubelet configuration was found.",
-            ((_info(node, inputs), 1),) if node else (),
+            "kubelet and kernel versions, and whether a kubelet configuration was found.",
+            ((_info_labels(node, inputs), 1),) if node else (),
         ),
         gauge(
             "memqos_recorded_reboots",
-            "Reboots in the record that memqos record-boot keeps.",
+            "Number of reboots recorded by memqos record-boot.",
             (({}, node.reboots),) if node and node.reboots else (),
         ),
         gauge(
             "memqos_largest_reboot_move_bytes",
-            "By how much one of them changed the memory of a NUMA node at most.",
+            "Largest change of a NUMA node's memory in any recorded reboot.",
             () if move is None else (({}, move),),
         ),
     ]
     return render(gauges)
 
 
-def _decided(decision: ValidationResult) -> list[Metric]:
+def _verdict_gauges(decision: ValidationResult) -> list[Metric]:
     tolerance = decision.tolerance
     return [
         gauge(
@@ -79,25 +81,25 @@ def _decided(decision: ValidationResult) -> list[Metric]:
         ),
         gauge(
             "kubelet_memory_manager_drift_bytes",
-            "Absolute drift of a NUMA node's memory at the last start that succeeds.",
+            "Absolute drift of a NUMA node's memory at the last successful start.",
             tuple(
                 ({"numa_node": str(node)}, size) for node, size in decision.drift_metric.items()
             ),
         ),
         gauge(
             "memqos_checkpoint_verdict",
-            "What kubelet decides about its Memory Manager checkpoint: 1 for the verdict.",
+            "1 for the current Memory Manager checkpoint verdict, 0 for the others.",
             tuple(({"verdict": verdict}, int(verdict is decision.verdict)) for verdict in Verdict),
         ),
         gauge(
             "memqos_kubelet_starts",
-            "Whether kubelet starts the next time, as far as memory decides it.",
+            "Whether the startup checks pass for kubelet's next start.",
             (({}, int(decision.starts)),),
         ),
     ]
 
 
-def _decision(option: str, result: NodeResult) -> dict[str, str]:
+def _decision_labels(option: str, result: NodeResult) -> dict[str, str]:
     return {
         "drift_tolerance": option,
         "verdict": result.verdict or "unknown",
@@ -107,7 +109,7 @@ def _decision(option: str, result: NodeResult) -> dict[str, str]:
     }
 
 
-def _info(result: NodeResult, inputs: NodeInputs) -> dict[str, str]:
+def _info_labels(result: NodeResult, inputs: NodeInputs) -> dict[str, str]:
     is_assumed = inputs.validation is None or inputs.validation.version_assumed
     return {
         "kubelet": "unknown" if is_assumed else f"1.{result.kubelet_version}",

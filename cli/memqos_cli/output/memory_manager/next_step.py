@@ -1,7 +1,8 @@
-"""The next step after a decision on a checkpoint, as a command or as lines to change."""
+"""Render a remedy with the commands, paths and configuration file of the current node."""
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import sys
@@ -21,23 +22,25 @@ from memqos.adapters.node.memory import KUBELET_CONFIG
 from memqos.errors import MemqosError
 from memqos.kubelet.loader import parse_fragment
 from memqos.kubelet.merge import ConfigFragment
-from memqos.memory_manager import Action, NodeAccess, Remedy, main_command, plan_steps
-from memqos.results import Edit, Step
+from memqos.memory_manager import Action, NodeAccess, Remedy, plan_steps
+from memqos.results import Advice, Edit, Step
 from memqos_cli.output.results import advice_fields, advice_text, command_line, edit_lines
+from memqos_cli.output.screen import paragraph
+from memqos_cli.output.terminal import escape
 
 
-#: where sudo looks for programs on every system
+#: The directories that are in sudo's PATH on every distribution.
 _SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
-#: programs that have a kubelet in them, in its log
-_RANCHER = r"(?<!\S)(k3s|rke2)\[[0-9]+\]: |\"kubelet exited: "
-_NOT_PASSED_ON = ("output", "textfile", "drift_tolerance")
+#: Matches log lines of k3s and RKE2, which configure kubelet with flags.
+_RANCHER_LOG_LINE = r"(?<!\S)(k3s|rke2)\[[0-9]+\]: |\"kubelet exited: "
+_NOT_FORWARDED = ("output", "textfile", "drift_tolerance", "backup_dir")
 
 
 class CheckpointCommand(click.Command):
-    """Remembers its arguments as they were typed, for the command that it proposes next."""
+    """A command that saves its raw arguments, so that a suggested command can repeat them."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Parse the arguments."""
+        """Save the arguments, then parse them."""
         ctx.meta["arguments"] = tuple(args)
         return super().parse_args(ctx, args)
 
@@ -59,7 +62,7 @@ def node_access(inputs: NodeInputs) -> NodeAccess:
         needs_root=needs_root,
         recheck_helps=is_hidden and os.geteuid() != 0,
         program=tuple(_program(as_root=needs_root and os.geteuid() != 0)),
-        options=tuple(_given_options()),
+        options=tuple(_forwarded_arguments()),
     )
 
 
@@ -67,22 +70,31 @@ def remedy_fields(remedy: Remedy, node: NodeAccess) -> dict[str, Any]:
     """Convert a remedy to JSON, as ``nextStep`` in the shared schema defines it."""
     advice = plan_steps(remedy, node)
     fields = advice_fields(advice)
-    command = main_command(remedy, node)
-    line = command_line(command) if command and command in advice.commands else None
-    if remedy.action is Action.REBASELINE and len(advice.commands) > 1:
-        stop, rebaseline, start = map(command_line, advice.commands)
-        line = f"{stop} && {rebaseline}; {start}"
     return {
         "action": remedy.action,
         "explanation": remedy.explanation,
         **{key: fields[key] for key in ("type", "steps", "sideEffects")},
-        "command": line,
+        "command": _one_line(remedy, advice),
         "kubeletConfiguration": dict(remedy.fields) or None,
     }
 
 
+def _one_line(remedy: Remedy, advice: Advice) -> str | None:
+    """Chain the commands of all steps, so that a script cannot skip the drain.
+
+    Return None if there is no command, or if a step edits the configuration.
+    """
+    commands = [command_line(command) for command in advice.commands]
+    if not commands or advice.edits or remedy.action is Action.CONFIGURE:
+        return None
+    if remedy.action is Action.REBASELINE and len(commands) > 1:
+        stop, rebaseline, start = commands
+        return f"{stop} && {rebaseline}; {start}"  # start kubelet even after a refusal
+    return " && ".join(commands)
+
+
 def remedy_text(
-    remedy: Remedy, node: NodeAccess, *, host: Host | None = None, log: str = ""
+    remedy: Remedy, node: NodeAccess, *, host: Host | None = None, log: str = "", indent: int = 0
 ) -> str:
     """Format the steps of a remedy, naming the file or flags that each edit belongs in."""
     advice = plan_steps(remedy, node)
@@ -93,15 +105,27 @@ def remedy_text(
             continue
         edits = _locate_edits(step.edit.fields, host, log)
         steps += [Step(f"Set in {edit.target}:", edit=edit) for edit in edits]
-    return advice_text(evolve(advice, steps=tuple(steps)))
+    return advice_text(evolve(advice, steps=tuple(steps)), indent)
 
 
-def config_step(fields: Mapping[str, object]) -> str:
-    """Format the lines to change in kubelet's configuration, and where."""
-    return "\n".join(
-        "\n  ".join([f"set in {edit.target}:", *edit_lines(edit)])
-        for edit in _locate_edits(fields, None, "")
-    )
+def config_text(fields: Mapping[str, object]) -> str:
+    """Format configuration fields for pasting, under the name of the file that they belong in."""
+    text = ""
+    for edit in _locate_edits(fields, None, ""):
+        text += paragraph(f"Set in {edit.target}:")
+        lines = edit_lines(edit) if edit.as_flags else _yaml_lines(edit.fields)
+        text += "".join(f"  {escape(line)}\n" for line in lines)
+    return text
+
+
+def _yaml_lines(fields: Mapping[str, object]) -> list[str]:
+    lines = []
+    for name, value in fields.items():
+        if value and isinstance(value, list):
+            lines += [f"{name}:", *(f"- {json.dumps(item)}" for item in value)]
+        else:
+            lines.append(f"{name}: {json.dumps(value)}")
+    return lines
 
 
 def _locate_edits(fields: Mapping[str, object], host: Host | None, log: str) -> list[Edit]:
@@ -109,7 +133,7 @@ def _locate_edits(fields: Mapping[str, object], host: Host | None, log: str) -> 
 
     Args:
         fields: the fields to set.
-        host: whose configuration it is, None for the one that the command's options name.
+        host: the node, or None for the one that the command's options select.
         log: kubelet's log, if that was the input.
     """
     source, config = _find_config(host, log)
@@ -122,47 +146,48 @@ def _locate_edits(fields: Mapping[str, object], host: Host | None, log: str) -> 
 
 
 def _find_config(host: Host | None, log: str) -> tuple[str, ConfigFragment | None]:
-    """Name the file that has kubelet's configuration, and read it where that is possible."""
+    """Return the name of the kubelet configuration file, and its content if readable."""
     params = click.get_current_context().params
     names = params["kubelet_config"]
     host = host or params["host"]
     if not names:
-        if program := re.search(_RANCHER, log):  # they give kubelet flags
+        if program := re.search(_RANCHER_LOG_LINE, log):
             name = program[1] or "k3s"
             return f"kubelet-arg of /etc/rancher/{name}/config.yaml", ConfigFragment()
         on_node = f"/{KUBELET_CONFIG}" if host.is_archive else host.display(KUBELET_CONFIG)
         return find_node_config(host) or (on_node, None)
-    with suppress(MemqosError):  # a folder, or standard input, which is read by now
+    with suppress(MemqosError):  # a directory, or standard input that was already read
         return names[0], parse_fragment(read_input(names[0]), names[0])
     return " and ".join(names), None
 
 
 def _program(*, as_root: bool) -> list[str]:
-    """Name this program as a shell finds it: a node has the zipapp or the binary, not on PATH.
+    """Return the argument list that runs this memqos, which may not be on PATH.
 
     Args:
-        as_root: by sudo, which looks in the system's directories alone.
+        as_root: whether it will run under sudo, which searches only system directories.
     """
     if getattr(sys, "frozen", False):
         return [sys.executable]
     if archive := getattr(__spec__.loader, "archive", None):
         return [sys.executable, os.path.abspath(archive)]
-    own, path = sys.argv[0], _SYSTEM_PATH if as_root else os.environ.get("PATH", _SYSTEM_PATH)
-    is_found = any(os.path.isfile(f"{folder}/memqos") for folder in path.split(":"))
-    if os.path.basename(own) == "memqos" and not is_found:
-        return [os.path.abspath(own)]
+    script = sys.argv[0]
+    path = _SYSTEM_PATH if as_root else os.environ.get("PATH", _SYSTEM_PATH)
+    is_on_path = any(os.path.isfile(f"{directory}/memqos") for directory in path.split(":"))
+    if os.path.basename(script) == "memqos" and not is_on_path:
+        return [os.path.abspath(script)]
     return ["memqos"]
 
 
-def _given_options() -> list[str]:
-    """Return the arguments of this command that the next one needs as well."""
+def _forwarded_arguments() -> list[str]:
+    """Return the arguments of this command that a suggested command must repeat."""
     context = click.get_current_context()
-    given, _, _ = context.command.make_parser(context).parse_args(list(context.meta["arguments"]))
-    words = []
+    values, _, _ = context.command.make_parser(context).parse_args(list(context.meta["arguments"]))
+    arguments = []
     for param in context.command.params:
-        value = given.get(str(param.name))
-        if value is None or param.name in _NOT_PASSED_ON or not isinstance(value, (str, list)):
+        value = values.get(str(param.name))
+        if value is None or param.name in _NOT_FORWARDED or not isinstance(value, (str, list)):
             continue
         for text in [value] if isinstance(value, str) else value:
-            words += [text] if isinstance(param, click.Argument) else [param.opts[0], text]
-    return words
+            arguments += [text] if isinstance(param, click.Argument) else [param.opts[0], text]
+    return arguments

@@ -1,38 +1,58 @@
-"""What to reserve on each NUMA node: as fields, and as lines for kubelet's configuration."""
+"""Render a proposed reservedMemory as JSON or text."""
 
 from __future__ import annotations
 
 from typing import Any
 
+from memqos._util import counted
 from memqos.memory_manager import Reservation
-from memqos.quantity import mebibytes
+from memqos.quantity import format_bytes
 from memqos_cli.output import document
-from memqos_cli.output.terminal import printable, table, wrap
+from memqos_cli.output.memory_manager.formatting import sentence
+from memqos_cli.output.screen import paragraph, sections, verdict_line
+from memqos_cli.output.terminal import table
 
 
-def reservation_fields(made: Reservation) -> dict[str, Any]:
-    """Lay out a reservation as the schema has it."""
+def reservation_fields(reservation: Reservation) -> dict[str, Any]:
+    """Convert a reservation to the fields of a MemoryReservation document."""
     return {
-        "kubeletConfiguration": dict(made.fields),
-        "explanation": made.explanation,
-        "refusal": made.refusal,
-        "kernelImageBytes": made.image_bytes,
+        "kubeletConfiguration": dict(reservation.fields),
+        "explanation": reservation.explanation,
+        "refusal": reservation.refusal,
+        "kernelImageBytes": reservation.image_bytes,
         "numaNodes": [
             document.pick(node, "numa_node memory_bytes reserved_bytes pods_bytes")
-            for node in made.nodes
+            for node in reservation.nodes
         ],
     }
 
 
-def reservation_text(made: Reservation, step: str) -> str:
-    """Write the step, which has the lines to set, why they are so, and what is left for pods."""
-    if made.refusal is not None:
-        return wrap(f"refused: {made.refusal}. {made.explanation}") + "\n"
+def reservation_verdict(reservation: Reservation) -> str:
+    """Format the verdict line, followed by the reason if no reservation is possible."""
+    if reservation.refusal is not None:
+        reason = paragraph(reservation.refusal, indent=2)
+        return verdict_line(False, "kubelet would reject this reservation.") + reason
+    sizes = [node.reserved_bytes for node in reservation.nodes if node.reserved_bytes]
+    nodes = counted(len(sizes), "NUMA node")
+    return verdict_line(True, f"reserve a total of {format_bytes(sum(sizes))} on {nodes}.")
+
+
+def reservation_text(reservation: Reservation, *, wide: bool) -> str:
+    """Format the memory of each NUMA node, and how the total was calculated."""
+    explanation = paragraph(sentence(reservation.explanation)) if reservation.explanation else ""
+    if reservation.refusal is not None:
+        return explanation
+    size = str if wide else format_bytes
     rows = [
-        (str(node.numa_node), *map(mebibytes, node[1:]))  # all but the number are sizes
-        for node in made.nodes
+        (
+            str(node.numa_node),
+            size(node.memory_bytes),
+            size(node.reserved_bytes),
+            size(node.pods_bytes),
+        )
+        for node in reservation.nodes
     ]
-    text = "".join(f"{printable(line)}\n" for line in step.splitlines())
-    text += f"\n{wrap(made.explanation)}\n\n"
-    text += table(("NUMA NODE", "MEMORY", "RESERVED", "FOR PODS, AT LEAST"), rows)
-    return text
+    header = ("NUMA NODE", "MEMORY", "RESERVED", "SAFE FOR PODS")
+    headroom = format_bytes(reservation.image_bytes)
+    legend = paragraph(f"SAFE FOR PODS leaves {headroom} of headroom for the kernel image.")
+    return sections(table(header, rows, figures=(1, 2, 3)), explanation + legend)

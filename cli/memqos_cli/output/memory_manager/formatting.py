@@ -1,0 +1,35 @@
+"""Text helpers that the Memory Manager screens share."""
+
+from __future__ import annotations
+
+from memqos.memory_manager import DriftAssumption
+from memqos.quantity import format_bytes
+from memqos_cli.output.screen import paragraph
+
+
+def verdict_message(message: str, assumption: DriftAssumption | None) -> str:
+    """Append a request for the kubelet version if the verdict depends on it."""
+    if assumption is DriftAssumption.UNKNOWN_VERSION:
+        return f"{message}. Pass --kubelet-version to check your release"
+    return message
+
+
+def assumption_text(assumption: DriftAssumption | None) -> str:
+    """Format the KEP-6232 caveat that continues a verdict line."""
+    if assumption is None:
+        return ""
+    return paragraph(sentence(verdict_message(assumption.message, assumption)), indent=2)
+
+
+def sentence(text: str) -> str:
+    """Add a final period, and capitalize the first word unless it is an identifier."""
+    word = text.partition(" ")[0]
+    if word.isalpha() and word.islower() and word not in ("kubelet", "memqos"):
+        text = text[0].upper() + text[1:]
+    return text if text.endswith((".", "?", "?)")) else f"{text}."
+
+
+def format_change(change_bytes: int, *, exact: bool = False) -> str:
+    """Format a size with its sign, as a quantity or, with `exact`, in bytes."""
+    sign = "+" if change_bytes > 0 else ""
+    return sign + (str(change_bytes) if exact else format_bytes(change_bytes))

@@ -1,0 +1,66 @@
+"""The screen layout that the Memory Manager commands share."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.support.program import memqos
+
+
+@pytest.fixture(autouse=True)
+def _in_repository(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(Path(__file__).parents[3])
+
+
+@pytest.mark.parametrize(
+    "node", ["nodes/drifted", "nodes/lost-dimm", "nodes/corrupt", "kep-6232", "before-reboot"]
+)
+@pytest.mark.parametrize(
+    "command",
+    [
+        "validate-checkpoint",
+        "rebaseline-checkpoint",
+        "forecast-reboot",
+        "derive-tolerance",
+        "reserve-memory",
+        "report-drift",
+    ],
+)
+def test_screen_starts_with_the_verdict_and_fits_80_columns(command: str, node: str) -> None:
+    answer = memqos(command, "--root", f"examples/{node}")
+
+    lines = answer.out.splitlines()
+    assert lines[0].startswith({0: "OK: ", 1: "FAIL: "}[answer.code])
+    assert lines[0].endswith(".")
+    for line in lines:
+        assert len(line) <= 80 or line.split()[0] in ("kubectl", "memqos", "mv", "sudo")
+    for code in re.findall(r"error\[(.+?)\]", answer.out):
+        assert memqos("explain", code).code == 0
+
+
+@pytest.mark.parametrize(
+    ("output", "row"),
+    [
+        ("text", "0 1006.6Mi 969.8Mi -36.8Mi none"),
+        ("wide", "0 1055453184 1016893440 -38559744 none"),
+    ],
+)
+def test_drift_table_has_exact_bytes_only_in_wide_output(output: str, row: str) -> None:
+    answer = memqos("validate-checkpoint", "--root", "examples/nodes/drifted", "-o", output)
+
+    assert answer.out.splitlines()[3].split() == row.split()
+
+
+@pytest.mark.parametrize("node", ["lost-dimm", "corrupt"])
+def test_json_command_drains_before_it_moves_the_checkpoint(node: str) -> None:
+    answer = memqos("validate-checkpoint", "--root", f"examples/nodes/{node}", "-o", "json")
+
+    assert re.match(r"kubectl drain .* && (sudo )?mv ", answer.json["next"]["command"])
+
+
+def test_json_has_no_command_if_a_step_edits_the_configuration() -> None:
+    options = ("--root", "examples/before-reboot", "--system-reserved", "memory=200Mi")
+    remedy = memqos("reserve-memory", *options, "-o", "json").json["next"]
+
+    assert (remedy["action"], remedy["command"]) == ("reset", None)
