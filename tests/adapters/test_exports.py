@@ -1,4 +1,4 @@
-"""What memqos.adapters exports: each function takes a path in any form, and a snapshot."""
+"""Tests for the public readers in memqos.adapters."""
 
 from pathlib import Path
 
@@ -15,8 +15,7 @@ from memqos.adapters import (
 ROOT = Path(__file__).parents[2]
 
 
-def test_paths(tmp_path: Path) -> None:
-    """A path is a text or a Path, wherever one is taken."""
+def test_readers_accept_str_and_path(tmp_path: Path) -> None:
     config = tmp_path / "config.yaml"
     config.write_text("kind: KubeletConfiguration\nmaxPods: 5\n")
     root = ROOT / "examples/kep-6232"
@@ -29,8 +28,7 @@ def test_paths(tmp_path: Path) -> None:
         assert list(read_recording(kind(tmp_path / "recording"))) == []
 
 
-def test_a_snapshot_for_each_design() -> None:
-    """A program reads what `memqos snapshot` saved, without unpacking it."""
+def test_cgroup_readers_accept_a_compressed_snapshot() -> None:
     snapshot = ROOT / "examples/memory-qos.tar.gz"
 
     assert len(read_cgroups(snapshot).cgroups) == 26

@@ -1,4 +1,4 @@
-"""Every file that memqos writes: root may write where others can, and they get nothing from it."""
+"""Tests that memqos, running as root, writes safely to directories that other users control."""
 
 import os
 import re
@@ -42,7 +42,7 @@ WRITERS: dict[str, Callable[[str], None]] = {
 
 
 def state(path: Path) -> object:
-    """Return what a write would change."""
+    """Return the file metadata that a write would change."""
     if not path.exists():
         return None
     status = path.stat()
@@ -54,8 +54,7 @@ each_writer = pytest.mark.parametrize("name", WRITERS)
 
 @each_writer
 @pytest.mark.parametrize("kind", ["file", "directory", "nothing"])
-def test_follows_no_link(name: str, kind: str, tmp_path: Path) -> None:
-    """What a link leads to is neither written nor made, and keeps its mode."""
+def test_writer_rejects_a_symbolic_link(name: str, kind: str, tmp_path: Path) -> None:
     target = tmp_path / "precious"
     if kind == "file":
         target.touch(0o640)
@@ -71,8 +70,7 @@ def test_follows_no_link(name: str, kind: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", [name for name in WRITERS if name != "snapshot"])
-def test_mode(name: str, tmp_path: Path) -> None:
-    """It is that of memqos, whatever the file had that was there."""
+def test_writer_does_not_inherit_the_old_mode(name: str, tmp_path: Path) -> None:
     path = tmp_path / name
     path.touch()
     path.chmod(0o666)
@@ -81,10 +79,9 @@ def test_mode(name: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["actions.jsonl", "recording.jsonl"])
-def test_goes_on_with_its_own_file_only(
+def test_appending_rejects_a_hard_link_or_another_owner(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A file of another user, or one that has a second name elsewhere, is refused as it is."""
     path = tmp_path / name
     path.touch()
     (tmp_path / "second").hardlink_to(path)
@@ -99,8 +96,7 @@ def test_goes_on_with_its_own_file_only(
     WRITERS[name](str(path))
 
 
-def test_a_snapshot_needs_a_directory_of_its_own(tmp_path: Path) -> None:
-    """Where others can write, they could lead its files elsewhere."""
+def test_snapshot_rejects_a_world_writable_directory(tmp_path: Path) -> None:
     target = tmp_path / "node"
     target.mkdir()
     target.chmod(0o777)
@@ -109,8 +105,9 @@ def test_a_snapshot_needs_a_directory_of_its_own(tmp_path: Path) -> None:
     assert list(target.iterdir()) == []
 
 
-def test_a_directory_that_is_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A link that takes the directory's path while a file is written gets nothing."""
+def test_swapping_the_directory_does_not_redirect_a_write(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (tmp_path / "shared").mkdir()
     (tmp_path / "precious").mkdir()
     real = os.fchmod
@@ -126,25 +123,25 @@ def test_a_directory_that_is_replaced(tmp_path: Path, monkeypatch: pytest.Monkey
     assert [entry.name for entry in (tmp_path / "moved").iterdir()] == ["metrics.prom"]
 
 
-def test_nothing_else_writes_files() -> None:
-    """Each of these has its reason; what is new goes through `memqos.adapters.fs.files`."""
+def test_only_audited_modules_write_files() -> None:
+    """New code must write through `memqos.adapters.fs.files`."""
     root = Path(__file__).parents[2]
     writes = re.compile(
         r'O_CREAT|O_WRONLY|open\(.*, "[wax]b?\+?"|\.write_text\(|file\.write_bytes\('
     )
-    found = {
+    writers = {
         path.name
-        for folder in ("memqos", "cli")
-        for path in (root / folder).rglob("*.py")
+        for directory in ("memqos", "cli")
+        for path in (root / directory).rglob("*.py")
         if writes.search(path.read_text(encoding="utf-8"))
     }
-    assert found == {
+    assert writers == {
         "files.py",
         "recorder.py",  # appends to what `open_own` opens
         "checkpoint_writer.py",  # keeps owner, mode and attributes of the checkpoint
         "snapshot.py",  # fills a directory that only memqos can write to
-        "kill.py",  # a file of the kernel
-        "process.py",  # the same
+        "kill.py",  # cgroup.kill
+        "process.py",  # oom_score_adj
         "run.py",  # /dev/null in place of a closed output
-        "kubectl.py",  # a temporary folder of its own
+        "kubectl.py",  # a private temporary directory
     }

@@ -1,14 +1,16 @@
-"""memqos.adapters.process: signals interrupt a loop, and none is lost."""
+"""Tests for signal handling and systemd notifications."""
 
 import os
 import signal
+import socket
 import sys
 import threading
 from collections.abc import Mapping
+from pathlib import Path
 
 import pytest
 
-from memqos.adapters.process import SignalClock
+from memqos.adapters.process import SignalClock, notify
 
 
 FAR_NS = 10**9 * 600
@@ -21,8 +23,7 @@ def send(number: signal.Signals) -> threading.Thread:
     return thread
 
 
-def test_time() -> None:
-    """Without a signal it waits for the time, and not for one that is past."""
+def test_wait_without_a_signal_lasts_until_the_deadline() -> None:
     with SignalClock() as clock:
         until = clock.now_ns() + 1_000_000
         assert clock.wait(until) is False
@@ -30,8 +31,7 @@ def test_time() -> None:
         assert clock.wait(0) is False
 
 
-def test_sighup_ends_a_wait() -> None:
-    """Whether it comes before the wait or during it; it counts once."""
+def test_sighup_before_or_during_a_wait_is_reported_once() -> None:
     with SignalClock() as clock:
         signal.raise_signal(signal.SIGHUP)
         assert clock.wait(clock.now_ns() + FAR_NS) is True
@@ -42,8 +42,9 @@ def test_sighup_ends_a_wait() -> None:
 
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, 0), (signal.SIGINT, 130)])
-def test_the_end_interrupts(number: signal.Signals, code: int) -> None:
-    """The wait raises SystemExit; later signals do not disturb the end."""
+def test_termination_signal_exits_and_later_signals_are_ignored(
+    number: signal.Signals, code: int
+) -> None:
     with pytest.raises(SystemExit) as ended, SignalClock() as clock:
         send(number).join()
         clock.wait(clock.now_ns() + FAR_NS)
@@ -52,8 +53,7 @@ def test_the_end_interrupts(number: signal.Signals, code: int) -> None:
     signal.raise_signal(signal.SIGINT)
 
 
-def test_a_held_block_is_finished() -> None:
-    """The end comes after it."""
+def test_deferred_exit_happens_after_the_block() -> None:
     done = []
     with pytest.raises(SystemExit), SignalClock() as clock:
         with clock.defer_exit():
@@ -64,15 +64,16 @@ def test_a_held_block_is_finished() -> None:
 
 
 class Finalized:
-    """Its finalizer is interrupted."""
+    """An object that receives SIGTERM in its finalizer."""
 
     def __del__(self) -> None:
         """Receive SIGTERM."""
         signal.raise_signal(signal.SIGTERM)
 
 
-def test_python_drops_the_exception(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As within a finalizer: then the next wait raises it."""
+def test_exit_lost_in_a_finalizer_is_raised_by_the_next_wait(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     dropped: list[object] = []
     monkeypatch.setattr(sys, "unraisablehook", lambda raised: dropped.append(raised.exc_type))
     with pytest.raises(SystemExit), SignalClock() as clock:
@@ -81,8 +82,48 @@ def test_python_drops_the_exception(monkeypatch: pytest.MonkeyPatch) -> None:
         clock.wait(0)
 
 
-def test_handlers_are_restored(handlers: Mapping[signal.Signals, object]) -> None:
-    """After a watch that ended by itself, signals do what they did before."""
+def test_handlers_are_restored_after_a_normal_exit(
+    handlers: Mapping[signal.Signals, object],
+) -> None:
     with SignalClock():
         assert signal.getsignal(signal.SIGTERM) != handlers[signal.SIGTERM]
     assert {number: signal.getsignal(number) for number in handlers} == handlers
+
+
+@pytest.mark.parametrize("abstract", [False, True])
+def test_notify_reaches_a_file_or_abstract_socket(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, abstract: bool
+) -> None:
+    name = f"@memqos-test-{os.getpid()}" if abstract else str(tmp_path / "s")
+    monkeypatch.setenv("NOTIFY_SOCKET", name)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:
+        server.bind(f"\0{name[1:]}" if abstract else name)
+        notify("READY=1")
+        assert server.recv(64) == b"READY=1"
+
+
+def test_notify_does_not_block_on_a_full_socket(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = tmp_path / "s"
+    monkeypatch.setenv("NOTIFY_SOCKET", str(path))
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:
+        server.bind(str(path))
+
+        def fill() -> None:
+            for _ in range(2_000):
+                notify("WATCHDOG=1")
+
+        thread = threading.Thread(target=fill, daemon=True)
+        thread.start()
+        thread.join(20)
+        assert not thread.is_alive()
+
+
+def test_notify_without_systemd_does_not_raise(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "s"))
+    notify("READY=1")
+    monkeypatch.delenv("NOTIFY_SOCKET")
+    notify("READY=1")

@@ -91,13 +91,11 @@ def check_answers(root: Path, done: subprocess.CompletedProcess[bytes], target: 
         assert memqos(*arguments, "--root", "-", stdin=done.stdout).json == on_node.json
 
 
-def test_answers_are_those_of_the_node(node: Path, tmp_path: Path) -> None:
-    """A file and standard input give the answers that the node itself gives."""
+def test_results_from_the_archive_match_the_node(node: Path, tmp_path: Path) -> None:
     check_answers(node, collect(node), tmp_path / "node.tar")
 
 
-def test_a_forecast_for_larger_pages(tmp_path: Path) -> None:
-    """The place of the kernel image is counted in pages, which have 64 KiB on some arm64."""
+def test_forecast_uses_the_collected_page_size(tmp_path: Path) -> None:
     root = running_node(tmp_path / "node", page_size=65536)
     (root / "proc/self").mkdir()
     (root / "proc/self/smaps").write_text("Size:  132 kB\nKernelPageSize:       64 kB\n" * 2)
@@ -110,8 +108,7 @@ def test_a_forecast_for_larger_pages(tmp_path: Path) -> None:
 
 
 @pytest.mark.tools
-def test_busybox_suffices(node: Path, tmp_path: Path) -> None:
-    """The shell and each program that the script uses can be those of busybox."""
+def test_collector_runs_with_only_busybox(node: Path, tmp_path: Path) -> None:
     busybox = tool("busybox")
     folder = tmp_path / "bin"
     folder.mkdir()
@@ -122,13 +119,11 @@ def test_busybox_suffices(node: Path, tmp_path: Path) -> None:
     check_answers(node, done, tmp_path / "node.tar")
 
 
-def test_secrets_stay(node: Path) -> None:
-    """Of flags, fields, mounts and processes only what memqos reads leaves the node."""
+def test_archive_contains_no_secrets(node: Path) -> None:
     assert SECRET.encode() not in collect(node).stdout
 
 
-def test_lists_are_those_of_memqos() -> None:
-    """The script copies the cgroup files that memqos reads."""
+def test_cgroup_file_list_matches_the_library() -> None:
     script = (EXAMPLES / "collect.sh").read_text()
     found = re.findall(r"^(\w+)='([^']*)'$", script, re.MULTILINE)
     lists = {name: words.split() for name, words in found}
@@ -136,15 +131,13 @@ def test_lists_are_those_of_memqos() -> None:
 
 
 @pytest.mark.tools
-def test_shellcheck() -> None:
-    """The scripts keep to POSIX, and shellcheck finds no fault."""
+def test_scripts_pass_shellcheck() -> None:
     scripts = [EXAMPLES / "collect.sh", *(EXAMPLES.parent / "hack" / "release").glob("*.sh")]
     done = run_tool("shellcheck", "--shell=sh", "--severity=warning", *scripts)
     assert (done.returncode, done.stdout) == (0, "")
 
 
-def test_what_cannot_be_read_is_said(node: Path, tmp_path: Path) -> None:
-    """It stands on stderr and in the archive, and is refused there, not taken for missing."""
+def test_unreadable_file_is_reported_and_not_treated_as_absent(node: Path, tmp_path: Path) -> None:
     state = node / "var/lib/kubelet/memory_manager_state"
     state.unlink()
     state.mkdir()  # which no `cat` reads, not even root's
@@ -177,8 +170,7 @@ def test_unreadable_ancestor_is_not_a_first_start(
     assert memqos("validate-checkpoint", "--root", tmp_path / "node.tar").code == 3
 
 
-def test_no_kubelet(node: Path, tmp_path: Path) -> None:
-    """Where no kubelet has run there is no answer, as on the machine itself."""
+def test_node_without_kubelet_gives_no_verdict(node: Path, tmp_path: Path) -> None:
     shutil.rmtree(node / "var/lib/kubelet")
     shutil.rmtree(node / "proc/812")
     done = collect(node, "--no-cgroups")
@@ -189,8 +181,7 @@ def test_no_kubelet(node: Path, tmp_path: Path) -> None:
     assert memqos("validate-checkpoint", "--root", tmp_path / "node.tar").code == 3
 
 
-def test_wrong_usage(node: Path) -> None:
-    """An unknown argument ends with status 2 and no archive."""
+def test_unknown_argument_exits_2_without_an_archive(node: Path) -> None:
     done = collect(node, "--cgroups")
     assert (done.returncode, done.stdout) == (2, b"")
 

@@ -1,4 +1,4 @@
-"""The units in examples/systemd, as systemd itself judges them."""
+"""Tests for the units in examples/systemd."""
 
 import shutil
 from pathlib import Path
@@ -19,13 +19,20 @@ UNITS = (
     RECORD,
     WATCH,
 )
-#: Those about kubelet's checkpoint.
+#: The services that read kubelet's checkpoint.
 SERVICES = ["memqos-rebaseline.service", "memqos-validate.service"]
 DROP_IN = SYSTEMD / "kubelet.service.d" / "10-memqos.conf"
 KILL = SYSTEMD / f"{WATCH}.d" / "10-kill.conf"
 
 # Settings that hide addresses in /proc/iomem, /proc/meminfo, or other processes.
-BLINDING = {"PrivateUsers", "ProtectProc", "ProcSubset", "PrivatePIDs", "DynamicUser", "User"}
+HIDING_SETTINGS = {
+    "PrivateUsers",
+    "ProtectProc",
+    "ProcSubset",
+    "PrivatePIDs",
+    "DynamicUser",
+    "User",
+}
 
 
 def settings(path: Path) -> list[tuple[str, str]]:
@@ -37,7 +44,7 @@ def settings(path: Path) -> list[tuple[str, str]]:
 
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
-    """Make a root with the programs that the units start, and no unit of this machine."""
+    """Create an isolated root with the units and stubs for their programs."""
     tool("systemd-analyze")
     for name in ("usr/local/bin/memqos", "usr/local/bin/kubelet", "bin/kill"):
         program = tmp_path / name
@@ -61,7 +68,7 @@ def root(tmp_path: Path) -> Path:
 
 
 def verify(root: Path, *units: str) -> str:
-    """Run `systemd-analyze verify`, and return what it says and its exit status."""
+    """Run `systemd-analyze verify`; return its output and exit status."""
     done = run_tool("systemd-analyze", "verify", "--man=no", f"--root={root}", *units)
     return f"{done.stdout}{done.stderr}exit status {done.returncode}"
 
@@ -86,7 +93,6 @@ def test_systemd_accepts_the_watcher_without_its_drop_in(root: Path) -> None:
     ("drop_in", "unit"), [(DROP_IN, "kubelet.service"), (KILL, WATCH)], ids=["kubelet", "watch"]
 )
 def test_systemd_reads_the_drop_in(root: Path, drop_in: Path, unit: str) -> None:
-    """An error in a drop-in is found, so the test above has looked at it."""
     path = root / "etc/systemd/system" / drop_in.parent.name / drop_in.name
     path.write_text("[Service]\nExecStartPre=-/usr/local/bin/no-such-program\nNoSuchKey=1\n")
 
@@ -109,8 +115,7 @@ def test_systemd_rates_the_sandbox_as_tight(root: Path, unit: str) -> None:
 @pytest.mark.parametrize(
     "path", [*(SYSTEMD / name for name in (*SERVICES, RECORD, WATCH)), DROP_IN, KILL]
 )
-def test_command_lines_are_memqos_ones(path: Path) -> None:
-    """Each program that a unit starts is memqos, with options that it takes."""
+def test_units_run_valid_memqos_commands(path: Path) -> None:
     started = [value for key, value in settings(path) if key.startswith("ExecStart") and value]
 
     assert {value.lstrip("-").split()[0] for value in started} == {"/usr/local/bin/memqos"}
@@ -132,18 +137,16 @@ def test_boot_unit_publishes_from_the_write_and_keeps_the_tolerance(path: Path) 
 
 
 @pytest.mark.parametrize("name", [*SERVICES, RECORD])
-def test_sandbox_hides_what_it_can_and_nothing_that_memqos_needs(name: str) -> None:
-    """One capability, a read-only system, no network; addresses and processes stay visible."""
+def test_sandbox_is_strict_but_keeps_proc_visible(name: str) -> None:
     assigned = dict(settings(SYSTEMD / name))
 
     assert assigned["CapabilityBoundingSet"] == "CAP_SYS_ADMIN"
     assert assigned["ProtectSystem"] == "strict"
     assert {assigned[key] for key in ("NoNewPrivileges", "PrivateNetwork")} == {"yes"}
-    assert BLINDING & set(assigned) == set()
+    assert HIDING_SETTINGS & set(assigned) == set()
 
 
 def test_only_the_rebaseline_may_write_the_checkpoint() -> None:
-    """The unit that validates can write to node_exporter's directory alone."""
     writable = {name: dict(settings(SYSTEMD / name))["ReadWritePaths"] for name in SERVICES}
 
     assert writable == {
@@ -155,10 +158,9 @@ def test_only_the_rebaseline_may_write_the_checkpoint() -> None:
 
 
 def test_rebaseline_comes_before_each_start_of_kubelet() -> None:
-    """Ordered before kubelet, wanted by it, and not kept active after the first run."""
-    found = settings(SYSTEMD / "memqos-rebaseline.service")
-    assigned = dict(found)
-    before = {unit for name, units in found if name == "Before" for unit in units.split()}
+    assignments = settings(SYSTEMD / "memqos-rebaseline.service")
+    assigned = dict(assignments)
+    before = {unit for name, units in assignments if name == "Before" for unit in units.split()}
 
     assert before == {f"{unit}.service" for unit in ("kubelet", *OTHER_UNITS)}
     assert assigned["WantedBy"] == "kubelet.service"
@@ -173,8 +175,7 @@ def test_watcher_cannot_kill_as_shipped() -> None:
     assert (assigned["CapabilityBoundingSet"], assigned["ProtectControlGroups"]) == ("", "yes")
 
 
-def test_drop_in_adds_what_a_kill_needs_and_nothing_else() -> None:
-    """The same command line with --kill, and cgroups to write to."""
+def test_kill_drop_in_adds_only_the_flag_and_writable_cgroups() -> None:
     command = dict(settings(SYSTEMD / WATCH))["ExecStart"]
 
     assert settings(KILL) == [
@@ -184,8 +185,7 @@ def test_drop_in_adds_what_a_kill_needs_and_nothing_else() -> None:
     ]
 
 
-def test_watcher_is_confined_and_not_blinded() -> None:
-    """A read-only system, the loopback interface alone, and processes stay visible."""
+def test_watcher_is_sandboxed_but_sees_processes() -> None:
     assigned = dict(settings(SYSTEMD / WATCH))
 
     assert (assigned["ProtectSystem"], assigned["NoNewPrivileges"]) == ("strict", "yes")
@@ -197,11 +197,10 @@ def test_watcher_is_confined_and_not_blinded() -> None:
     assert "ReadWritePaths" not in assigned
     assert (assigned["StateDirectory"], assigned["StateDirectoryMode"]) == ("memqos", "0700")
     assert "--actions /var/lib/memqos/" in assigned["ExecStart"]
-    assert BLINDING & set(assigned) == set()
+    assert HIDING_SETTINGS & set(assigned) == set()
 
 
-def test_watcher_outlives_what_it_watches() -> None:
-    """No ancestor voids its memory.min, its pages are locked, and it is always started again."""
+def test_watcher_is_protected_from_memory_pressure() -> None:
     assigned = dict(settings(SYSTEMD / WATCH))
 
     assert assigned["Slice"] == "-.slice"
@@ -212,8 +211,7 @@ def test_watcher_outlives_what_it_watches() -> None:
     assert assigned["OOMPolicy"] == "continue"
 
 
-def test_watcher_tells_systemd_how_it_is() -> None:
-    """It notifies and feeds the watchdog; a reload is SIGHUP."""
+def test_watcher_uses_notify_watchdog_and_sighup() -> None:
     assigned = dict(settings(SYSTEMD / WATCH))
 
     assert (assigned["Type"], assigned["NotifyAccess"]) == ("notify", "main")
@@ -221,6 +219,5 @@ def test_watcher_tells_systemd_how_it_is() -> None:
     assert assigned["ExecReload"] == "/bin/kill -HUP $MAINPID"
 
 
-def test_watcher_serves_either_cgroup_driver() -> None:
-    """No layout is named: it finds kubelet's cgroups once they are made."""
+def test_watcher_does_not_pin_a_layout() -> None:
     assert "--layout" not in dict(settings(SYSTEMD / WATCH))["ExecStart"]

@@ -26,17 +26,15 @@ def option(name: str) -> str:
 
 
 def expanded(arguments: list[str]) -> list[str]:
-    """Put the pod's UID in, as kubelet does."""
+    """Expand $(POD_UID), as kubelet does."""
     return [item.replace("$(POD_UID)", UID) for item in arguments]
 
 
 def test_command_line_parses() -> None:
-    """Memqos has the command and takes each option, once kubelet has put the pod's UID in."""
     check_command(expanded(ARGUMENTS))
 
 
 def test_pod_cannot_kill_as_shipped() -> None:
-    """No --kill, and the one thing that comes from the host is read-only."""
     assert "--kill" not in ARGUMENTS
     assert POD["volumes"] == [
         {"name": "cgroup", "hostPath": {"path": "/sys/fs/cgroup", "type": "Directory"}}
@@ -44,8 +42,7 @@ def test_pod_cannot_kill_as_shipped() -> None:
     assert [mount["readOnly"] for mount in CONTAINER["volumeMounts"]] == [True]
 
 
-def test_two_lines_let_it_kill() -> None:
-    """What the comments tell to change adds --kill and a writable mount, and nothing else."""
+def test_documented_edits_enable_kills() -> None:
     text = FILE.read_text(encoding="utf-8")
     text, options = re.subn(r"# - --kill  # to kill, .*", "- --kill", text)
     text, mounts = re.subn("readOnly: true  # to kill, false", "readOnly: false", text)
@@ -69,8 +66,7 @@ def test_container_has_least_privilege() -> None:
     assert "privileged" not in context
 
 
-def test_pod_shares_the_processes_of_the_host_and_nothing_else() -> None:
-    """PIDs for the list of what was killed; no network, no IPC, no token."""
+def test_pod_shares_only_the_host_pid_namespace() -> None:
     assert POD["hostPID"] is True
     assert not {"hostIPC", "hostNetwork"} & set(POD)
     assert POD["automountServiceAccountToken"] is False
@@ -79,8 +75,7 @@ def test_pod_shares_the_processes_of_the_host_and_nothing_else() -> None:
     assert POD["securityContext"]["runAsUser"] == 0
 
 
-def test_pod_survives() -> None:
-    """Limited, critical, on every node."""
+def test_pod_has_limits_critical_priority_and_tolerates_all_taints() -> None:
     resources = CONTAINER["resources"]
 
     assert set(resources["requests"]) == set(resources["limits"]) == {"cpu", "memory"}
@@ -88,8 +83,7 @@ def test_pod_survives() -> None:
     assert POD["tolerations"] == [{"operator": "Exists"}]
 
 
-def test_probe_and_scrape_reach_what_is_served() -> None:
-    """One port, on the pod's own addresses, is all that the NetworkPolicy allows."""
+def test_probe_and_network_policy_match_the_listen_port() -> None:
     (port,) = CONTAINER["ports"]
     policy = documents(KUBERNETES / "base/network-policy.yaml")[0]["spec"]
     (rule,) = policy["ingress"]
@@ -104,8 +98,7 @@ def test_probe_and_scrape_reach_what_is_served() -> None:
     assert "egress" not in policy
 
 
-def test_pod_never_chooses_itself(tmp_path: Path) -> None:
-    """On a tree where its own pod is the largest, the command line chooses another one."""
+def test_pod_never_selects_itself_even_when_largest(tmp_path: Path) -> None:
     assert option("--protect-uid") == "$(POD_UID)"
     assert CONTAINER["env"] == [
         {"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
@@ -115,20 +108,20 @@ def test_pod_never_chooses_itself(tmp_path: Path) -> None:
     pods = f"{mount['mountPath']}/kubepods.slice/kubepods-besteffort.slice"
     other = UID.replace("0004", "0001").replace("-", "_")
     for uid, size in ((UID.replace("-", "_"), 9), (other, 5)):
-        folder = tmp_path / pods.lstrip("/") / f"kubepods-besteffort-pod{uid}.slice"
-        folder.mkdir(parents=True)
-        (folder / "memory.current").write_text(f"{size}\n")
-        (folder / "memory.max").write_text("max\n")
+        directory = tmp_path / pods.lstrip("/") / f"kubepods-besteffort-pod{uid}.slice"
+        directory.mkdir(parents=True)
+        (directory / "memory.current").write_text(f"{size}\n")
+        (directory / "memory.max").write_text("max\n")
     config = tmp_path / "oom.json"
     fields = {"triggerExpression": "true", "sampleInterval": "20ms"}
     config.write_text(json.dumps({"apiVersion": "v1alpha1", "kind": "OOMConfig", **fields}))
-    here = [
+    local_arguments = [
         item.replace("/host/", f"{tmp_path}/host/").replace(option("--listen"), "127.0.0.1:0")
         for item in expanded(ARGUMENTS)
-        if item != "--protect-self"  # of the process that runs the tests
+        if item != "--protect-self"  # would lock pytest's memory
     ]
 
-    answer = memqos(*here, "--once", "--config", config)
+    answer = memqos(*local_arguments, "--once", "--config", config)
 
     assert answer.code == 1
     (line,) = set(answer.out.splitlines()[:-1])
@@ -136,13 +129,12 @@ def test_pod_never_chooses_itself(tmp_path: Path) -> None:
     assert line.endswith(f"/kubepods-besteffort-pod{other}.slice (score 5)")
 
 
-def test_unit_and_pod_run_the_same() -> None:
-    """The two ways differ in where things are, not in what is done."""
+def test_unit_and_pod_use_the_same_policy_options() -> None:
     ((_, *unit),) = commands((SYSTEMD / "memqos-watch-oom.service").read_text(encoding="utf-8"))
-    where = {"--actions", "--listen", "--cgroup-root", "--protect-uid"}
+    location_options = {"--actions", "--listen", "--cgroup-root", "--protect-uid"}
     names = {item.partition("=")[0] for item in (*unit, *ARGUMENTS) if item.startswith("--")}
 
-    assert {item for item in unit if item.startswith("--")} - where == {
+    assert {item for item in unit if item.startswith("--")} - location_options == {
         item for item in ARGUMENTS if item.startswith("--") and "=" not in item
     }
-    assert where < names
+    assert location_options < names

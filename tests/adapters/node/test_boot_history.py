@@ -120,8 +120,7 @@ def test_snapshot_includes_the_current_boot(root: Path, tmp_path: Path) -> None:
     assert read_boots(open_host(str(tmp_path / "node.tar"))) == read_boots(host)
 
 
-def test_a_node_without_a_record_has_no_boots(root: Path) -> None:
-    """An older snapshot has neither a record nor the id of its boot."""
+def test_snapshot_without_a_record_or_boot_id_has_no_boots(root: Path) -> None:
     shutil.rmtree(root / "proc/sys/kernel/random")
 
     assert read_boots(Host(str(root))) == ((), None)

@@ -1,4 +1,4 @@
-"""Walking cgroup trees: whatever vanishes, cannot be read, is deep, or lies in an archive."""
+"""Tests for reading cgroup trees, the mount table and related kernel files."""
 
 import errno
 import os
@@ -31,47 +31,46 @@ def walk(root: Path, names: tuple[str, ...] = NAMES, top: str = "/") -> list[str
     return [item.path for item in read_tree(Host(), names, root=str(root), top=top)]
 
 
-def test_parents_first_siblings_by_name(tmp_path: Path) -> None:
-    """The order is that of a reader; files that are not asked for are not read."""
+def test_walk_is_sorted_and_reads_only_requested_files(tmp_path: Path) -> None:
     write_tree(tmp_path, {"/b": {"memory.min": "1", "x": "2"}, "/a/c": {}, "/a-a": {}, "/a/b": {}})
 
     assert walk(tmp_path) == ["/", "/a", "/a/b", "/a/c", "/a-a", "/b"]
-    found = {item.path: item.files for item in read_tree(Host(), NAMES, root=str(tmp_path))}
-    assert found["/b"] == {"memory.min": "1"}
+    files_by_path = {
+        item.path: item.files for item in read_tree(Host(), NAMES, root=str(tmp_path))
+    }
+    assert files_by_path["/b"] == {"memory.min": "1"}
 
 
-def test_from_a_cgroup_on(tmp_path: Path) -> None:
-    """A walk can begin further down."""
+def test_walk_with_top_reads_only_that_subtree(tmp_path: Path) -> None:
     write_tree(tmp_path, {"/a/b/c": {}, "/d": {}})
 
     assert walk(tmp_path, top="/a/b") == ["/a/b", "/a/b/c"]
 
 
-def test_a_capture_is_read_as_it_is(tmp_path: Path) -> None:
-    """What was written of a real kernel's tree comes back byte for byte."""
+def test_captured_kernel_files_are_read_unchanged(tmp_path: Path) -> None:
     names = ("memory.current", "memory.events", "memory.pressure")
     root = capture(tmp_path, "idle-systemd", "t0")
-    found = {item.path: dict(item.files) for item in read_tree(Host(), names, root=str(root))}
+    files_by_path = {
+        item.path: dict(item.files) for item in read_tree(Host(), names, root=str(root))
+    }
 
-    assert found == {
+    assert files_by_path == {
         path: {name: text for name, text in files.items() if name in names}
         for path, files in captured("idle-systemd", "t0").items()
     }
 
 
-def test_deep_and_wide(tmp_path: Path) -> None:
-    """Sixty levels and ten thousand siblings are walked."""
+def test_walk_handles_60_levels_and_10000_siblings(tmp_path: Path) -> None:
     (tmp_path / "/".join(["d"] * 60)).mkdir(parents=True)
     for number in range(10_000):
         (tmp_path / f"w{number:05}").mkdir()
-    found = walk(tmp_path)
+    paths = walk(tmp_path)
 
-    assert len(found) == 10_061
-    assert max(path.count("/") for path in found) == 60
+    assert len(paths) == 10_061
+    assert max(path.count("/") for path in paths) == 60
 
 
-def test_deeper_than_any_path(tmp_path: Path) -> None:
-    """The tree of one tenant, deeper than Linux takes paths, must not hide those of the others."""
+def test_nesting_beyond_path_max_does_not_hide_other_cgroups(tmp_path: Path) -> None:
     (tmp_path / "z").mkdir()
     with chdir(tmp_path):
         for _ in range(30):
@@ -81,19 +80,15 @@ def test_deeper_than_any_path(tmp_path: Path) -> None:
     assert walk(tmp_path)[-1] == "/z"
 
 
-def test_links_are_not_followed(tmp_path: Path) -> None:
-    """A link to a directory is no cgroup; it could lead in a circle."""
+def test_walk_skips_links_to_directories(tmp_path: Path) -> None:
     (tmp_path / "a").mkdir()
     (tmp_path / "a/loop").symlink_to(tmp_path)
 
     assert walk(tmp_path) == ["/", "/a"]
 
 
-def test_links_in_an_archive_are_not_followed(tmp_path: Path) -> None:
-    """A tar of a tree is walked like the tree: links to files are read, others are passed over.
-
-    Sixty links lead to 2^30 paths, if they are followed.
-    """
+def test_archive_walk_follows_only_links_to_files(tmp_path: Path) -> None:
+    """Following the 60 directory links would produce 2^30 paths."""
     mount = tmp_path / "host/sys/fs/cgroup"
     write_tree(mount, {"/a": {"memory.min": "1"}, **{f"/d{number}": {} for number in range(31)}})
     for number in range(30):
@@ -112,20 +107,20 @@ def test_links_in_an_archive_are_not_followed(tmp_path: Path) -> None:
     assert trees[0]["/d30"] == {"memory.min": "1"}
 
 
-def test_a_linked_tree_in_an_archive(tmp_path: Path) -> None:
-    """The mount itself may be a link, and so may what leads to it."""
+def test_archive_mount_point_may_be_behind_a_link(tmp_path: Path) -> None:
     write_tree(tmp_path / "host/data/cgroup", {"/a/b": {"memory.min": "1"}})
     (tmp_path / "host/sys").mkdir()
     (tmp_path / "host/sys/fs").symlink_to("/data")
     with tarfile.open(tmp_path / "host.tar", "w") as tar:
         tar.add(tmp_path / "host", ".")
-    found = {item.path: item.files for item in read_tree(open_host(f"{tmp_path}/host.tar"), NAMES)}
+    files_by_path = {
+        item.path: item.files for item in read_tree(open_host(f"{tmp_path}/host.tar"), NAMES)
+    }
 
-    assert found == {"/": {}, "/a": {}, "/a/b": {"memory.min": "1"}}
+    assert files_by_path == {"/": {}, "/a": {}, "/a/b": {"memory.min": "1"}}
 
 
-def test_strange_names(tmp_path: Path) -> None:
-    """Spaces, control characters and bytes that are no text stay what they are."""
+def test_names_with_control_characters_or_invalid_utf8_are_preserved(tmp_path: Path) -> None:
     for name in (b"a b", b"\x1b[31m", b"\xff\xfe", b"new\nline"):
         (tmp_path / os.fsdecode(name)).mkdir()
 
@@ -134,8 +129,7 @@ def test_strange_names(tmp_path: Path) -> None:
     ]  # fmt: skip
 
 
-def test_long_files(tmp_path: Path) -> None:
-    """A file longer than one read comes whole."""
+def test_file_larger_than_one_buffer_is_read_completely(tmp_path: Path) -> None:
     text = "key 1\n" * 10_000
     write_tree(tmp_path, {"/a": {"memory.min": text}})
 
@@ -146,7 +140,7 @@ def test_long_files(tmp_path: Path) -> None:
 
 @contextmanager
 def failing(monkeypatch: pytest.MonkeyPatch, part: str, number: int) -> Iterator[None]:
-    """Let nobody open what has a part in its path."""
+    """Make os.open fail with an errno for every path that contains `part`."""
     real = os.open
 
     def fail(path: str, flags: int, *, dir_fd: int | None = None) -> int:
@@ -160,32 +154,31 @@ def failing(monkeypatch: pytest.MonkeyPatch, part: str, number: int) -> Iterator
 
 
 @pytest.mark.parametrize("number", [errno.ENOENT, errno.ENODEV, errno.EOPNOTSUPP])
-def test_what_vanishes_is_left_out(
+def test_removed_or_unsupported_file_is_skipped(
     number: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """ENOENT by path, ENODEV of an open file, EOPNOTSUPP without PSI: the file is not there."""
     write_tree(tmp_path, {"/a": {"memory.min": "1", "memory.current": "2"}, "/b": {}})
     with failing(monkeypatch, "memory.min", number):
-        found = {item.path: item.files for item in read_tree(Host(), NAMES, root=str(tmp_path))}
+        files_by_path = {
+            item.path: item.files for item in read_tree(Host(), NAMES, root=str(tmp_path))
+        }
     with failing(monkeypatch, "/a", number):
         paths = walk(tmp_path)
 
-    assert found["/a"] == {"memory.current": "2"}
+    assert files_by_path["/a"] == {"memory.current": "2"}
     assert paths == ["/", "/b"]
 
 
 @pytest.mark.parametrize("part", ["a/b", "memory.min"])
-def test_what_cannot_be_read_is_an_error(
+def test_permission_error_raises(
     part: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A part that may not be read is not taken for one that is not there."""
     write_tree(tmp_path, {"/a/b": {"memory.min": "1"}})
     with failing(monkeypatch, part, errno.EACCES), pytest.raises(HostIOError, match="a/b"):
         walk(tmp_path)
 
 
-def test_no_root(tmp_path: Path) -> None:
-    """A root that is not there is an error, however it is given."""
+def test_missing_root_raises(tmp_path: Path) -> None:
     with pytest.raises(HostIOError, match="nowhere"):
         walk(tmp_path / "nowhere")
     with pytest.raises(HostIOError, match="cgroup"):
@@ -212,21 +205,21 @@ V1 = "tmpfs /sys/fs/cgroup tmpfs ro 0 0\ncgroup /sys/fs/cgroup/memory cgroup rw,
         ("garbage\n\n", (None, False, None)),
     ],
 )
-def test_mount_table(
-    mounts: str, expected: tuple[int | None, bool, bool | None], tmp_path: Path
+@pytest.mark.usefixtures("fs")
+def test_mount_table_determines_version_and_options(
+    mounts: str, expected: tuple[int | None, bool, bool | None]
 ) -> None:
-    """Version, hybrid and memory_recursiveprot by the mount table."""
-    write_tree(tmp_path, {"/proc/1": {"mounts": mounts}})
-    mount = read_mount(Host(str(tmp_path)))
+    write_tree(Path("/"), {"/proc/1": {"mounts": mounts}})
+    mount = read_mount(Host())
 
     assert (mount.version, mount.hybrid, mount.recursive) == expected
 
 
-def test_local_events(tmp_path: Path) -> None:
-    """memory_localevents is told from the table of the process itself, too."""
-    write_tree(tmp_path, {"/proc": {"mounts": V2.replace("nsdelegate", "memory_localevents")}})
+@pytest.mark.usefixtures("fs")
+def test_localevents_is_read_from_the_fallback_mount_table() -> None:
+    write_tree(Path("/"), {"/proc": {"mounts": V2.replace("nsdelegate", "memory_localevents")}})
 
-    assert read_mount(Host(str(tmp_path))).is_local
+    assert read_mount(Host()).is_local
 
 
 @pytest.mark.parametrize(
@@ -238,57 +231,57 @@ def test_local_events(tmp_path: Path) -> None:
         ([], (2, False)),
     ],
 )
-def test_mount_by_what_is_there(
-    files: list[str], expected: tuple[int, bool], tmp_path: Path
+@pytest.mark.usefixtures("fs")
+def test_marker_files_determine_the_version_without_a_mount_table(
+    files: list[str], expected: tuple[int, bool]
 ) -> None:
-    """Without a table the tree speaks; a tree that was given is cgroup v2 unless it shows v1."""
     for name in files:
-        (tmp_path / "sys/fs/cgroup" / name).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / "sys/fs/cgroup" / name).touch()
-    given = read_mount(Host(), root=str(tmp_path / "sys/fs/cgroup"))
-    found = read_mount(Host(str(tmp_path)))
+        (Path("/sys/fs/cgroup") / name).parent.mkdir(parents=True, exist_ok=True)
+        (Path("/sys/fs/cgroup") / name).touch()
+    explicit = read_mount(Host(), root="/sys/fs/cgroup")
+    detected = read_mount(Host())
 
-    assert (given.version, given.hybrid, given.recursive) == (*expected, None)
-    assert (found.version, found.hybrid) == (expected if files else (None, False))
-
-
-# --- what else is read ---------------------------------------------------------------------------
+    assert (explicit.version, explicit.hybrid, explicit.recursive) == (*expected, None)
+    assert (detected.version, detected.hybrid) == (expected if files else (None, False))
 
 
-def test_cgroup_of_a_process(tmp_path: Path) -> None:
-    """The v2 line counts, among those of v1."""
+# --- other kernel data ---------------------------------------------------------------------------
+
+
+@pytest.mark.usefixtures("fs")
+def test_process_cgroup_comes_from_the_v2_line() -> None:
     write_tree(
-        tmp_path,
+        Path("/"),
         {"/proc/1": {"cgroup": "4:memory:/x\n0::/kubepods/a\n"}, "/proc/2": {"cgroup": "0::/\n"}},
     )
 
-    assert [cgroup_of(Host(str(tmp_path)), pid) for pid in (1, 2)] == ["/kubepods/a", "/"]
-    write_tree(tmp_path, {"/proc/3": {"cgroup": "4:memory:/x\n"}})
+    assert [cgroup_of(Host(), pid) for pid in (1, 2)] == ["/kubepods/a", "/"]
+    write_tree(Path("/"), {"/proc/3": {"cgroup": "4:memory:/x\n"}})
     for pid, message in ((3, "no cgroup v2 line"), (4, "proc/4/cgroup")):
         with pytest.raises(HostIOError, match=message):
-            cgroup_of(Host(str(tmp_path)), pid)
+            cgroup_of(Host(), pid)
 
 
 @pytest.mark.parametrize(
     ("text", "expected"),
     [("0x0007\n", True), ("0x0000\n", False), ("0x0006\n", False), ("?\n", None), (None, None)],
 )
-def test_mglru(text: str | None, expected: bool | None, tmp_path: Path) -> None:
-    """The first bit is the main switch; without the file it is not known."""
+@pytest.mark.usefixtures("fs")
+def test_mglru_is_enabled_by_the_lowest_bit(text: str | None, expected: bool | None) -> None:
     if text is not None:
-        write_tree(tmp_path, {"/sys/kernel/mm/lru_gen": {"enabled": text}})
+        write_tree(Path("/"), {"/sys/kernel/mm/lru_gen": {"enabled": text}})
 
-    assert read_mglru(Host(str(tmp_path))) is expected
-
-
-def test_meminfo(tmp_path: Path) -> None:
-    """A line in bytes, or unknown."""
-    assert read_meminfo(Host(str(tmp_path)), "SwapTotal") is None
-    write_tree(tmp_path, {"/proc": {"meminfo": "MemTotal: 9 kB\nSwapTotal:       8 kB\n"}})
-    assert read_meminfo(Host(str(tmp_path)), "SwapTotal") == 8192
-    assert read_meminfo(Host(str(tmp_path)), "Hugetlb") is None
+    assert read_mglru(Host()) is expected
 
 
-def test_no_logs(tmp_path: Path) -> None:
-    """A host without kubelet's logs has no names."""
-    assert read_log_names(Host(str(tmp_path))) == ([], [])
+@pytest.mark.usefixtures("fs")
+def test_meminfo_field_is_bytes_or_none() -> None:
+    assert read_meminfo(Host(), "SwapTotal") is None
+    write_tree(Path("/"), {"/proc": {"meminfo": "MemTotal: 9 kB\nSwapTotal:       8 kB\n"}})
+    assert read_meminfo(Host(), "SwapTotal") == 8192
+    assert read_meminfo(Host(), "Hugetlb") is None
+
+
+@pytest.mark.usefixtures("fs")
+def test_missing_log_directories_yield_no_names() -> None:
+    assert read_log_names(Host()) == ([], [])

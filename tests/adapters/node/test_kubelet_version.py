@@ -1,4 +1,4 @@
-"""The release of a node's kubelet."""
+"""Tests for detecting kubelet's version."""
 
 from pathlib import Path
 
@@ -14,25 +14,25 @@ from memqos.adapters.node.snapshot import take_snapshot
 
 
 @pytest.mark.parametrize(
-    ("says", "minor"),
+    ("output", "minor"),
     [
         ("Kubernetes v1.37.2", 37),
         ("k3s version v1.34.1+k3s1 (24fc436e)\ngo version go1.24.6", 34),
         ("what?", None),
     ],
 )
-def test_a_program(says: str, minor: int | None, tmp_path: Path) -> None:
-    """kubelet, and what contains it, say their version alike."""
+def test_version_is_parsed_from_kubelet_or_k3s_output(
+    output: str, minor: int | None, tmp_path: Path
+) -> None:
     program = tmp_path / "kubelet"
-    program.write_text(f"#!/bin/sh\necho '{says}'\n")
+    program.write_text(f"#!/bin/sh\necho '{output}'\n")
     program.chmod(0o755)
 
     assert query_version(str(program)) == minor
     assert query_version(str(tmp_path / "none")) is None
 
 
-def test_a_snapshot_keeps_it(tmp_path: Path) -> None:
-    """A snapshot, and a snapshot of that, have it in a file of their own."""
+def test_recorded_version_is_read_and_saved_again(tmp_path: Path) -> None:
     assert read_kubelet_version(Host(str(tmp_path))) is None
     (tmp_path / "memqos").mkdir()
     (tmp_path / VERSION_RECORD).write_text("Kubernetes v1.36.0\n")

@@ -1,7 +1,4 @@
-"""What is decided before a kill, on a directory that looks like a cgroup.
-
-What the kernel does, and what the report says of it, is in tests/guest/test_kill.py.
-"""
+"""Tests for the safety checks before a kill. tests/guest/test_kill.py covers real kills."""
 
 import os
 import resource
@@ -28,24 +25,24 @@ POD = "kubepods/podx"
 
 @pytest.fixture
 def pod(tmp_path: Path) -> Path:
-    """Return the directory of a pod, with a process that has ended long ago."""
-    folder = tmp_path / POD
-    folder.mkdir(parents=True)
-    (folder / "cgroup.kill").write_text("")
-    (folder / "cgroup.events").write_text("populated 1\nfrozen 0\n")
-    (folder / "cgroup.procs").write_text(f"{2**22 + 1}\n")  # beyond the largest pid
-    return folder
+    """Create a pod's cgroup directory that lists a nonexistent process."""
+    directory = tmp_path / POD
+    directory.mkdir(parents=True)
+    (directory / "cgroup.kill").write_text("")
+    (directory / "cgroup.events").write_text("populated 1\nfrozen 0\n")
+    (directory / "cgroup.procs").write_text(f"{2**22 + 1}\n")  # beyond the largest pid
+    return directory
 
 
 def kill_pod(pod: Path) -> KillReport:
-    """Kill it as it is now."""
+    """Open and kill the pod's cgroup."""
     with open_target(str(pod.parents[1]), POD, (), pod.stat().st_ino) as target:
         return kill_cgroup(target)
 
 
 @contextmanager
 def free_descriptors(number: int) -> Iterator[None]:
-    """Leave us so many file descriptors."""
+    """Use up all but `number` file descriptors."""
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (256, limits[1]))
     taken: list[int] = []
@@ -63,10 +60,9 @@ def free_descriptors(number: int) -> Iterator[None]:
 
 
 class TestOpenTarget:
-    """Only the cgroup that was chosen is opened."""
+    """Opening and verifying the victim's directory."""
 
-    def test_the_chosen_one(self, tmp_path: Path, pod: Path) -> None:
-        """Its directory is open during the block, and closed afterwards."""
+    def test_directory_is_open_only_inside_the_block(self, tmp_path: Path, pod: Path) -> None:
         with open_target(str(tmp_path), POD, ("kubepods",), pod.stat().st_ino) as target:
             assert os.path.samestat(os.fstat(target.descriptor), pod.stat())
             assert target.path == str(pod)
@@ -76,8 +72,9 @@ class TestOpenTarget:
     @pytest.mark.parametrize(
         "path", ["", "/", "..", "kubepods/..", "kubepods//podx", "./kubepods"]
     )
-    def test_outside(self, tmp_path: Path, pod: Path, path: str) -> None:
-        """The root itself, and all that is not plainly below it, is refused."""
+    def test_root_or_unnormalized_path_is_rejected(
+        self, tmp_path: Path, pod: Path, path: str
+    ) -> None:
         inode = (tmp_path / path).stat().st_ino
         with (
             pytest.raises(HostIOError, match="not a cgroup below the mount") as caught,
@@ -86,16 +83,14 @@ class TestOpenTarget:
             pytest.fail(f"opened beside {pod}")
         assert not isinstance(caught.value, CgroupGoneError)
 
-    def test_a_class(self, tmp_path: Path, pod: Path) -> None:
-        """The parent of all victims is refused."""
+    def test_parent_cgroup_is_rejected(self, tmp_path: Path, pod: Path) -> None:
         with (
             pytest.raises(HostIOError, match="is a parent cgroup"),
             open_target(str(tmp_path), "kubepods", ("kubepods",), pod.parent.stat().st_ino),
         ):
             pytest.fail("opened")
 
-    def test_another_one(self, tmp_path: Path, pod: Path) -> None:
-        """A service that was restarted has its old path, and is another cgroup."""
+    def test_new_cgroup_at_the_same_path_is_rejected(self, tmp_path: Path, pod: Path) -> None:
         for inode in (pod.stat().st_ino + 1, None):
             with (
                 pytest.raises(CgroupGoneError, match="replaced by a new cgroup"),
@@ -103,16 +98,16 @@ class TestOpenTarget:
             ):
                 pytest.fail("opened")
 
-    def test_gone(self, tmp_path: Path) -> None:
-        """Nothing has its path any more."""
+    def test_removed_cgroup_raises_gone(self, tmp_path: Path) -> None:
         with (
             pytest.raises(CgroupGoneError, match="was removed"),
             open_target(str(tmp_path), POD, (), 1),
         ):
             pytest.fail("opened")
 
-    def test_not_opened(self, tmp_path: Path, pod: Path) -> None:
-        """That descriptors are short does not mean that the cgroup is gone."""
+    def test_descriptor_exhaustion_is_not_reported_as_gone(
+        self, tmp_path: Path, pod: Path
+    ) -> None:
         inode = pod.stat().st_ino
         with (
             free_descriptors(0),
@@ -124,23 +119,20 @@ class TestOpenTarget:
 
 
 class TestKillCgroup:
-    """When nothing is written, and why."""
+    """Conditions that prevent the write to cgroup.kill."""
 
-    def test_gone(self, pod: Path) -> None:
-        """Without a file cgroup.kill the cgroup is gone: no process gets a signal otherwise."""
+    def test_missing_kill_file_is_reported_as_gone(self, pod: Path) -> None:
         (pod / "cgroup.kill").unlink()
         assert kill_pod(pod) == KillReport(
             outcome=ActionOutcome.GONE, error="the cgroup was removed"
         )
 
-    def test_empty(self, pod: Path) -> None:
-        """There is nothing to kill."""
+    def test_empty_cgroup_is_not_killed(self, pod: Path) -> None:
         (pod / "cgroup.procs").write_text("")
         assert kill_pod(pod).outcome is ActionOutcome.EMPTY
         assert (pod / "cgroup.kill").read_text() == ""
 
-    def test_ourselves(self, tmp_path: Path, pod: Path) -> None:
-        """Processes move between cgroups: by now memqos may be in one below the victim."""
+    def test_cgroup_that_contains_memqos_is_not_killed(self, tmp_path: Path, pod: Path) -> None:
         assert not contains_self(str(tmp_path), POD)
         (pod / "inner").mkdir()
         (pod / "inner/cgroup.procs").write_text(f"{os.getpid()}\n")
@@ -148,8 +140,7 @@ class TestKillCgroup:
         assert kill_pod(pod).outcome is ActionOutcome.REFUSED
         assert (pod / "cgroup.kill").read_text() == ""
 
-    def test_deeper_than_any_path(self, tmp_path: Path, pod: Path) -> None:
-        """Whoever may make cgroups cannot hide processes, or us, so deep that nobody is killed."""
+    def test_processes_nested_beyond_path_max_are_found(self, tmp_path: Path, pod: Path) -> None:
         with chdir(pod):
             for _ in range(30):
                 Path("x" * 250).mkdir()
@@ -160,8 +151,9 @@ class TestKillCgroup:
         assert contains_self(str(tmp_path), POD)
         assert kill_pod(pod).error == "memqos runs in this cgroup"
 
-    def test_not_listed(self, tmp_path: Path, pod: Path) -> None:
-        """Where the processes cannot be listed, we could be among them: nobody is killed."""
+    def test_cgroup_with_unlistable_processes_is_not_killed(
+        self, tmp_path: Path, pod: Path
+    ) -> None:
         inode = pod.stat().st_ino
         with free_descriptors(3), open_target(str(tmp_path), POD, (), inode) as target:
             report = kill_cgroup(target)
@@ -169,8 +161,7 @@ class TestKillCgroup:
         assert report.error == "kill failed: Too many open files"
         assert (pod / "cgroup.kill").read_text() == ""
 
-    def test_not_written(self, pod: Path) -> None:
-        """The reason is in the report."""
+    def test_write_error_is_in_the_report(self, pod: Path) -> None:
         (pod / "cgroup.kill").unlink()
         (pod / "cgroup.kill").mkdir()
         report = kill_pod(pod)
@@ -179,15 +170,13 @@ class TestKillCgroup:
 
 
 class TestFindKillObstacle:
-    """At the start, memqos says why it could not kill."""
+    """The startup check for cgroup.kill."""
 
-    def test_an_old_kernel(self, tmp_path: Path) -> None:
-        """Linux before 5.14 has no cgroup.kill."""
+    def test_missing_kill_file_names_the_required_kernel(self, tmp_path: Path) -> None:
         (tmp_path / "kubepods").mkdir()
         assert "Linux" in (find_kill_obstacle(str(tmp_path)) or "")
 
-    def test_none(self, tmp_path: Path) -> None:
-        """One cgroup with the file is enough: others may be gone meanwhile."""
+    def test_one_writable_kill_file_is_sufficient(self, tmp_path: Path) -> None:
         for name in ("init", "kubepods"):
             (tmp_path / name).mkdir()
         (tmp_path / "kubepods/cgroup.kill").write_text("")

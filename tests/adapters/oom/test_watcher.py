@@ -1,4 +1,4 @@
-"""memqos.adapters.oom.watcher: what a watcher decides and does, and what a replay says of that."""
+"""Tests for the watcher's decisions, and for their agreement with a replay."""
 
 import json
 from collections.abc import Iterator
@@ -12,7 +12,9 @@ import pytest
 
 from memqos.adapters.oom import kill
 from memqos.adapters.oom import watcher as watch
-from memqos.adapters.oom.reader import read_recording
+from memqos.adapters.oom.reader import (
+    read_recording,
+)
 from memqos.adapters.oom.recorder import Recorder
 from memqos.adapters.oom.watcher import Observation, Watcher
 from memqos.cgroup import MOUNT
@@ -31,49 +33,51 @@ PRESSURE = "".join(
 
 @pytest.fixture
 def mount(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Return a tree with two pods, of which none is really killed."""
+    """Create a tree with two pods, and stub out the kill."""
     for path, size in ((LARGE, 9), (SMALL, 5)):
-        folder = tmp_path / path
-        folder.mkdir(parents=True)
-        (folder / "memory.current").write_text(f"{size}\n")
-        (folder / "memory.max").write_text("max\n")
-        (folder / "cgroup.events").write_text("populated 1\n")
+        directory = tmp_path / path
+        directory.mkdir(parents=True)
+        (directory / "memory.current").write_text(f"{size}\n")
+        (directory / "memory.max").write_text("max\n")
+        (directory / "cgroup.events").write_text("populated 1\n")
     report = kill.KillReport(outcome=ActionOutcome.KILLED)
     monkeypatch.setattr(watch, "kill_cgroup", lambda _target: report)
     return tmp_path
 
 
 def make_watcher(mount: Path, trigger: str = "true", ranking: str | None = None) -> Watcher:
-    """Make one that kills."""
+    """Create a watcher with kills enabled."""
     config = parse_config(trigger=trigger, ranking=ranking)
     detect = partial(detect_layout, name="talos")
     return Watcher(mount=str(mount), detect=detect, config=config, kill=True)
 
 
 def run(watcher: Watcher) -> Observation:
-    """Run a cycle, and do what it decides."""
+    """Run one cycle, including its action."""
     return watcher.act(watcher.observe())
 
 
-def acted(seen: Observation) -> tuple[str, str]:
-    """Return what was done to which cgroup."""
-    assert seen.action is not None
-    return seen.action.outcome, (seen.action.path or "").removeprefix(f"{MOUNT}/")
+def action_summary(observation: Observation) -> tuple[str, str]:
+    """Return the action's outcome and the victim's relative path."""
+    assert observation.action is not None
+    return observation.action.outcome, (observation.action.path or "").removeprefix(f"{MOUNT}/")
 
 
-@pytest.mark.parametrize("really", [True, False])
-def test_not_itself(really: bool, mount: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """When it runs in the largest pod itself, the next one is chosen, by a dry run, too."""
+@pytest.mark.parametrize("kills", [True, False])
+def test_watcher_skips_its_own_cgroup(
+    kills: bool, mount: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(watch, "contains_self", lambda _mount, path: path == LARGE)
     watcher = make_watcher(mount)
-    watcher.kill = really
-    assert acted(run(watcher)) == ("killed" if really else "dry-run", SMALL)
+    watcher.kill = kills
+    assert action_summary(run(watcher)) == ("killed" if kills else "dry-run", SMALL)
     (mount / SMALL / "memory.max").write_text("1000\n")
-    assert acted(run(watcher)) == ("none", "")
+    assert action_summary(run(watcher)) == ("none", "")
 
 
-def test_the_victim_is_gone(mount: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """When the chosen cgroup is gone before the kill, another one is chosen in the same cycle."""
+def test_removed_victim_is_replaced_in_the_same_cycle(
+    mount: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     opened = []
 
     @contextmanager
@@ -85,32 +89,28 @@ def test_the_victim_is_gone(mount: Path, monkeypatch: pytest.MonkeyPatch) -> Non
             yield target
 
     monkeypatch.setattr(watch, "open_target", open_target)
-    assert acted(run(make_watcher(mount))) == ("killed", SMALL)
+    assert action_summary(run(make_watcher(mount))) == ("killed", SMALL)
     assert opened == [LARGE, SMALL]
 
 
-def test_the_limit_comes_late(mount: Path) -> None:
-    """Kubelet sets it after it has made the cgroup: who has one by now is not killed."""
-
+def test_victim_that_gains_a_limit_is_spared(mount: Path) -> None:
     def hook(_: str) -> None:
         (mount / LARGE / "memory.max").write_text("1000\n")
 
     watcher = make_watcher(mount)
     watcher.before = hook
-    assert acted(run(watcher)) == ("killed", SMALL)
+    assert action_summary(run(watcher)) == ("killed", SMALL)
 
 
-def test_a_limit_that_cannot_be_read(mount: Path) -> None:
-    """It is not taken for none when it comes to a kill."""
+def test_victim_with_an_unreadable_limit_is_spared(mount: Path) -> None:
     (mount / LARGE / "memory.max").unlink()
-    seen = run(make_watcher(mount))
-    assert acted(seen) == ("gone", LARGE)
-    assert seen.action is not None
-    assert "its memory.max cannot be read" in str(seen.action.error)
+    observation = run(make_watcher(mount))
+    assert action_summary(observation) == ("gone", LARGE)
+    assert observation.action is not None
+    assert "its memory.max cannot be read" in str(observation.action.error)
 
 
-def test_the_cool_down_begins_after_the_kill(mount: Path) -> None:
-    """As in Talos, the time that the kill and its hooks took does not count."""
+def test_cooldown_starts_after_the_kill_and_its_hooks(mount: Path) -> None:
     now = 1000 * SECOND
 
     def hook(*_: str) -> None:
@@ -120,39 +120,39 @@ def test_the_cool_down_begins_after_the_kill(mount: Path) -> None:
     watcher = make_watcher(mount, 'time_since_trigger > duration("5s")')
     watcher.clock = lambda: now
     watcher.after = hook
-    assert acted(run(watcher)) == ("killed", LARGE)
+    assert action_summary(run(watcher)) == ("killed", LARGE)
     for seconds, fires in ((0, False), (5, False), (1, True)):
         now += seconds * SECOND
         assert (run(watcher).action is not None) is fires
 
 
 @pytest.mark.parametrize("xattrs", [True, False])
-def test_attributes(xattrs: bool, mount: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """They count where that was asked for."""
-
-    def read(folder: str, path: str) -> tuple[str, ...]:
-        assert folder == str(mount)
+def test_extended_attributes_apply_only_when_enabled(
+    xattrs: bool, mount: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def read(directory: str, path: str) -> tuple[str, ...]:
+        assert directory == str(mount)
         return ("user.oomd_omit",) if path == LARGE else ()
 
     monkeypatch.setattr(watch, "read_attributes", read)
     watcher = make_watcher(mount)
     watcher.kill, watcher.xattrs = False, xattrs
-    assert acted(run(watcher)) == ("dry-run", SMALL if xattrs else LARGE)
+    assert action_summary(run(watcher)) == ("dry-run", SMALL if xattrs else LARGE)
 
 
-def test_the_action_has_what_the_trigger_read(mount: Path) -> None:
-    """Its context has the variables and classes that the trigger looks at, and no others."""
+def test_action_context_has_only_the_trigger_inputs(mount: Path) -> None:
     for path in ("system", "podruntime"):
         (mount / path).mkdir()
         (mount / path / "memory.current").write_text("7\n")
     trigger = "qos_memory_current[System] + qos_memory_current[Podruntime] > 13.0"
-    seen = run(make_watcher(mount, trigger))
-    assert seen.action is not None
-    assert json.loads(seen.action.trigger_context) == {"qos_memory_current": {"3": 7.0, "4": 7.0}}
+    observation = run(make_watcher(mount, trigger))
+    assert observation.action is not None
+    assert json.loads(observation.action.trigger_context) == {
+        "qos_memory_current": {"3": 7.0, "4": 7.0}
+    }
 
 
-def test_memory_of_what_is_gone(tmp_path: Path) -> None:
-    """Values of thousands of pods that came and went are dropped."""
+def test_state_of_deleted_pods_is_discarded(tmp_path: Path) -> None:
     watcher = make_watcher(tmp_path, "qos_memory_current[Guaranteed] < 0.0")
     for number in range(3):
         for pod in range(900):
@@ -169,32 +169,30 @@ TRIGGER = (
 )
 
 
-def stir(mount: Path, chance: Random, totals: dict[str, int]) -> None:
-    """Let every cgroup use some memory and stall some time; pods come and go."""
+def randomize_tree(mount: Path, rng: Random, totals: dict[str, int]) -> None:
+    """Randomize usage and pressure, and add or remove pods."""
     for path in ("", "init", "system", "podruntime", PODS, "kubepods/burstable", "kubepods/pod1"):
         (mount / path).mkdir(parents=True, exist_ok=True)
-        totals[path] = totals.get(path, 0) + chance.choice((0, 0, 90, 400))
-        average = chance.choice(("0.00", "2.99", "7.25"))
+        totals[path] = totals.get(path, 0) + rng.choice((0, 0, 90, 400))
+        average = rng.choice(("0.00", "2.99", "7.25"))
         text = PRESSURE.format(totals[path]).replace("avg10=0.00", f"avg10={average}")
         (mount / path / "memory.pressure").write_text(text)
     for pod in (LARGE, SMALL, f"{PODS}/podother"):
-        if chance.random() < 0.2 and (mount / pod).exists():
+        if rng.random() < 0.2 and (mount / pod).exists():
             for file in (mount / pod).iterdir():
                 file.unlink()
             (mount / pod).rmdir()
         else:
             (mount / pod).mkdir(exist_ok=True)
-            (mount / pod / "memory.current").write_text(f"{chance.randrange(1, 100)}\n")
+            (mount / pod / "memory.current").write_text(f"{rng.randrange(1, 100)}\n")
             (mount / pod / "memory.max").write_text("max\n")
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_a_replay_decides_the_same(seed: int, mount: Path, tmp_path: Path) -> None:
-    """Every variable of every step, every victim, and when the cool-down ends; reloads, too.
-
-    A watcher that does not record reads less, and decides the same.
-    """
-    chance, now = Random(seed), 5_000 * SECOND + 123_456_789
+def test_replay_and_nonrecording_watcher_match_a_recording_watcher(
+    seed: int, mount: Path, tmp_path: Path
+) -> None:
+    rng, now = Random(seed), 5_000 * SECOND + 123_456_789
     totals: dict[str, int] = {}
     recording, plain = make_watcher(mount, TRIGGER), make_watcher(mount, TRIGGER)
     recording.record = True
@@ -207,24 +205,26 @@ def test_a_replay_decides_the_same(seed: int, mount: Path, tmp_path: Path) -> No
         if number in (20, 40):
             recording.replace_config(recording.config)
             plain.replace_config(plain.config)
-        stir(mount, chance, totals)
-        (seen, other) = (recording.observe(), plain.observe())
-        assert (other.fired, other.cycle.selection) == (seen.fired, seen.cycle.selection)
-        now += chance.randrange(SECOND)  # a kill takes its time
-        (seen, other) = (recording.act(seen), plain.act(other))
-        outputs.report(seen)
-        observations.append(seen)
+        randomize_tree(mount, rng, totals)
+        (observation, other) = (recording.observe(), plain.observe())
+        assert (other.fired, other.cycle.selection) == (
+            observation.fired,
+            observation.cycle.selection,
+        )
+        now += rng.randrange(SECOND)  # a kill takes its time
+        (observation, other) = (recording.act(observation), plain.act(other))
+        outputs.report(observation)
+        observations.append(observation)
         now += 500_000_000
     steps = list(replay(recording.config, read_recording(path), layout=recording.detect))
-    assert sum(seen.fired for seen in observations) > 3
-    for step, seen in zip(steps, observations, strict=True):
-        assert dict(step.values) == dict(seen.cycle.values)
-        assert step.selection == seen.cycle.selection
-        assert step.time == seen.time == 1e9 + seen.time_ns / SECOND
+    assert sum(observation.fired for observation in observations) > 3
+    for step, observation in zip(steps, observations, strict=True):
+        assert dict(step.values) == dict(observation.cycle.values)
+        assert step.selection == observation.cycle.selection
+        assert step.time == observation.time == 1e9 + observation.time_ns / SECOND
 
 
-def test_a_reload_makes_no_rate(mount: Path) -> None:
-    """What was not read has not grown from 0, nor since it was last read."""
+def test_reload_does_not_cause_a_false_rate(mount: Path) -> None:
     files = mount / PODS
     (files / "memory.current").write_text("5000000000\n")
     (files / "memory.pressure").write_text(PRESSURE.format(0))
@@ -235,3 +235,36 @@ def test_a_reload_makes_no_rate(mount: Path) -> None:
     assert not watcher.observe().fired
     watcher.replace_config(make_watcher(mount, "d_qos_memory_full_total[Besteffort] > 1.0").config)
     assert not watcher.observe().fired
+
+
+class TestFollowLayout:
+    """Layout detection while the watcher runs."""
+
+    @pytest.fixture
+    def node(self, tmp_path: Path) -> Path:
+        """Create the cgroups of a systemd node where kubelet has not started."""
+        for name in ("init.scope", "system.slice"):
+            (tmp_path / "mount" / name).mkdir(parents=True)
+        return tmp_path / "mount"
+
+    @staticmethod
+    def watcher(node: Path, name: str = "auto") -> Watcher:
+        """Create a recording watcher with the named layout."""
+        detect = partial(detect_layout, name=name)
+        return Watcher(mount=str(node), detect=detect, config=parse_config(), record=True)
+
+    def test_layout_is_kept_when_detection_fails(self, node: Path) -> None:
+        (node / "kubepods.slice").mkdir()
+        watcher = self.watcher(node)
+        (node / "kubepods").mkdir()
+        watcher.observe()
+        assert watcher.layout.name == "systemd"
+        node.rename(node.with_name("gone"))
+        watcher.observe()
+        assert watcher.layout.name == "systemd"
+
+    def test_explicit_layout_ignores_the_other_driver(self, node: Path) -> None:
+        watcher = self.watcher(node, "cgroupfs")
+        (node / "kubepods.slice").mkdir()
+        watcher.observe()
+        assert watcher.layout.name == "cgroupfs"

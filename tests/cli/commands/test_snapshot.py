@@ -1,4 +1,4 @@
-"""memqos snapshot: every command answers on it as on the host."""
+"""Tests that every command gives the same result on a snapshot as on its node."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from tests.support.cgroups import MOUNTS, make_cgroup_host, write_tree
-from tests.support.program import Answer, memqos
+from tests.support.program import Answer, memqos, run_program
 
 
 DRIFTED = Path(__file__).parents[3] / "examples" / "kep-6232"
@@ -31,7 +31,7 @@ Change = Callable[[Path], object]
 
 
 def remove(name: str) -> Change:
-    """Remove a file or directory."""
+    """Return a change that removes a file or directory."""
 
     def change(root: Path) -> None:
         path = root / name
@@ -41,19 +41,19 @@ def remove(name: str) -> Change:
 
 
 def put(name: str, text: str | bytes) -> Change:
-    """Write a file."""
+    """Return a change that overwrites a file."""
     return lambda root: (root / name).write_bytes(
         text if isinstance(text, bytes) else text.encode()
     )
 
 
-def add(name: str, text: str) -> Change:
-    """Write something in front of a file."""
+def prepend(name: str, text: str) -> Change:
+    """Return a change that prepends text to a file."""
     return lambda root: (root / name).write_text(text + (root / name).read_text())
 
 
-def turn(name: str, make: Callable[[Path], object]) -> Change:
-    """Replace a file by something else."""
+def replace_with(name: str, make: Callable[[Path], object]) -> Change:
+    """Return a change that replaces a file with whatever `make` creates."""
 
     def change(root: Path) -> None:
         remove(name)(root)
@@ -87,22 +87,22 @@ CHANGES: dict[str, Change] = {
     "elsewhere": move_away,
     "checkpoint-too-large": put(STATE, b" " * (5 << 20)),
     "checkpoint-empty": put(STATE, b""),
-    "checkpoint-is-a-directory": turn(STATE, Path.mkdir),
-    "checkpoint-is-a-fifo": turn(STATE, os.mkfifo),
-    "checkpoint-is-a-loop": turn(STATE, lambda path: path.symlink_to(path.name)),
-    "checkpoint-leads-nowhere": turn(STATE, lambda path: path.symlink_to("nowhere")),
-    "kubelet-leads-nowhere": turn(KUBELET, lambda path: path.symlink_to("/data/kubelet")),
-    "kubelet-is-a-file": turn(KUBELET, Path.touch),
-    "meminfo-is-a-fifo": turn(f"{NODE}/meminfo", os.mkfifo),
-    "pages-are-a-fifo": turn(PAGES, os.mkfifo),
-    "config-is-a-directory": turn(CONFIG, Path.mkdir),
-    "config-leads-nowhere": turn(CONFIG, lambda path: path.symlink_to("nowhere")),
+    "checkpoint-is-a-directory": replace_with(STATE, Path.mkdir),
+    "checkpoint-is-a-fifo": replace_with(STATE, os.mkfifo),
+    "checkpoint-is-a-loop": replace_with(STATE, lambda path: path.symlink_to(path.name)),
+    "checkpoint-leads-nowhere": replace_with(STATE, lambda path: path.symlink_to("nowhere")),
+    "kubelet-leads-nowhere": replace_with(KUBELET, lambda path: path.symlink_to("/data/kubelet")),
+    "kubelet-is-a-file": replace_with(KUBELET, Path.touch),
+    "meminfo-is-a-fifo": replace_with(f"{NODE}/meminfo", os.mkfifo),
+    "pages-are-a-fifo": replace_with(PAGES, os.mkfifo),
+    "config-is-a-directory": replace_with(CONFIG, Path.mkdir),
+    "config-leads-nowhere": replace_with(CONFIG, lambda path: path.symlink_to("nowhere")),
     "config-empty": put(CONFIG, ""),
     "config-broken": put(CONFIG, "memoryManagerPolicy: [\n"),
-    "config-twice": add(CONFIG, "memoryManagerPolicy: None\n"),
+    "config-twice": prepend(CONFIG, "memoryManagerPolicy: None\n"),
     "config-list": put(CONFIG, "- Static\n"),
     "config-boolean": put(CONFIG, "memoryManagerPolicy: off\n"),
-    "config-second": add(CONFIG, "kind: Other\nmemoryManagerPolicy: None\n---\n"),
+    "config-second": prepend(CONFIG, "kind: Other\nmemoryManagerPolicy: None\n---\n"),
     "config-of-another-kind": put(CONFIG, "apiVersion: v1\nkind: Other\n"),
 }  # fmt: skip
 
@@ -116,13 +116,13 @@ COMMANDS = {
 
 
 def outcome(command: list[str], root: Path) -> tuple[int, Any]:
-    """Run a command on a root; return what does not depend on where the root is."""
-    where: list[str | Path] = ["--root", root]
+    """Run a command on a root; return its exit code and JSON, with paths normalized."""
+    root_arguments: list[str | Path] = ["--root", root]
     if command[0] == "report-drift":
-        where = [root]
+        root_arguments = [root]
     elif command[0] == "measure-events":
-        where = ["--before", root, "--after", root]
-    answer: Answer = memqos(*command, *where, "-o", "json")
+        root_arguments = ["--before", root, "--after", root]
+    answer: Answer = memqos(*command, *root_arguments, "-o", "json")
     if not answer.out:
         assert answer.err.count("\n") == 1
         return answer.code, None
@@ -133,8 +133,7 @@ def outcome(command: list[str], root: Path) -> tuple[int, Any]:
 
 
 @pytest.mark.parametrize("name", CHANGES)
-def test_answers_are_those_of_the_host(name: str, tmp_path: Path) -> None:
-    """Whatever is missing or broken on the host, no command takes its snapshot for another."""
+def test_checkpoint_results_match_the_node(name: str, tmp_path: Path) -> None:
     root = tmp_path / "host"
     shutil.copytree(DRIFTED, root)
     CHANGES[name](root)
@@ -160,13 +159,13 @@ V2_COMMANDS = ["effective-protection", "measure-events", "select-victim"]
 
 
 def without_tree(root: Path) -> None:
-    """Leave nothing of cgroups."""
+    """Remove the cgroup tree and the mount table."""
     shutil.rmtree(root / "sys/fs/cgroup")
     (root / "proc/1/mounts").unlink()
 
 
 def with_v1(root: Path) -> None:
-    """Make it a hybrid hierarchy."""
+    """Switch the node to a hybrid cgroup v1 hierarchy."""
     without_tree(root)
     write_tree(
         root,
@@ -179,7 +178,7 @@ def with_v1(root: Path) -> None:
 
 
 def with_v1_alone(root: Path) -> None:
-    """Make it a hybrid hierarchy that only its files tell."""
+    """Switch the node to a hybrid hierarchy, and remove the mount table."""
     with_v1(root)
     (root / "proc/1/mounts").unlink()
 
@@ -194,15 +193,14 @@ TREES: dict[str, Change] = {
     "old-kernel": put("proc/sys/kernel/osrelease", "5.4.0\n"),
     "no-mglru": put("sys/kernel/mm/lru_gen/enabled", "0x0000\n"),
     "nothing": without_tree,
-    "marker-is-a-directory": turn("sys/fs/cgroup/cgroup.controllers", Path.mkdir),
+    "marker-is-a-directory": replace_with("sys/fs/cgroup/cgroup.controllers", Path.mkdir),
     "hybrid": with_v1,
     "hybrid-no-mounts": with_v1_alone,
 }
 
 
 @pytest.mark.parametrize("name", TREES)
-def test_tree_answers_are_those_of_the_host(name: str, tmp_path: Path) -> None:
-    """The commands on a cgroup tree find in a snapshot all that they find on the host."""
+def test_cgroup_results_match_the_node(name: str, tmp_path: Path) -> None:
     root = make_cgroup_host(tmp_path / "host")
     TREES[name](root)
     for target in (tmp_path / "saved", tmp_path / "saved.tar.gz"):
@@ -211,8 +209,8 @@ def test_tree_answers_are_those_of_the_host(name: str, tmp_path: Path) -> None:
             assert outcome(command, target) == outcome(command, root), (target, command)
 
 
-def test_every_tree_command_has_something_to_say(tmp_path: Path) -> None:
-    """The comparison above is not one of errors; the pod is known by its logs' name."""
+def test_cgroup_commands_succeed_on_the_fixture(tmp_path: Path) -> None:
+    """Otherwise, the previous test would only compare errors."""
     root = make_cgroup_host(tmp_path / "host")
     for command in TREE_COMMANDS:
         code, fields = outcome(command, root)
@@ -221,8 +219,7 @@ def test_every_tree_command_has_something_to_say(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("change", [with_v1, with_v1_alone])
-def test_there_is_no_answer_on_cgroup_v1(change: Change, tmp_path: Path) -> None:
-    """Nobody is chosen, and nothing measured, in a tree whose memory is elsewhere."""
+def test_cgroup_commands_exit_3_on_cgroup_v1(change: Change, tmp_path: Path) -> None:
     root = make_cgroup_host(tmp_path / "host")
     change(root)
     for command in V2_COMMANDS:
@@ -234,8 +231,7 @@ def test_there_is_no_answer_on_cgroup_v1(change: Change, tmp_path: Path) -> None
         )
 
 
-def test_what_belongs_to_a_tree_holds_no_secrets(tmp_path: Path) -> None:
-    """Of the mounts the cgroup ones, of logs the names, of processes nothing."""
+def test_snapshot_omits_secrets_logs_and_processes(tmp_path: Path) -> None:
     root = make_cgroup_host(tmp_path / "host")
     with (root / CONFIG).open("a", encoding="utf-8") as file:
         file.write("staticPodURLHeader:\n  Authorization: [hunter2]\n")
@@ -250,8 +246,8 @@ def test_what_belongs_to_a_tree_holds_no_secrets(tmp_path: Path) -> None:
     assert not [name for name in saved if name.endswith(("cgroup.procs", ".log", "environ"))]
 
 
-# What each of TREE_COMMANDS is refused by, where it is met.
-REFUSED_BY = {
+# The commands that fail if this file is unreadable. "" is the cgroup's directory.
+REQUIRED_BY = {
     "memory.min": {"audit-cgroups", "effective-protection"},
     "memory.events": {"measure-events"},
     "memory.pressure": {"audit-cgroups", "measure-events", "select-victim"},
@@ -262,13 +258,13 @@ REFUSED_BY = {
 
 
 @contextmanager
-def unreadable(place: Path) -> Iterator[None]:
-    """Let a file or directory be one that may not be read, for root too."""
+def unreadable(location: Path) -> Iterator[None]:
+    """Make opening a path fail with EACCES, even for root."""
     real_open, real_scandir = os.open, os.scandir
 
-    def check(path: Any, folder: int | None = None) -> Any:
-        opened = Path() if folder is None else Path(f"/proc/self/fd/{folder}").readlink()
-        if opened / str(path) == place:
+    def check(path: Any, directory: int | None = None) -> Any:
+        opened = Path() if directory is None else Path(f"/proc/self/fd/{directory}").readlink()
+        if opened / str(path) == location:
             raise OSError(errno.EACCES, os.strerror(errno.EACCES))
         return path
 
@@ -283,46 +279,45 @@ def unreadable(place: Path) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("top", ["kubepods.slice", "."])
-@pytest.mark.parametrize("name", REFUSED_BY)
-def test_what_cannot_be_read_of_a_tree(name: str, top: str, tmp_path: Path) -> None:
-    """A snapshot refuses the commands that the host refuses, and answers the others like it."""
+@pytest.mark.parametrize("name", REQUIRED_BY)
+def test_unreadable_cgroup_file_fails_the_same_commands_as_on_the_node(
+    name: str, top: str, tmp_path: Path
+) -> None:
     root = make_cgroup_host(tmp_path / "host")
-    place = root / "sys/fs/cgroup" / top / name
+    location = root / "sys/fs/cgroup" / top / name
     if name:
-        place.touch()
-    with unreadable(place):
+        location.touch()
+    with unreadable(location):
         answers = [outcome(command, root) for command in TREE_COMMANDS]
         for target in ("saved", "saved.tar.gz", "again.tar"):
             source = tmp_path / "saved" if target == "again.tar" else root
             saved = memqos("snapshot", "--root", source, "--allow-incomplete", tmp_path / target)
             assert (saved.code, saved.err.count("\n")) == (0, 1)
             if source == root:
-                assert saved.err.startswith(f"memqos: not saved: {place}: Permission denied")
+                assert saved.err.startswith(f"memqos: not saved: {location}: Permission denied")
     assert {
         command[0]
         for command, (code, _) in zip(TREE_COMMANDS, answers, strict=True)
         if code == 3  # no answer
-    } == REFUSED_BY[name]
+    } == REQUIRED_BY[name]
     for target in ("saved", "saved.tar.gz", "again.tar"):
         assert [outcome(command, tmp_path / target) for command in TREE_COMMANDS] == answers
 
 
-def test_a_directory_in_place_of_a_file(tmp_path: Path) -> None:
-    """It is no file, and no cgroup either: nobody is chosen to die by such a name."""
+def test_directory_named_like_a_memory_file_is_not_a_cgroup(tmp_path: Path) -> None:
     root = make_cgroup_host(tmp_path / "host")
     parent = root / "sys/fs/cgroup/kubepods.slice/kubepods-burstable.slice"
     before = outcome(["select-victim"], root)
     (parent / "memory.low").unlink()
     (parent / "memory.low").mkdir()
     memqos("snapshot", "--root", root, "--allow-incomplete", tmp_path / "saved.tar")
-    for place in (root, tmp_path / "saved.tar"):
-        assert outcome(["select-victim"], place) == before
-        assert outcome(["audit-cgroups"], place) == (3, None)
+    for location in (root, tmp_path / "saved.tar"):
+        assert outcome(["select-victim"], location) == before
+        assert outcome(["audit-cgroups"], location) == (3, None)
 
 
 @pytest.mark.parametrize("change", ["no-nodes", "node-broken"])
-def test_the_size_of_a_machine_without_its_nodes(change: str, tmp_path: Path) -> None:
-    """An audit needs /proc/meminfo alone, so that is saved whatever becomes of the NUMA nodes."""
+def test_meminfo_is_saved_without_a_valid_numa_topology(change: str, tmp_path: Path) -> None:
     root = make_cgroup_host(tmp_path / "host")
     text = "MemTotal: 8388608 kB\nSwapTotal: 1024 kB\nHugetlb: 2048 kB\n"
     put("proc/meminfo", text)(root)
@@ -336,8 +331,9 @@ def test_the_size_of_a_machine_without_its_nodes(change: str, tmp_path: Path) ->
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 @pytest.mark.parametrize(("target", "call"), [("saved", "rename"), ("saved.tar", "replace")])
-def test_terminated(target: str, call: str, number: signal.Signals, tmp_path: Path) -> None:
-    """A signal ends it as Ctrl-C does: nothing is left, and the exit status tells."""
+def test_signal_leaves_no_partial_snapshot(
+    target: str, call: str, number: signal.Signals, tmp_path: Path
+) -> None:
     child = os.fork()
     if child == 0:
         code = 0
@@ -351,11 +347,12 @@ def test_terminated(target: str, call: str, number: signal.Signals, tmp_path: Pa
                 os._exit(code)
     _, status = os.waitpid(child, 0)
     assert os.waitstatus_to_exitcode(status) == 128 + number
-    assert [place.name for place in tmp_path.rglob("*")] == (["saved"] if call == "rename" else [])
+    assert [location.name for location in tmp_path.rglob("*")] == (
+        ["saved"] if call == "rename" else []
+    )
 
 
-def test_without_the_tree(tmp_path: Path) -> None:
-    """--no-cgroups saves what the checkpoint commands read, and nothing else."""
+def test_no_cgroups_saves_only_checkpoint_inputs(tmp_path: Path) -> None:
     root = make_cgroup_host(tmp_path / "host")
     target = tmp_path / "saved.tar"
     answer = memqos("snapshot", "--root", root, "--no-cgroups", target, "-o", "json")
@@ -363,14 +360,14 @@ def test_without_the_tree(tmp_path: Path) -> None:
     assert outcome(COMMANDS["validate"], target) == outcome(COMMANDS["validate"], root)
 
 
-def make_capture(folder: Path, kind: str) -> Path:
-    """Make something to compare with: a snapshot, a copy of a tree, or neither."""
-    root = make_cgroup_host(folder / "old")
+def make_capture(directory: Path, kind: str) -> Path:
+    """Create a snapshot or a bare cgroup tree of the given kind."""
+    root = make_cgroup_host(directory / "old")
     if kind.startswith("v1"):
         with_v1(root)
     if kind.endswith("tree"):
         return root / "sys/fs/cgroup"
-    target = folder / ("capture.tar" if kind.endswith("tar") else "capture")
+    target = directory / ("capture.tar" if kind.endswith("tar") else "capture")
     more = ["--no-cgroups"] if kind.startswith("none") else []
     assert memqos("snapshot", "--root", root, target, *more).code == 0
     return target
@@ -389,8 +386,7 @@ def make_capture(folder: Path, kind: str) -> Path:
         ("v1-tree", "a cgroup v1 hybrid hierarchy"),
     ],
 )
-def test_captures_to_compare_with(kind: str, message: str | None, tmp_path: Path) -> None:
-    """What has no cgroup v2 tree in it is refused, not taken for one in which nothing happened."""
+def test_before_requires_a_cgroup_v2_tree(kind: str, message: str | None, tmp_path: Path) -> None:
     root = make_cgroup_host(tmp_path / "host")
     capture = make_capture(tmp_path, kind)
     audited = memqos("audit-cgroups", "--root", root, "--before", capture, "-o", "json")
@@ -407,8 +403,7 @@ def test_captures_to_compare_with(kind: str, message: str | None, tmp_path: Path
         assert message in answer.err
 
 
-def test_nothing_to_save(tmp_path: Path) -> None:
-    """An empty root is one line, and an older snapshot stays what it was."""
+def test_empty_root_exits_3_and_keeps_the_old_snapshot(tmp_path: Path) -> None:
     target = tmp_path / "saved.tar"
     target.write_bytes(b"old")
     (tmp_path / "empty").mkdir()
@@ -418,8 +413,7 @@ def test_nothing_to_save(tmp_path: Path) -> None:
     assert target.read_bytes() == b"old"
 
 
-def test_what_is_broken_is_not_saved(tmp_path: Path) -> None:
-    """A kubelet configuration that cannot be understood could hold anything."""
+def test_malformed_config_is_not_copied(tmp_path: Path) -> None:
     root = tmp_path / "host"
     shutil.copytree(DRIFTED, root)
     put(CONFIG, "password: hunter2\nmemoryManagerPolicy: [\n")(root)
@@ -431,22 +425,20 @@ ZEROED = b"00000000-00000000 : Kernel code\n"
 
 
 @pytest.mark.parametrize("name", ["no-iomem", "hidden-iomem", "config-broken", "no-numa"])
-def test_what_a_command_needs(name: str, tmp_path: Path) -> None:
-    """A snapshot that leaves a command without its answer is not made, unless that is wanted."""
+def test_missing_required_file_needs_allow_incomplete(name: str, tmp_path: Path) -> None:
     root, target = tmp_path / "host", tmp_path / "saved"
     shutil.copytree(DRIFTED, root)
     CHANGES[name](root)
 
-    refused = memqos("snapshot", "--root", root, target)
+    rejected = memqos("snapshot", "--root", root, target)
 
-    assert (refused.code, refused.out, refused.err.count("\n")) == (3, "", 1)
-    assert "use --allow-incomplete" in refused.err
+    assert (rejected.code, rejected.out, rejected.err.count("\n")) == (3, "", 1)
+    assert "use --allow-incomplete" in rejected.err
     assert not target.exists()
     assert memqos("snapshot", "--root", root, "--allow-incomplete", target).code == 0
 
 
-def test_a_copy_of_iomem(tmp_path: Path) -> None:
-    """In a container, a copy that root made stands in for the one without addresses."""
+def test_iomem_option_replaces_a_redacted_file(tmp_path: Path) -> None:
     root, copy = tmp_path / "host", tmp_path / "iomem"
     shutil.copytree(DRIFTED, root)
     (root / "proc/iomem").rename(copy)
@@ -459,8 +451,7 @@ def test_a_copy_of_iomem(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", [b"# a README\n", b"\xff\x00", ZEROED])
-def test_a_wrong_copy_of_iomem(content: bytes, tmp_path: Path) -> None:
-    """What is wrong is the file that was given, not that of the node."""
+def test_invalid_iomem_copy_is_named_in_the_error(content: bytes, tmp_path: Path) -> None:
     (tmp_path / "copy").write_bytes(content)
     root = Path(__file__).parents[3] / "examples" / "kep-6232"
 
@@ -470,8 +461,7 @@ def test_a_wrong_copy_of_iomem(content: bytes, tmp_path: Path) -> None:
     assert not (tmp_path / "n").exists()
 
 
-def test_json(tmp_path: Path) -> None:
-    """The document names what was saved."""
+def test_json_lists_saved_and_missing_files(tmp_path: Path) -> None:
     answer = memqos("snapshot", "--root", DRIFTED, tmp_path / "saved.tar", "-o", "json")
     with tarfile.open(tmp_path / "saved.tar") as tar:
         names = sorted(member.name for member in tar if member.isreg())
@@ -482,37 +472,31 @@ def test_json(tmp_path: Path) -> None:
     )
 
 
-def test_standard_output() -> None:
-    """`-` is the archive, and nothing else, on standard output."""
-    from tests.support.program import run_program
-
+def test_dash_writes_the_archive_to_stdout() -> None:
     done = run_program("snapshot", "--root", DRIFTED, "-", text=False)
     with tarfile.open(fileobj=io.BytesIO(done.stdout)) as tar:  # type: ignore[arg-type]  # bytes
         assert STATE in tar.getnames()
 
 
 @pytest.mark.parametrize("name", ["config-leads-nowhere", "kubelet-leads-nowhere"])
-def test_what_leads_nowhere_is_no_answer(name: str, tmp_path: Path) -> None:
-    """A broken link or a disk that is not mounted is no missing file, on host or snapshot."""
+def test_dangling_link_exits_3_on_node_and_snapshot(name: str, tmp_path: Path) -> None:
     root = tmp_path / "host"
     shutil.copytree(DRIFTED, root)
     CHANGES[name](root)
     memqos("snapshot", "--root", root, "--allow-incomplete", tmp_path / "saved.tar")
-    for place in (root, tmp_path / "saved.tar"):
-        answer = memqos("validate-checkpoint", "--root", place)
+    for location in (root, tmp_path / "saved.tar"):
+        answer = memqos("validate-checkpoint", "--root", location)
         assert (answer.code, answer.out) == (3, "")
-        assert answer.err.startswith(f"memqos: {place}/{KUBELET}")
+        assert answer.err.startswith(f"memqos: {location}/{KUBELET}")
 
 
-def test_what_is_no_snapshot_on_standard_input() -> None:
-    """The error names what the user gave, and no file of memqos' own."""
+def test_invalid_archive_on_stdin_names_stdin_in_the_error() -> None:
     answer = memqos("validate-checkpoint", "--root", "-", stdin=b"garbage")
     assert (answer.code, answer.out) == (3, "")
     assert answer.err == "memqos: standard input: neither a directory nor a tar archive\n"
 
 
-def test_a_directory_is_called_one(tmp_path: Path) -> None:
-    """A name that ends in .zip makes no zip file."""
+def test_unknown_suffix_is_reported_as_a_directory(tmp_path: Path) -> None:
     target = tmp_path / "node.zip"
     answer = memqos("snapshot", "--root", "examples/kep-6232", target)
     assert answer.out.startswith("OK: Saved ")

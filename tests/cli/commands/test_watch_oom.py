@@ -1,4 +1,4 @@
-"""watch-oom, on a directory that looks like a cgroup tree; the real kernel is in tests/guest."""
+"""Tests for watch-oom on a fake cgroup tree. tests/guest covers a real kernel."""
 
 import fcntl
 import gc
@@ -37,7 +37,7 @@ FIRED = "FAIL: The OOM trigger fired in 2 of 2 cycles. Dry run: nothing was kill
 
 @pytest.fixture
 def mount(tmp_path: Path) -> Path:
-    """Return a tree with one best-effort pod and one that is limited."""
+    """Create a tree with a BestEffort pod and a Burstable pod that has a limit."""
     root = tmp_path / "cgroup"
     root.mkdir()
     (root / "memory.pressure").write_text(
@@ -45,19 +45,19 @@ def mount(tmp_path: Path) -> Path:
         "full avg10=0.00 avg60=0.00 avg300=0.00 total=0\n"
     )
     for path, current, limit in ((VICTIM, "5", "max"), ("kubepods/burstable/pod2", "9", "10")):
-        folder = root / path
-        folder.mkdir(parents=True)
-        (folder / "memory.current").write_text(f"{current}\n")
-        (folder / "memory.max").write_text(f"{limit}\n")
-        (folder / "cgroup.procs").write_text("999999999\n")  # no such process any more
-        (folder / "cgroup.events").write_text("populated 0\n")
+        directory = root / path
+        directory.mkdir(parents=True)
+        (directory / "memory.current").write_text(f"{current}\n")
+        (directory / "memory.max").write_text(f"{limit}\n")
+        (directory / "cgroup.procs").write_text("999999999\n")  # no such process any more
+        (directory / "cgroup.events").write_text("populated 0\n")
     (root / "kubepods/cgroup.kill").write_text("")
     return root
 
 
-def config_file(folder: Path, trigger: str = "true", interval: str = "20ms") -> Path:
+def config_file(directory: Path, trigger: str = "true", interval: str = "20ms") -> Path:
     """Write an OOMConfig."""
-    path = folder / "oom.yaml"
+    path = directory / "oom.yaml"
     fields = {"triggerExpression": trigger, "sampleInterval": interval}
     path.write_text(json.dumps({"apiVersion": "v1alpha1", "kind": "OOMConfig", **fields}))
     return path
@@ -65,7 +65,7 @@ def config_file(folder: Path, trigger: str = "true", interval: str = "20ms") -> 
 
 @contextmanager
 def watching(*arguments: str | Path, stdin: str = "") -> Iterator[subprocess.Popen[str]]:
-    """Run the loop until the block ends, or for a minute: a line that never comes is told."""
+    """Run watch-oom in a subprocess. It is killed after a minute, so that a test cannot hang."""
     with subprocess.Popen(
         [PROGRAM, "watch-oom", *arguments],
         stdin=subprocess.PIPE,
@@ -86,7 +86,7 @@ def watching(*arguments: str | Path, stdin: str = "") -> Iterator[subprocess.Pop
 
 
 def read_until(process: subprocess.Popen[str], text: str, *, err: bool = False) -> str:
-    """Read lines until one has a text."""
+    """Return the next output line that contains `text`."""
     stream = process.stderr if err else process.stdout
     assert stream is not None
     for line in stream:
@@ -95,8 +95,7 @@ def read_until(process: subprocess.Popen[str], text: str, *, err: bool = False) 
     raise AssertionError(f"ended without {text!r}")
 
 
-def test_dry_run(mount: Path, tmp_path: Path) -> None:
-    """Nothing is killed unless asked; what would be is told everywhere."""
+def test_dry_run_reports_the_victim_on_every_output(mount: Path, tmp_path: Path) -> None:
     actions, metrics, recording = (tmp_path / name for name in ("a.jsonl", "m.prom", "r.jsonl"))
     config = config_file(tmp_path)
     answer = memqos(
@@ -118,14 +117,13 @@ def test_dry_run(mount: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", ["pipe", "text"])
-def test_a_copy_without_processes(mount: Path, tmp_path: Path, kind: str) -> None:
-    """Whatever stands for the victim's processes, the answer comes: --cgroup-root takes any."""
-    place = mount / VICTIM / "cgroup.procs"
+def test_dry_run_tolerates_an_invalid_cgroup_procs(mount: Path, tmp_path: Path, kind: str) -> None:
+    path = mount / VICTIM / "cgroup.procs"
     if kind == "pipe":
-        place.unlink()
-        os.mkfifo(place)
+        path.unlink()
+        os.mkfifo(path)
     else:
-        place.write_text("none\n")
+        path.write_text("none\n")
 
     done = run_program(
         "watch-oom", "--cgroup-root", mount, "--once", "--config", config_file(tmp_path)
@@ -136,8 +134,7 @@ def test_a_copy_without_processes(mount: Path, tmp_path: Path, kind: str) -> Non
     )
 
 
-def test_kill(mount: Path, tmp_path: Path) -> None:
-    """With --kill the cgroup's kill file is written, hooks run, and the action says so."""
+def test_kill_writes_cgroup_kill_and_runs_hooks(mount: Path, tmp_path: Path) -> None:
     kill_file = mount / VICTIM / "cgroup.kill"
     kill_file.write_text("")
     hook = tmp_path / "hook"
@@ -158,8 +155,7 @@ def test_kill(mount: Path, tmp_path: Path) -> None:
     assert json.loads(actions.read_text().splitlines()[0])["outcome"] == "killed"
 
 
-def test_hooks_that_fail(mount: Path, tmp_path: Path) -> None:
-    """A hook has a time limit, and no hook keeps the kill from happening."""
+def test_failing_hooks_do_not_prevent_the_kill(mount: Path, tmp_path: Path) -> None:
     (mount / VICTIM / "cgroup.kill").write_text("")
     answer = memqos(
         *("watch-oom", "--cgroup-root", mount, "--once", "--config", config_file(tmp_path)),
@@ -182,8 +178,9 @@ def test_hooks_that_fail(mount: Path, tmp_path: Path) -> None:
         (["--skip-unpopulated"], "would kill"),
     ],
 )
-def test_guards(mount: Path, tmp_path: Path, arguments: list[str], expected: str) -> None:
-    """Each holds back what it says."""
+def test_guard_prevents_a_kill_only_when_it_applies(
+    mount: Path, tmp_path: Path, arguments: list[str], expected: str
+) -> None:
     (mount / VICTIM / "cgroup.events").write_text("populated 1\n")
     config = config_file(tmp_path)
     answer = memqos("watch-oom", "--cgroup-root", mount, "--once", "--config", config, *arguments)
@@ -195,19 +192,18 @@ UID = "5f0c9a1e-0000-4000-8000-00000000000a"
 
 
 @pytest.fixture
-def two(mount: Path) -> Path:
-    """Return a tree with one more best-effort pod, which uses less and has a UID."""
-    folder = mount / f"kubepods/besteffort/pod{UID}"
-    folder.mkdir()
-    (folder / "memory.current").write_text("3\n")
-    (folder / "memory.max").write_text("max\n")
+def mount_with_uid(mount: Path) -> Path:
+    """Add a smaller BestEffort pod that has a full UID."""
+    directory = mount / f"kubepods/besteffort/pod{UID}"
+    directory.mkdir()
+    (directory / "memory.current").write_text("3\n")
+    (directory / "memory.max").write_text("max\n")
     return mount
 
 
-def test_preferences(two: Path, tmp_path: Path) -> None:
-    """A pod that is preferred goes first, one that is protected never, whatever the file says."""
+def test_preferred_pod_is_selected_unless_protected(mount_with_uid: Path, tmp_path: Path) -> None:
     preferences = tmp_path / "pods"
-    arguments: list[Any] = ["watch-oom", "--cgroup-root", two, "--once"]
+    arguments: list[Any] = ["watch-oom", "--cgroup-root", mount_with_uid, "--once"]
     arguments += ["--config", config_file(tmp_path), "--xattrs", "--preferences", preferences]
     preferences.write_text(f"{UID} prefer\n")
     line = f"would kill /sys/fs/cgroup/kubepods/besteffort/pod{UID} (score 3)"
@@ -220,12 +216,11 @@ def test_preferences(two: Path, tmp_path: Path) -> None:
     assert answer.err.startswith(f"memqos: {preferences}: line 1: expected a pod's UID")
 
 
-def test_preferences_are_read_again(two: Path, tmp_path: Path) -> None:
-    """At SIGHUP; a bad file keeps the old ones, and --protect-uid stays."""
+def test_sighup_reloads_only_valid_preferences(mount_with_uid: Path, tmp_path: Path) -> None:
     preferences = tmp_path / "pods"
     preferences.write_text(f"{UID} prefer\n")
     config = config_file(tmp_path)
-    arguments = ("--cgroup-root", two, "--config", config, "--preferences", preferences)
+    arguments = ("--cgroup-root", mount_with_uid, "--config", config, "--preferences", preferences)
     with watching(*arguments, "--protect-uid", "1234abcd-0a01") as process:
         read_until(process, UID)
         preferences.write_text(f"{UID} prefer\nnonsense\n")
@@ -241,8 +236,7 @@ def test_preferences_are_read_again(two: Path, tmp_path: Path) -> None:
         assert process.wait(20) == 0
 
 
-def test_standard_input_is_read_once(mount: Path, tmp_path: Path) -> None:
-    """At SIGHUP it has ended, which must not stand for an empty file."""
+def test_sighup_keeps_preferences_from_stdin(mount: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path)
     arguments = ("--cgroup-root", mount, "--config", config, "--preferences", "-")
     with watching(*arguments, stdin=f"{UID} never\n") as process:
@@ -252,11 +246,12 @@ def test_standard_input_is_read_once(mount: Path, tmp_path: Path) -> None:
         assert "standard input cannot be read again" in line
 
 
-def test_swap(two: Path, tmp_path: Path) -> None:
-    """Metrics and ranking see swap, and a recording replays alike; without the option, neither."""
+def test_swap_variables_require_the_option_and_replay_identically(
+    mount_with_uid: Path, tmp_path: Path
+) -> None:
     for path, size in ((VICTIM, 7), (f"kubepods/besteffort/pod{UID}", 8)):
-        (two / path / "memory.swap.current").write_text(f"{size}\n")
-    (two / "kubepods/besteffort/memory.swap.current").write_text("15\n")
+        (mount_with_uid / path / "memory.swap.current").write_text(f"{size}\n")
+    (mount_with_uid / "kubepods/besteffort/memory.swap.current").write_text("15\n")
     (tmp_path / "proc").mkdir()
     (tmp_path / "proc/meminfo").write_text("SwapTotal:  64 kB\nSwapFree:  4 kB\n")
     config = tmp_path / "swap.yaml"
@@ -268,7 +263,7 @@ def test_swap(two: Path, tmp_path: Path) -> None:
     }
     config.write_text(json.dumps({"apiVersion": "v1alpha1", "kind": "OOMConfig", **fields}))
     recording = tmp_path / "r.jsonl"
-    arguments: list[Any] = ["--root", tmp_path, "--cgroup-root", two, "--once"]
+    arguments: list[Any] = ["--root", tmp_path, "--cgroup-root", mount_with_uid, "--once"]
     swap: list[Any] = ["--config", config, "--swap-variables"]
     answer = memqos("watch-oom", *arguments, *swap, "--record", recording)
     victim = f"/sys/fs/cgroup/kubepods/besteffort/pod{UID}"
@@ -278,16 +273,15 @@ def test_swap(two: Path, tmp_path: Path) -> None:
     assert replayed["summary"]["victims"] == [victim, victim]
     assert replayed["steps"][0]["metrics"]["qos_memory_swap_current"]["Besteffort"] == 15.0
     assert replayed["steps"][0]["metrics"]["swap_total"] == 65536
-    refused = memqos("watch-oom", *arguments, "--config", config)
-    assert refused.code == 1
-    assert "undeclared reference to 'qos_memory_swap_current'" in refused.err
+    rejected = memqos("watch-oom", *arguments, "--config", config)
+    assert rejected.code == 1
+    assert "undeclared reference to 'qos_memory_swap_current'" in rejected.err
     recording.unlink()
     assert memqos("watch-oom", *arguments, "--record", recording).code == 0
     assert "swap.current" not in recording.read_text()
 
 
-def test_signals(mount: Path, tmp_path: Path) -> None:
-    """SIGHUP reads the configuration again, a bad one keeps the old; SIGTERM ends it."""
+def test_sighup_reloads_only_a_valid_config(mount: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path)
     with watching("--cgroup-root", mount, "--config", config) as process:
         read_until(process, "would kill")
@@ -309,8 +303,7 @@ def test_signals(mount: Path, tmp_path: Path) -> None:
 
 
 @needs_loopback
-def test_listen(mount: Path, tmp_path: Path) -> None:
-    """Metrics over HTTP, on loopback unless told otherwise."""
+def test_listen_serves_metrics_on_loopback_by_default(mount: Path, tmp_path: Path) -> None:
     arguments = ("--cgroup-root", mount, "--config", config_file(tmp_path), "--listen", ":0")
     with watching(*arguments) as process:
         line = read_until(process, "serving metrics on 127.0.0.1:", err=True)
@@ -321,8 +314,7 @@ def test_listen(mount: Path, tmp_path: Path) -> None:
             assert b"memqos_oom_cycles_total" in answer.read()
 
 
-def test_listen_on_ipv6(mount: Path, tmp_path: Path) -> None:
-    """In brackets, as in a URL, and told so."""
+def test_listen_accepts_a_bracketed_ipv6_address(mount: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path)
     arguments: list[Any] = ["watch-oom", "--cgroup-root", mount, "--once", "--config", config]
     answer = memqos(*arguments, "--listen", "[::1]:0")
@@ -333,10 +325,10 @@ def test_listen_on_ipv6(mount: Path, tmp_path: Path) -> None:
     assert re.fullmatch(r"memqos: serving metrics on \[::1\]:[0-9]+\n", answer.err)
 
 
-def test_reload_is_told_to_systemd(
+def test_reload_notifies_systemd_with_a_timestamp(
     mount: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Type=notify-reload waits for RELOADING=1 with the monotonic time in µs: sd_notify(3)."""
+    """Type=notify-reload requires MONOTONIC_USEC; see sd_notify(3)."""
     path = tmp_path / "notify"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:
         server.bind(str(path))
@@ -357,13 +349,12 @@ def test_reload_is_told_to_systemd(
             assert process.wait(20) == 0
 
 
-def test_outcomes_that_have_not_come_are_exported(mount: Path, tmp_path: Path) -> None:
-    """With 0, since to increase() a series that begins with 1 has not increased."""
+def test_metrics_export_unseen_outcomes_as_zero(mount: Path, tmp_path: Path) -> None:
     metrics = tmp_path / "m.prom"
     config = config_file(tmp_path)
     arguments: list[Any] = ["watch-oom", "--cgroup-root", mount, "--once", "--config", config]
     assert memqos(*arguments, "--textfile", metrics).code == 1
-    found = dict(line.rsplit(" ", 1) for line in metrics.read_text().splitlines() if "{" in line)
+    series = dict(line.rsplit(" ", 1) for line in metrics.read_text().splitlines() if "{" in line)
     cycles = ("fire", "no-fire", "eval-error", "collect-error")
     actions = (
         "none",
@@ -375,7 +366,7 @@ def test_outcomes_that_have_not_come_are_exported(mount: Path, tmp_path: Path) -
         "gone",
         "refused",
     )
-    assert found == {
+    assert series == {
         **{f'memqos_oom_cycles_total{{outcome="{name}"}}': "0.0" for name in cycles},
         **{
             f'memqos_oom_actions_total{{outcome="{name}"}}': "0.0" for name in (*actions, "failed")
@@ -385,8 +376,7 @@ def test_outcomes_that_have_not_come_are_exported(mount: Path, tmp_path: Path) -
     }
 
 
-def test_no_cgroups(tmp_path: Path) -> None:
-    """A directory that is no cgroup tree is refused: a watch of it would protect no node."""
+def test_directory_without_cgroups_exits_3(tmp_path: Path) -> None:
     (tmp_path / "sub").mkdir()
 
     answer = memqos("watch-oom", "--cgroup-root", tmp_path)
@@ -397,8 +387,7 @@ def test_no_cgroups(tmp_path: Path) -> None:
     )
 
 
-def test_kubelet_comes_later(tmp_path: Path) -> None:
-    """With --layout auto its pods are found once they are there, and the change is told."""
+def test_layout_is_detected_when_kubelet_starts_later(tmp_path: Path) -> None:
     root = tmp_path / "cgroup"
     (root / "system.slice").mkdir(parents=True)
     (root / "system.slice/cgroup.events").write_text("populated 1\n")
@@ -413,8 +402,7 @@ def test_kubelet_comes_later(tmp_path: Path) -> None:
         read_until(process, f"would kill /sys/fs/cgroup/{pod.relative_to(root)} (score 5)")
 
 
-def test_collect_errors_are_told(mount: Path, tmp_path: Path) -> None:
-    """The cycle is skipped, the watch goes on; the same error is told once."""
+def test_repeated_collection_error_is_logged_once(mount: Path, tmp_path: Path) -> None:
     (mount / "system").mkdir()
     (mount / "system/memory.pressure").write_text("some avg10=0.00\n")
     config = config_file(tmp_path, trigger="qos_memory_full_avg10[System] > 5.0")
@@ -423,8 +411,7 @@ def test_collect_errors_are_told(mount: Path, tmp_path: Path) -> None:
     assert answer.err.count("cannot populate PSI context") == 1
 
 
-def test_a_full_disk_does_not_end_the_watch(mount: Path, tmp_path: Path) -> None:
-    """What cannot be written is told once, as long as it is the same."""
+def test_unwritable_textfile_does_not_stop_the_watcher(mount: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path)
     arguments: list[Any] = ["watch-oom", "--cgroup-root", mount, "--once", "--config", config]
     answer = memqos(*arguments, "--textfile", tmp_path / "gone/m.prom")
@@ -459,15 +446,13 @@ def test_a_full_disk_does_not_end_the_watch(mount: Path, tmp_path: Path) -> None
         (["--cgroup-root", ""], 3),
     ],
 )
-def test_wrong_usage(arguments: list[str], code: int) -> None:
-    """One line that says what is wrong."""
+def test_invalid_option_prints_a_one_line_error(arguments: list[str], code: int) -> None:
     answer = memqos("watch-oom", "--once", *arguments)
     assert answer.code == code
     assert len(answer.err.splitlines()) == 1
 
 
-def test_cgroup_v1(mount: Path) -> None:
-    """Refused, as by the other commands: its files mean something else."""
+def test_cgroup_v1_exits_3(mount: Path) -> None:
     (mount / "memory").mkdir()
     (mount / "memory/cgroup.procs").write_text("")
     answer = memqos("watch-oom", "--once", "--cgroup-root", mount)
@@ -476,8 +461,9 @@ def test_cgroup_v1(mount: Path) -> None:
 
 
 @pytest.mark.parametrize("output", ["full", "pipe"])
-def test_standard_output_fails(mount: Path, tmp_path: Path, output: str) -> None:
-    """That lines are lost is told once, and the watch goes on; the action log is whole."""
+def test_stdout_failure_does_not_affect_the_action_log(
+    mount: Path, tmp_path: Path, output: str
+) -> None:
     actions = tmp_path / "a.jsonl"
     if output == "full":
         stdout = os.open("/dev/full", os.O_WRONLY)
@@ -502,8 +488,9 @@ def test_standard_output_fails(mount: Path, tmp_path: Path, output: str) -> None
 
 
 @pytest.mark.parametrize("is_socket", [False, True])
-def test_nobody_reads(mount: Path, tmp_path: Path, is_socket: bool) -> None:
-    """What is full, as of a container runtime that starves too, does not stop the watch."""
+def test_full_stdout_buffer_does_not_block_the_watcher(
+    mount: Path, tmp_path: Path, is_socket: bool
+) -> None:
     config = config_file(tmp_path, interval="2ms")
     actions = tmp_path / "a.jsonl"
     if is_socket:
@@ -513,9 +500,9 @@ def test_nobody_reads(mount: Path, tmp_path: Path, is_socket: bool) -> None:
     else:
         reader, writer = os.pipe()
         fcntl.fcntl(writer, fcntl.F_SETPIPE_SZ, 4096)
-    words: list[str | Path] = [PROGRAM, "watch-oom", "--cgroup-root", mount]
-    words += ["--config", config, "--actions", actions]
-    with subprocess.Popen(words, stdout=writer, stderr=writer) as process:
+    argv: list[str | Path] = [PROGRAM, "watch-oom", "--cgroup-root", mount]
+    argv += ["--config", config, "--actions", actions]
+    with subprocess.Popen(argv, stdout=writer, stderr=writer) as process:
         try:
             deadline = time.monotonic() + 60
             last = -1
@@ -533,21 +520,19 @@ def test_nobody_reads(mount: Path, tmp_path: Path, is_socket: bool) -> None:
             os.close(writer)
 
 
-def test_a_closed_pipe_ends_a_dry_run(mount: Path, tmp_path: Path) -> None:
-    """As of head(1): if there is no other output it is over, and quiet."""
+def test_closed_pipe_stops_a_dry_run_without_other_outputs(mount: Path, tmp_path: Path) -> None:
     reader, writer = os.pipe()
     os.close(reader)
     config = config_file(tmp_path)
-    words = ("watch-oom", "--cgroup-root", mount, "--config", config)
+    argv = ("watch-oom", "--cgroup-root", mount, "--config", config)
     try:
-        done = run_program(*words, capture_output=False, stdout=writer, stderr=subprocess.PIPE)
+        done = run_program(*argv, capture_output=False, stdout=writer, stderr=subprocess.PIPE)
     finally:
         os.close(writer)
     assert (done.returncode, done.stderr) == (141, "")
 
 
-def test_outputs_fail_alone(mount: Path, tmp_path: Path) -> None:
-    """An action log that cannot be written does not suppress the recording."""
+def test_action_log_failure_does_not_affect_the_recording(mount: Path, tmp_path: Path) -> None:
     recording = tmp_path / "r.jsonl"
     answer = memqos(
         *("watch-oom", "--cgroup-root", mount, "--once", "--record", recording),
@@ -558,8 +543,7 @@ def test_outputs_fail_alone(mount: Path, tmp_path: Path) -> None:
     assert len(recording.read_text().splitlines()) == 2
 
 
-def test_the_action_log_goes_on(mount: Path, tmp_path: Path) -> None:
-    """What an earlier run did is still there after a restart."""
+def test_action_log_survives_a_restart(mount: Path, tmp_path: Path) -> None:
     actions = tmp_path / "a.jsonl"
     arguments = ("--cgroup-root", mount, "--config", config_file(tmp_path), "--actions", actions)
     for times in (1, 2):
@@ -568,8 +552,7 @@ def test_the_action_log_goes_on(mount: Path, tmp_path: Path) -> None:
         assert ids == ["0", "1"] * times
 
 
-def test_no_directory_for_the_action_log(mount: Path, tmp_path: Path) -> None:
-    """It is told at the start, not at the first kill."""
+def test_missing_action_log_directory_fails_at_startup(mount: Path, tmp_path: Path) -> None:
     path = tmp_path / "gone/a.jsonl"
     arguments = ("--cgroup-root", mount, "--config", config_file(tmp_path), "--actions", path)
     answer = memqos("watch-oom", "--once", *arguments)
@@ -577,8 +560,7 @@ def test_no_directory_for_the_action_log(mount: Path, tmp_path: Path) -> None:
     assert answer.err == f"memqos: {path}: No such file or directory\n"
 
 
-def test_a_storm_of_reloads(mount: Path, tmp_path: Path) -> None:
-    """Cycles go on all the while."""
+def test_cycles_continue_during_a_sighup_flood(mount: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path)
     actions = tmp_path / "a.jsonl"
     arguments = ("--cgroup-root", mount, "--config", config, "--actions", actions)
@@ -601,8 +583,9 @@ def test_a_storm_of_reloads(mount: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["precious\n", '{"t": 0}\n'])
-def test_another_file_as_the_action_log(mount: Path, tmp_path: Path, text: str) -> None:
-    """It is refused before the watch begins, and not replaced."""
+def test_action_log_does_not_overwrite_an_unrelated_file(
+    mount: Path, tmp_path: Path, text: str
+) -> None:
     path = tmp_path / "precious"
     path.write_text(text)
     arguments = ("--cgroup-root", mount, "--config", config_file(tmp_path), "--actions", path)
@@ -612,36 +595,36 @@ def test_another_file_as_the_action_log(mount: Path, tmp_path: Path, text: str) 
     assert path.read_text() == text
 
 
-UNSEEN = "memqos: memory.pressure is missing, so stalls cannot be detected; enable PSI (psi=1)\n"
+NO_PRESSURE = (
+    "memqos: memory.pressure is missing, so stalls cannot be detected; enable PSI (psi=1)\n"
+)
 STALLED = "memory_full_avg10 > 99.0"
 
 
-def test_a_complaint_is_told_once(mount: Path, tmp_path: Path) -> None:
-    """Not in each of two cycles: that would drown the kills."""
+def test_missing_pressure_warns_once_and_exits_3(mount: Path, tmp_path: Path) -> None:
     (mount / "memory.pressure").unlink()
     config = config_file(tmp_path, trigger=STALLED)
     answer = memqos("watch-oom", "--once", "--cgroup-root", mount, "--config", config)
-    assert (answer.code, answer.err) == (3, UNSEEN)
+    assert (answer.code, answer.err) == (3, NO_PRESSURE)
 
 
-def test_another_complaint_is_told(mount: Path, tmp_path: Path) -> None:
-    """And so is the same one after that."""
+def test_warning_is_repeated_after_a_different_one(mount: Path, tmp_path: Path) -> None:
     pressure = mount / "memory.pressure"
     pressure.unlink()
     config = config_file(tmp_path, trigger=STALLED)
     with watching("--cgroup-root", mount, "--config", config) as process:
-        read_until(process, UNSEEN, err=True)
+        read_until(process, NO_PRESSURE, err=True)
         pressure.write_text("some avg10=0.00\n")
         read_until(process, "avg60", err=True)
         pressure.unlink()
-        read_until(process, UNSEEN, err=True)
+        read_until(process, NO_PRESSURE, err=True)
 
 
 class HandClock(SignalClock):
-    """A clock that waits for nothing: the time is wherever the loop wants it."""
+    """A fake clock that jumps to the end of each wait."""
 
     now = 10**12
-    #: What happens during a wait, by its number.
+    #: Callbacks to run, by the index of the wait.
     events: Mapping[int, Callable[[], None]] = {}
     waits = 0
 
@@ -650,7 +633,7 @@ class HandClock(SignalClock):
         return self.now
 
     def wait(self, until_ns: int) -> bool:
-        """Move on to a time."""
+        """Run the event for this wait, then advance the clock."""
         self.events.get(self.waits, bool)()
         self.waits += 1
         if super().wait(0):
@@ -661,7 +644,7 @@ class HandClock(SignalClock):
 
 @pytest.fixture(autouse=True)
 def clock(monkeypatch: pytest.MonkeyPatch) -> type[HandClock]:
-    """Let commands in this process run on a clock that waits for nothing."""
+    """Use the fake clock for commands that run in this process."""
 
     class Clock(HandClock):
         pass
@@ -671,7 +654,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> type[HandClock]:
 
 
 class Loop:
-    """The loop, with a watcher and outputs that take down what is asked of them."""
+    """The watch loop with a mock watcher that records when cycles run."""
 
     def __init__(self, clock: HandClock, interval_ms: int = 500) -> None:
         self.clock = clock
@@ -683,7 +666,7 @@ class Loop:
         self.reloads = 0
         #: When cycles ran, in ms since the start.
         self.cycles: list[float] = []
-        #: What a cycle does, by its number; those that are not here take no time.
+        #: Callbacks to run, by the index of the cycle.
         self.cycle: Mapping[int, Callable[[], None]] = {}
         self.watcher.observe.side_effect = self.observe
 
@@ -699,30 +682,30 @@ class Loop:
         """Count a reload."""
         self.reloads += 1
 
-    def take(self, milliseconds: float) -> None:
-        """Let time pass."""
+    def advance(self, milliseconds: float) -> None:
+        """Advance the clock."""
         self.clock.now += round(milliseconds * 1e6)
 
     def run(self, cycles: int) -> None:
-        """Run so many cycles."""
+        """Run the given number of cycles."""
         with self.clock:
             watch(self.watcher, self.clock, self.outputs, reloads=[self.reload], cycles=cycles)
 
 
-def test_a_cycle_each_interval() -> None:
-    """Cycles keep to the grid, as with Go's time.Ticker: one late tick is made up for at once.
-
-    The others that a long cycle covers are dropped and counted.
-    """
+def test_slow_cycle_drops_and_counts_missed_ticks() -> None:
+    """Like Go's time.Ticker, the loop delivers one late tick and drops the rest."""
     loop = Loop(HandClock())
-    loop.cycle = {1: lambda: loop.take(400), 2: lambda: loop.take(1700), 3: lambda: loop.take(500)}
+    loop.cycle = {
+        1: lambda: loop.advance(400),
+        2: lambda: loop.advance(1700),
+        3: lambda: loop.advance(500),
+    }
     loop.run(6)
     assert loop.cycles == [0, 500, 1000, 2700, 3200, 3500]
     assert "memqos_oom_missed_ticks_total 2.0\n" in loop.outputs.counters.render()
 
 
-def test_sighup_is_not_a_cycle() -> None:
-    """Reloads leave the grid as it is, however many there are."""
+def test_sighup_does_not_shift_the_schedule() -> None:
     clock = HandClock()
     hang_up = partial(signal.raise_signal, signal.SIGHUP)
     clock.events = {1: hang_up, 2: hang_up, 3: hang_up}
@@ -736,8 +719,9 @@ def test_sighup_is_not_a_cycle() -> None:
     "error",
     [RuntimeError("no luck"), MemoryError(), RecursionError("too deep"), OSError(5, "EIO")],
 )
-def test_the_loop_goes_on(error: Exception, capsys: pytest.CaptureFixture[str]) -> None:
-    """Whatever a cycle or a reload raises is reported once, and the next cycle runs."""
+def test_exception_is_logged_once_and_the_loop_continues(
+    error: Exception, capsys: pytest.CaptureFixture[str]
+) -> None:
     loop = Loop(HandClock())
     loop.cycle = dict.fromkeys((1, 2), Mock(side_effect=error))
     loop.clock.events = {1: partial(signal.raise_signal, signal.SIGHUP)}
@@ -752,8 +736,7 @@ def test_the_loop_goes_on(error: Exception, capsys: pytest.CaptureFixture[str]) 
 
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, 0), (signal.SIGINT, 130)])
-def test_a_signal_interrupts_a_cycle(number: int, code: int) -> None:
-    """SIGTERM does not wait for an expression that takes long."""
+def test_signal_interrupts_a_slow_evaluation(number: int, code: int) -> None:
     loop = Loop(HandClock())
 
     def evaluate() -> None:
@@ -761,14 +744,13 @@ def test_a_signal_interrupts_a_cycle(number: int, code: int) -> None:
         pytest.fail("the evaluation went on")
 
     loop.cycle = {1: evaluate}
-    with pytest.raises(SystemExit) as ended:
+    with pytest.raises(SystemExit) as raised:
         loop.run(5)
-    assert ended.value.code == code
+    assert raised.value.code == code
     assert len(loop.cycles) == 2
 
 
-def test_systemd_is_notified(mount: Path, tmp_path: Path) -> None:
-    """When it is ready, after each cycle for WatchdogSec=, and when it stops."""
+def test_systemd_receives_ready_watchdog_and_stopping(mount: Path, tmp_path: Path) -> None:
     environment = {**os.environ, "NOTIFY_SOCKET": str(tmp_path / "s"), "WATCHDOG_USEC": "1"}
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:
         server.bind(str(tmp_path / "s"))
@@ -776,15 +758,14 @@ def test_systemd_is_notified(mount: Path, tmp_path: Path) -> None:
         arguments = ("--cgroup-root", mount, "--config", config)
         assert run_program("watch-oom", "--once", *arguments, env=environment).returncode == 1
         server.setblocking(False)
-        told = []
+        messages = []
         with suppress(BlockingIOError):
             while True:
-                told.append(server.recv(64))
-    assert told == [b"READY=1", b"WATCHDOG=1", b"WATCHDOG=1", b"STOPPING=1"]
+                messages.append(server.recv(64))
+    assert messages == [b"READY=1", b"WATCHDOG=1", b"WATCHDOG=1", b"STOPPING=1"]
 
 
-def test_recordings_rotate(mount: Path, tmp_path: Path) -> None:
-    """Two samples are more than a byte."""
+def test_recording_rotates_at_record_size(mount: Path, tmp_path: Path) -> None:
     recording = tmp_path / "r.jsonl"
     config = config_file(tmp_path)
     arguments = ("--cgroup-root", mount, "--config", config, "--record", recording)
@@ -794,21 +775,25 @@ def test_recordings_rotate(mount: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("enabled", ["0x0007", "0x0000"])
-@pytest.mark.parametrize("own", [True, False])
-def test_mglru_is_told(enabled: str, own: bool, mount: Path, tmp_path: Path) -> None:
-    """Where the default trigger may stay silent."""
+@pytest.mark.parametrize("has_custom_trigger", [True, False])
+def test_mglru_warns_only_with_the_default_trigger(
+    enabled: str, has_custom_trigger: bool, mount: Path, tmp_path: Path
+) -> None:
     switch = tmp_path / "sys/kernel/mm/lru_gen/enabled"
     switch.parent.mkdir(parents=True)
     switch.write_text(f"{enabled}\n")
     config = config_file(tmp_path, trigger="false")
-    arguments = ("--config", config) if own else ()
+    arguments = ("--config", config) if has_custom_trigger else ()
     answer = memqos("watch-oom", "--once", "--root", tmp_path, "--cgroup-root", mount, *arguments)
-    assert answer.code == (0 if own else 3)  # the default trigger's cgroups are missing
-    assert ("multi-generational LRU is on" in answer.err) is (enabled == "0x0007" and not own)
+    assert answer.code == (
+        0 if has_custom_trigger else 3
+    )  # the default trigger's cgroups are missing
+    assert ("multi-generational LRU is on" in answer.err) is (
+        enabled == "0x0007" and not has_custom_trigger
+    )
 
 
-def test_a_shorter_interval_takes_effect_at_once(mount: Path, tmp_path: Path) -> None:
-    """The old one, which may be an hour, is not waited for."""
+def test_reloaded_shorter_interval_applies_immediately(mount: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path, interval="1h")
     with watching("--cgroup-root", mount, "--config", config) as process:
         read_until(process, "would kill")
@@ -817,8 +802,9 @@ def test_a_shorter_interval_takes_effect_at_once(mount: Path, tmp_path: Path) ->
         read_until(process, "would kill")
 
 
-def test_a_configuration_without_its_document(mount: Path, tmp_path: Path) -> None:
-    """After SIGHUP the old one stays, as the file may be half of what was meant."""
+def test_reload_rejects_an_empty_file_but_accepts_a_machine_config(
+    mount: Path, tmp_path: Path
+) -> None:
     config = config_file(tmp_path)
     with watching("--cgroup-root", mount, "--config", config) as process:
         read_until(process, "would kill")
@@ -834,8 +820,9 @@ def test_a_configuration_without_its_document(mount: Path, tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 0)])
-def test_exit_status(mount: Path, tmp_path: Path, number: signal.Signals, code: int) -> None:
-    """Ctrl-C is told from the end that a service manager asks for; more signals change nothing."""
+def test_first_signal_determines_the_exit_code(
+    mount: Path, tmp_path: Path, number: signal.Signals, code: int
+) -> None:
     config = config_file(tmp_path, trigger="false", interval="1h")
     arguments = ("--cgroup-root", mount, "--config", config, "--listen", ":0")
     with watching(*arguments) as process:
@@ -855,10 +842,9 @@ def test_exit_status(mount: Path, tmp_path: Path, number: signal.Signals, code: 
         ("--actions", "--record", "out"),
     ],
 )
-def test_one_file_for_two_things(
+def test_same_file_for_two_options_is_a_usage_error(
     first: str, second: str, name: str, mount: Path, tmp_path: Path
 ) -> None:
-    """One would destroy the other."""
     config = config_file(tmp_path)
     other = tmp_path / name
     (tmp_path / "a").mkdir()
@@ -869,8 +855,7 @@ def test_one_file_for_two_things(
     assert config.read_text().startswith("{")
 
 
-def test_a_signal_during_a_kill_leaves_it_in_the_metrics(mount: Path, tmp_path: Path) -> None:
-    """SIGTERM ends the watch after the cycle is reported on every output."""
+def test_kill_is_reported_despite_sigterm(mount: Path, tmp_path: Path) -> None:
     metrics, actions = tmp_path / "m.prom", tmp_path / "a.jsonl"
     program = "import os, signal; os.kill(os.getppid(), signal.SIGTERM)"
     hook = shlex.join([sys.executable, "-c", program])
