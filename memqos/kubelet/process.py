@@ -75,7 +75,8 @@ def identify_kubelet(processes: Sequence[Process]) -> KubeletProcesses:
     system = [process for process in processes if not is_untrusted(process)]
     candidates = tuple(filter(_runs_kubelet, system))
     names = {process.pid: process.name for process in system}
-    shows_host = names.get(1) in ("systemd", "init") or names.get(2) == "kthreadd"
+    # A node that is itself a container, as with kind, has systemd but no kernel threads.
+    shows_host = names.get(1) == "systemd" or names.get(2) == "kthreadd"
     return KubeletProcesses(
         candidates=candidates,
         verified=tuple(filter(_has_known_identity, candidates)),

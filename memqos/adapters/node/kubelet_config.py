@@ -14,6 +14,7 @@ from attrs import evolve
 from memqos.adapters.fs.files import files_below, read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet_flags import (
+    find_rancher_config,
     read_k0s_flags,
     read_process_flags,
     read_rancher_file_arguments,
@@ -44,10 +45,7 @@ KUBELET_CONFIGS = (
 )
 _DROP_IN = ".conf"
 #: k3s and RKE2 use kubelet drop-ins since 1.32.
-_RANCHER_DROP_INS = (
-    "var/lib/rancher/k3s/agent/etc/kubelet.conf.d",
-    "var/lib/rancher/rke2/agent/etc/kubelet.conf.d",
-)
+_RANCHER_DROP_INS = "var/lib/rancher/{}/agent/etc/kubelet.conf.d"
 
 
 def read_kubelet_config(
@@ -101,14 +99,12 @@ def _files(name: str) -> Iterator[str]:
     if name == "-" or not os.path.isdir(name):
         yield name
         return
-    has_drop_ins = False
-    for file in files_below(name, (_DROP_IN,)):
-        has_drop_ins = True
-        yield file
-    if not has_drop_ins:
+    drop_ins = list(files_below(name, (_DROP_IN,)))
+    if not drop_ins:
         raise HostIOError(
             name, f"directory has no drop-ins; kubelet only reads files that end in {_DROP_IN}"
         )
+    yield from sorted(drop_ins, key=lambda path: path.split("/"))  # as Go's filepath.WalkDir
 
 
 def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
@@ -123,12 +119,13 @@ def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
     """
     flags = read_process_flags(host)
     if "kubelet-arg" in flags:
-        return "k3s", _read_arguments(host, flags["kubelet-arg"], "k3s")
+        return "k3s", _read_arguments(host, "k3s", flags["kubelet-arg"], source="k3s")
     if flags:
         return _read_command(host, flags)
     unit, arguments = read_rancher_unit_arguments(host)
     if arguments:  # they replace the arguments in the configuration file
-        return unit, _read_arguments(host, arguments, unit)
+        distribution = "rke2" if os.path.basename(unit).startswith("rke2") else "k3s"
+        return unit, _read_arguments(host, distribution, arguments, unit)
     flags = read_unit_flags(host, "kubelet")
     if "config" in flags and host.exists(flags["config"][-1].lstrip("/")):
         return _read_command(host, flags)
@@ -139,14 +136,16 @@ def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
 
 def _read_known_paths(host: Host) -> tuple[str, ConfigFragment] | None:
     """Read the first configuration file that exists in a distribution's default location."""
-    for file, directory in KUBELET_CONFIGS:
-        config = (
-            _read_rancher(host, file)
-            if "rancher" in file
-            else _read_if_present(host, file, directory)
-        )
+    for default_file, directory in KUBELET_CONFIGS:
+        if default_file.startswith("etc/rancher/"):
+            distribution = default_file.split("/")[2]
+            file = find_rancher_config(host, distribution)
+            config = _read_rancher(host, distribution, file)
+        else:
+            file = default_file
+            config = _read_if_present(host, file, directory)
         if config is not None:
-            if "k0s" in file:
+            if "k0s" in default_file:
                 config = apply_overlay(config, _k0s_arguments(host))
             source = host.display(file)
             if file != KUBELET_CONFIGS[0][0]:
@@ -183,11 +182,13 @@ def _k0s_arguments(host: Host) -> ConfigFragment:
     return ConfigFragment()
 
 
-def _read_arguments(host: Host, arguments: Iterable[object], source: str) -> ConfigFragment:
+def _read_arguments(
+    host: Host, distribution: str, arguments: Iterable[object], source: str
+) -> ConfigFragment:
     """Merge the file, drop-ins and arguments that k3s or RKE2 passes to kubelet."""
     flags = split_flags("".join(f"--{str(text).removeprefix('--')}\0" for text in arguments))
     files = [value.lstrip("/") for value in flags.pop("config", ())[-1:]]
-    directories = flags.pop("config-dir", [_RANCHER_DROP_INS[1 if "rke2" in source else 0]])
+    directories = flags.pop("config-dir", [_RANCHER_DROP_INS.format(distribution)])
     config = _read_files(host, _with_drop_ins(host, files, directories[-1].lstrip("/")))
     other_flags = [f"{name}={value}" for name, values in flags.items() for value in values]
     overrides = parse_fragment(json.dumps({"kubelet-arg": other_flags}).encode(), source)
@@ -198,24 +199,37 @@ def _read_arguments(host: Host, arguments: Iterable[object], source: str) -> Con
     return evolve(overrides, is_partial=False)
 
 
-def _read_rancher(host: Host, file: str) -> ConfigFragment | None:
+def _read_rancher(host: Host, distribution: str, file: str) -> ConfigFragment | None:
     """Read the kubelet settings of k3s or RKE2; return None if it is not installed."""
     arguments = read_rancher_file_arguments(host, file)
-    drop_ins = _RANCHER_DROP_INS[1 if "rke2" in file else 0]
+    drop_ins = _RANCHER_DROP_INS.format(distribution)
     if not (arguments or host.has_file(file) or host.exists(drop_ins)):
         return None
-    return _read_arguments(host, arguments, host.display(file))
+    return _read_arguments(host, distribution, arguments, host.display(file))
 
 
 def _with_drop_ins(host: Host, files: Iterable[str], directory: str) -> list[str]:
     """Return the files, followed by any drop-ins in the directory, in kubelet's order."""
+    paths = list(files)
+    pending = [directory] if directory else []
+    while pending:  # depth-first and by name, as Go's filepath.WalkDir
+        path = pending.pop()
+        is_link = path != directory and host.is_link(path)
+        names = None if is_link else _list_if_directory(host, path)
+        if names is not None:
+            pending += [f"{path}/{name}" for name in reversed(names)]
+        elif path.endswith(_DROP_IN):
+            paths.append(path)
+    return paths
+
+
+def _list_if_directory(host: Host, path: str) -> list[str] | None:
     try:
-        names = host.list(directory) if directory else []
+        return host.list(path)
     except HostIOError as error:
-        if error.errno != errno.ENOENT:
+        if error.errno not in (errno.ENOENT, errno.ENOTDIR):
             raise
-        names = []
-    return [*files, *(f"{directory}/{name}" for name in names if name.endswith(_DROP_IN))]
+        return None
 
 
 def _read_files(host: Host, paths: Iterable[str]) -> ConfigFragment | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import posixpath
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -11,7 +12,7 @@ from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.flags import FLAGS, list_flags, split_flags
-from memqos.kubelet.systemd import parse_unit, split_flag_file
+from memqos.kubelet.systemd import Unit, parse_unit, split_flag_file
 
 
 #: The values of each flag, by its name without the dashes.
@@ -64,25 +65,51 @@ def read_unit_flags(host: Host, name: str) -> Flags:
 
     Raises:
         InputError: The unit cannot be parsed.
+        HostIOError: Permission to read a part of kubelet's unit is denied.
     """
+    unit = _read_unit(host, name)
+    return split_flags(unit.text) if unit else {}
+
+
+def _read_unit(host: Host, name: str) -> Unit | None:
+    def read(path: str) -> str:
+        try:
+            return host.read_text(path)
+        except HostIOError as error:
+            # The file could set --root-dir. k3s always keeps its environment file private.
+            if error.errno == errno.EACCES and name == "kubelet":
+                raise
+            return ""
+
     main_file = ""
     drop_ins: dict[str, str] = {}
     for directory in _UNIT_DIRECTORIES:
         path = f"{directory}/{name}.service"
-        main_file = host.find_text(path) or main_file
-        with suppress(HostIOError):
+        main_file = read(path) or main_file
+        if host.exists(f"{path}.d"):
             for file in host.list(f"{path}.d"):
                 if file.endswith(".conf"):
-                    drop_ins[file] = host.find_text(f"{path}.d/{file}")
+                    drop_ins[file] = read(f"{path}.d/{file}")
     text = "\n".join([main_file, *(drop_ins[file] for file in sorted(drop_ins))])
     try:
         unit = parse_unit(text, "")
         files = unit.environment_files if unit else ()
-        environment = "\n".join(host.find_text(file.lstrip("/")) for file in files)
-        unit = parse_unit(text, environment)
+        environment = "\n".join(read(file.lstrip("/")) for file in files)
+        return parse_unit(text, environment)
     except InputError as error:
         raise error.locate(source=_display_unit(host, name)) from None
-    return split_flags(unit.text) if unit else {}
+
+
+def find_rancher_config(host: Host, distribution: str) -> str:
+    """Return the configuration file of ``k3s`` or ``rke2``, which its unit can override."""
+    for name in _RANCHER_UNITS:
+        if name.startswith(distribution) and (unit := _read_unit(host, name)):
+            flags = split_flags(unit.text)
+            if paths := flags.get("config") or flags.get("c"):
+                return paths[-1].lstrip("/")
+            if path := unit.variables.get(f"{distribution.upper()}_CONFIG_FILE"):
+                return path.lstrip("/")
+    return f"etc/rancher/{distribution}/config.yaml"
 
 
 def read_rancher_unit_arguments(host: Host) -> tuple[str, list[str]]:
@@ -154,7 +181,7 @@ def _read_start_flags(host: Host) -> Flags:
     if flags := read_unit_flags(host, "kubelet"):
         return flags
     for name in ("rke2", "k3s"):
-        if arguments := read_rancher_file_arguments(host, f"etc/rancher/{name}/config.yaml"):
+        if arguments := read_rancher_file_arguments(host, find_rancher_config(host, name)):
             return list_flags(arguments)
     if flags := read_k0s_flags(host):
         data_dir = flags.get("data-dir", ["/var/lib/k0s"])[-1]

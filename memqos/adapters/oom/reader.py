@@ -251,11 +251,17 @@ def read_history(
         raise HostIOError(name, f"cannot be read: {error}") from None
     if head.startswith(b'{"id"') or b"OOMAction" in head:
         with stack:
-            return _read_actions(file.read(MAX_INPUT_BYTES), name)
+            return _read_actions(file, name)
     return _stream_samples(stack, file, name, limits, on_truncated)
 
 
-def _read_actions(data: bytes, name: str) -> tuple[ActionRecord, ...]:
+def _read_actions(file: _Stream, name: str) -> tuple[ActionRecord, ...]:
+    try:
+        data = file.read(MAX_INPUT_BYTES + 1)
+    except (OSError, EOFError, zlib.error) as error:
+        raise HostIOError(name, f"file is truncated or corrupt: {error}") from None
+    if len(data) > MAX_INPUT_BYTES:
+        raise HostIOError(name, f"action log is larger than {MAX_INPUT_BYTES} bytes")
     try:
         return parse_actions(data)
     except InputError as error:

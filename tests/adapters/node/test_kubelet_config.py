@@ -6,12 +6,14 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cgroups import read_cgroups
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.errors import HostIOError
+from tests.support.processes import add_process
 from tests.support.program import PROGRAM, memqos
 
 
@@ -129,3 +131,26 @@ def test_a_snapshot_through_a_pipe() -> None:
     piped, direct = memqos(*command, "-", stdin=packed), memqos(*command, node)
     assert (piped.code, piped.json["driftPerNode"]) == (0, direct.json["driftPerNode"])
     assert memqos(*command, "-", stdin=b"no archive").code in (2, 3)
+
+
+def test_nested_drop_ins_are_merged_in_walk_order(fs: FakeFilesystem) -> None:
+    add_process(Path("/"), 7, "kubelet", "--config-dir=/etc/conf.d")
+    header = "kind: KubeletConfiguration\n"
+    nested = f"{header}memoryManagerPolicy: Static\nkubeReserved: {{memory: 1Gi}}"
+    fs.create_file("/etc/conf.d/10/a.conf", contents=nested)
+    fs.create_file("/etc/conf.d/10.conf", contents=f"{header}kubeReserved: {{memory: 2Gi}}")
+    fs.create_symlink("/etc/conf.d/loop", "/etc/conf.d")
+
+    for config in (read_kubelet_config(host=Host()), read_kubelet_config("/etc/conf.d")):
+        assert config is not None
+        assert (config.memory_manager_policy, config.kube_reserved["memory"]) == ("Static", "2Gi")
+
+
+def test_k3s_config_is_read_from_the_path_in_its_unit(fs: FakeFilesystem) -> None:
+    unit = "[Service]\nExecStart=/bin/k3s server --config=/etc/custom.yaml"
+    fs.create_file("/etc/systemd/system/k3s.service", contents=unit)
+    fs.create_file("/etc/custom.yaml", contents="kubelet-arg: [memory-manager-policy=Static]")
+
+    config = read_kubelet_config(host=Host())
+    assert config is not None
+    assert config.memory_manager_policy == "Static"

@@ -4,10 +4,11 @@ from pathlib import Path
 
 import pytest
 from pyfakefs.fake_filesystem import FakeFilesystem
+from pyfakefs.helpers import set_uid
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet_flags import find_root_dir, read_process_flags
-from memqos.errors import InputError
+from memqos.errors import HostIOError, InputError
 from tests.support.processes import POD_CGROUP, add_process
 
 
@@ -30,8 +31,17 @@ START = "[Service]\nExecStart="
         {"/etc/rancher/rke2/config.yaml.d/1.yaml": "kubelet-arg+: root-dir=/data/kubelet"},
         {f"{UNITS}/k0sworker.service": f"{START}/bin/k0s worker --data-dir=/data"},
         {"/var/lib/kubelet/kubeadm-flags.env": 'KUBELET_KUBEADM_ARGS="--root-dir=/data/kubelet"'},
+        {
+            f"{UNITS}/k3s.service": f"{START}/bin/k3s server -c /etc/custom.yaml",
+            "/etc/custom.yaml": "kubelet-arg: [root-dir=/data/kubelet]",
+        },
+        {
+            f"{UNITS}/rke2-agent.service": f"{START}/bin/rke2 agent\nEnvironmentFile=/etc/env",
+            "/etc/env": "RKE2_CONFIG_FILE=/etc/custom.yaml",
+            "/etc/custom.yaml": "kubelet-arg: [root-dir=/data/kubelet]",
+        },
     ],
-    ids=["unit", "drop-in", "k3s", "rke2", "k0s", "kubeadm"],
+    ids=["unit", "drop-in", "k3s", "rke2", "k0s", "kubeadm", "k3s-custom", "rke2-custom"],
 )
 def test_root_dir_of_stopped_kubelet_comes_from_files(
     files: dict[str, str], fs: FakeFilesystem
@@ -94,3 +104,16 @@ def test_config_flag_of_k3s_is_not_a_kubelet_flag() -> None:
     add_process(Path("/"), 7, "k3s", "server", "--config=/etc/k3s.yaml")
 
     assert read_process_flags(Host()) == {}
+
+
+@pytest.mark.parametrize("path", ["/etc/flags", f"{UNITS}/kubelet.service.d/1.conf"])
+def test_unreadable_unit_file_does_not_imply_the_default_root_dir(
+    path: str, fs: FakeFilesystem
+) -> None:
+    unit = f"{START}/bin/kubelet $ARGS\nEnvironmentFile=-/etc/flags"
+    fs.create_file(f"{UNITS}/kubelet.service", contents=unit)
+    fs.create_file(path, st_mode=0o000)
+    set_uid(1000)
+
+    with pytest.raises(HostIOError, match=path):
+        find_root_dir(Host())

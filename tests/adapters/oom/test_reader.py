@@ -1,5 +1,6 @@
 """Tests for reading cgroup layouts, kill preferences and action logs."""
 
+import gzip
 from pathlib import Path
 
 import pytest
@@ -8,6 +9,7 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 from memqos.adapters.oom.reader import (
     list_layout_cgroups,
     read_attributes,
+    read_history,
     read_layout,
     read_preferences,
 )
@@ -85,3 +87,10 @@ def test_user_attributes_apply_only_to_directories_owned_by_root(
 def test_plain_or_missing_directory_has_no_attributes(tmp_path: Path) -> None:
     assert read_attributes(str(tmp_path), "") == ()
     assert read_attributes(str(tmp_path), "gone") == ()
+
+
+def test_truncated_compressed_action_log_raises(tmp_path: Path) -> None:
+    path = tmp_path / "actions.jsonl.gz"
+    path.write_bytes(gzip.compress(b'{"id":"0"}\n' * 50_000)[:-10])
+    with pytest.raises(HostIOError, match="truncated or corrupt"):
+        read_history(str(path))

@@ -108,3 +108,9 @@ def test_process_list_is_complete_only_on_a_host(
 ) -> None:
     """A container's /proc and the hidepid mount option can hide kubelet."""
     assert identify_kubelet(processes).is_complete is is_complete
+
+
+def test_container_with_its_own_init_does_not_count_as_seeing_the_host() -> None:
+    init = Process(pid=1, name="init")
+    assert not identify_kubelet([init]).is_complete
+    assert identify_kubelet([init, Process(pid=2, name="kthreadd")]).is_complete
