@@ -143,5 +143,5 @@ def test_only_audited_modules_write_files() -> None:
         "kill.py",  # cgroup.kill
         "process.py",  # oom_score_adj
         "run.py",  # /dev/null in place of a closed output
-        "kubectl.py",  # a private temporary directory
+        "inputs.py",  # a private temporary directory
     }

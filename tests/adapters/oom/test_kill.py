@@ -59,125 +59,117 @@ def free_descriptors(number: int) -> Iterator[None]:
             os.close(descriptor)
 
 
-class TestOpenTarget:
-    """Opening and verifying the victim's directory."""
+def test_directory_is_open_only_inside_the_block(tmp_path: Path, pod: Path) -> None:
+    with open_target(str(tmp_path), POD, ("kubepods",), pod.stat().st_ino) as target:
+        assert os.path.samestat(os.fstat(target.descriptor), pod.stat())
+        assert target.path == str(pod)
+    with pytest.raises(OSError, match="Bad file descriptor"):
+        os.fstat(target.descriptor)
 
-    def test_directory_is_open_only_inside_the_block(self, tmp_path: Path, pod: Path) -> None:
-        with open_target(str(tmp_path), POD, ("kubepods",), pod.stat().st_ino) as target:
-            assert os.path.samestat(os.fstat(target.descriptor), pod.stat())
-            assert target.path == str(pod)
-        with pytest.raises(OSError, match="Bad file descriptor"):
-            os.fstat(target.descriptor)
 
-    @pytest.mark.parametrize(
-        "path", ["", "/", "..", "kubepods/..", "kubepods//podx", "./kubepods"]
-    )
-    def test_root_or_unnormalized_path_is_rejected(
-        self, tmp_path: Path, pod: Path, path: str
-    ) -> None:
-        inode = (tmp_path / path).stat().st_ino
+@pytest.mark.parametrize("path", ["", "/", "..", "kubepods/..", "kubepods//podx", "./kubepods"])
+def test_root_or_unnormalized_path_is_rejected(tmp_path: Path, pod: Path, path: str) -> None:
+    inode = (tmp_path / path).stat().st_ino
+    with (
+        pytest.raises(HostIOError, match="not a cgroup below the mount") as caught,
+        open_target(str(tmp_path), path, (), inode),
+    ):
+        pytest.fail(f"opened beside {pod}")
+    assert not isinstance(caught.value, CgroupGoneError)
+
+
+def test_parent_cgroup_is_rejected(tmp_path: Path, pod: Path) -> None:
+    with (
+        pytest.raises(HostIOError, match="is a parent cgroup"),
+        open_target(str(tmp_path), "kubepods", ("kubepods",), pod.parent.stat().st_ino),
+    ):
+        pytest.fail("opened")
+
+
+def test_new_cgroup_at_the_same_path_is_rejected(tmp_path: Path, pod: Path) -> None:
+    for inode in (pod.stat().st_ino + 1, None):
         with (
-            pytest.raises(HostIOError, match="not a cgroup below the mount") as caught,
-            open_target(str(tmp_path), path, (), inode),
-        ):
-            pytest.fail(f"opened beside {pod}")
-        assert not isinstance(caught.value, CgroupGoneError)
-
-    def test_parent_cgroup_is_rejected(self, tmp_path: Path, pod: Path) -> None:
-        with (
-            pytest.raises(HostIOError, match="is a parent cgroup"),
-            open_target(str(tmp_path), "kubepods", ("kubepods",), pod.parent.stat().st_ino),
-        ):
-            pytest.fail("opened")
-
-    def test_new_cgroup_at_the_same_path_is_rejected(self, tmp_path: Path, pod: Path) -> None:
-        for inode in (pod.stat().st_ino + 1, None):
-            with (
-                pytest.raises(CgroupGoneError, match="replaced by a new cgroup"),
-                open_target(str(tmp_path), POD, (), inode),
-            ):
-                pytest.fail("opened")
-
-    def test_removed_cgroup_raises_gone(self, tmp_path: Path) -> None:
-        with (
-            pytest.raises(CgroupGoneError, match="was removed"),
-            open_target(str(tmp_path), POD, (), 1),
-        ):
-            pytest.fail("opened")
-
-    def test_descriptor_exhaustion_is_not_reported_as_gone(
-        self, tmp_path: Path, pod: Path
-    ) -> None:
-        inode = pod.stat().st_ino
-        with (
-            free_descriptors(0),
-            pytest.raises(HostIOError, match="Too many open files") as caught,
+            pytest.raises(CgroupGoneError, match="replaced by a new cgroup"),
             open_target(str(tmp_path), POD, (), inode),
         ):
             pytest.fail("opened")
-        assert not isinstance(caught.value, CgroupGoneError)
 
 
-class TestKillCgroup:
-    """Conditions that prevent the write to cgroup.kill."""
-
-    def test_missing_kill_file_is_reported_as_gone(self, pod: Path) -> None:
-        (pod / "cgroup.kill").unlink()
-        assert kill_pod(pod) == KillReport(
-            outcome=ActionOutcome.GONE, error="the cgroup was removed"
-        )
-
-    def test_empty_cgroup_is_not_killed(self, pod: Path) -> None:
-        (pod / "cgroup.procs").write_text("")
-        assert kill_pod(pod).outcome is ActionOutcome.EMPTY
-        assert (pod / "cgroup.kill").read_text() == ""
-
-    def test_cgroup_that_contains_memqos_is_not_killed(self, tmp_path: Path, pod: Path) -> None:
-        assert not contains_self(str(tmp_path), POD)
-        (pod / "inner").mkdir()
-        (pod / "inner/cgroup.procs").write_text(f"{os.getpid()}\n")
-        assert contains_self(str(tmp_path), POD)
-        assert kill_pod(pod).outcome is ActionOutcome.REFUSED
-        assert (pod / "cgroup.kill").read_text() == ""
-
-    def test_processes_nested_beyond_path_max_are_found(self, tmp_path: Path, pod: Path) -> None:
-        with chdir(pod):
-            for _ in range(30):
-                Path("x" * 250).mkdir()
-                os.chdir("x" * 250)
-                Path("cgroup.procs").touch()
-            Path("cgroup.procs").write_text(f"{os.getpid()}\n")
-
-        assert contains_self(str(tmp_path), POD)
-        assert kill_pod(pod).error == "memqos runs in this cgroup"
-
-    def test_cgroup_with_unlistable_processes_is_not_killed(
-        self, tmp_path: Path, pod: Path
-    ) -> None:
-        inode = pod.stat().st_ino
-        with free_descriptors(3), open_target(str(tmp_path), POD, (), inode) as target:
-            report = kill_cgroup(target)
-        assert report.outcome is ActionOutcome.FAILED
-        assert report.error == "kill failed: Too many open files"
-        assert (pod / "cgroup.kill").read_text() == ""
-
-    def test_write_error_is_in_the_report(self, pod: Path) -> None:
-        (pod / "cgroup.kill").unlink()
-        (pod / "cgroup.kill").mkdir()
-        report = kill_pod(pod)
-        assert (report.outcome, report.processes) == (ActionOutcome.FAILED, ())
-        assert report.error == "kill failed: Is a directory"
+def test_removed_cgroup_raises_gone(tmp_path: Path) -> None:
+    with (
+        pytest.raises(CgroupGoneError, match="was removed"),
+        open_target(str(tmp_path), POD, (), 1),
+    ):
+        pytest.fail("opened")
 
 
-class TestFindKillObstacle:
-    """The startup check for cgroup.kill."""
+def test_descriptor_exhaustion_is_not_reported_as_gone(tmp_path: Path, pod: Path) -> None:
+    inode = pod.stat().st_ino
+    with (
+        free_descriptors(0),
+        pytest.raises(HostIOError, match="Too many open files") as caught,
+        open_target(str(tmp_path), POD, (), inode),
+    ):
+        pytest.fail("opened")
+    assert not isinstance(caught.value, CgroupGoneError)
 
-    def test_missing_kill_file_names_the_required_kernel(self, tmp_path: Path) -> None:
-        (tmp_path / "kubepods").mkdir()
-        assert "Linux" in (find_kill_obstacle(str(tmp_path)) or "")
 
-    def test_one_writable_kill_file_is_sufficient(self, tmp_path: Path) -> None:
-        for name in ("init", "kubepods"):
-            (tmp_path / name).mkdir()
-        (tmp_path / "kubepods/cgroup.kill").write_text("")
-        assert find_kill_obstacle(str(tmp_path)) is None
+def test_missing_kill_file_is_reported_as_gone(pod: Path) -> None:
+    (pod / "cgroup.kill").unlink()
+    assert kill_pod(pod) == KillReport(outcome=ActionOutcome.GONE, error="the cgroup was removed")
+
+
+def test_empty_cgroup_is_not_killed(pod: Path) -> None:
+    (pod / "cgroup.procs").write_text("")
+    assert kill_pod(pod).outcome is ActionOutcome.EMPTY
+    assert (pod / "cgroup.kill").read_text() == ""
+
+
+def test_cgroup_that_contains_memqos_is_not_killed(tmp_path: Path, pod: Path) -> None:
+    assert not contains_self(str(tmp_path), POD)
+    (pod / "inner").mkdir()
+    (pod / "inner/cgroup.procs").write_text(f"{os.getpid()}\n")
+    assert contains_self(str(tmp_path), POD)
+    assert kill_pod(pod).outcome is ActionOutcome.REFUSED
+    assert (pod / "cgroup.kill").read_text() == ""
+
+
+def test_processes_nested_beyond_path_max_are_found(tmp_path: Path, pod: Path) -> None:
+    with chdir(pod):
+        for _ in range(30):
+            Path("x" * 250).mkdir()
+            os.chdir("x" * 250)
+            Path("cgroup.procs").touch()
+        Path("cgroup.procs").write_text(f"{os.getpid()}\n")
+
+    assert contains_self(str(tmp_path), POD)
+    assert kill_pod(pod).error == "memqos runs in this cgroup"
+
+
+def test_cgroup_with_unlistable_processes_is_not_killed(tmp_path: Path, pod: Path) -> None:
+    inode = pod.stat().st_ino
+    with free_descriptors(3), open_target(str(tmp_path), POD, (), inode) as target:
+        report = kill_cgroup(target)
+    assert report.outcome is ActionOutcome.FAILED
+    assert report.error == "kill failed: Too many open files"
+    assert (pod / "cgroup.kill").read_text() == ""
+
+
+def test_write_error_is_in_the_report(pod: Path) -> None:
+    (pod / "cgroup.kill").unlink()
+    (pod / "cgroup.kill").mkdir()
+    report = kill_pod(pod)
+    assert (report.outcome, report.processes) == (ActionOutcome.FAILED, ())
+    assert report.error == "kill failed: Is a directory"
+
+
+def test_missing_kill_file_names_the_required_kernel(tmp_path: Path) -> None:
+    (tmp_path / "kubepods").mkdir()
+    assert "Linux" in (find_kill_obstacle(str(tmp_path)) or "")
+
+
+def test_one_writable_kill_file_is_sufficient(tmp_path: Path) -> None:
+    for name in ("init", "kubepods"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "kubepods/cgroup.kill").write_text("")
+    assert find_kill_obstacle(str(tmp_path)) is None

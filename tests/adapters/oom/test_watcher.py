@@ -237,34 +237,33 @@ def test_reload_does_not_cause_a_false_rate(mount: Path) -> None:
     assert not watcher.observe().fired
 
 
-class TestFollowLayout:
-    """Layout detection while the watcher runs."""
+@pytest.fixture
+def node(tmp_path: Path) -> Path:
+    """Create the cgroups of a systemd node where kubelet has not started."""
+    for name in ("init.scope", "system.slice"):
+        (tmp_path / "mount" / name).mkdir(parents=True)
+    return tmp_path / "mount"
 
-    @pytest.fixture
-    def node(self, tmp_path: Path) -> Path:
-        """Create the cgroups of a systemd node where kubelet has not started."""
-        for name in ("init.scope", "system.slice"):
-            (tmp_path / "mount" / name).mkdir(parents=True)
-        return tmp_path / "mount"
 
-    @staticmethod
-    def watcher(node: Path, name: str = "auto") -> Watcher:
-        """Create a recording watcher with the named layout."""
-        detect = partial(detect_layout, name=name)
-        return Watcher(mount=str(node), detect=detect, config=parse_config(), record=True)
+def make_layout_watcher(node: Path, name: str = "auto") -> Watcher:
+    """Create a recording watcher with the named layout."""
+    detect = partial(detect_layout, name=name)
+    return Watcher(mount=str(node), detect=detect, config=parse_config(), record=True)
 
-    def test_layout_is_kept_when_detection_fails(self, node: Path) -> None:
-        (node / "kubepods.slice").mkdir()
-        watcher = self.watcher(node)
-        (node / "kubepods").mkdir()
-        watcher.observe()
-        assert watcher.layout.name == "systemd"
-        node.rename(node.with_name("gone"))
-        watcher.observe()
-        assert watcher.layout.name == "systemd"
 
-    def test_explicit_layout_ignores_the_other_driver(self, node: Path) -> None:
-        watcher = self.watcher(node, "cgroupfs")
-        (node / "kubepods.slice").mkdir()
-        watcher.observe()
-        assert watcher.layout.name == "cgroupfs"
+def test_layout_is_kept_when_detection_fails(node: Path) -> None:
+    (node / "kubepods.slice").mkdir()
+    watcher = make_layout_watcher(node)
+    (node / "kubepods").mkdir()
+    watcher.observe()
+    assert watcher.layout.name == "systemd"
+    node.rename(node.with_name("gone"))
+    watcher.observe()
+    assert watcher.layout.name == "systemd"
+
+
+def test_explicit_layout_ignores_the_other_driver(node: Path) -> None:
+    watcher = make_layout_watcher(node, "cgroupfs")
+    (node / "kubepods.slice").mkdir()
+    watcher.observe()
+    assert watcher.layout.name == "cgroupfs"
