@@ -1,4 +1,4 @@
-"""Writes memqos/kubelet/_gate_table.py: the feature gates that each released kubelet knows."""
+"""Generate memqos/kubelet/_gate_table.py: the feature gates of each kubelet version."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ sys.path.insert(0, str(Path(__file__).parents[1]))
 from memqos._util import parse_int
 from memqos.kubelet._gate_table import KNOWN_GATES
 from memqos.versions import VERIFIED_KUBELETS
-from tests.conformance.compare import Judge
+from tests.conformance.compare import Oracle
 
 
 _TARGET = Path(__file__).parents[1] / "memqos" / "kubelet" / "_gate_table.py"
@@ -33,7 +33,7 @@ _STAGES = {"ALPHA": "a", "BETA": "b", "": "g", "DEPRECATED": "d", "PRE-ALPHA": "
 
 
 def word(name: str, gate: dict[str, object]) -> str:
-    """Write a gate."""
+    """Format one feature gate as a table entry."""
     others = gate["depends_on"]
     text = f"{name}:{_STAGES[str(gate['stage'])]}{'+' if gate['default'] else ''}"
     text += "!" if gate["locked"] else ""
@@ -41,7 +41,7 @@ def word(name: str, gate: dict[str, object]) -> str:
 
 
 def changes(before: set[str], gates: dict[str, dict[str, object]]) -> str:
-    """Write the gates of a release that the one before has not, or has otherwise."""
+    """Format the gates that changed since the previous version."""
     words = {word(name, gate) for name, gate in gates.items()} - before
     words |= {f"{name}:-" for name in {old.partition(":")[0] for old in before} - gates.keys()}
     lines = textwrap.wrap(
@@ -57,7 +57,7 @@ def main() -> None:
         earlier = " ".join(table for version, table in tables.items() if version < minor)
         latest = {entry.partition(":")[0]: entry for entry in earlier.split()}
         before = {entry for entry in latest.values() if not entry.endswith(":-")}
-        gates = Judge(minor).ask({"kind": "gates"})["configuration"]
+        gates = Oracle(minor).ask({"kind": "gates"})["configuration"]
         tables[minor] = f"\n{changes(before, gates)}\n"
     text = _HEAD + "".join(f'    {minor}: """{table}""",\n' for minor, table in tables.items())
     _TARGET.write_text(text + "}\n", encoding="utf-8")

@@ -27,7 +27,7 @@ from memqos import __version__
 _EPOCH = int(os.environ.get("SOURCE_DATE_EPOCH", "315532800"))  # 1980
 _UNUSED = ("usr/share/locale", "usr/share/man", "usr/share/info", "usr/share/zoneinfo")
 _OCI = "application/vnd.oci.image"
-#: What a pod names as its image on a node that has loaded the archive.
+#: The image name after the archive is loaded on a node.
 NAME = f"docker.io/library/memqos:{__version__}"
 #: Python, the C++ runtime for google-re2, and what the init container and reader pod call.
 _PACKAGES = ("python3-minimal", "python3", "libstdc++6", "dash", "coreutils")
@@ -40,7 +40,7 @@ main()
 
 
 def make_root(folder: Path) -> None:
-    """Unpack Debian's Python, put memqos beside its modules, and compile them."""
+    """Unpack Debian's Python, install memqos, and compile the bytecode."""
     script = ROOT / "hack" / "release" / "debian.sh"
     subprocess.run([script, "bookworm", folder, *_PACKAGES], check=True)
     for name in _UNUSED:
@@ -54,7 +54,7 @@ def make_root(folder: Path) -> None:
     program.parent.mkdir(parents=True, exist_ok=True)
     program.write_text(_PROGRAM)
     program.chmod(0o755)
-    # Where memqos runs nothing can be written, and compiling at each start takes long.
+    # The root file system is read-only at run time, so bytecode cannot be cached there.
     compiling = ["-m", "compileall", "-q", "--invalidation-mode", "unchecked-hash", "/usr/lib"]
     command = ["chroot", str(folder), "/usr/bin/python3", *compiling]
     subprocess.run(
@@ -63,14 +63,14 @@ def make_root(folder: Path) -> None:
 
 
 def add(archive: tarfile.TarFile, name: str, data: bytes) -> None:
-    """Add a file of the image's own format."""
+    """Add a file to the OCI archive."""
     entry = tarfile.TarInfo(name)
     entry.size, entry.mtime = len(data), _EPOCH
     archive.addfile(entry, io.BytesIO(data))
 
 
 def plain(entry: tarfile.TarInfo) -> tarfile.TarInfo:
-    """Leave out of an entry what differs between two builds."""
+    """Normalize a tar entry so that builds are reproducible."""
     entry.uid = entry.gid = 0
     entry.uname = entry.gname = ""
     entry.mtime = _EPOCH
@@ -79,7 +79,7 @@ def plain(entry: tarfile.TarInfo) -> tarfile.TarInfo:
 
 
 def pack_layer(folder: Path) -> bytes:
-    """Pack a root."""
+    """Archive a root file system as an image layer."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         for path in sorted(folder.rglob("*")):

@@ -1,4 +1,4 @@
-"""Write the bill of materials of a release, as CycloneDX, from what its parts were built of."""
+"""Print the software bill of materials of a release in CycloneDX format."""
 
 from __future__ import annotations
 
@@ -16,35 +16,39 @@ from memqos import __version__
 
 
 def python_packages() -> Iterator[dict[str, Any]]:
-    """List what all files hold beside memqos, and what built the binary and is partly in it."""
+    """List the bundled Python packages, including those that build the binary."""
     with TemporaryDirectory() as folder:
         install(Path(folder))
-        folders = [folder, str(ROOT / ".cache/debian-11/opt/builder")]
+        directories = [folder, str(ROOT / ".cache/debian-11/opt/builder")]
         for python_version in ("3.9", "3.11"):  # of the binary and of the image
-            folders.append(f"{folder}/{python_version}")
-            install_cel(Path(folders[-1]), python_version)
-        for found in sorted(distributions(path=folders), key=lambda found: found.name):
-            told = found.metadata["License-Expression"] or found.metadata["License"]
-            yield component(found.name, found.version, f"pkg:pypi/{found.name.lower()}", told)
+            directories.append(f"{folder}/{python_version}")
+            install_cel(Path(directories[-1]), python_version)
+        for package in sorted(distributions(path=directories), key=lambda package: package.name):
+            license_name = package.metadata["License-Expression"] or package.metadata["License"]
+            yield component(
+                package.name, package.version, f"pkg:pypi/{package.name.lower()}", license_name
+            )
 
 
 def debian_packages() -> Iterator[dict[str, Any]]:
-    """List the packages of which the binary and the image were made, as far as they were."""
+    """List the Debian packages in the binary and the image, if those were built."""
     for folder in ("debian-11.debs", "image.debs"):
         for path in sorted((ROOT / ".cache" / folder / "archives").glob("*.deb")):
             name, version, _ = unquote(path.name).split("_")
             yield component(name, version, f"pkg:deb/debian/{name}")
 
 
-def component(name: str, version: str, purl: str, told: str | None = None) -> dict[str, Any]:
-    """Describe one part."""
-    found = {"type": "library", "name": name, "version": version}
-    found["purl"] = f"{purl}@{quote(version, safe='')}"
-    return {**found, "licenses": [{"license": {"name": told}}]} if told else found
+def component(
+    name: str, version: str, purl: str, license_name: str | None = None
+) -> dict[str, Any]:
+    """Return a CycloneDX component."""
+    entry = {"type": "library", "name": name, "version": version}
+    entry["purl"] = f"{purl}@{quote(version, safe='')}"
+    return {**entry, "licenses": [{"license": {"name": license_name}}]} if license_name else entry
 
 
 def bill(parts: Iterable[dict[str, Any]]) -> dict[str, Any]:
-    """Make the document, in which each part is listed once."""
+    """Return the CycloneDX document, without duplicate components."""
     of = component("memqos", __version__, "pkg:pypi/memqos", "Apache-2.0")
     return {
         "bomFormat": "CycloneDX",

@@ -14,9 +14,9 @@ from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 ROOT = Path(__file__).parents[2]
 _SOURCES = (ROOT / "memqos", ROOT / "cli" / "memqos_cli")
-# Built for one Python on one kind of machine. PyYAML does without, only slower.
+# Compiled files are not portable. PyYAML falls back to pure Python.
 _LEFT_OUT = ("__pycache__", "*.so", "bin", "RECORD", "direct_url.json")
-# Any Python reads this far, so that an old one gets an answer.
+# Valid syntax in every Python version, so that an old one prints a clear error.
 _MAIN = """\
 import sys
 
@@ -42,7 +42,7 @@ def install(
 
 
 def copy_packages(site: Path, folder: Path) -> None:
-    """Copy memqos and the packages in `site` into a folder."""
+    """Copy memqos and the packages in `site` into a directory."""
     for source in (*_SOURCES, *site.iterdir()):
         if source.is_dir():
             ignore = shutil.ignore_patterns(*_LEFT_OUT)
@@ -50,7 +50,7 @@ def copy_packages(site: Path, folder: Path) -> None:
 
 
 def build(target: Path, site: Path) -> None:
-    """Pack memqos with the packages in a folder; the same input gives the same bytes."""
+    """Build a reproducible zipapp from memqos and a directory of packages."""
     with TemporaryDirectory() as work:
         copy_packages(site, Path(work))
         Path(work, "__main__.py").write_text(_MAIN, encoding="utf-8")

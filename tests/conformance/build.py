@@ -1,8 +1,7 @@
-"""Builds the judge of a kubelet release: a program that answers with kubelet's own code.
+"""Build oracles: programs that answer conformance queries with kubelet's or Talos' own code.
 
-kubelet is a Go module that programs may import. What it does not export is reached by files that
-are added to its packages, in a copy. A line that ends in `// from 1.36` or `// until 1.35` is for
-these releases alone.
+Unexported functions are reached through files added to a copy of the Kubernetes module. A Go line
+that ends in `// from 1.36` or `// until 1.35` is compiled only for those versions.
 """
 
 from __future__ import annotations
@@ -31,10 +30,10 @@ _BUILD = ("build", "-trimpath", "-gcflags=all=-N -l -dwarf=false")
 
 #: Release of Talos whose expressions are compared.
 TALOS = "1.13.0"
-#: The one that this release is built with; its machinery alone asks for an older one.
+#: The cel-go version in that Talos release. Its machinery module alone requires an older one.
 CEL_GO = "0.28.0"
 
-#: File of `inside` to the package that it goes into.
+#: The Kubernetes package that each file in `inside` is added to.
 _INSIDE = {
     "app.go": "cmd/kubelet/app",
     "cm.go": "pkg/kubelet/cm",
@@ -44,11 +43,11 @@ _ONLY = re.compile(r"\s*// (from|until) 1\.([0-9]+)$")
 
 
 class UnavailableError(Exception):
-    """This machine cannot build it: no Go, or no modules."""
+    """Go or a required module is not available."""
 
 
 def build(minor: int) -> Path:
-    """Return the judge of kubelet 1.``minor``, built if it was not yet.
+    """Build the oracle for kubelet 1.``minor`` if needed, and return its path.
 
     Raises:
         UnavailableError: it cannot be built here.
@@ -57,10 +56,10 @@ def build(minor: int) -> Path:
     sources = [*sorted(HERE.glob("inside/*.go")), *sorted(HERE.glob("kubelet/*.go"))]
     texts = {source: _of_release(source.read_text(encoding="utf-8"), minor) for source in sources}
     digest = hashlib.sha256("".join(texts.values()).encode()).hexdigest()[:12]
-    folder = CACHE / release
-    program = folder / f"judge-{digest}"
+    directory = CACHE / release
+    program = directory / f"judge-{digest}"
     if not program.exists():
-        with _locked(folder):
+        with _locked(directory):
             _compile(release, texts, program)
     return program
 
@@ -75,23 +74,25 @@ def _locked(directory: Path) -> Iterator[None]:
 
 
 def _compile(release: str, texts: dict[Path, str], program: Path) -> None:
-    folder = program.parent
-    print(f"building the judge of kubelet {release}: up to 15 minutes the first time", flush=True)
-    module = make_module(release, folder)
-    copy = folder / "kubernetes"
+    directory = program.parent
+    print(
+        f"building the oracle for kubelet {release}: up to 15 minutes the first time", flush=True
+    )
+    module = make_module(release, directory)
+    copy = directory / "kubernetes"
     if not copy.exists():
         shutil.copytree(module, copy, copy_function=os.link, ignore=shutil.ignore_patterns("test"))
         subprocess.run(["chmod", "-R", "u+w", str(copy)], check=True)
-    with (folder / "go.mod").open("a", encoding="utf-8") as file:
+    with (directory / "go.mod").open("a", encoding="utf-8") as file:
         file.write("replace k8s.io/kubernetes => ./kubernetes\n")
-    for stale in [*folder.glob("kubelet/*.go"), *copy.rglob("judge.go")]:
+    for stale in [*directory.glob("kubelet/*.go"), *copy.rglob("judge.go")]:
         stale.unlink()
     for source, text in texts.items():
         package = _INSIDE.get(source.name) if source.parent.name == "inside" else None
-        target = copy / package / "judge.go" if package else folder / "kubelet" / source.name
+        target = copy / package / "judge.go" if package else directory / "kubelet" / source.name
         target.parent.mkdir(exist_ok=True)
         target.write_text(text, encoding="utf-8")
-    _go(folder, *_BUILD, "-o", str(program), "./kubelet")
+    _go(directory, *_BUILD, "-o", str(program), "./kubelet")
 
 
 def build_admission(minor: int) -> Path:
@@ -114,36 +115,36 @@ def build_admission(minor: int) -> Path:
 
 
 def build_talos() -> Path:
-    """Return the judge of expressions, built if it was not yet.
+    """Build the oracle for Talos expressions if needed, and return its path.
 
     Raises:
         UnavailableError: it cannot be built here.
     """
     text = (HERE / "talos" / "main.go").read_text(encoding="utf-8")
-    folder = CACHE / f"talos-{TALOS}"
+    directory = CACHE / f"talos-{TALOS}"
     digest = hashlib.sha256(f"{CEL_GO}{text}".encode()).hexdigest()
-    program = folder / f"judge-{digest[:12]}"
+    program = directory / f"judge-{digest[:12]}"
     if not program.exists():
-        print(f"building the judge of Talos {TALOS}", flush=True)
-        folder.mkdir(parents=True, exist_ok=True)
+        print(f"building the oracle for Talos {TALOS}", flush=True)
+        directory.mkdir(parents=True, exist_ok=True)
         module = "github.com/siderolabs/talos/pkg/machinery"
-        (folder / "go.mod").write_text(
+        (directory / "go.mod").write_text(
             f"module judge\n\ngo 1.25.0\n\nrequire {module} v{TALOS}\n"
             f"require github.com/google/cel-go v{CEL_GO}\n",
             encoding="utf-8",
         )
-        (folder / "main.go").write_text(text, encoding="utf-8")
-        _go(folder, *_BUILD, "-o", str(program), ".")
+        (directory / "main.go").write_text(text, encoding="utf-8")
+        _go(directory, *_BUILD, "-o", str(program), ".")
     return program
 
 
 def kubelet_program() -> Path:
-    """Return where the default version of kubelet is, or would be: see `build_kubelet`."""
+    """Return the path of the binary that `build_kubelet` builds."""
     return CACHE / VERIFIED_KUBELETS[DEFAULT_KUBELET] / "kubelet-program"
 
 
 def build_kubelet() -> None:
-    """Build the default version of kubelet itself, if it was not yet.
+    """Build the default kubelet version if needed.
 
     Raises:
         UnavailableError: it cannot be built here.
@@ -156,12 +157,12 @@ def build_kubelet() -> None:
             _go(program.parent, *_BUILD, "-o", str(program), "k8s.io/kubernetes/cmd/kubelet")
 
 
-def make_module(release: str, folder: Path) -> Path:
-    """Make a module that may import a release of kubelet; return where its source is.
+def make_module(release: str, directory: Path) -> Path:
+    """Create a Go module that can import kubelet, and return kubelet's source directory.
 
     kubelet's go.mod names its staging modules as v0.0.0; each is replaced by its release.
     """
-    folder.mkdir(parents=True, exist_ok=True)
+    directory.mkdir(parents=True, exist_ok=True)
     described = _go(HERE, "mod", "download", "-json", f"k8s.io/kubernetes@v{release}")
     source = Path(json.loads(described)["Dir"])
     staged = f"v0.{release.removeprefix('1.')}"
@@ -172,8 +173,8 @@ def make_module(release: str, folder: Path) -> Path:
     text = text.replace(" v0.0.0\n", f" {staged}\n")
     text += f"\nrequire k8s.io/kubernetes v{release}\n"
     text += "".join(f"replace {name} => {name} {staged}\n" for name in sorted(set(names)))
-    (folder / "go.mod").write_text(text, encoding="utf-8")
-    shutil.copyfile(source / "go.sum", folder / "go.sum")
+    (directory / "go.mod").write_text(text, encoding="utf-8")
+    shutil.copyfile(source / "go.sum", directory / "go.sum")
     return source
 
 
@@ -188,18 +189,18 @@ def _of_release(text: str, minor: int) -> str:
     return "\n".join(kept) + "\n"
 
 
-def _go(folder: Path, *arguments: str) -> str:
+def _go(directory: Path, *arguments: str) -> str:
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             ["nice", "go", *arguments],
             check=False,
-            cwd=folder,
+            cwd=directory,
             env={**os.environ, "GOFLAGS": "-mod=mod -buildvcs=false", "GOTOOLCHAIN": _TOOLCHAIN},
             stdout=subprocess.PIPE,
             text=True,
         )
     except OSError as error:
         raise UnavailableError(f"go: {error.strerror}") from error
-    if done.returncode:
+    if result.returncode:
         raise UnavailableError(f"go {' '.join(arguments)} failed")
-    return done.stdout
+    return result.stdout

@@ -1,11 +1,8 @@
-"""Asks memqos and the released kubelets the same, and prints where they differ.
+"""Compare memqos with kubelet and Talos on the same inputs (`make conformance`).
 
-    make conformance
-
-Each difference comes with the smallest case that shows it. The answers to the vectors and to the
-first random cases are written to tests/data/conformance, where `make test` reads them.
-kubelet must also accept each configuration that memqos advises.
-Expressions are asked of Talos. Exit status: 1 on a difference.
+Each difference is printed with a minimal input. Answers for the vectors and the first random cases
+are recorded in tests/data/conformance for `make test`. kubelet must also accept each configuration
+that memqos advises. Exits with 1 if there is a difference.
 """
 
 from __future__ import annotations
@@ -57,8 +54,8 @@ _RANDOM: dict[str, Callable[[Random, int], Question]] = {
 }
 
 
-class Judge:
-    """A released kubelet that answers; its cgroup mount is v2, whatever this machine has."""
+class Oracle:
+    """A running kubelet oracle. It always sees a cgroup v2 mount."""
 
     def __init__(self, minor: int) -> None:
         program = str(build(minor))
@@ -82,13 +79,13 @@ class Judge:
         return answer
 
     def differs(self, question: Question, minor: int) -> bool:
-        """Tell whether memqos says something else."""
+        """Return whether memqos and kubelet disagree."""
         ours = memqos_answer(question, minor)
         return ours is not None and ours != kubelet_answer(question, self.ask(question))
 
 
 def smaller(question: Question) -> Iterator[Question]:
-    """Yield copies of a question without one part of its pods or its configuration."""
+    """Yield copies of a query, each with one pod or configuration element removed."""
     for part in _without_one(question.get("pods", [])):
         yield {**question, "pods": part}
     for name, text in question.get("files", {}).items():
@@ -109,19 +106,19 @@ def _without_one(value: Any) -> Iterator[Any]:
                 yield [*value[:index], part, *value[index + 1 :]]
 
 
-def shrink(question: Question, judge: Judge, minor: int) -> Question:
-    """Leave out all parts without which the answers still differ."""
+def shrink(question: Question, oracle: Oracle, minor: int) -> Question:
+    """Reduce a query to a minimal one for which the answers still differ."""
     for candidate in smaller(question):
         try:
-            if judge.differs(candidate, minor):
-                return shrink(candidate, judge, minor)
+            if oracle.differs(candidate, minor):
+                return shrink(candidate, oracle, minor)
         except (KeyError, TypeError, ValueError, MemqosError):
             continue  # a part that a question must have
     return question
 
 
 def questions(minor: int, seed: int, count: int) -> Iterator[tuple[str, Question]]:
-    """Yield every question to a release, by name."""
+    """Yield the named queries for one kubelet version."""
     yield from of_vectors(minor)
     yield from of_boots(minor)
     for kind, make in _RANDOM.items():
@@ -131,9 +128,9 @@ def questions(minor: int, seed: int, count: int) -> Iterator[tuple[str, Question
 
 
 def compare(minor: int, seed: int, count: int) -> int:
-    """Compare with one release, and record its answers; return how many differ."""
+    """Compare with one kubelet version, record its answers, and count the differences."""
     release = VERIFIED_KUBELETS[minor]
-    judge = Judge(minor)
+    oracle = Oracle(minor)
     agreed: Counter[str] = Counter()
     different: Counter[str] = Counter()
     nondeterministic = 0
@@ -141,7 +138,7 @@ def compare(minor: int, seed: int, count: int) -> int:
     for name, question in questions(minor, seed, count):
         area, _, number = name.partition("/")
         ours = memqos_answer(question, minor)
-        theirs = kubelet_answer(question, judge.ask(question))
+        theirs = kubelet_answer(question, oracle.ask(question))
         if not number.isdecimal() or int(number) < _RECORDED:
             recorded.append({"name": name, "question": question, "answer": theirs})
         if ours is None:  # kubelet's own answer depends on Go's map order.
@@ -152,12 +149,12 @@ def compare(minor: int, seed: int, count: int) -> int:
             continue
         different[area] += 1
         if different[area] <= _MOST_SHOWN:
-            small = shrink(question, judge, minor)
+            small = shrink(question, oracle, minor)
             print(f"kubelet {release} and memqos differ on {name}:")
             print(f"  question {json.dumps(small)}")
-            print(f"  kubelet  {json.dumps(kubelet_answer(small, judge.ask(small)))}")
+            print(f"  kubelet  {json.dumps(kubelet_answer(small, oracle.ask(small)))}")
             print(f"  memqos   {json.dumps(memqos_answer(small, minor))}", flush=True)
-    judge.process.kill()
+    oracle.process.kill()
     print(f"kubelet {release}: {nondeterministic} nondeterministic cases were not compared")
     for area in agreed.keys() | different.keys():
         total = agreed[area] + different[area]
@@ -172,7 +169,7 @@ def compare(minor: int, seed: int, count: int) -> int:
 
 def check_advice(minor: int, seed: int, count: int) -> int:
     """Pass advised configurations to kubelet, and return how many it rejects."""
-    judge = Judge(minor)
+    oracle = Oracle(minor)
     seen = set()
     rejected = 0
     for generate in (memory_qos_advice, memory_manager_advice):
@@ -183,34 +180,33 @@ def check_advice(minor: int, seed: int, count: int) -> int:
             if text in seen:
                 continue
             seen.add(text)
-            if error := judge.ask(without_pods).get("error"):
+            if error := oracle.ask(without_pods).get("error"):
                 rejected += 1
                 if rejected <= _MOST_SHOWN:
                     print(f"kubelet 1.{minor} rejects advice: {error}\n  question {text}")
-    judge.process.kill()
+    oracle.process.kill()
     print(f"kubelet 1.{minor}, advice: {len(seen) - rejected} of {len(seen)} results accepted")
     return rejected
 
 
 def main() -> None:
-    """Read the options, and compare with each release."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("releases", nargs="*", type=int, help="minor releases, such as 37")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--cases", type=int, default=2000, help="random cases of each kind")
     options = parser.parse_args()
     try:
-        found = [
+        differences = [
             check(minor, options.seed, options.cases)
             for minor in options.releases or VERIFIED_KUBELETS
             for check in (compare, check_advice)
         ]
-        found.append(compare_expressions(options.seed))
+        differences.append(compare_expressions(options.seed))
         build_kubelet()  # for tests/guest/test_real_kubelet.py
     except UnavailableError as error:
         print(f"skipped: kubelet cannot be built here: {error}")
         return
-    sys.exit(1 if any(found) else 0)
+    sys.exit(1 if any(differences) else 0)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""What kubelet and memqos are asked: every vector, then random cases from a seed."""
+"""Conformance queries: the vectors, and random cases generated from a seed."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from itertools import pairwise
 from pathlib import Path
 from random import Random
 from typing import Any, TypeAlias
+
+from memqos.quantity import parse_quantity
 
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
@@ -55,7 +57,7 @@ _SIZES = ("0", "1", "64Mi", "100M", "128Mi", "200Mi", "1Gi", "1.5Gi", "4095", "1
 
 
 def of_vectors(minor: int) -> Iterator[tuple[str, Question]]:
-    """Yield the name and question of each vector that has a judge."""
+    """Yield the name and query of each vector that an oracle can answer."""
     for number, case in enumerate(vectors.vectors("checksum")):
         text = case["checkpoint_json_text"]
         if text is not None:
@@ -87,7 +89,7 @@ def of_vectors(minor: int) -> Iterator[tuple[str, Question]]:
 
 
 def of_boots(minor: int) -> Iterator[tuple[str, Question]]:
-    """Yield a start after each captured reboot, with the checkpoint of the boot before."""
+    """Yield a startup query for each captured reboot, using the previous boot's checkpoint."""
     reserved = {"memory": str(64 * _MIB)}
     pairs = (pair for config in configs() for pair in pairwise(boots(config)))
     for number, (before, now) in enumerate(pairs):
@@ -132,43 +134,43 @@ def _encode(content: CheckpointContent, minor: int) -> str:
     return encode_v3(content) if minor >= 37 else encode_v1(content)
 
 
-def random_start(chance: Random, minor: int) -> Question:
-    """Make a machine, and a checkpoint of it as it was, or nearly."""
+def random_start(rng: Random, minor: int) -> Question:
+    """Generate a machine and a checkpoint that matches it exactly or nearly."""
     nodes = tuple(
         NUMANode(
             number,
-            chance.choice((2, 4, 8)) * _GIB - chance.choice((0, 0, 4096, 37656 << 10)),
-            (Hugepages(2048, chance.choice((0, 0, 16))),),
+            rng.choice((2, 4, 8)) * _GIB - rng.choice((0, 0, 4096, 37656 << 10)),
+            (Hugepages(2048, rng.choice((0, 0, 16))),),
         )
-        for number in range(chance.choice((1, 2, 2, 4)))
+        for number in range(rng.choice((1, 2, 2, 4)))
     )
     machine = Machine(nodes, sum(node.memory_bytes for node in nodes))
-    reserved = {node.id: {"memory": chance.choice((100, 256, 512)) * _MIB} for node in nodes}
-    hugepages = chance.choice((0, 0, 0, 8 * _MIB))
+    reserved = {node.id: {"memory": rng.choice((100, 256, 512)) * _MIB} for node in nodes}
+    hugepages = rng.choice((0, 0, 0, 8 * _MIB))
     if hugepages:
         reserved[0]["hugepages-2Mi"] = hugepages
     entries = {
         f"pod-{number}": {
             "c": tuple(
                 Block(
-                    chance.choice(((0,), (0,), (0, len(nodes) - 1), (len(nodes) - 1,))),
-                    chance.choice(("memory", "memory", "memory", "hugepages-2Mi")),
-                    chance.choice((0, 1, 64, 1024, 3000)) * _MIB,
+                    rng.choice(((0,), (0,), (0, len(nodes) - 1), (len(nodes) - 1,))),
+                    rng.choice(("memory", "memory", "memory", "hugepages-2Mi")),
+                    rng.choice((0, 1, 64, 1024, 3000)) * _MIB,
                 )
-                for _ in range(chance.choice((1, 1, 2)))
+                for _ in range(rng.choice((1, 1, 2)))
             )
         }
-        for number in range(chance.choice((0, 1, 1, 2, 3)))
+        for number in range(rng.choice((0, 1, 1, 2, 3)))
     }
     applied = apply_assignments(default_state(machine, reserved), assignments(entries, None))
     assert isinstance(applied, Applied)
     content = CheckpointContent(
-        policy_name="Static", machine_state=_changed(applied.state, chance), entries=entries
+        policy_name="Static", machine_state=_changed(applied.state, rng), entries=entries
     )
     total = sum(limits["memory"] for limits in reserved.values())
     return {
         "kind": "start",
-        "policy": chance.choice(("Static",) * 9 + ("None",)),
+        "policy": rng.choice(("Static",) * 9 + ("None",)),
         "gates": {},
         "checkpoint": _encode(content, minor),
         "nodes": [
@@ -183,8 +185,8 @@ def random_start(chance: Random, minor: int) -> Question:
             for node in nodes
         ],
         "reservation": {
-            "memory": str(total + chance.choice((0,) * 9 + (1,))),
-            "hugepages-2Mi": str(chance.choice((hugepages,) * 19 + (2 * _MIB,))),
+            "memory": str(total + rng.choice((0,) * 9 + (1,))),
+            "hugepages-2Mi": str(rng.choice((hugepages,) * 19 + (2 * _MIB,))),
         },
         "reserved": [
             {"numaNode": node, "limits": _texts(limits)} for node, limits in reserved.items()
@@ -192,21 +194,21 @@ def random_start(chance: Random, minor: int) -> Question:
     }
 
 
-def _changed(state: MachineState, chance: Random) -> MachineState:
-    """Change one value of a state, or none."""
-    field = chance.choice((None, None, *MemoryTable._fields, "cells", "count"))
+def _changed(state: MachineState, rng: Random) -> MachineState:
+    """Change at most one value of a machine state."""
+    field = rng.choice((None, None, *MemoryTable._fields, "cells", "count"))
     if field is None:
         return state
-    number = chance.choice(sorted(state))
+    number = rng.choice(sorted(state))
     node = state[number]
     assert node is not None
     if field == "cells":
-        changed = node._replace(cells=tuple(reversed(node.cells or ())) * chance.choice((1, 2)))
+        changed = node._replace(cells=tuple(reversed(node.cells or ())) * rng.choice((1, 2)))
     elif field == "count":
         changed = node._replace(number_of_assignments=node.number_of_assignments + 1)
     else:
         tables = dict(node.memory_map or {})
-        name = chance.choice(sorted(tables))
+        name = rng.choice(sorted(tables))
         table = tables[name]
         assert table is not None
         tables[name] = table._replace(**{field: getattr(table, field) + 4096})
@@ -214,25 +216,25 @@ def _changed(state: MachineState, chance: Random) -> MachineState:
     return {**state, number: changed}
 
 
-def random_gates(chance: Random, minor: int) -> dict[str, bool]:
+def random_gates(rng: Random, minor: int) -> dict[str, bool]:
     """Choose feature gates, occasionally ones that this version rejects."""
     probabilities = {"MemoryQoS": 0.6, "PodLevelResources": 0.06, "AllAlpha": 0.03}
     probabilities |= dict.fromkeys((GATE, "NodeSwap", "MemoryQOS"), 0.02)
     probabilities |= dict.fromkeys(_GATES_OF_1_38, 0.5 if minor >= 38 else 0.01)
     return {
-        name: chance.random() < 0.85
+        name: rng.random() < 0.85
         for name, probability in probabilities.items()
-        if chance.random() < probability
+        if rng.random() < probability
     }
 
 
-def random_cgroups(chance: Random, minor: int) -> Question:
+def random_cgroups(rng: Random, minor: int) -> Question:
     """Make a node with a configuration and a few pods."""
-    gates = random_gates(chance, minor)
+    gates = random_gates(rng, minor)
     config: dict[str, Any] = {
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
-        "cgroupDriver": chance.choice(("systemd", "cgroupfs")),
+        "cgroupDriver": rng.choice(("systemd", "cgroupfs")),
         "featureGates": gates,
     }
     choices: dict[str, tuple[Any, ...]] = {
@@ -256,37 +258,37 @@ def random_cgroups(chance: Random, minor: int) -> Question:
     if minor < 36:  # not known yet: kubelet reads such a file again, leniently
         del choices["memoryReservationPolicy"]
     for name, values in choices.items():
-        if chance.random() < 0.35:
-            config[name] = chance.choice(values)
-    if gates.get("NodeMemoryReservationPolicy") and chance.random() < 0.8:
-        config["memoryReservationPolicy"] = chance.choice(("Hard", "Soft"))
-    if gates.get("WorkloadControlledSwap") and chance.random() < 0.8:
-        behavior = chance.choice(("LimitedSwap", "WorkloadControlledSwap"))
+        if rng.random() < 0.35:
+            config[name] = rng.choice(values)
+    if gates.get("NodeMemoryReservationPolicy") and rng.random() < 0.8:
+        config["memoryReservationPolicy"] = rng.choice(("Hard", "Soft"))
+    if gates.get("WorkloadControlledSwap") and rng.random() < 0.8:
+        behavior = rng.choice(("LimitedSwap", "WorkloadControlledSwap"))
         config["memorySwap"] = {"swapBehavior": behavior}
-    config.update(chance.sample(_RISKY_FIELDS, chance.choice((0, 0, 0, 1))))
-    pods = [_pod(chance, number) for number in range(chance.choice((0, 1, 2, 2, 3)))]
+    config.update(rng.sample(_RISKY_FIELDS, rng.choice((0, 0, 0, 1))))
+    pods = [_pod(rng, number) for number in range(rng.choice((0, 1, 2, 2, 3)))]
     if minor >= 38:
         for pod in pods:
-            _add_1_38_resources(chance, pod)
+            _add_1_38_resources(rng, pod)
     return {
         "kind": "cgroups",
         "files": {"kubelet.json": json.dumps(config)},
         "args": ["--config=FOLDER/kubelet.json"],
-        "capacity": chance.choice((8 * _GIB, 16 * _GIB - 12345 * 4096)),
-        "swap_controller": chance.random() < 0.7,
-        "swap_capacity": chance.choice((0, 2 * _GIB, 3 * _GIB)),
-        "hugepages": chance.choice((0, 64 * _MIB)),
+        "capacity": rng.choice((8 * _GIB, 16 * _GIB - 12345 * 4096)),
+        "swap_controller": rng.random() < 0.7,
+        "swap_capacity": rng.choice((0, 2 * _GIB, 3 * _GIB)),
+        "hugepages": rng.choice((0, 64 * _MIB)),
         "pods": pods,
     }
 
 
-def random_configuration(chance: Random, minor: int) -> Question:
-    """Make a kubelet's file, drop-ins and flags."""
+def random_configuration(rng: Random, minor: int) -> Question:
+    """Generate a kubelet configuration file, drop-ins and flags."""
 
     def amounts() -> dict[str, str]:
         return {
-            name: chance.choice(("100Mi", "1Gi", "500m", "2"))
-            for name in chance.sample(("cpu", "memory", "ephemeral-storage"), chance.randint(0, 2))
+            name: rng.choice(("100Mi", "1Gi", "500m", "2"))
+            for name in rng.sample(("cpu", "memory", "ephemeral-storage"), rng.randint(0, 2))
         }
 
     def fields() -> dict[str, Any]:
@@ -294,23 +296,23 @@ def random_configuration(chance: Random, minor: int) -> Question:
             "kubeReserved": amounts(),
             "systemReserved": amounts(),
             "evictionHard": {
-                name: chance.choice(("100Mi", "5%", "10%"))
-                for name in chance.sample(("memory.available", "nodefs.available"), 1)
+                name: rng.choice(("100Mi", "5%", "10%"))
+                for name in rng.sample(("memory.available", "nodefs.available"), 1)
             },
-            "mergeDefaultEvictionSettings": chance.random() < 0.5,
-            "memoryManagerPolicy": chance.choice(("None", "Static")),
-            "cgroupRoot": chance.choice(("", "/a")),
-            "cgroupDriver": chance.choice(("systemd", "cgroupfs")),
-            "enforceNodeAllocatable": chance.choice((["pods"], [], ["none"])),
-            "singleProcessOOMKill": chance.random() < 0.5,
-            "memoryThrottlingFactor": chance.choice((0.5, 0.9, None, 1.5)),
+            "mergeDefaultEvictionSettings": rng.random() < 0.5,
+            "memoryManagerPolicy": rng.choice(("None", "Static")),
+            "cgroupRoot": rng.choice(("", "/a")),
+            "cgroupDriver": rng.choice(("systemd", "cgroupfs")),
+            "enforceNodeAllocatable": rng.choice((["pods"], [], ["none"])),
+            "singleProcessOOMKill": rng.random() < 0.5,
+            "memoryThrottlingFactor": rng.choice((0.5, 0.9, None, 1.5)),
         }
-        return {name: every[name] for name in chance.sample(sorted(every), chance.randint(0, 5))}
+        return {name: every[name] for name in rng.sample(sorted(every), rng.randint(0, 5))}
 
     typed = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
-    gates = {"featureGates": random_gates(chance, minor)}
+    gates = {"featureGates": random_gates(rng, minor)}
     files = {"kubelet.json": json.dumps({**typed, **gates, **fields()})}
-    for number in range(chance.randint(0, 2)):
+    for number in range(rng.randint(0, 2)):
         files[f"d/{number}0.conf"] = json.dumps({**typed, **fields()})
     flags = {
         "kube-reserved": "memory=2Gi",
@@ -319,9 +321,7 @@ def random_configuration(chance: Random, minor: int) -> Question:
         "system-reserved": "cpu=1,memory=3Gi",
         "enforce-node-allocatable": "pods",
     }
-    args = [
-        f"--{name}={flags[name]}" for name in chance.sample(sorted(flags), chance.randint(0, 2))
-    ]
+    args = [f"--{name}={flags[name]}" for name in rng.sample(sorted(flags), rng.randint(0, 2))]
     folder = ["--config-dir=FOLDER/d"] if len(files) > 1 else []
     return {
         "kind": "configuration",
@@ -330,73 +330,70 @@ def random_configuration(chance: Random, minor: int) -> Question:
     }
 
 
-def _pod(chance: Random, number: int) -> dict[str, Any]:
-    uid = f"{chance.getrandbits(32):08x}-1111-4222-8333-{number:012x}"
+def _pod(rng: Random, number: int) -> dict[str, Any]:
+    uid = f"{rng.getrandbits(32):08x}-1111-4222-8333-{number:012x}"
     spec: dict[str, Any] = {
-        "containers": [_container(chance, f"c{n}") for n in range(chance.choice((1, 1, 2)))]
+        "containers": [_container(rng, f"c{n}") for n in range(rng.choice((1, 1, 2)))]
     }
-    if chance.random() < 0.2:
-        spec["initContainers"] = [
-            _container(chance, f"i{n}") for n in range(chance.choice((1, 2)))
-        ]
+    if rng.random() < 0.2:
+        spec["initContainers"] = [_container(rng, f"i{n}") for n in range(rng.choice((1, 2)))]
         for init in spec["initContainers"]:
-            if chance.random() < 0.5:
+            if rng.random() < 0.5:
                 init["restartPolicy"] = "Always"
-    if chance.random() < 0.3:
+    if rng.random() < 0.3:
         # Until 1.36, an empty one makes the pod BestEffort whatever its containers request.
-        spec["resources"] = _resources(chance, "3Gi") or {"requests": {"memory": "1Gi"}}
-    if chance.random() < 0.15:
+        spec["resources"] = _resources(rng, "3Gi") or {"requests": {"memory": "1Gi"}}
+    if rng.random() < 0.15:
         spec["overhead"] = {"memory": "120Mi"}
         # Use the canonical form, as the API server does. With a fraction, 1.37 adds the overhead
         # to the pod's own request again each time it reads the request.
         spec = json.loads(json.dumps(spec).replace('"1.5Gi"', '"1536Mi"'))
-    if chance.random() < 0.1:
+    if rng.random() < 0.1:
         spec["priorityClassName"] = "system-node-critical"
         spec["priority"] = 2000001000
     return {"metadata": {"name": f"p{number}", "namespace": "default", "uid": uid}, "spec": spec}
 
 
-def _add_1_38_resources(chance: Random, pod: dict[str, Any]) -> None:
+def _add_1_38_resources(rng: Random, pod: dict[str, Any]) -> None:
     """Add swap limits, a PID limit and the memory of devices."""
     spec = pod["spec"]
     for owner in (spec, *spec["containers"]):
-        if chance.random() < 0.2:
+        if rng.random() < 0.2:
             limits = owner.setdefault("resources", {}).setdefault("limits", {})
-            limits["swap"] = chance.choice(("0", "128Mi", "1Gi"))
-    if chance.random() < 0.1:
+            limits["swap"] = rng.choice(("0", "128Mi", "1Gi"))
+    if rng.random() < 0.1:
         spec.setdefault("resources", {}).setdefault("limits", {})["pids"] = "2048"
-    if chance.random() < 0.25:
+    if rng.random() < 0.25:
         amounts = {
             "requests": {"memory": "1Gi"},
-            "limits": {"memory": chance.choice(("1Gi", "2Gi"))},
+            "limits": {"memory": rng.choice(("1Gi", "2Gi"))},
         }
         entries = [{"containerName": name, **amounts} for name in ("", "c0")]
         pod["status"] = {"extraNodeAllocatableResources": entries}
 
 
-def _container(chance: Random, name: str) -> dict[str, Any]:
-    return {"name": name, "image": "x", "resources": _resources(chance, None)}
+def _container(rng: Random, name: str) -> dict[str, Any]:
+    return {"name": name, "image": "x", "resources": _resources(rng, None)}
 
 
-def _resources(chance: Random, limit: str | None) -> dict[str, Any]:
+def _resources(rng: Random, limit: str | None) -> dict[str, Any]:
     """Choose requests and limits; a request is never above its limit."""
-    found: dict[str, dict[str, str]] = {"requests": {}, "limits": {}}
+    resources: dict[str, dict[str, str]] = {"requests": {}, "limits": {}}
     for name, values in (("memory", _SIZES), ("cpu", ("100m", "1"))):
-        shape = chance.choice(("none", "request", "limit", "both", "equal"))
-        low = chance.randrange(len(values))
-        high = low if shape == "equal" else chance.randrange(low, len(values))
+        shape = rng.choice(("none", "request", "limit", "both", "equal"))
+        low = rng.randrange(len(values))
+        high = low if shape == "equal" else rng.randrange(low, len(values))
         if name == "memory" and shape == "both":
             pair = sorted((values[low], values[high]), key=_bytes)
         else:
             pair = [values[low], values[high]]
         if shape in ("request", "both", "equal"):
-            found["requests"][name] = pair[0]
+            resources["requests"][name] = pair[0]
         if shape in ("limit", "both", "equal"):
-            found["limits"][name] = limit or pair[1]
-    return {name: amounts for name, amounts in found.items() if amounts}
+            resources["limits"][name] = limit or pair[1]
+    return {name: amounts for name, amounts in resources.items() if amounts}
 
 
 def _bytes(text: str) -> int:
-    from memqos.quantity import parse_quantity
 
     return parse_quantity(text).value

@@ -1,4 +1,4 @@
-"""memqos answers as the released kubelets did: see judge/ and tests/guest/test_real_kubelet.py."""
+"""Compare memqos with answers recorded from real kubelets."""
 
 import json
 from pathlib import Path
@@ -18,8 +18,8 @@ RECORDS = sorted((Path(__file__).parents[1] / "data" / "conformance").glob("*.js
 
 
 @pytest.mark.parametrize("path", RECORDS, ids=lambda path: path.stem)
-def test_recorded_answers(path: Path) -> None:
-    """Every answer, but those that depend on kubelet's random order."""
+def test_results_match_recorded_kubelet_answers(path: Path) -> None:
+    """Answers that depend on Go's map order are excluded."""
     head, *cases = map(json.loads, path.read_text(encoding="utf-8").splitlines())
     minor = int(head["release"].split(".")[1])
     assert len(cases) > 300
@@ -31,8 +31,7 @@ def test_recorded_answers(path: Path) -> None:
     assert different == []
 
 
-def test_each_release_is_recorded() -> None:
-    """Those that judge/ knows."""
+def test_every_verified_version_has_recorded_answers() -> None:
     assert [path.stem for path in RECORDS] == ["1.34", "1.35", "1.36", "1.37", "1.38"]
 
 
@@ -43,8 +42,7 @@ def test_admission_matches_the_recorded_kubelet(minor: int) -> None:
         assert admission_cases.memqos_answer(case, minor) == json.loads(line), case
 
 
-def test_what_a_running_kubelet_wrote() -> None:
-    """The plan for its pods has the values that its cgroups had."""
+def test_plan_matches_cgroups_of_running_kubelet() -> None:
     node = json.loads((RECORDS[0].parent / "node.json").read_text(encoding="utf-8"))
     pods = [parse_pod("Pod", pod["metadata"], pod["spec"], pod["status"]) for pod in node["pods"]]
     config = KubeletConfig(
@@ -53,13 +51,13 @@ def test_what_a_running_kubelet_wrote() -> None:
         system_reserved={"memory": "100Mi"},
     )
     capacity = int(node["tree"]["kubepods"]["memory.max"]) + (100 << 20)
-    found = plan_cgroups(config, NodeFacts(capacity_bytes=capacity), pods, driver=Driver.CGROUPFS)
+    plan = plan_cgroups(config, NodeFacts(capacity_bytes=capacity), pods, driver=Driver.CGROUPFS)
     ids = {
         f"container:Pod/default/{pod['metadata']['name']}/{status['name']}": status["containerID"]
         for pod in node["pods"]
         for status in pod["status"]["containerStatuses"]
     }
-    assert len(found.cgroups) == 10
-    for cgroup in found.cgroups:
+    assert len(plan.cgroups) == 10
+    for cgroup in plan.cgroups:
         path = cgroup.path.replace("?", ids.get(cgroup.role, "").rpartition("/")[2])
         assert dict(cgroup.files).items() <= node["tree"][path].items()

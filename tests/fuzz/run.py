@@ -1,12 +1,12 @@
-"""Feeds every parser, and whole commands, with damaged copies of what the tests read.
+"""Fuzz the parsers and commands with mutated test inputs.
 
     python tests/fuzz/run.py --seconds 60                    all targets in turn
     python tests/fuzz/run.py --inputs 100000 --seed 7 iomem  the same inputs in each run
     python tests/fuzz/run.py --deep --seconds 600 manifests  coverage-guided; needs atheris
     python tests/fuzz/run.py --replay FILE manifests         one input again, with its traceback
 
-Input may be refused with an error of memqos.errors. Whatever else happens is a failure: the
-smallest input that was found for it is kept in .cache/fuzz.
+A target may reject input with a MemqosError. Any other exception is a failure, and the smallest
+failing input is saved in .cache/fuzz.
 """
 
 from __future__ import annotations
@@ -51,20 +51,20 @@ ODD = (
 
 
 def survive(target: Target, data: bytes) -> None:
-    """Run a target on an input, which it may refuse with an error of memqos."""
+    """Run a target on an input, ignoring MemqosError."""
     with suppress(MemqosError):
         target.run(data)
 
 
 @cache
 def pieces(data: bytes) -> tuple[bytes, ...]:
-    """Cut an input where damage tells most."""
+    """Split an input into tokens to mutate."""
     return tuple(PIECES.findall(data))
 
 
 @st.composite
 def damaged(draw: st.DrawFn, seeds: Sequence[bytes]) -> bytes:
-    """Take an input, and replace some of its pieces by others or by odd ones."""
+    """Generate an input by replacing some tokens of a seed."""
     parts = list(pieces(seeds[draw(st.integers(0, len(seeds) - 1))]))
     for _ in range(draw(st.integers(0, 4))):
         at = draw(st.integers(0, len(parts)))
@@ -75,7 +75,7 @@ def damaged(draw: st.DrawFn, seeds: Sequence[bytes]) -> bytes:
 
 
 def run_batch(target: Target, number: str, size: int) -> tuple[bytes, Exception] | None:
-    """Try some inputs; return the smallest that fails, if one does."""
+    """Run a batch of inputs and return the smallest failing one, if any."""
     failing = b""
 
     @seed(number)
@@ -101,13 +101,13 @@ def run_batch(target: Target, number: str, size: int) -> tuple[bytes, Exception]
 
     try:
         run()
-    except Exception as error:  # noqa: BLE001  # that is what is looked for
+    except Exception as error:  # noqa: BLE001  # any exception is a finding
         return failing, error
     return None
 
 
 def report(target: Target, data: bytes, error: Exception) -> None:
-    """Keep an input that fails, and say how to run it again."""
+    """Save a failing input and print the command that replays it."""
     FOUND.mkdir(parents=True, exist_ok=True)
     path = FOUND / f"{target.name.replace('/', '-')}-{sha256(data).hexdigest()[:8]}"
     path.write_bytes(data)
@@ -118,7 +118,7 @@ def report(target: Target, data: bytes, error: Exception) -> None:
 
 
 def fuzz(targets: Sequence[Target], *, seconds: float, inputs: int, number: int) -> int:
-    """Try inputs on each target in turn, a target no more once it has failed."""
+    """Fuzz the targets in turn, dropping each after its first failure."""
     end = time.monotonic() + seconds
     done = 0
     left = list(targets)
@@ -129,10 +129,10 @@ def fuzz(targets: Sequence[Target], *, seconds: float, inputs: int, number: int)
                 failures = len(targets) - len(left)
                 print(f"{done} inputs, {failures} failures, seed {number}")
                 return min(failures, 1)
-            found = run_batch(target, f"{number} {turn}", size)
+            failure = run_batch(target, f"{number} {turn}", size)
             done += size
-            if found is not None:
-                report(target, *found)
+            if failure is not None:
+                report(target, *failure)
                 left.remove(target)
         if not left:
             inputs = done
@@ -140,9 +140,9 @@ def fuzz(targets: Sequence[Target], *, seconds: float, inputs: int, number: int)
 
 
 def fuzz_deep(targets: Sequence[Target], *, seconds: float, inputs: int, number: int) -> None:
-    """Let atheris look for inputs that reach new lines; the first byte chooses the target."""
+    """Run coverage-guided fuzzing with atheris. The first byte selects the target."""
     try:
-        import atheris
+        import atheris  # optional
     except ImportError:
         print("no atheris here, so no fuzzing by coverage")
         return
@@ -168,12 +168,11 @@ def fuzz_deep(targets: Sequence[Target], *, seconds: float, inputs: int, number:
 
 
 def hang(*_: object) -> None:
-    """End an input that takes too long."""
+    """Abort an input that exceeds the time limit."""
     raise TimeoutError(f"took more than {HANGS_SECONDS} s")
 
 
 def main() -> int:
-    """Read the command line."""
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )

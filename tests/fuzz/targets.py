@@ -1,4 +1,4 @@
-"""What is fuzzed: every parser, and the commands of the reported cases."""
+"""Fuzz targets: every parser, and the commands of the regression cases."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ LONGEST_SEED = 32 * 1024
 
 
 class Target(NamedTuple):
-    """What is fuzzed: a name, what takes an input, and inputs that it understands."""
+    """A named function to fuzz, with valid seed inputs."""
 
     name: str
     run: Callable[[bytes], object]
@@ -54,7 +54,7 @@ class Target(NamedTuple):
 
 @cache
 def scratch() -> Path:
-    """Make a folder for files, which goes at the end."""
+    """Create a temporary directory that is removed at exit."""
     folder = Path(tempfile.mkdtemp(prefix="memqos-fuzz-"))
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     return folder
@@ -64,17 +64,17 @@ def scratch() -> Path:
 
 
 def text(parse: Callable[[str], object]) -> Callable[[bytes], object]:
-    """Give a parser of text what the adapters make of bytes."""
+    """Wrap a text parser so that it accepts bytes."""
     return lambda data: parse(data.decode("utf-8", "replace"))
 
 
 def plain(parse: Callable[[Any], object]) -> Callable[[bytes], object]:
-    """Give a parser of plain data the documents of a stream."""
+    """Wrap a parser of mappings so that it accepts a YAML stream."""
     return lambda data: [parse(each.data) for each in documents.parse_documents(data, "-")]
 
 
 def as_file(read: Callable[[str], object]) -> Callable[[bytes], object]:
-    """Give a reader of files a file."""
+    """Wrap a file reader so that it accepts bytes."""
 
     def run(data: bytes) -> None:
         with tempfile.NamedTemporaryFile(dir=scratch()) as file:
@@ -87,9 +87,9 @@ def as_file(read: Callable[[str], object]) -> Callable[[bytes], object]:
 
 def replay(name: str) -> None:
     """Read a recording and run the default policy over it."""
-    found = read_history(name)
-    if not isinstance(found, tuple):
-        list(oom.replay(oom.parse_config(None), found))
+    history = read_history(name)
+    if not isinstance(history, tuple):
+        list(oom.replay(oom.parse_config(None), history))
 
 
 def evaluate(source: str) -> None:
@@ -104,7 +104,7 @@ def evaluate_generated(data: bytes) -> None:
 
 
 def command(folder: str, arguments: Sequence[str], name: str, data: bytes) -> None:
-    """Run a command of a reported case with another content of a file: the outputs must agree."""
+    """Run a regression command with one file replaced, and check that its outputs agree."""
     place = scratch() / "case"
     shutil.copytree(CASES / folder, place)
     try:
@@ -123,7 +123,7 @@ def command(folder: str, arguments: Sequence[str], name: str, data: bytes) -> No
 
 
 def files(*patterns: str) -> Callable[[], Iterable[bytes]]:
-    """Read files of the tests and examples."""
+    """Use test and example files as seeds."""
 
     def read() -> Iterable[bytes]:
         for pattern in patterns:
@@ -135,12 +135,12 @@ def files(*patterns: str) -> Callable[[], Iterable[bytes]]:
 
 
 def words(*texts: str) -> Callable[[], Iterable[bytes]]:
-    """Take short texts."""
+    """Use literal strings as seeds."""
     return lambda: [each.encode() for each in texts]
 
 
 def answer(*arguments: str) -> Callable[[], Iterable[bytes]]:
-    """Take what memqos itself prints."""
+    """Use the output of a memqos command as a seed."""
 
     def read() -> Iterable[bytes]:
         with chdir(ROOT):
@@ -150,7 +150,7 @@ def answer(*arguments: str) -> Callable[[], Iterable[bytes]]:
 
 
 def boots() -> Iterable[bytes]:
-    """Make a record of a boot."""
+    """Return a boot record as a seed."""
     boot = Boot(
         boot_id="b",
         booted=1_750_000_000,
@@ -165,7 +165,7 @@ def boots() -> Iterable[bytes]:
 
 
 def expressions() -> Iterable[bytes]:
-    """Take the expressions of the vectors."""
+    """Use the expressions in the vectors as seeds."""
     vectors = (ROOT / "tests/data/vectors/cel.json").read_text(encoding="utf-8")
     return {
         json.loads(each).encode() for each in re.findall(r'"expr\w*": *("[^\n]*?[^\\]")', vectors)
@@ -173,7 +173,7 @@ def expressions() -> Iterable[bytes]:
 
 
 def commands() -> Iterable[Target]:
-    """Make a target of each command of the reported cases and each of its files."""
+    """Create a target for each command and input file of the regression cases."""
     for path in sorted(CASES.glob("*/case.json")):
         for step in json.loads(path.read_text(encoding="utf-8"))["steps"]:
             run = [word for word in step["run"] if word not in ("-o", "json", "yaml")]

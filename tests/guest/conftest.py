@@ -1,4 +1,4 @@
-"""The guest, and its tests at the end of the queue."""
+"""Fixtures for tests that boot a QEMU guest."""
 
 from pathlib import Path
 
@@ -12,7 +12,7 @@ HERE = Path(__file__).parent
 
 @pytest.hookimpl(tryfirst=True)  # before -m deselects
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark the tests of this folder, and run them after the fast ones."""
+    """Mark the tests in this directory and run them last."""
     slow = [item for item in items if item.path.is_relative_to(HERE)]
     for item in slow:
         item.add_marker(pytest.mark.guest)

@@ -14,7 +14,7 @@ MIB = 1 << 20
 ON = {"memoryReservationPolicy": "TieredReservation", "memoryThrottlingFactor": 0.9}
 OFF = {"kind": "KubeletConfiguration", "featureGates": {"MemoryQoS": False}}
 
-# One damage each: the role and the file, and what is written there in place of the plan's.
+# The role, file and wrong value of each scenario.
 DAMAGES = {
     "changed": {"container:Pod/default/b1/c memory.high": str(100 * MIB)},
     "missing": {"container:Pod/default/b1/c memory.low": "0"},
@@ -64,7 +64,7 @@ PODS = [
 
 @pytest.fixture(scope="module")
 def answer(guest: Guest) -> Any:
-    """Go through all scenarios in one boot."""
+    """Run all scenarios in one boot."""
     files = {
         "pods.json": {"apiVersion": "v1", "kind": "PodList", "items": PODS},
         "on.json": {"kind": "KubeletConfiguration", **ON},
@@ -83,8 +83,8 @@ def answer(guest: Guest) -> Any:
     return json.loads(result.files["answer"])
 
 
-def found(answer: Any, driver: str, name: str) -> set[tuple[str, str | None, str | None]]:
-    """Return what a damage adds, by role in place of path."""
+def added_findings(answer: Any, driver: str, name: str) -> set[tuple[str, str | None, str | None]]:
+    """Return the findings that one wrong value adds, with roles instead of paths."""
     tree = answer[driver]
     roles = {path: role for role, path in tree["paths"].items()}
     clean = {tuple(item) for item in tree["clean"]}
@@ -101,8 +101,7 @@ P = "pod:Pod/default/"
 
 
 @DRIVERS
-def test_as_planned(answer: Any, driver: str) -> None:
-    """A tree as plan-cgroups says has no finding but what is by design of kubelet."""
+def test_planned_tree_has_no_value_mismatch(answer: Any, driver: str) -> None:
     tree = answer[driver]
     roles = {path: role for role, path in tree["paths"].items()}
     codes = {(code, roles.get(path, path)) for code, path, _ in tree["clean"]}
@@ -143,22 +142,24 @@ def test_as_planned(answer: Any, driver: str) -> None:
         ("removed", {("cgroup-missing", None, None)}),
     ],
 )
-def test_damage(answer: Any, driver: str, name: str, expected: set[Any]) -> None:
-    """Each kind of damage is found, and nothing else."""
-    told = found(answer, driver, name)
+def test_wrong_value_adds_only_its_findings(
+    answer: Any, driver: str, name: str, expected: set[Any]
+) -> None:
+    findings = added_findings(answer, driver, name)
     if name == "removed":
-        assert [code for code, _, _ in told] == ["cgroup-missing"]
+        assert [code for code, _, _ in findings] == ["cgroup-missing"]
     else:
-        assert told == expected
+        assert findings == expected
 
 
 @DRIVERS
-def test_rollback(answer: Any, driver: str) -> None:
-    """With the ancestors reset, what pods and containers keep is named, and nothing else."""
+def test_rollback_reports_stale_pod_and_container_values(answer: Any, driver: str) -> None:
     roles = {path: role for role, path in answer[driver]["paths"].items()}
-    told = {(code, roles.get(path, path), file) for code, path, file in answer[driver]["rollback"]}
+    findings = {
+        (code, roles.get(path, path), file) for code, path, file in answer[driver]["rollback"]
+    }
 
-    assert {item for item in told if item[0].startswith("stale-")} == {
+    assert {item for item in findings if item[0].startswith("stale-")} == {
         ("stale-high", f"{C}b2/c", "memory.high"),
         ("stale-high", f"{C}e1/c", "memory.high"),
         ("stale-protection-neutral", f"{P}g1", "memory.min"),
@@ -169,8 +170,7 @@ def test_rollback(answer: Any, driver: str) -> None:
     }
 
 
-def test_protection_that_is_predicted_is_kept(answer: Any) -> None:
-    """Under global pressure, without MGLRU, page cache is kept as far as it was predicted."""
+def test_predicted_protection_survives_global_pressure(answer: Any) -> None:
     run = answer["held"]
     predicted, kept = run["predicted"], run["kept"]
 
@@ -186,8 +186,7 @@ def test_protection_that_is_predicted_is_kept(answer: Any) -> None:
     assert kept["other"] < run["before"]["other"]
 
 
-def test_stale_protection_is_worth_nothing(answer: Any) -> None:
-    """The same leaves below ancestors at 0 are predicted to lose, and do."""
+def test_protection_is_ineffective_under_unprotected_ancestors(answer: Any) -> None:
     run = answer["stale"]
 
     assert run["grown"], run

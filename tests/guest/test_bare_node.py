@@ -1,4 +1,4 @@
-"""The story of docs/any-node.md: a kubelet crash-loops where there is neither pip nor memqos."""
+"""Repair a checkpoint on a node that has neither pip nor memqos installed."""
 
 import json
 import os
@@ -20,19 +20,19 @@ ROOT = Path(__file__).parents[2]
 SCRIPT = Path(__file__).parent / "scripts" / "bare_node.py"
 
 
-def build_binary(folder: Path) -> dict[str, bytes]:
-    """Return the program of `make binary`, or nothing where it cannot be built."""
+def build_binary(directory: Path) -> dict[str, bytes]:
+    """Build the standalone binary. Return no files if it cannot be built here."""
     if os.geteuid() != 0:
         return {}
-    command = [ROOT / "hack" / "release" / "binary.sh", folder / "memqos"]
+    command = [ROOT / "hack" / "release" / "binary.sh", directory / "memqos"]
     done = subprocess.run(command, check=False, env={**os.environ, "PYTHON": sys.executable})
     assert done.returncode in (0, APT_FAILED)
-    return {path.name: path.read_bytes() for path in folder.iterdir()}
+    return {path.name: path.read_bytes() for path in directory.iterdir()}
 
 
 @pytest.fixture(scope="module")
 def result(guest: Guest, tmp_path_factory: pytest.TempPathFactory) -> GuestResult:
-    """Go through the story once."""
+    """Run the scenario once."""
     files = build_binary(tmp_path_factory.mktemp("binary"))
     files |= {
         "memqos.pyz": build_here(tmp_path_factory.mktemp("zipapp")).read_bytes(),
@@ -45,19 +45,17 @@ def result(guest: Guest, tmp_path_factory: pytest.TempPathFactory) -> GuestResul
 
 @pytest.fixture(scope="module")
 def answer(result: GuestResult) -> dict[str, Any]:
-    """Return what the commands answered."""
-    found: dict[str, Any] = json.loads(result.files["answer"])
-    return found
+    """Return the result of each command."""
+    results: dict[str, Any] = json.loads(result.files["answer"])
+    return results
 
 
-def test_nothing_is_installed(answer: dict[str, Any]) -> None:
-    """The node has Python, and neither memqos nor pip."""
+def test_node_has_neither_memqos_nor_pip(answer: dict[str, Any]) -> None:
     assert "No module named 'memqos'" in answer["memqos"]["err"]
     assert "No module named 'pip'" in answer["pip"]["err"]
 
 
-def test_one_file_mends_it(answer: dict[str, Any]) -> None:
-    """memqos.pyz says why kubelet refuses, writes the checkpoint, and finds it exact."""
+def test_zipapp_repairs_rejected_checkpoint(answer: dict[str, Any]) -> None:
     assert answer["before"]["code"] == 1, answer["before"]["err"]
     before = json.loads(answer["before"]["out"])
     assert (before["verdict"], before["reason"]) == ("rejected", "total_differs")
@@ -66,10 +64,9 @@ def test_one_file_mends_it(answer: dict[str, Any]) -> None:
     assert json.loads(answer["after"]["out"])["verdict"] == "exact"
 
 
-def test_the_collected_node_gets_the_same_answer(
+def test_collected_archive_has_same_verdict_as_node(
     result: GuestResult, answer: dict[str, Any], tmp_path: Path
 ) -> None:
-    """What busybox collected is judged elsewhere as the node itself, by another program."""
     assert answer["collected"]["code"] == 0, answer["collected"]["err"]
     archive = tmp_path / "node.tar"
     archive.write_bytes(result.files["node.tar"])
@@ -83,8 +80,7 @@ def test_the_collected_node_gets_the_same_answer(
     assert there.json == json.loads(here)
 
 
-def test_the_binary_needs_no_python(answer: dict[str, Any]) -> None:
-    """The program of `make binary` gives the answer of memqos.pyz after Python is gone."""
+def test_binary_matches_zipapp_without_python(answer: dict[str, Any]) -> None:
     if "binary" not in answer:
         pytest.skip("it is built by root, with the packages of Debian 11")
     assert answer["binary"] == answer["after"]

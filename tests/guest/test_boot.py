@@ -1,10 +1,11 @@
-"""The guest is the machine that the other tests here count on."""
+"""Verify the properties of the guest that the other tests rely on."""
 
 import re
 from pathlib import Path
 
 import pytest
 
+import memqos
 from tests.support import guest as support
 from tests.support.guest import Guest, GuestError, GuestResult
 from tests.support.guest_image import CACHE, locked
@@ -29,25 +30,22 @@ exit 7
 
 @pytest.fixture(scope="module")
 def facts(guest: Guest) -> GuestResult:
-    """Boot once and look around."""
+    """Boot once and collect system information."""
     return guest.run(FACTS, "/job/in/some/file", files={"some/file": b"\0 bytes"})
 
 
-def test_answers(facts: GuestResult) -> None:
-    """A script gets its files and arguments; its status, output and files come back."""
+def test_script_receives_inputs_and_returns_outputs(facts: GuestResult) -> None:
     assert (facts.status, facts.stdout, facts.stderr) == (7, "", "")
     assert facts.files["given"] == b"\0 bytes"
 
 
-def test_kernel_accounts_for_memory(facts: GuestResult) -> None:
-    """Cgroup v2 with the memory controller, and pressure stall information."""
+def test_kernel_has_memory_controller_and_psi(facts: GuestResult) -> None:
     assert facts.files["cgroup"] == b"cgroup2fs\n"
     assert b"memory" in facts.files["cgroup.controllers"].split()
     assert facts.files["memory"].startswith(b"some avg10=")
 
 
-def test_two_numa_nodes(facts: GuestResult) -> None:
-    """Two nodes share 2 GiB, less what the kernel keeps of them."""
+def test_memory_is_split_over_two_numa_nodes(facts: GuestResult) -> None:
     assert facts.files["nodes"] == b"0-1\n"
     sizes = [
         int(size) << 10 for size in re.findall(rb"MemTotal: +(\d+) kB", facts.files["totals"])
@@ -56,44 +54,39 @@ def test_two_numa_nodes(facts: GuestResult) -> None:
     assert len(sizes) == 2
 
 
-def test_addresses_are_real(facts: GuestResult) -> None:
-    """/proc/iomem shows root where the kernel image lies."""
-    found = re.search(
+def test_iomem_shows_kernel_addresses_to_root(facts: GuestResult) -> None:
+    match = re.search(
         rb"^ *([0-9a-f]+)-([0-9a-f]+) : Kernel code$", facts.files["iomem"], re.MULTILINE
     )
-    assert found
-    assert 0 < int(found[1], 16) < int(found[2], 16) < 2 << 30
+    assert match
+    assert 0 < int(match[1], 16) < int(match[2], 16) < 2 << 30
 
 
-def test_memqos_is_installed(facts: GuestResult) -> None:
-    """The same memqos as outside is on PATH."""
-    import memqos
+def test_guest_has_same_memqos_version_as_host(facts: GuestResult) -> None:
 
     assert memqos.__version__ in facts.files["version"].decode()
 
 
-def test_memtool_uses_memory(facts: GuestResult) -> None:
-    """A cgroup is charged for what memtool was asked to use, and for a small interpreter."""
+def test_memtool_allocation_is_charged_to_its_cgroup(facts: GuestResult) -> None:
     held = int(facts.files["held"].split()[1])
     assert 32 << 20 <= held < 48 << 20
 
 
-def test_script_is_bounded(guest: Guest) -> None:
-    """A script that takes too long is killed, and the error ends with its output."""
+def test_script_is_killed_on_timeout(guest: Guest) -> None:
     with pytest.raises(GuestError, match="script was killed after 1 s\n  so far"):
         guest.run("echo so far; sleep 60", timeout=1)
 
 
-def test_machine_is_bounded(guest: Guest) -> None:
-    """A machine that takes too long is killed, and nothing of it stays."""
+def test_guest_is_killed_and_cleaned_up_on_timeout(guest: Guest) -> None:
     with pytest.raises(GuestError, match="machine was killed after 2 s"):
         guest.run("sleep 60", timeout=1, boot_timeout=1)
     with locked(CACHE / "run.lock"):  # another worker's guest has a folder there
         assert not (CACHE / "run").exists()
 
 
-def test_panic(guest: Guest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A kernel that panics gets two more chances."""
+def test_boot_is_retried_twice_after_kernel_panic(
+    guest: Guest, monkeypatch: pytest.MonkeyPatch
+) -> None:
     boots = []
     boot = support._boot
 

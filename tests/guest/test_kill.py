@@ -1,4 +1,4 @@
-"""The kill on a real kernel: it hits the cgroup that was chosen, whole, or nobody."""
+"""Verify on a real kernel that a kill affects the entire selected cgroup and nothing else."""
 
 import sys
 from typing import Any
@@ -14,14 +14,14 @@ BOTH = ["one", "two"]
 
 @pytest.fixture(scope="module")
 def answer(guest: Guest) -> dict[str, Any]:
-    """Boot once and go through the scenarios."""
-    found = run_watchers(guest, "kill.py", timeout=600)
-    sys.stdout.write(f"\nguest: {found['told']}")
-    return found
+    """Run all scenarios in one boot."""
+    result = run_watchers(guest, "kill.py", timeout=600)
+    sys.stdout.write(f"\nguest: {result['told']}")
+    return result
 
 
 def reports(answer: dict[str, Any], scenario: str) -> list[dict[str, Any]]:
-    """Return the reports of kills that were interfered with; the last one had its way."""
+    """Return the kill reports of a race scenario. The last kill was undisturbed."""
     disturbed: list[dict[str, Any]]
     *disturbed, undisturbed = answer[scenario]
     assert len(disturbed) > 20
@@ -30,8 +30,7 @@ def reports(answer: dict[str, Any], scenario: str) -> list[dict[str, Any]]:
     return disturbed
 
 
-def test_a_cgroup_that_was_made_again(answer: dict[str, Any]) -> None:
-    """Whenever it took the chosen one's path, its process lives; the report names no other."""
+def test_kill_spares_recreated_cgroup(answer: dict[str, Any]) -> None:
     for report in reports(answer, "replaced"):
         assert report["alive"] == ["innocent"]
         if report["outcome"] == "killed":
@@ -41,81 +40,70 @@ def test_a_cgroup_that_was_made_again(answer: dict[str, Any]) -> None:
             assert report["names"] == []
 
 
-def test_a_pid_that_was_reused(answer: dict[str, Any]) -> None:
-    """Whoever has it now lives, and is not reported as killed."""
+def test_kill_spares_process_with_reused_pid(answer: dict[str, Any]) -> None:
     for report in reports(answer, "reused"):
         assert report["alive"] == ["innocent"]
         assert report["outcome"] == "killed"
         assert report["names"] in (["two"], BOTH)
 
 
-def test_a_process_that_moved(answer: dict[str, Any]) -> None:
-    """Before the kill it is out of reach; the report says who died."""
+def test_kill_spares_process_that_left_the_cgroup(answer: dict[str, Any]) -> None:
     for report in reports(answer, "moved"):
         assert report["outcome"] == "killed"
         assert sorted(report["alive"] + report["names"]) == BOTH
 
 
-def test_a_fork_bomb(answer: dict[str, Any]) -> None:
-    """It dies whole."""
-    found = answer["forking"]
-    assert (found["outcome"], found["left"], found["populated"]) == ("killed", 0, False)
+def test_kill_terminates_entire_fork_bomb(answer: dict[str, Any]) -> None:
+    result = answer["forking"]
+    assert (result["outcome"], result["left"], result["populated"]) == ("killed", 0, False)
 
 
-def test_more_processes_than_descriptors(answer: dict[str, Any]) -> None:
-    """All 151 die, and each is counted."""
-    found = answer["many"]
-    assert (found["outcome"], found["left"], len(found["names"])) == ("killed", 0, 151)
+def test_kill_counts_processes_beyond_descriptor_limit(answer: dict[str, Any]) -> None:
+    result = answer["many"]
+    assert (result["outcome"], result["left"], len(result["names"])) == ("killed", 0, 151)
 
 
-def test_the_leader_of_a_group_that_lives_on(answer: dict[str, Any]) -> None:
-    """It counts as killed, although its pid still names the group."""
-    found = answer["reaped"]
-    assert (found["outcome"], found["names"], found["left"]) == ("killed", ["one"], 0)
-    assert found["alive"]
+def test_kill_counts_leader_of_surviving_process_group(answer: dict[str, Any]) -> None:
+    result = answer["reaped"]
+    assert (result["outcome"], result["names"], result["left"]) == ("killed", ["one"], 0)
+    assert result["alive"]
 
 
-def test_a_write_that_does_not_reach_the_kernel(answer: dict[str, Any]) -> None:
-    """Nobody died, and nobody is said to have."""
-    found = answer["unreached"]
-    assert found["alive"]
-    assert (found["outcome"], found["names"], found["left"]) == ("failed", [], 1)
+def test_ineffective_write_reports_no_kill(answer: dict[str, Any]) -> None:
+    result = answer["unreached"]
+    assert result["alive"]
+    assert (result["outcome"], result["names"], result["left"]) == ("failed", [], 1)
 
 
-def test_a_process_that_cannot_end(answer: dict[str, Any]) -> None:
-    """Its memory is freed by process_mrelease, which alone can do it."""
-    found = answer["unending"]
-    assert (found["report"]["outcome"], found["report"]["left"]) == ("failed", 1)
-    assert found["released"]
-    assert not found["released_otherwise"]
+def test_kill_releases_memory_of_uninterruptible_process(answer: dict[str, Any]) -> None:
+    result = answer["unending"]
+    assert (result["report"]["outcome"], result["report"]["left"]) == ("failed", 1)
+    assert result["released"]
+    assert not result["released_otherwise"]
 
 
-def test_ourselves(answer: dict[str, Any]) -> None:
-    """A cgroup in which memqos runs is refused, however deep."""
-    found = answer["ourselves"]
-    assert (found["outcome"], found["error"]) == ("refused", "memqos runs in this cgroup")
-    assert found["contains_self"] == {
+def test_kill_rejects_own_cgroup(answer: dict[str, Any]) -> None:
+    result = answer["ourselves"]
+    assert (result["outcome"], result["error"]) == ("refused", "memqos runs in this cgroup")
+    assert result["contains_self"] == {
         "test": True,
         "test/victim": True,
         "test/victim/inner": True,
         "other": False,
         "test/vic": False,
     }
-    assert not found["holds_us_later"]
+    assert not result["holds_us_later"]
 
 
-def test_a_threaded_cgroup(answer: dict[str, Any]) -> None:
-    """Its processes are listed further up."""
+def test_kill_includes_threaded_child_cgroup(answer: dict[str, Any]) -> None:
     assert (answer["threaded"]["outcome"], answer["threaded"]["names"]) == ("killed", ["one"])
 
 
-def test_another_pid_namespace(answer: dict[str, Any]) -> None:
-    """Processes that we cannot see die, too."""
+def test_kill_includes_other_pid_namespaces(answer: dict[str, Any]) -> None:
     assert answer["strangers"]["outcome"] == "killed"
     assert not answer["strangers"]["alive"]
 
 
-def test_obstacles(answer: dict[str, Any]) -> None:
-    """A mount that is read-only is found at the start."""
+def test_preflight_detects_read_only_mount(answer: dict[str, Any]) -> None:
     assert answer["obstacles"]["none"] is None
     assert "read-only" in answer["obstacles"]["read-only"]

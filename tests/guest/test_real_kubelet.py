@@ -1,9 +1,8 @@
-"""Released kubelets on a real kernel, and what memqos says of them beforehand.
+"""Compare memqos' predictions with released kubelets on a real kernel.
 
-The guest runs kubelet standalone, with containerd and static pods of each QoS class.
-`make conformance`
-builds the newest, and conda-forge has older ones; without either, its tests are skipped. 1.31 is
-the last that compares each NUMA node by itself.
+The guest runs a standalone kubelet with containerd and static pods of each QoS class. The newest
+kubelet is built by `make conformance`; older ones come from conda-forge. 1.31 is the last version
+that compares each NUMA node separately.
 """
 
 import json
@@ -20,7 +19,7 @@ from tests.support.tools import conda_program
 
 SCRIPT = Path(__file__).parent / "scripts" / "real_kubelet.py"
 MIB = 1 << 20
-# The kernel image lies where chance has it, so that few boots in a row are alike to the page.
+# KASLR places the kernel image at random, so consecutive boots rarely have the same totals.
 MOST_BOOTS = 8
 NEWEST = pytest.param("newest", marks=pytest.mark.source_build)
 # memqos knows Memory QoS from 1.34 on.
@@ -29,7 +28,7 @@ with_qos = pytest.mark.parametrize("kubelet", [NEWEST, "1.34.3"], indirect=True,
 
 @pytest.fixture(scope="module", params=[NEWEST, "1.34.3", "1.31.4"])
 def kubelet(request: pytest.FixtureRequest) -> bytes:
-    """Return the program."""
+    """Return the kubelet binary."""
     if request.param != "newest":
         return conda_program("kubelet", f"kubernetes-node={request.param}").read_bytes()
     program = kubelet_program()
@@ -74,8 +73,7 @@ def containers(answer: dict[str, Any]) -> dict[str, str]:
 
 
 @with_qos
-def test_the_plan_is_what_kubelet_wrote(first: dict[str, Any]) -> None:
-    """Every memory file of every cgroup, to the byte; no other has a value of its own."""
+def test_plan_matches_every_value_that_kubelet_wrote(first: dict[str, Any]) -> None:
     ids = containers(first)
     assert len(ids) == 4
     planned = {}
@@ -90,8 +88,7 @@ def test_the_plan_is_what_kubelet_wrote(first: dict[str, Any]) -> None:
 
 
 @with_qos
-def test_the_audit_finds_no_difference(first: dict[str, Any]) -> None:
-    """What it says is about the design alone: nothing differs from the plan, nothing is stale."""
+def test_audit_finds_no_mismatch_or_stale_value(first: dict[str, Any]) -> None:
     codes = {finding["code"] for finding in first["audit"]["findings"]}
     assert codes <= {"low-not-floor", "protection-leak", "min-equals-max"}
 
@@ -110,7 +107,7 @@ def test_healthy_node_has_no_errors(first: dict[str, Any]) -> None:
 
 
 def stale(document: dict[str, Any]) -> set[tuple[str, str]]:
-    """Return cgroup and file of what an audit says will stay."""
+    """Return the cgroup and file of each stale value in an audit."""
     return {
         (finding["path"].strip("/"), finding["file"])
         for finding in document["findings"]
@@ -119,8 +116,7 @@ def stale(document: dict[str, Any]) -> set[tuple[str, str]]:
 
 
 @with_qos
-def test_what_a_rollback_leaves(first: dict[str, Any]) -> None:
-    """With the gate off, just those values are left that the audit named beforehand."""
+def test_rollback_leaves_only_predicted_values(first: dict[str, Any]) -> None:
     left = {
         (folder, name)
         for folder, files in first["off_tree"].items()
@@ -133,8 +129,7 @@ def test_what_a_rollback_leaves(first: dict[str, Any]) -> None:
     )
 
 
-def test_kubelet_refuses_as_memqos_said(later: dict[str, Any]) -> None:
-    """The same node's totals are in kubelet's log."""
+def test_kubelet_rejects_checkpoint_with_predicted_totals(later: dict[str, Any]) -> None:
     before = later["before"]
     assert (before["verdict"], before["reason"]) == ("rejected", "total_differs")
     assert later["refused"]["code"] == 1
@@ -146,8 +141,9 @@ def test_kubelet_refuses_as_memqos_said(later: dict[str, Any]) -> None:
     assert "the expected machine state is different from the real one" in later["refused"]["log"]
 
 
-def test_kubelet_starts_after_the_rebaseline(first: dict[str, Any], later: dict[str, Any]) -> None:
-    """It runs its pods, and the Guaranteed one has the memory that it had."""
+def test_kubelet_keeps_assignments_after_rebaseline(
+    first: dict[str, Any], later: dict[str, Any]
+) -> None:
     assert later["rebaselined"]["written"]
     entries = json.loads(later["after"])["entries"]
     assert entries == json.loads(first["checkpoint"])["entries"]

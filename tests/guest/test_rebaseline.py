@@ -1,4 +1,4 @@
-"""The problem and its repair on a real kernel: a reboot moves the image to another NUMA node."""
+"""Reproduce and repair drift on a real kernel whose image moves to another NUMA node."""
 
 import json
 import sys
@@ -18,13 +18,13 @@ SCRIPT = Path(__file__).parent / "scripts" / "memory_manager.py"
 # on one node come once in 4000.
 MOST_BOOTS = 13
 
-# What no forecast knows.
+# Variation between boots that a forecast cannot predict.
 PAGES = 64 * 1024
 
 
 @frozen
 class Reboot:
-    """Two boots of one machine, with the image on different nodes: what the script answered."""
+    """Results from two boots with the kernel image on different NUMA nodes."""
 
     first: dict[str, Any]
     later: dict[str, Any]
@@ -44,7 +44,7 @@ def reboot(guest: Guest) -> Reboot:
         files["node"] = home.encode()
         later = boot(guest, "drift", files)
         if later["image"]["node"] not in ("", home):
-            tell(first, later, boots)
+            print_measurements(first, later, boots)
             return Reboot(first, later)
     pytest.fail(f"the kernel image stayed on one NUMA node for {MOST_BOOTS} boots")
 
@@ -57,8 +57,8 @@ def boot(guest: Guest, command: str, files: dict[str, bytes]) -> dict[str, Any]:
     return answer
 
 
-def tell(first: dict[str, Any], later: dict[str, Any], boots: int) -> None:
-    """Print the figures, which pytest shows with -s."""
+def print_measurements(first: dict[str, Any], later: dict[str, Any], boots: int) -> None:
+    """Print the measurements, which pytest shows with -s."""
     for name, answer in (("recorded", first), (f"boot {boots}", later)):
         image = answer["image"]
         totals = ", ".join(f"node {node} {size}" for node, size in answer["totals"].items())
@@ -77,61 +77,54 @@ def tell(first: dict[str, Any], later: dict[str, Any], boots: int) -> None:
 def document(answer: dict[str, Any], code: int) -> dict[str, Any]:
     """Return the document of a command that exited with `code`."""
     assert answer["code"] == code, answer["stderr"]
-    found: dict[str, Any] = answer["document"]
-    validator(found["kind"]).validate(found)
-    return found
+    report: dict[str, Any] = answer["document"]
+    validator(report["kind"]).validate(report)
+    return report
 
 
 def moved(reboot: Reboot) -> dict[str, int]:
-    """Work out each node's drift from /sys alone."""
+    """Calculate each NUMA node's drift from /sys."""
     before, now = reboot.first["totals"], reboot.later["totals"]
     return {node: now[node] - before[node] for node in before}
 
 
-def test_same_boot_is_exact(reboot: Reboot) -> None:
-    """On the boot that recorded it, the checkpoint passes exact comparison."""
+def test_checkpoint_matches_exactly_before_reboot(reboot: Reboot) -> None:
     assert document(reboot.first["exact"], 0)["verdict"] == "exact"
 
 
-def test_the_image_took_its_memory_along(reboot: Reboot) -> None:
-    """One node gained about the image's size and the other lost it."""
+def test_drift_is_about_the_kernel_image_size(reboot: Reboot) -> None:
     image = document(reboot.later["exact"], 1)["kernelImageBytes"]
     gained, lost = reboot.first["image"]["node"], reboot.later["image"]["node"]
     assert image / 2 < moved(reboot)[gained] < image * 2
     assert image / 2 < -moved(reboot)[lost] < image * 2
 
 
-def test_exact_comparison_rejects(reboot: Reboot) -> None:
-    """As kubelet is configured, it does not start: the totals differ."""
-    found = document(reboot.later["exact"], 1)
-    assert (found["verdict"], found["reason"]) == ("rejected", "total_differs")
-    assert found["checkpoint"]["format"] == "v3"
-    assert found["driftPerNode"] == moved(reboot)
+def test_exact_comparison_rejects_drift(reboot: Reboot) -> None:
+    report = document(reboot.later["exact"], 1)
+    assert (report["verdict"], report["reason"]) == ("rejected", "total_differs")
+    assert report["checkpoint"]["format"] == "v3"
+    assert report["driftPerNode"] == moved(reboot)
 
 
-def test_auto_tolerates(reboot: Reboot) -> None:
-    """With the tolerance of the image's size and 64 MiB it starts."""
-    found = document(reboot.later["tolerant"], 0)
-    assert found["verdict"] == "tolerated"
-    assert found["toleranceBytes"] == found["kernelImageBytes"] + (64 << 20)
-    assert max(map(abs, moved(reboot).values())) <= found["toleranceBytes"]
+def test_auto_tolerance_accepts_drift(reboot: Reboot) -> None:
+    report = document(reboot.later["tolerant"], 0)
+    assert report["verdict"] == "tolerated"
+    assert report["toleranceBytes"] == report["kernelImageBytes"] + (64 << 20)
+    assert max(map(abs, moved(reboot).values())) <= report["toleranceBytes"]
 
 
-def test_shows_first(reboot: Reboot) -> None:
-    """Without --write it says what would change; the next test's file is still the old one."""
-    found = document(reboot.later["shown"], 0)
-    assert (found["verdict"], found["written"]) == ("tolerated", False)
+def test_dry_run_reports_changes_without_writing(reboot: Reboot) -> None:
+    report = document(reboot.later["shown"], 0)
+    assert (report["verdict"], report["written"]) == ("tolerated", False)
 
 
-def test_refuses_beside_a_kubelet(reboot: Reboot) -> None:
-    """While a process named kubelet runs, nothing is written."""
+def test_write_is_rejected_while_kubelet_runs(reboot: Reboot) -> None:
     answer = reboot.later["refused"]
     assert document(answer, 1)["written"] is False
     assert answer["checkpoint"] == reboot.first["checkpoint"]
 
 
-def test_rebaselines(reboot: Reboot) -> None:
-    """Without one, the file gets this boot's totals and keeps its assignments."""
+def test_rebaseline_updates_totals_and_keeps_assignments(reboot: Reboot) -> None:
     assert document(reboot.later["rebaselined"], 0)["written"] is True
     before, now = (json.loads(boot["checkpoint"]) for boot in (reboot.first, reboot.later))
     assert now["entries"] == before["entries"] != {}
@@ -142,20 +135,18 @@ def test_rebaselines(reboot: Reboot) -> None:
     assert json.loads(now["data"])["machineState"] == now["machineState"]
 
 
-def test_then_exact_comparison_accepts(reboot: Reboot) -> None:
-    """A kubelet without any tolerance starts with the re-baselined file."""
-    found = document(reboot.later["after"], 0)
-    assert (found["verdict"], found["checkpoint"]["format"]) == ("exact", "v3")
+def test_exact_comparison_accepts_rebaselined_checkpoint(reboot: Reboot) -> None:
+    report = document(reboot.later["after"], 0)
+    assert (report["verdict"], report["checkpoint"]["format"]) == ("exact", "v3")
 
 
-def landing(answer: dict[str, Any], node: str) -> dict[str, Any]:
-    """Return what was forecast for the image on a node."""
-    (found,) = document(answer["forecast"], 1)["nodes"]
-    return next(item for item in found["landings"] if str(item["numaNode"]) == node)
+def placement(answer: dict[str, Any], node: str) -> dict[str, Any]:
+    """Return the forecast for one placement of the kernel image."""
+    (report,) = document(answer["forecast"], 1)["nodes"]
+    return next(item for item in report["landings"] if str(item["numaNode"]) == node)
 
 
-def test_the_record_has_the_place_of_the_image(reboot: Reboot) -> None:
-    """/proc/zoneinfo tells the same as the memory blocks of /sys."""
+def test_recorded_image_node_matches_sysfs(reboot: Reboot) -> None:
     boots = [json.loads(line) for line in reboot.later["boots"].splitlines()]
     assert [str(boot["kernelImageNode"]) for boot in boots] == [
         reboot.first["image"]["node"],
@@ -164,19 +155,17 @@ def test_the_record_has_the_place_of_the_image(reboot: Reboot) -> None:
     assert boots[1]["memoryBytes"] == reboot.later["totals"]
 
 
-def test_the_forecast_comes_true(reboot: Reboot) -> None:
-    """The first boot bounds what the second one has, and says that kubelet stays down."""
-    found = landing(reboot.first, reboot.later["image"]["node"])
-    assert found["outcome"] == "stays-down"
-    for node in found["memory"]:
+def test_forecast_bounds_next_boot_and_predicts_failure(reboot: Reboot) -> None:
+    report = placement(reboot.first, reboot.later["image"]["node"])
+    assert report["outcome"] == "stays-down"
+    for node in report["memory"]:
         now = reboot.later["totals"][str(node["numaNode"])]
         assert node["lowestBytes"] - PAGES <= now <= node["highestBytes"] + PAGES
 
 
-def test_a_second_boot_makes_it_exact(reboot: Reboot) -> None:
-    """Back where it was, the image leaves what it left then, but for a few pages."""
-    found = landing(reboot.later, reboot.first["image"]["node"])
-    for node in found["memory"]:
+def test_forecast_is_within_pages_after_two_boots(reboot: Reboot) -> None:
+    report = placement(reboot.later, reboot.first["image"]["node"])
+    for node in report["memory"]:
         before = reboot.first["totals"][str(node["numaNode"])]
         assert node["lowestBytes"] == node["highestBytes"]
         assert abs(node["lowestBytes"] - before) <= PAGES

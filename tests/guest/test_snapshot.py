@@ -1,4 +1,4 @@
-"""A snapshot of a real node stands for the node."""
+"""Compare a real node with its snapshot."""
 
 import json
 from pathlib import Path
@@ -10,8 +10,7 @@ from tests.support.program import memqos
 SCRIPT = Path(__file__).parent / "scripts" / "memory_manager.py"
 
 
-def test_same_answer_outside(guest: Guest, tmp_path: Path) -> None:
-    """What validate-checkpoint says on the node, it says of the node's snapshot elsewhere."""
+def test_snapshot_has_same_verdict_as_node(guest: Guest, tmp_path: Path) -> None:
     result = guest.run(SCRIPT, "snapshot")
     assert result.status == 0, result.stderr
     answer = json.loads(result.files["answer"])

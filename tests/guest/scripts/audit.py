@@ -1,4 +1,4 @@
-"""Runs in the guest: trees made from plans, damaged; and page cache under pressure.
+"""Guest script: audit modified cgroup trees, and measure page cache under pressure.
 
 The answer is JSON in the file `answer`, an object for each scenario.
 """
@@ -30,7 +30,7 @@ MGLRU = Path("/sys/kernel/mm/lru_gen/enabled")
 
 
 def holds(file: Path, size: int) -> bool:
-    """Tell whether a file says at least so much."""
+    """Return whether the value in a file has reached a minimum."""
     return int(file.read_text()) >= size
 
 
@@ -45,23 +45,23 @@ def memqos(*arguments: str) -> Any:
 
 
 def audit(*arguments: str) -> list[list[str | None]]:
-    """Audit; return code, path and file of each finding."""
-    found = memqos("audit-cgroups", *arguments)["findings"]
-    return sorted(([item["code"], item["path"], item["file"]] for item in found), key=str)
+    """Run an audit and return the code, path and file of each finding."""
+    findings = memqos("audit-cgroups", *arguments)["findings"]
+    return sorted(([item["code"], item["path"], item["file"]] for item in findings), key=str)
 
 
 def ids() -> dict[str, str]:
     """Return each container's id by its role."""
-    found = {}
+    ids_by_role = {}
     for pod in json.loads((IN / "pods.json").read_text())["items"]:
         for status in pod["status"]["containerStatuses"]:
             name = f"Pod/default/{pod['metadata']['name']}/{status['name']}"
-            found[f"container:{name}"] = status["containerID"].rpartition("/")[2]
-    return found
+            ids_by_role[f"container:{name}"] = status["containerID"].rpartition("/")[2]
+    return ids_by_role
 
 
 def plan(driver: str) -> dict[str, str]:
-    """Write what the plan says, as kubelet and containerd would; return paths by role."""
+    """Apply a plan as kubelet and containerd would, and return the cgroup paths by role."""
     total = next(line.split()[1] for line in Path("/proc/meminfo").read_text().splitlines())
     document = memqos(
         "plan-cgroups", "-f", str(IN / "pods.json"), "--kubelet-config", str(IN / "on.json"),
@@ -93,7 +93,7 @@ def plan(driver: str) -> dict[str, str]:
 
 
 def tree(driver: str) -> dict[str, Any]:
-    """Audit a tree as planned, then with one damage at a time."""
+    """Audit the planned tree, then again with one wrong value at a time."""
     paths = plan(driver)
     options = ("-f", str(IN / "pods.json"), "--kubelet-config", str(IN / "on.json"))
     answer: dict[str, Any] = {"paths": paths, "clean": audit(*options), "damage": {}}
@@ -130,12 +130,12 @@ def file_cache(path: str) -> int:
 
 
 def is_cached(path: str, size: int) -> bool:
-    """Tell whether a cgroup holds so much page cache."""
+    """Return whether a cgroup's page cache has reached a minimum size."""
     return file_cache(path) >= size
 
 
 def pressure(ancestors: bool) -> dict[str, Any]:
-    """Fill page cache in four cgroups, start a hog, and see what is kept."""
+    """Fill the page cache of four cgroups and measure how much survives memory pressure."""
     leaves = {
         "g1": "kubepods/podg/g",
         "b1": "kubepods/burstable/podb/b",
@@ -187,7 +187,6 @@ def pressure(ancestors: bool) -> dict[str, Any]:
 
 
 def main() -> None:
-    """Go through the scenarios."""
     if MGLRU.exists():
         MGLRU.write_text("0")
     answer: dict[str, Any] = {"release": os.uname().release}

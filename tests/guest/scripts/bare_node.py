@@ -1,7 +1,6 @@
-"""Runs in the guest: a node without pip or memqos, whose kubelet refuses its checkpoint.
+"""Guest script: repair a rejected checkpoint on a node without pip or memqos.
 
-Nothing but the files in /job/in is at hand: memqos.pyz, collect.sh and, where it was built, the
-binary.
+Only the files in /job/in are available: memqos.pyz, collect.sh and, if built, the binary.
 """
 
 import json
@@ -17,14 +16,14 @@ GIVEN = Path("/job/in")
 
 
 def run(*command: str | Path, **options: Any) -> dict[str, Any]:
-    """Run a program and return what it answered."""
+    """Run a program and return its exit code and output."""
     done = subprocess.run(command, check=False, capture_output=True, text=True, **options)
     return {"code": done.returncode, "out": done.stdout, "err": done.stderr}
 
 
-def hide(path: str, *, folder: bool = False) -> None:
-    """Take a file or folder away."""
-    command = ["-t", "tmpfs", "none"] if folder else ["--bind", "/dev/null"]
+def hide(path: str, *, is_directory: bool = False) -> None:
+    """Hide a file or directory behind a mount."""
+    command = ["-t", "tmpfs", "none"] if is_directory else ["--bind", "/dev/null"]
     subprocess.run(["mount", *command, path], check=True)
 
 
@@ -48,10 +47,10 @@ def collect() -> dict[str, Any]:
 
 
 def main() -> None:
-    """Answer with JSON in the file `answer`."""
+    """Write the results as JSON to the file `answer`."""
     (KUBELET / "config.yaml").write_text(CONFIG)
     CHECKPOINT.write_text(checkpoint(DATABASE, gained_bytes=40 * MIB))
-    hide("/job/site", folder=True)
+    hide("/job/site", is_directory=True)
     hide("/usr/local/bin/memqos")
     answer = {name: run("python3", "-c", f"import {name}") for name in ("memqos", "pip")}
     answer["collected"] = collect()

@@ -1,8 +1,7 @@
-"""Runs in the guest: the same hog again and again, each time with another watcher.
+"""Guest script: run the same memory hog under each OOM watcher.
 
-Usage: compare.py REST LONGEST ATTEMPTS NAME… where REST is how many seconds each watcher is
-measured before the hog starts, and LONGEST how many it has to act, at each attempt. The answer is
-JSON in the file `answer`, an object for each watcher.
+Usage: compare.py IDLE_SECONDS TIMEOUT_SECONDS ATTEMPTS NAME...
+Writes one JSON object per watcher to the file `answer`.
 """
 
 import json
@@ -39,7 +38,7 @@ OOMD_SOCKET = Path("/run/systemd/io.system.ManagedOOM")
 
 
 def start(*command: str) -> subprocess.Popen[bytes]:
-    """Start a watcher as the machine's own service manager would protect it."""
+    """Start a watcher with the protection that its service unit would give it."""
     with Path(f"{Path(command[0]).name}.err").open("wb") as output:
         process = subprocess.Popen(command, stdout=output, stderr=output)
     Path(f"/proc/{process.pid}/oom_score_adj").write_text("-900")
@@ -92,10 +91,9 @@ WATCHERS: Mapping[str, Callable[[], subprocess.Popen[bytes]]] = {
 
 
 def measure(name: str, rest: int, longest: int, attempts: int) -> dict[str, Any]:
-    """Starve the node beside a watcher, until it has memory again.
+    """Exhaust the node's memory and measure how the watcher responds.
 
-    memqos' default trigger needs a stall and an average of stalls at the same time, which not each
-    hog brings about: so there are several attempts.
+    The default trigger needs a current and an average stall in one sample, so this retries.
     """
     for index, path in enumerate((*NODE.others, NODE.init)):
         run(path, "sleep", f"100{index}")
@@ -152,7 +150,6 @@ def measure(name: str, rest: int, longest: int, attempts: int) -> dict[str, Any]
 
 
 def main(rest: str, longest: str, attempts: str, *names: str) -> None:
-    """Measure some watchers."""
     furnish()
     answer: dict[str, Any] = {}
     for name in names:

@@ -1,4 +1,4 @@
-"""Runs in the guest: kills cgroups while others interfere at each step.
+"""Guest script: kill cgroups while injecting a race at each system call.
 
 The answer is JSON in the file `answer`, an object for each scenario.
 """
@@ -37,11 +37,11 @@ from tests.guest.scripts.node import (
 # linux/fs.h and linux/sched.h
 FIFREEZE, FITHAW = 0xC0045877, 0xC0045878
 CLONE_NEWPID = 0x20000000
-# What a pod holds that cannot end.
+# Memory held by the process in uninterruptible sleep.
 HELD_MIB = 96
 HOLD = f"held = b'1' * ({HELD_MIB} << 20); open('/scratch/held', 'wb')"
 VICTIM = "test/victim"
-# All that a kill does, by the names of Python's functions.
+# The Python functions through which a kill makes system calls.
 SYSTEM_CALLS = {
     "open",
     "fstat",
@@ -56,7 +56,7 @@ SYSTEM_CALLS = {
 
 
 class Process:
-    """A child that sleeps in a cgroup, under a name of its own."""
+    """A named child process that sleeps in a cgroup."""
 
     def __init__(self, name: str, path: str) -> None:
         self.name = name
@@ -73,11 +73,11 @@ class Process:
         (make(path) / "cgroup.procs").write_text(str(self.pid))
 
     def lives(self) -> bool:
-        """Report whether it has not ended."""
+        """Return whether the process is running."""
         return os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None
 
     def end(self) -> None:
-        """Kill it, and free its pid."""
+        """Kill and reap the process."""
         os.kill(self.pid, signal.SIGKILL)
         os.waitpid(self.pid, 0)
 
@@ -87,10 +87,10 @@ Act = Callable[[Process, Process], list[Process]]
 
 
 class Interference:
-    """Does something right before a system call of a block, counted from 0.
+    """Context manager that runs an action before the nth system call, counted from 0.
 
     Attributes:
-        happened: whether the block came so far.
+        happened: whether that system call was reached.
     """
 
     def __init__(self, step: int, act: Callable[[], None]) -> None:
@@ -98,12 +98,10 @@ class Interference:
         self.happened = False
 
     def __enter__(self) -> Self:
-        """Begin to count."""
         sys.setprofile(self._see)
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Stop."""
         sys.setprofile(None)
 
     def _see(self, _frame: FrameType, event: str, function: Any) -> None:
@@ -148,13 +146,9 @@ def kill_chosen(path: str, inode: int, seconds: float = 60) -> dict[str, Any]:
 
 
 def interfere(act: Act, seconds: float = 60) -> list[dict[str, Any]]:
-    """Kill a cgroup again and again, and interfere one system call later each time.
+    """Kill a cgroup repeatedly, injecting `act` one system call later each time.
 
-    The last kill is one that nobody interfered with.
-
-    Args:
-        act: interferes.
-        seconds: how long a kill waits for the end of its victims.
+    The last kill is undisturbed. Each kill waits up to `seconds` for its victims to exit.
     """
     answer: list[dict[str, Any]] = []
     while not answer or answer[-1]["disturbed"]:
@@ -177,7 +171,7 @@ def kill_disturbed(act: Act, step: int, seconds: float) -> dict[str, Any]:
 
 
 def replaced() -> list[dict[str, Any]]:
-    """Remove the cgroup, and make it again with another process in it."""
+    """Recreate the cgroup with a different process in it."""
 
     def act(one: Process, two: Process) -> list[Process]:
         for process in (one, two):
@@ -190,7 +184,7 @@ def replaced() -> list[dict[str, Any]]:
 
 
 def reused() -> list[dict[str, Any]]:
-    """End one process, and give its pid to a process elsewhere."""
+    """Terminate one process and reuse its PID in a different cgroup."""
 
     def act(one: Process, _two: Process) -> list[Process]:
         one.end()
@@ -218,7 +212,7 @@ def moved() -> list[dict[str, Any]]:
 
 
 def forking() -> dict[str, Any]:
-    """Kill one that forks all the time."""
+    """Kill a cgroup whose process forks continuously."""
     run(VICTIM, "bash", "-c", "while :; do sleep 1000 & done")
     wait_for(lambda: len(commands(VICTIM)) > 20)
     answer = kill_chosen(VICTIM, choose(VICTIM))
@@ -228,7 +222,7 @@ def forking() -> dict[str, Any]:
 
 
 def many() -> dict[str, Any]:
-    """Kill more processes than we may open files."""
+    """Kill more processes than the file descriptor limit."""
     run(VICTIM, "bash", "-c", "for i in {1..150}; do sleep 1000 & done; wait")
     wait_for(lambda: commands(VICTIM).count("sleep 1000") == 150)
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -242,7 +236,7 @@ def many() -> dict[str, Any]:
 
 
 def reaped() -> dict[str, Any]:
-    """Kill the leader of a process group that lives on elsewhere, and reap it at once."""
+    """Kill and reap the leader of a process group that has members in other cgroups."""
     leader, member = Process("one", VICTIM), Process("innocent", "test/other")
     for process in (leader, member):
         os.setpgid(process.pid, leader.pid)
@@ -262,7 +256,7 @@ def reaped() -> dict[str, Any]:
 
 
 def unreached() -> dict[str, Any]:
-    """Kill where the write does not reach the kernel."""
+    """Kill a cgroup when the write to cgroup.kill has no effect."""
     process = Process("one", VICTIM)
     over = str(MOUNT / VICTIM / "cgroup.kill")
     subprocess.run(["mount", "--bind", os.devnull, over], check=True)
@@ -275,12 +269,12 @@ def unreached() -> dict[str, Any]:
 
 
 def unending() -> dict[str, Any]:
-    """Kill one that waits for a frozen disk, where no signal reaches it."""
+    """Kill a process in uninterruptible sleep on a frozen file system."""
     processes, usage = MOUNT / VICTIM / "cgroup.procs", MOUNT / VICTIM / "memory.current"
     scratch = os.open("/scratch", os.O_RDONLY)
 
     def waits() -> bool:
-        """Tell whether it waits in the kernel, and cannot be woken."""
+        """Return whether the process is in uninterruptible sleep."""
         pid = int(processes.read_text())
         return Path(f"/proc/{pid}/stat").read_text().split()[2] == "D"
 
@@ -310,7 +304,7 @@ def unending() -> dict[str, Any]:
 
 
 def ourselves() -> dict[str, Any]:
-    """Kill a cgroup in which we run."""
+    """Try to kill the cgroup that contains this process."""
     own = f"{VICTIM}/inner"
     (make(own) / "cgroup.procs").write_text(str(os.getpid()))
     answer = kill_chosen(VICTIM, choose(VICTIM))
@@ -325,7 +319,7 @@ def ourselves() -> dict[str, Any]:
 
 
 def threaded() -> dict[str, Any]:
-    """Kill a cgroup with a threaded one in it, which does not list its processes."""
+    """Kill a cgroup with a threaded child, which does not list its processes."""
     process = Process("one", VICTIM)
     inner = MOUNT / VICTIM / "inner"
     inner.mkdir()
@@ -354,7 +348,7 @@ def strangers() -> dict[str, Any]:
 
 
 def obstacles() -> dict[str, Any]:
-    """Look for what keeps us from killing."""
+    """Run the preflight checks for killing."""
     make("test")
     answer = {"none": kill.find_kill_obstacle(str(MOUNT))}
     Path("mount").mkdir()
@@ -386,7 +380,6 @@ SCENARIOS: Mapping[str, Callable[[], Any]] = {
 
 
 def main() -> None:
-    """Go through the scenarios."""
     answer: dict[str, Any] = {}
     for name, scenario in SCENARIOS.items():
         start = time.monotonic()

@@ -1,4 +1,4 @@
-"""What the scripts in the guest share: kubelet's checkpoint, made from the node's own /sys."""
+"""Build a kubelet checkpoint from the guest's /sys."""
 
 from pathlib import Path
 
@@ -35,7 +35,7 @@ DATABASE: ContainerAssignments = {
 
 
 def checkpoint(entries: ContainerAssignments, *, gained_bytes: int = 0) -> str:
-    """Return what kubelet writes on this boot, or wrote before each node gained so much memory."""
+    """Return the checkpoint from before each NUMA node gained `gained_bytes`."""
     machine, _ = read_machine(Host("/"))
     nodes = tuple(
         evolve(node, memory_bytes=node.memory_bytes - gained_bytes) for node in machine.nodes

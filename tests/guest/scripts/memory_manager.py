@@ -35,9 +35,9 @@ def memqos(*arguments: str) -> dict[str, Any]:
 
 
 def facts() -> dict[str, Any]:
-    """Read by hand, not with the library: each node's memory, and the image's place.
+    """Read NUMA memory and the kernel image location without using memqos.
 
-    Its node is empty where it lies across the border between two.
+    The image's NUMA node is empty if the image spans two nodes.
     """
     nodes = Path("/sys/devices/system/node")
     totals = {
@@ -58,7 +58,7 @@ def facts() -> dict[str, Any]:
 
 
 def recorded() -> dict[str, Any]:
-    """Record this boot beside the earlier ones, and forecast the next."""
+    """Append this boot to the record and forecast the next one."""
     given = Path("/job/in/boots")
     BOOTS.parent.mkdir(parents=True, exist_ok=True)
     BOOTS.write_text(given.read_text() if given.exists() else "")
@@ -67,7 +67,7 @@ def recorded() -> dict[str, Any]:
 
 
 def refused_beside_kubelet() -> dict[str, Any]:
-    """Try to write while a process of kubelet's name runs."""
+    """Try to write the checkpoint while a kubelet process runs."""
     program = shutil.copy("/usr/bin/sleep", "/run/kubelet")
     with subprocess.Popen([program, "600"]) as process:
         answer = memqos("rebaseline-checkpoint", "--drift-tolerance", "auto", "--write")
@@ -76,7 +76,7 @@ def refused_beside_kubelet() -> dict[str, Any]:
 
 
 def main(command: str) -> None:
-    """Answer with JSON in the file `answer`."""
+    """Write the results as JSON to the file `answer`."""
     given = Path("/job/in/checkpoint")
     answer = facts()
     (KUBELET / "config.yaml").write_text(CONFIG)

@@ -1,4 +1,4 @@
-"""What the scripts in the guest share: a node's cgroups, services, and a pod that starves it."""
+"""Helpers for guest scripts: cgroups, services, and a pod that exhausts memory."""
 
 import os
 import re
@@ -14,9 +14,8 @@ MOUNT = Path("/sys/fs/cgroup")
 MEMTOOL = "/usr/bin/python3 -ISu /usr/local/bin/memtool"
 MIB = 1 << 20
 SERVICE_MIB = 24
-# So much page cache is left, in the end, to services that touch 96 MiB all the time. To come there
-# slowly matters: once nearly all of it is gone, the kernel takes what is read again and again for
-# what is read once, and nobody counts as waiting for memory.
+# Page cache left for services with a 96 MiB working set. It must shrink slowly: with almost none
+# left, the kernel stops detecting refaults and reports no memory pressure.
 LEFT_MIB = 16
 SLOW_MIB = 96
 LONGEST = 60
@@ -35,7 +34,7 @@ BESTEFFORT = "kubepods.slice/kubepods-besteffort.slice/kubepods-besteffort-pod"
 
 
 class Node(NamedTuple):
-    """Where things are on a node."""
+    """The cgroup paths of a node."""
 
     services: tuple[str, ...]
     init: str
@@ -76,7 +75,7 @@ NODES: Mapping[str, Node] = {
 
 
 def wait_for(condition: Callable[[], object], seconds: float = LONGEST) -> bool:
-    """Wait until it holds; whether it did in time."""
+    """Wait for a condition and return whether it was met before the timeout."""
     end = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > end:
@@ -87,7 +86,7 @@ def wait_for(condition: Callable[[], object], seconds: float = LONGEST) -> bool:
 
 
 def wait_for_use(path: str, mebibytes: int) -> bool:
-    """Wait until a cgroup uses that much; whether it did in time."""
+    """Wait for a cgroup to reach a memory usage, and return whether it did."""
     file = MOUNT / path / "memory.current"
     return wait_for(lambda: int(file.read_text()) > mebibytes * MIB)
 
@@ -117,30 +116,30 @@ def run(path: str, *command: str, adj: int = POD_ADJ, log: str = os.devnull) -> 
 
 def commands(path: str) -> list[str]:
     """List the command lines of the processes in a cgroup and all below it."""
-    found = []
+    command_lines = []
     for file in sorted((MOUNT / path).rglob("cgroup.procs")):
         for pid in file.read_text().split():
             try:
                 data = Path(f"/proc/{pid}/cmdline").read_bytes()
             except OSError:
                 continue
-            found.append(data.rstrip(b"\0").replace(b"\0", b" ").decode())
-    return sorted(found)
+            command_lines.append(data.rstrip(b"\0").replace(b"\0", b" ").decode())
+    return sorted(command_lines)
 
 
 def populated(*paths: str) -> dict[str, bool]:
-    """Tell which cgroups have processes."""
+    """Return whether each cgroup has processes."""
     return {path: "populated 1" in (MOUNT / path / "cgroup.events").read_text() for path in paths}
 
 
 def number(path: str, name: str) -> int:
-    """Read a number at a name within a file."""
+    """Read the value of a key from a statistics file."""
     words = Path(path).read_text().split()
     return int(words[words.index(name) + 1])
 
 
 def cpu_ms(pid: int | str) -> float:
-    """Return the CPU time that a process has had, to the nanosecond: ticks are too coarse."""
+    """Return the CPU time of a process in milliseconds, with nanosecond resolution."""
     return int(Path(f"/proc/{pid}/schedstat").read_text().split()[0]) / 1e6
 
 
@@ -150,7 +149,7 @@ def available_mib() -> int:
 
 
 def free_mib() -> int:
-    """Return what can be had before page cache must be read again all the time."""
+    """Return the MiB that can be allocated before the page cache starts thrashing."""
     names = ("MemFree:", "Cached:", "Buffers:")
     kib = sum(number("/proc/meminfo", name) for name in names)
     zones = Path("/proc/zoneinfo").read_text()
@@ -182,9 +181,9 @@ def log_of(path: str) -> Path:
 
 
 def serve(services: tuple[str, ...]) -> None:
-    """Start services that touch a file each, again and again, once that is in memory.
+    """Start services that each read a cached file in a loop.
 
-    It is mapped as their code would be, which the kernel holds on to before other page cache.
+    The file is mapped executable, so the kernel reclaims it after other page cache.
     """
     for number_, path in enumerate(services):
         # Pages that are cached would stay charged to the cgroup that read them first.
@@ -209,13 +208,13 @@ def starve(path: str) -> None:
 
 
 def end(hog: str) -> None:
-    """End a hog that nobody has killed."""
+    """Kill the memory hog if it is still running."""
     (MOUNT / hog / "cgroup.kill").write_text("1")
     wait_for_end(hog)
 
 
 def furnish() -> None:
-    """Make what the services read, and have the kernel reclaim as it did before 6.1."""
+    """Create the services' files and disable the multi-generational LRU."""
     # The multi-generational LRU stalls services less, and at other times on each run.
     Path("/sys/kernel/mm/lru_gen/enabled").write_text("n")
     for service in range(4):

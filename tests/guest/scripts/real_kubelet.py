@@ -76,7 +76,7 @@ PODS: dict[str, list[dict[str, Any]]] = {
 
 
 def wait_for(what: str, condition: Callable[[], object]) -> None:
-    """Wait until it holds."""
+    """Wait until a condition is met."""
     end = time.monotonic() + PATIENCE
     while not condition():
         if time.monotonic() > end:
@@ -149,7 +149,7 @@ def write_pods() -> None:
 
 
 class Kubelet:
-    """A kubelet that runs."""
+    """A running kubelet process."""
 
     def __init__(self, name: str, **changes: Any) -> None:
         config = {**CONFIG, **changes}
@@ -162,16 +162,16 @@ class Kubelet:
             self.process = subprocess.Popen(words, stdout=log, stderr=log)
 
     def pods(self) -> dict[str, Any]:
-        """Return its pods, with their states."""
+        """Return kubelet's pods with their statuses."""
         try:
             with urllib.request.urlopen("http://127.0.0.1:10255/pods", timeout=20) as answer:
-                found: dict[str, Any] = json.loads(answer.read())
+                pod_list: dict[str, Any] = json.loads(answer.read())
         except OSError:
-            found = {"items": []}
-        return found
+            pod_list = {"items": []}
+        return pod_list
 
     def runs(self) -> bool:
-        """Tell whether every container runs; fail if kubelet has ended."""
+        """Return whether every container is running. Fail if kubelet has exited."""
         if self.process.poll() is not None:
             raise SystemExit(f"kubelet ended: {self.log.read_text()[-6000:]}")
         states = [
@@ -195,7 +195,7 @@ class Kubelet:
             wait_for("the QoS cgroups", lambda: requests in [file.read_text() for file in files])
 
     def stop(self) -> None:
-        """End it; its pods run on."""
+        """Stop kubelet and leave its pods running."""
         self.process.terminate()
         self.process.wait()
 
@@ -266,7 +266,7 @@ def first() -> dict[str, Any]:
 
 
 def later() -> dict[str, Any]:
-    """Validate, let kubelet refuse, re-baseline, and let it start."""
+    """Validate the checkpoint, then start kubelet before and after a re-baseline."""
     CHECKPOINT.write_text((IN / "checkpoint").read_text())
     (KUBELET / "config.yaml").write_text(json.dumps(CONFIG))
     answer: dict[str, Any] = {"before": memqos("validate-checkpoint")}
@@ -285,7 +285,6 @@ def later() -> dict[str, Any]:
 
 
 def main(command: str) -> None:
-    """Start what both need, and go on."""
     WORK.mkdir()
     start_containerd()
     write_pods()

@@ -1,7 +1,7 @@
-"""Runs in the guest: 250 pods that come and go, and watchers beside them.
+"""Guest script: run OOM watchers while pods are created and deleted.
 
-Usage: soak.py SECONDS PODS. In the first half nobody waits for memory, in the second one pod meets
-its memory.high again and again. The answer is JSON in the file `answer`.
+Usage: soak.py SECONDS PODS. The node is idle for the first half, and one pod is throttled in the
+second. Writes the results as JSON to the file `answer`.
 """
 
 import json
@@ -48,7 +48,7 @@ def end_pod(pod: Path) -> None:
 
 
 def start_memqos() -> subprocess.Popen[bytes]:
-    """Start watch-oom, and wait until it tells that it is ready, as it would tell systemd."""
+    """Start watch-oom and wait for its sd_notify readiness message."""
     address = str(Path("notify").absolute())
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as server:
         server.bind(address)
@@ -75,7 +75,6 @@ def start_nohang() -> subprocess.Popen[bytes]:
 
 
 def main(seconds: int, pods: int) -> None:
-    """Soak."""
     started = (start_pod(index) for index in range(10**9))
     alive = deque(next(started) for _ in range(pods))
     # A container that wants more than its memory.high.

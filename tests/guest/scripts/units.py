@@ -1,6 +1,6 @@
-"""Runs in the guest below a real systemd: the units, as they are shipped.
+"""Guest script: run the shipped units under a real systemd.
 
-They lie beside it. The answer is JSON in the file `answer`, an object for each of two services.
+Writes one JSON object per service to the file `answer`.
 """
 
 import json
@@ -55,7 +55,7 @@ reservedMemory:
 
 
 def systemctl(*words: str) -> str:
-    """Run systemctl; return what it says."""
+    """Run systemctl and return its output."""
     done = subprocess.run(
         ["systemctl", *words], check=False, capture_output=True, text=True, timeout=600
     )
@@ -63,14 +63,14 @@ def systemctl(*words: str) -> str:
 
 
 def state(name: str) -> dict[str, str]:
-    """Return what systemd knows of a unit."""
+    """Return the properties of a unit."""
     names = "ActiveState,SubState,Result,MainPID,NRestarts,ExecMainStatus"
     shown = systemctl("show", name, f"--property={names}")
     return dict(line.split("=", 1) for line in shown.splitlines())
 
 
 def put(name: str) -> Path:
-    """Install a unit or a drop-in, with the time that an emulated machine may need."""
+    """Install a unit or drop-in, with timeouts long enough for emulation."""
     target = UNITS / name
     target.parent.mkdir(exist_ok=True)
     text = (INPUTS / name).read_text()
@@ -93,19 +93,19 @@ def install(*dropins: str) -> None:
 
 
 def actions() -> list[dict[str, Any]]:
-    """Return what was done."""
+    """Return the entries of the action log."""
     return [json.loads(line) for line in ACTIONS.read_text().splitlines()]
 
 
 def metrics() -> str:
-    """Scrape."""
+    """Scrape the watcher's metrics."""
     with urllib.request.urlopen("http://127.0.0.1:9810/metrics", timeout=20) as answer:
         text: str = answer.read().decode()
     return text
 
 
 def process(pid: str) -> dict[str, Any]:
-    """Return how a process is protected and what it may do."""
+    """Return the memory protection and capabilities of a process."""
     status = f"/proc/{pid}/status"
     words = Path(status).read_text().split()
     return {
@@ -118,7 +118,7 @@ def process(pid: str) -> dict[str, Any]:
 
 
 def watch() -> dict[str, Any]:
-    """Start, watch, reload, let it kill, let it hang, stop."""
+    """Take the watcher through start, reload, a kill, a watchdog restart and stop."""
     CONFIG.write_text(THRESHOLD)
     install()
     answer: dict[str, Any] = {"start": systemctl("start", WATCH), "started": state(WATCH)}
@@ -157,13 +157,13 @@ def watch() -> dict[str, Any]:
 
 
 def start_kubelet() -> dict[str, Any]:
-    """Start what is called kubelet, on a checkpoint that it would refuse."""
+    """Start a stub kubelet.service with a drifted checkpoint."""
     CHECKPOINT.write_text(checkpoint(DATABASE, gained_bytes=DRIFT_MIB * MIB))
     TEXTFILE.unlink(missing_ok=True)
     before = CHECKPOINT.read_text()
-    said = systemctl("start", "kubelet.service")
+    output = systemctl("start", "kubelet.service")
     return {
-        "start": said,
+        "start": output,
         "kubelet": state("kubelet.service"),
         "before": before,
         "after": CHECKPOINT.read_text(),
@@ -200,13 +200,12 @@ def record() -> dict[str, Any]:
     """Record this boot, as the unit does it."""
     put(RECORD)
     systemctl("daemon-reload")
-    said = systemctl("start", RECORD)
+    output = systemctl("start", RECORD)
     text = BOOTS.read_text() if BOOTS.exists() else ""
-    return {"start": said, "state": state(RECORD), "boots": text}
+    return {"start": output, "state": state(RECORD), "boots": text}
 
 
 def main() -> None:
-    """Go through all."""
     answer = {"record": record(), "rebaseline": rebaseline(), "watch": watch()}
     Path("answer").write_text(json.dumps(answer))
 

@@ -1,4 +1,4 @@
-"""Runs in the guest: nodes that starve, in each layout, and watch-oom beside them.
+"""Guest script: run watch-oom under memory pressure in each cgroup layout.
 
 The answer is JSON in the file `answer`, an object for each scenario.
 """
@@ -41,11 +41,11 @@ from tests.guest.scripts.node import (
 )
 
 
-# Seconds until a node that starves must have been noticed.
+# Timeout in seconds for detecting memory pressure.
 PATIENCE = 60
 # Of the default trigger, and a little more.
 COOL_DOWN = 6
-# So much has a pod that is protected, more than the hog will have.
+# Usage of the protected pod, which exceeds that of the hog.
 SAFE_MIB = 450
 # Fires when a service stalls, and then not for a second.
 STALLED = 'd_qos_memory_full_total[System] > 0.0 && time_since_trigger > duration("1s")'
@@ -56,7 +56,7 @@ HOOK = (
 
 
 class Watch:
-    """A watch-oom that runs."""
+    """A running watch-oom process."""
 
     def __init__(self, name: str, *options: str) -> None:
         self.actions_file = Path(f"{name}.jsonl")
@@ -74,13 +74,13 @@ class Watch:
         return wait_for(lambda: self.metrics.exists() or self.process.poll() is not None)
 
     def actions(self) -> list[dict[str, Any]]:
-        """Return what it has done."""
+        """Return the entries of the action log."""
         if not self.actions_file.exists():
             return []
         return [json.loads(line) for line in self.actions_file.read_text().splitlines()]
 
     def acted(self, times: int = 1) -> bool:
-        """Wait until it has acted so many times."""
+        """Wait until the watcher has logged a number of actions."""
         return wait_for(lambda: len(self.actions()) >= times)
 
     def locked_kib(self) -> int:
@@ -88,7 +88,7 @@ class Watch:
         return number(f"/proc/{self.process.pid}/status", "VmLck:")
 
     def stop(self) -> dict[str, Any]:
-        """End it with SIGTERM."""
+        """Stop the watcher with SIGTERM."""
         self.process.send_signal(signal.SIGTERM)
         try:
             code = self.process.wait(60)
@@ -105,10 +105,9 @@ class Watch:
 
 
 def provoke(hog: str, watch: Watch) -> bool:
-    """Starve the node until a watcher acts; whether it did.
+    """Apply memory pressure and return whether the watcher acted.
 
-    The default trigger needs a stall and an average of stalls in the same sample, which is a
-    matter of luck: so there are three attempts.
+    The default trigger needs a current and an average stall in one sample, so this retries.
     """
     for _ in range(3):
         starve(hog)
@@ -121,7 +120,7 @@ def provoke(hog: str, watch: Watch) -> bool:
 
 
 def starving(name: str, *, dry_first: bool) -> dict[str, Any]:
-    """Starve a node: a dry run that only tells, if wanted, then a kill, then its relief."""
+    """Apply memory pressure for an optional dry run and a kill, then observe recovery."""
     node = NODES[name]
     for number_, path in enumerate((*node.others, node.init)):
         run(path, "sleep", f"100{number_}")
@@ -161,7 +160,7 @@ def starving(name: str, *, dry_first: bool) -> dict[str, Any]:
 
 
 def mechanics() -> dict[str, Any]:
-    """Kill by usage: a protected pod, the cool-down, hooks."""
+    """Exercise pod protection, the cooldown and hooks with a usage-based trigger."""
     uids = {"2d0f4f3f-9d1c": 100, "6f6b3c1f-0a01": 80, "6f6b3c1f-0a02": 70}
     paths = [f"{BESTEFFORT}{uid.replace('-', '_')}.slice" for uid in uids]
     for path, size in zip(paths, uids.values(), strict=True):
@@ -182,7 +181,7 @@ def mechanics() -> dict[str, Any]:
 
 
 def replayed() -> dict[str, Any]:
-    """Record cycles while a service stalls, and replay them: is every variable the same?"""
+    """Record cycles while a service stalls, and compare them with their replay."""
     config = parse_config(trigger=STALLED, interval_ns=100_000_000)
     make("system.slice/stalled.service")
     victim = f"{BESTEFFORT}01.slice"
@@ -230,7 +229,7 @@ SCENARIOS: Mapping[str, Callable[[], dict[str, Any]]] = {
 
 
 def main(*names: str) -> None:
-    """Go through the scenarios of these names."""
+    """Run the scenarios named on the command line."""
     furnish()
     answer: dict[str, Any] = {}
     for name in names:
