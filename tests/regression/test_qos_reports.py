@@ -72,7 +72,7 @@ def test_a_release_that_is_none(tmp_path: Path) -> None:
     file = tmp_path / "node.yaml"
     file.write_text((REPORTS / "node-1.36.yaml").read_text().replace("v1.36", "kwok-v0.6"))
     answer = plan("pods-of-two-nodes.json", "--node-file", str(file), "--allow-empty")
-    assert "kwok-v0.6.2, as the node reports; that is not a release" in answer.err
+    assert "cannot parse the node's kubelet version kwok-v0.6.2" in answer.err
 
 
 def test_the_node_of_the_pods(tmp_path: Path) -> None:

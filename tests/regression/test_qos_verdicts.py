@@ -102,7 +102,7 @@ def test_pod_and_its_indirect_owner_count_once(
 
 
 @pytest.mark.parametrize(
-    ("config", "version", "first_line"),
+    ("config", "version", "state_line"),
     [
         ({}, "1.37", "INACTIVE: the gate is on"),
         ({}, "1.36", "INACTIVE: the MemoryQoS gate is off"),
@@ -110,10 +110,10 @@ def test_pod_and_its_indirect_owner_count_once(
         ({"featureGates": {"MemoryQoS": True}}, "1.36", "throttling ON (0.9, default)"),
     ],
 )
-def test_plan_starts_with_the_effective_state(config: Any, version: str, first_line: str) -> None:
+def test_plan_starts_with_the_effective_state(config: Any, version: str, state_line: str) -> None:
     answer = plan(config, [workload()], "--kubelet-version", version, output="text")
 
-    assert first_line in answer.out.splitlines()[0]
+    assert state_line in answer.out.splitlines()[1]
 
 
 def test_configuration_alone_passes_and_lists_skipped_checks() -> None:

@@ -1,4 +1,4 @@
-"""``memqos audit-cgroups``."""
+"""The ``memqos audit-cgroups`` command."""
 
 from __future__ import annotations
 
@@ -18,8 +18,9 @@ from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.cgroup import CgroupTree
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
-from memqos.memory_qos import Severity, apply_suppressions, audit_cgroups
-from memqos_cli.exit_codes import NO, YES
+from memqos.memory_qos import FindingCode, apply_suppressions, audit_cgroups
+from memqos.memory_qos.verdict import failing_findings
+from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
 from memqos_cli.options.cgroup import (
     PAGE_SIZE_ASSUMED,
     SelectorOptions,
@@ -29,6 +30,7 @@ from memqos_cli.options.cgroup import (
 from memqos_cli.options.common import (
     cgroup_root_option,
     debug_option,
+    fail_on_option,
     kubelet_config_option,
     output_option,
     require_one_stdin,
@@ -42,7 +44,11 @@ from memqos_cli.options.suppressions import (
     report_suppressed,
     suppression_options,
 )
-from memqos_cli.output.memory_qos import audit as audit_report
+from memqos_cli.output import document
+from memqos_cli.output.memory_qos.audit import audit_fields, audit_text, rollback_text
+from memqos_cli.output.memory_qos.findings import FindingsView
+from memqos_cli.output.memory_qos.labels import display_names
+from memqos_cli.output.memory_qos.metrics import audit_metrics
 from memqos_cli.output.memory_qos.state import version_warnings
 from memqos_cli.output.terminal import note, write
 
@@ -54,24 +60,19 @@ from memqos_cli.output.terminal import note, write
 @selector_options
 @node_options
 @recursiveprot_option
-@click.option("--rollback", is_flag=True, help="Memory QoS was turned off: show what is left.")
+@click.option(
+    "--rollback", is_flag=True, help="List the values left over after disabling Memory QoS."
+)
 @click.option(
     "--before",
     type=click.Path(readable=False),
     metavar="DIR|TAR",
-    help="An earlier capture of the tree: also report throttling and OOM kills since then.",
+    help="Also report throttling and OOM kills since this earlier snapshot.",
 )
-@click.option(
-    "--fail-on",
-    "severity",
-    type=click.Choice([str(severity) for severity in Severity]),
-    default="warning",
-    show_default=True,
-    help="Exit 1 for findings of this severity and above.",
-)
+@fail_on_option(FindingCode)
 @suppression_options
 @validate_option
-@output_option("prometheus")
+@output_option("wide", "prometheus")
 @debug_option
 def command(
     host: Host,
@@ -82,20 +83,19 @@ def command(
     recursive: bool | None,
     rollback: bool,
     before: str | None,
-    severity: str,
+    fail_on: tuple[str, ...],
     baseline: str | None,
     no_ignores: bool,
     validate: FieldValidation,
     output: str,
     textfile: str | None,
 ) -> None:
-    """Find values in a live cgroup tree that are wrong, stale, or without effect.
+    """Find wrong, stale or ineffective memory settings in a node's cgroups.
 
-    With -f, compares each value with what kubelet writes for the pods on this node; --node
-    says which node it is. Without -f, finds stale values of disabled features and checks the
-    tree alone: ineffective or overcommitted protection, contradictory values, and pressure.
-    --rollback lists only the stale values, whether each is active, and what clears it. --before
-    adds the throttling and the OOM kills since an earlier capture. Writes only --textfile.
+    Checks for values left over from disabled features, ineffective or overcommitted protection,
+    conflicting values and memory pressure. With -f, also compares each value with the one that
+    kubelet should have set. Never changes a cgroup. Exits 1 if a finding matches --fail-on and,
+    with --rollback, while a stale value is active.
 
     \b
     Examples:
@@ -110,53 +110,62 @@ def command(
     if cgroup_root is None:
         host.check()
 
-    def read() -> CgroupTree:
-        counts = before is not None or output == "prometheus"
-        names = {*AUDIT_FILES, *EVENT_FILES} if counts else AUDIT_FILES
-        tree = read_cgroups(host, names, root=cgroup_root)
+    def read_tree() -> CgroupTree:
+        needs_events = before is not None or output == "prometheus"
+        files = {*AUDIT_FILES, *EVENT_FILES} if needs_events else AUDIT_FILES
+        tree = read_cgroups(host, files, root=cgroup_root)
         return tree if recursive is None else evolve(tree, recursive=recursive)
 
-    tree = read()
+    tree = read_tree()
     names = selector.names(cgroup.path for cgroup in tree.cgroups)
-    own = None if cgroup_root else read_facts(host)
+    detected = None if cgroup_root else read_facts(host)
     node_host = None if cgroup_root else host
     kubelet = read_kubelet_config(kubelet_config, validate=validate, host=node_host)
-    found = audit_cgroups(
+    audit = audit_cgroups(
         tree,
         kubelet,
-        node.resolve(detected=own, pod_node=names.node),
+        node.resolve(detected=detected, pod_node=names.node),
         selector.pods,
         before=None if before is None else read_capture(before),
         rollback=rollback,
-        reread=read,
+        reread=read_tree,
     )
     if selector.pods is not None and not (node.page_size or tree.page_size):
-        found = evolve(found, notes=(*found.notes, PAGE_SIZE_ASSUMED))
+        audit = evolve(audit, notes=(*audit.notes, PAGE_SIZE_ASSUMED))
     subtrees = selector.subtrees(host, names)
     if subtrees is not None:
-        found = found.below(subtrees)
-    found = found.without_pods(hidden_pods().uids)
+        audit = audit.below(subtrees)
+    audit = audit.without_pods(hidden_pods().uids)
     labels = names.labels
     suppressions = load_suppressions(
         selector.pods or (), baseline, no_ignores=no_ignores, are_live=True
     )
-    active, suppressed = apply_suppressions(found.findings, suppressions, labels)
+    active, suppressed = apply_suppressions(audit.findings, suppressions, labels)
     report_suppressed(suppressed)
-    found = evolve(found, findings=active)
+    audit = evolve(audit, findings=active)
     if textfile is not None:
-        metrics = audit_report.render(found, tree, {}, "prometheus", rollback=rollback)
-        write_atomically(textfile, metrics.encode())
-    write(audit_report.render(found, tree, labels, output, rollback=rollback))
+        write_atomically(textfile, audit_metrics(audit, tree).encode())
+    is_screen = output in ("text", "wide")
+    if is_screen:
+        view = FindingsView(audit.findings, fail_on, display_names(names), wide=output == "wide")
+        render = rollback_text if rollback else audit_text
+        write(render(audit, tree, view))
+    elif output == "prometheus":
+        write(audit_metrics(audit, tree))
+    else:
+        write(document.render("CgroupAudit", audit_fields(audit, tree, labels), output))
     for text in (
         *(kubelet.notes if kubelet else ()),
-        *version_warnings(found.config),
-        *found.notes,
+        *version_warnings(audit.config),
+        *audit.notes,
     ):
         note(text)
     is_copy = cgroup_root is not None or host.root != "/"
-    if output == "text" and is_copy and any(finding.advice.commands for finding in found.findings):
+    if is_screen and is_copy and any(finding.advice.commands for finding in audit.findings):
         note("run the commands on the node that these files came from")
-    if found.all_skipped:
+    if audit.all_skipped:
         raise InputError("nothing was checked; run memqos on the node, or pass its root as --root")
-    is_bad = any(finding.matches((severity,)) for finding in found.findings)
-    click.get_current_context().exit(NO if is_bad else YES)
+    context = click.get_current_context()
+    if failing_findings(audit.findings, fail_on, rollback=rollback):
+        context.exit(FAIL)
+    context.exit(UNKNOWN if rollback and audit.skipped else OK)

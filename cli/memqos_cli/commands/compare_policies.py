@@ -1,20 +1,19 @@
-"""``memqos compare-policies``."""
+"""The ``memqos compare-policies`` command."""
 
 from __future__ import annotations
 
 import click
 
-from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.manifests import read_manifests
 from memqos.adapters.node.cgroups import check_v2, read_cgroups, read_facts
 from memqos.adapters.node.kubelet_config import read_kubelet_config
-from memqos.cgroup import CgroupTree, parse_size
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import ManifestReader, replicate
-from memqos.memory_qos import compare_policies, name_cgroups
-from memqos_cli.exit_codes import NO, YES
+from memqos.memory_qos import compare_policies
+from memqos.memory_qos.plan.usage import compare_policies_on_node
+from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import (
     debug_option,
     kubelet_config_option,
@@ -29,14 +28,7 @@ from memqos_cli.output.terminal import note, write
 
 
 _NO_CONFIG = "no kubelet configuration: kubelet's defaults are assumed"
-_ASSUMED = (
-    "what the pods use is not known: each container counts as using its limit, or else its "
-    "request; a node or its snapshot says more (--root, or kubectl memqos with --image)"
-)
-_MGLRU = (
-    "the multi-generational LRU is on: the kernel respects memory.min, but may reclaim "
-    "below memory.low at any time (memqos explain low-not-floor)"
-)
+_USAGE_ASSUMED = "assuming each container uses its limit or request; measure with --root"
 
 
 @click.command()
@@ -45,13 +37,12 @@ _MGLRU = (
     "--root",
     type=click.Path(readable=False),
     metavar="DIR|TAR",
-    help="A node's root, or a snapshot: read which pods run there, what they use, the kubelet "
-    "configuration and the capacity.  [default: each container uses its limit, or its "
-    "request]",
+    help="Read the memory usage, capacity and kubelet configuration from this host root or "
+    "snapshot. Without it, each container is assumed to use its limit, or else its request.",
 )
 @kubelet_config_option
 @node_options
-@output_option()
+@output_option("wide")
 @debug_option
 def command(
     filenames: tuple[str, ...],
@@ -60,85 +51,57 @@ def command(
     node: NodeOptions,
     output: str,
 ) -> None:
-    """Compare what each memoryReservationPolicy protects when the node runs short of memory.
+    """Compare how much memory each memoryReservationPolicy protects.
 
-    For the pods of each QoS class, shows what they use, what the kernel never reclaims, and what
-    it reclaims last. Memory that is never reclaimed is lost to other pods; if they need it, pods
-    are killed. Containers above their memory.high are listed, because they are throttled. Hard and
-    Soft need kubelet 1.38 and the feature gate NodeMemoryReservationPolicy. Exits 1 when kubelet
-    would refuse to start.
+    For each QoS class, shows the memory in use, the part that the kernel never reclaims, and the
+    part that it reclaims last. Memory that cannot be reclaimed can cause OOM kills in other pods.
+    Hard and Soft require kubelet 1.38 and the NodeMemoryReservationPolicy feature gate. Exits 1 if
+    kubelet would not start.
 
     \b
     Examples:
-      memqos compare-policies -f deploy/ --kubelet-config kubelet.yaml --capacity memory=64Gi
+      memqos compare-policies -f deploy/ --capacity 64Gi
       kubectl get pods -A -o json | memqos compare-policies -f - --root /
     """
     require_one_stdin(root, *filenames, *kubelet_config, node.file)
     reader = ManifestReader()
     read_manifests(filenames, reader)
     host = None if root is None else open_host(root)
-    own = None if host is None else read_facts(host)
-    facts = node.resolve(reader.nodes, detected=own, pod_node=reader.pod_node)
+    detected = None if host is None else read_facts(host)
+    facts = node.resolve(reader.nodes, detected=detected, pod_node=reader.pod_node)
     kubelet = read_kubelet_config(kubelet_config, host=host)
-    usage, tree, recursive = None, None, True
+    kubelet = kubelet or KubeletConfig(notes=(_NO_CONFIG,))
+    assumptions = []
     if host is None:
         pods = replicate(list(reader.workloads(facts)))
         if not pods:
             raise InputError(
-                "the manifests yield no pod to compare; render them with 'helm template' or "
+                "the manifests define no pods to compare; render them with 'helm template' or "
                 "'kustomize build'"
             )
+        comparison = compare_policies(kubelet, facts, pods)
+        assumptions.append(_USAGE_ASSUMED)
+        if any(not pod.node for pod in pods):
+            assumptions.append("assuming one pod of each workload runs on the same node")
     else:
-        tree = _read_tree(host)
-        usage, recursive = _usage(tree), tree.recursive is not False
-        pods = [pod for pod in reader.running() if pod.uid in usage]
-        if not pods:
-            raise InputError("none of these pods has a memory.current there", source=root)
-    found = compare_policies(
-        kubelet or KubeletConfig(),
-        facts,
-        pods,
-        usage=usage,
-        recursive=recursive,
-    )
-    warnings = [*(kubelet.notes if kubelet else (_NO_CONFIG,)), *reader.notes(), *found.notes]
-    if usage is None:
-        warnings.append(_ASSUMED)
-    if usage is None and any(not pod.node for pod in pods):
-        warnings.append("the totals assume that one pod of each workload runs on the same node")
-    if tree is not None and tree.mglru:
-        warnings.append(_MGLRU)
-    if output == "text":
-        write(comparison_text(found, facts.capacity_bytes, measured=usage is not None))
+        host.check()
+        check_v2(host)
+        tree = read_cgroups(host, ("memory.current",))
+        comparison = compare_policies_on_node(kubelet, facts, reader.running(), tree)
+    warnings = [*kubelet.notes, *reader.notes(), *comparison.notes, *assumptions]
+    measured = host is not None
+    if output in ("text", "wide"):
+        wide = output == "wide"
+        write(comparison_text(comparison, facts.capacity_bytes, measured=measured, wide=wide))
     else:
         fields = {
-            "kubeletVersion": f"1.{found.minor_version}",
-            "usage": "assumed" if usage is None else "measured",
+            "kubeletVersion": f"1.{comparison.minor_version}",
+            "usage": "measured" if measured else "assumed",
             "capacityBytes": facts.capacity_bytes,
-            **comparison_fields(found),
+            **comparison_fields(comparison),
             "warnings": warnings,
         }
         write(document.render("PolicyComparison", fields, output))
     for text in dict.fromkeys(warnings):
         note(text)
-    click.get_current_context().exit(NO if found.startup_errors else YES)
-
-
-def _read_tree(host: Host) -> CgroupTree:
-    """Read what each cgroup uses."""
-    host.check()
-    check_v2(host)
-    return read_cgroups(host, ("memory.current",))
-
-
-def _usage(tree: CgroupTree) -> dict[str, int]:
-    """Return memory.current of each pod and container, by UID and by container id."""
-    identities = name_cgroups(cgroup.path for cgroup in tree.cgroups).identities
-    usage = {}
-    for cgroup in tree.cgroups:
-        identity = identities[cgroup.path]
-        key = identity.container_id or identity.uid
-        size = cgroup.value("memory.current", parse_size)
-        if identity.role and key is not None and size is not None:
-            usage[key] = size
-    return usage
+    click.get_current_context().exit(FAIL if comparison.startup_errors else OK)

@@ -1,4 +1,4 @@
-"""``memqos effective-protection``."""
+"""The ``memqos effective-protection`` command."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cgroups import PROTECTION_FILES, check_v2, read_cgroups
 from memqos.cgroup import DEFAULT_PAGE_SIZE, is_below
 from memqos.memory_qos import effective_protection
-from memqos_cli.exit_codes import YES
+from memqos_cli.exit_codes import OK
 from memqos_cli.options.cgroup import (
     PAGE_SIZE_ASSUMED,
     SelectorOptions,
@@ -23,10 +23,13 @@ from memqos_cli.options.common import (
     debug_option,
     output_option,
     page_size_option,
+    require_one_stdin,
     root_option,
 )
 from memqos_cli.output import document
-from memqos_cli.output.memory_qos.protection import protection_fields, render_tree
+from memqos_cli.output.memory_qos.labels import display_names
+from memqos_cli.output.memory_qos.protection import protection_fields, protection_text
+from memqos_cli.output.memory_qos.protection_plot import draw
 from memqos_cli.output.plot import PlotFile
 from memqos_cli.output.terminal import note, write
 
@@ -39,17 +42,17 @@ from memqos_cli.output.terminal import note, write
     default="/",
     show_default=True,
     metavar="PATH",
-    help="The cgroup whose limit was hit; / is global memory pressure.",
+    help="Assume that this cgroup has reached its limit. / means node-wide pressure.",
 )
 @selector_options
 @page_size_option
 @recursiveprot_option
-@output_option()
+@output_option("wide")
 @click.option(
     "--plot",
     type=PlotFile(),
     metavar="FILE.svg|.html|.png",
-    help="Also draw the tree (needs matplotlib).",
+    help="Also save a plot. Requires matplotlib.",
 )
 @debug_option
 def command(
@@ -64,9 +67,9 @@ def command(
 ) -> None:
     """Show how much memory.min and memory.low protect, and which ancestor limits them.
 
-    The kernel gives a cgroup no more protection than its ancestors have. memqos computes the
-    result as the kernel does, for memory pressure on the node, or below one cgroup that reached
-    its limit. --pod, --container and --pid show one cgroup with its ancestors.
+    A cgroup never gets more protection than its ancestors have. memqos uses the kernel's formula.
+    --pod, --container and --pid show one subtree and its ancestors. This command only reports;
+    use audit-cgroups to fail on ineffective protection.
 
     \b
     Examples:
@@ -74,6 +77,7 @@ def command(
       memqos effective-protection --reclaim-root /kubepods.slice -o json
       memqos effective-protection --pod default/web --plot web.svg
     """
+    require_one_stdin(*selection.filenames)
     selector = selection.load(host, cgroup_root)
     if cgroup_root is None:
         host.check()
@@ -86,31 +90,29 @@ def command(
         assumptions.append(PAGE_SIZE_ASSUMED)
     page_size = page_size or tree.page_size or DEFAULT_PAGE_SIZE
     reclaim_root = tree.locate(reclaim_root)
-    found = effective_protection(tree, page_size=page_size, reclaim_root=reclaim_root)
+    cgroups = effective_protection(tree, page_size=page_size, reclaim_root=reclaim_root)
     names = selector.names(cgroup.path for cgroup in tree.cgroups)
     subtrees = selector.subtrees(host, names)
     if subtrees is not None:
-        found = tuple(
+        cgroups = tuple(
             item
-            for item in found
+            for item in cgroups
             if is_below(item.cgroup.path, subtrees)
-            or any(is_below(top, [item.cgroup.path]) for top in subtrees)
+            or any(is_below(subtree, [item.cgroup.path]) for subtree in subtrees)
         )
     if plot is not None:
-        from memqos_cli.output.memory_qos.protection_plot import draw
-
-        draw(found, plot, names.labels)
-    if output == "text":
-        write(render_tree(found, names.labels))
+        draw(cgroups, plot, display_names(names))
+    if output in ("text", "wide"):
+        write(protection_text(cgroups, display_names(names), wide=output == "wide"))
     else:
         fields: dict[str, Any] = {
             "reclaimRoot": reclaim_root,
             "pageSize": page_size,
             "memoryRecursiveprot": tree.recursive,
             "assumptions": assumptions,
-            "cgroups": [protection_fields(item) for item in found],
+            "cgroups": [protection_fields(item) for item in cgroups],
         }
         write(document.render("EffectiveProtection", fields, output))
-    for text in tree.notes:
+    for text in assumptions:
         note(text)
-    click.get_current_context().exit(YES)
+    click.get_current_context().exit(OK)

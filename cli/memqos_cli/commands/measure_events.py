@@ -1,7 +1,8 @@
-"""``memqos measure-events``."""
+"""The ``memqos measure-events`` command."""
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Iterator
 from itertools import islice
@@ -22,28 +23,30 @@ from memqos.adapters.node.cgroups import (
 )
 from memqos.cgroup import CgroupTree, is_below
 from memqos.errors import InputError
-from memqos.memory_qos import measure_events, measure_workloads
-from memqos_cli.exit_codes import YES
+from memqos.memory_qos import FindingCode, event_findings, measure_events, measure_workloads
+from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
 from memqos_cli.options.cgroup import CgroupSelector, SelectorOptions, selector_options
 from memqos_cli.options.common import (
     cgroup_root_option,
     debug_option,
     duration_option,
+    fail_on_option,
     live_root_option,
     output_option,
 )
 from memqos_cli.options.comparison import ComparisonOptions, comparison_options
 from memqos_cli.output.memory_qos.events import EventReport, render
-from memqos_cli.output.terminal import write
+from memqos_cli.output.memory_qos.labels import display_names
+from memqos_cli.output.terminal import progress, write
 
 
-_COMPARE = "compare two snapshots with --before and --after"
-_TREE = click.Path(readable=False)
+_SNAPSHOT_HINT = "compare two snapshots with --before and --after"
+_SNAPSHOT_PATH = click.Path(readable=False)
 
 
 @click.command()
 @click.argument("paths", nargs=-1, metavar="[PATH...]")
-@live_root_option(f"; {_COMPARE}")
+@live_root_option(f"; {_SNAPSHOT_HINT}")
 @cgroup_root_option
 @selector_options
 @duration_option(
@@ -52,18 +55,19 @@ _TREE = click.Path(readable=False)
 @click.option("--watch", is_flag=True, help="Repeat until Ctrl-C.")
 @click.option(
     "--before",
-    type=_TREE,
+    type=_SNAPSHOT_PATH,
     metavar="DIR|TAR",
-    help="With --after: the earlier of two captures of a tree.",
+    help="The earlier of two snapshots. Requires --after.",
 )
 @click.option(
     "--after",
-    type=_TREE,
+    type=_SNAPSHOT_PATH,
     metavar="DIR|TAR",
-    help="With --before: the later capture. Does not wait for --interval.",
+    help="The later of two snapshots. Requires --before.",
 )
 @comparison_options
-@output_option("prometheus")
+@fail_on_option(FindingCode)
+@output_option("wide", "prometheus")
 @debug_option
 def command(
     paths: tuple[str, ...],
@@ -74,17 +78,17 @@ def command(
     watch: bool,
     before: str | None,
     after: str | None,
-    comparing: ComparisonOptions,
+    comparison: ComparisonOptions,
+    fail_on: tuple[str, ...],
     output: str,
     textfile: str | None,
 ) -> None:
-    """Read memory.events, PSI and usage twice, and report what happened in between.
+    """Measure throttling, OOM kills and memory stalls over an interval.
 
-    PATH is a cgroup such as /kubepods.slice, and includes all cgroups below it; the default is the
-    whole tree. A cgroup's own events (memory.events.local) are shown apart from those of its
-    subtree. A restarted container does not count as growth. With -o json, --watch prints one
-    document per line. --before and --after compare two snapshots, or two copies of the cgroup
-    tree. --diff compares this measurement with an earlier one, by workload and container.
+    Reads memory.events, memory.pressure and memory.current twice, or compares two snapshots. PATH
+    limits the report to a cgroup, such as /kubepods.slice, and its descendants. Events are counted
+    in the cgroup where they occurred. With -o json, --watch prints one document per line. Exits 1
+    if a finding matches --fail-on.
 
     \b
     Examples:
@@ -94,16 +98,16 @@ def command(
       memqos measure-events --interval 10m --diff off.json
     """
     if (before is None) != (after is None):
-        raise click.UsageError("give both --before and --after")
+        raise click.UsageError("pass both --before and --after")
     if paths and (selection.pod is not None or selection.pid is not None):
         raise click.UsageError("PATH, --pod and --pid cannot be used together")
-    if comparing.diff is not None and output == "prometheus":
+    if comparison.diff is not None and output == "prometheus":
         raise click.UsageError("--diff does not support -o prometheus")
-    baseline = comparing.read_baseline()
+    baseline = comparison.read_baseline()
     if before is not None and after is not None:
         if watch or selection.pid is not None or cgroup_root is not None:
             raise click.UsageError(
-                "--before and --after need neither --watch, --pid nor --cgroup-root"
+                "--before and --after cannot be used with --watch, --pid or --cgroup-root"
             )
         selector = selection.load(open_host(after), None)
         readings: Iterator[CgroupTree] = map(read_capture, (before, after))
@@ -111,67 +115,76 @@ def command(
         selector = selection.load(host, cgroup_root)
         readings = _read_live(host, cgroup_root, interval / 1e9)
     old = next(readings)
-    first_tops = _tops(host, old, paths, selector)
+    subtrees = _select_subtrees(host, old, paths, selector)
+    passed = None
     for new in islice(readings, None if watch else 1):
-        subtrees = (
-            first_tops if after is None else (*first_tops, *_tops(host, new, paths, selector))
-        )
+        if after is not None:
+            subtrees += _select_subtrees(host, new, paths, selector)
         if after is None and not selection.filenames:
             selector = selection.load(host, cgroup_root)  # Restarted containers have new IDs.
-        report = _measure(old, new, selector, subtrees)
+        report = _measure(old, new, selector, subtrees, fail_on)
         if after is None:
             report = evolve(report, interval_seconds=interval / 1e9)
         if baseline is not None:
-            report = evolve(report, comparison=comparing.compare(baseline, report.measurement))
+            report = evolve(report, comparison=comparison.compare(baseline, report.measurement))
         if textfile is not None:
             write_atomically(textfile, render(report, "prometheus", stream=False).encode())
         write(render(report, output, stream=watch))
+        passed = report.passed
         old = new
-    click.get_current_context().exit(YES)
+    click.get_current_context().exit({True: OK, False: FAIL, None: UNKNOWN}[passed])
 
 
 def _read_live(host: Host, cgroup_root: str | None, interval: float) -> Iterator[CgroupTree]:
-    """Read the whole tree, which node pressure depends on, every `interval` seconds."""
+    """Yield the cgroup tree every `interval` seconds. Node pressure needs the entire tree."""
     if cgroup_root is None:
         host.check()
     check_v2(host, root=cgroup_root)
     mount = Path(host.resolve(CGROUP_MOUNT))
     if cgroup_root is None and mount.is_dir() and not mount.is_mount():
-        raise click.UsageError(f"{mount} is a copy; {_COMPARE}")
+        raise click.UsageError(f"{mount} is a copy; {_SNAPSHOT_HINT}")
     epoch = time.time() - time.monotonic()  # Adjusting the clock must not distort a window.
     while True:
         tree = read_cgroups(host, EVENT_FILES, root=cgroup_root)
         yield evolve(tree, captured_at=epoch + time.monotonic())
-        time.sleep(interval)
+        steps = math.ceil(interval)
+        for _ in progress(range(steps), "Measuring"):
+            time.sleep(interval / steps)
 
 
-def _tops(
+def _select_subtrees(
     host: Host, tree: CgroupTree, paths: tuple[str, ...], selector: CgroupSelector
 ) -> tuple[str, ...]:
-    """Return the cgroups that were asked for; one that is below another is read with it."""
+    """Return the paths of the selected subtrees, omitting those nested in another one."""
     known = [cgroup.path for cgroup in tree.cgroups]
     if not paths:
         return selector.subtrees(host, selector.names(known)) or ("/",)
     wanted = sorted(set(map(tree.locate, paths)))
     for path in wanted:
         if path not in known:
-            raise InputError("there is no such cgroup", source=path)
+            raise InputError("no such cgroup", source=path)
     return tuple(
         path for path in wanted if not is_below(path, [other for other in wanted if other != path])
     )
 
 
 def _measure(
-    old: CgroupTree, new: CgroupTree, selector: CgroupSelector, subtrees: tuple[str, ...]
+    old: CgroupTree,
+    new: CgroupTree,
+    selector: CgroupSelector,
+    subtrees: tuple[str, ...],
+    fail_on: tuple[str, ...],
 ) -> EventReport:
     deltas = measure_events(old.below(subtrees), new.below(subtrees))
     if not deltas:
-        raise InputError("no cgroup in it has memory.events, memory.pressure or memory.current")
+        raise InputError("no cgroup has memory.events, memory.pressure or memory.current")
     names = selector.names(cgroup.path for tree in (old, new) for cgroup in tree.cgroups)
     measurement = measure_workloads(old, new, names, selector.pods or (), subtrees)
     return EventReport(
         deltas=deltas,
-        labels=names.labels,
+        names=display_names(names),
+        findings=tuple(event_findings(deltas)),
+        fail_on=fail_on,
         measurement=measurement,
         interval_seconds=round(measurement.window.seconds, 6) if measurement.window else None,
     )

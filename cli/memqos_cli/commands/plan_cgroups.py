@@ -1,7 +1,10 @@
-"""``memqos plan-cgroups``."""
+"""The ``memqos plan-cgroups`` command."""
 
 from __future__ import annotations
 
+import os
+from collections.abc import Iterator
+from functools import partial
 from time import time as now
 
 import click
@@ -17,22 +20,24 @@ from memqos.manifests import ManifestReader, replicate
 from memqos.memory_qos import (
     PLAN_CODES,
     Driver,
-    Severity,
+    Plan,
     apply_suppressions,
     compare_plans,
     plan_cgroups,
 )
-from memqos_cli.exit_codes import NO, YES
+from memqos.memory_qos.verdict import failing_findings
+from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import (
     KubeletVersion,
     debug_option,
+    fail_on_option,
     file_option,
     kubelet_config_option,
     output_option,
     require_one_stdin,
     validate_option,
 )
-from memqos_cli.options.hidden_pods import hidden_pods
+from memqos_cli.options.hidden_pods import HiddenPods, hidden_pods
 from memqos_cli.options.node import NodeOptions, node_options
 from memqos_cli.options.suppressions import (
     load_suppressions,
@@ -45,9 +50,10 @@ from memqos_cli.output.memory_qos.state import version_warnings
 from memqos_cli.output.terminal import note, write
 
 
+_SCREEN_FORMATS = ("text", "wide", "tree")
 _DEFAULTS = KubeletConfig(notes=("no --kubelet-config: kubelet's defaults are assumed",))
 _NO_PODS = (
-    "the manifests yield no pod to check; render them with 'helm template' or 'kustomize build' "
+    "the manifests define no pods to check; render them with 'helm template' or 'kustomize build' "
     "and pipe the result into '-f -', or pass --allow-empty"
 )
 
@@ -60,43 +66,44 @@ _NO_PODS = (
     *("-f", "--filename", "filenames"),
     multiple=True,
     metavar="FILE|DIR|-",
-    help="Manifests or a PodList; repeatable. Omit it to check only the kubelet configuration.",
+    help="Manifests or a PodList; the same as PATH. Repeatable.",
 )
-@click.option("--allow-empty", is_flag=True, help="Accept manifests that yield no pod.")
+@click.option("--allow-empty", is_flag=True, help="Accept manifests that define no pods.")
 @kubelet_config_option
 @node_options
 @click.option(
     "--cgroup-driver",
     type=click.Choice([str(driver) for driver in Driver]),
-    help="kubelet's cgroup driver, which decides the paths.  [default: from the configuration, "
+    help="kubelet's cgroup driver, which determines the paths.  [default: from the configuration, "
     "else systemd]",
 )
 @click.option(
-    "--cgroup-version", type=click.IntRange(1, 2), default=2, show_default=True, help="1 or 2."
+    "--cgroup-version",
+    type=click.IntRange(1, 2),
+    default=2,
+    show_default=True,
+    help="The node's cgroup version.",
 )
 @click.option(
     "--replicas/--per-workload",
     default=False,
     help="Plan every replica on the node, or one pod for each workload.  [default: per workload]",
 )
-@file_option("--diff", help="Compare with another configuration.")
+@file_option("--diff", help="Show the changes under this proposed kubelet configuration.")
 @click.option(
-    "--diff-version", type=KubeletVersion(), metavar="1.NN", help="Compare with another release."
+    "--diff-version",
+    type=KubeletVersion(),
+    metavar="1.NN",
+    help="Show the changes under this kubelet version.",
 )
-@click.option(
-    "--fail-on",
-    type=click.Choice([*sorted(map(str, PLAN_CODES)), *map(str, Severity)]),
-    multiple=True,
-    metavar="CODE|SEVERITY",
-    help="Exit 1 for findings with this code, or of this severity and above; repeatable.",
-)
+@fail_on_option(PLAN_CODES)
 @suppression_options
 @click.option(
     "--source-dir",
     type=click.Path(),
     default=".",
     metavar="DIR",
-    help="The directory to which file names in the output of Helm and kustomize are relative.",
+    help="The Helm chart or kustomization, so that findings point to its files.",
 )
 @validate_option
 @click.option(
@@ -105,7 +112,7 @@ _NO_PODS = (
     is_flag=True,
     help="Reject objects of unknown kinds instead of skipping them.",
 )
-@output_option("tree", "table", *CI_FORMATS)
+@output_option("wide", "tree", "table", *CI_FORMATS)
 @debug_option
 def command(
     paths: tuple[str, ...],
@@ -126,89 +133,102 @@ def command(
     strict: bool,
     output: str,
 ) -> None:
-    """Show what kubelet will write into each memory cgroup for these manifests.
+    """Preview the memory cgroup values that kubelet will set for manifests.
 
-    Pods of every workload kind are planned as the API server stores them. LimitRange, RuntimeClass
-    and Node objects among the manifests count, too. --diff and --diff-version name the next
-    configuration and release; the answer then shows what changes when kubelet starts, what changes
-    later, and what stays stale. Exits 1 when kubelet would refuse to start, and for findings that
-    --fail-on names.
+    PATH is a file, a directory, or - for standard input. Omit it to check only the kubelet
+    configuration. LimitRange, RuntimeClass and Node objects in the manifests are applied. With
+    --diff or --diff-version, also shows which values change and when. Exits 1 if kubelet would not
+    start, or if a finding matches --fail-on.
 
     \b
     Examples:
-      kustomize build | memqos plan-cgroups -f - --capacity memory=64Gi
-      memqos plan-cgroups -f deploy/ --kubelet-config kubelet.yaml --node-file node.yaml -o tree
+      memqos plan-cgroups deploy/ --kubelet-config kubelet.yaml
+      kustomize build | memqos plan-cgroups -f - --capacity 64Gi
       memqos plan-cgroups --kubelet-config kubelet.yaml --diff-version 1.38
     """
-    began = now()
+    start_time = now()
+    context = click.get_current_context()
     filenames = (*paths, *filenames)
     if not filenames and not kubelet_config:
         raise click.UsageError(
             "pass manifests with -f, a configuration with --kubelet-config, or both"
         )
     require_one_stdin(*filenames, *kubelet_config, node.file, diff)
-    lines = output in CI_FORMATS
-    reader = ManifestReader(replicas=replicas, strict=strict, validate=validate, lines=lines)
+
+    # The kubectl plugin passes temporary files, whose line numbers would not help anyone.
+    is_plugin = context.find_object(HiddenPods) is not None
+    has_locations = output in CI_FORMATS or (output in _SCREEN_FORMATS and not is_plugin)
+    reader = ManifestReader(
+        replicas=replicas, strict=strict, validate=validate, lines=has_locations
+    )
     read_manifests(filenames, reader)
     facts = node.resolve(reader.nodes, pod_node=reader.pod_node)
-    facts = evolve(facts, cgroup_version=cgroup_version)
     workloads = {workload.pod.path: workload for workload in reader.workloads(facts)}
-    facts = evolve(facts, name=facts.name or reader.pod_node)
-    pods = replicate([*workloads.values()])
+    facts = evolve(facts, name=facts.name or reader.pod_node, cgroup_version=cgroup_version)
+    pods = replicate(list(workloads.values()))
+    current = read_kubelet_config(kubelet_config, validate=validate) or _DEFAULTS
+    proposed = current
+    if diff is not None:
+        proposed = read_kubelet_config([diff], validate=validate) or current
+
     driver = None if cgroup_driver is None else Driver(cgroup_driver)
-    kubelet = read_kubelet_config(kubelet_config, validate=validate) or _DEFAULTS
-    coming = None if diff is None else read_kubelet_config([diff], validate=validate)
-    coming = coming or kubelet
-    found = plan_cgroups(kubelet, facts, pods, driver=driver, colocated=replicas)
+    make_plan = partial(plan_cgroups, driver=driver, colocated=replicas)
+    plan = make_plan(current, facts, pods)
     if diff is not None or diff_version is not None:
-        found = compare_plans(
-            found,
-            plan_cgroups(
-                coming,
-                facts,
-                pods,
-                kubelet_version=diff_version,
-                driver=driver,
-                colocated=replicas,
-            ),
-        )
-    if filenames and not pods and not allow_empty and found.kubelet_starts:
-        for text in reader.notes():
+        plan = compare_plans(plan, make_plan(proposed, facts, pods, kubelet_version=diff_version))
+    manifest_notes = list(reader.notes()) if filenames else []
+    if filenames and not pods and not allow_empty and plan.kubelet_starts:
+        for text in manifest_notes:
             note(text)
         raise InputError(_NO_PODS)
-    found = found.without_pods(hidden_pods().names)
+
+    plan = plan.without_pods(hidden_pods().names)
     are_live = any(pod.uid for pod in pods)
     suppressions = load_suppressions(pods, baseline, no_ignores=no_ignores, are_live=are_live)
-    active, suppressed = apply_suppressions(found.findings, suppressions)
+    active, suppressed = apply_suppressions(plan.findings, suppressions)
     report_suppressed(suppressed)
-    found = evolve(found, findings=active)
-    config = next((name for name in (diff, *kubelet_config) if name not in (None, "-")), None)
-    sources = SourceMap(workloads=workloads, config=config, root=source_dir)
-    write(plan_report.render(found, sources, output, (began, now())))
-    if lines or output == "table":
-        for text in plan_report.context_lines(found):
-            note(text)
-    if node.kubelet_version is None and facts.kubelet_version is not None:
-        odd = "" if facts.minor_version else "; that is not a release, so the newest is assumed"
-        note(f"kubelet {facts.kubelet_version}, as the node reports{odd}")
-    if lines and (missing := sources.first_missing_file()):
-        note(
-            f"{missing} is not in {source_dir}, so findings cannot point at its lines: give the "
-            "directory of the chart, or of the kustomization, as --source-dir"
-        )
-    if lines and any(each.source == "-" and not each.origin for each in workloads.values()):
-        note(
-            "findings name no file, as the manifests come from standard input; with kustomize, "
-            "set buildMetadata: [originAnnotations]"
-        )
-    for text in dict.fromkeys(
-        (
-            *version_warnings(found.config),
-            *kubelet.notes,
-            *coming.notes,
-            *(reader.notes() if filenames else ()),
-        )
-    ):
+    plan = evolve(plan, findings=active)
+    failures = failing_findings(plan.findings, fail_on)
+
+    # Locating a finding reads the configuration again, which is not possible with a pipe.
+    config_files = filter(os.path.isfile, [diff] if diff else kubelet_config)
+    sources = SourceMap(workloads=workloads, config=next(config_files, None), root=source_dir)
+    notes = []
+    if output in CI_FORMATS:
+        from memqos_cli.output.memory_qos import ci  # noqa: PLC0415, RUF100 - slow to import
+
+        write(ci.render(plan, sources, output, (start_time, now())))
+        notes += [*plan_report.context_lines(plan), *_source_notes(sources)]
+    else:
+        write(plan_report.render(plan, sources if has_locations else None, output, fail_on))
+    if output == "table":
+        notes += plan_report.context_lines(plan)
+        notes += [f"found {finding.code}; use -o wide for details" for finding in failures]
+    notes += [*_version_notes(plan, node), *current.notes, *proposed.notes, *manifest_notes]
+    for text in dict.fromkeys(notes):
         note(text)
-    fails = any(finding.prevents_startup or finding.matches(fail_on) for finding in found.findings)
-    click.get_current_context().exit(NO if fails else YES)
+    context.exit(FAIL if failures else OK)
+
+
+def _version_notes(plan: Plan, options: NodeOptions) -> Iterator[str]:
+    reported = plan.node.kubelet_version
+    if options.kubelet_version is None and reported is not None:
+        if plan.node.minor_version:
+            yield f"kubelet {reported}, as the node reports"
+        else:
+            yield f"cannot parse the node's kubelet version {reported}; pass --kubelet-version"
+    yield from version_warnings(plan.config)
+
+
+def _source_notes(sources: SourceMap) -> Iterator[str]:
+    """Explain why findings cannot point to their source files."""
+    if missing := sources.first_missing_file():
+        yield (
+            f"{missing} is not in {sources.root}, so findings have no line numbers; "
+            "pass the chart or kustomization directory with --source-dir"
+        )
+    if any(item.source == "-" and not item.origin for item in sources.workloads.values()):
+        yield (
+            "findings have no file names because the manifests come from standard input; "
+            "with kustomize, set buildMetadata: [originAnnotations]"
+        )

@@ -18,7 +18,7 @@ from memqos.memory_qos import CgroupNames, name_cgroups
 from memqos_cli.options.common import file_option, option_group
 
 
-PAGE_SIZE_ASSUMED = "the page size is unknown, so 4Ki is assumed; override it with --page-size"
+PAGE_SIZE_ASSUMED = "a page size of 4Ki is assumed; override it with --page-size"
 
 
 @frozen(kw_only=True)

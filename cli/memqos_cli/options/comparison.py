@@ -88,7 +88,7 @@ class ComparisonOptions:
 
 
 comparison_options = option_group(
-    "comparing",
+    "comparison",
     ComparisonOptions,
     {
         "diff": file_option(

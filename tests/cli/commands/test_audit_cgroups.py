@@ -385,33 +385,19 @@ def test_rollback_table(tmp_path: Path) -> None:
     write_tree(tmp_path / "t", rolled_back())
     answer = audit(tmp_path / "t", "--rollback", config=OFF)
     lines = answer.out.splitlines()
-    rows = [re.split(" {2,}", line) for line in lines if "memory." in line and line[0] in "-/"]
-    cells = {
-        (row[0].strip(), row[1].strip()): [cell.strip() for cell in row[2:] if cell.strip()]
-        for row in rows
-    }
-    b1, g1 = "-pod5f0c9a1e…0002", "-pod5f0c9a1e…0001"
+    rows = {" ".join(line.split()) for line in lines}
 
-    assert lines[3].split() == ["CGROUP", "FILE", "VALUE", "IN", "FORCE", "CLEARED", "BY"]
-    assert max(map(len, lines)) <= 120
-    assert cells[f"{b1}/02010201…0201", "memory.high"] == [
-        "243.2Mi",
-        "throttles",
-        "restart or resize",
-    ]
-    assert cells[f"-burstable/{b1}", "memory.low"] == ["128Mi", "no", "a new pod"]
-    assert cells[f"{b1}/02010201…0201", "memory.low"] == [
-        "128Mi",
-        "no",
-        "restart",
-    ]
-    assert cells[f"{g1}/01010101…0101", "memory.min"] == [
-        "256Mi",
-        "at the pod's limit",
-        "restart",
-    ]
-    assert "In 1 pod, memory.min still equals the limit" in answer.out
-    assert lines[-1] == "12 values left of Memory QoS in 25 cgroups, 5 in force"
+    assert lines[0] == "FAIL: the rollback left 5 active values."
+    assert rows >= {
+        "CGROUP FILE VALUE ACTIVE CLEARED BY",
+        "pod5f0c9a1e…0002 020102010201 memory.high 243.2Mi yes restart/resize",
+        "pod5f0c9a1e…0002 memory.low 128Mi no new pod",
+        "pod5f0c9a1e…0002 020102010201 memory.low 128Mi no restart",
+        "pod5f0c9a1e…0001 010101010101 memory.min 256Mi no* restart",
+        "* Still applies when the pod reaches its own limit.",
+        "warning[min-equals-max] pod5f0c9a1e…0001",
+    }
+    assert lines[-1] == "Found 12 stale values (5 active) in 25 cgroups."
 
 
 def test_rollback_of_a_reserved_cgroup(tmp_path: Path) -> None:
@@ -444,7 +430,7 @@ def test_nothing_left(tmp_path: Path) -> None:
 
     assert (answer.code, answer.out.splitlines()[-1]) == (
         0,
-        "nothing is left of Memory QoS in 1 cgroup",
+        "Found 0 stale values (0 active) in 1 cgroup.",
     )
 
 
@@ -627,7 +613,7 @@ def test_other_kinds_among_the_pods(tmp_path: Path) -> None:
         answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(*given), config=OFF)
 
         assert (answer.code, answer.out) == (3, "")
-        assert "no pods with a UID in it" in answer.err
+        assert "no pods with a UID found" in answer.err
 
 
 def test_an_empty_list_on_a_node_with_pods(tmp_path: Path) -> None:
@@ -686,14 +672,14 @@ def damaged(folder: Path) -> Path:
 
 def test_text_lists_errors_first_and_each_cause_once(tmp_path: Path) -> None:
     answer = audit(damaged(tmp_path), pods=pods_of("idle-systemd"), config=TIERED)
-    severities = re.findall(r"^(error|warning|info) ", answer.out, re.MULTILINE)
+    severities = re.findall(r"^(error|warning|info)\[", answer.out, re.MULTILINE)
 
     assert answer.code == 1
     assert severities == sorted(severities, key=["error", "warning", "info"].index)
-    assert answer.out.count("error ineffective-ancestor") == 1
-    assert "error value-differs default/b1 b1 (/kubepods.slice/" in answer.out
+    assert answer.out.count("error[ineffective-ancestor]") == 1
+    assert "error[value-differs] default/b1, container b1\n" in answer.out
     assert "memory.high should be 255012864 and is 241590272" in answer.out
-    assert answer.out.splitlines()[-1].startswith("25 cgroups: ")
+    assert answer.out.splitlines()[-1].startswith("25 cgroups, ")
 
 
 def test_many_alike_are_told_once(tmp_path: Path) -> None:
@@ -703,7 +689,7 @@ def test_many_alike_are_told_once(tmp_path: Path) -> None:
     }
     answer = audit(write_tree(tmp_path / "t", tree))
 
-    assert answer.out.count("warning min-equals-max") == 5
+    assert answer.out.count("warning[min-equals-max]") == 5
     assert "... and 15 more with min-equals-max" in answer.out
 
 
@@ -824,7 +810,7 @@ def test_host(tmp_path: Path) -> None:
     assert answer.json["cgroupVersion"] == 2
     assert answer.json["memoryRecursiveprot"] is True
     assert "low-not-floor" in {item["code"] for item in answer.json["findings"]}
-    text = memqos("audit-cgroups", "--root", tmp_path, "--pod", "default/b1").out
+    text = memqos("audit-cgroups", "--root", tmp_path, "--pod", "default/b1", "-v").out
     assert "low-not-floor" in text
 
 

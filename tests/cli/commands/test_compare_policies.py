@@ -88,7 +88,7 @@ def test_memory_low_is_no_floor_everywhere(root: Path) -> None:
     answer = memqos("compare-policies", "-f", "-", "--root", root, stdin=pods(POD))
 
     assert answer.code == 0
-    assert answer.err.startswith("memqos: the multi-generational LRU is on")
+    assert answer.err.startswith("memqos: the multi-generational LRU is enabled")
 
 
 def test_manifests_are_compared_with_all_limits_in_use() -> None:
@@ -98,10 +98,10 @@ def test_manifests_are_compared_with_all_limits_in_use() -> None:
     )
 
     assert answer.code == 0
-    assert "Hard (1.38+)        Burstable   512.00 MiB      256.00 MiB        -\n" in answer.out
-    assert "Hard: 256.00 MiB of the node's 4.00 GiB can never be reclaimed\n" in answer.out
-    assert answer.out.startswith("POLICY              PODS        USE (ASSUMED)")
-    assert "kubelet's defaults are assumed\nmemqos: what the pods use is not known" in answer.err
+    assert "Hard (1.38+) Burstable 512Mi 256Mi -" in " ".join(answer.out.split())
+    assert "Hard: 256Mi of the node's 4Gi can never be reclaimed.\n" in answer.out
+    assert "ASSUMED USE" in answer.out
+    assert "kubelet's defaults are assumed\nmemqos: assuming each container uses" in answer.err
 
 
 def test_more_protection_than_memory_is_said() -> None:
@@ -111,9 +111,8 @@ def test_more_protection_than_memory_is_said() -> None:
     )
 
     assert (
-        "Hard: 256.00 MiB of the node's 128.00 MiB can never be reclaimed: these pods do not fit "
-        "on one node\n"
-    ) in answer.out
+        "Hard: 256Mi of the node's 128Mi can never be reclaimed. These pods do not fit on one node"
+    ) in " ".join(answer.out.split())
 
 
 def test_below_an_unprotected_cgroup(tmp_path: Path) -> None:
@@ -124,7 +123,7 @@ def test_below_an_unprotected_cgroup(tmp_path: Path) -> None:
 
     answer = memqos("compare-policies", "-f", "-", *options, stdin=json.dumps(POD).encode())
 
-    assert "Hard (1.38+)        Burstable   512.00 MiB      -                 -\n" in answer.out
+    assert "Hard (1.38+) Burstable 512Mi - -" in " ".join(answer.out.split())
     assert "can never be reclaimed" not in answer.out
     assert "kubepods is below kubelet.slice" in answer.err
 
@@ -136,7 +135,7 @@ def test_pods_of_another_node_are_no_answer(root: Path) -> None:
     answer = memqos("compare-policies", "-f", "-", "--root", root, stdin=pods(other))
 
     assert (answer.code, answer.out) == (3, "")
-    assert answer.err == f"memqos: {root}: none of these pods has a memory.current there\n"
+    assert "none of these pods is in the cgroup tree" in answer.err
 
 
 def test_a_refused_configuration_exits_1(root: Path) -> None:
@@ -148,4 +147,4 @@ def test_a_refused_configuration_exits_1(root: Path) -> None:
     answer = memqos("compare-policies", "-f", "-", "--root", root, stdin=pods(POD))
 
     assert answer.code == 1
-    assert "memoryThrottlingFactor 2 must be greater than 0" in answer.out
+    assert "memoryThrottlingFactor 2 must be greater than 0" in " ".join(answer.out.split())

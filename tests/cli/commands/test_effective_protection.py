@@ -8,8 +8,8 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from memqos.memory_qos.protection import CgroupMemory, protect
-from memqos_cli.output.memory_qos.labels import short_name, short_path, short_size
-from memqos_cli.output.memory_qos.protection_plot import draw, plot_title, rows_of
+from memqos_cli.output.memory_qos.labels import short_name, short_path, size_cell
+from memqos_cli.output.memory_qos.protection_plot import draw, plot_rows, plot_title
 from tests.support.cgroups import MIB, Tree, capture, captured, changed, scenario, write_tree
 from tests.support.program import memqos
 
@@ -72,12 +72,13 @@ def test_where_protection_dies(tmp_path: Path) -> None:
     lines = answer.out.splitlines()
 
     assert answer.code == 0
-    assert max(map(len, lines)) <= 120
-    by_name = {line.split()[0]: line for line in lines}
-    assert "<= voids 2 claims" in by_name["kubepods.slice"]  # g1: pod and container
-    assert "<= voids 2 claims" in by_name["-burstable.slice"]  # b1: pod and container
-    assert by_name["-pod5f0c9a1e…0001.slice"].endswith("<- min void: kubepods.slice")
-    assert by_name["-pod5f0c9a1e…0002.slice"].endswith("<- low void: -burstable.slice")
+    assert max(map(len, lines)) <= 80
+    rows = {line.split()[0]: line.split()[2:] for line in lines if line}
+    assert rows["pod5f0c9a1e…0001"][:2] == ["256Mi", "0*"]
+    assert rows["pod5f0c9a1e…0002"][3] == "0*"
+    assert "* memory.min has no effect in 2 cgroups: limited by /kubepods.slice" in lines
+    assert "  /kubepods.slice/kubepods-burstable.slice" in lines
+    assert lines[-1] == "Parent cgroups limit 4 settings: 4 ineffective, 0 reduced."
     assert "mount options are unknown" in answer.err
 
 
@@ -87,7 +88,8 @@ def test_a_clean_tree_has_no_marks(tmp_path: Path) -> None:
         "effective-protection", "--cgroup-root", capture(tmp_path, "idle-systemd", "t0")
     )
 
-    assert "<" not in answer.out
+    assert "*" not in answer.out
+    assert answer.out.endswith("No protection is limited by a parent cgroup.\n")
 
 
 def test_only_one_pod(tmp_path: Path) -> None:
@@ -142,7 +144,7 @@ def test_names_cannot_steer_the_terminal(tmp_path: Path) -> None:
     answer = memqos("effective-protection", "--cgroup-root", tmp_path)
 
     assert "a\\x1b[31m\\nb c" in answer.out
-    assert len(answer.out.splitlines()) == 2
+    assert len(answer.out.splitlines()) == 6
 
 
 # --- names ---------------------------------------------------------------------------------------
@@ -152,7 +154,7 @@ def test_names_cannot_steer_the_terminal(tmp_path: Path) -> None:
     ("path", "name"),
     [
         ("/kubepods.slice", "kubepods.slice"),
-        ("/kubepods.slice/kubepods-burstable.slice", "-burstable.slice"),
+        ("/kubepods.slice/kubepods-burstable.slice", "burstable.slice"),
         ("/k/pod5f0c9a1e-0002-4b6d-9c3a-0d2e6f7a0002", "pod5f0c9a1e…0002"),
         (f"/k/cri-containerd-{'0201' * 16}.scope", "cri-containerd-02010201…0201.scope"),
         ("/a/kubepods-x.slice", "kubepods-x.slice"),
@@ -178,15 +180,15 @@ def test_short_path() -> None:
         (255012864, "243.2Mi"),
         (3 * 2**40, "3Ti"),
         (2**60, "1024Pi"),
-        (None, "?"),
+        (None, "-"),
         (2**63 - 1, "max"),
         ((2**63 - 1) // 4096 * 4096, "max"),
         ((2**63 - 1) // 65536 * 65536, "max"),
     ],
 )
-def test_short_sizes(value: int | None, text: str) -> None:
+def test_size_cells(value: int | None, text: str) -> None:
     """The largest unit, one decimal; whole pages of the largest value are max, too."""
-    assert short_size(value) == text
+    assert size_cell(value) == text
 
 
 # --- the picture ---------------------------------------------------------------------------------
@@ -203,7 +205,7 @@ def node(pods: int) -> list[CgroupMemory]:
 def test_the_rest_is_summed() -> None:
     """The largest are drawn by themselves, and of the rest it is said what is lost."""
     found = protect(node(100), recursive=True, page_size=4096)
-    rows = rows_of(found, most=10)
+    rows = plot_rows(found, max_rows=10)
 
     assert [row.label for row in rows] == [
         "k",
@@ -211,10 +213,9 @@ def test_the_rest_is_summed() -> None:
         "91 more",
     ]
     assert rows[-1].usage == 91 * 92 // 2 * MIB
-    assert rows[-1].claims == (91 * 92 // 2 * MIB, 0)
-    assert rows[-1].lost == "91 with void protection"
-    assert rows[0].lost == "voids 100 claims"
-    assert rows[1].lost == "min void: k"
+    assert rows[-1].configured == (91 * 92 // 2 * MIB, 0)
+    assert rows[-1].note == "91 with ineffective protection"
+    assert rows[1].note == "min limited to 0 by k"
 
 
 @pytest.mark.parametrize("ending", ["svg", "html"])
@@ -226,11 +227,11 @@ def test_plot(ending: str, tmp_path: Path) -> None:
     text = file.read_text("utf-8")
 
     assert answer.code == 0
-    assert answer.out.startswith("CGROUP")
+    assert answer.out.startswith("OK: ")
     for words in (
         "Memory protection of 11 cgroups",
-        "min void: kubepods.slice",
-        "void (a cross): 4 claims",
+        "min limited to 0 by kubepods.slice",
+        "4 ineffective, 0 reduced",
     ):
         assert words in text
 
@@ -259,4 +260,4 @@ def test_huge_values(tmp_path: Path) -> None:
     found = protect(cgroups, recursive=True, page_size=4096)
 
     draw(found, str(tmp_path / "x.svg"), {})
-    assert rows_of(found, most=1)[-1].claims == (huge, huge)
+    assert plot_rows(found, max_rows=1)[-1].configured == (huge, huge)

@@ -24,7 +24,8 @@ def compare(folder: Path, name: str, before: str, after: str, *arguments: str) -
         "-o", "json",
         *arguments,
     )  # fmt: skip
-    assert (answer.code, answer.err) == (0, "")
+    has_errors = any(severity == "error" for _, severity, _ in told(answer.json))
+    assert (answer.code, answer.err) == (int(has_errors), "")
     return answer.json
 
 
@@ -73,7 +74,7 @@ def test_idle(tmp_path: Path) -> None:
     root = capture(tmp_path, "idle-systemd", "t0")
     answer = memqos("measure-events", "--before", root, "--after", root)
 
-    assert answer.out.startswith("nothing happened in 26 cgroups\n")
+    assert answer.out.startswith("OK: no errors or warnings.\n\nNo memory events or stalls.\n")
 
 
 def test_text(tmp_path: Path) -> None:
@@ -84,13 +85,13 @@ def test_text(tmp_path: Path) -> None:
         "--after", capture(tmp_path, "oomstuck-systemd", "t1-3s-later"),
     )  # fmt: skip
 
-    assert answer.out.startswith("CGROUP")
+    assert answer.out.startswith("FAIL: ")
     assert "496 allocations failed at its memory.max, and nothing was killed" in answer.out
     assert "Workaround: Reduce memory usage" in answer.out
     sentences = [
         line for line in answer.out.splitlines() if line[:4].strip() and "/kubepods" not in line
     ]
-    assert all(len(line) <= 120 for line in sentences)
+    assert all(len(line) <= 80 for line in sentences)
 
 
 @pytest.mark.parametrize(
@@ -358,14 +359,14 @@ def test_names_in_metrics(tmp_path: Path) -> None:
     [
         (["--interval", "10"], 2, "10"),
         (["--interval", "0s"], 2, "0s is not above 0"),
-        (["--before", "x"], 2, "give both --before and --after"),
-        (["--before", "x", "--after", "y", "--watch"], 2, "need neither --watch"),
+        (["--before", "x"], 2, "pass both --before and --after"),
+        (["--before", "x", "--after", "y", "--watch"], 2, "cannot be used with --watch"),
         (["--before", "/nowhere", "--after", "/nowhere"], 3, "/nowhere"),
         (["/a", "--pid", "1"], 2, "cannot be used together"),
         (["--root", "examples/memory-qos.tar.gz"], 2, "compare two snapshots with --before and"),
         (["--pid", "0"], 2, "0 is not in the range"),
         (["--pid", "8"], 3, "proc/8/cgroup"),
-        (["/nowhere", "--interval", "1ms"], 3, "nowhere: there is no such cgroup"),
+        (["/nowhere", "--interval", "1ms"], 3, "nowhere: no such cgroup"),
         (["--pod", "shop/db"], 3, "shop/db: no such pod"),
     ],
 )

@@ -73,12 +73,12 @@ def earlier(tmp_path: Path) -> Path:
 @pytest.mark.parametrize(
     ("window", "stall", "avg10", "expected"),
     [
-        (900, 600, 0, "error livelock-suspected"),
-        (9000, 600, 0, "warning throttled"),
-        (86400, 600, 0, "warning throttled"),
-        (86400, 30, 90, "error livelock-suspected"),
-        (900, 1, 0, "info throttled"),
-        (900, 0, 90, "info throttled"),
+        (900, 600, 0, "error[livelock-suspected]"),
+        (9000, 600, 0, "warning[throttled]"),
+        (86400, 600, 0, "warning[throttled]"),
+        (86400, 30, 90, "error[livelock-suspected]"),
+        (900, 1, 0, "info[throttled]"),
+        (900, 0, 90, "info[throttled]"),
     ],
 )
 def test_stall_is_evaluated_over_the_window_and_shown_once(
@@ -86,7 +86,7 @@ def test_stall_is_evaluated_over_the_window_and_shown_once(
 ) -> None:
     after = capture(tmp_path, window, high=90000, stall_seconds=stall, avg10=avg10)
 
-    text = " ".join(memqos(*between(capture(tmp_path, 0), after)).out.split())
+    text = " ".join(memqos(*between(capture(tmp_path, 0), after), "-v").out.split())
 
     assert expected in text
     assert text.count(f"({100 * stall / window:.1f}% of the window)") == 1
@@ -99,7 +99,7 @@ def test_stall_without_capture_times_gets_no_verdict(tmp_path: Path) -> None:
     text = " ".join(memqos(*between(capture(tmp_path, 0), after)).out.split())
 
     assert "600.00s in a window of unknown length" in text
-    assert "warning throttled" in text
+    assert "warning[throttled]" in text
     assert "Skipped: stall-percentage" in text
 
 

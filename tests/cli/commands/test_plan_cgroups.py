@@ -156,7 +156,8 @@ def test_plan_vectors(case: Any, write: Any) -> None:
     if case["name"] in NOT_STARTED:
         assert (answer.code, answer.json["cgroups"]) == (1, [])
         return
-    assert answer.code == 0
+    has_errors = any(item["severity"] == "error" for item in answer.json["warnings"])
+    assert answer.code == int(has_errors)
     found, expected = files(answer), case["expect"]["cgroups"]
     for role, name in case.get("unasserted", []):
         found.get(role, {}).pop(name, None)
@@ -354,7 +355,7 @@ def test_tree(write: Any) -> None:
     )
     options = ("--kubelet-config", write("k.json", TIERED), "--capacity", "memory=32Gi")
 
-    lines = plan(manifests, *options, output="tree").out.splitlines()[2:]
+    lines = plan(manifests, *options, output="tree").out.split("\n\n")[1].splitlines()
 
     # 1Gi + 128Mi = 1207959552; 0.9 of 32Gi in pages is 30923763712.
     assert lines[:9] == [
@@ -396,29 +397,24 @@ def test_text(write: Any) -> None:
     )
 
     assert answer.code == 0
-    warnings = [
-        line.split()[:3] for line in answer.out.splitlines() if re.match("error|warn|info", line)
+    assert answer.out.startswith("OK: no errors, but 2 warnings")
+    assert re.findall(r"k.json:1:\s+warning\[(.+)\]", answer.out) == [
+        "kernel-livelock",
+        "throttled-without-swap",
     ]
-    assert warnings == [
-        ["warning", "kernel-livelock", "node:"],
-        ["warning", "throttled-without-swap", "node:"],
-    ]
-    # burstable and kubepods: low, min + low; the container: min, low, oom.group
-    assert answer.out.splitlines()[-1] == (
-        "1 pod, 1 container: 6 values planned; 0 errors, 2 warnings, 0 info"
-    )
+    assert answer.out.splitlines()[-1] == "1 pod, 1 container, 0 errors, 2 warnings"
 
 
 def test_many_alike_are_told_once(write: Any) -> None:
     """Of a thousand pods with the same finding five are shown, with what to do."""
     config = write("k.json", {"memoryThrottlingFactor": 0.9})
-    options = ("--kubelet-config", config, "--capacity", "memory=4Gi")
+    options = ("--kubelet-config", config, "--capacity", "4Gi", "--fail-on", "info")
 
     out = plan(stream(*(pod(f"p{number}") for number in range(9))), *options, output="text").out
 
-    assert out.count("info besteffort-throttled Pod/default/p") == 5
+    assert out.count("info[besteffort-throttled] Pod/default/p") == 5
     assert out.count("No action needed.") == 5
-    assert "... and 4 more with besteffort-throttled (-o json has them all)\n" in out
+    assert "... and 4 more with besteffort-throttled (show with -v)\n" in out
 
 
 def test_text_of_a_refusal(write: Any) -> None:
@@ -429,8 +425,9 @@ def test_text_of_a_refusal(write: Any) -> None:
         answer = plan(stream(pod()), *options, output=output)
 
         assert answer.code == 1
-        assert answer.out.startswith("error factor-range node:\n  kubelet refuses to start: ")
-        assert answer.out.endswith("\nkubelet does not start, so nothing is planned\n")
+        assert answer.out.startswith("FAIL: kubelet does not start")
+        assert "error[factor-range]" in answer.out
+        assert answer.out.endswith("\nNothing planned, 1 error, 0 warnings\n")
 
 
 def test_text_of_a_comparison(write: Any) -> None:
@@ -448,7 +445,7 @@ def test_text_of_a_comparison(write: Any) -> None:
         "Applied on container restart:",
         "Applied when the pod is recreated:",
     ]
-    assert "nothing changes" in same
+    assert "No values change." in same
 
 
 # --- section 8 of the specification: what a change leaves behind ---------------------------------
@@ -642,7 +639,7 @@ def test_fail_on(options: list[str], code: int, write: Any) -> None:
 @pytest.mark.parametrize(
     "options",
     [
-        ["--capacity", "4Gi"],
+        ["--node", "node.yaml"],
         ["--capacity", "cpu=4"],
         ["--capacity", "memory=4GB"],
         ["--capacity", "memory=-1"],
@@ -1075,7 +1072,7 @@ def test_node_file(write: Any) -> None:
 
     assert in_stream.json["nodeAllocatableBytes"] == 8 * GIB
     assert given.json["nodeAllocatableBytes"] == 16 * GIB
-    assert "2 nodes given; using the first: n1" in given.err
+    assert "using the first of 2 nodes (n1)" in given.err
     assert files(given)["container:Pod/default/p/c"]["memory.swap.max"] == "0"
     assert codes(given) == ["kernel-livelock"]
     assert overridden.json["nodeAllocatableBytes"] == 4 * GIB
@@ -1087,7 +1084,7 @@ def test_node_file_without_a_node(write: Any) -> None:
     answer = plan(stream(pod()), "--node-file", write("pod.json", pod()))
 
     assert answer.code == 3
-    assert "pod.json: no v1 Node in it" in answer.err
+    assert "pod.json: no v1 Node found" in answer.err
     windows = {"metadata": {"name": "w"}, "status": {"nodeInfo": {"operatingSystem": "windows"}}}
     answer = plan(stream(pod()), "--node-file", write("w.json", {"kind": "Node", **windows}))
     assert (answer.code, answer.err) == (3, "memqos: node w runs Windows, which has no cgroups\n")
@@ -1122,7 +1119,7 @@ def test_unknown_cgroup_driver(text: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("capacity", "message"),
     [
-        ("memory=16", "memory=16 is 16 bytes; write memory=16Gi"),
+        ("memory=16", "memory=16 is only 16 bytes; add a unit, as in memory=16Gi"),
         ("memory=16GB", "; did you mean 16G?"),
         ("memory=16gi", "; did you mean 16Gi?"),
     ],

@@ -171,7 +171,9 @@ def places(text: str, source: str) -> set[tuple[str, str]]:
         *("memory=4Gi", "--kubelet-config", "kubelet.yaml"),
         stdin=text.encode(),
     )
-    assert ("cannot point at its lines" in answer.err) == ("/db/" in text)  # which is not there
+    assert ("findings have no line numbers" in answer.err) == (
+        "/db/" in text
+    )  # which is not there
     return set(re.findall(r"file=([^,]+),line=(\d+),title=memqos limit-below-page", answer.out))
 
 
@@ -350,7 +352,9 @@ def test_github() -> None:
 NASTY = 'a\x1b[31m\n::error::x,y:"<&>]]>\u2028%0A'
 
 
-@pytest.mark.parametrize("output", ["text", "tree", "table", "junit", "sarif", "github", "json"])
+@pytest.mark.parametrize(
+    "output", ["text", "wide", "tree", "table", "junit", "sarif", "github", "json"]
+)
 def test_nasty_names(output: str, tmp_path: Path) -> None:
     """File names with escapes and markup neither break a format nor steer a terminal."""
     resources = {"limits": {"cpu": "1", "memory": "1Gi"}}

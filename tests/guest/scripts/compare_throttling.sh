@@ -30,7 +30,7 @@ await_two_passes() { # NAME
 memtool mkfile /scratch/data 32
 
 start_pod web-5d8f7c9b6d-x2x7k 1 max
-memqos measure-events --interval 1s -o json > off.json
+memqos measure-events --interval 1s -o json > off.json || [ $? = 1 ] # Exit 1 only reports findings.
 echo 1 > "$container/cgroup.kill"
 wait
 rmdir "$container" "${container%/*}"

@@ -1,55 +1,49 @@
-"""An audit: JSON, YAML, Prometheus, and text grouped by cgroup."""
+"""Render a cgroup audit as text or JSON fields."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
-from memqos._util import counted, parse_int
-from memqos.cgroup import CgroupTree, parent_of
-from memqos.memory_qos import Audit, EffectiveProtection, Finding, FindingCode, When
+from attrs import evolve
+
+from memqos._util import counted
+from memqos.cgroup import CgroupTree
+from memqos.memory_qos import Audit, Finding, When
+from memqos.memory_qos.verdict import ACTIVE_STALE_CODES, STALE_CODES, failing_findings
 from memqos_cli.output import document
-from memqos_cli.output.memory_qos.findings import grouped, severity_counts
-from memqos_cli.output.memory_qos.labels import short_name, short_size
-from memqos_cli.output.memory_qos.metrics import audit_metrics
+from memqos_cli.output.memory_qos.findings import FindingsView
+from memqos_cli.output.memory_qos.labels import (
+    DisplayName,
+    row_name,
+    short_name,
+    size_cell,
+    value_cell,
+)
 from memqos_cli.output.memory_qos.protection import protection_fields
 from memqos_cli.output.memory_qos.state import state_fields, state_text, version_text
 from memqos_cli.output.results import advice_fields, skipped_fields, skipped_text
-from memqos_cli.output.terminal import table
+from memqos_cli.output.screen import labeled, sections, verdict_line
+from memqos_cli.output.terminal import is_verbose, table
 
 
 _CLEARED_BY = {
     When.KUBELET_START: "kubelet start",
-    When.RESIZE: "restart or resize",
+    When.RESIZE: "restart/resize",
     When.CONTAINER_RESTART: "restart",
-    When.POD_RECREATE: "a new pod",
-    When.NEVER: "a manual write",
+    When.POD_RECREATE: "new pod",
+    When.NEVER: "manual write",
 }
 
 
-def render(
-    found: Audit, tree: CgroupTree, labels: Mapping[str, str], output: str, *, rollback: bool
-) -> str:
-    """Render as ``text``, ``json``, ``yaml`` or ``prometheus``.
-
-    Args:
-        found: the audit.
-        tree: what was audited.
-        labels: what pods and containers are called, by path.
-        output: the format.
-        rollback: whether only what is left over was asked for.
-    """
-    if output == "text":
-        body = _rollback(found, labels) if rollback else _text(found, labels)
-        return f"{_state(found, tree)}\n{body}"
-    if output == "prometheus":
-        return audit_metrics(found, tree)
-    fields: dict[str, Any] = {
-        "kubeletVersion": f"1.{found.config.minor_version}",
-        "kubeletVersionAssumed": found.version_assumed,
-        "state": state_fields(found.config, tree.version) if found.has_config else None,
-        "skippedChecks": skipped_fields(found.skipped),
-        "assumptions": list(found.notes),
+def audit_fields(audit: Audit, tree: CgroupTree, labels: Mapping[str, str]) -> dict[str, Any]:
+    """Convert an audit to JSON. `labels` maps cgroup paths to pod and container names."""
+    return {
+        "kubeletVersion": f"1.{audit.config.minor_version}",
+        "kubeletVersionAssumed": audit.version_assumed,
+        "state": state_fields(audit.config, tree.version) if audit.has_config else None,
+        "skippedChecks": skipped_fields(audit.skipped),
+        "assumptions": list(audit.notes),
         "cgroupVersion": tree.version,
         "memoryRecursiveprot": tree.recursive,
         "findings": [
@@ -60,21 +54,63 @@ def render(
                 "clearedBy": finding.cleared_by,
                 "next": advice_fields(finding.advice),
             }
-            for finding in found.findings
+            for finding in audit.findings
         ],
         "containers": [
             {"name": labels.get(item.path), **document.pick(item, "path usage min low high max")}
-            for item in found.containers
+            for item in audit.containers
         ],
         "effective": [
             {key: value for key, value in protection_fields(item).items() if key != "limitedBy"}
-            for _, item in sorted(found.protected.items())
+            for _, item in sorted(audit.protected.items())
         ],
     }
-    return document.render("CgroupAudit", fields, output)
 
 
-# --- text --------------------------------------------------------------------------------------
+def audit_text(audit: Audit, tree: CgroupTree, view: FindingsView) -> str:
+    """Format the verdict, the values of each container, and the findings."""
+    verdict = verdict_line(None, "nothing was checked.") if audit.all_skipped else view.verdict()
+    return sections(
+        verdict + _state(audit, tree),
+        _container_table(audit, view),
+        view.details(),
+        skipped_text(audit.skipped) + view.summary(counted(len(audit.protected), "cgroup")),
+    )
+
+
+def rollback_text(audit: Audit, tree: CgroupTree, view: FindingsView) -> str:
+    """Format each stale value, whether it is active, and the event that clears it."""
+    stale = [finding for finding in audit.findings if finding.code in STALE_CODES]
+    active = sum(finding.code in ACTIVE_STALE_CODES for finding in stale)
+    if active:
+        verdict = verdict_line(False, f"the rollback left {counted(active, 'active value')}.")
+    elif failing_findings(audit.findings, view.fail_on):
+        verdict = view.verdict()
+    elif audit.skipped:
+        verdict = verdict_line(None, "the rollback could not be verified.")
+    else:
+        verdict = verdict_line(True, "no stale value is active.")
+    fix = ""
+    if stale and not is_verbose():
+        view = evolve(
+            view, findings=[item for item in view.findings if item.code not in STALE_CODES]
+        )
+        fix = labeled(
+            "Fix",
+            "See CLEARED BY, or pass -v for commands that clear the values in place.",
+            width=0,
+        )
+    summary = (
+        f"Found {counted(len(stale), 'stale value')} ({active} active) "
+        f"in {counted(len(audit.protected), 'cgroup')}."
+    )
+    return sections(
+        verdict + _state(audit, tree),
+        _stale_table(stale, view),
+        fix,
+        view.details(),
+        skipped_text(audit.skipped) + summary,
+    )
 
 
 def _state(audit: Audit, tree: CgroupTree) -> str:
@@ -83,23 +119,14 @@ def _state(audit: Audit, tree: CgroupTree) -> str:
     return f"{version_text(audit.config, assumed=audit.version_assumed)}: configuration unknown\n"
 
 
-def _text(audit: Audit, labels: Mapping[str, str]) -> str:
-    summary = f"{counted(len(audit.protected), 'cgroup')}: {severity_counts(audit.findings)}\n"
-    return (
-        _containers(audit, labels)
-        + grouped(audit.findings, labels)
-        + skipped_text(audit.skipped)
-        + summary
-    )
-
-
-def _containers(audit: Audit, labels: Mapping[str, str]) -> str:
+def _container_table(audit: Audit, view: FindingsView) -> str:
     if not audit.containers:
         return ""
     stale = {(finding.path, finding.file) for finding in audit.findings if finding.cleared_by}
     rows = []
     for container in audit.containers:
-        row = [labels.get(container.path) or _last(container.path), short_size(container.usage)]
+        name = view.names.get(container.path, DisplayName("-", short_name(container.path)))
+        row = [name.pod, name.container or "-", size_cell(container.usage, exact=view.wide)]
         for file, size in (
             ("memory.min", container.min or None),
             ("memory.low", container.low or None),
@@ -107,68 +134,33 @@ def _containers(audit: Audit, labels: Mapping[str, str]) -> str:
             ("memory.max", container.max),
         ):
             marker = "*" if (container.path, file) in stale else ""
-            row.append("-" if size is None else short_size(size) + marker)
-        rows.append(row)
-    text = table(("CONTAINER", "USAGE", "MIN", "LOW", "HIGH", "MAX"), rows, figures=range(1, 6))
-    return text + ("* Left from an earlier configuration.\n\n" if stale else "\n")
+            row.append(size_cell(size, exact=view.wide) + marker)
+        rows.append([*row, container.path] if view.wide else row)
+    header = ["POD", "CONTAINER", "USAGE", "MIN", "LOW", "HIGH", "MAX"]
+    text = table([*header, "PATH"] if view.wide else header, sorted(rows), figures=range(2, 7))
+    return text + ("* Left over from a previous configuration." if stale else "")
 
 
-def _rollback(report: Audit, labels: Mapping[str, str]) -> str:
-    """Answer what is still in force, in which cgroup, and what clears it."""
-    node_findings = [finding for finding in report.findings if finding.path is None]
-    lines = [grouped(node_findings, labels), skipped_text(report.skipped)]
-    full = sum(item.code is FindingCode.MIN_EQUALS_MAX for item in report.findings)
-    left = [item for item in report.findings if item.code.startswith("stale-")]
-    count = counted(len(report.protected), "cgroup")
-    if not left and report.skipped:
-        return "".join(lines) + "The rollback could not be verified.\n"
-    if not left:
-        return "".join(lines) + f"nothing is left of Memory QoS in {count}\n"
-    left.sort(key=lambda finding: finding.code is FindingCode.STALE_PROTECTION_NEUTRAL)
+def _stale_table(stale: Sequence[Finding], view: FindingsView) -> str:
     rows = []
-    for finding in left:
-        path = finding.path or ""
+    footnote = ""
+    for finding in sorted(stale, key=lambda finding: finding.code not in ACTIVE_STALE_CODES):
+        path = finding.path or "/"
+        is_container = path in view.names and view.names[path].container is not None
+        active = "no"
+        if finding.code in ACTIVE_STALE_CODES:
+            active = "yes"
+        elif is_container and finding.file == "memory.min":
+            active = "no*"
+            footnote = "* Still applies when the pod reaches its own limit."
         rows.append(
             (
-                labels.get(path) or _last(path),
+                path if view.wide else row_name(path, view.names),
                 finding.file or "",
-                short_size(parse_int(finding.actual or "0"))
-                if (finding.actual or "").isdigit()
-                else "",
-                _in_force(finding, report.protected.get(path)),
+                value_cell(finding.actual, exact=view.wide),
+                active,
                 _CLEARED_BY[finding.cleared_by or When.NEVER],
             )
         )
-    acts = sum(finding.code is not FindingCode.STALE_PROTECTION_NEUTRAL for finding in left)
-    header = ("CGROUP", "FILE", "VALUE", "IN FORCE", "CLEARED BY")
-    lines.append(table(header, rows))
-    if full:
-        lines.append(
-            f"\nIn {counted(full, 'pod')}, memory.min still equals the limit, so page cache can "
-            "cause an OOM kill.\n"
-        )
-    lines.append(
-        "\n-o json has the command that clears each\n"
-        f"{counted(len(left), 'value')} left of Memory QoS in {count}, {acts} in force\n"
-    )
-    return "".join(lines)
-
-
-def _last(path: str) -> str:
-    """Keep the last two names of a path, which tell pod and container."""
-    parent = parent_of(path)
-    names = [short_name(path)] if parent in ("", "/") else [short_name(parent), short_name(path)]
-    return "/".join(
-        name.removesuffix(".slice").removesuffix(".scope").removeprefix("cri-containerd-")
-        for name in names
-    )
-
-
-def _in_force(finding: Finding, protected: EffectiveProtection | None) -> str:
-    if finding.code is FindingCode.STALE_PROTECTION_NEUTRAL:
-        in_container = finding.path is not None and "its pod's own limit" in finding.message
-        return "at the pod's limit" if in_container and finding.file == "memory.min" else "no"
-    if finding.code is FindingCode.STALE_HIGH or protected is None:
-        return "throttles"
-    is_min = finding.file == "memory.min"
-    return f"keeps {short_size(protected.effective_min if is_min else protected.effective_low)}"
+    header = ("CGROUP", "FILE", "VALUE", "ACTIVE", "CLEARED BY")
+    return table(header, rows, figures=(2,)) + footnote if rows else ""

@@ -1,4 +1,4 @@
-"""A plan's findings for CI systems: JUnit, SARIF 2.1.0, GitHub annotations."""
+"""Render the findings of a plan as JUnit XML, SARIF 2.1.0 or GitHub annotations."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import json
 import socket
 from hashlib import sha256
 from typing import Any
+from urllib.parse import quote
 from xml.etree import ElementTree as ET
 
 from memqos import __version__
@@ -18,7 +19,7 @@ from memqos_cli.output.terminal import printable, utc
 
 _SARIF_SCHEMA = "https://docs.oasis-open.org/sarif/sarif/v2.1.0/os/schemas/sarif-schema-2.1.0.json"
 _SARIF_LEVELS = {Severity.INFO: "note", Severity.WARNING: "warning", Severity.ERROR: "error"}
-_GITHUB = {Severity.INFO: "notice", Severity.WARNING: "warning", Severity.ERROR: "error"}
+_GITHUB_LEVELS = {Severity.INFO: "notice", Severity.WARNING: "warning", Severity.ERROR: "error"}
 
 
 def render(plan: Plan, sources: SourceMap, output: str, times: tuple[float, float]) -> str:
@@ -26,7 +27,7 @@ def render(plan: Plan, sources: SourceMap, output: str, times: tuple[float, floa
 
     Args:
         plan: the plan.
-        sources: tells in which line of which file each finding belongs.
+        sources: locates findings in the input files.
         output: the format.
         times: when the run began and ended, in seconds since the epoch.
     """
@@ -36,11 +37,10 @@ def render(plan: Plan, sources: SourceMap, output: str, times: tuple[float, floa
 
 
 def _junit(plan: Plan, sources: SourceMap, times: tuple[float, float]) -> str:
-    """One test case for the node and one for each pod; errors and warnings fail it.
+    """Format a test case for the node and for each pod. Errors and warnings fail a case.
 
-    GitLab reads `file` and `time` of a case, Jenkins `timestamp` and `hostname` of a suite.
-    All pods are planned at once, so the case of the node has the time of the run: GitLab adds up
-    the cases.
+    GitLab reads `file` and `time` from each case; Jenkins reads `timestamp` and `hostname` from
+    the suite. GitLab adds up the times, so only the node's case carries the run time.
     """
     seconds = f"{max(0.0, times[1] - times[0]):.3f}"
     cases: dict[str, list[Finding]] = {"node": []}
@@ -49,16 +49,16 @@ def _junit(plan: Plan, sources: SourceMap, times: tuple[float, float]) -> str:
             cases.setdefault(cgroup.pod, [])
     for finding in plan.findings:
         cases.setdefault(finding.pod or "node", []).append(finding)
-    bad = {
+    failing = {
         name: [
             item
             for severity in (Severity.ERROR, Severity.WARNING)
-            for item in found
+            for item in findings
             if item.severity is severity
         ]
-        for name, found in cases.items()
+        for name, findings in cases.items()
     }
-    failures = str(sum(1 for found in bad.values() if found))
+    failures = str(sum(1 for findings in failing.values() if findings))
     suite = ET.Element(
         "testsuite",
         name="memqos plan-cgroups",
@@ -70,8 +70,8 @@ def _junit(plan: Plan, sources: SourceMap, times: tuple[float, float]) -> str:
         timestamp=utc(times[0], "%Y-%m-%dT%H:%M:%S"),
         hostname=printable(socket.gethostname()),
     )
-    for name, found in cases.items():
-        place = sources.locate_pod(None if name == "node" else name)
+    for name, findings in cases.items():
+        location = sources.locate_pod(None if name == "node" else name)
         case = ET.SubElement(
             suite,
             "testcase",
@@ -79,15 +79,18 @@ def _junit(plan: Plan, sources: SourceMap, times: tuple[float, float]) -> str:
             name=printable(name),
             time=seconds if name == "node" else "0",
         )
-        if place is not None and place.file != "-":
-            case.set("file", printable(place.file))
-        if bad[name]:
+        if location is not None and location.file != "-":
+            case.set("file", printable(location.file))
+        if failing[name]:
             failure = ET.SubElement(
-                case, "failure", type=bad[name][0].code, message=printable(bad[name][0].message)
+                case,
+                "failure",
+                type=failing[name][0].code,
+                message=printable(failing[name][0].message),
             )
-            failure.text = _lines(bad[name], sources)
-        elif found:
-            ET.SubElement(case, "system-out").text = _lines(found, sources)
+            failure.text = _lines(failing[name], sources)
+        elif findings:
+            ET.SubElement(case, "system-out").text = _lines(findings, sources)
     root = ET.Element("testsuites", tests=str(len(cases)), failures=failures, errors="0")
     root.append(suite)
     ET.indent(root)
@@ -97,21 +100,21 @@ def _junit(plan: Plan, sources: SourceMap, times: tuple[float, float]) -> str:
 def _lines(findings: list[Finding], sources: SourceMap) -> str:
     lines = []
     for finding in findings:
-        place = sources.locate(finding)
-        where = "" if place is None else f"{_name(place)}:{place.line}: "
-        lines.append(f"{where}{finding.severity} {finding.code}: {finding.message}")
+        location = sources.locate(finding)
+        prefix = "" if location is None else f"{_file_name(location)}:{location.line}: "
+        lines.append(f"{prefix}{finding.severity} {finding.code}: {finding.message}")
         lines += advice_text(finding.advice, indent=2).splitlines()
     return "\n".join(map(printable, lines))
 
 
 def _message(finding: Finding) -> str:
-    """Say what is wrong with what, and what ends it."""
-    step = advice_text(finding.advice, indent=0).rstrip("\n")
-    return f"{finding.subject or 'node'}: {finding.message}\n{step}"
+    """Format the subject, the problem and the fix."""
+    advice = advice_text(finding.advice, indent=0).rstrip("\n")
+    return f"{finding.subject or 'node'}: {finding.message}\n{advice}"
 
 
-def _name(place: Location) -> str:
-    return "stdin" if place.file == "-" else place.file
+def _file_name(location: Location) -> str:
+    return "stdin" if location.file == "-" else location.file
 
 
 def _sarif(plan: Plan, sources: SourceMap) -> str:
@@ -127,13 +130,13 @@ def _sarif(plan: Plan, sources: SourceMap) -> str:
                 ).hexdigest()[:32]
             },
         }
-        # Code scanning refuses results without a location.
-        place = sources.locate(finding) or Location("-", 1)
+        # Code scanning rejects results without a location.
+        location = sources.locate(finding) or Location("-", 1)
         result["locations"] = [
             {
                 "physicalLocation": {
-                    "artifactLocation": {"uri": _uri(_name(place))},
-                    "region": {"startLine": place.line},
+                    "artifactLocation": {"uri": _uri(_file_name(location))},
+                    "region": {"startLine": location.line},
                 }
             }
         ]
@@ -159,34 +162,31 @@ def _sarif(plan: Plan, sources: SourceMap) -> str:
 
 
 def _help(text: CodeText) -> dict[str, str]:
-    markdown = f"{text.meaning}\n\n**Do:** {text.remedy}\n\n**Example:** {text.example}\n"
+    markdown = f"{text.meaning}\n\n**Fix:** {text.remedy}\n\n**Example:** {text.example}\n"
     return {"text": markdown.replace("*", "").replace("`", ""), "markdown": markdown}
 
 
 def _uri(path: str) -> str:
-    from urllib.parse import quote
-
-    return ("file://" if path.startswith("/") else "") + quote(
-        path.removeprefix("./"), errors="replace"
-    )
+    scheme = "file://" if path.startswith("/") else ""
+    return scheme + quote(path.removeprefix("./"), errors="replace")
 
 
 def _github(plan: Plan, sources: SourceMap) -> str:
     lines = []
     for finding in plan.findings:
-        place = sources.locate(finding)
+        location = sources.locate(finding)
         properties = [("title", f"memqos {finding.code}")]
-        if place is not None and place.file != "-":
-            properties = [("file", place.file), ("line", str(place.line)), *properties]
-        text = ",".join(f"{name}={_property(value)}" for name, value in properties)
-        message = _data("\n".join(map(printable, _message(finding).split("\n"))))
-        lines.append(f"::{_GITHUB[finding.severity]} {text}::{message}\n")
+        if location is not None and location.file != "-":
+            properties = [("file", location.file), ("line", str(location.line)), *properties]
+        text = ",".join(f"{name}={_escape_property(value)}" for name, value in properties)
+        message = _escape_message("\n".join(map(printable, _message(finding).split("\n"))))
+        lines.append(f"::{_GITHUB_LEVELS[finding.severity]} {text}::{message}\n")
     return "".join(lines)
 
 
-def _data(text: str) -> str:
+def _escape_message(text: str) -> str:
     return text.replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")
 
 
-def _property(text: str) -> str:
-    return printable(_data(text)).replace(":", "%3A").replace(",", "%2C")
+def _escape_property(text: str) -> str:
+    return printable(_escape_message(text)).replace(":", "%3A").replace(",", "%2C")

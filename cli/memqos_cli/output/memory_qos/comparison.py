@@ -19,6 +19,7 @@ from memqos.memory_qos import (
 from memqos.quantity import format_bytes
 from memqos_cli.output import document
 from memqos_cli.output.memory_qos.labels import short_text
+from memqos_cli.output.screen import sections
 from memqos_cli.output.terminal import printable, table, utc, wrap
 
 
@@ -30,19 +31,18 @@ _RATE_FIELDS = (
 
 
 def comparison_text(comparison: MeasurementComparison) -> str:
-    """Format the verdict, both windows of each container, the caveats and the queries."""
+    """Format both windows of each container, the caveats and the queries."""
     windows = (("Earlier", comparison.earlier_window), ("Current", comparison.current_window))
-    heading = f"{wrap(_verdict(comparison.containers))}\n" + "".join(
+    heading = "".join(
         f"{name}: {window.seconds:.1f}s from {utc(window.start, '%Y-%m-%d %H:%M:%S')} UTC\n"
         for name, window in windows
     )
-    sections = (
+    return sections(
         heading,
         _container_table(comparison.containers),
         _caveats(comparison.containers),
         _query_table(comparison.queries),
     )
-    return "\n".join(filter(None, sections))
 
 
 def comparison_fields(comparison: MeasurementComparison) -> dict[str, Any]:
@@ -71,12 +71,11 @@ def window_fields(window: Window | None) -> dict[str, str | None]:
     return {key: format_timestamp(round(seconds * 1e6) * 1000) for key, seconds in times.items()}
 
 
-def _verdict(containers: Sequence[ContainerComparison]) -> str:
-    counts = Counter(item.change for item in containers)
-    if counts.keys() <= {Change.UNMATCHED}:
-        return "UNKNOWN: no container appears in both measurements."
+def comparison_summary(comparison: MeasurementComparison) -> str:
+    """Return a sentence that counts the containers by how they changed."""
+    counts = Counter(item.change for item in comparison.containers)
     summary = ", ".join(f"{counts[change]} {change}" for change in Change if counts[change])
-    return f"Compared {counted(len(containers), 'container')}: {summary}."
+    return f"Compared {counted(len(comparison.containers), 'container')}: {summary or 'none'}."
 
 
 def _name(item: ContainerComparison) -> str:

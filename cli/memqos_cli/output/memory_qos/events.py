@@ -1,8 +1,8 @@
-"""What happened between two readings: JSON, YAML, Prometheus, and text."""
+"""Render the memory events between two readings of a cgroup tree."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from attrs import frozen
@@ -11,29 +11,32 @@ from memqos._util import counted
 from memqos.cgroup import Pressure
 from memqos.memory_qos import (
     CgroupState,
+    Change,
     EventDelta,
     Finding,
     Measurement,
     MeasurementComparison,
-    event_findings,
     merge_stall_findings,
 )
+from memqos.memory_qos.verdict import failing_findings
 from memqos.results import MissingInput
 from memqos_cli.output import document
 from memqos_cli.output.memory_qos.comparison import (
     comparison_fields,
+    comparison_summary,
     comparison_text,
     window_fields,
 )
-from memqos_cli.output.memory_qos.findings import grouped
-from memqos_cli.output.memory_qos.labels import short_path
+from memqos_cli.output.memory_qos.findings import FindingsView
+from memqos_cli.output.memory_qos.labels import DisplayName, row_name
 from memqos_cli.output.prometheus import gauge
 from memqos_cli.output.prometheus import render as render_metrics
 from memqos_cli.output.results import HINTS, advice_fields, skipped_fields, skipped_text
+from memqos_cli.output.screen import paragraph, sections, verdict_line
 from memqos_cli.output.terminal import table
 
 
-_KEYS = ("low", "high", "max", "oom", "oom_kill")
+_EVENTS = ("low", "high", "max", "oom", "oom_kill")
 _SAMPLE_FIELDS = (
     "workload container request_bytes limit_bytes throttles limit_hits oom_kills stall_percent "
     "usage_bytes partial"
@@ -43,34 +46,44 @@ _COMPARISON_HINTS = HINTS | {MissingInput.PODS: "Pass -f for both measurements."
 
 @frozen(kw_only=True)
 class EventReport:
-    """The results for one window. `deltas` and `labels` are indexed by cgroup path."""
+    """The results for one window. `deltas` and `names` are indexed by cgroup path."""
 
     deltas: Mapping[str, EventDelta]
-    labels: Mapping[str, str]
+    names: Mapping[str, DisplayName]
+    findings: Sequence[Finding]
+    fail_on: Sequence[str]
     measurement: Measurement
     interval_seconds: float | None
     comparison: MeasurementComparison | None = None
 
+    @property
+    def passed(self) -> bool | None:
+        """Whether no finding matches `fail_on`. None if a comparison matched no containers."""
+        if failing_findings(self.findings, self.fail_on):
+            return False
+        if self.comparison is None:
+            return True
+        changes = {item.change for item in self.comparison.containers}
+        return None if changes <= {Change.UNMATCHED} else True
+
 
 def render(report: EventReport, output: str, *, stream: bool) -> str:
-    """Format a report as ``text``, ``json``, ``yaml`` or ``prometheus``.
+    """Format a report as ``text``, ``wide``, ``json``, ``yaml`` or ``prometheus``.
 
     If `stream` is set, more reports follow: JSON takes one line, and YAML starts with ``---``.
     """
-    deltas, measurement, comparison = report.deltas, report.measurement, report.comparison
+    deltas = report.deltas
+    measurement = report.measurement
+    comparison = report.comparison
     if output == "prometheus":
         return _prometheus(deltas)
-    findings = list(event_findings(deltas))
     skipped = (*measurement.skipped, *(comparison.skipped if comparison else ()))
     hints = _COMPARISON_HINTS if comparison else HINTS
-    if output == "text":
-        if comparison:
-            body = comparison_text(comparison)
-        else:
-            body = _text(deltas, merge_stall_findings(findings), report.labels)
-        return f"{body.rstrip()}\n\n{skipped_text(skipped, hints)}" if skipped else body
+    if output in ("text", "wide"):
+        screen = _text(report, skipped_text(skipped, hints), wide=output == "wide")
+        return f"{screen}\n" if stream else screen
     by_path: dict[str, list[Finding]] = {}
-    for finding in findings:
+    for finding in report.findings:
         by_path.setdefault(finding.path or "", []).append(finding)
     fields = {
         "intervalSeconds": report.interval_seconds,
@@ -111,43 +124,48 @@ def _pressure(pressure: Pressure | None) -> dict[str, Any] | None:
     }
 
 
-def _text(
-    deltas: Mapping[str, EventDelta], findings: list[Finding], labels: Mapping[str, str]
-) -> str:
+def _text(report: EventReport, skipped: str, *, wide: bool) -> str:
+    findings = merge_stall_findings(list(report.findings))
+    view = FindingsView(findings, report.fail_on, report.names, wide=wide)
+    # Merging can drop the finding that --fail-on names, so the verdict uses all of them.
+    verdict = FindingsView(report.findings, report.fail_on).verdict()
+    if report.passed:
+        verdict = view.verdict()
+    elif report.passed is None:
+        verdict = verdict_line(None, "no container appears in both measurements.")
+    if report.comparison:
+        verdict += paragraph(comparison_summary(report.comparison))
+        values = comparison_text(report.comparison)
+    else:
+        values = _event_table(report, wide=wide)
+    scope = counted(len(report.deltas), "cgroup")
+    if report.interval_seconds is not None:
+        scope += f" over {round(report.interval_seconds, 2):g}s"
+    return sections(verdict, values, view.details(), skipped + view.summary(scope))
+
+
+def _event_table(report: EventReport, *, wide: bool) -> str:
+    """Format a row for each cgroup that had events, stalled, appeared or disappeared."""
     rows = []
-    for path, delta in deltas.items():
-        counts = delta.local if delta.local is not None else delta.events
-        grown = counts is not None and any(counts.values())
-        if not (grown or delta.stall_full_us or delta.state is not CgroupState.SAME):
+    for path, delta in report.deltas.items():
+        counts = (delta.events if delta.local is None else delta.local) or {}
+        name = path if wide else row_name(path, report.names)
+        if delta.state is not CgroupState.SAME:
+            name += f" ({delta.state})"
+        elif not any(counts.values()) and not delta.stall_full_us:
             continue
-        stall = "-" if delta.stall_full_us is None else f"{delta.stall_full_us / 1e6:.2f}s"
-        rows.append(
-            (
-                labels.get(path) or _tail(short_path(path)),
-                "" if delta.state is CgroupState.SAME else str(delta.state),
-                *("-" if counts is None else str(counts.get(key, "-")) for key in _KEYS),
-                stall,
-                "-" if delta.stall_percent is None else f"{delta.stall_percent:.1f}%",
-            )
-        )
-    if not rows and not findings:
-        return f"nothing happened in {counted(len(deltas), 'cgroup')}\n"
-    header = ("CGROUP", "", *(key.upper() for key in _KEYS), "STALLED", "STALL%")
-    rendered = table(header, rows, figures=range(2, len(header))) if rows else ""
-    return rendered + ("\n" if rows and findings else "") + grouped(findings, labels)
+        rows.append((name, *(str(counts.get(event, "-")) for event in _EVENTS), _stall(delta)))
+    if not rows:
+        return "No memory events or stalls."
+    header = ("CGROUP", *(event.upper() for event in _EVENTS), "STALLED")
+    return table(header, rows, figures=range(1, len(header)))
 
 
-_ROOM = 46
-
-
-def _tail(path: str) -> str:
-    """Keep the end of a long path: it says most."""
-    if len(path) <= _ROOM:
-        return path
-    names = path.split("/")
-    while len(names) > 1 and len("/".join(names)) > _ROOM - 2:
-        names.pop(0)
-    return "…/" + "/".join(names)
+def _stall(delta: EventDelta) -> str:
+    """Format the stall time as a share of the window, or in seconds if the window is unknown."""
+    if delta.stall_percent is not None:
+        return f"{delta.stall_percent:.1f}%"
+    return "-" if delta.stall_full_us is None else f"{delta.stall_full_us / 1e6:.2f}s"
 
 
 def _prometheus(deltas: Mapping[str, EventDelta]) -> str:
@@ -163,7 +181,11 @@ def _prometheus(deltas: Mapping[str, EventDelta]) -> str:
     )
     return render_metrics(
         [
-            gauge("memqos_cgroup_events_delta", "Own memory events of the last interval.", events),
+            gauge(
+                "memqos_cgroup_events_delta",
+                "Increase of memory.events.local in the last interval.",
+                events,
+            ),
             gauge(
                 "memqos_cgroup_stall_full_seconds_delta",
                 "Time in which all tasks stalled for memory in the last interval.",

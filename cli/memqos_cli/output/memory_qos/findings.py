@@ -1,63 +1,124 @@
-"""Findings as text: the worst first, and what to do about them."""
+"""Render the verdict, the findings and the summary of the Memory QoS commands."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
+
+from attrs import field, frozen
 
 from memqos._util import counted
 from memqos.memory_qos import Finding, FindingCode, Severity
-from memqos_cli.output.memory_qos.labels import short_path, short_text
+from memqos.memory_qos.verdict import failing_findings
+from memqos_cli.output.memory_qos.labels import DisplayName, short_path, short_text
 from memqos_cli.output.results import advice_text
-from memqos_cli.output.terminal import colour, printable, wrap
+from memqos_cli.output.screen import finding_block, sections, summary_line, verdict_line
+from memqos_cli.output.terminal import is_verbose
 
 
-#: how many of the same are shown
-MOST_ALIKE = 5
-_COLOURS = {Severity.ERROR: "red", Severity.WARNING: "yellow", Severity.INFO: "green"}
+_MAX_PER_CODE = 5
+_MAX_CODES_IN_VERDICT = 2
 _RANK = {severity: rank for rank, severity in enumerate(reversed(Severity))}
+# The values in the table would be misleading without these.
+_ALWAYS_SHOWN = frozenset(
+    {
+        FindingCode.CGROUP_V1,
+        FindingCode.GATE_NOT_PLANNED,
+        FindingCode.NO_SWAP,
+        FindingCode.RESIZE_IN_PROGRESS,
+        FindingCode.RESIZE_INFEASIBLE,
+        FindingCode.RESIZE_PENDING,
+        FindingCode.SETTING_IGNORED,
+    }
+)
 
 
-def severity_counts(findings: Iterable[Finding]) -> str:
-    """Count findings by severity, the worst first."""
-    counts = Counter(finding.severity for finding in findings)
-    errors, warnings = counts[Severity.ERROR], counts[Severity.WARNING]
-    return (
-        f"{counted(errors, 'error')}, {counted(warnings, 'warning')}, {counts[Severity.INFO]} info"
-    )
+@frozen
+class FindingsView:
+    """Findings and the settings for printing them.
 
-
-def grouped(findings: Iterable[Finding], labels: Mapping[str, str]) -> str:
-    """Format findings with their advice, the most severe first.
-
-    Findings caused by the same ancestor are shown once. Others are limited to a few per code.
-
-    Args:
-        findings: in the order of the tree or the manifests.
-        labels: the names of pods and containers, by cgroup path.
+    Attributes:
+        findings: The findings, in the order of the tree or the manifests.
+        fail_on: The codes and severities that fail the command. These are never hidden.
+        names: The pod and container names, by cgroup path.
+        locate: Returns the ``file:line`` of a finding. Called only for printed findings.
+        wide: Whether to print complete cgroup paths.
     """
-    groups: dict[tuple[FindingCode, str | None, str | None], list[Finding]] = {}
-    for finding in sorted(findings, key=lambda finding: _RANK[finding.severity]):
-        key = (finding.code, finding.ancestor, finding.ancestor and finding.file)
-        groups.setdefault(key, []).append(finding)
-    parts = []
-    for (code, ancestor, _), group in groups.items():
-        shown = 1 if ancestor else MOST_ALIKE
-        parts += [_finding_text(finding, labels) for finding in group[:shown]]
-        if len(group) > shown:
-            parts.append(f"... and {len(group) - shown} more with {code} (-o json has them all)\n")
-    return "".join(f"{part}\n" for part in parts)
+
+    findings: Sequence[Finding]
+    fail_on: Sequence[str] = (Severity.ERROR,)
+    names: Mapping[str, DisplayName] = field(factory=dict)
+    locate: Callable[[Finding], str | None] | None = None
+    wide: bool = False
+
+    def verdict(self) -> str:
+        """Format the OK or FAIL line."""
+        failures = _by_severity(failing_findings(self.findings, self.fail_on))
+        if any(finding.prevents_startup for finding in failures):
+            return verdict_line(False, "kubelet does not start with this configuration.")
+        if failures:
+            codes = list(dict.fromkeys(finding.code for finding in failures))
+            listed = ", ".join(codes[:_MAX_CODES_IN_VERDICT])
+            if len(codes) > _MAX_CODES_IN_VERDICT:
+                listed += ", ..."
+            return verdict_line(False, f"found {counted(len(failures), 'problem')} ({listed}).")
+        counts = Counter(finding.severity for finding in self.findings)
+        if counts[Severity.ERROR]:
+            return verdict_line(True, "there are errors, but none matches --fail-on.")
+        if warnings := counts[Severity.WARNING]:
+            text = (
+                f"no errors, but {counted(warnings, 'warning')} (use --fail-on warning to fail)."
+            )
+            return verdict_line(True, text)
+        return verdict_line(True, "no errors or warnings.")
+
+    def details(self) -> str:
+        """Format the findings and their fixes, most severe first.
+
+        Without -v, findings caused by the same ancestor are printed once, and other findings are
+        limited to a few per code.
+        """
+        groups: dict[tuple[FindingCode, str | None, str | None], list[Finding]] = {}
+        for finding in _by_severity(self._visible()):
+            key = (finding.code, finding.ancestor, finding.ancestor and finding.file)
+            groups.setdefault(key, []).append(finding)
+        blocks: list[str] = []
+        for (code, ancestor, _), group in groups.items():
+            limit = 1 if ancestor else _MAX_PER_CODE
+            shown = group if is_verbose() else group[:limit]
+            blocks += map(self._block, shown)
+            if omitted := len(group) - len(shown):
+                blocks.append(f"... and {omitted} more with {code} (show with -v)")
+        return sections(*blocks)
+
+    def summary(self, scope: str) -> str:
+        """Format the last line: `scope`, such as ``3 pods``, and the count of each severity."""
+        hidden = len(self.findings) - len(self._visible())
+        return summary_line(scope, (finding.severity for finding in self.findings), hidden=hidden)
+
+    def _visible(self) -> Sequence[Finding]:
+        if is_verbose():
+            return self.findings
+        shown = {Severity.WARNING, *_ALWAYS_SHOWN, *self.fail_on}
+        return [finding for finding in self.findings if finding.matches(shown)]
+
+    def _block(self, finding: Finding) -> str:
+        problem = finding_block(
+            finding.severity,
+            finding.code,
+            self._subject(finding),
+            finding.message if self.wide else short_text(finding.message),
+            location=self.locate(finding) if self.locate else None,
+        )
+        return problem + advice_text(finding.advice, indent=2)
+
+    def _subject(self, finding: Finding) -> str:
+        if finding.path is None:
+            return str(DisplayName(finding.pod or "node", finding.container))
+        if self.wide:
+            return finding.path
+        return str(self.names.get(finding.path) or short_path(finding.path))
 
 
-def _finding_text(finding: Finding, labels: Mapping[str, str]) -> str:
-    subject = printable(finding.subject) or "node"
-    if finding.path is not None:
-        subject = _place(finding.path, labels)
-    heading = colour(f"{finding.severity} {finding.code}", _COLOURS[finding.severity])
-    message = wrap(short_text(finding.message), indent=2)
-    return f"{heading} {subject}:\n  {message}\n{advice_text(finding.advice, indent=2)}"
-
-
-def _place(path: str, labels: Mapping[str, str]) -> str:
-    label = labels.get(path)
-    return short_path(path) if not label else f"{printable(label)} ({short_path(path)})"
+def _by_severity(findings: Iterable[Finding]) -> list[Finding]:
+    return sorted(findings, key=lambda finding: _RANK[finding.severity])

@@ -1,67 +1,107 @@
-"""Names and sizes of cgroups for people: short, and safe to print."""
+"""Shorten cgroup names and sizes for display."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
+from typing import NamedTuple
 
+from memqos._util import parse_int
 from memqos.cgroup import parent_of
+from memqos.memory_qos import CgroupNames
+from memqos.quantity import format_bytes
 from memqos_cli.output.terminal import printable
 
 
-# A container's id, or a pod's UID in either driver's spelling.
+# A container ID, or a pod UID as either cgroup driver writes it.
 _ID = re.compile(
     r"(?<=pod)[0-9a-f]{32}(?![0-9a-f])|(?<![0-9a-zA-Z])[0-9a-f]{32,64}(?![0-9a-zA-Z])|"
     r"[0-9a-f]{8}([-_])[0-9a-f]{4}\1[0-9a-f]{4}\1[0-9a-f]{4}\1[0-9a-f]{12}"
 )
-_LONGEST = 44
-#: The kernel's "max", however large its pages are.
+_MAX_NAME_LENGTH = 44
+_CONTAINER_ID_LENGTH = 12
+# The kernel rounds "max" down to a page, so its value depends on the page size.
 _UNLIMITED = 2**63 - 2**30
 
 
+class DisplayName(NamedTuple):
+    """The name of a pod or of one of its containers."""
+
+    pod: str
+    container: str | None = None
+
+    def __str__(self) -> str:
+        """Format the name as ``shop/db, container postgres``."""
+        return f"{self.pod}, container {self.container}" if self.container else self.pod
+
+
+def display_names(names: CgroupNames) -> dict[str, DisplayName]:
+    """Name each pod and container cgroup by path. Short IDs replace unknown names."""
+    by_path = {}
+    for path, identity in names.identities.items():
+        if identity.uid is None or not identity.role:
+            continue
+        pod = names.pods.get(identity.uid) or _shorten(f"pod{identity.uid}")
+        container = None
+        if container_id := identity.container_id:
+            container = names.containers.get(container_id, container_id[:_CONTAINER_ID_LENGTH])
+        by_path[path] = DisplayName(pod, container)
+    return by_path
+
+
+def leaf_name(path: str, names: Mapping[str, DisplayName]) -> str:
+    """Return the name of a cgroup in a tree view, where its parent is already shown."""
+    name = names.get(path)
+    return short_name(path) if name is None else printable(name.container or name.pod)
+
+
+def row_name(path: str, names: Mapping[str, DisplayName]) -> str:
+    """Return the name of a cgroup in a flat table, such as ``shop/db postgres``."""
+    name = names.get(path)
+    return short_name(path) if name is None else " ".join(filter(None, name))
+
+
 def short_path(path: str) -> str:
-    """Return a path with its ids cut in the middle."""
-    return printable("/".join(_cut(name) for name in path.split("/")))
+    """Abbreviate the IDs and long names in a cgroup path."""
+    return printable("/".join(map(_shorten, path.split("/"))))
 
 
 def short_name(path: str) -> str:
-    """Return a cgroup's own name, its ids cut in the middle.
+    """Abbreviate the last component of a cgroup path.
 
-    systemd repeats the parent's name in the child's; what is repeated is left out, so that
-    ``kubepods-burstable.slice`` in ``kubepods.slice`` is ``-burstable.slice``.
+    systemd prefixes a slice with its parent's name. The prefix is removed, so
+    ``kubepods-burstable.slice`` becomes ``burstable.slice``.
     """
     name = path.rpartition("/")[2] or "/"
     parent = parent_of(path).rpartition("/")[2]
-    stem = parent.removesuffix(".slice")
-    if parent.endswith(".slice") and name.startswith(f"{stem}-"):
-        name = name.removeprefix(stem)
-    return printable(_cut(name))
+    if parent.endswith(".slice"):
+        name = name.removeprefix(f"{parent.removesuffix('.slice')}-")
+    return printable(_shorten(name))
 
 
 def short_text(text: str) -> str:
-    """Cut the ids in a sentence."""
-    return _ID.sub(_middle, text)
+    """Abbreviate the pod UIDs and container IDs in a text."""
+    return _ID.sub(lambda match: f"{match[0][:8]}…{match[0][-4:]}", text)
 
 
-def _middle(match: re.Match[str]) -> str:
-    return f"{match[0][:8]}…{match[0][-4:]}"
+def _shorten(name: str) -> str:
+    name = short_text(name)
+    if len(name) > _MAX_NAME_LENGTH:
+        return f"{name[: _MAX_NAME_LENGTH - 9]}…{name[-8:]}"
+    return name
 
 
-def _cut(name: str) -> str:
-    short = short_text(name)
-    if len(short) > _LONGEST:
-        return f"{short[: _LONGEST - 9]}…{short[-8:]}"
-    return short
-
-
-def short_size(value: int | None) -> str:
-    """Return a size in the largest binary unit, with a decimal where it is not whole."""
-    if value is None:
-        return "?"
-    if value >= _UNLIMITED:
+def size_cell(size: int | None, *, exact: bool = False) -> str:
+    """Format a size as a Kubernetes quantity, or in bytes if `exact`. None becomes a dash."""
+    if size is None:
+        return "-"
+    if size >= _UNLIMITED:
         return "max"
-    amount = float(value)
-    for unit in ("", "Ki", "Mi", "Gi", "Ti", "Pi"):
-        if amount < 1024 or unit == "Pi":
-            return f"{amount:.0f}{unit}" if amount == int(amount) else f"{amount:.1f}{unit}"
-        amount /= 1024
-    raise AssertionError  # unreachable: Pi returns
+    return str(size) if exact else format_bytes(size)
+
+
+def value_cell(value: str | None, *, exact: bool = False) -> str:
+    """Format the content of a cgroup file, which is a number of bytes or ``max``."""
+    if value and value.isdecimal() and not exact:
+        return size_cell(parse_int(value))
+    return value or "-"

@@ -1,28 +1,24 @@
-"""A cgroup plan as text, tree, table and plain data."""
+"""Render a cgroup plan as text, JSON or YAML."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
+from itertools import groupby
 from typing import Any
 
-from memqos._util import counted
+from memqos._util import counted, parse_int
 from memqos.adapters.source_map import SourceMap
 from memqos.manifests.pod import QOSClass
-from memqos.memory_qos import (
-    Plan,
-    PlanChange,
-    PlannedCgroup,
-    When,
-    describe_event,
-)
+from memqos.memory_qos import Finding, Plan, PlannedCgroup, When, describe_event
 from memqos.results import MissingInput
 from memqos_cli.output import document
-from memqos_cli.output.memory_qos.findings import (
-    grouped,
-    severity_counts,
-)
+from memqos_cli.output.memory_qos.findings import FindingsView
+from memqos_cli.output.memory_qos.labels import value_cell
 from memqos_cli.output.memory_qos.state import state_fields, state_text
 from memqos_cli.output.results import HINTS, advice_fields, skipped_fields, skipped_text
+from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import printable, table
 
 
@@ -33,20 +29,15 @@ PLAN_HINTS = HINTS | {
     MissingInput.KUBELET_CONFIG: "Pass the complete configuration with --kubelet-config.",
 }
 
-_FILES = (
-    "memory.min",
-    "memory.low",
-    "memory.high",
-    "memory.max",
-    "memory.swap.max",
-    "memory.oom.group",
-)
+_MAIN_FILES = ("memory.min", "memory.low", "memory.high", "memory.max")
+_SWAP_FILE = "memory.swap.max"
+_ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
 
 
 def _fields(plan: Plan) -> dict[str, Any]:
-    """Lay out a plan as the contract has it."""
+    """Convert a plan to JSON."""
     config = plan.config
-    found: dict[str, Any] = {
+    fields: dict[str, Any] = {
         "kubeletVersion": f"1.{config.minor_version}",
         "kubeletVersionAssumed": plan.version_assumed,
         "state": state_fields(config, plan.node.cgroup_version) if plan.kubelet_starts else None,
@@ -76,40 +67,48 @@ def _fields(plan: Plan) -> dict[str, Any]:
         ],
     }
     if plan.changes is not None:
-        found["changes"] = [
+        fields["changes"] = [
             document.pick(change, "role path file before after when") for change in plan.changes
         ]
-    return found
+    return fields
 
 
-def render(plan: Plan, sources: SourceMap, output: str, times: tuple[float, float]) -> str:
-    """Render a plan in any format.
+def render(plan: Plan, sources: SourceMap | None, output: str, fail_on: Sequence[str]) -> str:
+    """Format a plan in any format except the `CI_FORMATS`.
 
     Args:
-        plan: the plan.
-        sources: has the places for the formats of CI systems.
-        output: the format.
-        times: when the run began and ended, in seconds since the epoch, for JUnit.
+        plan: The plan.
+        sources: Locates findings in the input files. None omits the locations.
+        output: The value of -o.
+        fail_on: The codes and severities that make the verdict FAIL.
     """
     if output in ("json", "yaml"):
         return document.render("CgroupPlan", _fields(plan), output)
-    if output in CI_FORMATS:
-        from memqos_cli.output.memory_qos import ci
-
-        return ci.render(plan, sources, output, times)
-    findings = grouped(plan.findings, {}) + skipped_text(plan.skipped, PLAN_HINTS)
+    locate = partial(_location, sources) if sources else None
+    findings = FindingsView(plan.findings, fail_on, locate=locate)
+    skipped = skipped_text(plan.skipped, PLAN_HINTS)
     if not plan.kubelet_starts:
-        return findings + "kubelet does not start, so nothing is planned\n"
-    body = _tree(plan) if output == "tree" else _table(plan.cgroups)
+        summary = findings.summary("Nothing planned")
+        return sections(findings.verdict(), findings.details(), skipped + summary)
     if output == "table":
-        return body
-    state = _state(plan)
-    parts = [state, body, _changes(plan.changes, plan.node.runtime), findings + _summary(plan)]
-    return "\n".join(part for part in parts if part)
+        return _exact_table(plan, with_paths=False)
+    if output == "wide":
+        values = _exact_table(plan, with_paths=True)
+    elif output == "tree":
+        values = _tree(plan)
+    else:
+        values = sections(_workload_table(plan), _node_table(plan))
+    return sections(
+        findings.verdict() + _state(plan),
+        values,
+        _changes(plan, exact=output == "wide"),
+        findings.details(),
+        skipped + findings.summary(_scope(plan)),
+    )
 
 
 def context_lines(plan: Plan) -> list[str]:
-    """Return the state and the skipped checks, for formats that have no place for them."""
+    """Return the state and the skipped checks, for formats that cannot include them."""
     state = _state(plan) if plan.kubelet_starts else ""
     return (state + skipped_text(plan.skipped, PLAN_HINTS)).splitlines()
 
@@ -118,76 +117,139 @@ def _state(plan: Plan) -> str:
     return state_text(plan.config, plan.node.cgroup_version, version_assumed=plan.version_assumed)
 
 
-def _label(cgroup: PlannedCgroup) -> str:
-    if cgroup.container is not None:
-        return f"{cgroup.pod}/{cgroup.container}"
-    return cgroup.pod or cgroup.role
+def _scope(plan: Plan) -> str:
+    containers = sum(cgroup.container is not None for cgroup in plan.cgroups)
+    pods = sum(cgroup.pod is not None for cgroup in plan.cgroups) - containers
+    return f"{counted(pods, 'pod')}, {counted(containers, 'container')}"
 
 
-def _table(cgroups: Iterable[PlannedCgroup]) -> str:
-    rows = (
-        (_label(cgroup), cgroup.qos or "-", *(cgroup.files.get(name, "-") for name in _FILES))
-        for cgroup in cgroups
-    )
-    names = [name.removeprefix("memory.").upper() for name in _FILES]
-    return table(("CGROUP", "QOS CLASS", *names), rows)
+def _location(sources: SourceMap, finding: Finding) -> str | None:
+    location = sources.locate(finding)
+    if location is None:
+        return None
+    return f"{'stdin' if location.file == '-' else location.file}:{location.line}"
+
+
+def _workload_names(plan: Plan) -> dict[str, str]:
+    """Map ``Kind/namespace/name`` to ``namespace/name``, unless that is ambiguous."""
+    names = {cgroup.pod: cgroup.pod.partition("/")[2] for cgroup in plan.cgroups if cgroup.pod}
+    counts = Counter(names.values())
+    return {pod: name if counts[name] == 1 else pod for pod, name in names.items()}
+
+
+def _workload_table(plan: Plan) -> str:
+    """Format a row for each container, and for each pod that differs from its containers."""
+    has_swap = any(cgroup.files.get(_SWAP_FILE, "0") != "0" for cgroup in plan.cgroups)
+    files = (*_MAIN_FILES, _SWAP_FILE) if has_swap or plan.node.swap_bytes else _MAIN_FILES
+    names = _workload_names(plan)
+    rows = []
+    for workload, group in groupby(plan.cgroups, key=lambda cgroup: cgroup.pod):
+        if workload is None:
+            continue
+        cgroups = list(group)
+        containers = [cgroup for cgroup in cgroups if cgroup.container]
+        for cgroup in cgroups:
+            if cgroup.container or not _is_sum(cgroup, containers):
+                labels = (names[workload], cgroup.container or "(pod)", str(cgroup.qos))
+                rows.append((*labels, *_cells(cgroup.files, files)))
+    header = ("WORKLOAD", "CONTAINER", "QOS", *_titles(files))
+    return table(header, rows, figures=range(3, len(header))) if rows else ""
+
+
+def _is_sum(pod: PlannedCgroup, containers: Sequence[PlannedCgroup]) -> bool:
+    """Return whether each value of a pod is the sum of its containers' values."""
+    for file, value in pod.files.items():
+        values = (container.files.get(file, "0") for container in containers)
+        total = sum(parse_int(item) for item in values if item != "max")
+        if value not in ("max", str(total)):
+            return False
+    return True
+
+
+def _node_table(plan: Plan) -> str:
+    """Format the node's cgroups. Omit the pod totals unless the pods share a node."""
+    has_totals = all(item.needs is not MissingInput.POD_PLACEMENT for item in plan.skipped)
+    rows = [
+        (cgroup.role, *_cells(cgroup.files, _MAIN_FILES))
+        for cgroup in plan.cgroups
+        if cgroup.pod is None
+        and (has_totals or cgroup.child_qos is None)
+        and any(value != "0" for value in cgroup.files.values())
+    ]
+    header = ("NODE CGROUP", *_titles(_MAIN_FILES))
+    return table(header, rows, figures=range(1, len(header))) if rows else ""
+
+
+def _cells(values: Mapping[str, str], files: Iterable[str]) -> list[str]:
+    return [value_cell(values.get(file)) for file in files]
+
+
+def _titles(files: Iterable[str]) -> list[str]:
+    return [file.removeprefix("memory.").upper() for file in files]
+
+
+def _exact_table(plan: Plan, *, with_paths: bool) -> str:
+    """Format every cgroup, with the values exactly as kubelet writes them."""
+    header = ["CGROUP", "QOS CLASS", *_titles(_ALL_FILES)]
+    rows = []
+    for cgroup in plan.cgroups:
+        name = cgroup.role.removeprefix("pod:").removeprefix("container:")
+        row = [name, cgroup.qos or "-", *(cgroup.files.get(file, "-") for file in _ALL_FILES)]
+        rows.append([*row, cgroup.path] if with_paths else row)
+    return table([*header, "PATH"] if with_paths else header, rows)
 
 
 def _tree(plan: Plan) -> str:
-    """Show the hierarchy: Guaranteed pods are directly in kubepods."""
-    pods: dict[QOSClass | None, list[PlannedCgroup]] = {}
+    """Format the cgroup hierarchy. Guaranteed pods are direct children of kubepods."""
+    by_qos: dict[QOSClass | None, list[PlannedCgroup]] = {}
     for cgroup in plan.cgroups:
         if cgroup.pod is not None:
-            pods.setdefault(cgroup.qos, []).append(cgroup)
+            by_qos.setdefault(cgroup.qos, []).append(cgroup)
     lines = []
     for cgroup in plan.cgroups:
         if cgroup.pod is not None:
             continue
-        depth = int(cgroup.child_qos in (QOSClass.BURSTABLE, QOSClass.BEST_EFFORT))
-        lines.append(_branch(cgroup, depth))
-        lines += [
-            _branch(pod, depth + 1 + (pod.container is not None))
-            for pod in pods.get(cgroup.child_qos, ())
-        ]
-    return "".join(f"{line}\n" for line in lines)
+        depth = 1 if cgroup.child_qos in (QOSClass.BURSTABLE, QOSClass.BEST_EFFORT) else 0
+        lines.append(_tree_line(cgroup, depth))
+        children = by_qos.get(cgroup.child_qos, ())
+        lines += [_tree_line(child, depth + (2 if child.container else 1)) for child in children]
+    return "\n".join(lines)
 
 
-def _branch(cgroup: PlannedCgroup, depth: int) -> str:
+def _tree_line(cgroup: PlannedCgroup, depth: int) -> str:
     name = cgroup.container or cgroup.pod or cgroup.path.rpartition("/")[2]
     values = " ".join(
-        f"{key.removeprefix('memory.')}={value}" for key, value in cgroup.files.items()
+        f"{file.removeprefix('memory.')}={value}" for file, value in cgroup.files.items()
     )
     return f"{'  ' * depth}{printable(name)}  {values}".rstrip()
 
 
-def _changes(changes: tuple[PlanChange, ...] | None, runtime: str | None) -> str:
-    if changes is None:
+def _changes(plan: Plan, *, exact: bool) -> str:
+    """Format one table of changed values for each event that applies them."""
+    if plan.changes is None:
         return ""
-    if not changes:
-        return "nothing changes\n"
-    parts = []
+    if not plan.changes:
+        return "No values change."
+    workloads = _workload_names(plan)
+    names = {
+        cgroup.role: f"{workloads[cgroup.pod]} {cgroup.container or '(pod)'}"
+        for cgroup in plan.cgroups
+        if cgroup.pod
+    }
+    header = ("CGROUP", "FILE", "CURRENT", "PROPOSED")
+    tables = []
     for when in When:
         rows = [
             (
-                change.role,
+                change.role if exact else names.get(change.role, change.role),
                 change.file,
-                change.before or "-",
-                change.after or "-",
+                value_cell(change.before, exact=exact),
+                value_cell(change.after, exact=exact),
             )
-            for change in changes
+            for change in plan.changes
             if change.when is when
         ]
         if rows:
-            title = f"Applied {describe_event(when, runtime)}"
-            parts.append(f"{title}:\n" + table(("CGROUP", "FILE", "NOW", "THEN"), rows))
-    return "\n".join(parts)
-
-
-def _summary(plan: Plan) -> str:
-    pods = sum(1 for cgroup in plan.cgroups if cgroup.role.startswith("pod:"))
-    containers = sum(1 for cgroup in plan.cgroups if cgroup.container is not None)
-    values = sum(len(cgroup.files) for cgroup in plan.cgroups)
-    return (
-        f"{counted(pods, 'pod')}, {counted(containers, 'container')}: "
-        f"{counted(values, 'value')} planned; {severity_counts(plan.findings)}\n"
-    )
+            title = paragraph(f"Applied {describe_event(when, plan.node.runtime)}:")
+            tables.append(title + table(header, rows, figures=(2, 3)))
+    return sections(*tables)

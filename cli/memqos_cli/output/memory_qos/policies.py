@@ -1,19 +1,21 @@
-"""Reservation policies side by side: as fields and as text."""
+"""Render a comparison of memory reservation policies."""
 
 from __future__ import annotations
 
 from typing import Any
 
 from memqos.memory_qos import PolicyComparison
-from memqos.quantity import mebibytes
+from memqos.quantity import format_bytes
 from memqos.versions import Feature, first_kubelet
-from memqos_cli.output.memory_qos.findings import grouped
+from memqos_cli.output.memory_qos.findings import FindingsView
+from memqos_cli.output.memory_qos.labels import size_cell
 from memqos_cli.output.results import skipped_fields, skipped_text
-from memqos_cli.output.terminal import printable, table
+from memqos_cli.output.screen import paragraph, sections, verdict_line
+from memqos_cli.output.terminal import table
 
 
-def comparison_fields(found: PolicyComparison) -> dict[str, Any]:
-    """Lay out a comparison as the schema has it."""
+def comparison_fields(comparison: PolicyComparison) -> dict[str, Any]:
+    """Convert a comparison to JSON."""
     return {
         "policies": [
             {
@@ -30,43 +32,63 @@ def comparison_fields(found: PolicyComparison) -> dict[str, Any]:
                     for share in effect.shares
                 ],
             }
-            for effect in found.effects
+            for effect in comparison.effects
         ],
-        "throttled": list(found.throttled),
-        "skippedChecks": skipped_fields(found.skipped),
-        "refusals": [finding.message for finding in found.startup_errors],
+        "throttled": list(comparison.throttled),
+        "skippedChecks": skipped_fields(comparison.skipped),
+        "refusals": [finding.message for finding in comparison.startup_errors],
     }
 
 
-def comparison_text(found: PolicyComparison, capacity_bytes: int | None, *, measured: bool) -> str:
-    """Show who is protected by which policy, and what that costs the others."""
-    if found.startup_errors:
-        return grouped(found.startup_errors, {}) + skipped_text(found.skipped)
-    suffix = f" (1.{first_kubelet(Feature.HARD_AND_SOFT)}+)"
-    rows = [
-        (
-            "" if number else f"{effect.policy}{suffix if effect.needs_upgrade else ''}",
-            share.owner,
-            *map(_size, (share.used_bytes, share.hard_bytes, share.soft_bytes)),
+def comparison_text(
+    comparison: PolicyComparison, capacity_bytes: int | None, *, measured: bool, wide: bool
+) -> str:
+    """Format the memory that each policy protects. `measured` is false if usage is assumed."""
+    skipped = skipped_text(comparison.skipped)
+    if comparison.startup_errors:
+        findings = FindingsView(comparison.startup_errors)
+        return sections(findings.verdict(), findings.details(), skipped)
+    verdict = (
+        f"compared {len(comparison.effects)} policies for kubelet 1.{comparison.minor_version}."
+    )
+    throttled = ""
+    if comparison.throttled:
+        label = "Throttled" if measured else "Throttled before reaching the limit"
+        throttled = paragraph(
+            f"{label}, under every policy: {', '.join(comparison.throttled)}", hanging=2
         )
-        for effect in found.effects
-        for number, share in enumerate(effect.shares)
-    ]
-    used = "USED" if measured else "USE (ASSUMED)"
-    text = table(("POLICY", "PODS", used, "NEVER RECLAIMED", "RECLAIMED LAST"), rows) + "\n"
-    for effect in found.effects:
+    return sections(
+        verdict_line(True, verdict),
+        _table(comparison, measured=measured, wide=wide),
+        _totals(comparison, capacity_bytes) + throttled + skipped,
+    )
+
+
+def _table(comparison: PolicyComparison, *, measured: bool, wide: bool) -> str:
+    rows = []
+    for effect in comparison.effects:
+        policy = effect.policy
+        if effect.needs_upgrade:
+            policy += f" (1.{first_kubelet(Feature.HARD_AND_SOFT)}+)"
+        for index, share in enumerate(effect.shares):
+            sizes = (share.used_bytes, share.hard_bytes, share.soft_bytes)
+            cells = [size_cell(size or None, exact=wide) for size in sizes]
+            rows.append(("" if index else policy, share.owner, *cells))
+    usage = "USAGE" if measured else "ASSUMED USE"
+    header = ("POLICY", "PODS", usage, "NEVER RECLAIMED", "RECLAIMED LAST")
+    return table(header, rows, figures=(2, 3, 4))
+
+
+def _totals(comparison: PolicyComparison, capacity_bytes: int | None) -> str:
+    capacity = "" if capacity_bytes is None else f" of the node's {format_bytes(capacity_bytes)}"
+    lines = []
+    for effect in comparison.effects:
         if not effect.hard_bytes:
             continue
-        size = mebibytes(effect.hard_bytes)
-        of = "" if capacity_bytes is None else f" of the node's {mebibytes(capacity_bytes)}"
-        text += f"{effect.policy}: {size}{of} can never be reclaimed"
-        too_much = capacity_bytes is not None and effect.hard_bytes > capacity_bytes
-        text += ": these pods do not fit on one node\n" if too_much else "\n"
-    if found.throttled:
-        when = "throttled" if measured else "would be throttled before their limit"
-        text += f"{when}, whatever the policy: {', '.join(map(printable, found.throttled))}\n"
-    return text + skipped_text(found.skipped)
-
-
-def _size(value: int) -> str:
-    return mebibytes(value) if value else "-"
+        text = (
+            f"{effect.policy}: {format_bytes(effect.hard_bytes)}{capacity} can never be reclaimed."
+        )
+        if capacity_bytes is not None and effect.hard_bytes > capacity_bytes:
+            text += " These pods do not fit on one node."
+        lines.append(paragraph(text, hanging=2))
+    return "".join(lines)

@@ -1,20 +1,67 @@
-"""Effective protection as plain data, and as a tree that shows where it dies."""
+"""Render effective protection as JSON fields and as an indented table."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from memqos._util import counted
 from memqos.memory_qos import EffectiveProtection
 from memqos_cli.output import document
-from memqos_cli.output.memory_qos.labels import short_name, short_size
-from memqos_cli.output.terminal import colour, table
+from memqos_cli.output.memory_qos.labels import DisplayName, leaf_name, short_path, size_cell
+from memqos_cli.output.screen import paragraph, sections, verdict_line
+from memqos_cli.output.terminal import color, table
+
+
+_HEADER = ("CGROUP", "USAGE", "MIN", "EFF. MIN", "LOW", "EFF. LOW")
+
+
+class Shortfall(NamedTuple):
+    """A setting that protects less memory than it should.
+
+    Attributes:
+        setting: ``min`` or ``low``.
+        effective: The remaining protection in bytes.
+        limited_by: The path of the ancestor that limits it, if known.
+    """
+
+    setting: str
+    effective: int
+    limited_by: str | None
+
+
+def shortfalls(item: EffectiveProtection) -> list[Shortfall]:
+    """Return the settings of a cgroup that an ancestor limits."""
+    return [
+        Shortfall(setting, effective, limited_by)
+        for setting, claimed, effective, limited_by in (
+            ("min", item.claimed_min, item.effective_min, item.min_limited_by),
+            ("low", item.claimed_low, item.effective_low, item.low_limited_by),
+        )
+        if effective is not None and effective < claimed
+    ]
+
+
+def is_ineffective(item: EffectiveProtection) -> bool:
+    """Return whether a cgroup has a setting that protects nothing."""
+    return any(shortfall.effective == 0 for shortfall in shortfalls(item))
+
+
+def protection_summary(cgroups: Sequence[EffectiveProtection]) -> str:
+    """Return a sentence that counts the ineffective and the reduced settings."""
+    limited = [shortfall for item in cgroups for shortfall in shortfalls(item)]
+    if not limited:
+        return "No protection is limited by a parent cgroup."
+    ineffective = sum(shortfall.effective == 0 for shortfall in limited)
+    return (
+        f"Parent cgroups limit {counted(len(limited), 'setting')}: "
+        f"{ineffective:,} ineffective, {len(limited) - ineffective:,} reduced."
+    )
 
 
 def protection_fields(item: EffectiveProtection) -> dict[str, Any]:
-    """Lay out one cgroup as the contract has it."""
+    """Convert the protection of one cgroup to JSON."""
     cgroup = item.cgroup
     return {
         **document.pick(cgroup, "path usage min low"),
@@ -23,97 +70,62 @@ def protection_fields(item: EffectiveProtection) -> dict[str, Any]:
     }
 
 
-class Loss(NamedTuple):
-    """What a claim loses: ``min`` or ``low``, what is left in bytes, and to whom."""
-
-    knob: str
-    effective: int
-    limiter: str | None
-
-
-def losses(item: EffectiveProtection) -> tuple[Loss, ...]:
-    """Return what a cgroup claims in vain, void claims first."""
-    found = [
-        Loss(knob, effective, limiter)
-        for knob, claim, effective, limiter in (
-            ("min", item.claimed_min, item.effective_min, item.min_limited_by),
-            ("low", item.claimed_low, item.effective_low, item.low_limited_by),
-        )
-        if effective is not None and effective < claim
-    ]
-    return tuple(sorted(found, key=lambda loss: loss.effective != 0))
-
-
-def deaths(found: Iterable[EffectiveProtection]) -> Mapping[str, str]:
-    """Say for each cgroup that limits others how many claims it voids or cuts."""
-    counts: dict[str, Counter[str]] = {}
-    for item in found:
-        for loss in losses(item):
-            if loss.limiter is not None:
-                verb = "cuts" if loss.effective else "voids"
-                counts.setdefault(loss.limiter, Counter())[verb] += 1
-    return {
-        path: ", ".join(
-            f"{verb} {counted(verbs[verb], 'claim')}" for verb in ("voids", "cuts") if verbs[verb]
-        )
-        for path, verbs in counts.items()
-    }
-
-
-def render_tree(found: tuple[EffectiveProtection, ...], labels: Mapping[str, str]) -> str:
-    """Indent by depth, and mark each cgroup whose setting is worth less than it says.
-
-    Args:
-        found: the cgroups, parents before children.
-        labels: what pods and containers are called, by path.
-    """
-    if not found:
-        return "no cgroups\n"
-    base = min(item.cgroup.path.count("/") for item in found)
-    dead = deaths(found)
-    rows = []
-    for item in found:
-        cgroup = item.cgroup
-        name = labels.get(cgroup.path, "").rpartition(" ")[2] or short_name(cgroup.path)
-        rows.append(
-            (
-                "  " * (cgroup.path.count("/") - base) + name,
-                short_size(cgroup.usage),
-                short_size(cgroup.min),
-                _worth(item.effective_min),
-                short_size(cgroup.low),
-                _worth(item.effective_low),
-                _mark(item, dead.get(cgroup.path)),
-            )
-        )
-    header = ("CGROUP", "USAGE", "MIN", "WORTH", "LOW", "WORTH", "")
-    lines = table(header, rows, figures=range(1, 6)).splitlines(keepends=True)
-    return lines[0] + "".join(
-        colour(line, _colour(item)) if losses(item) else line
-        for line, item in zip(lines[1:], found)
+def protection_text(
+    cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayName], *, wide: bool
+) -> str:
+    """Format the screen. In `cgroups`, parents must precede their children."""
+    if not cgroups:
+        return verdict_line(True, "there are no cgroups below the reclaim root.")
+    return sections(
+        verdict_line(True, f"calculated the protection of {counted(len(cgroups), 'cgroup')}."),
+        _table(cgroups, names, wide=wide),
+        _causes(cgroups, names),
+        protection_summary(cgroups),
     )
 
 
-def _worth(value: int | None) -> str:
-    return "-" if value is None else short_size(value)
+def _table(
+    cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayName], *, wide: bool
+) -> str:
+    top_depth = min(item.cgroup.path.count("/") for item in cgroups)
+    rows = []
+    for item in cgroups:
+        cgroup = item.cgroup
+        indent = "  " * (cgroup.path.count("/") - top_depth)
+        markers = {shortfall.setting: "*" for shortfall in shortfalls(item)}
+        rows.append(
+            (
+                cgroup.path if wide else indent + leaf_name(cgroup.path, names),
+                size_cell(cgroup.usage, exact=wide),
+                size_cell(cgroup.min, exact=wide),
+                size_cell(item.effective_min, exact=wide) + markers.get("min", ""),
+                size_cell(cgroup.low, exact=wide),
+                size_cell(item.effective_low, exact=wide) + markers.get("low", ""),
+            )
+        )
+    header, *lines = table(_HEADER, rows, figures=range(1, len(_HEADER))).splitlines()
+    return "\n".join([header, *map(_highlight, lines, cgroups)])
 
 
-def _colour(item: EffectiveProtection) -> str:
-    return "red" if any(loss.effective == 0 for loss in losses(item)) else "yellow"
+def _highlight(line: str, item: EffectiveProtection) -> str:
+    if not shortfalls(item):
+        return line
+    return color(line, "red" if is_ineffective(item) else "yellow")
 
 
-def _mark(item: EffectiveProtection, dead: str | None) -> str:
-    """Name what is lost, and where, once for both knobs if one cgroup takes both."""
-    found = losses(item)
-    said = [f"{loss.knob} {_verb(loss)}" for loss in found]
-    if len(found) > 1 and _verb(found[0]) == _verb(found[1]):
-        said = [f"min, low {_verb(found[0])}"]
-    marks = [f"<- {text}" for text in said]
-    if dead is not None:
-        marks.append(f"<= {dead}")
-    return ", ".join(marks)
-
-
-def _verb(loss: Loss) -> str:
-    verb = "void" if loss.effective == 0 else "cut"
-    return verb if loss.limiter is None else f"{verb}: {short_name(loss.limiter)}"
+def _causes(cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayName]) -> str:
+    """Format one footnote for each limiting ancestor and setting."""
+    counts = Counter(
+        (shortfall.limited_by, shortfall.setting, shortfall.effective > 0)
+        for item in cgroups
+        for shortfall in shortfalls(item)
+    )
+    footnotes = []
+    for (path, setting, is_partial), count in counts.items():
+        ancestor = "an ancestor" if path is None else names.get(path) or short_path(path)
+        effect = "is reduced" if is_partial else "has no effect"
+        text = f"* memory.{setting} {effect} in {counted(count, 'cgroup')}: limited by {ancestor}"
+        footnotes.append(paragraph(text, hanging=2))
+    if footnotes:
+        footnotes.append("Run 'memqos audit-cgroups' to see how to fix this.")
+    return "".join(footnotes)

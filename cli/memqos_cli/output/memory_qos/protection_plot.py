@@ -1,4 +1,4 @@
-"""The picture of a protection tree: what each cgroup uses, claims and really has."""
+"""Plot the usage, configured protection and effective protection of a cgroup tree."""
 
 from __future__ import annotations
 
@@ -10,10 +10,14 @@ from typing import TYPE_CHECKING, NamedTuple
 from memqos._util import counted
 from memqos.cgroup import MAX, parent_of
 from memqos.memory_qos import EffectiveProtection
-from memqos_cli.output.memory_qos.labels import short_name, short_size
-from memqos_cli.output.memory_qos.protection import Loss, deaths, losses
+from memqos_cli.output.memory_qos.labels import DisplayName, leaf_name, size_cell
+from memqos_cli.output.memory_qos.protection import (
+    Shortfall,
+    is_ineffective,
+    protection_summary,
+    shortfalls,
+)
 from memqos_cli.output.plot import BLUE, INK, ORANGE, VERMILION, save_plot
-from memqos_cli.output.terminal import printable
 
 
 if TYPE_CHECKING:
@@ -21,111 +25,114 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 
-_MOST_ROWS = 48
-_WIDTH = 9.375  # inches; 900 CSS pixels
-_ROW = 0.235
-_ABOVE, _BELOW = 0.95, 0.85
-_LEFT, _RIGHT = 0.3, 0.27  # of the width: the names, what is lost
-_MARGIN = 0.03  # where nothing is lost
-_LOG_FROM = 30  # a claim this many times smaller than the largest bar could hardly be seen
-_USAGE = "#d9d9d9"
-_BAND = "#f5f5f5"
+_MAX_ROWS = 48
+_MAX_NOTE_LENGTH = 44
+# Sizes in inches.
+_WIDTH = 9.375  # 900 CSS pixels
+_ROW_HEIGHT = 0.235
+_HEADER_HEIGHT = 0.95
+_FOOTER_HEIGHT = 0.85
+# Fractions of the width.
+_LABEL_COLUMN = 0.27
+_NOTE_COLUMN = 0.32
+_MARGIN = 0.03
+_INDENT = 0.0095
+_CHARACTER = 0.0064
+# Above this ratio of largest to smallest bar, a linear axis would hide the smallest.
+_LOG_SCALE_RATIO = 30
+_USAGE_COLOR = "#d9d9d9"
+_STRIPE_COLOR = "#f5f5f5"
 
 
 class Row(NamedTuple):
-    """One line of the picture; bytes.
+    """One row of the plot. Sizes are in bytes.
 
     Attributes:
-        label: the cgroup's name, or what is summed up.
-        depth: how far to indent.
+        label: The name of the cgroup, or the number of cgroups that the row sums up.
+        depth: The indentation level.
         usage: memory.current.
-        claims: memory.min and memory.low, at most what the tree's usage makes meaningful.
-        effective: the same as the kernel has them.
-        lost: what a claim loses and to whom, or what dies here; empty for neither.
-        is_void: whether something claimed is worth nothing.
+        configured: memory.min and memory.low.
+        effective: The effective values of memory.min and memory.low.
+        note: Describes limited protection. Empty if there is none.
+        is_ineffective: Whether a setting protects nothing.
     """
 
     label: str
     depth: int
     usage: int
-    claims: tuple[int, int]
+    configured: tuple[int, int]
     effective: tuple[int, int]
-    lost: str
-    is_void: bool
+    note: str
+    is_ineffective: bool
 
 
-def draw(found: tuple[EffectiveProtection, ...], file: str, labels: Mapping[str, str]) -> None:
-    """Draw a tree to a file.
-
-    Args:
-        found: the cgroups.
-        file: where to.
-        labels: what pods and containers are called, by path.
+def draw(
+    cgroups: tuple[EffectiveProtection, ...], file: str, names: Mapping[str, DisplayName]
+) -> None:
+    """Save the plot to `file`. `names` maps cgroup paths to pod and container names.
 
     Raises:
-        HostIOError: it cannot be written.
+        HostIOError: The file cannot be written.
     """
     save_plot(
-        file, plot_title(found), lambda figure: draw_tree(figure, found, labels), _subtitle(found)
+        file,
+        plot_title(cgroups),
+        lambda figure: draw_tree(figure, cgroups, names),
+        protection_summary(cgroups),
     )
 
 
-def plot_title(found: tuple[EffectiveProtection, ...]) -> str:
-    """Say what is shown."""
-    return f"Memory protection of {counted(len(found), 'cgroup')}"
+def plot_title(cgroups: tuple[EffectiveProtection, ...]) -> str:
+    """Return the title of the plot."""
+    return f"Memory protection of {counted(len(cgroups), 'cgroup')}"
 
 
-# --- what is drawn -----------------------------------------------------------------------------
-
-
-def rows_of(
-    found: tuple[EffectiveProtection, ...],
-    most: int = _MOST_ROWS,
-    labels: Mapping[str, str] = MappingProxyType({}),
+def plot_rows(
+    cgroups: tuple[EffectiveProtection, ...],
+    max_rows: int = _MAX_ROWS,
+    names: Mapping[str, DisplayName] = MappingProxyType({}),
 ) -> list[Row]:
-    """Choose what to draw: parents before children, the largest first, the rest summed up."""
-    known = {item.cgroup.path: item for item in found}
+    """Return rows for the largest cgroups in tree order, and sum up the remaining siblings."""
+    known = {item.cgroup.path: item for item in cgroups}
     children: dict[str, list[EffectiveProtection]] = {}
-    for item in found:
+    for item in cgroups:
         parent = parent_of(item.cgroup.path)
         children.setdefault(parent if parent in known else "", []).append(item)
-    chosen = _choose(children, most)
-    dead = deaths(found)
+    chosen = _select_largest(children, max_rows)
     rows: list[Row] = []
-    # Depth first without recursion; a tuple stands for siblings that are summed up.
-    todo: list[tuple[int, EffectiveProtection | tuple[EffectiveProtection, ...]]] = []
+    # Depth first without recursion; a tuple holds siblings that share one row.
+    stack: list[tuple[int, EffectiveProtection | tuple[EffectiveProtection, ...]]] = []
 
     def push(depth: int, path: str) -> None:
-        inner = sorted(children.get(path, ()), key=_size, reverse=True)
-        rest = tuple(item for item in inner if item.cgroup.path not in chosen)
+        siblings = sorted(children.get(path, ()), key=_size, reverse=True)
+        rest = tuple(item for item in siblings if item.cgroup.path not in chosen)
         if rest:
-            todo.append((depth, rest))
-        todo.extend((depth, item) for item in reversed(inner) if item.cgroup.path in chosen)
+            stack.append((depth, rest))
+        stack.extend((depth, item) for item in reversed(siblings) if item.cgroup.path in chosen)
 
     push(0, "")
-    while todo:
-        depth, entry = todo.pop()
+    while stack:
+        depth, entry = stack.pop()
         if isinstance(entry, EffectiveProtection):
-            path = entry.cgroup.path
-            rows.append(_row(entry, depth, dead.get(path, ""), labels.get(path, "")))
+            rows.append(_row(entry, depth, names))
             push(depth + 1, entry.cgroup.path)
         else:
-            rows.append(_summed(entry, children, depth))
+            rows.append(_summary_row(entry, children, depth))
     return rows
 
 
 def _size(item: EffectiveProtection) -> int:
-    """Rank a cgroup: what it uses, or claims."""
+    """Return the largest of a cgroup's usage and its finite protection settings."""
     cgroup = item.cgroup
     return max(cgroup.usage or 0, *(value for value in (cgroup.min, cgroup.low) if value < MAX), 0)
 
 
-def _choose(children: Mapping[str, list[EffectiveProtection]], most: int) -> set[str]:
-    """Take the largest cgroups whose parents are taken."""
+def _select_largest(children: Mapping[str, list[EffectiveProtection]], max_rows: int) -> set[str]:
+    """Select the largest cgroups, never a child without its parent."""
     chosen: set[str] = set()
     heap = [(-_size(item), item.cgroup.path) for item in children.get("", ())]
     heapq.heapify(heap)
-    while heap and len(chosen) < most:
+    while heap and len(chosen) < max_rows:
         _, path = heapq.heappop(heap)
         chosen.add(path)
         for item in children.get(path, ()):
@@ -133,39 +140,39 @@ def _choose(children: Mapping[str, list[EffectiveProtection]], most: int) -> set
     return chosen
 
 
-def _row(item: EffectiveProtection, depth: int, dead: str, label: str) -> Row:
-    found = losses(item)
+def _row(item: EffectiveProtection, depth: int, names: Mapping[str, DisplayName]) -> Row:
     cgroup = item.cgroup
     return Row(
-        printable(label.rpartition(" ")[2])
-        or short_name(cgroup.path).removesuffix(".slice").removesuffix(".scope"),
-        depth,
-        cgroup.usage or 0,
-        (cgroup.min, cgroup.low),
-        (item.effective_min or 0, item.effective_low or 0),
-        "; ".join((*map(_say, found), *filter(None, (dead,)))),
-        any(loss.effective == 0 for loss in found),
+        label=leaf_name(cgroup.path, names),
+        depth=depth,
+        usage=cgroup.usage or 0,
+        configured=(cgroup.min, cgroup.low),
+        effective=(item.effective_min or 0, item.effective_low or 0),
+        note="; ".join(_describe(shortfall, names) for shortfall in shortfalls(item)),
+        is_ineffective=is_ineffective(item),
     )
 
 
-def _say(loss: Loss) -> str:
-    worth = "void" if loss.effective == 0 else f"cut to {short_size(loss.effective)}"
-    return f"{loss.knob} {worth}" + (f": {short_name(loss.limiter)}" if loss.limiter else "")
+def _describe(shortfall: Shortfall, names: Mapping[str, DisplayName]) -> str:
+    text = f"{shortfall.setting} limited to {size_cell(shortfall.effective)}"
+    if shortfall.limited_by is None:
+        return text
+    return f"{text} by {leaf_name(shortfall.limited_by, names)}"
 
 
-def _summed(
+def _summary_row(
     rest: tuple[EffectiveProtection, ...],
     children: Mapping[str, list[EffectiveProtection]],
     depth: int,
 ) -> Row:
-    every = list(_with_inner(rest, children))
-    void = sum(any(loss.effective == 0 for loss in losses(item)) for item in every)
+    omitted = list(_with_descendants(rest, children))
+    ineffective = sum(map(is_ineffective, omitted))
 
     def total(values: Iterable[int]) -> int:
         return min(sum(values), MAX)
 
     return Row(
-        f"{len(every):,} more",
+        f"{len(omitted):,} more",
         depth,
         total(item.cgroup.usage or 0 for item in rest),
         (total(item.cgroup.min for item in rest), total(item.cgroup.low for item in rest)),
@@ -173,114 +180,110 @@ def _summed(
             total(item.effective_min or 0 for item in rest),
             total(item.effective_low or 0 for item in rest),
         ),
-        f"{void:,} with void protection" if void else "",
-        bool(void),
+        f"{ineffective:,} with ineffective protection" if ineffective else "",
+        bool(ineffective),
     )
 
 
-def _with_inner(
+def _with_descendants(
     items: Iterable[EffectiveProtection], children: Mapping[str, list[EffectiveProtection]]
 ) -> Iterator[EffectiveProtection]:
-    todo = list(items)
-    while todo:
-        item = todo.pop()
+    stack = list(items)
+    while stack:
+        item = stack.pop()
         yield item
-        todo += children.get(item.cgroup.path, ())
-
-
-# --- drawing -----------------------------------------------------------------------------------
+        stack += children.get(item.cgroup.path, ())
 
 
 def draw_tree(
-    figure: Figure, found: tuple[EffectiveProtection, ...], labels: Mapping[str, str]
+    figure: Figure, cgroups: tuple[EffectiveProtection, ...], names: Mapping[str, DisplayName]
 ) -> None:
-    """Draw the rows: usage in grey, claims as outlines, what they are worth filled in."""
-    rows = rows_of(found, labels=labels)
-    width = 1 - _LEFT - (_RIGHT if any(row.lost for row in rows) else _MARGIN)
-    height = _ABOVE + _BELOW + _ROW * max(len(rows), 2)
+    """Draw usage in gray, configured protection as outlines, and effective protection filled."""
+    rows = plot_rows(cgroups, names=names)
+    width = 1 - _LABEL_COLUMN - (_NOTE_COLUMN if any(row.note for row in rows) else _MARGIN)
+    height = _HEADER_HEIGHT + _FOOTER_HEIGHT + _ROW_HEIGHT * max(len(rows), 2)
     figure.set_layout_engine("none")
     figure.set_size_inches(_WIDTH, height)
-    axes = figure.add_axes((_LEFT, _BELOW / height, width, 1 - (_ABOVE + _BELOW) / height))
-    figure.text(
-        0.012, 1 - 0.28 / height, plot_title(found), fontsize=13, fontweight="bold", va="center"
+    axes = figure.add_axes(
+        (
+            _LABEL_COLUMN,
+            _FOOTER_HEIGHT / height,
+            width,
+            1 - (_HEADER_HEIGHT + _FOOTER_HEIGHT) / height,
+        )
     )
-    figure.text(0.012, 1 - 0.52 / height, _subtitle(found), fontsize=10.5, va="center")
-    last = _scale(axes, rows)
+    figure.text(
+        0.012, 1 - 0.28 / height, plot_title(cgroups), fontsize=13, fontweight="bold", va="center"
+    )
+    figure.text(0.012, 1 - 0.52 / height, protection_summary(cgroups), fontsize=10.5, va="center")
+    x_max = _scale(axes, rows)
     axes.set_ylim(max(len(rows), 2) - 0.5, -0.5)
     axes.set_yticks([])
     axes.grid(visible=True, axis="x", color="#dddddd")
     axes.grid(visible=False, axis="y")
-    for place, row in enumerate(rows):
-        if place % 2:
-            _band(axes, place, width)
-        _draw_row(axes, place, row, last, width)
+    for index, row in enumerate(rows):
+        if index % 2:
+            _draw_stripe(axes, index, width)
+        _draw_row(axes, index, row, x_max, width)
     if not rows:
         axes.text(0.02, 0.5, "there are no cgroups", transform=axes.transAxes)
-    _legend(axes, with_void=any(row.is_void for row in rows))
-
-
-def _subtitle(found: tuple[EffectiveProtection, ...]) -> str:
-    every = [loss for item in found for loss in losses(item)]
-    void = sum(loss.effective == 0 for loss in every)
-    if not every:
-        return "no claim is cut short: each counts up to what is in use"
-    return f"void (a cross): {counted(void, 'claim')}; cut short: {len(every) - void:,}"
+    _legend(axes, has_ineffective=any(row.is_ineffective for row in rows))
 
 
 def _scale(axes: Axes, rows: list[Row]) -> float:
-    """Set the axis; return where it ends, in bytes."""
+    """Configure the x axis and return its upper limit in bytes."""
     sizes = [
         value
         for row in rows
-        for value in (row.usage, *row.claims, *row.effective)
+        for value in (row.usage, *row.configured, *row.effective)
         if 0 < value < MAX
     ]
-    claims = [value for row in rows for value in row.claims if 0 < value < MAX]
+    configured = [value for row in rows for value in row.configured if 0 < value < MAX]
     largest = max(sizes, default=1 << 20)
-    smallest = min(claims, default=largest)
-    logarithmic = largest > _LOG_FROM * smallest
-    first = 0.0
-    last = largest * 1.04
+    smallest = min(configured, default=largest)
+    logarithmic = largest > _LOG_SCALE_RATIO * smallest
+    x_min = 0.0
+    x_max = largest * 1.04
     if logarithmic:
-        first = float(1 << max(smallest.bit_length() - 5, 12))
-        last = largest * 1.5
+        x_min = float(1 << max(smallest.bit_length() - 5, 12))
+        x_max = largest * 1.5
         axes.set_xscale("log", base=2)
-    axes.set_xlim(first, last)
-    ticks = list(_ticks(int(first), largest, logarithmic=logarithmic))
-    axes.set_xticks(ticks, [short_size(tick) for tick in ticks])
+    axes.set_xlim(x_min, x_max)
+    ticks = list(_ticks(int(x_min), largest, logarithmic=logarithmic))
+    axes.set_xticks(ticks, [size_cell(tick) for tick in ticks])
     axes.minorticks_off()
     axes.tick_params(length=3, labelsize=9.5)
     if logarithmic:
-        axes.set_xlabel("logarithmic", fontsize=9.5, labelpad=1)
-    return last
+        axes.set_xlabel("memory (log scale)", fontsize=9.5, labelpad=1)
+    return x_max
 
 
-def _ticks(first: int, largest: int, *, logarithmic: bool) -> Iterator[int]:
-    """Yield round binary sizes, five or so."""
+def _ticks(x_min: int, largest: int, *, logarithmic: bool) -> Iterator[int]:
+    """Yield about five tick positions at round binary sizes."""
     if not logarithmic:
         step = 1
         while largest > step * 5:
             step *= 2
         yield from range(0, largest + 1, step)
         return
-    tick = 1 << max(first - 1, 1).bit_length()
+    tick = 1 << max(x_min - 1, 1).bit_length()
     step = max(1, (max(largest // tick, 1).bit_length() + 5) // 6)
     while tick <= largest:
         yield tick
         tick <<= step
 
 
-def _band(axes: Axes, place: int, width: float) -> None:
-    """Lead the eye from the name to what is lost."""
-    from matplotlib.patches import Rectangle
+def _draw_stripe(axes: Axes, index: int, width: float) -> None:
+    """Shade a row transform the full width of the figure."""
+    from matplotlib.patches import Rectangle  # noqa: PLC0415, RUF100 - optional dependency
 
     axes.add_patch(
         Rectangle(
-            (-_LEFT / width, place - 0.5),
+            (-_LABEL_COLUMN / width, index - 0.5),
             1 / width,
             1,
             transform=axes.get_yaxis_transform(),
-            color=_BAND,
+            color=_STRIPE_COLOR,
             linewidth=0,
             clip_on=False,
             zorder=-1,
@@ -288,34 +291,38 @@ def _band(axes: Axes, place: int, width: float) -> None:
     )
 
 
-def _draw_row(axes: Axes, place: int, row: Row, last: float, width: float) -> None:
-    across = axes.get_yaxis_transform()  # x in parts of the axes, y in rows
-    indent = min(row.depth, 12) * 0.0095
-    start = (-_LEFT + 0.0095 + indent) / width
-    room = int((_LEFT - 0.0138 - indent) / 0.0064)
-    label = row.label if len(row.label) <= room else f"{row.label[: room - 6]}…{row.label[-5:]}"
-    colour = VERMILION if row.is_void else INK
-    axes.text(start, place, label, transform=across, fontsize=9, va="center", color=colour)
-    axes.barh(place, min(row.usage, last), 0.78, color=_USAGE, zorder=1)
-    for offset, shade, claim, worth in (
-        (-0.17, BLUE, row.claims[0], row.effective[0]),
-        (0.17, ORANGE, row.claims[1], row.effective[1]),
+def _draw_row(axes: Axes, index: int, row: Row, x_max: float, width: float) -> None:
+    transform = axes.get_yaxis_transform()  # x in fractions of the axes, y in rows
+    indent = min(row.depth, 12) * _INDENT
+    start = (-_LABEL_COLUMN + _INDENT + indent) / width
+    max_length = int((_LABEL_COLUMN - 1.5 * _INDENT - indent) / _CHARACTER)
+    label = (
+        row.label
+        if len(row.label) <= max_length
+        else f"{row.label[: max_length - 6]}…{row.label[-5:]}"
+    )
+    text_color = VERMILION if row.is_ineffective else INK
+    axes.text(start, index, label, transform=transform, fontsize=9, va="center", color=text_color)
+    axes.barh(index, min(row.usage, x_max), 0.78, color=_USAGE_COLOR, zorder=1)
+    for offset, shade, configured, effective in (
+        (-0.17, BLUE, row.configured[0], row.effective[0]),
+        (0.17, ORANGE, row.configured[1], row.effective[1]),
     ):
-        axes.barh(place + offset, min(worth, last), 0.24, color=shade, zorder=2)
-        if claim:
+        axes.barh(index + offset, min(effective, x_max), 0.24, color=shade, zorder=2)
+        if configured:
             axes.barh(
-                place + offset,
-                min(claim, last),
+                index + offset,
+                min(configured, x_max),
                 0.24,
                 fill=False,
                 edgecolor=shade,
                 linewidth=1.1,
                 zorder=3,
             )
-        if claim and row.is_void and not worth and row.usage:
+        if configured and row.is_ineffective and not effective and row.usage:
             axes.plot(
-                [min(claim, last * 0.99)],
-                [place + offset],
+                [min(configured, x_max * 0.99)],
+                [index + offset],
                 marker="x",
                 markersize=6,
                 markeredgewidth=2,
@@ -323,24 +330,40 @@ def _draw_row(axes: Axes, place: int, row: Row, last: float, width: float) -> No
                 zorder=4,
                 clip_on=False,
             )
-    if row.lost:
-        longest = 38
-        text = row.lost if len(row.lost) <= longest else f"{row.lost[: longest - 1]}…"
-        axes.text(1.025, place, text, transform=across, fontsize=9, va="center", color=colour)
+    if row.note:
+        text = (
+            row.note
+            if len(row.note) <= _MAX_NOTE_LENGTH
+            else f"{row.note[: _MAX_NOTE_LENGTH - 1]}…"
+        )
+        axes.text(
+            1.025, index, text, transform=transform, fontsize=9, va="center", color=text_color
+        )
 
 
-def _legend(axes: Axes, *, with_void: bool) -> None:
-    from matplotlib.lines import Line2D
-    from matplotlib.patches import Patch
+def _legend(axes: Axes, *, has_ineffective: bool) -> None:
+    from matplotlib.lines import Line2D  # noqa: PLC0415, RUF100 - optional dependency
+    from matplotlib.patches import Patch  # noqa: PLC0415, RUF100
 
-    handles = [
-        Patch(color=_USAGE, label="in use"),
+    handles: list[Patch | Line2D] = [
+        Patch(color=_USAGE_COLOR, label="usage"),
         Patch(facecolor="none", edgecolor=BLUE, label="memory.min"),
-        Patch(color=BLUE, label="its worth"),
+        Patch(color=BLUE, label="effective min"),
         Patch(facecolor="none", edgecolor=ORANGE, label="memory.low"),
-        Patch(color=ORANGE, label="its worth"),
-        Line2D([], [], linestyle="", marker="x", markeredgewidth=2, color=VERMILION, label="void"),
-    ][: None if with_void else -1]
+        Patch(color=ORANGE, label="effective low"),
+    ]
+    if has_ineffective:
+        handles.append(
+            Line2D(
+                [],
+                [],
+                linestyle="",
+                marker="x",
+                markeredgewidth=2,
+                color=VERMILION,
+                label="no effect",
+            )
+        )
     figure = axes.get_figure()
     if figure is not None:
         figure.legend(

@@ -1,11 +1,11 @@
-"""Render the effective state of Memory QoS, which heads plans and audits."""
+"""Render whether throttling and protection are enabled."""
 
 from __future__ import annotations
 
 from typing import Any
 
 from memqos.memory_qos import MemoryQOSConfig
-from memqos_cli.output.terminal import wrap
+from memqos_cli.output.terminal import WIDTH
 
 
 def version_text(config: MemoryQOSConfig, *, assumed: bool) -> str:
@@ -15,7 +15,7 @@ def version_text(config: MemoryQOSConfig, *, assumed: bool) -> str:
 
 def version_warnings(config: MemoryQOSConfig) -> list[str]:
     """Return the warnings that depend on the kubelet version, and ask for it if it is unknown."""
-    hint = ". Pass --kubelet-version to check your release" if config.version_assumed else ""
+    hint = ". Pass --kubelet-version to check your version" if config.version_assumed else ""
     return [warning + hint for warning in config.warnings]
 
 
@@ -42,7 +42,9 @@ def state_text(config: MemoryQOSConfig, cgroup_version: int, *, version_assumed:
     policy = config.policy if config.has_policy else "memory.min"
     protection = _feature_text(policy, **state["protection"])
     version = version_text(config, assumed=version_assumed)
-    features = wrap(f"{version}: throttling {throttling}, protection {protection}") + "\n"
+    features = f"{version}: throttling {throttling}, protection {protection}\n"
+    if len(features.rstrip()) > WIDTH:
+        features = features.replace(", protection", ",\n  protection")
     if cgroup_version != 2:
         reason = "the node uses cgroup v1"
     elif not config.enabled:

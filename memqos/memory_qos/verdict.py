@@ -1,0 +1,30 @@
+"""Decide which findings fail a plan, an audit or a measurement."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from memqos.memory_qos.findings import Finding, FindingCode, Severity
+
+
+#: Stale values that still throttle or protect a cgroup.
+ACTIVE_STALE_CODES = frozenset({FindingCode.STALE_HIGH, FindingCode.STALE_PROTECTION_EFFECTIVE})
+STALE_CODES = ACTIVE_STALE_CODES | {FindingCode.STALE_PROTECTION_NEUTRAL}
+
+
+def failing_findings(
+    findings: Iterable[Finding],
+    fail_on: Collection[str] = (Severity.ERROR,),
+    *,
+    rollback: bool = False,
+) -> tuple[Finding, ...]:
+    """Return the findings that fail a check. One that prevents kubelet from starting always does.
+
+    Args:
+        findings: The findings that are not suppressed.
+        fail_on: Finding codes and minimum severities.
+        rollback: Whether active stale values also fail the check.
+    """
+    if rollback:
+        fail_on = {*fail_on, *ACTIVE_STALE_CODES}
+    return tuple(item for item in findings if item.prevents_startup or item.matches(fail_on))

@@ -1,0 +1,122 @@
+"""Tests for the screen layout and the failure threshold of the Memory QoS commands."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.cli.commands.test_plan_cgroups import deployment, memory, plan, pod, stream
+from tests.support.cgroups import MIB, write_tree
+from tests.support.program import Answer, memqos
+
+
+EXAMPLES = Path(__file__).parents[3] / "examples" / "ci"
+PLAN = ("plan-cgroups", "pods.yaml", "--kubelet-config", "kubelet-next.yaml", "--capacity", "64Gi")
+
+
+@pytest.fixture(autouse=True)
+def in_example_directory(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(EXAMPLES)
+
+
+def rows(answer: Answer) -> list[str]:
+    """Return the lines of standard output without column padding."""
+    return [" ".join(line.split()) for line in answer.out.splitlines()]
+
+
+def test_plan_shows_quantities_and_locations_within_80_columns() -> None:
+    answer = memqos(*PLAN)
+
+    assert "shop/web web Burstable - 256Mi 486.4Mi 512Mi" in rows(answer)
+    assert "pods.yaml:34: warning[min-equals-max] StatefulSet/shop/db" in rows(answer)
+    assert max(map(len, answer.out.splitlines())) <= 80
+
+
+def test_wide_plan_shows_bytes_and_paths() -> None:
+    assert re.search("510025728 .*kubepods-burstable.slice", memqos(*PLAN, "-o", "wide").out)
+
+
+@pytest.mark.parametrize(
+    ("options", "shown", "verdict"),
+    [([], 0, "OK"), (["-v"], 2, "OK"), (["--fail-on", "besteffort-throttled"], 1, "FAIL")],
+)
+def test_info_is_shown_only_if_verbose_or_failing(
+    options: list[str], shown: int, verdict: str
+) -> None:
+    answer = memqos(*PLAN, *options)
+
+    assert answer.out.count("info[") == shown
+    assert answer.out.startswith(verdict)
+    assert "2 info" in rows(answer)[-1]
+
+
+def test_plan_with_an_error_exits_1_by_default() -> None:
+    answer = memqos(*PLAN, "--capacity", "4Gi", "--replicas")
+
+    assert (answer.code, answer.out[:5]) == (1, "FAIL:")
+    assert "error[protection-exceeds-allocatable]" in answer.out
+
+
+def test_failing_table_output_names_the_finding_on_stderr() -> None:
+    answer = memqos(*PLAN, "-o", "table", "--fail-on", "warning")
+
+    assert answer.code == 1
+    assert "min-equals-max" in answer.err
+
+
+def test_pod_level_limit_gets_its_own_row() -> None:
+    manifest = pod(**memory("1Gi", "1Gi"))
+    manifest["spec"]["resources"] = memory("2Gi", "3Gi")
+
+    assert "default/p (pod) Burstable - - - 3Gi" in rows(plan(stream(manifest), output="text"))
+
+
+def test_workloads_with_the_same_name_keep_their_kind() -> None:
+    answer = plan(stream(pod("web"), deployment("web")), output="text")
+
+    assert "\nPod/default/web " in answer.out
+    assert "\nDeployment/default/web " in answer.out
+
+
+def test_node_name_selects_the_node_and_its_pods() -> None:
+    objects = []
+    for name, capacity in (("a", "1Gi"), ("b", "2Gi")):
+        node = {
+            "kind": "Node",
+            "metadata": {"name": name},
+            "status": {"capacity": {"memory": capacity}},
+        }
+        bound_pod = pod(name)
+        bound_pod["spec"]["nodeName"] = name
+        objects += [node, bound_pod]
+
+    document = plan(stream(*objects), "--node", "b").json
+
+    assert document["nodeAllocatableBytes"] == 2048 * MIB
+    assert {item["pod"] for item in document["cgroups"]} == {None, "Pod/default/b"}
+    assert "'typo' is not among" in plan(stream(*objects), "--node", "typo").err
+
+
+@pytest.mark.parametrize(
+    ("options", "code", "verdict"),
+    [([], 0, "OK"), (["--fail-on", "stale-high"], 1, "FAIL"), (["--rollback"], 1, "FAIL")],
+)
+def test_stale_high_fails_an_audit_only_on_request(
+    options: list[str], code: int, verdict: str, tmp_path: Path
+) -> None:
+    write_tree(tmp_path, {f"/kubepods/burstable/poda/{'c0' * 32}": {"memory.high": MIB}})
+
+    answer = memqos(
+        *("audit-cgroups", "--cgroup-root", str(tmp_path), "--kubelet-config", "-", *options),
+        stdin=b"kind: KubeletConfiguration",
+    )
+
+    assert (answer.code, answer.out.partition(":")[0]) == (code, verdict)
+
+
+def test_rollback_without_kubepods_is_unknown(tmp_path: Path) -> None:
+    write_tree(tmp_path, {"/system.slice": {"memory.current": MIB}})
+
+    answer = memqos("audit-cgroups", "--cgroup-root", tmp_path, "--rollback")
+
+    assert (answer.code, answer.out.partition(":")[0]) == (3, "UNKNOWN")
