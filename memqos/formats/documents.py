@@ -17,6 +17,7 @@ from memqos.formats.fields import MAX_DEPTH
 
 # A JSON value takes about 80 bytes. All pods of a large cluster have half this many.
 _MAX_VALUES = 20_000_000
+_LARGE_JSON_BYTES = 1 << 20
 _CHUNK_BYTES = 1 << 16
 _MAX_LEADING_WHITESPACE = 256 * _CHUNK_BYTES
 _MAX_PATH_LENGTH = 4096
@@ -39,6 +40,7 @@ class Document(NamedTuple):
         line: The 1-based line on which the document starts.
         locate: Returns the line of a JSON path such as ``$.a[0].b``, or of its nearest ancestor.
         template: The file in Helm's ``# Source:`` comment, or None.
+        locate_is_slow: Whether `locate` must parse a large JSON document again.
     """
 
     data: Any
@@ -46,6 +48,7 @@ class Document(NamedTuple):
     line: int
     locate: Callable[[str], int | None]
     template: str | None = None
+    locate_is_slow: bool = False
 
 
 class Stream(Protocol):
@@ -204,7 +207,8 @@ def _parse_json(text: str, source: str) -> list[Document] | None:
         except (ValueError, RecursionError):
             return None
         locate = _json_locator(text[start:end], line)
-        documents.append(Document(data, len(documents) + 1, line, locate))
+        is_large = end - start > _LARGE_JSON_BYTES
+        documents.append(Document(data, len(documents) + 1, line, locate, locate_is_slow=is_large))
         line += text.count("\n", start, end)
     return documents
 

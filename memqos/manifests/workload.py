@@ -137,6 +137,8 @@ def parse_workload(item: APIObject, source: str, document: Document, *, lines: b
     if ignore := "\n".join(filter(None, ignores)):
         pod = evolve(pod, ignore=ignore)
     owner = _owner(body.get("metadata"), pod.namespace, f"{path}.metadata")
+    if document.locate_is_slow and "uid" in item.metadata:
+        lines = False  # Nobody edits a cluster dump, so exact lines are not worth a second parse.
     line = document.locate(path) if lines else None
     return Workload(
         pod=pod,

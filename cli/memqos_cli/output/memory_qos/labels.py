@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import NamedTuple
 
 from memqos._util import parse_int
@@ -100,6 +101,7 @@ def size_cell(size: int | None, *, exact: bool = False) -> str:
     return str(size) if exact else format_bytes(size)
 
 
+@lru_cache(maxsize=1024)  # Large plans repeat the same few values.
 def value_cell(value: str | None, *, exact: bool = False) -> str:
     """Format the content of a cgroup file, which is a number of bytes or ``max``."""
     if value and value.isdecimal() and not exact:

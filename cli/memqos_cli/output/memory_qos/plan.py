@@ -158,6 +158,8 @@ def _workload_table(plan: Plan) -> str:
 
 def _is_sum(pod: PlannedCgroup, containers: Sequence[PlannedCgroup]) -> bool:
     """Return whether each value of a pod is the sum of its containers' values."""
+    if len(containers) == 1 and pod.files.items() <= containers[0].files.items():
+        return True
     for file, value in pod.files.items():
         values = (container.files.get(file, "0") for container in containers)
         total = sum(parse_int(item) for item in values if item != "max")
