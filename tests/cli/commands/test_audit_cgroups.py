@@ -485,7 +485,7 @@ def test_a_pod_that_is_not_there(tmp_path: Path) -> None:
     answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(BURSTABLE), config=OFF)
 
     assert ("cgroup-missing", "error", "/kubepods/burstable/podb", None) in told(answer)
-    assert "not compared: 1 pod of the tree without an entry in the list" in answer.err
+    assert "1 pod missing from the pod list" in answer.err
 
 
 def test_some_of_the_pods(tmp_path: Path) -> None:
@@ -552,7 +552,7 @@ def test_pods_of_other_nodes(tmp_path: Path) -> None:
 
     missed = {path for code, _, path, _ in told(answer) if path and code == "cgroup-missing"}
     assert {path.split("/")[3] for path in missed} == {"podx"}
-    assert "left out 2 pods of other nodes" in answer.err
+    assert "skipped 2 pods on other nodes" in answer.err
 
 
 def node_file(path: Path, **fields: Any) -> Path:
@@ -577,9 +577,9 @@ def test_pods_of_a_drained_node(named: bool, tmp_path: Path) -> None:
     missed = {path for code, _, path, _ in told(answer) if path and code == "cgroup-missing"}
     assert {path.split("/")[3] for path in missed} == ({"podp0"} if named else set())
     assert answer.err.splitlines()[0] == (
-        "memqos: left out 2 pods of other nodes"
+        "memqos: skipped 2 pods on other nodes"
         if named
-        else "memqos: none of the pods is in the tree; give --node to say which should be"
+        else "memqos: none of the listed pods has a cgroup here; specify the node to select its pods"
     )
 
 
@@ -622,7 +622,7 @@ def test_an_empty_list_on_a_node_with_pods(tmp_path: Path) -> None:
     write_tree(tmp_path / "t", {"/kubepods": files, "/kubepods/podu": files})
     answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(), config=TIERED)
 
-    assert "the list has no pods, and the tree has some" in answer.err
+    assert "ignored the empty pod list" in answer.err
     assert not [code for code, *_ in told(answer) if code.startswith(("stale-", "value-"))]
 
 
@@ -678,7 +678,7 @@ def test_text_lists_errors_first_and_each_cause_once(tmp_path: Path) -> None:
     assert severities == sorted(severities, key=["error", "warning", "info"].index)
     assert answer.out.count("error[ineffective-ancestor]") == 1
     assert "error[value-differs] default/b1, container b1\n" in answer.out
-    assert "memory.high should be 255012864 and is 241590272" in answer.out
+    assert "memory.high is 230.4Mi, but should be 243.2Mi" in answer.out
     assert answer.out.splitlines()[-1].startswith("25 cgroups, ")
 
 

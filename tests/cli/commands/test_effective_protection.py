@@ -110,7 +110,7 @@ def test_only_one_pod(tmp_path: Path) -> None:
     ("arguments", "code", "message"),
     [
         (["--reclaim-root", "/nowhere"], 3, "/nowhere: there is no such cgroup"),
-        (["--pod", "a/b"], 3, "give its UID"),
+        (["--pod", "a/b"], 3, "pass its UID"),
         (["--pod", "a", "--pid", "1"], 2, "cannot be used together"),
         (["--container", "a"], 2, "--container needs --pod"),
         (["--page-size", "1000"], 2, "is not a page size"),
