@@ -1,8 +1,8 @@
 - id: memqos-plan-cgroups
   name: memqos plan-cgroups
-  description: plan the memory cgroups of these manifests; fails on what kubelet would refuse
+  description: Check Kubernetes manifests and the kubelet configuration for Memory QoS errors
   entry: memqos plan-cgroups --allow-empty
   args: [-f, .]
   language: python
   files: \.(ya?ml|json)$
-  pass_filenames: false  # limits and sums need all manifests at once
+  pass_filenames: false  # LimitRanges and node totals need all manifests in one run

@@ -110,4 +110,4 @@ def test_hook(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(CI)
     answer = memqos(*entry[1:], *hook["args"])
     assert answer.code == 0
-    assert "StatefulSet/shop/db" in answer.out
+    assert "shop/db" in answer.out

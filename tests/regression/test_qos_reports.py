@@ -1,6 +1,6 @@
-"""Files as people of public reports held them, and what is right to say of them.
+"""Regression tests based on public Memory QoS bug reports.
 
-tests/data/reports/qos has them, with names and addresses replaced. Values are worked out by hand.
+The anonymized inputs are in tests/data/reports/qos. Expected values were calculated by hand.
 """
 
 from pathlib import Path
@@ -17,14 +17,14 @@ MIB = 1 << 20
 
 
 def plan(manifests: Path | str, *options: str, config: str | None = None) -> Answer:
-    """Plan manifests; options that name a file below REPORTS are completed."""
+    """Run plan-cgroups, resolving file names against `REPORTS`."""
     paths = [str(REPORTS / item) if (REPORTS / item).is_file() else item for item in options]
     more = [] if config is None else ["--kubelet-config", str(REPORTS / config)]
     return memqos("plan-cgroups", "-f", REPORTS / manifests, "-o", "json", *more, *paths)
 
 
 def planned(answer: Answer) -> dict[str, Any]:
-    """Return role to files."""
+    """Return the planned files by cgroup role."""
     return {item["role"]: item["files"] for item in answer.json["cgroups"]}
 
 
@@ -36,8 +36,7 @@ def planned(answer: Answer) -> dict[str, Any]:
         ("kubelet-unknown-gate.yaml", "gate-invalid"),
     ],
 )
-def test_kubelet_refuses(config: str, code: str) -> None:
-    """A kubelet that does not start writes nothing, and that is no success."""
+def test_rejected_config_exits_1_without_a_plan(config: str, code: str) -> None:
     answer = plan(BURSTABLE, "--capacity", "memory=16Gi", config=config)
 
     assert (answer.code, planned(answer)) == (1, {})
@@ -46,12 +45,11 @@ def test_kubelet_refuses(config: str, code: str) -> None:
         assert answer.json["warnings"][0]["message"].endswith("MemoryQOS; did you mean MemoryQoS?")
 
 
-def test_a_cgroup_root_without_protection() -> None:
-    """Nobody protects kubelet.slice, so nothing below it is protected."""
+def test_nested_cgroup_root_is_reported_as_unprotected() -> None:
     answer = plan(BURSTABLE, "--capacity", "memory=16Gi", config="kubelet-nested-root.yaml")
 
-    found = {item["code"]: item["message"] for item in answer.json["warnings"]}
-    assert "kubepods is below kubelet.slice" in found["cgroup-root-unprotected"]
+    messages = {item["code"]: item["message"] for item in answer.json["warnings"]}
+    assert "kubepods is below kubelet.slice" in messages["cgroup-root-unprotected"]
 
 
 @pytest.mark.parametrize(
@@ -62,21 +60,21 @@ def test_a_cgroup_root_without_protection() -> None:
         ("node-1.36.yaml", ["--kubelet-version", "1.37"], "1.37"),
     ],
 )
-def test_the_release_is_the_nodes(node: str, options: list[str], version: str) -> None:
-    """A Node says which kubelet it runs."""
+def test_kubelet_version_defaults_to_that_of_the_node(
+    node: str, options: list[str], version: str
+) -> None:
     assert plan(BURSTABLE, "--node-file", node, *options).json["kubeletVersion"] == version
 
 
-def test_a_release_that_is_none(tmp_path: Path) -> None:
-    """Simulated nodes report the name of their program."""
+def test_unparsable_kubelet_version_is_noted(tmp_path: Path) -> None:
+    """Nodes simulated by kwok report the version of the simulator."""
     file = tmp_path / "node.yaml"
     file.write_text((REPORTS / "node-1.36.yaml").read_text().replace("v1.36", "kwok-v0.6"))
     answer = plan("pods-of-two-nodes.json", "--node-file", str(file), "--allow-empty")
     assert "cannot parse the node's kubelet version kwok-v0.6.2" in answer.err
 
 
-def test_the_node_of_the_pods(tmp_path: Path) -> None:
-    """Of all nodes of a cluster it is the one on which the pods run, not the first."""
+def test_node_that_runs_the_pods_is_selected(tmp_path: Path) -> None:
     pod = "{kind: Pod, metadata: {name: p}, spec: {nodeName: b, containers: [{name: c}]}}"
     nodes = [
         f"{{apiVersion: v1, kind: Node, metadata: {{name: {name}}}, status: {{capacity: {size}}}}}"
@@ -88,8 +86,7 @@ def test_the_node_of_the_pods(tmp_path: Path) -> None:
     assert {item["pod"] for item in answer.json["cgroups"]} == {None, "Pod/default/p"}
 
 
-def test_pods_of_two_nodes() -> None:
-    """Three of five run elsewhere; one of the others has a resize that has to wait."""
+def test_totals_exclude_other_nodes_and_deferred_resizes() -> None:
     answer = plan(
         "pods-of-two-nodes.json",
         *("--node-file", "node-a.yaml", "--kubelet-version", "1.37"),
@@ -104,8 +101,7 @@ def test_pods_of_two_nodes() -> None:
 
 
 @pytest.mark.parametrize("name", ["pod-request-above-limit.yaml", "pod-unknown-resource.yaml"])
-def test_what_the_api_server_refuses(name: str) -> None:
-    """Such a pod never reaches a kubelet."""
+def test_pod_rejected_by_the_api_server_exits_3(name: str) -> None:
     answer = plan(name)
 
     assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)

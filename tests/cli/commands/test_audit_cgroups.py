@@ -1,4 +1,4 @@
-"""``memqos audit-cgroups``: the vectors as far as files can say them, captures, rollback."""
+"""Tests for ``memqos audit-cgroups``, using vectors and trees captured from real kernels."""
 
 import json
 import re
@@ -32,7 +32,7 @@ def pod(
     containers: Mapping[str, tuple[str | None, str | None, str]],
     **more: Any,
 ) -> Any:
-    """Make a running pod; containers are (request, limit, id), of memory."""
+    """Build a running pod. `containers` maps names to (memory request, memory limit, ID)."""
     body: list[Any] = []
     for key, (request, limit, _) in containers.items():
         resources: dict[str, Any] = {}
@@ -79,15 +79,13 @@ def audit(
     return memqos("audit-cgroups", "--cgroup-root", root, *arguments, stdin=pods or b"")
 
 
-def told(answer: Answer) -> set[tuple[str, str, str | None, str | None]]:
-    """Return (code, severity, path, file)."""
+def reported(answer: Answer) -> set[tuple[str, str, str | None, str | None]]:
+    """Return the (code, severity, path, file) of each finding."""
     return {
         (item["code"], item["severity"], item["path"], item["file"])
         for item in answer.json["findings"]
     }
 
-
-# --- the vectors ---------------------------------------------------------------------------------
 
 ID = "c0" * 32
 MIRROR = ("kubernetes.io/config.hash", "kubernetes.io/config.mirror")
@@ -120,19 +118,19 @@ PODS: dict[str, tuple[Any, Any]] = {
         TIERED,
         pod("g", "g", containers={"c": ("1Gi", "1Gi", ID)}, qosClass="Guaranteed"),
     ),
-    # Its own desired files are of a policy that is off, with no pod at all.
+    # This vector has no pods and no reservation policy.
     "kernel-old-but-no-high": (
         {**OFF, "featureGates": {"MemoryQoS": True}},
         None,
     ),
 }
 
-# The desired files that a case leaves out, as kubelet writes them beside those it names.
-BESIDE: dict[str, Mapping[str, Mapping[str, str]]] = {
+# Files that kubelet also writes, but that the vector omits.
+IMPLIED_FILES: dict[str, Mapping[str, Mapping[str, str]]] = {
     "page-rounding-is-not-a-difference": {
         "kubepods": {"memory.min": "99999744", "memory.low": "99999744"},
         "qos:burstable": {"memory.low": "99999744"},
-        # No limit: memory.high comes from the node, which a tree of files does not tell.
+        # Without a limit, memory.high depends on the node capacity, which is unknown.
         "container:x/c": {"memory.min": "0", "memory.low": "99999744"},
     },
     "min-equals-max-page-cache": {
@@ -147,30 +145,30 @@ BESIDE: dict[str, Mapping[str, Mapping[str, str]]] = {
 
 
 def tree_of(case: Any) -> dict[str, dict[str, str]]:
-    """Write a case's files, with what kubelet and the kernel add to them."""
-    given = case["input"]
+    """Return the cgroup files of a vector, plus those that kubelet and the kernel add."""
+    inputs = case["input"]
     tree: dict[str, dict[str, str]] = {}
-    for role, files in given.get("actual", {}).items():
+    for role, files in inputs.get("actual", {}).items():
         tree.setdefault(PATHS[role], {}).update(
             {name: f"{text}\n" for name, text in files.items()}
         )
-    for role, files in BESIDE.get(case["name"], {}).items():
-        place = tree.setdefault(PATHS[role], {})
+    for role, files in IMPLIED_FILES.get(case["name"], {}).items():
+        target = tree.setdefault(PATHS[role], {})
         for name, text in files.items():
-            place.setdefault(name, f"{text}\n")
-    for role, usage in given.get("usage", {}).items():
+            target.setdefault(name, f"{text}\n")
+    for role, usage in inputs.get("usage", {}).items():
         tree[PATHS[role]]["memory.current"] = f"{usage}\n"
-    for role, text in given.get("psi", {}).items():
+    for role, text in inputs.get("psi", {}).items():
         tree.setdefault(PATHS[role], {})["memory.pressure"] = text
-    if given.get("desired") and given["env"]["cgroupVersion"] == 2:
+    if inputs.get("desired") and inputs["env"]["cgroupVersion"] == 2:
         tree.setdefault(PATHS["qos:besteffort"], {})
-        if "pod:b" in given["actual"] and case["name"] not in PODS:
+        if "pod:b" in inputs["actual"] and case["name"] not in PODS:
             tree[PATHS["pod:b"]]["memory.max"] = "268435456\n"  # the sum of its limits
     return tree
 
 
 def counters(case: Any, moment: str) -> dict[str, dict[str, str]]:
-    """Write the counters of a case."""
+    """Return the event files of a vector at `moment`, which is "before" or "after"."""
     names = {"all": "memory.events", "local": "memory.events.local"}
     return {
         PATHS[role]: {
@@ -185,17 +183,10 @@ def counters(case: Any, moment: str) -> dict[str, dict[str, str]]:
 VECTOR = pytest.mark.parametrize("case", [pytest.param(case, id=case["name"]) for case in CASES])
 
 
-def arrange(case: Any, folder: Path) -> tuple[list[str | Path], Any, Any]:
-    """Write a case as files: the tree in "now", and an earlier capture in "before".
-
-    What files cannot say: the id of a cgroup (a capture's inodes are its own), so that a reset is
-    seen by a counter that fell.
-
-    Returns:
-        The command's arguments, pods for the desired files (None for none), and the configuration.
-    """
-    given, env = case["input"], case["input"]["env"]
-    root = folder / "now"
+def arrange(case: Any, directory: Path) -> tuple[list[str | Path], Any, Any]:
+    """Write the cgroup trees of a vector, and return the arguments, pods and kubelet config."""
+    inputs, env = case["input"], case["input"]["env"]
+    root = directory / "now"
     root.mkdir()
     tree = tree_of(case)
     for path, files in counters(case, "after").items():
@@ -212,15 +203,14 @@ def arrange(case: Any, folder: Path) -> tuple[list[str | Path], Any, Any]:
         recursive = "memory_recursiveprot" in env["mountOptions"]
         arguments += ["--memory-recursiveprot" if recursive else "--no-memory-recursiveprot"]
         arguments += ["--kernel", env["kernel"], "--page-size", str(env["pageSize"])]
-    if given.get("events"):
-        arguments += ["--before", write_tree(folder / "before", counters(case, "before"))]
+    if inputs.get("events"):
+        arguments += ["--before", write_tree(directory / "before", counters(case, "before"))]
     config, item = PODS.get(case["name"], (TIERED, BURSTABLE))
-    return arguments, [item] * bool(item) if given.get("desired") else None, config
+    return arguments, [item] * bool(item) if inputs.get("desired") else None, config
 
 
 @VECTOR
-def test_vectors(case: Any, tmp_path: Path) -> None:
-    """Every case as files has the findings of the vector, and no others."""
+def test_findings_match_vector(case: Any, tmp_path: Path) -> None:
     arguments, items, config = arrange(case, tmp_path)
     pods = None if items is None else pod_list(*items)
     answer = audit(tmp_path / "now", *arguments, pods=pods, config=config)
@@ -239,8 +229,6 @@ def test_vectors(case: Any, tmp_path: Path) -> None:
     assert len(answer.json["findings"]) == len(wanted)
     assert answer.code == (1 if wanted else 0)
 
-
-# --- captures of real kernels --------------------------------------------------------------------
 
 UIDS = {
     name: f"5f0c9a1e-000{number}-4b6d-9c3a-0d2e6f7a000{number}"
@@ -265,7 +253,7 @@ def pods_of(name: str) -> bytes:
                 key,
                 UIDS[key],
                 containers={
-                    container: (request, limit, identity(paths[container]))
+                    container: (request, limit, container_id(paths[container]))
                     for container, request, limit in inner
                 },
                 qosClass=classes[key[0]],
@@ -275,14 +263,15 @@ def pods_of(name: str) -> bytes:
     )
 
 
-def identity(path: str) -> str:
-    """Return a container's id."""
+def container_id(path: str) -> str:
+    """Extract the container ID from a cgroup path."""
     return path.rpartition("/")[2].removeprefix("cri-containerd-").removesuffix(".scope")
 
 
 @pytest.mark.parametrize("name", ["idle-systemd", "idle-cgroupfs"])
-def test_idle_is_as_planned(name: str, tmp_path: Path) -> None:
-    """Both drivers: a node made after the rules has its design's hazards, and one difference."""
+def test_idle_capture_differs_from_the_plan_only_in_kubepods_min(
+    name: str, tmp_path: Path
+) -> None:
     answer = audit(capture(tmp_path, name, "t0"), "-o", "json", pods=pods_of(name), config=TIERED)
     names = scenario(name)
     kubepods = "/kubepods.slice" if name == "idle-systemd" else "/kubepods"
@@ -292,8 +281,8 @@ def test_idle_is_as_planned(name: str, tmp_path: Path) -> None:
         ("min-equals-max", "warning", names["pods"]["g1"], "memory.min"),
     }
 
-    assert {item for item in told(answer) if item[0] != "protection-leak"} == expected
-    assert {item[1] for item in told(answer) if item[0] == "protection-leak"} == {"info"}
+    assert {item for item in reported(answer) if item[0] != "protection-leak"} == expected
+    assert {item[1] for item in reported(answer) if item[0] == "protection-leak"} == {"info"}
 
 
 @pytest.mark.parametrize(
@@ -306,32 +295,29 @@ def test_idle_is_as_planned(name: str, tmp_path: Path) -> None:
         ("t-slack", {("info", "containers")}),
     ],
 )
-def test_page_cache_in_a_guaranteed_pod(time: str, expected: Any, tmp_path: Path) -> None:
-    """The one variant that was OOM-killed is the one that is warned of."""
+def test_only_the_oom_killed_variant_gets_a_warning(
+    time: str, expected: Any, tmp_path: Path
+) -> None:
     answer = audit(capture(tmp_path, "gcache-systemd", time), "-o", "json")
     names = scenario("gcache-systemd")
 
-    assert told(answer) == {
+    assert reported(answer) == {
         ("min-equals-max", severity, names[kind]["g1"], "memory.min")
         for severity, kind in expected
     }
 
 
-def test_throttled(tmp_path: Path) -> None:
-    """With an earlier capture the audit tells what counters did; without it, pressure."""
+def test_earlier_snapshot_adds_throttling_findings(tmp_path: Path) -> None:
     now = capture(tmp_path, "high-systemd", "t2-throttled")
     before = capture(tmp_path, "high-systemd", "t1-over-high")
     container = scenario("high-systemd")["containers"]["b1"]
-    alone = told(audit(now, "-o", "json"))
-    both = told(audit(now, "-o", "json", "--before", before))
+    alone = reported(audit(now, "-o", "json"))
+    both = reported(audit(now, "-o", "json", "--before", before))
 
     assert {item[:3] for item in alone if item[2] == container} == {
         ("pressure", "warning", container)
     }
     assert {item[0] for item in both - alone} == {"livelock-suspected", "throttled"}
-
-
-# --- rollback ------------------------------------------------------------------------------------
 
 
 def rolled_back(changes: Mapping[str, Mapping[str, object]] | None = None) -> Tree:
@@ -341,8 +327,7 @@ def rolled_back(changes: Mapping[str, Mapping[str, object]] | None = None) -> Tr
     return changed(captured("idle-systemd", "t0"), reset if changes is None else changes)
 
 
-def test_rollback_with_the_ancestors_reset(tmp_path: Path) -> None:
-    """Protection is left in pods and containers and is void; memory.high still throttles."""
+def test_rollback_with_reset_ancestors_leaves_memory_high_active(tmp_path: Path) -> None:
     write_tree(tmp_path / "t", rolled_back())
     answer = audit(tmp_path / "t", "--rollback", "-o", "json", config=OFF)
     by_code: dict[str, set[str]] = {}
@@ -351,7 +336,7 @@ def test_rollback_with_the_ancestors_reset(tmp_path: Path) -> None:
     containers = scenario("idle-systemd")["containers"]
 
     assert answer.code == 1  # memory.high
-    # Whatever the ancestors have, a container full of memory.min fills its pod (section 12).
+    # A container's memory.min applies at its pod's limit, regardless of the ancestors.
     assert set(by_code) == {"stale-high", "stale-protection-neutral", "min-equals-max"}
     commands = " ".join(str(item["next"]["command"]) for item in answer.json["findings"])
     assert set(re.findall(r"echo (\w+) > \S+/memory\.min", commands)) == {"0"}
@@ -364,8 +349,8 @@ def test_rollback_with_the_ancestors_reset(tmp_path: Path) -> None:
     assert high == {path for name, path in containers.items() if name != "g1"}
 
 
-def test_rollback_of_1_36(tmp_path: Path) -> None:
-    """1.36 resets nothing: what is left is in force (kubernetes#138436), and nothing clears it."""
+def test_rollback_on_1_36_leaves_protection_active(tmp_path: Path) -> None:
+    """See kubernetes/kubernetes#138436."""
     write_tree(tmp_path / "t", rolled_back({}))
     answer = audit(
         tmp_path / "t", "--rollback", "--kubelet-version", "1.36", "-o", "json", config=OFF
@@ -380,8 +365,7 @@ def test_rollback_of_1_36(tmp_path: Path) -> None:
     assert top["memory.min"][1] == "never"
 
 
-def test_rollback_table(tmp_path: Path) -> None:
-    """One row a value: the cgroup, the file, the value, whether it acts, what clears it."""
+def test_rollback_table_has_one_row_per_stale_value(tmp_path: Path) -> None:
     write_tree(tmp_path / "t", rolled_back())
     answer = audit(tmp_path / "t", "--rollback", config=OFF)
     lines = answer.out.splitlines()
@@ -400,8 +384,7 @@ def test_rollback_table(tmp_path: Path) -> None:
     assert lines[-1] == "Found 12 stale values (5 active) in 25 cgroups."
 
 
-def test_rollback_of_a_reserved_cgroup(tmp_path: Path) -> None:
-    """Nothing ever resets memory.min of a reserved cgroup."""
+def test_stale_min_of_a_reserved_cgroup_is_never_cleared(tmp_path: Path) -> None:
     write_tree(
         tmp_path / "t",
         {
@@ -417,14 +400,13 @@ def test_rollback_of_a_reserved_cgroup(tmp_path: Path) -> None:
     config = {**OFF, "systemReservedCgroup": "/system.slice"}
     answer = audit(tmp_path / "t", "--rollback", "-o", "json", config=config)
 
-    assert told(answer) == {
+    assert reported(answer) == {
         ("stale-protection-effective", "warning", "/system.slice", "memory.min")
     }
     assert answer.json["findings"][0]["clearedBy"] == "never"
 
 
-def test_nothing_left(tmp_path: Path) -> None:
-    """A clean node says so."""
+def test_complete_rollback_exits_0(tmp_path: Path) -> None:
     write_tree(tmp_path / "t", {"/kubepods": {"memory.min": "0", "memory.max": "4096"}})
     answer = audit(tmp_path / "t", "--rollback")
 
@@ -434,11 +416,7 @@ def test_nothing_left(tmp_path: Path) -> None:
     )
 
 
-# --- pods ----------------------------------------------------------------------------------------
-
-
-def test_static_pod(tmp_path: Path) -> None:
-    """The mirror of a static pod has a UID of its own; the cgroup's is kubelet's hash."""
+def test_mirror_pod_is_matched_by_its_config_hash(tmp_path: Path) -> None:
     digest = "0123456789abcdef" * 2
     mirror = pod(
         "etcd", "aaaa", containers={"etcd": ("64Mi", None, ID)},
@@ -457,11 +435,10 @@ def test_static_pod(tmp_path: Path) -> None:
     )
     answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(mirror), config=TIERED)
 
-    assert (answer.code, told(answer)) == (0, set())
+    assert (answer.code, reported(answer)) == (0, set())
 
 
-def test_containers_that_do_not_run_have_no_cgroup(tmp_path: Path) -> None:
-    """Neither an init container that is done nor one that waits to be restarted is missed."""
+def test_stopped_containers_need_no_cgroup(tmp_path: Path) -> None:
     item = pod(
         "web", "u", containers={"app": (None, None, ID), "crashed": (None, None, "d0" * 32)}
     )
@@ -476,45 +453,39 @@ def test_containers_that_do_not_run_have_no_cgroup(tmp_path: Path) -> None:
     )
     answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(item), config=OFF)
 
-    assert {item[0] for item in told(answer)} <= {"file-missing"}
+    assert {item[0] for item in reported(answer)} <= {"file-missing"}
 
 
-def test_a_pod_that_is_not_there(tmp_path: Path) -> None:
-    """A listed pod without a cgroup is missed; one that is not listed is noted."""
+def test_missing_and_unlisted_pods_are_reported(tmp_path: Path) -> None:
     write_tree(tmp_path / "t", {"/kubepods/burstable/podother": {}, "/kubepods/besteffort": {}})
     answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(BURSTABLE), config=OFF)
 
-    assert ("cgroup-missing", "error", "/kubepods/burstable/podb", None) in told(answer)
+    assert ("cgroup-missing", "error", "/kubepods/burstable/podb", None) in reported(answer)
     assert "1 pod missing from the pod list" in answer.err
 
 
-def test_some_of_the_pods(tmp_path: Path) -> None:
-    """The ancestors' sums are of all pods: with one of them listed, they are not called wrong."""
+def test_partial_pod_list_does_not_flag_ancestor_totals(tmp_path: Path) -> None:
     one, both = {"memory.low": 128 << 20}, {"memory.low": 256 << 20}
     sums = {"/kubepods": {**both, "memory.min": 256 << 20}, "/kubepods/burstable": both}
     write_tree(
         tmp_path / "t",
         {**sums, "/kubepods/burstable/podb": one, "/kubepods/burstable/podother": one},
     )
-    found = [
-        {path for code, _, path, _ in told(answer) if code in ("value-differs", STALE)}
+    flagged = [
+        {path for code, _, path, _ in reported(answer) if code in ("value-differs", STALE)}
         for config in (TIERED, {"kind": "KubeletConfiguration"})
         for answer in [
             audit(tmp_path / "t", "-o", "json", pods=pod_list(BURSTABLE), config=config)
         ]
     ]
 
-    assert not found[0] & set(sums)
-    assert found[1] >= set(sums)  # without the policy they are 0, whatever the pods are
+    assert not flagged[0] & set(sums)
+    assert flagged[1] >= set(sums)  # without the policy they are 0, whatever the pods are
 
 
-@pytest.mark.parametrize("given", ["--capacity", "--node-file"])
-def test_capacity_of_a_captured_tree(given: str, tmp_path: Path) -> None:
-    """What depends on the node's memory is judged once that is known.
-
-    The captured kubepods' memory.max is that of 1636 MiB, memory.high of containers without a
-    limit that of 1536 MiB: its maker took the eviction threshold off, which kubelet does not.
-    """
+@pytest.mark.parametrize("option", ["--capacity", "--node-file"])
+def test_known_capacity_enables_dependent_checks(option: str, tmp_path: Path) -> None:
+    """The capture's memory.max implies 1636Mi of capacity, but its memory.high implies 1536Mi."""
     tree = capture(tmp_path, "idle-systemd", "t0")
     pods = pods_of("idle-systemd")
     file = tmp_path / "node.json"
@@ -526,10 +497,10 @@ def test_capacity_of_a_captured_tree(given: str, tmp_path: Path) -> None:
             "status": {"capacity": {"memory": size}},
         }
         file.write_text(json.dumps({"apiVersion": "v1", **node}))
-        value = f"memory={size}" if given == "--capacity" else str(file)
-        return told(audit(tree, "-o", "json", given, value, pods=pods, config=TIERED))
+        value = f"memory={size}" if option == "--capacity" else str(file)
+        return reported(audit(tree, "-o", "json", option, value, pods=pods, config=TIERED))
 
-    unknown = told(audit(tree, "-o", "json", pods=pods, config=TIERED))
+    unknown = reported(audit(tree, "-o", "json", pods=pods, config=TIERED))
     unlimited = [scenario("idle-systemd")["containers"][name] for name in ("b2", "e1", "e2")]
     limit = {("value-differs", "error", "/kubepods.slice", "memory.max")}
     high = {("value-differs", "error", path, "memory.high") for path in unlimited}
@@ -538,8 +509,7 @@ def test_capacity_of_a_captured_tree(given: str, tmp_path: Path) -> None:
     assert with_capacity("2Gi") - unknown == limit | high
 
 
-def test_pods_of_other_nodes(tmp_path: Path) -> None:
-    """A whole cluster's pods will do: those of other nodes, or of none yet, are not missed."""
+def test_pods_of_other_nodes_are_skipped(tmp_path: Path) -> None:
     here = pod("b", "b", containers={"c": ("128Mi", None, ID)})
     gone = pod("x", "x", containers={"c": ("128Mi", None, ID)})
     there = pod("y", "y", containers={"c": ("128Mi", None, ID)})
@@ -550,8 +520,8 @@ def test_pods_of_other_nodes(tmp_path: Path) -> None:
     pods = pod_list(here, gone, there, nowhere)
     answer = audit(tmp_path / "t", "-o", "json", pods=pods, config=OFF)
 
-    missed = {path for code, _, path, _ in told(answer) if path and code == "cgroup-missing"}
-    assert {path.split("/")[3] for path in missed} == {"podx"}
+    missing = {path for code, _, path, _ in reported(answer) if path and code == "cgroup-missing"}
+    assert {path.split("/")[3] for path in missing} == {"podx"}
     assert "skipped 2 pods on other nodes" in answer.err
 
 
@@ -563,8 +533,7 @@ def node_file(path: Path, **fields: Any) -> Path:
 
 
 @pytest.mark.parametrize("named", [False, True])
-def test_pods_of_a_drained_node(named: bool, tmp_path: Path) -> None:
-    """A node without pods does not miss those of the cluster; its name tells its own."""
+def test_empty_node_expects_pods_only_if_it_is_named(named: bool, tmp_path: Path) -> None:
     pods = []
     for number, node in enumerate(("n1", "n2", "n3")):
         item = pod(f"p{number}", f"p{number}", containers={"c": ("128Mi", None, ID)})
@@ -574,17 +543,17 @@ def test_pods_of_a_drained_node(named: bool, tmp_path: Path) -> None:
     more = ("--node-file", node_file(tmp_path / "node.json")) if named else ()
     answer = audit(tmp_path / "t", "-o", "json", *more, pods=pod_list(*pods), config=OFF)
 
-    missed = {path for code, _, path, _ in told(answer) if path and code == "cgroup-missing"}
-    assert {path.split("/")[3] for path in missed} == ({"podp0"} if named else set())
+    missing = {path for code, _, path, _ in reported(answer) if path and code == "cgroup-missing"}
+    assert {path.split("/")[3] for path in missing} == ({"podp0"} if named else set())
     assert answer.err.splitlines()[0] == (
         "memqos: skipped 2 pods on other nodes"
         if named
-        else "memqos: none of the listed pods has a cgroup here; specify the node to select its pods"
+        else "memqos: none of the listed pods has a cgroup here; "
+        "specify the node to select its pods"
     )
 
 
-def test_one_of_many_nodes(tmp_path: Path) -> None:
-    """Of a list of Nodes the one counts whose pods are in the tree."""
+def test_node_is_selected_by_the_pods_in_the_tree(tmp_path: Path) -> None:
     item = pod("b", "b", containers={"c": ("128Mi", None, ID)})
     item["spec"]["nodeName"] = "n2"
     nodes = [
@@ -602,43 +571,39 @@ def test_one_of_many_nodes(tmp_path: Path) -> None:
     assert "left out" not in answer.err
 
 
-def test_other_kinds_among_the_pods(tmp_path: Path) -> None:
-    """Without any pod with a UID, the list is refused: every value would look stale."""
+def test_list_without_running_pods_exits_3(tmp_path: Path) -> None:
     items = [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "x"}}, {
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"},
         "spec": {"template": {"spec": {"containers": [{"name": "a"}]}}},
     }]  # fmt: skip
     write_tree(tmp_path / "t", {"/kubepods/burstable": {}, "/kubepods/besteffort": {}})
-    for given in (items, items[:1]):
-        answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(*given), config=OFF)
+    for inputs in (items, items[:1]):
+        answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(*inputs), config=OFF)
 
         assert (answer.code, answer.out) == (3, "")
         assert "no pods with a UID found" in answer.err
 
 
-def test_an_empty_list_on_a_node_with_pods(tmp_path: Path) -> None:
-    """It is the list that lacks them: nothing is compared, and nothing is to be turned off."""
+def test_empty_pod_list_skips_value_checks(tmp_path: Path) -> None:
     files = {"memory.min": "4096\n", "memory.current": "8192\n"}
     write_tree(tmp_path / "t", {"/kubepods": files, "/kubepods/podu": files})
     answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(), config=TIERED)
 
     assert "ignored the empty pod list" in answer.err
-    assert not [code for code, *_ in told(answer) if code.startswith(("stale-", "value-"))]
+    assert not [code for code, *_ in reported(answer) if code.startswith(("stale-", "value-"))]
 
 
-def test_a_configuration_that_is_not_known(tmp_path: Path) -> None:
-    """Kubelet's defaults are no evidence: what another configuration protects is not stale."""
+def test_unknown_config_skips_value_checks(tmp_path: Path) -> None:
     root = write_tree(tmp_path / "t", captured("idle-systemd", "t0"))
     answer = audit(root, "-o", "json", pods=pods_of("idle-systemd"))
 
     needs = {item["needs"] for item in answer.json["skippedChecks"]}
     assert needs & {"kubelet-config", "pods"} == {"kubelet-config"}
-    assert not [code for code, *_ in told(answer) if code.startswith(("stale-", "value-"))]
+    assert not [code for code, *_ in reported(answer) if code.startswith(("stale-", "value-"))]
 
 
 @pytest.mark.usefixtures("as_root")
-def test_one_remedy_clears_all_that_it_fits(tmp_path: Path) -> None:
-    """Two values with one cause bring two commands, not the first alone."""
+def test_each_stale_file_gets_a_command(tmp_path: Path) -> None:
     files = {"memory.min": "4096\n", "memory.low": "4096\n", "memory.current": "8192\n"}
     root = write_tree(tmp_path / "t", {"/kubepods": files})
     answer = audit(root, pods=pod_list(), config=OFF)
@@ -647,8 +612,7 @@ def test_one_remedy_clears_all_that_it_fits(tmp_path: Path) -> None:
         assert f"echo 0 > {root}/kubepods/memory.{name}\n" in answer.out
 
 
-def test_pod_without_status(tmp_path: Path) -> None:
-    """Before kubelet reports a status, the pod's own cgroup can be compared already."""
+def test_pod_without_status_is_still_compared(tmp_path: Path) -> None:
     item = pod("b", "b", containers={"c": ("128Mi", None, ID)})
     del item["status"]
     write_tree(
@@ -657,17 +621,14 @@ def test_pod_without_status(tmp_path: Path) -> None:
     )
     answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(item), config=TIERED)
 
-    assert ("value-missing", "error", "/kubepods/burstable/podb", "memory.low") in told(answer)
+    assert ("value-missing", "error", "/kubepods/burstable/podb", "memory.low") in reported(answer)
 
 
-# --- text, formats, options ----------------------------------------------------------------------
-
-
-def damaged(folder: Path) -> Path:
-    """Write a node whose b1 has another memory.high and whose kubepods lacks memory.low."""
+def damaged(directory: Path) -> Path:
+    """Write a tree with a wrong memory.high in b1 and no memory.low in kubepods."""
     b1 = scenario("idle-systemd")["containers"]["b1"]
     changes = {b1: {"memory.high": 241590272}, "/kubepods.slice": {"memory.low": 0}}
-    return write_tree(folder / "t", changed(captured("idle-systemd", "t0"), changes))
+    return write_tree(directory / "t", changed(captured("idle-systemd", "t0"), changes))
 
 
 def test_text_lists_errors_first_and_each_cause_once(tmp_path: Path) -> None:
@@ -682,8 +643,7 @@ def test_text_lists_errors_first_and_each_cause_once(tmp_path: Path) -> None:
     assert answer.out.splitlines()[-1].startswith("25 cgroups, ")
 
 
-def test_many_alike_are_told_once(tmp_path: Path) -> None:
-    """Of many cgroups with the same finding some are shown and the rest counted."""
+def test_repeated_findings_are_limited_to_five(tmp_path: Path) -> None:
     tree = {
         f"/kubepods/pod{number}": {"memory.min": "9", "memory.max": "9"} for number in range(20)
     }
@@ -693,8 +653,7 @@ def test_many_alike_are_told_once(tmp_path: Path) -> None:
     assert "... and 15 more with min-equals-max" in answer.out
 
 
-def test_severity(tmp_path: Path) -> None:
-    """What exits 1 is asked for."""
+def test_fail_on_sets_the_severity_threshold(tmp_path: Path) -> None:
     write_tree(tmp_path / "t", {"/kubepods": {"memory.high": "9", "memory.max": "9"}})
 
     codes = {
@@ -704,8 +663,7 @@ def test_severity(tmp_path: Path) -> None:
     assert codes == {"info": 1, "warning": 0, "error": 0}
 
 
-def test_one_pod(tmp_path: Path) -> None:
-    """Findings and protection of one pod, by its name."""
+def test_pod_option_limits_the_report(tmp_path: Path) -> None:
     root = damaged(tmp_path)
     answer = audit(
         root, "--pod", "default/b1", "-o", "json", pods=pods_of("idle-systemd"), config=TIERED
@@ -719,8 +677,7 @@ def test_one_pod(tmp_path: Path) -> None:
 
 
 @pytest.mark.tools
-def test_prometheus(tmp_path: Path) -> None:
-    """Counts by code and severity, which Prometheus takes."""
+def test_metrics_count_findings_and_pass_promtool(tmp_path: Path) -> None:
     answer = audit(
         damaged(tmp_path), "-o", "prometheus", pods=pods_of("idle-systemd"), config=TIERED
     )
@@ -731,8 +688,7 @@ def test_prometheus(tmp_path: Path) -> None:
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_prometheus_counts_what_happened_to_pods(tmp_path: Path) -> None:
-    """The counters of kubepods stay when a pod goes: throttling and kills of the whole node."""
+def test_metrics_include_the_event_counters_of_kubepods(tmp_path: Path) -> None:
     now = capture(tmp_path, "high-systemd", "t2-throttled")
     text = captured("high-systemd", "t2-throttled")["/kubepods.slice"]["memory.events"]
     high = dict(line.split() for line in text.splitlines())["high"]
@@ -755,27 +711,26 @@ def test_prometheus_counts_what_happened_to_pods(tmp_path: Path) -> None:
         (["--kubelet-version", "2.0"], 2, "not a kubelet version"),
     ],
 )
-def test_wrong(arguments: list[str], code: int, message: str, tmp_path: Path) -> None:
-    """One line that says what is wrong."""
+def test_invalid_arguments_print_one_error_line(
+    arguments: list[str], code: int, message: str, tmp_path: Path
+) -> None:
     answer = audit(write_tree(tmp_path / "t", {"/kubepods": {}}), *arguments)
 
     assert (answer.code, answer.out, answer.err.count("\n")) == (code, "", 1)
     assert message in answer.err
 
 
-def test_a_directory_that_is_no_cgroup_tree(tmp_path: Path) -> None:
-    """Another directory has no findings, which is no good news."""
+def test_directory_without_cgroups_exits_3(tmp_path: Path) -> None:
     (tmp_path / "sys/fs/cgroup").mkdir(parents=True)
-    answers = [audit(place, "-o", "json") for place in (tmp_path, tmp_path / "sys")]
+    answers = [audit(target, "-o", "json") for target in (tmp_path, tmp_path / "sys")]
 
     assert [answer.code for answer in answers] == [3, 3]
-    assert "that is sys/fs/cgroup in it" in answers[0].err
+    assert "pass its sys/fs/cgroup subdirectory" in answers[0].err
     assert "no cgroup tree found" in answers[1].err
 
 
 @pytest.mark.parametrize("name", ["memory.high", "memory.max", "memory.min", "memory.current"])
-def test_malformed(name: str, tmp_path: Path) -> None:
-    """A file that holds no size is named, and nothing is decided on it."""
+def test_malformed_size_exits_3_with_the_file_name(name: str, tmp_path: Path) -> None:
     write_tree(tmp_path / "t", {"/kubepods": {name: "\x1b[31mfoo\n"}})
     answer = audit(tmp_path / "t")
 
@@ -783,12 +738,9 @@ def test_malformed(name: str, tmp_path: Path) -> None:
     assert f"/kubepods/{name}: expected bytes or max" in answer.err
 
 
-# --- a live host ---------------------------------------------------------------------------------
-
-
-def host(folder: Path) -> Path:
-    """Make the root of a node, with everything that is read there."""
-    write_tree(folder / "sys/fs/cgroup", captured("idle-systemd", "t0"))
+def host(directory: Path) -> Path:
+    """Write a host root with all the files that the audit reads."""
+    write_tree(directory / "sys/fs/cgroup", captured("idle-systemd", "t0"))
     files = {
         "proc/1/mounts": "cgroup2 /sys/fs/cgroup cgroup2 rw,memory_recursiveprot 0 0\n",
         "proc/sys/kernel/osrelease": "6.12.0\n",
@@ -797,14 +749,13 @@ def host(folder: Path) -> Path:
         "var/lib/kubelet/config.yaml": json.dumps(TIERED),
     }
     for name, text in files.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(text)
-    (folder / f"var/log/pods/default_b1_{UIDS['b1']}").mkdir(parents=True)
-    return folder
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(text)
+    (directory / f"var/log/pods/default_b1_{UIDS['b1']}").mkdir(parents=True)
+    return directory
 
 
-def test_host(tmp_path: Path) -> None:
-    """Mount options, kernel, MGLRU, configuration and names are the host's own."""
+def test_host_root_supplies_mount_options_mglru_and_names(tmp_path: Path) -> None:
     answer = memqos("audit-cgroups", "--root", host(tmp_path), "-o", "json")
 
     assert answer.json["cgroupVersion"] == 2
@@ -814,15 +765,14 @@ def test_host(tmp_path: Path) -> None:
     assert "low-not-floor" in text
 
 
-def test_hugepages_of_a_host(tmp_path: Path) -> None:
-    """Hugepages are not allocatable as memory: of 2 GiB 1.7 leave less than kubepods promises."""
+def test_hugepages_reduce_allocatable_memory(tmp_path: Path) -> None:
     root = host(tmp_path)
     with (root / "proc/meminfo").open("a") as file:
         file.write("Hugetlb:         1782580 kB\n")
     answer = memqos("audit-cgroups", "--root", root, "-o", "json")
 
     finding = ("protection-exceeds-allocatable", "warning", "/kubepods.slice", "memory.min")
-    assert finding in told(answer)
+    assert finding in reported(answer)
 
 
 @pytest.mark.parametrize(
@@ -836,26 +786,22 @@ def test_hugepages_of_a_host(tmp_path: Path) -> None:
         ({"memory": "64Gi"}, ["--capacity", "memory=2Gi"], True),
     ],
 )
-def test_what_a_node_does_not_say(
+def test_options_override_detected_capacity_field_by_field(
     capacity: Any, options: list[str], expected: bool, tmp_path: Path
 ) -> None:
-    """A fact that --capacity and --node-file leave out is the root's own, and 0 is a fact.
-
-    As above: 2 GiB less hugepages of 1740 MiB or more are less than kubepods promises.
-    """
+    """With 1740Mi of hugepages, a 2Gi node has less memory than kubepods protects."""
     root = host(tmp_path)
     with (root / "proc/meminfo").open("a") as file:
         file.write("Hugetlb:         1782580 kB\n")
-    given = node_file(tmp_path / "node.json", status={"capacity": capacity})
-    answer = memqos("audit-cgroups", "--root", root, "--node-file", given, *options, "-o", "json")
+    inputs = node_file(tmp_path / "node.json", status={"capacity": capacity})
+    answer = memqos("audit-cgroups", "--root", root, "--node-file", inputs, *options, "-o", "json")
 
     codes = {item["code"] for item in answer.json["findings"]}
     assert ("protection-exceeds-allocatable" in codes) is expected
 
 
 @pytest.mark.parametrize("option", ["--node-file", "-f"])
-def test_a_directory_is_no_file(option: str, tmp_path: Path) -> None:
-    """One node, one list of pods: not whatever lies about in a directory."""
+def test_directory_in_place_of_a_file_exits_3(option: str, tmp_path: Path) -> None:
     node_file(tmp_path / "node.json", status={"capacity": {"memory": "1Gi"}})
     answer = memqos("audit-cgroups", "--root", host(tmp_path / "host"), option, tmp_path)
 
@@ -866,17 +812,15 @@ def test_a_directory_is_no_file(option: str, tmp_path: Path) -> None:
     )
 
 
-def test_old_kernel_on_a_host(tmp_path: Path) -> None:
-    """The kernel is that of the root."""
+def test_old_host_kernel_gets_a_livelock_warning(tmp_path: Path) -> None:
     root = host(tmp_path)
     (root / "proc/sys/kernel/osrelease").write_text("5.4.0-150-generic\n")
     answer = memqos("audit-cgroups", "--root", root, "-o", "json")
 
-    assert ("kernel-livelock", "warning", None, None) in told(answer)
+    assert ("kernel-livelock", "warning", None, None) in reported(answer)
 
 
-def test_no_cgroups(tmp_path: Path) -> None:
-    """A root without any is no answer."""
+def test_root_without_cgroups_exits_3(tmp_path: Path) -> None:
     answer = memqos("audit-cgroups", "--root", tmp_path)
 
     assert answer.code == 3

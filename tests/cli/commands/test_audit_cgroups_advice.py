@@ -1,6 +1,6 @@
-"""What `next` of an audit's finding says is done, and the finding is gone: for every code.
+"""Tests that following the advice of an audit finding resolves it.
 
-Commands that write files run as they stand. What kubectl, mount and kubelet do is done by hand.
+Commands that write files are executed. kubectl, mount and kubelet are simulated.
 """
 
 import json
@@ -32,13 +32,13 @@ from tests.support.program import memqos
 
 pytestmark = pytest.mark.usefixtures("as_root")
 
-#: what a new cgroup has
+#: The values in a new cgroup.
 DEFAULTS = {"memory.min": "0", "memory.low": "0", "memory.high": "max", "memory.max": "max"}
 
 
 @define
 class Node:
-    """What an audit is given; the next steps change it."""
+    """A simulated node that advice can be applied to."""
 
     root: Path
     arguments: list[str | Path]
@@ -49,11 +49,11 @@ class Node:
         """Audit the node."""
         pods = None if self.pods is None else pod_list(*self.pods)
         answer = audit(self.root, *self.arguments, pods=pods, config=self.config)
-        found: list[Any] = answer.json["findings"]
-        return found
+        findings: list[Any] = answer.json["findings"]
+        return findings
 
     def follow(self, finding: Any) -> None:
-        """Do what the next step of a finding says."""
+        """Apply the advice of a finding."""
         step = finding["next"]
         match step["place"]:
             case "the KubeletConfiguration":
@@ -86,8 +86,8 @@ class Node:
 
     def remove_pods(self) -> None:
         """Delete the cgroups of all pods."""
-        for place in [*self.root.rglob("pod*")]:
-            shutil.rmtree(place)
+        for cgroup_dir in [*self.root.rglob("pod*")]:
+            shutil.rmtree(cgroup_dir)
 
     def run(self, command: str, finding: Any) -> None:
         """Run a command as root."""
@@ -117,7 +117,7 @@ class Node:
             file.write_text("")
 
     def round_to_pages(self) -> None:
-        """Do as the kernel with what was written."""
+        """Simulate the kernel: round values down to pages and create the controller files."""
         for name in ("min", "low", "high", "max"):
             for file in self.root.rglob(f"memory.{name}"):
                 text = file.read_text().strip()
@@ -131,7 +131,7 @@ class Node:
                         (inner / name).write_text(f"{text}\n")
 
     def start_kubelet(self) -> None:
-        """Write what kubelet writes at its start, and for new pods."""
+        """Write the values that kubelet sets at startup and for new pods."""
         config = self.root.parent / "coming.json"
         config.write_text(json.dumps({"kind": "KubeletConfiguration", **self.config}))
         answer = memqos(
@@ -140,61 +140,59 @@ class Node:
             stdin=pod_list(*(self.pods or ())),
         )
         for cgroup in answer.json["cgroups"]:
-            place = self.root / cgroup["path"].replace("?", ID)
-            is_new = not place.is_dir()
-            place.mkdir(parents=True, exist_ok=True)
+            cgroup_dir = self.root / cgroup["path"].replace("?", ID)
+            is_new = not cgroup_dir.is_dir()
+            cgroup_dir.mkdir(parents=True, exist_ok=True)
             for name, text in ((DEFAULTS if is_new else {}) | cgroup["files"]).items():
-                (place / name).write_text(f"{text}\n")
+                (cgroup_dir / name).write_text(f"{text}\n")
         self.round_to_pages()
 
 
 def key(finding: Any) -> tuple[str, str | None, str | None]:
-    """Tell one finding from another."""
+    """Return the fields that identify a finding."""
     return finding["code"], finding["path"], finding["file"]
 
 
-def walk(make: Callable[[Path], Node], folder: Path) -> set[str]:
-    """Follow the step of each finding, each on a node of its own; return the codes.
-
-    A cgroup that was raised can show that the one above is too small: that is the next step.
-    """
-    (folder / "first").mkdir()
-    found = make(folder / "first").findings()
-    for number, finding in enumerate(found):
+def resolve_each_finding(make: Callable[[Path], Node], directory: Path) -> set[str]:
+    """Apply each finding's advice on a fresh node until it is resolved. Return the codes."""
+    (directory / "first").mkdir()
+    findings = make(directory / "first").findings()
+    for number, finding in enumerate(findings):
         if not finding["next"]["steps"]:
             continue
-        (folder / str(number)).mkdir()
-        node = make(folder / str(number))
+        (directory / str(number)).mkdir()
+        node = make(directory / str(number))
         steps = []
-        while left := [item for item in node.findings() if key(item) == key(finding)]:
-            assert left[0]["next"] not in steps
-            steps.append(left[0]["next"])
-            node.follow(left[0])
+        while remaining := [item for item in node.findings() if key(item) == key(finding)]:
+            assert remaining[0]["next"] not in steps
+            steps.append(remaining[0]["next"])
+            node.follow(remaining[0])
         assert steps
-    return {item["code"] for item in found}
+    return {item["code"] for item in findings}
 
 
 @VECTOR
-def test_vectors(case: Any, tmp_path: Path) -> None:
-    """Every finding of every vector ends with what it says is next."""
+def test_advice_resolves_every_vector_finding(case: Any, tmp_path: Path) -> None:
 
-    def make(folder: Path) -> Node:
-        arguments, pods, config = arrange(case, folder)
-        return Node(folder / "now", arguments, deepcopy(pods), dict(config))
+    def make(directory: Path) -> Node:
+        arguments, pods, config = arrange(case, directory)
+        return Node(directory / "now", arguments, deepcopy(pods), dict(config))
 
-    assert walk(make, tmp_path) == {item["code"] for item in case["expect"]["findings"]}
+    assert resolve_each_finding(make, tmp_path) == {
+        item["code"] for item in case["expect"]["findings"]
+    }
 
 
 def unprotected(name: str) -> Tree:
     """Return a node whose pods and containers lost their protection."""
-    places = scenario(name)
-    paths = [*places["pods"].values(), *places["containers"].values()]
+    layout = scenario(name)
+    paths = [*layout["pods"].values(), *layout["containers"].values()]
     lost = {"memory.min": 0, "memory.low": 0, "memory.oom.group": 0}
     return changed(captured(name, "t0"), dict.fromkeys(paths, lost))
 
 
 def files(**texts: object) -> dict[str, str]:
-    """Name files of the memory controller."""
+    """Build ``memory.*`` files from keyword arguments."""
     return {f"memory.{name}": f"{text}\n" for name, text in texts.items()}
 
 
@@ -236,20 +234,18 @@ TREES: dict[str, tuple[Mapping[str, Any], list[str], list[Any] | None]] = {
 
 
 @pytest.mark.parametrize("code", TREES)
-def test_trees(code: str, tmp_path: Path) -> None:
-    """What no vector has."""
+def test_advice_resolves_findings_without_a_vector(code: str, tmp_path: Path) -> None:
     tree, options, pods = TREES[code]
     config = OFF if "--rollback" in options or pods is not None else TIERED
 
-    def make(folder: Path) -> Node:
-        root = write_tree(folder / "now", tree)
+    def make(directory: Path) -> Node:
+        root = write_tree(directory / "now", tree)
         return Node(root, ["-o", "json", *options], pods, dict(config))
 
-    assert code in walk(make, tmp_path)
+    assert code in resolve_each_finding(make, tmp_path)
 
 
-def test_one_step_gives_every_ancestor_what_it_lacks(tmp_path: Path) -> None:
-    """The cgroup above is not the only one without protection."""
+def test_one_fix_protects_all_ancestors(tmp_path: Path) -> None:
     tree, _, _ = TREES["ineffective-ancestor"]
     node = Node(write_tree(tmp_path / "now", tree), ["-o", "json"], None, dict(TIERED))
     (finding,) = (item for item in node.findings() if item["code"] == "ineffective-ancestor")
@@ -268,12 +264,11 @@ EVENTS = {
 
 
 @pytest.mark.parametrize("code", EVENTS)
-def test_events(code: str, tmp_path: Path) -> None:
-    """A limit that was met is raised by a quarter; memory.low becomes memory.min."""
+def test_advice_resolves_event_findings(code: str, tmp_path: Path) -> None:
     text, more, command = EVENTS[code]
-    for folder, count in (("before", text.split()[0] + " 0"), ("now", text)):
+    for directory, count in (("before", text.split()[0] + " 0"), ("now", text)):
         counters = files(events=count, **{"events.local": count})
-        write_tree(tmp_path / folder, {"/a": counters | more})
+        write_tree(tmp_path / directory, {"/a": counters | more})
     node = Node(tmp_path / "now", ["-o", "json", "--before", tmp_path / "before"], None, {})
 
     (finding,) = node.findings()
@@ -283,12 +278,11 @@ def test_events(code: str, tmp_path: Path) -> None:
     assert node.findings() == []
 
 
-def test_the_limit_of_a_pod_is_raised_with_its_containers(tmp_path: Path) -> None:
-    """Both are the same for a single container, and the pod's is met first. The node's stays."""
+def test_oom_advice_raises_pod_and_container_limits(tmp_path: Path) -> None:
     pod = {"/kubepods": files(max=4 * MIB), "/kubepods/poda": files(max=4 * MIB)}
-    for folder, count in (("before", "oom 0"), ("now", "oom 1")):
+    for directory, count in (("before", "oom 0"), ("now", "oom 1")):
         own = files(events=count, **{"events.local": count}) | files(max=4 * MIB)
-        write_tree(tmp_path / folder, {**pod, POD: own})
+        write_tree(tmp_path / directory, {**pod, POD: own})
     node = Node(tmp_path / "now", ["-o", "json", "--before", tmp_path / "before"], None, {})
 
     (step,) = [item["next"] for item in node.findings() if item["code"] == "oom"]
@@ -297,8 +291,7 @@ def test_the_limit_of_a_pod_is_raised_with_its_containers(tmp_path: Path) -> Non
     )
 
 
-def test_values_of_a_real_node(tmp_path: Path) -> None:
-    """Protection that pods lost is written as it should be, path by path."""
+def test_advice_restores_missing_values_on_a_captured_node(tmp_path: Path) -> None:
     pods = json.loads(pods_of("idle-systemd"))["items"]
     root = write_tree(tmp_path / "now", unprotected("idle-systemd"))
     node = Node(root, ["-o", "json"], pods, dict(TIERED))
@@ -310,8 +303,7 @@ def test_values_of_a_real_node(tmp_path: Path) -> None:
     assert not {key(item) for item in missing} & {key(item) for item in node.findings()}
 
 
-def test_a_pod_that_has_ended(tmp_path: Path) -> None:
-    """Its cgroup is missed with an old list alone."""
+def test_fresh_pod_list_resolves_a_missing_cgroup(tmp_path: Path) -> None:
     tree: Tree = {"/kubepods": {}, "/kubepods/burstable": {}, "/kubepods/besteffort": {}}
     pods = json.loads(pods_of("idle-systemd"))["items"][1:2]
     node = Node(write_tree(tmp_path / "now", tree), ["-o", "json"], pods, dict(OFF))
@@ -322,8 +314,7 @@ def test_a_pod_that_has_ended(tmp_path: Path) -> None:
     assert key(finding) not in [key(item) for item in node.findings()]
 
 
-def test_multi_generational_lru(tmp_path: Path) -> None:
-    """The note needs no action, and appears only while that LRU is on."""
+def test_low_not_floor_appears_only_with_mglru(tmp_path: Path) -> None:
     root = host(tmp_path)
     arguments = ("audit-cgroups", "--root", root, "-o", "json")
     steps = {item["code"]: item["next"] for item in memqos(*arguments).json["findings"]}
@@ -333,8 +324,9 @@ def test_multi_generational_lru(tmp_path: Path) -> None:
     assert "low-not-floor" not in {item["code"] for item in memqos(*arguments).json["findings"]}
 
 
-def test_who_is_not_root(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """A command that only root can run begins with sudo for others."""
+def test_commands_use_sudo_for_other_users(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     monkeypatch.setattr("os.geteuid", lambda: 1000)
     root = write_tree(tmp_path / "now", {"/kubepods": files(high=MIB, min=2 * MIB)})
 
@@ -343,8 +335,7 @@ def test_who_is_not_root(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Non
     assert finding["next"]["command"] == command
 
 
-def test_every_code_is_walked() -> None:
-    """Every finding code has a test input, here or in the planner's advice tests."""
+def test_every_finding_code_has_an_advice_test() -> None:
     vectors = {
         item["code"] for mark in VECTOR.args[1] for item in mark.values[0]["expect"]["findings"]
     }

@@ -1,4 +1,4 @@
-"""memqos compare-policies."""
+"""Tests for ``memqos compare-policies``."""
 
 import json
 from pathlib import Path
@@ -55,21 +55,23 @@ def root(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_a_node_says_what_its_pods_use(root: Path) -> None:
-    """memory.high is 486 MiB (256 + 0.9 * 256), so the container is throttled at 500."""
+def test_root_supplies_the_measured_usage(root: Path) -> None:
+    """memory.high is 486Mi (256 + 0.9 * 256), so the container is throttled at 500Mi."""
     answer = memqos("compare-policies", "-f", "-", "--root", root, "-o", "json", stdin=pods(POD))
 
-    found = answer.json
+    document = answer.json
     assert (answer.code, answer.err) == (0, "")
-    assert (found["usage"], found["capacityBytes"]) == ("measured", 4096 * MIB)
-    assert found["throttled"] == ["Pod/shop/db/main"]
-    assert {item["policy"]: item["neverReclaimedBytes"] // MIB for item in found["policies"]} == {
+    assert (document["usage"], document["capacityBytes"]) == ("measured", 4096 * MIB)
+    assert document["throttled"] == ["Pod/shop/db/main"]
+    assert {
+        item["policy"]: item["neverReclaimedBytes"] // MIB for item in document["policies"]
+    } == {
         "None": 0,
         "TieredReservation": 256,
         "Hard": 256,
         "Soft": 0,
     }
-    assert found["policies"][3]["shares"] == [
+    assert document["policies"][3]["shares"] == [
         {
             "owner": "Burstable",
             "usedBytes": 500 * MIB,
@@ -79,8 +81,7 @@ def test_a_node_says_what_its_pods_use(root: Path) -> None:
     ]
 
 
-def test_memory_low_is_no_floor_everywhere(root: Path) -> None:
-    """With the multi-generational LRU, what memory.low protects can go first."""
+def test_mglru_causes_a_warning(root: Path) -> None:
     switch = root / "sys/kernel/mm/lru_gen/enabled"
     switch.parent.mkdir(parents=True)
     switch.write_text("0x0007\n")
@@ -91,8 +92,7 @@ def test_memory_low_is_no_floor_everywhere(root: Path) -> None:
     assert answer.err.startswith("memqos: the multi-generational LRU is enabled")
 
 
-def test_manifests_are_compared_with_all_limits_in_use() -> None:
-    """Without a node the pod uses its 512 MiB; the text says what can never be reclaimed."""
+def test_usage_defaults_to_the_limit() -> None:
     answer = memqos(
         "compare-policies", "-f", "-", "--capacity", "memory=4Gi", stdin=json.dumps(POD).encode()
     )
@@ -104,8 +104,7 @@ def test_manifests_are_compared_with_all_limits_in_use() -> None:
     assert "kubelet's defaults are assumed\nmemqos: assuming each container uses" in answer.err
 
 
-def test_more_protection_than_memory_is_said() -> None:
-    """The kernel cannot keep to it: somebody is killed."""
+def test_protection_above_capacity_is_reported() -> None:
     answer = memqos(
         "compare-policies", "-f", "-", "--capacity", "memory=128Mi", stdin=json.dumps(POD).encode()
     )
@@ -115,8 +114,7 @@ def test_more_protection_than_memory_is_said() -> None:
     ) in " ".join(answer.out.split())
 
 
-def test_below_an_unprotected_cgroup(tmp_path: Path) -> None:
-    """Nothing sets the memory.min of kubelet.slice, and so none below it counts."""
+def test_unprotected_cgroup_root_disables_every_policy(tmp_path: Path) -> None:
     config = tmp_path / "kubelet.yaml"
     config.write_text("kind: KubeletConfiguration\ncgroupRoot: /kubelet\n")
     options = ("--capacity", "memory=4Gi", "--kubelet-config", config)
@@ -128,8 +126,7 @@ def test_below_an_unprotected_cgroup(tmp_path: Path) -> None:
     assert "kubepods is below kubelet.slice" in answer.err
 
 
-def test_pods_of_another_node_are_no_answer(root: Path) -> None:
-    """None of the pods has a cgroup there."""
+def test_pods_of_a_different_node_exit_3(root: Path) -> None:
     other = {**POD, "metadata": {"name": "x", "uid": "66666666-2222-3333-4444-555555555555"}}
 
     answer = memqos("compare-policies", "-f", "-", "--root", root, stdin=pods(other))
@@ -138,8 +135,7 @@ def test_pods_of_another_node_are_no_answer(root: Path) -> None:
     assert "none of these pods is in the cgroup tree" in answer.err
 
 
-def test_a_refused_configuration_exits_1(root: Path) -> None:
-    """The reason is kubelet's own."""
+def test_rejected_config_exits_1(root: Path) -> None:
     (root / "var/lib/kubelet/config.yaml").write_text(
         "kind: KubeletConfiguration\nmemoryThrottlingFactor: 2\n"
     )

@@ -1,4 +1,4 @@
-"""``memqos effective-protection``: the vectors as trees of files, the tree, the picture."""
+"""Tests for the values, table and plot of ``memqos effective-protection``."""
 
 import json
 from pathlib import Path
@@ -19,9 +19,8 @@ CASES = json.loads(VECTORS.read_text(encoding="utf-8"))["cases"]
 
 
 @pytest.mark.parametrize("case", [pytest.param(case, id=case["name"]) for case in CASES])
-def test_vectors(case: Any, tmp_path: Path) -> None:
-    """Every case as a tree of files below --cgroup-root: the same bytes, absolute paths."""
-    given = case["input"]
+def test_effective_values_match_vector(case: Any, tmp_path: Path) -> None:
+    inputs = case["input"]
     write_tree(
         tmp_path,
         {
@@ -30,30 +29,27 @@ def test_vectors(case: Any, tmp_path: Path) -> None:
                 "memory.min": node["min"],
                 "memory.low": node["low"],
             }
-            for node in given["nodes"]
+            for node in inputs["nodes"]
         },
     )
     option = (
-        "--memory-recursiveprot" if given["memoryRecursiveprot"] else "--no-memory-recursiveprot"
+        "--memory-recursiveprot" if inputs["memoryRecursiveprot"] else "--no-memory-recursiveprot"
     )
     answer = memqos(
         "effective-protection",
         "--cgroup-root", tmp_path,
-        "--reclaim-root", given["reclaimRoot"],
-        "--page-size", str(given["pageSize"]),
+        "--reclaim-root", inputs["reclaimRoot"],
+        "--page-size", str(inputs["pageSize"]),
         option,
         "-o", "json",
     )  # fmt: skip
-    found = {item["path"]: item for item in answer.json["cgroups"]}
+    protection = {item["path"]: item for item in answer.json["cgroups"]}
 
     assert (answer.code, answer.err) == (0, "")
     assert {
-        path: {"emin": found[path]["effectiveMin"], "elow": found[path]["effectiveLow"]}
+        path: {"emin": protection[path]["effectiveMin"], "elow": protection[path]["effectiveLow"]}
         for path in case["expect"]
     } == case["expect"]
-
-
-# --- text ----------------------------------------------------------------------------------------
 
 
 def rolled_back(name: str = "protect-full-6.1") -> Tree:
@@ -65,8 +61,7 @@ def rolled_back(name: str = "protect-full-6.1") -> Tree:
     )
 
 
-def test_where_protection_dies(tmp_path: Path) -> None:
-    """Each void claim says so and names who is to blame; ids are short, lines are."""
+def test_ineffective_settings_name_the_limiting_ancestor(tmp_path: Path) -> None:
     write_tree(tmp_path, rolled_back())
     answer = memqos("effective-protection", "--cgroup-root", tmp_path)
     lines = answer.out.splitlines()
@@ -82,8 +77,7 @@ def test_where_protection_dies(tmp_path: Path) -> None:
     assert "mount options are unknown" in answer.err
 
 
-def test_a_clean_tree_has_no_marks(tmp_path: Path) -> None:
-    """What kubelet 1.37 writes holds."""
+def test_healthy_tree_has_no_markers(tmp_path: Path) -> None:
     answer = memqos(
         "effective-protection", "--cgroup-root", capture(tmp_path, "idle-systemd", "t0")
     )
@@ -92,18 +86,19 @@ def test_a_clean_tree_has_no_marks(tmp_path: Path) -> None:
     assert answer.out.endswith("No protection is limited by a parent cgroup.\n")
 
 
-def test_only_one_pod(tmp_path: Path) -> None:
-    """A pod is shown with its ancestors and computed with its siblings."""
+def test_pod_option_keeps_ancestors_and_values(tmp_path: Path) -> None:
     root = capture(tmp_path, "idle-systemd", "t0")
     pod = scenario("idle-systemd")["pods"]["b2"]
-    every = memqos("effective-protection", "--cgroup-root", root, "-o", "json").json["cgroups"]
+    all_cgroups = memqos("effective-protection", "--cgroup-root", root, "-o", "json").json[
+        "cgroups"
+    ]
     uid = "5f0c9a1e-0003-4b6d-9c3a-0d2e6f7a0003"
     one = memqos("effective-protection", "--cgroup-root", root, "--pod", uid, "-o", "json").json
     paths = [item["path"] for item in one["cgroups"]]
 
     assert paths[:3] == ["/kubepods.slice", "/kubepods.slice/kubepods-burstable.slice", pod]
     assert len(paths) == 6  # sandbox and two containers
-    assert [item for item in every if item["path"] in paths] == one["cgroups"]
+    assert [item for item in all_cgroups if item["path"] in paths] == one["cgroups"]
 
 
 @pytest.mark.parametrize(
@@ -118,8 +113,9 @@ def test_only_one_pod(tmp_path: Path) -> None:
         (["-f", "/nowhere"], 3, "/nowhere: No such file"),
     ],
 )
-def test_wrong(arguments: list[str], code: int, message: str, tmp_path: Path) -> None:
-    """One line that says what is wrong."""
+def test_invalid_arguments_print_an_error(
+    arguments: list[str], code: int, message: str, tmp_path: Path
+) -> None:
     write_tree(tmp_path, {"/a": {"memory.current": 1}})
     answer = memqos("effective-protection", "--cgroup-root", tmp_path, *arguments)
 
@@ -127,8 +123,7 @@ def test_wrong(arguments: list[str], code: int, message: str, tmp_path: Path) ->
     assert message in answer.err.splitlines()[-1]
 
 
-def test_without_the_memory_controller(tmp_path: Path) -> None:
-    """A cgroup without memory files is part of the tree, and has nothing."""
+def test_cgroup_without_memory_files_has_null_values(tmp_path: Path) -> None:
     write_tree(tmp_path, {"/a": {"memory.pressure": ""}, "/a/b": {"memory.current": 8192}})
     answer = memqos("effective-protection", "--cgroup-root", tmp_path, "-o", "json")
 
@@ -138,16 +133,12 @@ def test_without_the_memory_controller(tmp_path: Path) -> None:
     ]
 
 
-def test_names_cannot_steer_the_terminal(tmp_path: Path) -> None:
-    """Control characters in a cgroup's name are escaped."""
+def test_control_characters_in_names_are_escaped(tmp_path: Path) -> None:
     write_tree(tmp_path, {"/a\x1b[31m\nb c": {"memory.current": 4096}})
     answer = memqos("effective-protection", "--cgroup-root", tmp_path)
 
     assert "a\\x1b[31m\\nb c" in answer.out
     assert len(answer.out.splitlines()) == 6
-
-
-# --- names ---------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -161,13 +152,11 @@ def test_names_cannot_steer_the_terminal(tmp_path: Path) -> None:
         (f"/a/{'x' * 60}", f"{'x' * 35}…{'x' * 8}"),
     ],
 )
-def test_short_names(path: str, name: str) -> None:
-    """Ids are cut in the middle, what systemd repeats of the parent is left out."""
+def test_short_name_abbreviates_ids_and_drops_the_parent_prefix(path: str, name: str) -> None:
     assert short_name(path) == name
 
 
-def test_short_path() -> None:
-    """Every level of a path is cut by itself."""
+def test_short_path_abbreviates_each_component() -> None:
     assert short_path(f"/k/pod{'0a' * 16}/{'01' * 32}") == "/k/pod0a0a0a0a…0a0a/01010101…0101"
 
 
@@ -186,26 +175,21 @@ def test_short_path() -> None:
         ((2**63 - 1) // 65536 * 65536, "max"),
     ],
 )
-def test_size_cells(value: int | None, text: str) -> None:
-    """The largest unit, one decimal; whole pages of the largest value are max, too."""
+def test_size_cell_uses_the_largest_unit(value: int | None, text: str) -> None:
     assert size_cell(value) == text
 
 
-# --- the picture ---------------------------------------------------------------------------------
-
-
 def node(pods: int) -> list[CgroupMemory]:
-    """Return kubepods without protection, and pods of 1, 2, … MiB that claim it all."""
+    """Return an unprotected parent, and pods of 1, 2, ... MiB whose memory.min equals usage."""
     inner = [
         CgroupMemory(f"/k/p{size:04}", size * MIB, size * MIB, 0) for size in range(1, pods + 1)
     ]
     return [CgroupMemory("/k", sum(item.usage or 0 for item in inner), 0, 0), *inner]
 
 
-def test_the_rest_is_summed() -> None:
-    """The largest are drawn by themselves, and of the rest it is said what is lost."""
-    found = protect(node(100), recursive=True, page_size=4096)
-    rows = plot_rows(found, max_rows=10)
+def test_plot_sums_up_the_smallest_cgroups() -> None:
+    protection = protect(node(100), recursive=True, page_size=4096)
+    rows = plot_rows(protection, max_rows=10)
 
     assert [row.label for row in rows] == [
         "k",
@@ -219,8 +203,7 @@ def test_the_rest_is_summed() -> None:
 
 
 @pytest.mark.parametrize("ending", ["svg", "html"])
-def test_plot(ending: str, tmp_path: Path) -> None:
-    """The option draws next to the answer; names, sizes and what is lost are text."""
+def test_plot_contains_its_labels_as_text(ending: str, tmp_path: Path) -> None:
     write_tree(tmp_path / "tree", rolled_back())
     file = tmp_path / f"tree.{ending}"
     answer = memqos("effective-protection", "--cgroup-root", tmp_path / "tree", "--plot", file)
@@ -237,27 +220,24 @@ def test_plot(ending: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("count", [0, 1, 40, 300])
-def test_any_size(count: int, tmp_path: Path) -> None:
-    """From an empty tree to hundreds of cgroups the picture stays one of limited height."""
-    found = protect(node(count)[: count or 0], recursive=True, page_size=4096)
-    draw(found, str(tmp_path / "x.svg"), {})
+def test_plot_height_is_bounded(count: int, tmp_path: Path) -> None:
+    protection = protect(node(count)[: count or 0], recursive=True, page_size=4096)
+    draw(protection, str(tmp_path / "x.svg"), {})
     height = ET.parse(tmp_path / "x.svg").getroot().get("height", "")  # noqa: S314
 
     assert float(height.removesuffix("pt")) < 72 * 16
 
 
-def test_titles() -> None:
-    """One is singular."""
-    found = protect(node(1)[:1], recursive=True, page_size=4096)
+def test_plot_title_uses_the_singular_for_one_cgroup() -> None:
+    protection = protect(node(1)[:1], recursive=True, page_size=4096)
 
-    assert plot_title(found) == "Memory protection of 1 cgroup"
+    assert plot_title(protection) == "Memory protection of 1 cgroup"
 
 
-def test_huge_values(tmp_path: Path) -> None:
-    """A memory.min of max neither breaks the scale nor the sums."""
+def test_plot_handles_unlimited_protection(tmp_path: Path) -> None:
     huge = 2**63 - 1
     cgroups = [CgroupMemory(f"/{name}", MIB, huge, huge) for name in "abc"]
-    found = protect(cgroups, recursive=True, page_size=4096)
+    protection = protect(cgroups, recursive=True, page_size=4096)
 
-    draw(found, str(tmp_path / "x.svg"), {})
-    assert plot_rows(found, max_rows=1)[-1].configured == (huge, huge)
+    draw(protection, str(tmp_path / "x.svg"), {})
+    assert plot_rows(protection, max_rows=1)[-1].configured == (huge, huge)

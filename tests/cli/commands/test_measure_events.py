@@ -1,4 +1,4 @@
-"""``memqos measure-events``: captures of real kernels, live trees, its outputs."""
+"""Tests for ``memqos measure-events`` on captured and live cgroup trees."""
 
 import json
 import os
@@ -15,22 +15,22 @@ from tests.support.program import PROGRAM, memqos, validator
 from tests.support.tools import run_tool
 
 
-def compare(folder: Path, name: str, before: str, after: str, *arguments: str) -> Any:
+def compare(directory: Path, name: str, before: str, after: str, *arguments: str) -> Any:
     """Compare two captures of a scenario; return the document."""
     answer = memqos(
         "measure-events",
-        "--before", capture(folder, name, before),
-        "--after", capture(folder, name, after),
+        "--before", capture(directory, name, before),
+        "--after", capture(directory, name, after),
         "-o", "json",
         *arguments,
     )  # fmt: skip
-    has_errors = any(severity == "error" for _, severity, _ in told(answer.json))
+    has_errors = any(severity == "error" for _, severity, _ in reported(answer.json))
     assert (answer.code, answer.err) == (int(has_errors), "")
     return answer.json
 
 
-def told(document: Any) -> set[tuple[str, str, str]]:
-    """Return (code, severity, path)."""
+def reported(document: Any) -> set[tuple[str, str, str]]:
+    """Return the (code, severity, path) of each finding."""
     return {
         (item["code"], item["severity"], cgroup["path"])
         for cgroup in document["cgroups"]
@@ -38,16 +38,12 @@ def told(document: Any) -> set[tuple[str, str, str]]:
     }
 
 
-# --- the scenarios, by captures ------------------------------------------------------------------
-
-
-def test_throttled(tmp_path: Path) -> None:
-    """Growth past memory.high: counters, stalls, and the suspicion, at the container alone."""
+def test_throttling_is_reported_only_for_the_container(tmp_path: Path) -> None:
     document = compare(tmp_path, "high-systemd", "t1-over-high", "t2-throttled")
     path = scenario("high-systemd")["containers"]["b1"]
     container = next(item for item in document["cgroups"] if item["path"] == path)
 
-    assert told(document) == {
+    assert reported(document) == {
         ("livelock-suspected", "error", path),
         ("throttled", "warning", path),
         ("pressure", "warning", path),
@@ -57,28 +53,25 @@ def test_throttled(tmp_path: Path) -> None:
     assert container["stallFullMicroseconds"] > 6_000_000
 
 
-def test_oom_in_a_leaf(tmp_path: Path) -> None:
-    """The pod's limit was met, the container's processes were killed."""
+def test_oom_is_reported_for_the_pod_and_the_kill_for_the_container(tmp_path: Path) -> None:
     document = compare(tmp_path, "oom-systemd", "t0-g1-before", "t1-g1-after")
     names = scenario("oom-systemd")
 
-    assert told(document) == {
+    assert reported(document) == {
         ("oom", "error", names["pods"]["g1"]),
         ("max-hit", "warning", names["pods"]["g1"]),
         ("oom-kill", "error", names["containers"]["g1"]),
     }
 
 
-def test_idle(tmp_path: Path) -> None:
-    """Nothing is said of a node where nothing happens."""
+def test_idle_node_reports_no_events(tmp_path: Path) -> None:
     root = capture(tmp_path, "idle-systemd", "t0")
     answer = memqos("measure-events", "--before", root, "--after", root)
 
     assert answer.out.startswith("OK: no errors or warnings.\n\nNo memory events or stalls.\n")
 
 
-def test_text(tmp_path: Path) -> None:
-    """A table of what moved, then findings by cgroup; no line is long but what is to be pasted."""
+def test_text_output_shows_the_workaround_within_80_columns(tmp_path: Path) -> None:
     answer = memqos(
         "measure-events",
         "--before", capture(tmp_path, "oomstuck-systemd", "t0-stuck"),
@@ -103,13 +96,12 @@ def test_text(tmp_path: Path) -> None:
             "Almost none of its memory can be reclaimed",
         ),
         ("anon 500000\nfile 500000\n", "0", "488.3Ki of its 976.6Ki can be reclaimed"),
-        ("anon 1000000\nfile 0\n", "max", None),  # what swap would take is not known
+        ("anon 1000000\nfile 0\n", "max", None),  # the swap capacity is unknown
     ],
 )
-def test_what_a_throttled_cgroup_can_give(
+def test_throttling_finding_reports_reclaimable_memory(
     stat: str, swap: str, expected: str | None, tmp_path: Path
 ) -> None:
-    """Page cache can be reclaimed; anonymous memory and tmpfs cannot without swap."""
     for number in (1, 2):
         files = {
             "memory.events.local": f"high {number}\n",
@@ -128,8 +120,7 @@ def test_what_a_throttled_cgroup_can_give(
     assert expected in finding["message"] if expected else "reclaimed" not in finding["message"]
 
 
-def test_a_node_without_swap(tmp_path: Path) -> None:
-    """Whatever a cgroup may swap, there it cannot."""
+def test_anonymous_memory_is_unreclaimable_without_node_swap(tmp_path: Path) -> None:
     for number in (1, 2):
         files = {
             "memory.events.local": f"high {number}\n",
@@ -147,8 +138,7 @@ def test_a_node_without_swap(tmp_path: Path) -> None:
     )
 
 
-def test_part_of_a_capture(tmp_path: Path) -> None:
-    """PATH, a pod and a container narrow the report."""
+def test_path_pod_and_container_limit_the_report(tmp_path: Path) -> None:
     times = ("high-systemd", "t0-before", "t1-over-high")
     names = scenario("high-systemd")
     uid = "5f0c9a1e-0002-4b6d-9c3a-0d2e6f7a0002"
@@ -163,8 +153,7 @@ def test_part_of_a_capture(tmp_path: Path) -> None:
     assert paths(names["pods"]["b1"], names["containers"]["b1"]) == paths("--pod", uid)
 
 
-def test_new_and_vanished(tmp_path: Path) -> None:
-    """A cgroup that was not there, and one that is gone, are told apart."""
+def test_new_and_vanished_cgroups_are_distinguished(tmp_path: Path) -> None:
     events = {"memory.events": "low 0\nhigh 0\nmax 0\noom 0\noom_kill 2\n"}
     write_tree(tmp_path / "a", {"/old": events})
     write_tree(tmp_path / "b", {"/new": events})
@@ -178,21 +167,18 @@ def test_new_and_vanished(tmp_path: Path) -> None:
     ]
 
 
-# --- live ----------------------------------------------------------------------------------------
-
-
 @pytest.fixture
 def mounted(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Take any directory for a mount, as that of a live tree is."""
+    """Treat every directory as a mount point, so that a tree appears to be live."""
     monkeypatch.setattr(Path, "is_mount", lambda _path: True)
 
 
-def live(folder: Path, high: int = 1) -> Path:
+def live(directory: Path, high: int = 1) -> Path:
     """Make a host with one pod, as kubelet lays it out."""
     uid, identifier = "0a" * 16, "01" * 32
     pod = f"/kubepods/pod{uid}"
     write_tree(
-        folder / "sys/fs/cgroup",
+        directory / "sys/fs/cgroup",
         {
             "/": {"cgroup.controllers": "memory\n"},
             pod: {"memory.events": "high 0\n", "memory.events.local": "high 0\n"},
@@ -202,12 +188,12 @@ def live(folder: Path, high: int = 1) -> Path:
             },
         },
     )
-    (folder / f"var/log/pods/shop_web_{uid}").mkdir(parents=True, exist_ok=True)
-    (folder / "var/log/containers").mkdir(parents=True, exist_ok=True)
-    (folder / f"var/log/containers/web_shop_app-{identifier}.log").touch()
-    (folder / "proc/7").mkdir(parents=True, exist_ok=True)
-    (folder / "proc/7/cgroup").write_text(f"0::{pod}/{identifier}\n")
-    return folder
+    (directory / f"var/log/pods/shop_web_{uid}").mkdir(parents=True, exist_ok=True)
+    (directory / "var/log/containers").mkdir(parents=True, exist_ok=True)
+    (directory / f"var/log/containers/web_shop_app-{identifier}.log").touch()
+    (directory / "proc/7").mkdir(parents=True, exist_ok=True)
+    (directory / "proc/7/cgroup").write_text(f"0::{pod}/{identifier}\n")
+    return directory
 
 
 @pytest.mark.parametrize(
@@ -220,11 +206,9 @@ def live(folder: Path, high: int = 1) -> Path:
     ],
 )
 @pytest.mark.usefixtures("mounted")
-def test_one_of_a_host(arguments: list[str], tmp_path: Path) -> None:
-    """Names come from kubelet's log directories, a process' cgroup from /proc.
-
-    A path can be that of the directory.
-    """
+def test_live_container_is_selected_by_name_pid_or_path(
+    arguments: list[str], tmp_path: Path
+) -> None:
     answer = memqos(
         "measure-events", "--root", live(tmp_path), "--interval", "1ms", "-o", "json", *arguments
     )
@@ -236,7 +220,7 @@ def test_one_of_a_host(arguments: list[str], tmp_path: Path) -> None:
 
 
 def watch(root: Path, *arguments: str) -> subprocess.Popen[str]:
-    """Start a watch."""
+    """Start ``measure-events --watch`` in a subprocess."""
     return subprocess.Popen(
         [
             *(PROGRAM, "measure-events", "--cgroup-root", root / "sys/fs/cgroup"),
@@ -248,32 +232,30 @@ def watch(root: Path, *arguments: str) -> subprocess.Popen[str]:
     )
 
 
-def test_watch_is_a_line_a_report(tmp_path: Path) -> None:
-    """Growth is seen between two reports, a container made anew after that is a reset."""
+def test_watch_prints_one_json_document_per_line(tmp_path: Path) -> None:
     root = live(tmp_path)
-    place = root / f"sys/fs/cgroup/kubepods/pod{'0a' * 16}/{'01' * 32}"
+    container = root / f"sys/fs/cgroup/kubepods/pod{'0a' * 16}/{'01' * 32}"
     with watch(root, "-o", "json", f"/kubepods/pod{'0a' * 16}") as process:
         assert process.stdout is not None
         first = json.loads(process.stdout.readline())
         for name in ("memory.events", "memory.events.local"):
-            (place / name).write_text("high 41\n")
-        grown = 0
+            (container / name).write_text("high 41\n")
+        increase = 0
         for _ in range(40):
             document = json.loads(process.stdout.readline())
             validator("EventDeltas").validate(document)
-            grown += document["cgroups"][1]["local"]["high"]
-            if grown == 40:
+            increase += document["cgroups"][1]["local"]["high"]
+            if increase == 40:
                 break
         process.send_signal(signal.SIGINT)
         _, err = process.communicate(timeout=60)
 
     assert first["cgroups"][1]["local"] == {"high": 0}
-    assert grown == 40
+    assert increase == 40
     assert (process.returncode, err) == (130, "")
 
 
-def test_watch_ends_on_sigterm(tmp_path: Path) -> None:
-    """SIGTERM ends it, quietly."""
+def test_watch_exits_quietly_on_sigterm(tmp_path: Path) -> None:
     with watch(live(tmp_path), "-o", "yaml") as process:
         assert process.stdout is not None
         assert process.stdout.readline() == "---\n"
@@ -283,8 +265,7 @@ def test_watch_ends_on_sigterm(tmp_path: Path) -> None:
     assert (process.returncode, err) == (-signal.SIGTERM, "")
 
 
-def test_watch_ends_with_its_reader(tmp_path: Path) -> None:
-    """A closed pipe ends it, quietly."""
+def test_watch_exits_quietly_on_a_closed_pipe(tmp_path: Path) -> None:
     with watch(live(tmp_path)) as process:
         assert process.stdout is not None
         assert process.stderr is not None
@@ -296,8 +277,7 @@ def test_watch_ends_with_its_reader(tmp_path: Path) -> None:
     assert (process.returncode, err) == (141, "")
 
 
-def test_a_tree_that_vanishes(tmp_path: Path) -> None:
-    """Cgroups that go between the readings are vanished; the whole tree is an error."""
+def test_watch_exits_3_if_the_tree_disappears(tmp_path: Path) -> None:
     root = live(tmp_path)
     with watch(root, "-o", "json") as process:
         assert process.stdout is not None
@@ -313,8 +293,7 @@ def test_a_tree_that_vanishes(tmp_path: Path) -> None:
 
 
 @pytest.mark.tools
-def test_prometheus(tmp_path: Path) -> None:
-    """The exposition is one that Prometheus takes, whatever a cgroup is called."""
+def test_metrics_with_special_characters_pass_promtool(tmp_path: Path) -> None:
     for number, high in enumerate((1, 5)):
         write_tree(
             tmp_path / str(number),
@@ -336,8 +315,7 @@ def test_prometheus(tmp_path: Path) -> None:
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_names_in_metrics(tmp_path: Path) -> None:
-    """Who names a cgroup steers no terminal, and adds no line to a file of metrics."""
+def test_control_characters_in_metric_labels_are_escaped(tmp_path: Path) -> None:
     files = {"memory.current": "1", "memory.events.local": "high 0\n"}
     write_tree(tmp_path, {"/": files, '/a\x1b[2J\n"\u202e': files})
 
@@ -349,9 +327,6 @@ def test_names_in_metrics(tmp_path: Path) -> None:
     assert answer.code == 0
     assert 'cgroup="/a\\\\x1b[2J\\\\n\\"\\\\u202e"' in answer.out
     assert all(line.isprintable() for line in answer.out.split("\n"))
-
-
-# --- wrong ---------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -371,16 +346,16 @@ def test_names_in_metrics(tmp_path: Path) -> None:
     ],
 )
 @pytest.mark.usefixtures("mounted")
-def test_wrong(arguments: list[str], code: int, message: str, tmp_path: Path) -> None:
-    """One line that says what is wrong."""
+def test_invalid_arguments_print_one_error_line(
+    arguments: list[str], code: int, message: str, tmp_path: Path
+) -> None:
     answer = memqos("measure-events", "--root", live(tmp_path), *arguments)
 
     assert (answer.code, answer.out, answer.err.count("\n")) == (code, "", 1)
     assert message in answer.err
 
 
-def test_a_copy_does_not_change(tmp_path: Path) -> None:
-    """A directory that is no mount is refused before any wait."""
+def test_measuring_a_copied_tree_exits_2(tmp_path: Path) -> None:
     answer = memqos("measure-events", "--root", live(tmp_path))
 
     assert (answer.code, answer.out) == (2, "")

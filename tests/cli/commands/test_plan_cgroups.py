@@ -1,4 +1,4 @@
-"""memqos plan-cgroups: the vectors through the command, its inputs, and its exit statuses."""
+"""Tests for the inputs, output and exit codes of ``memqos plan-cgroups``."""
 
 import json
 import re
@@ -31,7 +31,7 @@ def of_kind(kind: str) -> list[Any]:
 
 
 def stream(*documents: Any) -> bytes:
-    """Write documents as a YAML stream, of two lines a document; none are an empty list."""
+    """Encode documents as a YAML stream, two lines each. The default is an empty List."""
     documents = documents or ({"kind": "List", "items": []},)
     return b"".join(b"---\n" + json.dumps(document).encode() + b"\n" for document in documents)
 
@@ -61,7 +61,7 @@ def deployment(name: str = "web", replicas: int = 1, **container: Any) -> dict[s
 
 @pytest.fixture
 def write(tmp_path: Path) -> Any:
-    """Return a function that writes a document to a file; one without a kind is kubelet's."""
+    """Return a function that saves a document. The default kind is KubeletConfiguration."""
 
     def write(name: str, document: Any) -> Path:
         document = {"kind": "KubeletConfiguration", **document}
@@ -78,7 +78,7 @@ def plan(manifests: bytes, *options: str | Path, output: str = "json") -> Answer
 
 
 def files(answer: Answer) -> dict[str, dict[str, str]]:
-    """Return role to file to value."""
+    """Return the planned files by cgroup role."""
     return {cgroup["role"]: cgroup["files"] for cgroup in answer.json["cgroups"]}
 
 
@@ -87,51 +87,45 @@ def codes(answer: Answer) -> list[str]:
     return [warning["code"] for warning in answer.json["warnings"]]
 
 
-# --- the vectors ---------------------------------------------------------------------------------
-
-
-def spelled_out(spec: dict[str, Any]) -> dict[str, Any]:
-    """Write absent requests of limited containers as 0, which keeps defaulting off.
-
-    For kubelet both are the same: only the API server tells an absent request from one of 0.
-    """
+def with_explicit_requests(spec: dict[str, Any]) -> dict[str, Any]:
+    """Set missing requests to 0, so that they do not default to the limits."""
     containers = [
-        {**container, "resources": _spelled_out(container.get("resources") or {})}
+        {**container, "resources": _explicit_requests(container.get("resources") or {})}
         for container in spec["containers"]
     ]
     inits = [
-        {**container, "resources": _spelled_out(container.get("resources") or {})}
+        {**container, "resources": _explicit_requests(container.get("resources") or {})}
         for container in spec.get("initContainers", [])
     ]
     return {**spec, "containers": containers} | ({"initContainers": inits} if inits else {})
 
 
-def _spelled_out(resources: dict[str, Any]) -> dict[str, Any]:
+def _explicit_requests(resources: dict[str, Any]) -> dict[str, Any]:
     limits = resources.get("limits", {})
     return {**resources, "requests": dict.fromkeys(limits, "0") | resources.get("requests", {})}
 
 
 def manifests_of(case: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Return everything that goes into the stream."""
-    given = case["input"]
-    found = []
-    for manifest in given["manifests"]:
-        if given["defaulting"] == "none" and manifest["kind"] == "Pod":
-            manifest = {**manifest, "spec": spelled_out(manifest["spec"])}  # noqa: PLW2901
-        found.append(manifest)
-    found += given.get("limitRanges", [])
-    for name, runtime_class in given.get("runtimeClasses", {}).items():
+    """Return the workloads, LimitRanges and RuntimeClasses of a vector."""
+    inputs = case["input"]
+    objects = []
+    for manifest in inputs["manifests"]:
+        if inputs["defaulting"] == "none" and manifest["kind"] == "Pod":
+            manifest = {**manifest, "spec": with_explicit_requests(manifest["spec"])}  # noqa: PLW2901
+        objects.append(manifest)
+    objects += inputs.get("limitRanges", [])
+    for name, runtime_class in inputs.get("runtimeClasses", {}).items():
         body = {"kind": "RuntimeClass", "metadata": {"name": name}, **runtime_class}
-        found.append(body)
-    return found
+        objects.append(body)
+    return objects
 
 
-def options_of(given: Mapping[str, Any], write: Any) -> Iterator[str]:
+def options_of(inputs: Mapping[str, Any], write: Any) -> Iterator[str]:
     """Return the options for a case's kubelet and node."""
-    config = {"kind": "KubeletConfiguration", "failCgroupV1": False, **given.get("config", {})}
+    config = {"kind": "KubeletConfiguration", "failCgroupV1": False, **inputs.get("config", {})}
     yield from ("--kubelet-config", str(write("kubelet.json", config)))
-    yield from ("--kubelet-version", given["kubeletVersion"])
-    node = given.get("node", {})
+    yield from ("--kubelet-version", inputs["kubeletVersion"])
+    node = inputs.get("node", {})
     capacity = [f"memory={node.get('memoryCapacity', '16Gi')}"]
     if node.get("swapController"):
         capacity.append(f"swap={node.get('swapCapacity', 0)}")
@@ -141,16 +135,14 @@ def options_of(given: Mapping[str, Any], write: Any) -> Iterator[str]:
     yield from ("--cgroup-version", str(node.get("cgroupVersion", 2)))
 
 
-# Given without the defaults of the API server, which the command adds: from 1.37 on, it raises the
-# pod's limit to its request.
+# These vectors omit API server defaulting, which from 1.37 raises a pod's limit to its request.
 NOT_ADMITTED = ("pod-level-request-overrides", "unit-qos-pod-level")
-# Given with a configuration that kubelet refuses.
+# kubelet rejects the configuration of these vectors.
 NOT_STARTED = ("allocatable-zero", "pod-level-gate-off")
 
 
 @pytest.mark.parametrize("case", [case for case in of_kind("plan") if case.id not in NOT_ADMITTED])
-def test_plan_vectors(case: Any, write: Any) -> None:
-    """The document has just the cgroups, files, values, classes and metrics of the vector."""
+def test_plan_matches_vector(case: Any, write: Any) -> None:
     answer = plan(stream(*manifests_of(case)), "--allow-empty", *options_of(case["input"], write))
 
     if case["name"] in NOT_STARTED:
@@ -158,11 +150,11 @@ def test_plan_vectors(case: Any, write: Any) -> None:
         return
     has_errors = any(item["severity"] == "error" for item in answer.json["warnings"])
     assert answer.code == int(has_errors)
-    found, expected = files(answer), case["expect"]["cgroups"]
+    actual, expected = files(answer), case["expect"]["cgroups"]
     for role, name in case.get("unasserted", []):
-        found.get(role, {}).pop(name, None)
+        actual.get(role, {}).pop(name, None)
         expected.get(role, {}).pop(name, None)
-    assert found == expected
+    assert actual == expected
     document = answer.json
     classes = {
         item["pod"]: item["qosClass"]
@@ -174,19 +166,18 @@ def test_plan_vectors(case: Any, write: Any) -> None:
 
 
 @pytest.mark.parametrize("case", of_kind("config"))
-def test_config_vectors(case: Any, write: Any) -> None:
-    """What kubelet refuses exits 1 with the vector's codes and texts; the rest exits 0."""
+def test_config_validation_matches_vector(case: Any, write: Any) -> None:
     answer = plan(stream(pod()), *options_of(case["input"], write))
 
-    refused = [
+    rejections = [
         warning
         for warning in answer.json["warnings"]
         if warning["message"].startswith("kubelet refuses to start: ")
     ]
     expect = case["expect"]
     assert answer.code == (1 if expect["errors"] else 0)
-    assert [warning["code"] for warning in refused] == expect["errors"]
-    for warning, message in zip(refused, expect.get("messages", []), strict=False):
+    assert [warning["code"] for warning in rejections] == expect["errors"]
+    for warning, message in zip(rejections, expect.get("messages", []), strict=False):
         assert warning["message"].endswith(message)
     if "effective" in expect:
         assert {
@@ -197,8 +188,7 @@ def test_config_vectors(case: Any, write: Any) -> None:
 
 
 @pytest.mark.parametrize("case", of_kind("node"))
-def test_node_vectors(case: Any, write: Any) -> None:
-    """Allocatable and kubepods' memory.max are the vector's; 0 is never written."""
+def test_node_allocatable_matches_vector(case: Any, write: Any) -> None:
     answer = plan(stream(pod()), *options_of(case["input"], write))
 
     expect = case["expect"]
@@ -211,18 +201,17 @@ def test_node_vectors(case: Any, write: Any) -> None:
 
 
 @pytest.mark.parametrize("case", of_kind("environment"))
-def test_environment_vectors(case: Any) -> None:
-    """Kubelet's own start-up warnings are among the warnings."""
-    given = case["input"]
-    options = ["--kubelet-version", given["kubeletVersion"], "--kernel", given["kernel"]]
+def test_startup_warnings_match_vector(case: Any) -> None:
+    inputs = case["input"]
+    options = ["--kubelet-version", inputs["kubeletVersion"], "--kernel", inputs["kernel"]]
     gates = json.dumps(
-        {"kind": "KubeletConfiguration", "featureGates": {"MemoryQoS": given["gate"]}}
+        {"kind": "KubeletConfiguration", "featureGates": {"MemoryQoS": inputs["gate"]}}
     ).encode()
 
     manifest = Path(__file__).parents[2] / "data" / "manifests" / "burstable.yaml"
     answer = memqos(
         *("plan-cgroups", "-f", manifest, "-o", "json", "--kubelet-config", "-"),
-        *("--cgroup-version", str(given["cgroupVersion"]), *options),
+        *("--cgroup-version", str(inputs["cgroupVersion"]), *options),
         stdin=gates,
     )
 
@@ -231,37 +220,35 @@ def test_environment_vectors(case: Any) -> None:
 
 
 @pytest.mark.parametrize("case", of_kind("path"))
-def test_path_vectors(case: Any, write: Any) -> None:
-    """Paths are the vector's; the container's own id is not known before it runs."""
-    given, expect = case["input"], dict(case["expect"])
+def test_cgroup_paths_match_vector(case: Any, write: Any) -> None:
+    inputs, expect = case["input"], dict(case["expect"])
     expect.pop("container", None)
     config = {
-        "cgroupDriver": given["cgroupDriver"],
-        "cgroupRoot": given.get("cgroupRoot", "/"),
+        "cgroupDriver": inputs["cgroupDriver"],
+        "cgroupRoot": inputs.get("cgroupRoot", "/"),
         "enforceNodeAllocatable": ["pods", "system-reserved"],
         "systemReserved": {"memory": "1Gi"},
-        "systemReservedCgroup": given.get("reservedCgroup", "/system.slice"),
+        "systemReservedCgroup": inputs.get("reservedCgroup", "/system.slice"),
     }
     manifest = pod(**memory("1Mi"))
-    manifest["metadata"]["uid"] = given.get("podUID", "u")
-    manifest["status"] = {"qosClass": given.get("qosClass", "Burstable")}
+    manifest["metadata"]["uid"] = inputs.get("podUID", "u")
+    manifest["status"] = {"qosClass": inputs.get("qosClass", "Burstable")}
 
     answer = plan(stream(manifest), "--kubelet-config", write("kubelet.json", config))
 
-    if given.get("reservedCgroup", "").endswith(".service") and answer.code == 1:
+    if inputs.get("reservedCgroup", "").endswith(".service") and answer.code == 1:
         assert codes(answer) == ["reserved-service"]
         assert expect["reserved"] in answer.json["warnings"][0]["message"]
         return
     names = {"pod:Pod/default/p": "pod", "system-reserved": "reserved"}
-    found = {
+    actual = {
         names.get(item["role"], item["role"]): item["path"] for item in answer.json["cgroups"]
     }
-    assert {name: found[name] for name in expect} == expect
+    assert {name: actual[name] for name in expect} == expect
 
 
 @pytest.mark.parametrize("case", of_kind("quantity"))
-def test_quantity_vectors(case: Any, write: Any) -> None:
-    """A memory request has the vector's bytes, or the answer is 3 with its field."""
+def test_request_quantity_matches_vector(case: Any, write: Any) -> None:
     answer = plan(
         stream(pod(**memory(case["input"]["text"]))),
         *("--kubelet-config", write("kubelet.json", TIERED)),
@@ -289,47 +276,46 @@ REACHED = {
 
 def is_config_change(parameter: Any) -> bool:
     """Return whether --diff can express a vector: it takes no runtime and resizes no pod."""
-    given = parameter.values[0]["input"]
-    resizes = any(event.startswith("resize ") for event in given["events"])
-    return "runtime" not in given and not resizes
+    inputs = parameter.values[0]["input"]
+    resizes = any(event.startswith("resize ") for event in inputs["events"])
+    return "runtime" not in inputs and not resizes
 
 
 @pytest.mark.parametrize("case", list(filter(is_config_change, of_kind("transition"))))
-def test_transition_vectors(case: Any, write: Any) -> None:
-    """--diff says of each file which of the vector's events has brought the new value."""
-    given = case["input"]
+def test_diff_timing_matches_vector(case: Any, write: Any) -> None:
+    inputs = case["input"]
     before: dict[str, Any] = {
         "kind": "KubeletConfiguration",
         "memoryReservationPolicy": "None",
         "featureGates": {"MemoryQoS": True},
     }
-    if given["before"]["kubepods"]["memory.min"] != "0":
+    if inputs["before"]["kubepods"]["memory.min"] != "0":
         before = {
             **TIERED,
             "enforceNodeAllocatable": ["pods", "system-reserved"],
             "systemReserved": {"memory": "1Gi"},
             "systemReservedCgroup": "/system.slice",
         }
-    both = {"cpu": "1", "memory": "256Mi"}
+    resources = {"cpu": "1", "memory": "256Mi"}
     pods = {
         "pod:b": pod("b", **memory("128Mi", "256Mi")),
-        "pod:g": pod("g", requests=both, limits=both),
+        "pod:g": pod("g", requests=resources, limits=resources),
     }
 
     answer = plan(
-        stream(*(manifest for role, manifest in pods.items() if role in given["before"])),
+        stream(*(manifest for role, manifest in pods.items() if role in inputs["before"])),
         *("--kubelet-config", write("now.json", before), "--kubelet-version", "1.37"),
-        *("--diff", write("then.json", given["config"]), "--capacity", "memory=16Gi"),
-        *("--diff-version", given["kubeletVersion"]),
+        *("--diff", write("then.json", inputs["config"]), "--capacity", "memory=16Gi"),
+        *("--diff-version", inputs["kubeletVersion"]),
     )
 
     changes = {
         (item["role"].replace("Pod/default/", ""), item["file"]): item
         for item in answer.json["changes"]
     }
-    reached = set().union(*(REACHED[event] for event in given["events"]))
+    reached = set().union(*(REACHED[event] for event in inputs["events"]))
     after = {}
-    for role, values in given["before"].items():
+    for role, values in inputs["before"].items():
         after[role] = dict(values)
         for name, value in values.items():
             change = changes.get((role, name))
@@ -337,21 +323,19 @@ def test_transition_vectors(case: Any, write: Any) -> None:
                 assert change["before"] == value
                 if change["when"] in reached:
                     after[role][name] = change["after"]
-    if "container-restart" in given["events"]:  # nothing happens to the pods' own cgroups
+    if "container-restart" in inputs["events"]:  # nothing happens to the pods' own cgroups
         assert all(
             item["when"] != "resize" for (role, _), item in changes.items() if role[:4] == "pod:"
         )
     assert after == case["expect"]["after"]
 
 
-# --- text ----------------------------------------------------------------------------------------
-
-
-def test_tree(write: Any) -> None:
-    """Guaranteed pods are directly in kubepods, the others in their class, containers inside."""
-    both = {"cpu": "1", "memory": "1Gi"}
+def test_tree_output_nests_pods_by_qos_class(write: Any) -> None:
+    resources = {"cpu": "1", "memory": "1Gi"}
     manifests = stream(
-        pod("b", **memory("128Mi", "256Mi")), pod("g", requests=both, limits=both), pod("e")
+        pod("b", **memory("128Mi", "256Mi")),
+        pod("g", requests=resources, limits=resources),
+        pod("e"),
     )
     options = ("--kubelet-config", write("k.json", TIERED), "--capacity", "memory=32Gi")
 
@@ -371,8 +355,7 @@ def test_tree(write: Any) -> None:
     ]
 
 
-def test_table(write: Any) -> None:
-    """One row a cgroup, a dash for what is not written."""
+def test_table_output_has_one_exact_row_per_cgroup(write: Any) -> None:
     options = ("--kubelet-config", write("k.json", TIERED), "--capacity", "memory=32Gi")
 
     answer = plan(stream(pod("b", **memory("128Mi", "256Mi"))), *options, output="table")
@@ -386,8 +369,7 @@ def test_table(write: Any) -> None:
     assert len(rows) == 6
 
 
-def test_text(write: Any) -> None:
-    """The text has the table, the worst warnings first, and the counts."""
+def test_text_output_has_verdict_findings_and_summary(write: Any) -> None:
     config = {"memoryThrottlingFactor": 0.9}
 
     answer = plan(
@@ -405,8 +387,7 @@ def test_text(write: Any) -> None:
     assert answer.out.splitlines()[-1] == "1 pod, 1 container, 0 errors, 2 warnings"
 
 
-def test_many_alike_are_told_once(write: Any) -> None:
-    """Of a thousand pods with the same finding five are shown, with what to do."""
+def test_repeated_findings_are_limited_to_five(write: Any) -> None:
     config = write("k.json", {"memoryThrottlingFactor": 0.9})
     options = ("--kubelet-config", config, "--capacity", "4Gi", "--fail-on", "info")
 
@@ -417,8 +398,7 @@ def test_many_alike_are_told_once(write: Any) -> None:
     assert "... and 4 more with besteffort-throttled (show with -v)\n" in out
 
 
-def test_text_of_a_refusal(write: Any) -> None:
-    """Where kubelet does not start there is no table, only the reason."""
+def test_rejected_config_shows_the_error_instead_of_a_table(write: Any) -> None:
     options = ("--kubelet-config", write("k.json", {"memoryThrottlingFactor": 1.5}))
 
     for output in ("text", "tree", "table"):
@@ -430,13 +410,12 @@ def test_text_of_a_refusal(write: Any) -> None:
         assert answer.out.endswith("\nNothing planned, 1 error, 0 warnings\n")
 
 
-def test_text_of_a_comparison(write: Any) -> None:
-    """Changes are grouped by the event that brings them; no change is said, too."""
+def test_diff_groups_changes_by_event(write: Any) -> None:
     manifests = stream(pod("b", **memory("128Mi", "256Mi")))
-    now = ("--kubelet-config", write("now.json", TIERED))
+    current = ("--kubelet-config", write("now.json", TIERED))
 
-    changed = plan(manifests, *now, "--diff", write("then.json", {}), output="text").out
-    same = plan(manifests, *now, "--diff", write("same.json", TIERED), output="text").out
+    changed = plan(manifests, *current, "--diff", write("then.json", {}), output="text").out
+    same = plan(manifests, *current, "--diff", write("same.json", TIERED), output="text").out
 
     titles = [line for line in changed.splitlines() if line.startswith("Applied")]
     assert titles == [
@@ -447,8 +426,6 @@ def test_text_of_a_comparison(write: Any) -> None:
     ]
     assert "No values change." in same
 
-
-# --- section 8 of the specification: what a change leaves behind ---------------------------------
 
 RESERVED = {
     "enforceNodeAllocatable": ["pods", "system-reserved"],
@@ -461,7 +438,7 @@ POD, CONTAINER = "pod:Pod/default/b", "container:Pod/default/b/c"
 # A pod of 128Mi/256Mi: 128Mi + 0.9 * 128Mi in pages is 255012864.
 LOW, HIGH = "134217728", "255012864"
 
-ROWS = [
+TRANSITIONS = [
     pytest.param(
         (TIERED, "1.37", OFF, "1.37"),
         {
@@ -564,32 +541,30 @@ ROWS = [
 ]
 
 
-@pytest.mark.parametrize(("sides", "changes", "warnings"), ROWS)
-def test_what_a_change_leaves_behind(
+@pytest.mark.parametrize(("sides", "changes", "warnings"), TRANSITIONS)
+def test_diff_reports_when_each_value_changes(
     sides: tuple[Any, ...], changes: Any, warnings: set[str], write: Any
 ) -> None:
-    """Each row of the specification's table: what changes when, and what stays stale."""
-    now, version, then, next_version = sides
+    current, version, proposed, next_version = sides
 
     answer = plan(
         stream(pod("b", **memory("128Mi", "256Mi"))),
-        *("--kubelet-config", write("now.json", now), "--kubelet-version", version),
-        *("--diff", write("then.json", then), "--diff-version", next_version),
+        *("--kubelet-config", write("now.json", current), "--kubelet-version", version),
+        *("--diff", write("then.json", proposed), "--diff-version", next_version),
         *("--capacity", "memory=16Gi"),
     )
 
-    found = {
+    actual = {
         (item["role"], item["file"]): (item["before"], item["after"], item["when"])
         for item in answer.json["changes"]
     }
-    assert found == changes
+    assert actual == changes
     assert set(codes(answer)) - {"protection-node-wide", "throttled-without-swap"} == warnings
     assert answer.json["kubeletVersion"] == next_version
     assert answer.code == 0
 
 
-def test_diff_version_alone_and_the_nodes_kernel() -> None:
-    """--diff-version compares the same file, and both plans know the Node of the stream."""
+def test_diff_version_uses_the_node_in_the_manifests() -> None:
     node = {
         "kind": "Node",
         "metadata": {"name": "n"},
@@ -602,17 +577,13 @@ def test_diff_version_alone_and_the_nodes_kernel() -> None:
     assert codes(answer) == ["kernel-livelock"]
 
 
-def test_refused_configuration_to_compare_with(write: Any) -> None:
-    """A configuration that could not run is an error on either side."""
+def test_diff_fails_if_either_config_is_rejected(write: Any) -> None:
     wrong, right = write("wrong.json", {"memoryThrottlingFactor": 2}), write("right.json", {})
 
-    for now, then in ((wrong, right), (right, wrong)):
-        answer = plan(stream(pod()), "--kubelet-config", now, "--diff", then)
+    for current, proposed in ((wrong, right), (right, wrong)):
+        answer = plan(stream(pod()), "--kubelet-config", current, "--diff", proposed)
         assert answer.code == 1
         assert codes(answer).count("factor-range") == 1
-
-
-# --- exit statuses -------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -628,12 +599,11 @@ def test_refused_configuration_to_compare_with(write: Any) -> None:
         (["--fail-on", "no-such-code"], 2),
     ],
 )
-def test_fail_on(options: list[str], code: int, write: Any) -> None:
-    """--fail-on takes codes and severities; what is found below them exits 0."""
-    both = {"cpu": "1", "memory": "1Gi"}
+def test_fail_on_accepts_codes_and_severities(options: list[str], code: int, write: Any) -> None:
+    resources = {"cpu": "1", "memory": "1Gi"}
     config = ("--kubelet-config", write("k.json", TIERED), "--capacity", "memory=4Gi")
 
-    assert plan(stream(pod(requests=both, limits=both)), *config, *options).code == code
+    assert plan(stream(pod(requests=resources, limits=resources)), *config, *options).code == code
 
 
 @pytest.mark.parametrize(
@@ -662,20 +632,17 @@ def test_fail_on(options: list[str], code: int, write: Any) -> None:
         ["-o", "xml"],
     ],
 )
-def test_wrong_usage(options: list[str]) -> None:
-    """Wrong usage exits 2 with one line and nothing on stdout."""
+def test_invalid_option_exits_2(options: list[str]) -> None:
     answer = plan(stream(pod()), *options)
 
     assert (answer.code, answer.out, answer.err.count("\n")) == (2, "", 1)
 
 
-def test_no_manifests_named() -> None:
-    """-f is required."""
+def test_missing_manifests_and_config_exit_2() -> None:
     assert memqos("plan-cgroups").code == 2
 
 
-def test_alpha_before_the_policy(write: Any) -> None:
-    """With the gate on, releases before 1.36 are refused; with it off all are alike."""
+def test_kubelet_1_30_is_supported_only_with_the_gate_off(write: Any) -> None:
     on = write("on.json", ON)
 
     assert plan(stream(pod()), "--kubelet-version", "1.30", "--kubelet-config", on).code == 3
@@ -683,8 +650,8 @@ def test_alpha_before_the_policy(write: Any) -> None:
 
 
 @pytest.mark.parametrize(("release", "expected"), [("1.27", False), ("1.28", True)])
-def test_oom_group(release: str, expected: bool) -> None:
-    """The OOM killer ends containers whole from 1.28 on (kubernetes/kubernetes#117793)."""
+def test_oom_group_is_set_from_1_28(release: str, expected: bool) -> None:
+    """See kubernetes/kubernetes#117793."""
     cgroups = plan(stream(pod()), "--kubelet-version", release, "-o", "json").json["cgroups"]
 
     assert any("memory.oom.group" in cgroup["files"] for cgroup in cgroups) is expected
@@ -727,8 +694,9 @@ MALFORMED = [
 
 
 @pytest.mark.parametrize(("text", "message"), MALFORMED)
-def test_malformed(text: str, message: str, tmp_path: Path) -> None:
-    """What cannot be read exits 3 with file, document, line and field in one line."""
+def test_malformed_manifest_exits_3_with_its_location(
+    text: str, message: str, tmp_path: Path
+) -> None:
     file = tmp_path / "bad.yaml"
     spec = "spec: {containers: [{name: c}]}\n"
     file.write_text(text.replace("{P}", spec))
@@ -740,8 +708,7 @@ def test_malformed(text: str, message: str, tmp_path: Path) -> None:
     assert message in answer.err
 
 
-def test_malformed_second_document() -> None:
-    """The document's number and the line count from the start of the stream."""
+def test_error_location_counts_from_the_start_of_the_stream() -> None:
     first = "apiVersion: v1\nkind: ConfigMap\ndata: {a: b}\n---\n"
     second = "kind: Pod\nmetadata: {name: a}\nspec:\n  containers:\n  - {}\n"
 
@@ -750,9 +717,6 @@ def test_malformed_second_document() -> None:
     assert answer.err == (
         "memqos: -: document 3: line 13: $.spec.containers[0].name: expected a string, got null\n"
     )
-
-
-# --- what is read --------------------------------------------------------------------------------
 
 
 def roles(answer: Answer) -> list[str]:
@@ -764,8 +728,7 @@ def roles(answer: Answer) -> list[str]:
     ]
 
 
-def test_every_workload_kind(write: Any) -> None:
-    """Each kind's pod template is planned under the workload's name."""
+def test_every_workload_kind_is_planned(write: Any) -> None:
     template = {"spec": pod(**memory("1Mi"))["spec"]}
     job = {"spec": {"template": template}}
     kinds = {
@@ -800,8 +763,7 @@ def test_every_workload_kind(write: Any) -> None:
     assert answer.err == ""
 
 
-def test_lists() -> None:
-    """Lists nest; kubelet's /pods gives items without a kind, which is the list's."""
+def test_nested_lists_and_items_without_a_kind_are_read() -> None:
     item = pod("a")
     bare = {key: value for key, value in pod("b").items() if key not in ("kind", "apiVersion")}
     inner = {"apiVersion": "v1", "kind": "PodList", "items": [bare]}
@@ -817,8 +779,7 @@ def test_lists() -> None:
     assert plan(stream({"kind": "List", "items": None}), "--allow-empty").code == 0
 
 
-def test_kubelets_pods() -> None:
-    """Of a node's /pods ended pods are left out, and a mirror pod has its static pod's UID."""
+def test_pod_list_skips_finished_pods_and_uses_static_pod_uids() -> None:
     live = pod("live", **memory("1Mi"))
     live["metadata"]["uid"] = "0a-1b"
     mirror = pod("mirror")
@@ -840,7 +801,7 @@ def test_kubelets_pods() -> None:
     assert paths["pod:Pod/default/mirror"].endswith("/kubepods-besteffort-podab12.slice")
 
 
-SHAPING = {
+CLUSTER_OBJECTS = {
     "range": {
         "apiVersion": "v1",
         "kind": "LimitRange",
@@ -866,36 +827,36 @@ SHAPING = {
 @pytest.mark.parametrize(
     "order", [("range", "class", "node", "pod"), ("pod", "node", "class", "range")]
 )
-def test_what_shapes_pods(order: tuple[str, ...], write: Any) -> None:
-    """LimitRange, RuntimeClass and Node are used wherever they stand in the stream."""
-    shaped = pod("p")
-    shaped["metadata"]["namespace"] = "team"
-    shaped["spec"]["runtimeClassName"] = "kata"
-    objects = {**SHAPING, "pod": shaped}
+def test_limit_range_runtime_class_and_node_apply_in_any_order(
+    order: tuple[str, ...], write: Any
+) -> None:
+    manifest = pod("p")
+    manifest["metadata"]["namespace"] = "team"
+    manifest["spec"]["runtimeClassName"] = "kata"
+    objects = {**CLUSTER_OBJECTS, "pod": manifest}
 
     answer = plan(
         stream(*(objects[name] for name in order)), "--kubelet-config", write("k.json", TIERED)
     )
 
     assert answer.json["nodeAllocatableBytes"] == 8 * GIB
-    found = files(answer)
-    assert found["container:Pod/team/p/c"]["memory.low"] == str(64 * MIB)
-    assert found["pod:Pod/team/p"] == {"memory.low": str((64 + 160) * MIB)}
+    actual = files(answer)
+    assert actual["container:Pod/team/p/c"]["memory.low"] == str(64 * MIB)
+    assert actual["pod:Pod/team/p"] == {"memory.low": str((64 + 160) * MIB)}
 
 
-def test_overhead_that_differs() -> None:
-    """The API server refuses another overhead than the RuntimeClass has."""
-    shaped = pod("p")
-    shaped["spec"] |= {"runtimeClassName": "kata", "overhead": {"memory": "1Mi"}}
+def test_overhead_that_conflicts_with_the_runtime_class_exits_3() -> None:
+    manifest = pod("p")
+    manifest["spec"] |= {"runtimeClassName": "kata", "overhead": {"memory": "1Mi"}}
 
-    answer = plan(stream(SHAPING["class"], shaped))
+    answer = plan(stream(CLUSTER_OBJECTS["class"], manifest))
 
     assert answer.code == 3
     assert "document 2: line " in answer.err
     assert "overhead differs" in answer.err
 
 
-def test_unknown_kinds(write: Any) -> None:
+def test_unknown_kinds_are_noted_or_rejected(write: Any) -> None:
     objects = [
         {"apiVersion": "v1", "kind": "Service"},
         {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role"},
@@ -922,8 +883,9 @@ def test_unknown_kinds(write: Any) -> None:
 @pytest.mark.parametrize(
     ("validate", "code", "notes"), [("strict", 3, 1), ("warn", 0, 2), ("ignore", 0, 0)]
 )
-def test_unknown_fields(validate: str, code: int, notes: int, write: Any) -> None:
-    """As with kubectl: an error, a warning with the nearest name, or nothing."""
+def test_validate_option_controls_unknown_fields(
+    validate: str, code: int, notes: int, write: Any
+) -> None:
     manifest = pod()
     manifest["spec"]["containers"][0]["resorces"] = {}
     config = write("k.json", {"memoryReservationPolcy": "None", "maxPods": 5})
@@ -934,8 +896,7 @@ def test_unknown_fields(validate: str, code: int, notes: int, write: Any) -> Non
     assert ("did you mean resources?" in answer.err) is bool(notes)
 
 
-def test_kustomization(tmp_path: Path) -> None:
-    """Manifests are planned as they stand; the answer says that kustomize would change them."""
+def test_kustomization_is_reported_as_not_applied(tmp_path: Path) -> None:
     (tmp_path / "pod.yaml").write_bytes(stream(pod("web")))
     (tmp_path / "kustomization.yaml").write_text("namePrefix: prod-\nresources: [pod.yaml]\n")
 
@@ -948,11 +909,10 @@ def test_kustomization(tmp_path: Path) -> None:
     assert "pass the output of 'kustomize build'" in named.err
 
 
-def test_directory(tmp_path: Path) -> None:
-    """Directories are read recursively and sorted; what is no manifest is left out, or named."""
-    for folder, name in (("c", "fourth"), ("b", "third")):
-        (tmp_path / folder).mkdir()
-        (tmp_path / folder / "x.yml").write_bytes(stream(pod(name)))
+def test_directory_is_read_recursively_in_sorted_order(tmp_path: Path) -> None:
+    for directory, name in (("c", "fourth"), ("b", "third")):
+        (tmp_path / directory).mkdir()
+        (tmp_path / directory / "x.yml").write_bytes(stream(pod(name)))
     (tmp_path / "a.json").write_text(json.dumps(pod("first")))
     (tmp_path / "a.yaml").write_bytes(stream(pod("second")))
     (tmp_path / "notes.txt").write_text("kind: [")
@@ -972,8 +932,7 @@ def test_directory(tmp_path: Path) -> None:
     assert memqos("plan-cgroups", "-f", tmp_path / "empty").code == 3
 
 
-def test_the_last_of_a_name_counts() -> None:
-    """As with apply, an object given twice is one; of generateName each is another."""
+def test_duplicate_names_merge_but_generated_names_do_not() -> None:
     generated = {**pod(), "metadata": {"generateName": "job-"}}
 
     answer = plan(
@@ -986,8 +945,7 @@ def test_the_last_of_a_name_counts() -> None:
     assert "appear more than once: Pod/default/p\n" in answer.err
 
 
-def test_a_dump_of_a_cluster() -> None:
-    """Pods and ReplicaSets whose controller is there too are not counted again."""
+def test_owned_objects_are_skipped_if_their_controller_is_present() -> None:
     owner = {"kind": "ReplicaSet", "name": "web-1", "controller": True}
     one = pod("web-1-a")
     one["metadata"]["ownerReferences"] = [owner]
@@ -1003,10 +961,9 @@ def test_a_dump_of_a_cluster() -> None:
     assert roles(plan(stream(one))) == ["Pod/default/web-1-a"]
 
 
-def test_replicas(write: Any) -> None:
-    """--replicas puts every replica on the node; warnings are given once a workload."""
-    both = {"cpu": "1", "memory": "1Gi"}
-    web = deployment(replicas=3, requests=both, limits=both)
+def test_replicas_are_summed_but_reported_once(write: Any) -> None:
+    resources = {"cpu": "1", "memory": "1Gi"}
+    web = deployment(replicas=3, requests=resources, limits=resources)
     daemon = {**deployment("d", 7, **memory("1Gi")), "kind": "DaemonSet"}
     gone = deployment("gone", 0, **memory("1Gi"))
     options = ("--kubelet-config", write("k.json", TIERED), "--capacity", "memory=64Gi")
@@ -1023,8 +980,7 @@ def test_replicas(write: Any) -> None:
     assert codes(every).count("min-equals-max") == 1
 
 
-def test_too_many_replicas() -> None:
-    """A million replicas are nothing to plan, and no trouble where they are not multiplied."""
+def test_huge_replica_count_fails_only_with_replicas_option() -> None:
     many = stream(deployment(replicas=1_000_000_000))
 
     assert plan(many).code == 0
@@ -1032,8 +988,7 @@ def test_too_many_replicas() -> None:
     assert (answer.code, answer.err.count("\n")) == (3, 1)
 
 
-def test_sums_beyond_int64(write: Any) -> None:
-    """Sums are capped where kubelet's own integers end."""
+def test_sums_are_capped_at_int64(write: Any) -> None:
     manifest = pod(**memory("8Ei"))
     (container,) = manifest["spec"]["containers"]
     manifest["spec"]["containers"].append({**container, "name": "other"})
@@ -1043,8 +998,7 @@ def test_sums_beyond_int64(write: Any) -> None:
     assert files(answer)["pod:Pod/default/p"] == {"memory.low": str(2**63 - 1)}
 
 
-def test_empty_stream() -> None:
-    """Nothing at all is a mistake, as of a pipe that broke; an empty list needs the opt-out."""
+def test_empty_input_exits_3_unless_an_empty_list_is_allowed() -> None:
     for text in (b"", b"# nothing\n---\n"):
         answer = plan(text)
         assert (answer.code, answer.out) == (3, "")
@@ -1054,33 +1008,28 @@ def test_empty_stream() -> None:
     assert "no pods or workloads" in answer.err
 
 
-# --- the node ------------------------------------------------------------------------------------
-
-
-def test_node_file(write: Any) -> None:
-    """--node-file wins over a Node in the stream, and --capacity over both, amount by amount."""
-    other = json.loads(json.dumps(SHAPING["node"]))
+def test_capacity_overrides_node_file_which_overrides_manifests(write: Any) -> None:
+    other = json.loads(json.dumps(CLUSTER_OBJECTS["node"]))
     other["status"] = {
         "capacity": {"memory": "16Gi", "hugepages-1Gi": "2Gi"},
         "nodeInfo": {"swap": {"capacity": 0}, "kernelVersion": "5.4.0-1"},
     }
     file = write("node.json", {"kind": "List", "items": [other, other]})
 
-    in_stream = plan(stream(SHAPING["node"], pod()))
-    given = plan(stream(SHAPING["node"], pod()), "--node-file", file)
+    in_stream = plan(stream(CLUSTER_OBJECTS["node"], pod()))
+    from_file = plan(stream(CLUSTER_OBJECTS["node"], pod()), "--node-file", file)
     overridden = plan(stream(pod()), "--node-file", file, "--capacity", "memory=4Gi")
 
     assert in_stream.json["nodeAllocatableBytes"] == 8 * GIB
-    assert given.json["nodeAllocatableBytes"] == 16 * GIB
-    assert "using the first of 2 nodes (n1)" in given.err
-    assert files(given)["container:Pod/default/p/c"]["memory.swap.max"] == "0"
-    assert codes(given) == ["kernel-livelock"]
+    assert from_file.json["nodeAllocatableBytes"] == 16 * GIB
+    assert "using the first of 2 nodes (n1)" in from_file.err
+    assert files(from_file)["container:Pod/default/p/c"]["memory.swap.max"] == "0"
+    assert codes(from_file) == ["kernel-livelock"]
     assert overridden.json["nodeAllocatableBytes"] == 4 * GIB
     assert "memory.swap.max" in files(overridden)["container:Pod/default/p/c"]
 
 
-def test_node_file_without_a_node(write: Any) -> None:
-    """A file that is no Node is no answer, and neither is a node without cgroups."""
+def test_node_file_without_a_linux_node_exits_3(write: Any) -> None:
     answer = plan(stream(pod()), "--node-file", write("pod.json", pod()))
 
     assert answer.code == 3
@@ -1091,23 +1040,18 @@ def test_node_file_without_a_node(write: Any) -> None:
 
 
 @pytest.mark.parametrize(("name", "drained"), [("node-7", "node-7"), (None, "NODE")])
-def test_the_node_to_drain_is_that_of_the_pods(name: Any, drained: str, write: Any) -> None:
-    """The command works where the plan is made, which is seldom on the node."""
-    found = pod(**memory("1Gi", "2Gi"))
-    found["spec"]["nodeName"] = name
+def test_drain_command_names_the_node_of_the_pods(name: Any, drained: str, write: Any) -> None:
+    manifest = pod(**memory("1Gi", "2Gi"))
+    manifest["spec"]["nodeName"] = name
     files = [write("now.json", {"memoryThrottlingFactor": 0.9}), write("then.json", OFF)]
-    answer = plan(stream(found), "--kubelet-config", files[0], "--diff", files[1])
+    answer = plan(stream(manifest), "--kubelet-config", files[0], "--diff", files[1])
 
     (step,) = [i["next"] for i in answer.json["warnings"] if i["code"] == "stale-throttling"]
     assert step["command"] == f"kubectl drain {drained} --ignore-daemonsets"
 
 
-# --- around it -----------------------------------------------------------------------------------
-
-
 @pytest.mark.parametrize("text", ["cgroupDriver: cgroupv3", "cgroupDriver: off"])
-def test_unknown_cgroup_driver(text: str, tmp_path: Path) -> None:
-    """A driver that does not exist is no answer, and no crash."""
+def test_unknown_cgroup_driver_exits_3(text: str, tmp_path: Path) -> None:
     (tmp_path / "k.yaml").write_text(f"kind: KubeletConfiguration\n{text}\n")
 
     answer = plan(stream(pod()), "--kubelet-config", tmp_path / "k.yaml")
@@ -1124,8 +1068,7 @@ def test_unknown_cgroup_driver(text: str, tmp_path: Path) -> None:
         ("memory=16gi", "; did you mean 16Gi?"),
     ],
 )
-def test_a_capacity_as_people_write_it(capacity: str, message: str) -> None:
-    """It is refused with what was probably meant."""
+def test_mistyped_capacity_gets_a_suggestion(capacity: str, message: str) -> None:
     answer = plan(stream(pod()), "--capacity", capacity)
 
     assert (answer.code, answer.out) == (2, "")
@@ -1133,8 +1076,7 @@ def test_a_capacity_as_people_write_it(capacity: str, message: str) -> None:
 
 
 @pytest.mark.parametrize("option", ["--kubelet-config", "--diff", "--node-file", "-f"])
-def test_unreadable_input(option: str, tmp_path: Path) -> None:
-    """Whatever file is missing, its name is in the one line."""
+def test_missing_file_exits_3_with_its_name(option: str, tmp_path: Path) -> None:
     answer = plan(stream(pod()), option, tmp_path / "missing")
 
     assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)

@@ -1,4 +1,4 @@
-"""memqos plan-cgroups for CI systems: JUnit, SARIF, GitHub annotations."""
+"""Tests for the JUnit, SARIF and GitHub output of ``memqos plan-cgroups``."""
 
 import json
 import re
@@ -54,7 +54,7 @@ memoryReservationPolicy: TieredReservation
 
 
 @pytest.fixture
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def workspace(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Make the working directory of a CI job."""
     (tmp_path / "my pods").mkdir()
     (tmp_path / "my pods" / "100%.yaml").write_text(GUARANTEED + DEPLOYMENT)
@@ -64,7 +64,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def run(output: str, *options: str, manifests: str = "./my pods/100%.yaml") -> Answer:
-    """Run the command as a job does; 1900Mi are less than the 2Gi and more that are requested."""
+    """Plan the manifests on a 1900Mi node, which is too small for their requests."""
     return memqos(
         *("plan-cgroups", "-f", manifests, "--kubelet-config", "kubelet.yaml", "-o", output),
         *("--capacity", "memory=1900Mi", "--replicas", *options),
@@ -72,9 +72,8 @@ def run(output: str, *options: str, manifests: str = "./my pods/100%.yaml") -> A
     )
 
 
-@pytest.mark.usefixtures("folder")
-def test_junit() -> None:
-    """A test case for the node and for each pod; what is worse than info fails it."""
+@pytest.mark.usefixtures("workspace")
+def test_junit_fails_cases_with_errors_or_warnings() -> None:
     root = ET.fromstring(run("junit").out)  # noqa: S314 - our own output
 
     (suite,) = root
@@ -99,12 +98,8 @@ def test_junit() -> None:
     assert step in (cases["Pod/default/guaranteed"].findtext("failure") or "")
 
 
-@pytest.mark.usefixtures("folder")
-def test_junit_has_what_ci_systems_read(monkeypatch: pytest.MonkeyPatch) -> None:
-    """GitLab reads the file of a case and adds up their times, Jenkins reads what the suite has.
-
-    date -u -d @1000000000 says 2001-09-09 01:46:40.
-    """
+@pytest.mark.usefixtures("workspace")
+def test_junit_has_the_attributes_for_gitlab_and_jenkins(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(plan_cgroups, "now", iter([1e9, 1e9 + 2.5]).__next__)
 
     (suite,) = ET.fromstring(run("junit").out)  # noqa: S314 - our own output
@@ -116,9 +111,9 @@ def test_junit_has_what_ci_systems_read(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @pytest.mark.tools
-@pytest.mark.usefixtures("folder")
-def test_junit_schema(tmp_path: Path) -> None:
-    """It is valid by the schema of Jenkins, apart from the file of a case, which is GitLab's."""
+@pytest.mark.usefixtures("workspace")
+def test_junit_matches_the_jenkins_schema(tmp_path: Path) -> None:
+    """The ``file`` attribute is a GitLab extension, so it is removed first."""
     text = re.sub(r' file="[^"]*"', "", run("junit").out)
     (tmp_path / "junit.xml").write_text(text, encoding="utf-8")
 
@@ -129,9 +124,8 @@ def test_junit_schema(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.usefixtures("folder")
-def test_sarif_schema() -> None:
-    """It is valid by the public schema of SARIF 2.1.0."""
+@pytest.mark.usefixtures("workspace")
+def test_sarif_matches_the_public_schema() -> None:
     schema = json.loads((SCHEMAS / "sarif-2.1.0-rtm.5.json").read_text())
 
     Draft4Validator(schema, format_checker=FormatChecker()).validate(json.loads(run("sarif").out))
@@ -164,8 +158,8 @@ spec: {template: {spec: {containers: [{name: c, resources: {limits: {memory: 1}}
 """
 
 
-def places(text: str, source: str) -> set[tuple[str, str]]:
-    """Return the files and lines of the pods' annotations on GitHub."""
+def locations(text: str, source: str) -> set[tuple[str, str]]:
+    """Return the file and line of each limit-below-page annotation."""
     answer = memqos(
         *("plan-cgroups", "-f", "-", "-o", "github", "--source-dir", source, "--capacity"),
         *("memory=4Gi", "--kubelet-config", "kubelet.yaml"),
@@ -177,20 +171,18 @@ def places(text: str, source: str) -> set[tuple[str, str]]:
     return set(re.findall(r"file=([^,]+),line=(\d+),title=memqos limit-below-page", answer.out))
 
 
-def test_findings_point_into_the_chart(folder: Path) -> None:
-    """Helm says which template an object comes from; its line is that of the only resources."""
+def test_helm_findings_point_to_the_template(workspace: Path) -> None:
     template = "kind: Deployment\nmetadata:\n  name: {{ .Release.Name }}\nspec:\n  resources: {}\n"
-    (folder / "chart" / "templates").mkdir(parents=True)
-    (folder / "chart" / "templates" / "web.yaml").write_text(template)
+    (workspace / "chart" / "templates").mkdir(parents=True)
+    (workspace / "chart" / "templates" / "web.yaml").write_text(template)
 
-    assert places(HELM, "chart") == {
+    assert locations(HELM, "chart") == {
         ("chart/templates/web.yaml", "5"),
-        ("chart/web/charts/db/templates/db.yaml", "1"),  # not there: as Helm says it
+        ("chart/web/charts/db/templates/db.yaml", "1"),  # missing, so Helm's path is kept
     }
 
 
-def test_findings_point_at_a_container_of_a_template(folder: Path) -> None:
-    """Of several resources in a template, those below the container's name count."""
+def test_helm_findings_point_to_the_named_container(workspace: Path) -> None:
     template = """\
 kind: Deployment
 metadata:
@@ -206,25 +198,23 @@ spec:
     resources:
       {{- toYaml .Values.resources | nindent 6 }}
 """
-    (folder / "chart" / "templates").mkdir(parents=True)
-    (folder / "chart" / "templates" / "web.yaml").write_text(template)
+    (workspace / "chart" / "templates").mkdir(parents=True)
+    (workspace / "chart" / "templates" / "web.yaml").write_text(template)
 
-    assert ("chart/templates/web.yaml", "12") in places(HELM, "chart")
-
-
-def test_findings_point_into_the_base(folder: Path) -> None:
-    """Kustomize says which file an object comes from; it is found there despite its prefix."""
-    (folder / "base").mkdir()
-    (folder / "base" / "web.yaml").write_text("# the shop\n" + DEPLOYMENT)
-
-    assert places(KUSTOMIZE, "overlays/prod") == {("base/web.yaml", "11")}
+    assert ("chart/templates/web.yaml", "12") in locations(HELM, "chart")
 
 
-def test_findings_point_at_the_patch(folder: Path) -> None:
-    """Where an overlay sets the resources, its patch has the line to change."""
-    (folder / "base").mkdir()
-    (folder / "base" / "web.yaml").write_text(DEPLOYMENT)
-    overlay = folder / "overlays" / "prod"
+def test_kustomize_findings_point_to_the_base_despite_a_prefix(workspace: Path) -> None:
+    (workspace / "base").mkdir()
+    (workspace / "base" / "web.yaml").write_text("# the shop\n" + DEPLOYMENT)
+
+    assert locations(KUSTOMIZE, "overlays/prod") == {("base/web.yaml", "11")}
+
+
+def test_kustomize_findings_point_to_the_patch_that_sets_resources(workspace: Path) -> None:
+    (workspace / "base").mkdir()
+    (workspace / "base" / "web.yaml").write_text(DEPLOYMENT)
+    overlay = workspace / "overlays" / "prod"
     overlay.mkdir(parents=True)
     patches = "patches:\n- path: labels.yaml\n- path: json.yaml\n- path: more.yaml\n"
     (overlay / "kustomization.yaml").write_text(f"resources: [../../base]\n{patches}")
@@ -232,23 +222,21 @@ def test_findings_point_at_the_patch(folder: Path) -> None:
     (overlay / "json.yaml").write_text("- {op: remove, path: /spec/replicas}\n")
     (overlay / "more.yaml").write_text("# for the sale\n" + DEPLOYMENT)
 
-    assert places(KUSTOMIZE, "overlays/prod") == {("overlays/prod/more.yaml", "11")}
+    assert locations(KUSTOMIZE, "overlays/prod") == {("overlays/prod/more.yaml", "11")}
 
 
-def test_findings_point_at_the_longest_name(folder: Path) -> None:
-    """Of web and webhook in one file, prod-webhook is the second."""
+def test_kustomize_findings_prefer_the_longest_matching_name(workspace: Path) -> None:
     both = DEPLOYMENT + DEPLOYMENT.replace("name: web", "name: webhook")
-    (folder / "base").mkdir()
-    (folder / "base" / "web.yaml").write_text(both)
+    (workspace / "base").mkdir()
+    (workspace / "base" / "web.yaml").write_text(both)
 
     built = KUSTOMIZE.replace("prod-web", "prod-webhook")
 
     second = DEPLOYMENT.count("\n") + 10  # where the first has its resources in line 10
-    assert places(built, "overlays/prod") == {("base/web.yaml", str(second))}
+    assert locations(built, "overlays/prod") == {("base/web.yaml", str(second))}
 
 
-def test_kustomize_without_origins() -> None:
-    """Where no file is known, the answer says how kustomize would name it."""
+def test_stdin_without_origins_suggests_origin_annotations() -> None:
     text = DEPLOYMENT.encode()
 
     answer = memqos("plan-cgroups", "-f", "-", "-o", "sarif", stdin=text)
@@ -257,9 +245,8 @@ def test_kustomize_without_origins() -> None:
     assert "buildMetadata" not in memqos("plan-cgroups", "-f", "-", stdin=text).err
 
 
-@pytest.mark.usefixtures("folder")
-def test_sarif() -> None:
-    """The log has the structure of SARIF 2.1.0 and what GitHub code scanning asks for."""
+@pytest.mark.usefixtures("workspace")
+def test_sarif_has_the_fields_for_code_scanning() -> None:
     log = json.loads(run("sarif").out)
 
     assert log["version"] == "2.1.0"
@@ -279,9 +266,9 @@ def test_sarif() -> None:
         assert set(result["message"]) == {"text"}
         (location,) = result["locations"]
         assert location["physicalLocation"]["region"]["startLine"] >= 1
-    prints = [result["partialFingerprints"]["memqos/v1"] for result in results]
-    assert len(set(prints)) == len(prints)
-    found = {
+    fingerprints = [result["partialFingerprints"]["memqos/v1"] for result in results]
+    assert len(set(fingerprints)) == len(fingerprints)
+    by_code = {
         result["ruleId"]: (
             result["level"],
             result["locations"][0]["physicalLocation"]["artifactLocation"]["uri"],
@@ -289,7 +276,7 @@ def test_sarif() -> None:
         )
         for result in results
     }
-    assert found == {
+    assert by_code == {
         "protection-exceeds-allocatable": ("error", "kubelet.yaml", 1),
         "throttled-without-swap": ("warning", "kubelet.yaml", 2),
         "protection-node-wide": ("note", "kubelet.yaml", 3),
@@ -298,47 +285,44 @@ def test_sarif() -> None:
     }
 
 
-@pytest.mark.usefixtures("folder")
-def test_sarif_of_standard_input() -> None:
-    """What comes through a pipe has a location, too, and the line in the stream."""
+@pytest.mark.usefixtures("workspace")
+def test_sarif_locates_findings_in_stdin() -> None:
     log = json.loads(run("sarif", manifests="-").out)
 
-    places = {
+    locations = {
         result["ruleId"]: result["locations"][0]["physicalLocation"]
         for result in log["runs"][0]["results"]
     }
-    assert places["request-near-limit"] == {
+    assert locations["request-near-limit"] == {
         "artifactLocation": {"uri": "stdin"},
         "region": {"startLine": 17},
     }
 
 
-def test_sarif_of_an_absolute_path(folder: Path) -> None:
-    """An absolute path is a file URI."""
-    log = json.loads(run("sarif", manifests=str(folder / "my pods")).out)
+def test_sarif_uses_a_file_uri_for_an_absolute_path(workspace: Path) -> None:
+    log = json.loads(run("sarif", manifests=str(workspace / "my pods")).out)
 
     uris = {
         result["locations"][0]["physicalLocation"]["artifactLocation"]["uri"]
         for result in log["runs"][0]["results"]
     }
-    assert (folder / "my pods" / "100%.yaml").as_uri() in uris
+    assert (workspace / "my pods" / "100%.yaml").as_uri() in uris
 
 
-@pytest.mark.usefixtures("folder")
-def test_github() -> None:
-    """A line an annotation; properties are escaped, as the runner unescapes them."""
+@pytest.mark.usefixtures("workspace")
+def test_github_annotations_escape_their_properties() -> None:
     answer = run("github")
 
     lines = answer.out.splitlines()
     assert len(lines) == 5
     pattern = r"::(notice|warning|error) ((?:[a-z]+=[^,:]*,?)+)::(.+)"
-    found = {}
+    by_code = {}
     for line in lines:
         match = re.fullmatch(pattern, line)
         assert match, line
         properties = dict(item.split("=", 1) for item in match[2].split(","))
-        found[properties["title"]] = (match[1], properties["file"], properties["line"])
-    assert found == {
+        by_code[properties["title"]] = (match[1], properties["file"], properties["line"])
+    assert by_code == {
         "memqos protection-exceeds-allocatable": ("error", "kubelet.yaml", "1"),
         "memqos throttled-without-swap": ("warning", "kubelet.yaml", "2"),
         "memqos protection-node-wide": ("notice", "kubelet.yaml", "3"),
@@ -349,21 +333,20 @@ def test_github() -> None:
     assert "100%25 of the limit" in answer.out
 
 
-NASTY = 'a\x1b[31m\n::error::x,y:"<&>]]>\u2028%0A'
+HOSTILE_NAME = 'a\x1b[31m\n::error::x,y:"<&>]]>\u2028%0A'
 
 
 @pytest.mark.parametrize(
     "output", ["text", "wide", "tree", "table", "junit", "sarif", "github", "json"]
 )
-def test_nasty_names(output: str, tmp_path: Path) -> None:
-    """File names with escapes and markup neither break a format nor steer a terminal."""
+def test_hostile_file_names_are_escaped(output: str, tmp_path: Path) -> None:
     resources = {"limits": {"cpu": "1", "memory": "1Gi"}}
     manifest: dict[str, Any] = {
         "kind": "Pod",
         "metadata": {"name": "a"},
         "spec": {"containers": [{"name": "a", "resources": resources}]},
     }
-    path = tmp_path / NASTY
+    path = tmp_path / HOSTILE_NAME
     path.write_text(json.dumps(manifest))
     (tmp_path / "k.yaml").write_text(CONFIG)
 
@@ -383,17 +366,17 @@ def test_nasty_names(output: str, tmp_path: Path) -> None:
         assert json.loads(answer.out)
 
 
-def test_lone_surrogates() -> None:
-    """JSON can hold half a character; that is not a valid name."""
+def test_lone_surrogate_in_a_name_exits_3() -> None:
     text = b'{"kind":"Pod","metadata":{"name":"\\ud800"},"spec":{"containers":[{"name":"c"}]}}'
 
     for output in ("text", "json", "yaml", "junit", "sarif", "github"):
         assert memqos("plan-cgroups", "-f", "-", "-o", output, stdin=text).code == 3
 
 
-def test_refusals_are_results(folder: Path) -> None:
-    """What kubelet refuses is an error in each format, and the exit status is 1."""
-    (folder / "kubelet.yaml").write_text("kind: KubeletConfiguration\nmemoryThrottlingFactor: 7\n")
+def test_rejected_config_is_an_error_in_every_format(workspace: Path) -> None:
+    (workspace / "kubelet.yaml").write_text(
+        "kind: KubeletConfiguration\nmemoryThrottlingFactor: 7\n"
+    )
 
     assert run("github").out.startswith(
         "::error file=kubelet.yaml,line=2,title=memqos factor-range"
