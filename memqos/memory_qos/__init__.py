@@ -70,6 +70,7 @@ if TYPE_CHECKING:
     from memqos.memory_qos.paths import Driver
     from memqos.memory_qos.plan.planner import compare_plans, plan_cgroups
     from memqos.memory_qos.plan.policies import PolicyComparison, compare_policies
+    from memqos.memory_qos.plan.usage import compare_policies_on_node
     from memqos.memory_qos.protection import EffectiveProtection, effective_protection
     from memqos.memory_qos.suppressions import (
         IgnoreRule,
@@ -81,10 +82,13 @@ if TYPE_CHECKING:
         parse_ignore_rules,
     )
     from memqos.memory_qos.updates import When, describe_event
+    from memqos.memory_qos.verdict import ACTIVE_STALE_CODES, STALE_CODES, failing_findings
 
 
 __all__ = [
+    "ACTIVE_STALE_CODES",
     "PLAN_CODES",
+    "STALE_CODES",
     "Audit",
     "CgroupNames",
     "CgroupState",
@@ -128,10 +132,12 @@ __all__ = [
     "compare_measurements",
     "compare_plans",
     "compare_policies",
+    "compare_policies_on_node",
     "container_memory",
     "describe_event",
     "effective_protection",
     "event_findings",
+    "failing_findings",
     "measure_events",
     "measure_workloads",
     "merge_stall_findings",
@@ -172,5 +178,7 @@ if not TYPE_CHECKING:  # A type checker would accept any name from __getattr__.
             "plan.planner": "compare_plans plan_cgroups",
             "plan.policies": "PolicyComparison compare_policies",
             "protection": "EffectiveProtection effective_protection",
+            "plan.usage": "compare_policies_on_node",
+            "verdict": "ACTIVE_STALE_CODES STALE_CODES failing_findings",
         },
     )

@@ -18,8 +18,7 @@ from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.cgroup import CgroupTree
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
-from memqos.memory_qos import FindingCode, apply_suppressions, audit_cgroups
-from memqos.memory_qos.verdict import failing_findings
+from memqos.memory_qos import FindingCode, apply_suppressions, audit_cgroups, failing_findings
 from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
 from memqos_cli.options.cgroup import (
     PAGE_SIZE_ASSUMED,

@@ -11,8 +11,7 @@ from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import ManifestReader, replicate
-from memqos.memory_qos import compare_policies
-from memqos.memory_qos.plan.usage import compare_policies_on_node
+from memqos.memory_qos import compare_policies, compare_policies_on_node
 from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import (
     debug_option,

@@ -23,9 +23,9 @@ from memqos.memory_qos import (
     Plan,
     apply_suppressions,
     compare_plans,
+    failing_findings,
     plan_cgroups,
 )
-from memqos.memory_qos.verdict import failing_findings
 from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import (
     KubeletVersion,

@@ -9,8 +9,14 @@ from attrs import evolve
 
 from memqos._util import counted
 from memqos.cgroup import CgroupTree
-from memqos.memory_qos import Audit, Finding, When
-from memqos.memory_qos.verdict import ACTIVE_STALE_CODES, STALE_CODES, failing_findings
+from memqos.memory_qos import (
+    ACTIVE_STALE_CODES,
+    STALE_CODES,
+    Audit,
+    Finding,
+    When,
+    failing_findings,
+)
 from memqos_cli.output import document
 from memqos_cli.output.memory_qos.findings import FindingsView
 from memqos_cli.output.memory_qos.labels import (

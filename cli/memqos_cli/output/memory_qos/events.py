@@ -16,9 +16,9 @@ from memqos.memory_qos import (
     Finding,
     Measurement,
     MeasurementComparison,
+    failing_findings,
     merge_stall_findings,
 )
-from memqos.memory_qos.verdict import failing_findings
 from memqos.results import MissingInput
 from memqos_cli.output import document
 from memqos_cli.output.memory_qos.comparison import (

@@ -8,8 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from attrs import field, frozen
 
 from memqos._util import counted
-from memqos.memory_qos import Finding, FindingCode, Severity
-from memqos.memory_qos.verdict import failing_findings
+from memqos.memory_qos import Finding, FindingCode, Severity, failing_findings
 from memqos_cli.output.memory_qos.labels import DisplayName, short_path, short_text
 from memqos_cli.output.results import advice_text
 from memqos_cli.output.screen import finding_block, sections, summary_line, verdict_line
