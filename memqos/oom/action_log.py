@@ -117,7 +117,7 @@ def parse_log(text: str) -> tuple[str, ...]:
         except (ValueError, RecursionError):
             record = None
         if not isinstance(record, dict) or not _FIELDS.issubset(record):
-            raise InputError("not an action, as memqos logs them", line=number)
+            raise InputError("not an action record from a memqos action log", line=number)
     return lines
 
 
@@ -170,7 +170,9 @@ def parse_actions(source: str | bytes) -> tuple[ActionRecord, ...]:
         data, "", hint="pass the output of 'talosctl get oomactions -o yaml'"
     ):
         if isinstance(document.data, str):
-            raise InputError("a table has no values; expected talosctl get oomactions -o yaml")
+            raise InputError(
+                "table output is incomplete; expected talosctl get oomactions -o yaml"
+            )
         try:
             found.append(_action(fields.mapping(document.data, "$")))
         except InputError as error:
@@ -188,7 +190,7 @@ def _action(body: Mapping[str, object]) -> ActionRecord:
         outcome = "killed" if spec.get("processes") else ActionOutcome.NONE
         time = parse_timestamp(str(metadata.get("created")))
     if "triggerContext" not in spec:
-        raise InputError("no action: it has no triggerContext")
+        raise InputError("not an OOM action: triggerContext is missing")
     score = spec.get("score") or 0
     number = re.fullmatch(r"[0-9]{1,18}", str(identifier), re.ASCII)
     return ActionRecord(
@@ -231,7 +233,7 @@ def _logged_values(text: str) -> dict[str, Any]:
     try:
         context = json.loads(text)
     except (ValueError, RecursionError):
-        raise InputError("not a line of JSON", path=path) from None
+        raise InputError("invalid JSON", path=path) from None
     values: dict[str, Any] = {}
     for name, value in fields.mapping(context, path).items():
         known, place = TRIGGER_NAMES.get(name), fields.member(path, name)

@@ -24,6 +24,7 @@ from memqos.oom.layout import (
     missing_cgroup_warnings,
 )
 from memqos.oom.victim import Candidate, Preference, ScoredCandidate, Selection, select_victim
+from memqos.quantity import format_bytes
 
 
 #: What a cgroup uses where no node tells: a usual size, and one above what expressions ask for.
@@ -71,7 +72,7 @@ def parse_preferences(text: str) -> dict[str, Preference]:
         if not words:
             continue
         if len(words) != 2 or not _UID.fullmatch(words[0]) or words[1] not in _WORDS:
-            message = f"expected a pod's UID and {', '.join(_WORDS)}"
+            message = f"expected a pod UID followed by one of: {', '.join(_WORDS)}"
             raise InputError(message, line=number)
         uid, preference = words[0], _WORDS[words[1]]
         found[uid] = max(preference, found.get(uid, preference))
@@ -200,8 +201,8 @@ def unknown_uid_warnings(guards: Guards, paths: Iterable[str]) -> Iterator[str]:
     if absent:
         more = f" and {len(absent) - 3} more" if absent[3:] else ""
         yield (
-            f"no pod here has the UID {', '.join(absent[:3])}{more}, so that has no effect; "
-            "static pods go by their annotation kubernetes.io/config.hash"
+            f"no pod has the UID {', '.join(absent[:3])}{more}, so the setting has no effect; "
+            "for a static pod, use its annotation kubernetes.io/config.hash"
         )
 
 
@@ -216,11 +217,10 @@ def _describe_outside(
         if "/" not in path and path not in known
     }
     path = max(sizes, key=lambda name: (sizes[name], name), default="")
-    if path and sizes[path] > max(
-        (item.candidate.memory_current or 0 for item in scored), default=0
-    ):
-        size = sizes[path] // 1024**2
-        yield f"{path} holds {size:,} MiB and belongs to no class: nothing in it is ever killed"
+    largest_candidate = max((item.candidate.memory_current or 0 for item in scored), default=0)
+    if path and sizes[path] > largest_candidate:
+        size = format_bytes(sizes[path])
+        yield f"cgroup {path} uses {size} but belongs to no class, so it is never killed"
 
 
 def select_victim_in_tree(
@@ -261,5 +261,5 @@ def select_victim_in_tree(
     if selection.scored and all(
         item.candidate.memory_current is None for item in selection.scored
     ):
-        gaps.append("no cgroup has a memory.current, so who uses how much is unknown")
+        gaps.append("no cgroup has a memory.current file, so memory usage is unknown")
     return evolve(selection, layout=node_layout.name, gaps=tuple(gaps))

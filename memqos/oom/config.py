@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from attrs import Factory, evolve, frozen
 
-from memqos._util import nearest
+from memqos._util import StrEnum, nearest
 from memqos.cel import CompileError, UnsupportedError
 from memqos.errors import InputError
 from memqos.formats import fields
@@ -32,6 +32,13 @@ from memqos.oom.talos_versions import DEFAULT_RANKING, TalosRules, talos_rules
 DEFAULT_INTERVAL_NS = 500_000_000
 
 
+class ProblemCode(StrEnum):
+    """The reason why an OOMConfig cannot be used."""
+
+    INVALID = "invalid-oom-config"
+    UNSUPPORTED = "unsupported-expression"
+
+
 @frozen
 class ConfigProblem:
     """One thing that is wrong.
@@ -50,10 +57,14 @@ class ConfigProblem:
     column: int | None = None
     excerpt: str = ""
 
+    @property
+    def position(self) -> str:
+        """The field, followed by the line and column for a problem in an expression."""
+        return self.field if self.line is None else f"{self.field}:{self.line}:{self.column}"
+
     def __str__(self) -> str:
-        """Give one line: the place, then the message."""
-        place = self.field if self.line is None else f"{self.field}:{self.line}:{self.column}"
-        return f"{place}: {self.message}" if place else self.message
+        """Return the position and the message on one line."""
+        return f"{self.position}: {self.message}" if self.position else self.message
 
 
 class ConfigError(InputError):
@@ -110,8 +121,8 @@ class OOMConfig:
 
 # What older versions do when only this expression is set.
 _SINGLE_EXPRESSION_BUGS = {
-    TRIGGER_FIELD: "ignores triggerExpression unless cgroupRankingExpression is set, too",
-    RANKING_FIELD: "fails and kills nothing unless triggerExpression is set, too",
+    TRIGGER_FIELD: "ignores triggerExpression unless cgroupRankingExpression is also set",
+    RANKING_FIELD: "fails and kills nothing unless triggerExpression is also set",
 }
 
 
@@ -203,7 +214,7 @@ def _with_single_expression(config: OOMConfig, name: str, *, version_known: bool
         config,
         trigger=compile_trigger(text, legacy_cel=config.talos.legacy_cel),
         default_fields=EXPRESSIONS if uses_default else (),
-        notes=(f"this release of Talos {bug}", *config.notes),
+        notes=(f"this Talos version {bug}", *config.notes),
     )
 
 
@@ -217,7 +228,7 @@ def _class_ordering(
     name = "strictCgroupClassOrdering"
     if not rules.has_class_ordering:
         if name in document:
-            message = "unknown field in this release: Talos has it since 1.12.9 and 1.13.4"
+            message = "unknown field in this Talos version; upgrade to 1.12.9 or 1.13.4"
             problems.append(ConfigProblem(name, message))
         return False
     value = document.get(name)
@@ -280,7 +291,7 @@ def _compile(
             problems.append(_expression_problem(name, text, error, prefix))
     if TRIGGER_FIELD in expressions and not rules.has_qos_variables:
         problems += [
-            ConfigProblem(TRIGGER_FIELD, f"this release has no {name}: 1.12.2 brought it")
+            ConfigProblem(TRIGGER_FIELD, f"{name} requires Talos 1.12.2 or later")
             for name in sorted(expressions[TRIGGER_FIELD].names)
             if "qos_" in name
         ]

@@ -56,7 +56,7 @@ def _read(source: str | bytes | Iterable[object]) -> list[object]:
         nodes[node, identifier] = _documents(spec) if isinstance(spec, str) else [spec]
     ours = list(filter(_is_ours, patches))
     if any(patch != ours[0] for patch in ours):
-        raise InputError("the OOMConfigs of its patches differ, so give one of them")
+        raise InputError("the patches contain different OOMConfigs; pass only one of them")
     patches = [patch for patch in patches if not _is_ours(patch)]
     patches += [patch for patch in ours[:1] if patch not in found]
     # Beside the active configuration there may be the one that is saved for the next boot.
@@ -68,7 +68,7 @@ def _read(source: str | bytes | Iterable[object]) -> list[object]:
     policies = [list(filter(_is_ours, inner)) for inner in active.values()]
     if any(policy != policies[0] for policy in policies):
         names = ", ".join(node or "unknown" for node in active)
-        raise InputError(f"the OOMConfigs of these nodes differ, so give one node's: {names}")
+        raise InputError(f"nodes {names} have different OOMConfigs; pass only one of them")
     return found + patches + next(iter(active.values()), [])
 
 
@@ -143,15 +143,24 @@ def find_configs(source: str | bytes | Iterable[object]) -> list[Mapping[str, An
             found.append(document)
             continue
         if _is_meant(kind):
-            raise InputError(f"found kind {kind!r}, expected {KIND}: did you mean that?")
+            raise InputError(f"found kind {kind!r}, expected {KIND}; check the spelling")
         if kind is None and (given := [name for name in _POLICY if name in document]):
             raise InputError(f"{given[0]} is in a document without a kind: add kind: {KIND}")
         is_whole = is_whole or (kind is None and {"version", "machine"} <= document.keys())
         others.append(_describe(document))
     if not found and not is_whole:
         what = ", ".join(dict.fromkeys(others)) or "nothing"
-        raise InputError(f"no {KIND} in it: found {what}, expected kind: {KIND}")
+        raise InputError(f"the input has no {KIND}: found {what}, expected kind: {KIND}")
     return found
+
+
+def field_lines(source: bytes) -> dict[str, int]:
+    """Return the 1-based line of each key that starts exactly one line. For display only."""
+    lines: dict[str, list[int]] = {}
+    for number, line in enumerate(source.split(b"\n"), start=1):
+        if key := re.match(rb'\s*"?(\w+)"?:', line):
+            lines.setdefault(key[1].decode(), []).append(number)
+    return {key: numbers[0] for key, numbers in lines.items() if len(numbers) == 1}
 
 
 def _is_meant(kind: object) -> bool:
@@ -162,7 +171,7 @@ def _is_meant(kind: object) -> bool:
 
 def _describe_other(document: object) -> str:
     if isinstance(document, str) and _FILE.fullmatch(document):
-        return f"the name of the file {document.removeprefix('@')}"
+        return f"a reference to the file {document.removeprefix('@')}"
     return "a list" if isinstance(document, list) else "plain text"
 
 

@@ -15,6 +15,7 @@ from memqos.cel.signatures import SIGNATURES
 from memqos.cel.types import BOOL, DOUBLE, DURATION, INT, STRING, UINT, Type, map_of, optional_of
 from memqos.errors import MissingDependencyError
 from memqos.oom.layout import OOMClass
+from memqos.oom.notices import Notice
 
 
 class Name(NamedTuple):
@@ -27,42 +28,41 @@ class Name(NamedTuple):
 
 
 _BY_CLASS = map_of(INT, DOUBLE)
-_SPANS = {
-    "avg10": ("%", "share of the last 10 s"),
-    "avg60": ("%", "share of the last 60 s"),
-    "avg300": ("%", "share of the last 300 s"),
-    "total": ("µs", "time since the boot"),
+_PSI_FIELDS = {
+    "avg10": ("%", "10s average"),
+    "avg60": ("%", "60s average"),
+    "avg300": ("%", "300s average"),
+    "total": ("µs", "total"),
 }
 _FILES = {
-    "memory_current": "memory in use: memory.current",
-    "memory_peak": "the most that was in use: memory.peak",
-    "memory_max": "the limit: memory.max",
-    "memory_swap_current": "swap in use: memory.swap.current",
+    "memory_current": "memory.current",
+    "memory_peak": "memory.peak",
+    "memory_max": "memory.max",
+    "memory_swap_current": "memory.swap.current",
 }
 
 
-def _pressure() -> Iterator[tuple[str, str, str]]:
-    for line, who in (("some", "some"), ("full", "all")):
-        for span, (unit, when) in _SPANS.items():
-            yield f"memory_{line}_{span}", unit, f"{when} in which {who} tasks waited for memory"
+def _pressure_variables() -> Iterator[tuple[str, str, str]]:
+    for line in ("some", "full"):
+        for psi_field, (unit, description) in _PSI_FIELDS.items():
+            yield f"memory_{line}_{psi_field}", unit, f"{line} PSI, {description}"
 
 
 def _trigger_names() -> Iterator[tuple[str, Name]]:
-    for name, unit, what in _pressure():
-        yield name, Name(DOUBLE, unit, f"{what}, on the whole node")
-        yield f"d_{name}", Name(DOUBLE, f"{unit}/s", f"change of {name} since the last sample")
-    by_class = [(name, unit, what, False) for name, unit, what in _pressure()]
-    by_class += [(name, "bytes", what, "swap" in name) for name, what in _FILES.items()]
-    for name, unit, what, is_swap in by_class:
-        yield f"qos_{name}", Name(_BY_CLASS, unit, f"{what}, by class", is_swap)
-        help_ = f"change of qos_{name} since the last sample, by class"
-        yield f"d_qos_{name}", Name(_BY_CLASS, f"{unit}/s", help_, is_swap)
-    yield "time_since_trigger", Name(DURATION, "", "time since the trigger last fired")
-    yield "swap_total", Name(UINT, "bytes", "swap of the node", is_swap=True)
-    yield "swap_free", Name(UINT, "bytes", "free swap of the node", is_swap=True)
+    for name, unit, description in _pressure_variables():
+        yield name, Name(DOUBLE, unit, description)
+        yield f"d_{name}", Name(DOUBLE, f"{unit}/s", "rate of change")
+    sizes = [(name, "bytes", file) for name, file in _FILES.items()]
+    for name, unit, description in (*_pressure_variables(), *sizes):
+        is_swap = "swap" in name
+        yield f"qos_{name}", Name(_BY_CLASS, unit, description, is_swap)
+        yield f"d_qos_{name}", Name(_BY_CLASS, f"{unit}/s", "rate of change", is_swap)
+    yield "time_since_trigger", Name(DURATION, "", "time since last trigger")
+    yield "swap_total", Name(UINT, "bytes", "total swap", is_swap=True)
+    yield "swap_free", Name(UINT, "bytes", "free swap", is_swap=True)
 
 
-#: What ``triggerExpression`` may use.
+#: The variables of ``triggerExpression``.
 TRIGGER_NAMES: Final = dict(_trigger_names())
 #: What ``cgroupRankingExpression`` may use.
 RANKING_NAMES: Final = {
@@ -70,7 +70,7 @@ RANKING_NAMES: Final = {
         name: Name(optional_of(UINT), "bytes", what, "swap" in name)
         for name, what in _FILES.items()
     },
-    "path": Name(STRING, "", "absolute cgroup path; has pod UIDs, not names"),
+    "path": Name(STRING, "", "cgroup path, with the pod UID"),
     "class": Name(INT, "", "class of the cgroup"),
 }
 #: The classes, by the names that both may use.
@@ -121,8 +121,8 @@ def _environment(names: Mapping[str, Name], *, swap: bool, legacy_cel: bool) -> 
         },
         functions={signature: function.run for signature, function in functions.items()},
         missing={
-            **dict.fromkeys(other_names, f"only {other_field} has it"),
-            **dict.fromkeys(swap_names, "Talos lacks it, --swap-variables adds it"),
+            **dict.fromkeys(other_names, f"it is available only in {other_field}"),
+            **dict.fromkeys(swap_names, Notice.NO_SWAP_VARIABLES.value),
         },
         legacy_cel=legacy_cel,
     )
@@ -192,8 +192,8 @@ def compile_expression(
         MissingDependencyError: celpy is not installed, as in the zipapp.
     """
     try:
-        from memqos.cel.program import Program, parse_and_check
-        from memqos.oom.clauses import map_keys, path_literals, split
+        from memqos.cel.program import Program, parse_and_check  # slow, optional
+        from memqos.oom.clauses import map_keys, path_literals, split  # celpy
     except ModuleNotFoundError as error:
         raise MissingDependencyError(
             "OOM expressions need cel-python, which is not installed (the zipapp cannot include "

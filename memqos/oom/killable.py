@@ -1,8 +1,9 @@
-"""Which pods the OOM handler can kill, before anything runs."""
+"""Determine from their manifests which pods the OOM handler can kill."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from fnmatch import fnmatchcase
 
 from attrs import evolve, frozen
 
@@ -20,6 +21,7 @@ from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYT
 from memqos.oom.config import OOMConfig
 from memqos.oom.layout import OOMClass
 from memqos.oom.victim import Candidate, Eligibility, score_candidate
+from memqos.quantity import format_bytes
 
 
 _CLASSES = {
@@ -31,16 +33,16 @@ _CLASSES = {
 
 @frozen
 class KillablePod:
-    """One pod.
+    """Whether the OOM handler can kill a pod, and why.
 
     Attributes:
-        pod: ``Kind/namespace/name``.
-        oom_class: its class.
-        memory_max: of its cgroup; bytes, None for no limit.
-        eligible: whether it can ever be chosen; None where the expression fails for it.
-        order: which class goes first, from 1; None if it is not eligible.
-        reason: why.
-        remedy: what would protect it, None if it is protected.
+        pod: The pod or workload, as ``Kind/namespace/name``.
+        oom_class: The pod's QoS class.
+        memory_max: The limit of the pod's cgroup in bytes, or None if it is unlimited.
+        eligible: Whether the pod can be killed, or None if the ranking expression fails.
+        order: The position of its class in the kill order, from 1. None if it is not eligible.
+        reason: An explanation of `eligible`.
+        remedy: How to protect the pod, or None if it is already protected.
     """
 
     pod: str
@@ -51,67 +53,80 @@ class KillablePod:
     reason: str
     remedy: str | None
 
+    @property
+    def name(self) -> str:
+        """The pod's ``namespace/name``."""
+        return self.pod.partition("/")[2]
+
+    def matches(self, pattern: str) -> bool:
+        """Return whether the pod's ``namespace/name`` matches a glob pattern."""
+        return fnmatchcase(self.name, pattern)
+
 
 def find_killable(config: OOMConfig, pods: Iterable[Pod]) -> tuple[KillablePod, ...]:
-    """Say which pods the OOM handler could ever kill, in their order; finished ones are left out.
+    """Evaluate the ranking for each pod, at a typical and at a very high memory usage.
 
     Args:
-        config: ranking and order.
-        pods: as the API server has them, see `memqos.manifests`.
+        config: The OOM configuration.
+        pods: Pods with the API server's defaults applied; see `memqos.manifests`.
+
+    Returns:
+        One result for each pod that has not finished, in input order.
     """
     require_type(config, OOMConfig, "config")
-    judged = [_judge(pod, config) for pod in pods if pod.active]
-    classes = sorted({item.oom_class for item in judged if item.eligible})
+    results = [_evaluate_pod(pod, config) for pod in pods if pod.active]
+    classes = sorted({item.oom_class for item in results if item.eligible})
     if not config.strict:
         return tuple(
-            evolve(item, order=item.order or 1) if item.eligible else item for item in judged
+            evolve(item, order=item.order or 1) if item.eligible else item for item in results
         )
     return tuple(
         evolve(item, order=classes.index(item.oom_class) + 1) if item.eligible else item
-        for item in judged
+        for item in results
     )
 
 
-def _judge(pod: Pod, config: OOMConfig) -> KillablePod:
+def _evaluate_pod(pod: Pod, config: OOMConfig) -> KillablePod:
     qos = qos_class(pod)
     oom_class = _CLASSES[qos]
     limit = to_bytes(pod_limit(pod))
     if qos is QOSClass.BEST_EFFORT or not limits_declared(pod):
         limit = 0
     path = f"{PARENTS[oom_class]}/pod{pod.uid or EXAMPLE_UID}"
-    for use in (TYPICAL_BYTES, limit or LARGE_BYTES):  # an expression may ask for more
-        scored = score_candidate(Candidate(path, oom_class, use, use, limit or None, use), config)
+    for usage in (TYPICAL_BYTES, limit or LARGE_BYTES):  # A ranking may have a usage threshold.
+        scored = score_candidate(
+            Candidate(path, oom_class, usage, usage, limit or None, usage), config
+        )
         if scored.is_positive or scored.error is not None:
             break
-    found = KillablePod(pod.path, oom_class, limit or None, scored.eligible, None, "", None)
+    result = KillablePod(pod.path, oom_class, limit or None, scored.eligible, None, "", None)
     if config.trigger.constant is False:
-        return evolve(found, eligible=False, reason="the trigger never fires")
+        return evolve(result, eligible=False, reason="the trigger never fires")
     if scored.error is not None:
         return evolve(
-            found,
+            result,
             eligible=None,
-            reason=f"the ranking expression fails for it: {scored.error}",
+            reason=f"the ranking expression fails: {scored.error}",
             remedy="correct the ranking expression",
         )
     if scored.eligibility is Eligibility.CLASS_IGNORED:
-        return evolve(found, reason=f"this Talos version ignores {oom_class.label} pods")
+        return evolve(result, reason=f"this Talos version ignores {oom_class.label} pods")
     if scored.eligible and not scored.is_positive:
         return evolve(
-            found,
+            result,
             order=2,
-            reason=f"scores {scored.score:g}; this Talos version kills it if nothing scores more",
+            reason=f"it scores {scored.score:g}, and this Talos version kills it as a last resort",
             remedy="upgrade to Talos 1.13.4 or later",
         )
     if scored.eligible:
-        size = f"{use / TYPICAL_BYTES:g} GiB"
         return evolve(
-            found,
-            reason=f"scores {scored.score:g} at {size} of use; {_why_unlimited(pod, qos)}",
+            result,
+            reason="the ranking ignores its memory limit" if limit else _why_unlimited(pod, qos),
             remedy=_remedy(pod, config, scored.candidate),
         )
-    if limit:
-        return evolve(found, reason=f"its cgroup has a limit of {limit} bytes")
-    return evolve(found, reason=f"class {oom_class.label} scores {scored.score:g}")
+    if scored.eligibility is Eligibility.LIMITED:
+        return evolve(result, reason=f"it has a memory limit of {format_bytes(limit)}")
+    return evolve(result, reason=f"class {oom_class.label} scores {scored.score:g}")
 
 
 def _without_limit(pod: Pod) -> list[str]:
@@ -126,15 +141,13 @@ def _why_unlimited(pod: Pod, qos: QOSClass) -> str:
     missing = _without_limit(pod)
     if qos is QOSClass.BEST_EFFORT or len(missing) == len(pod.containers):
         return "no container has a memory limit"
-    if missing:
-        return f"its cgroup has no limit, as these have none: {', '.join(missing)}"
-    return "whatever its limit is"
+    return f"no memory limit on {', '.join(missing) or 'the pod'}"
 
 
 def _remedy(pod: Pod, config: OOMConfig, candidate: Candidate) -> str:
     limited = score_candidate(evolve(candidate, memory_max=2 * LARGE_BYTES), config)
     if limited.score is not None and not limited.is_positive:
         missing = ", ".join(_without_limit(pod)) or "the pod"
-        upgrade = ", and Talos 1.13.4 or later" if config.kills_zero_scores else ""
-        return f"a memory limit on {missing}{upgrade}"
-    return "another class or weight in the ranking expression; a limit does not protect it"
+        upgrade = ", and upgrade to Talos 1.13.4 or later" if config.kills_zero_scores else ""
+        return f"set a memory limit on {missing}{upgrade}"
+    return "change the ranking or the pod's QoS class; a limit does not protect it"

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from attrs import frozen
 
 from memqos.errors import InputError
+from memqos.oom.notices import Notice
 
 
 #: cgroup directory (``""`` is the root) to file name to text
@@ -89,6 +90,7 @@ _RUNTIME_SLICES = {
 }
 # kubelet's own cgroup, below any cgroupRoot; the systemd driver repeats the names of parents.
 _PODS = re.compile(r"kubepods|(?:.+-)?kubepods\.slice")
+_POD_CGROUP = re.compile(r"pod([0-9a-f_-]{32,36})(?:\.slice)?$")
 #: How far below the mount kubelet's cgroup and the runtime's units are looked for. In a container,
 #: as kind has its nodes, they are this deep.
 MAX_DEPTH = 4
@@ -117,7 +119,7 @@ def detect_layout(
         InputError: there are several cgroups of pods, and it cannot be told which counts.
     """
     paths = _with_parents(directories)
-    pods = _find_pods(paths, name)
+    pods = _find_kubepods(paths, name)
     tops = {path for path in paths if "/" not in path}
     if name == "auto":
         if pods is not None and pods.endswith(".slice"):
@@ -171,22 +173,30 @@ def _with_parents(directories: Iterable[str]) -> set[str]:
     return found
 
 
+def pod_uid(path: str) -> str | None:
+    """Return the UID in the path of a pod's cgroup, or None for any other cgroup."""
+    match = _POD_CGROUP.search(path)
+    return match[1].replace("_", "-") if match else None
+
+
 def is_kubepods(path: str) -> bool:
     """Tell whether a directory has the name of kubelet's own cgroup, where pods begin."""
     return _PODS.fullmatch(path.rpartition("/")[2]) is not None
 
 
-def _find_pods(paths: Collection[str], name: str) -> str | None:
-    """Return kubelet's cgroup: the one nearest to the root, as others are nested clusters'."""
-    found = [path for path in paths if is_kubepods(path)]
+def _find_kubepods(paths: Collection[str], name: str) -> str | None:
+    """Return the kubepods cgroup closest to the root. Deeper ones belong to nested clusters."""
+    matches = [path for path in paths if is_kubepods(path)]
     if name != "auto":
-        found = [path for path in found if path.endswith(".slice") == (name == "systemd")]
-    nearest = min((path.count("/") for path in found), default=0)
-    found = sorted(path for path in found if path.count("/") == nearest)
-    if len(found) > 1:
-        hint = "say which with --layout" if nearest == 0 else "run memqos in one of the nodes"
-        raise InputError(f"both {found[0]} and {found[1]} exist; {hint}")
-    return found[0] if found else None
+        matches = [path for path in matches if path.endswith(".slice") == (name == "systemd")]
+    depth = min((path.count("/") for path in matches), default=0)
+    matches = sorted(path for path in matches if path.count("/") == depth)
+    if len(matches) > 1:
+        problem = f"both {matches[0]} and {matches[1]} exist"
+        if depth == 0:
+            raise InputError(f"{problem}, so {Notice.AMBIGUOUS_LAYOUT}")
+        raise InputError(f"{problem}; run memqos in one of the nodes")
+    return matches[0] if matches else None
 
 
 def _services(
@@ -325,29 +335,25 @@ def class_sources(layout: Layout, tree: Tree) -> dict[OOMClass, tuple[str, ...]]
 def missing_cgroup_warnings(
     layout: Layout, tree: Tree, keys: Collection[int] | None = None
 ) -> list[str]:
-    """Say what every node has and this one seems not to have.
+    """Warn if the cgroups of pods, the container runtime or system services are missing.
 
     Args:
-        layout: as it was detected.
-        tree: the cgroups.
-        keys: the classes that matter, None for all.
+        layout: The detected layout.
+        tree: The cgroup files.
+        keys: The classes that the trigger reads, or None for all classes.
     """
     sources = class_sources(layout, tree)
-    gaps = []
-    if not (layout.has_pods or any(sources[each] for each in OOMClass if each < 3)):
-        others = sorted(path for path in tree if is_kubepods(path))
-        gaps.append(
-            f"no pods found: {others[0]} is not of the layout {layout.name}"
-            if others
-            else "no pods found: there is no cgroup called kubepods or …kubepods.slice"
-        )
-    for oom_class, who, option in (
-        (OOMClass.PODRUNTIME, "container runtime or kubelet", "--runtime-cgroup"),
-        (OOMClass.SYSTEM, "system services", "--system-cgroup"),
+    warnings = []
+    pod_classes = (OOMClass.BESTEFFORT, OOMClass.BURSTABLE, OOMClass.GUARANTEED)
+    if not layout.has_pods and not any(sources[oom_class] for oom_class in pod_classes):
+        if kubepods := min(filter(is_kubepods, tree), default=None):
+            warnings.append(f"no pods found: {kubepods} does not match the {layout.name} layout")
+        else:
+            warnings.append("no pods found: there is no kubepods or kubepods.slice cgroup")
+    for oom_class, notice in (
+        (OOMClass.PODRUNTIME, Notice.NO_RUNTIME_CGROUP),
+        (OOMClass.SYSTEM, Notice.NO_SYSTEM_CGROUP),
     ):
         if not sources[oom_class] and (keys is None or oom_class in keys):
-            gaps.append(
-                f"no cgroup of the {who} found, so class {oom_class.label} counts as 0: "
-                f"name it with {option}"
-            )
-    return gaps
+            warnings.append(notice.value)
+    return warnings

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from functools import partial
 from itertools import chain, islice, product
 from math import inf
 
@@ -13,10 +14,11 @@ from memqos._util import StrEnum
 from memqos.cel import EvaluationError
 from memqos.oom.candidates import EXAMPLE_UID, LARGE_BYTES, PARENTS, TYPICAL_BYTES
 from memqos.oom.config import OOMConfig
+from memqos.oom.config_loader import RANKING_FIELD, TRIGGER_FIELD
 from memqos.oom.expression import CompiledExpression
 from memqos.oom.layout import OOMClass
 from memqos.oom.variables import NEVER_NS, Variables
-from memqos.oom.victim import Candidate, score_candidate
+from memqos.oom.victim import Candidate, ScoredCandidate, score_candidate
 
 
 _SHORTEST_NS = 100_000_000
@@ -27,6 +29,7 @@ _AVERAGES_NS = 2_000_000_000
 _DECAYED_NS = 10_000_000_000
 _TIME = "time_since_trigger"
 _MOST_BRANCHES = 32
+_MAX_QUOTE_LENGTH = 60
 _LINES = ("some", "full")
 # Talos never stores the previous sample of these.
 _ZERO_ON_TALOS = frozenset({"d_qos_memory_current", "d_qos_memory_peak", "d_qos_memory_max"})
@@ -65,54 +68,91 @@ class LintCode(StrEnum):
     KILLS_AT_RANDOM = "kills-at-random"
 
 
+_FIXES = {
+    LintCode.NO_COOL_DOWN: 'Add && time_since_trigger > duration("5s").',
+    LintCode.SHORT_COOL_DOWN: "Wait at least 2s between triggers, preferably 5s.",
+    LintCode.NO_GROWTH_TERM: "Require a rising d_* variable, or wait 10s between triggers.",
+    LintCode.ROOT_PRESSURE: "Test the qos_* variables of the System and Podruntime classes.",
+    LintCode.TRUE_ON_ZERO: "Reverse the comparison, or require a total above 0.",
+    LintCode.NEVER_FIRES: "Check the thresholds, and write class names without quotes.",
+    LintCode.TRIGGER_CONSTANT: "Test a pressure variable, unless you want to disable the handler.",
+    LintCode.TRIGGER_FAILS: "Guard each division and map lookup with a condition.",
+    LintCode.RANKING_CONSTANT: "Rank pods by class and memory_current.",
+    LintCode.RANKING_FAILS: "Use .orValue(0u) for optional values, and handle all five classes.",
+    LintCode.SCORE_INFINITE: "Make sure that the divisor cannot be 0.",
+    LintCode.KILLS_NOTHING: "Return a positive score for the pods that may be killed.",
+    LintCode.KILLS_LIMITED: "To exempt them, write memory_max.hasValue() ? 0.0 : SCORE.",
+    LintCode.KILLS_SYSTEM: "Return 0.0 for the Podruntime and System classes.",
+    LintCode.PEAK_ONLY: "Use memory_peak.or(memory_current).",
+    LintCode.INTERVAL_EXTREME: "Set sampleInterval to 500ms.",
+    LintCode.PATCH_RESETS: "Repeat the expression in the patch.",
+    LintCode.DERIVATIVE_ALWAYS_ZERO: "Use a pressure derivative such as d_qos_memory_full_total.",
+    LintCode.PATH_HAS_NO_NAMES: "Test class or memory_max instead.",
+    LintCode.KILLS_AT_RANDOM: 'To disable the handler, also set triggerExpression to "false".',
+}
+
+
 @frozen
 class LintWarning:
-    """One warning; `field` is the field of the document it is about."""
+    """A risk in a valid OOMConfig.
+
+    Attributes:
+        code: The kind of risk.
+        field: The OOMConfig field that causes it.
+        message: A description of the problem.
+        fix: How to remove the risk.
+    """
 
     code: LintCode
     field: str
     message: str
+    fix: str
+
+
+def _warning(field: str, code: LintCode, message: str) -> LintWarning:
+    return LintWarning(code, field, message, _FIXES[code])
+
+
+_trigger_warning = partial(_warning, TRIGGER_FIELD)
+_ranking_warning = partial(_warning, RANKING_FIELD)
 
 
 def lint_config(config: OOMConfig) -> Iterator[LintWarning]:
-    """Yield what is unwise in a valid configuration."""
+    """Yield a warning for each risk in a configuration returned by `parse_config`."""
     for field in config.reset_fields:
-        yield LintWarning(
-            LintCode.PATCH_RESETS,
+        yield _warning(
             field,
+            LintCode.PATCH_RESETS,
             f"a patch omits {field}, so Talos resets it to the default, which can turn a "
-            "disabled handler back on; repeat the expression in the patch",
+            "disabled handler back on",
         )
     yield from lint_variables(config)
     for warning in chain(_lint_trigger(config), _lint_ranking(config)):
-        is_default = warning.field in config.default_fields
-        origin = (
-            "in this Talos version's default, not in your configuration: " if is_default else ""
-        )
-        yield evolve(warning, message=origin + warning.message)
+        if warning.field in config.default_fields:
+            yield evolve(
+                warning,
+                message=f"in this Talos version's default expression, {warning.message}",
+                fix="Upgrade Talos, or set both expressions to override the default.",
+            )
+        else:
+            yield warning
     if not _SHORTEST_NS <= config.interval_ns <= _LONGEST_NS:
-        yield LintWarning(
-            LintCode.INTERVAL_EXTREME,
-            "sampleInterval",
-            f"{config.interval_ns / 1e9:g} s is outside of 100 ms to 10 s",
-        )
+        message = f"{config.interval_ns / 1e9:g}s is outside the useful range of 100ms to 10s"
+        yield _warning("sampleInterval", LintCode.INTERVAL_EXTREME, message)
 
 
 def lint_variables(config: OOMConfig) -> Iterator[LintWarning]:
-    """Warn about variables that do not hold on Talos what the expressions expect."""
+    """Warn about derivatives that are always 0 on Talos, and about pod names in ``path``."""
     for name in sorted(config.trigger.names & _ZERO_ON_TALOS):
-        yield LintWarning(
+        yield _trigger_warning(
             LintCode.DERIVATIVE_ALWAYS_ZERO,
-            "triggerExpression",
-            f"{name} is always 0 on Talos; only memqos computes the documented value. "
-            "Use a pressure derivative such as d_qos_memory_full_total",
+            f"{name} is always 0 on Talos; only memqos computes the documented value",
         )
     for literal in filter(_looks_like_name, config.ranking.path_literals):
-        yield LintWarning(
+        yield _ranking_warning(
             LintCode.PATH_HAS_NO_NAMES,
-            "cgroupRankingExpression",
             f"{literal!r} cannot identify a pod: its cgroup path contains the pod UID, not the "
-            "name or namespace. Test class or memory_max instead",
+            "name or namespace",
         )
 
 
@@ -125,38 +165,38 @@ def _looks_like_name(literal: str) -> bool:
 
 
 def _lint_trigger(config: OOMConfig) -> Iterator[LintWarning]:
-    trigger, field = config.trigger, "triggerExpression"
+    trigger = config.trigger
     if trigger.constant is not None:
         effect = "fires at every sample" if trigger.constant else "never fires"
-        yield LintWarning(LintCode.TRIGGER_CONSTANT, field, f"the trigger {effect}")
+        yield _trigger_warning(LintCode.TRIGGER_CONSTANT, f"the trigger {effect}")
         return
     yield from _lint_extremes(config)
-    ways = [way for way in _branches(trigger) if _can_hold(way)]
-    for number, way in enumerate(ways, start=1):
-        text = " ".join(way[0].text.split())
-        where = f"branch {number}, {text[:60]}{'…' * (len(text) > 60)}: " if ways[1:] else ""
-        for warning in _lint_branch(way):
-            yield evolve(warning, message=f"{where}{warning.message}")
+    branches = list(filter(_can_hold, _branches(trigger)))
+    for number, branch in enumerate(branches, start=1):
+        text = " ".join(branch[0].text.split())
+        if len(text) > _MAX_QUOTE_LENGTH:
+            text = f"{text[:_MAX_QUOTE_LENGTH]}..."
+        prefix = f"branch {number} ({text}): " if len(branches) > 1 else ""
+        for warning in _lint_branch(branch):
+            yield evolve(warning, message=prefix + warning.message)
 
 
 def _lint_extremes(config: OOMConfig) -> Iterator[LintWarning]:
-    """Look at what it does on a calm node, and where everything waits."""
-    trigger, field = config.trigger, "triggerExpression"
-    where = "on a calm node"
+    """Evaluate the trigger for an idle node and for a completely stalled node."""
+    trigger = config.trigger
+    scenario = "an idle node"
     try:
         if trigger.evaluate(Variables(swap=config.swap)):
-            yield LintWarning(
-                LintCode.TRUE_ON_ZERO,
-                field,
-                "the trigger fires on a node without any pressure, and on one without PSI"
-                + (", or without swap" if {"swap_total", "swap_free"} & trigger.names else ""),
-            )
-        where = "where everything waits for memory all the time"
+            message = "the trigger fires on a node without any pressure"
+            if {"swap_total", "swap_free"} & trigger.names:
+                message += " or without swap"
+            yield _trigger_warning(LintCode.TRUE_ON_ZERO, message)
+        scenario = "a completely stalled node"
         if not trigger.evaluate(_standstill(config)):
-            message = f"the trigger does not fire even {where}"
-            yield LintWarning(LintCode.NEVER_FIRES, field, message)
+            message = f"the trigger does not fire even on {scenario}"
+            yield _trigger_warning(LintCode.NEVER_FIRES, message)
     except EvaluationError as error:
-        yield LintWarning(LintCode.TRIGGER_FAILS, field, f"fails {where}: {error}")
+        yield _trigger_warning(LintCode.TRIGGER_FAILS, f"the trigger fails on {scenario}: {error}")
 
 
 def _standstill(config: OOMConfig) -> Variables:
@@ -203,38 +243,29 @@ def _can_hold(way: Sequence[CompiledExpression]) -> bool:
     return all(clause.constant is not False for clause in way)
 
 
-def _lint_branch(way: Sequence[CompiledExpression]) -> Iterator[LintWarning]:
-    """Look at one way in which a trigger fires: clauses that all hold."""
-    names = frozenset[str]().union(*(clause.names for clause in way))
-    wait = _cool_down(way)
-    if wait == 0:
-        yield LintWarning(
-            LintCode.NO_COOL_DOWN,
-            "triggerExpression",
-            "nothing keeps it from killing at every sample; add "
-            '&& time_since_trigger > duration("5s") (siderolabs/talos#13622)',
-        )
-    elif wait is not None and wait < _AVERAGES_NS:
-        yield LintWarning(
+def _lint_branch(branch: Sequence[CompiledExpression]) -> Iterator[LintWarning]:
+    """Check the cool-down and the pressure variables of one branch."""
+    names = {name for clause in branch for name in clause.names}
+    cool_down_ns = _cool_down(branch)
+    if cool_down_ns == 0:
+        yield _trigger_warning(LintCode.NO_COOL_DOWN, "the handler can kill a pod at every sample")
+    elif cool_down_ns is not None and cool_down_ns < _AVERAGES_NS:
+        yield _trigger_warning(
             LintCode.SHORT_COOL_DOWN,
-            "triggerExpression",
-            f"after {wait / 1e9:g} s it can kill again, but the kernel works out its averages "
-            "every 2 s: the second kill is for the pressure before the first",
+            f"the handler can kill again after {cool_down_ns / 1e9:g}s, before the kernel has "
+            "updated its pressure averages",
         )
-    if not any(name.startswith("d_") for name in names) and (wait or 0) < _DECAYED_NS:
-        yield LintWarning(
-            LintCode.NO_GROWTH_TERM,
-            "triggerExpression",
-            "without a d_… term it keeps killing while an average decays (siderolabs/talos#12077)",
+    has_derivative = any(name.startswith("d_") for name in names)
+    if not has_derivative and (cool_down_ns or 0) < _DECAYED_NS:
+        yield _trigger_warning(
+            LintCode.NO_GROWTH_TERM, "the handler keeps killing while the pressure average decays"
         )
     pressure = {name for name in names if "_some_" in name or "_full_" in name}
     if pressure and not any("qos_" in name for name in pressure):
-        yield LintWarning(
+        yield _trigger_warning(
             LintCode.ROOT_PRESSURE,
-            "triggerExpression",
-            "the pressure of the whole node includes that of pods at their own limit, and other "
-            "pods would be killed for them; test qos_… of System and Podruntime "
-            "(siderolabs/talos#13746)",
+            "node-wide pressure includes pods that stall at their own limit, so unrelated pods "
+            "can be killed",
         )
 
 
@@ -271,76 +302,56 @@ def _candidates() -> Iterator[Candidate]:
             yield Candidate(f"{parent}/pod{EXAMPLE_UID}", oom_class, current, peak, limit, current)
 
 
-_KILLS_AT_RANDOM = LintWarning(
+_KILLS_AT_RANDOM = _ranking_warning(
     LintCode.KILLS_AT_RANDOM,
-    "cgroupRankingExpression",
-    "no cgroup scores above 0, and this Talos version then kills one anyway, possibly kubelet or "
-    'etcd; to disable the handler, also set triggerExpression to "false"',
+    "no cgroup scores above 0, so this Talos version kills a random one, possibly kubelet or etcd",
 )
 
 
 def _lint_ranking(config: OOMConfig) -> Iterator[LintWarning]:
-    ranking, field = config.ranking, "cgroupRankingExpression"
+    ranking = config.ranking
     always_kills = config.kills_zero_scores and config.trigger.constant is not False
     if ranking.constant is not None:
-        if always_kills and ranking.constant <= 0:
+        message = f"every cgroup scores {ranking.constant!r}"
+        if ranking.constant <= 0 and always_kills:
             yield _KILLS_AT_RANDOM
-        yield LintWarning(
-            LintCode.RANKING_CONSTANT,
-            field,
-            f"every cgroup scores {ranking.constant!r}"
-            + ("" if ranking.constant > 0 or always_kills else ", so nothing is ever killed"),
-        )
+        elif ranking.constant <= 0:
+            message += ", so nothing is ever killed"
+        yield _ranking_warning(LintCode.RANKING_CONSTANT, message)
         return
 
     scores = []
     for candidate in _candidates():
-        scores.append(score_candidate(candidate, config))
-        if scores[-1].error is not None:  # the next one may take as long
-            message = f"fails for class {candidate.oom_class.label}: {scores[-1].error}"
-            yield LintWarning(LintCode.RANKING_FAILS, field, message)
-            break
-    infinite = [item.candidate for item in scores if item.score == inf]
-    if infinite:
-        how = (
-            "at its peak"
-            if infinite[0].memory_current == infinite[0].memory_peak
-            else "of some sizes"
-        )
-        yield LintWarning(
-            LintCode.SCORE_INFINITE,
-            field,
-            f"a cgroup {how} scores infinitely high, and dies before any larger one",
-        )
-    eligible = [item.candidate for item in scores if item.is_positive]
-    if not eligible and scores[-1].error is None:
+        scored = score_candidate(candidate, config)
+        scores.append(scored)
+        if scored.error is not None:
+            message = f"the ranking fails for class {candidate.oom_class.label}: {scored.error}"
+            yield _ranking_warning(LintCode.RANKING_FAILS, message)
+            break  # Each failure can use up the whole evaluation budget.
+    if not any(scored.is_positive or scored.error for scored in scores):
         message = "no cgroup scores above 0, so nothing is ever killed"
         if "path" in ranking.names:
-            message = f"paths such as {scores[0].path} score 0, so perhaps nothing is ever killed"
-        yield (
-            _KILLS_AT_RANDOM
-            if always_kills
-            else LintWarning(LintCode.KILLS_NOTHING, field, message)
-        )
-    if any(
-        each.memory_max is not None and each.oom_class < OOMClass.PODRUNTIME for each in eligible
-    ):
-        yield LintWarning(
-            LintCode.KILLS_LIMITED,
-            field,
-            "pods with a memory limit can be killed, too; Talos' default spares them with "
-            "memory_max.hasValue() ? 0.0 : …",
-        )
-    for oom_class in sorted({each.oom_class for each in eligible}):
-        if oom_class >= OOMClass.PODRUNTIME:
-            message = (
-                f"class {oom_class.label} scores above 0: the node's own services can be killed"
-            )
-            yield LintWarning(LintCode.KILLS_SYSTEM, field, message)
+            message = "typical cgroup paths score 0, so the handler may never kill anything"
+        if always_kills:
+            yield _KILLS_AT_RANDOM
+        else:
+            yield _ranking_warning(LintCode.KILLS_NOTHING, message)
+    yield from _lint_scores(scores)
     if "memory_peak" in ranking.names and "memory_current" not in ranking.names:
-        yield LintWarning(
-            LintCode.PEAK_ONLY,
-            field,
-            "Linux before 5.19 has no memory.peak, so no pod would be chosen there; write "
-            "memory_peak.or(memory_current)",
-        )
+        message = "the ranking depends on memory.peak, which requires Linux 5.19 or later"
+        yield _ranking_warning(LintCode.PEAK_ONLY, message)
+
+
+def _lint_scores(scores: Sequence[ScoredCandidate]) -> Iterator[LintWarning]:
+    """Warn about infinite scores, and about positive scores for limited pods and services."""
+    if any(scored.score == inf for scored in scores):
+        message = "a cgroup can get an infinite score and be killed before larger ones"
+        yield _ranking_warning(LintCode.SCORE_INFINITE, message)
+    eligible = [scored.candidate for scored in scores if scored.is_positive]
+    pods = [candidate for candidate in eligible if candidate.oom_class < OOMClass.PODRUNTIME]
+    if any(pod.memory_max is not None for pod in pods):
+        yield _ranking_warning(LintCode.KILLS_LIMITED, "pods with a memory limit can be killed")
+    for oom_class in (OOMClass.PODRUNTIME, OOMClass.SYSTEM):
+        if any(candidate.oom_class is oom_class for candidate in eligible):
+            message = f"class {oom_class.label} scores above 0, so node services can be killed"
+            yield _ranking_warning(LintCode.KILLS_SYSTEM, message)

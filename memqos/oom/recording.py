@@ -33,6 +33,7 @@ from memqos.oom.layout import (
     detect_layout,
     missing_cgroup_warnings,
 )
+from memqos.oom.notices import Notice
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection
 
 
@@ -146,7 +147,7 @@ def parse_sample(document: object) -> Sample:
     body = fields.mapping(document, "$")
     seconds = _seconds(body, "t")
     if body.get("tree") is None:
-        raise InputError("expected the cgroups' files", path="$.tree")
+        raise InputError("missing; expected a map of cgroup paths to files", path="$.tree")
     acted, last_trigger = (
         None if body.get(name) is None else _seconds(body, name)
         for name in ("acted", "last_trigger")
@@ -182,7 +183,7 @@ def _seconds(body: Mapping[str, object], name: str) -> float:
     path = f"$.{name}"
     seconds = fields.number(body.get(name), path)
     if abs(seconds) > _MAX_SECONDS:
-        raise InputError(f"{seconds:g} seconds are beyond ±{_MAX_SECONDS:g}", path=path)
+        raise InputError(f"{seconds:g} seconds is outside the range ±{_MAX_SECONDS:g}", path=path)
     return seconds
 
 
@@ -191,7 +192,7 @@ def _time(body: Mapping[str, object]) -> float | None:
         return None
     time = fields.number(body["time"], "$.time")
     if not 0 <= time <= _MAX_TIME:
-        raise InputError(f"{time:g} is not a time in seconds since 1970", path="$.time")
+        raise InputError(f"{time:g} is not a valid Unix time in seconds", path="$.time")
     return time
 
 
@@ -234,8 +235,7 @@ def replay(
         elif last is not None and now < last:
             if went_back:
                 raise InputError(
-                    f"time goes back from sample to sample, at last to {sample.seconds:g} s: "
-                    "sort them, the oldest first"
+                    f"samples are out of order at {sample.seconds:g}s; sort them oldest first"
                 )
             cycle = initial_cycle()
         went_back = last is not None and now < last
@@ -317,8 +317,8 @@ def _without(tree: Tree, killed: set[str]) -> dict[str, Mapping[str, str]]:
 
 #: Without any pressure file; the kernel's config or command line has PSI off.
 NO_PRESSURE = (
-    "no cgroup has a memory.pressure, so no stall can be seen and the trigger cannot fire: PSI is "
-    "off; boot the kernel with psi=1"
+    "the trigger cannot fire because PSI is off (no cgroup has a memory.pressure file); "
+    "boot the kernel with psi=1"
 )
 # Of MemTotal, in MemAvailable: a node that thrashes, and one that has room again.
 _STARVED_SHARE = 0.02
@@ -349,10 +349,11 @@ class ReplaySummary:
     sources: Mapping[OOMClass, tuple[str, ...]]
 
 
+# Why a trigger stays quiet on a starved node, by whether MGLRU is enabled (None if unknown).
 _SILENT = {
-    True: "MGLRU is on, under which only refaults of active pages count as stall",
-    False: "no service waited long enough; --metrics tells how long",
-    None: "where MGLRU is on, only refaults of active pages count as stall",
+    True: "MGLRU is on, so only refaults of active pages count as stalls",
+    False: Notice.PRESSURE_TOO_LOW.value,
+    None: "if MGLRU is on, only refaults of active pages count as stalls",
 }
 
 
@@ -386,7 +387,7 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
         notes.append(NO_PRESSURE)
     elif starved and not fires and not step.gaps:
         notes.append(
-            f"next to no memory is available in {counted(starved, 'sample')}, and the trigger "
+            f"almost no memory is available in {counted(starved, 'sample')}, but the trigger "
             "never fires: " + _SILENT[step.has_mglru]
         )
     return ReplaySummary(
@@ -407,9 +408,9 @@ def _other_interval(step: Step, gaps: Sequence[float]) -> Iterator[str]:
     usual, configured = sorted(gaps)[len(gaps) // 2], step.interval_ns / 1e9
     if usual > 0 and not 2 / 3 < usual / configured < 3 / 2:
         yield (
-            f"samples are {usual:.3g} s apart, and the configured interval is {configured:.3g} s: "
-            f"rates (d_…) come out {usual / configured:.3g} times as high as on a node; replay "
-            "with the interval of the recording, or record with this one"
+            f"samples are {usual:.3g}s apart but the configured interval is {configured:.3g}s, "
+            f"so d_* rates are {usual / configured:.3g} times their real value; "
+            "replay with the interval of the recording"
         )
 
 
@@ -433,11 +434,11 @@ def _repeated_fires(fires: Sequence[Step]) -> Iterator[str]:
         share = _share_available(step)
         free = "" if share is None or share < _PLENTY_SHARE else " although memory is free again"
         yield (
-            f"the fire at {step.seconds:.1f} s follows one at {last.seconds:.1f} s{free}: after a "
-            f"kill, refilling caches can look like a shortage, so {path} may be innocent"
+            f"the trigger fired at {last.seconds:.1f}s and again at {step.seconds:.1f}s{free}; "
+            "refilling caches after a kill also causes pressure, so killing "
+            f"{path.rpartition('/')[2]} may be unnecessary"
         )
     if gone:
         yield (
-            f"from {gone[0]:.1f} s on, {counted(len(gone), 'fire')} chose a pod that the fire "
-            "before would have killed: --follow-kills shows which pod is next"
+            f"starting at {gone[0]:.1f}s, {counted(len(gone), 'trigger')} {Notice.REPEATED_VICTIM}"
         )

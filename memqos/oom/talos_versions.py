@@ -68,16 +68,16 @@ class TalosRules:
         if self.warning:
             yield self.warning
         if not self.has_class_ordering:
-            yield "this release of Talos has no strictCgroupClassOrdering: it ignores the class"
+            yield "this Talos version has no strictCgroupClassOrdering, so only scores count"
         if not self.spares_zero_scores:
             when = " and strictCgroupClassOrdering is false" if self.has_class_ordering else ""
             yield (
-                f"this release of Talos may kill a cgroup with the score 0, if none has more{when}"
+                f"this Talos version may kill a cgroup that scores 0 if none scores higher{when}"
             )
         for oom_class in self.ignored_classes:
             yield (
-                f"this release of Talos ignores {oom_class.label} pods: "
-                "it neither counts nor kills them"
+                f"this Talos version ignores {oom_class.label} pods: "
+                "it neither measures nor kills them"
             )
 
 

@@ -25,14 +25,14 @@ def replay(name: str, *arguments: str | Path) -> Any:
 @pytest.mark.parametrize(
     ("name", "code", "text"),
     [
-        ("config-fetched.yaml", 0, "the trigger never fires"),
-        ("config-fetched-invalid.yaml", 1, "write a number with a point, such as 12.0"),
+        ("config-fetched.yaml", 0, "The trigger never fires"),
+        ("config-fetched-invalid.yaml", 1, "write a number with a decimal point, such as 12.0"),
         ("config-without-kind.yaml", 3, "add kind: OOMConfig"),
         ("config-kind-misspelt.yaml", 3, "found kind 'OomConfig', expected OOMConfig"),
         ("nohang.conf", 3, "expected kind: OOMConfig"),
         ("earlyoom", 3, "expected kind: OOMConfig"),
         ("config-patch-delete.yaml", 0, "removes the OOMConfig: Talos' defaults apply"),
-        ("config-branch-without-cooldown.yaml", 0, "no-cool-down triggerExpression: branch 1"),
+        ("config-branch-without-cooldown.yaml", 0, "[no-cool-down] triggerExpression Branch 1"),
         ("config-score-infinite.yaml", 0, "score-infinite"),
         ("config-short-cooldown.yaml", 0, "short-cool-down"),
         ("config-short-cooldown.yaml", 0, "kills-limited"),
@@ -237,12 +237,12 @@ class TestActions:
         path = tmp_path / "pasted"
         path.write_text(f"{json.dumps(action)}\n")
         answer = memqos("replay-oom", path)
-        assert "action 7 of node a: nobody was eligible (score 0)" in answer.out
-        assert "time_since_trigger = 0.501 s" in answer.out
-        assert "see --config and --talos-version" in answer.err
+        assert "Action 7 on a: no eligible pod (score 0)" in answer.out
+        assert "time_since_trigger = 0.501s" in answer.out
+        assert "pass --config or --talos-version" in answer.err
         answer = memqos("replay-oom", path, "--talos-version", "1.12.1")
-        assert "these rules: fire" in answer.out
-        assert "see --config" not in answer.err
+        assert "Trigger: fire" in answer.out
+        assert "pass --config" not in answer.err
 
     def test_of_memqos(self, tmp_path: Path) -> None:
         """What watch-oom --actions writes."""

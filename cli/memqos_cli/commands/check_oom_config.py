@@ -2,24 +2,30 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import click
-from attrs import asdict, evolve
+from attrs import evolve
 
+from memqos.adapters.fs.files import read_input
 from memqos.oom import (
     ConfigError,
-    OOMConfig,
     UnsupportedExpressionError,
     expression_names,
     lint_config,
 )
-from memqos_cli.exit_codes import NO, NO_ANSWER, YES
-from memqos_cli.options.common import debug_option, output_option, require_one_stdin
-from memqos_cli.options.oom import Policy, config_fields, policy_options
+from memqos.oom.config_loader import field_lines
+from memqos.oom.lint import LintCode
+from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
+from memqos_cli.options.common import (
+    debug_option,
+    fail_on_option,
+    output_option,
+    require_one_stdin,
+)
+from memqos_cli.options.oom import Policy, policy_options
 from memqos_cli.output import document
+from memqos_cli.output.oom.config import config_fields, problems_text, valid_config_text
 from memqos_cli.output.oom.variables import names_text
-from memqos_cli.output.terminal import note, printable, wrap, write
+from memqos_cli.output.terminal import note, write
 
 
 @click.command()
@@ -28,22 +34,23 @@ from memqos_cli.output.terminal import note, printable, wrap, write
     "--list",
     "list_names",
     is_flag=True,
-    help="List what expressions may use, instead of checking a FILE.",
+    help="List the variables, constants and functions available in expressions.",
 )
 @policy_options("patches", "swap", "talos")
+@fail_on_option(LintCode)
 @output_option()
 @debug_option
 def command(
     file: str | None,
     list_names: bool,
     policy: Policy,
+    fail_on: tuple[str, ...],
     output: str,
 ) -> None:
-    """Check an OOMConfig FILE: its fields, and the types of its CEL expressions.
+    """Validate a Talos OOMConfig and warn about risky expressions.
 
-    The document can be a file of its own, or a part of a machine configuration. Prints the errors,
-    or the warnings if it is valid. Exits 1 if Talos rejects it, and 3 if an expression uses CEL
-    that memqos does not support.
+    FILE is an OOMConfig or a Talos machine configuration. Exits 1 if Talos would reject it, and
+    3 if an expression uses CEL that memqos does not support.
 
     \b
     Examples:
@@ -65,36 +72,35 @@ def command(
     if file is None:
         raise click.UsageError("Missing argument 'FILE'.")
     require_one_stdin(file, *policy.patches)
-    result: OOMConfig | ConfigError | UnsupportedExpressionError
+    exit_code = _check(file, policy, fail_on, output)
+    click.get_current_context().exit(exit_code)
+
+
+def _check(file: str, policy: Policy, fail_on: tuple[str, ...], output: str) -> int:
+    """Validate the file, print the result and return the exit code."""
+    source = read_input(file)
+    # With patches, a field's value may come from a different file.
+    lines = {} if policy.patches or file == "-" else field_lines(source)
+    locations = {field: f"{file}:{line}" for field, line in lines.items()}
+    talos = policy.talos_label
     try:
-        result = evolve(policy, config=file).read()
+        config = evolve(policy, config=file).parse(source)
     except (ConfigError, UnsupportedExpressionError) as error:
-        result = error
+        if output == "text":
+            write(problems_text(error, locations, talos=talos))
+        else:
+            write(document.render("OOMConfigCheck", config_fields(error), output))
+        if isinstance(error, ConfigError):
+            return FAIL
+        note(f"{file}: unsupported expression; check it with talosctl validate")
+        return UNKNOWN
+
+    warnings = list(lint_config(config))
+    passed = all({"warning", "info", warning.code}.isdisjoint(fail_on) for warning in warnings)
+    for field in config.default_fields:
+        locations.pop(field, None)
     if output == "text":
-        write(_text(printable(file), result))
+        write(valid_config_text(config, warnings, locations, talos=talos, passed=passed))
     else:
-        write(document.render("OOMConfigCheck", _fields(result), output))
-    if isinstance(result, UnsupportedExpressionError):
-        note(f"{file}: no verdict: an expression is unsupported; check it with talosctl validate")
-        click.get_current_context().exit(NO_ANSWER)
-    click.get_current_context().exit(YES if isinstance(result, OOMConfig) else NO)
-
-
-def _fields(result: OOMConfig | ConfigError | UnsupportedExpressionError) -> dict[str, Any]:
-    warnings = lint_config(result) if isinstance(result, OOMConfig) else ()
-    return {**config_fields(result), "warnings": [asdict(warning) for warning in warnings]}
-
-
-def _text(file: str, result: OOMConfig | ConfigError | UnsupportedExpressionError) -> str:
-    if isinstance(result, OOMConfig):
-        lines = [f"{file}: valid", *(wrap(f"note: {text}") for text in result.notes)]
-        lines += [
-            wrap(f"warning {warning.code} {warning.field}: {warning.message}")
-            for warning in lint_config(result)
-        ]
-    else:
-        lines = []
-        for problem in result.problems:
-            lines.append(f"{file}: {printable(str(problem))}")
-            lines += map(printable, problem.excerpt.splitlines())
-    return "".join(f"{line}\n" for line in lines)
+        write(document.render("OOMConfigCheck", config_fields(config, warnings), output))
+    return OK if passed else FAIL

@@ -9,7 +9,7 @@ from memqos.adapters.manifests import read_manifests
 from memqos.errors import InputError
 from memqos.manifests import ManifestReader
 from memqos.oom import explain_oom
-from memqos_cli.exit_codes import NO, YES
+from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import debug_option, file_option, output_option, require_one_stdin
 from memqos_cli.output.oom.postmortem import render
 from memqos_cli.output.terminal import write
@@ -49,4 +49,4 @@ def command(log: str, filenames: tuple[str, ...], output: str) -> None:
     except InputError as error:
         raise error.locate(source=log) from None
     write(render(report, output))
-    click.get_current_context().exit(YES if report.events else NO)
+    click.get_current_context().exit(OK if report.events else FAIL)

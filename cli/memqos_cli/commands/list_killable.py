@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from fnmatch import fnmatchcase
-
 import click
 
-from memqos._util import counted
 from memqos.adapters.manifests import read_manifests
+from memqos.adapters.source_map import SourceMap
 from memqos.errors import InputError
 from memqos.manifests import ManifestReader
-from memqos.oom import KillablePod, find_killable
-from memqos_cli.exit_codes import NO, YES
+from memqos.oom import find_killable
+from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import (
     debug_option,
     manifests_option,
@@ -20,7 +18,8 @@ from memqos_cli.options.common import (
 )
 from memqos_cli.options.oom import Policy, policy_options
 from memqos_cli.output import document
-from memqos_cli.output.terminal import note, table, write
+from memqos_cli.output.oom.killable import killable_fields, killable_text
+from memqos_cli.output.terminal import note, write
 
 
 @click.command()
@@ -30,10 +29,9 @@ from memqos_cli.output.terminal import note, table, write
     "--protect",
     multiple=True,
     metavar="NAMESPACE/NAME",
-    help="Exit 1 when a matching pod can be killed, or may be; * and ? match other characters; "
-    "repeatable.",
+    help="Exit 1 if a matching pod could be killed. Supports * and ? wildcards; repeatable.",
 )
-@output_option()
+@output_option("wide")
 @debug_option
 def command(
     filenames: tuple[str, ...],
@@ -41,7 +39,9 @@ def command(
     protect: tuple[str, ...],
     output: str,
 ) -> None:
-    """List which pods the OOM handler can kill, in which order, and what would protect them.
+    """List the pods that the Talos OOM handler can kill.
+
+    Shows the kill order, and how to protect each pod. Needs only manifests, not a node.
 
     \b
     Examples:
@@ -52,71 +52,40 @@ def command(
     for pattern in protect:
         if pattern.count("/") != 1:
             raise click.BadParameter(f"{pattern!r} is not of the form NAMESPACE/NAME")
-    checked = policy.require()
-    reader = ManifestReader()
+    config = policy.require()
+    is_text = output in ("text", "wide")
+    reader = ManifestReader(lines=is_text)
     read_manifests(filenames, reader)
-    workloads = [workload.pod for workload in reader.workloads()]
+    workloads = list(reader.workloads())
     if not workloads:
         raise InputError(next(reader.notes()), source=filenames[0])
-    pods = find_killable(checked, workloads)
-    nodes = {pod.path: pod.node for pod in workloads if pod.node}
-    if output == "text":
-        write(_text(pods, nodes))
+    specs = [workload.pod for workload in workloads]
+    pods = find_killable(config, specs)
+    nodes = {spec.path: spec.node for spec in specs if spec.node}
+    violations = [
+        pod for pod in pods if pod.eligible is not False and any(map(pod.matches, protect))
+    ]
+    if is_text:
+        sources = SourceMap(workloads={workload.pod.path: workload for workload in workloads})
+        write(
+            killable_text(
+                pods,
+                nodes,
+                set(violations),
+                sources,
+                talos=policy.talos_label,
+                is_wide=output == "wide",
+            )
+        )
     else:
-        fields = {
-            "pods": [
-                {
-                    "pod": pod.pod,
-                    "node": nodes.get(pod.pod),
-                    "class": pod.oom_class.label,
-                    **document.pick(pod, "memory_max eligible order reason remedy"),
-                }
-                for pod in pods
-            ]
-        }
-        write(document.render("KillablePods", fields, output))
+        write(document.render("KillablePods", killable_fields(pods, nodes), output))
+        for pod in violations:
+            note(f"{pod.pod} matches --protect and could be killed: {pod.reason}")
+    if config.trigger.constant is False:
+        note("the trigger never fires, so no pod can be killed")
     for text in reader.notes(has_totals=False):
         note(text)
     for pattern in protect:
-        if not any(_matches(pod, (pattern,)) for pod in pods):
-            note(f"--protect {pattern} matches no pod")
-    exposed = [pod for pod in pods if pod.eligible is not False and _matches(pod, protect)]
-    for pod in exposed:
-        verdict = "can be killed" if pod.eligible else "might be killed"
-        note(f"{pod.pod} must survive and {verdict}: {pod.reason}; remedy: {pod.remedy}")
-    click.get_current_context().exit(NO if exposed else YES)
-
-
-def _matches(pod: KillablePod, patterns: tuple[str, ...]) -> bool:
-    name = pod.pod.partition("/")[2]
-    return any(fnmatchcase(name, pattern) for pattern in patterns)
-
-
-def _goes(pod: KillablePod) -> str:
-    if pod.eligible is None:
-        return "unknown"
-    return "never" if pod.order is None else str(pod.order)
-
-
-def _text(pods: tuple[KillablePod, ...], nodes: dict[str, str]) -> str:
-    def order(pod: KillablePod) -> tuple[bool, bool, int, str]:
-        return (pod.eligible is False, pod.eligible is None, pod.order or 0, pod.pod)
-
-    rows = [
-        (
-            pod.pod,
-            *([nodes.get(pod.pod, "-")] if nodes else []),
-            pod.oom_class.label,
-            "-" if pod.memory_max is None else str(pod.memory_max),
-            _goes(pod),
-            pod.reason,
-            pod.remedy or "-",
-        )
-        for pod in sorted(pods, key=order)
-    ]
-    columns = ("CLASS", "LIMIT", "GOES", "WHY", "REMEDY")
-    if not nodes:
-        return table(("POD", *columns), rows)
-    killable = sum(pod.eligible is True for pod in pods)
-    total = f"{counted(len(pods), 'pod')} on {counted(len(set(nodes.values())), 'node')}"
-    return table(("POD", "NODE", *columns), rows) + f"\n{killable} of {total} can be killed.\n"
+        if not any(pod.matches(pattern) for pod in pods):
+            note(f"--protect {pattern} matches no pod", always=True)
+    click.get_current_context().exit(FAIL if violations else OK)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -11,9 +11,16 @@ from attrs import evolve
 
 from memqos.adapters.oom.reader import RecordingLimits, read_history
 from memqos.errors import InputError
-from memqos.oom import CycleOutcome, evaluate_action, lint_variables, replay
+from memqos.oom import (
+    ActionRecord,
+    CycleOutcome,
+    OOMConfig,
+    evaluate_action,
+    lint_variables,
+    replay,
+)
 from memqos.versions import DEFAULT_TALOS
-from memqos_cli.exit_codes import YES
+from memqos_cli.exit_codes import OK
 from memqos_cli.options.common import (
     debug_option,
     duration_option,
@@ -32,19 +39,20 @@ from memqos_cli.options.oom import (
 from memqos_cli.output import document
 from memqos_cli.output.oom.replay import (
     action_fields,
-    action_text,
+    actions_text,
+    collect_replay,
     replay_fields,
     replay_text,
-    sum_up,
 )
+from memqos_cli.output.oom.replay_plot import draw
 from memqos_cli.output.plot import PlotFile
-from memqos_cli.output.terminal import note, write
+from memqos_cli.output.terminal import note, progress, write
 
 
 @click.command()
 @click.argument("recording", type=click.Path(readable=False, allow_dash=True))
 @policy_options("config", "talos", "trigger", "ranking", "strict", "swap", "interval_ns")
-@file_option("--diff", "compare", help="A second OOMConfig to replay and compare.")
+@file_option("--diff", help="A second OOMConfig to replay and compare.")
 @duration_option(
     "--time-since-trigger",
     help_text="The value of time_since_trigger at the first sample.  [default: never triggered]",
@@ -53,27 +61,29 @@ from memqos_cli.output.terminal import note, write
 @click.option(
     "--sum-children/--no-sum-children",
     default=None,
-    help="Add up the cgroups below that of a class, or read that cgroup itself.  [default: "
-    "itself, but add up the units of a slice that also holds the container runtime]",
+    help="Sum each class's child cgroups instead of reading the parent.  [default: only for a "
+    "slice that contains the container runtime]",
 )
-@click.option("--follow-kills", is_flag=True, help="Leave each victim out of later samples.")
+@click.option("--follow-kills", is_flag=True, help="Remove each victim from later samples.")
 @timed_guard_options
-@size_option("--max-size", help_text="Read at most this much, after unpacking.", default="512Mi")
+@size_option(
+    "--max-size", help_text="Maximum size of the decompressed recording.", default="512Mi"
+)
 @click.option(
     "--max-samples",
     type=click.IntRange(min=1),
     default=RecordingLimits().samples,
     show_default=True,
-    help="Read at most this many samples.",
+    help="Maximum number of samples in the recording.",
 )
-@click.option("--metrics", is_flag=True, help="Show the trigger's variables at each step.")
+@click.option("--metrics", is_flag=True, help="Include all trigger variables in JSON and YAML.")
 @click.option("--plot", type=PlotFile(), metavar="FILE.svg|.html|.png", help="Draw the timeline.")
-@output_option()
+@output_option("wide")
 @debug_option
 def command(
     recording: str,
     policy: Policy,
-    compare: str | None,
+    diff: str | None,
     time_since_trigger: int | None,
     detect: Callable[..., Any],
     sum_children: bool | None,
@@ -85,12 +95,11 @@ def command(
     plot: str | None,
     output: str,
 ) -> None:
-    """Replay a RECORDING: when the trigger fires, which clauses are true, and which pod is killed.
+    """Test an OOM policy against a recording of memory pressure.
 
-    A recording is JSON Lines, gzipped or not, as "memqos watch-oom --record" writes it. The replay
-    does not need the node, and kills nothing. RECORDING can also be a log of actions, from
-    "watch-oom --actions" or "talosctl get oomactions -o yaml"; the answer then shows which clauses
-    were true.
+    Shows when the trigger would fire and which pod would be killed. RECORDING is a file from
+    "memqos watch-oom --record", optionally gzipped. It can also be an action log from
+    "watch-oom --actions" or "talosctl get oomactions -o yaml", to show why the trigger fired.
 
     \b
     Examples:
@@ -99,16 +108,16 @@ def command(
       memqos replay-oom storm.jsonl.gz --config now.yaml --diff next.yaml
       talosctl get oomactions -o yaml | memqos replay-oom - --config oom.yaml
     """
-    require_one_stdin(recording, policy.config, compare, guarding.preferences)
-    if compare is not None and recording == "-":
-        raise click.UsageError("--diff needs a recording in a file")
+    require_one_stdin(recording, policy.config, diff, guarding.preferences)
+    if diff is not None and recording == "-":
+        raise click.UsageError("--diff cannot read the recording from standard input; pass a file")
     configs = [policy.require()]
-    if compare is not None:
-        other = evolve(policy, config=compare, trigger=None, ranking=None, strict=None)
+    if diff is not None:
+        other = evolve(policy, config=diff, trigger=None, ranking=None, strict=None)
         configs.append(other.require())
     for config in configs:
         for warning in lint_variables(config):
-            note(f"warning: {warning.message}")
+            note(f"warning: {warning.message}. {warning.fix}")
     run = partial(
         replay,
         layout=partial(detect, summed=sum_children),
@@ -121,35 +130,41 @@ def command(
         source = read_history(recording, RecordingLimits(max_size, max_samples), on_truncated=note)
         if isinstance(source, tuple):
             if plot is not None:
-                raise click.UsageError("--plot needs a recording, not a log of actions")
-            judged = [(each, [evaluate_action(of, each) for of in configs]) for each in source]
-            if output == "text":
-                write("".join(action_text(*each) for each in judged))
-            else:
-                fields = {"actions": [action_fields(*each) for each in judged]}
-                write(document.render("OOMActions", fields, output))
-            if policy == Policy() and any(
-                each[0].outcome is not CycleOutcome.FIRE for _, each in judged
-            ):
-                note(
-                    f"the node has other rules than Talos {DEFAULT_TALOS}: "
-                    "see --config and --talos-version"
-                )
+                raise click.UsageError("--plot needs a recording, not an action log")
+            _replay_actions(source, configs, output, uses_defaults=policy == Policy())
             return
-        shown = output != "text" or plot is not None
+        keep_all = output in ("json", "yaml") or plot is not None
         try:
-            replays.append(
-                sum_up(run(config, source), every=shown, metrics=metrics or plot is not None)
-            )
+            steps = progress(run(config, source), "Replaying")
+            replays.append(collect_replay(steps, keep_all=keep_all, metrics=metrics or bool(plot)))
         except InputError as error:
             raise error.locate(source=recording) from None
     if plot is not None:
-        from memqos_cli.output.oom.replay_plot import draw
-
-        draw([each.steps for each in replays], plot)
-    if output == "text":
-        write(replay_text(replays))
+        draw([result.steps for result in replays], plot)
+    if output in ("text", "wide"):
+        write(replay_text(replays, talos=policy.talos_label, is_wide=output == "wide"))
     else:
         fields = replay_fields(replays, metrics=metrics, summed=bool(sum_children))
         write(document.render("OOMReplay", fields, output))
-    click.get_current_context().exit(YES)
+    click.get_current_context().exit(OK)
+
+
+def _replay_actions(
+    actions: Sequence[ActionRecord],
+    configs: Sequence[OOMConfig],
+    output: str,
+    *,
+    uses_defaults: bool,
+) -> None:
+    """Evaluate each configuration's trigger on the logged actions, and print the results."""
+    results = [[evaluate_action(config, action) for config in configs] for action in actions]
+    if output in ("text", "wide"):
+        write(actions_text(actions, results))
+    else:
+        fields = {"actions": list(map(action_fields, actions, results))}
+        write(document.render("OOMActions", fields, output))
+    if uses_defaults and any(cycles[0].outcome is not CycleOutcome.FIRE for cycles in results):
+        note(
+            f"the node does not use the default trigger of Talos {DEFAULT_TALOS}; "
+            "pass --config or --talos-version"
+        )

@@ -9,14 +9,17 @@ from typing import Any
 import click
 
 from memqos.adapters.fs.host import Host
+from memqos.adapters.manifests import read_manifests
 from memqos.adapters.node.cgroups import CGROUP_MOUNT, check_v2
 from memqos.adapters.oom.reader import read_attributes, read_oom_tree
 from memqos.errors import InputError
+from memqos.manifests import ManifestReader
 from memqos.oom import select_victim_in_tree
-from memqos_cli.exit_codes import YES
+from memqos_cli.exit_codes import OK
 from memqos_cli.options.common import (
     cgroup_root_option,
     debug_option,
+    file_option,
     output_option,
     require_one_stdin,
     root_option,
@@ -37,35 +40,48 @@ from memqos_cli.output.terminal import write
 @click.command()
 @root_option
 @cgroup_root_option
+@file_option(
+    *("-f", "--filename", "filenames"),
+    multiple=True,
+    metavar="FILE|DIR|-",
+    help="A PodList, used to show pod names instead of UIDs; repeatable.",
+)
 @layout_options
 @policy_options("config", "talos", "ranking", "strict", "swap")
 @guard_options
 @xattrs_option
-@output_option()
+@output_option("wide")
 @debug_option
 def command(
     host: Host,
     cgroup_root: str | None,
+    filenames: tuple[str, ...],
     detect: Callable[..., Any],
     policy: Policy,
     guarding: GuardOptions,
     xattrs: bool,
     output: str,
 ) -> None:
-    """Show which pod the OOM handler would kill now, and why not the others. Kills nothing.
+    """Show which pod the OOM handler would kill now.
+
+    Ranks the node's cgroups as Talos does when its trigger fires. Does not kill anything.
 
     \b
     Examples:
-      memqos select-victim
+      memqos select-victim -f pods.json
       memqos select-victim --config oom.yaml -o json
       memqos select-victim --preferences pods.txt --xattrs
       talosctl cgroups --preset memory | memqos select-victim --root -
     """
-    require_one_stdin(policy.config, guarding.preferences)
+    require_one_stdin(*filenames, policy.config, guarding.preferences)
     config = policy.require()
     if xattrs and cgroup_root is None and host.is_archive:
-        raise click.UsageError("--xattrs needs a live tree: an archive has no such attributes")
+        raise click.UsageError("--xattrs does not work with a snapshot; run it on the node")
     guards = guarding.read()
+    reader = ManifestReader()
+    if filenames:
+        read_manifests(filenames, reader)
+    pod_names = {pod.uid: f"{pod.namespace}/{pod.name}" for pod in reader.running() if pod.uid}
     if cgroup_root is None:
         host.check()
     check_v2(host, root=cgroup_root)
@@ -81,10 +97,18 @@ def command(
         )
     except InputError as error:
         raise error.locate(source=cgroup_root or host.display(CGROUP_MOUNT)) from None
-    if output == "text":
-        write(selection_text(selection, strict=config.strict))
+    if output in ("text", "wide"):
+        write(
+            selection_text(
+                selection,
+                pod_names,
+                strict=config.strict,
+                talos=policy.talos_label,
+                is_wide=output == "wide",
+            )
+        )
     else:
         preferred = xattrs or guarding.preferences is not None or bool(guards.protected)
         fields = selection_fields(selection, swap=policy.swap, preferred=preferred)
         write(document.render("VictimSelection", {**fields, "strict": config.strict}, output))
-    click.get_current_context().exit(YES)
+    click.get_current_context().exit(OK)

@@ -41,6 +41,7 @@ from memqos_cli.options.oom import (
     xattrs_option,
 )
 from memqos_cli.options.watch import Destinations, Hooks, destination_options, hook_options
+from memqos_cli.output.oom.labels import with_hint
 from memqos_cli.output.oom.watch import WatchOutputs, announce
 from memqos_cli.output.terminal import note
 
@@ -223,7 +224,7 @@ def command(
         raise error.locate(source=mount) from None
     require_cgroups(read_tree(host, OOM_FILES, root=mount, unreadable=lambda *_: None), mount)
     for text in watcher.startup_warnings():
-        note(text)
+        note(with_hint(text))
     outputs = destinations.open(context, clock.now_ns(), kill=kill)
     if protect_self is None:
         protect_self = kill

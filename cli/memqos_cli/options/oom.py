@@ -1,9 +1,9 @@
-"""Options that say which cgroups the OOM commands look at, and which of them are spared."""
+"""Options of the OOM commands: the policy, the cgroup layout and the guards."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any
 
@@ -22,8 +22,9 @@ from memqos.oom import (
     detect_layout,
     parse_config,
 )
+from memqos.oom.layout import Layout
 from memqos.versions import DEFAULT_TALOS, parse_talos_version
-from memqos_cli.exit_codes import NO, NO_ANSWER
+from memqos_cli.exit_codes import FAIL, UNKNOWN
 from memqos_cli.options.common import (
     Command,
     duration_option,
@@ -32,47 +33,49 @@ from memqos_cli.options.common import (
     size_option,
 )
 from memqos_cli.output import document
+from memqos_cli.output.oom.config import config_fields
+from memqos_cli.output.oom.labels import with_hint
 from memqos_cli.output.terminal import note, printable, write
 
 
-# A pod's UID, or enough of its beginning to mean one pod: what names any pod would protect all.
+# A pod UID, or a prefix that is long enough to identify one pod.
 _UID = re.compile(r"[0-9a-f][0-9a-f-]{7,35}")
 
 
 @frozen(kw_only=True)
 class GuardOptions:
-    """What holds candidates back, which Talos lacks.
+    """The options that exclude or reorder candidates.
 
     Attributes:
-        preferences: name of the file, None without one.
-        guards: the rest.
+        preferences: The path of the preferences file, or None.
+        guards: The guards that need no file.
     """
 
     preferences: str | None
     guards: Guards
 
     def read(self) -> Guards:
-        """Read the preferences, too.
+        """Read the preferences file and return the complete guards.
 
         Raises:
-            HostIOError: they cannot be read.
-            InputError: a line is malformed.
+            HostIOError: The file cannot be read.
+            InputError: A line is malformed.
         """
         return evolve(self.guards, preferences=read_preferences(self.preferences))
 
 
-def _guarding(preferences: str | None, **guards: Any) -> GuardOptions:
+def _make_guard_options(preferences: str | None, **guards: Any) -> GuardOptions:
     return GuardOptions(preferences=preferences, guards=Guards(**guards))
 
 
-def _uids(_ctx: Any, _param: Any, values: tuple[str, ...]) -> tuple[str, ...]:
-    found = tuple(value.replace("_", "-") for value in values)  # systemd's spelling
-    for value, uid in zip(values, found):
+def _parse_uids(_ctx: Any, _param: Any, values: tuple[str, ...]) -> tuple[str, ...]:
+    uids = tuple(value.replace("_", "-") for value in values)  # systemd's spelling
+    for value, uid in zip(values, uids):
         if not _UID.fullmatch(uid):
             raise click.BadParameter(
-                f"{value!r} is not a pod's UID, or at least its first 8 characters"
+                f"{value!r} is not a pod UID; pass at least its first 8 characters"
             )
-    return found
+    return uids
 
 
 _GUARDS = {
@@ -89,44 +92,51 @@ _GUARDS = {
         "protected",
         multiple=True,
         metavar="UID",
-        callback=_uids,
+        callback=_parse_uids,
         help="Never kill this pod; repeatable.",
     ),
     "preferences": file_option(
         "--preferences",
-        help="Lines of 'UID prefer|avoid|never': pods to kill first, last or never.",
+        help="Pods to kill first, last or never, as lines of 'UID prefer|avoid|never'.",
     ),
 }
 _AVAILABLE = size_option(
     "--unless-available",
     "available_bytes",
-    help_text="Do not kill while MemAvailable is at least this.",
+    help_text="Do not kill while MemAvailable is at or above this size.",
 )
-#: A command takes `guarding`, a `GuardOptions`.
-guard_options = option_group("guarding", _guarding, _GUARDS)
-#: The same, where it is known how much memory is available.
+#: Passes a `GuardOptions` to the command as `guarding`.
+guard_options = option_group("guarding", _make_guard_options, _GUARDS)
+#: Like `guard_options`, plus --unless-available.
 timed_guard_options = option_group(
-    "guarding", _guarding, {**_GUARDS, "available_bytes": _AVAILABLE}
+    "guarding", _make_guard_options, {**_GUARDS, "available_bytes": _AVAILABLE}
 )
 xattrs_option = click.option(
     "--xattrs",
     is_flag=True,
-    help="Honour the extended attributes of cgroups for systemd-oomd (user.oomd_omit, "
+    help="Honor the cgroup extended attributes of systemd-oomd (user.oomd_omit, "
     "user.oomd_avoid) and oomd (trusted.oomd_prefer, trusted.oomd_avoid).",
 )
 
 
-def _cgroups(_ctx: Any, _param: Any, values: tuple[str, ...]) -> tuple[str, ...]:
-    found = tuple(value.removeprefix("/sys/fs/cgroup").strip("/") for value in values)
-    if "" in found:
-        raise click.BadParameter("the root is the cgroup of everything")
-    return found
+def _parse_cgroup_paths(_ctx: Any, _param: Any, values: tuple[str, ...]) -> tuple[str, ...]:
+    paths = tuple(value.removeprefix("/sys/fs/cgroup").strip("/") for value in values)
+    if "" in paths:
+        raise click.BadParameter("the root cgroup contains all classes; pass a child cgroup")
+    return paths
 
 
-#: A command takes `detect`, which tells from a tree's directories which are whose.
+def _detect_layout(directories: Iterable[str], **options: Any) -> Layout:
+    try:
+        return detect_layout(directories, **options)
+    except InputError as error:
+        raise InputError(with_hint(error.message)) from None
+
+
+#: Passes `detect_layout`, with these options applied, to the command as `detect`.
 layout_options = option_group(
     "detect",
-    partial(partial, detect_layout),
+    lambda **options: partial(_detect_layout, **options),
     {
         "name": click.option(
             "--layout",
@@ -134,24 +144,23 @@ layout_options = option_group(
             type=click.Choice(["auto", *LAYOUTS]),
             default="auto",
             show_default=True,
-            help="How the node names its cgroups.",
+            help="The node's cgroup naming scheme.",
         ),
         "runtime": click.option(
             "--runtime-cgroup",
             "runtime",
             multiple=True,
             metavar="PATH",
-            callback=_cgroups,
-            help="A cgroup of kubelet or the container runtime, instead of those that are "
-            "detected; repeatable.",
+            callback=_parse_cgroup_paths,
+            help="A cgroup of kubelet or the container runtime; repeatable.  [default: detected]",
         ),
         "system": click.option(
             "--system-cgroup",
             "system",
             multiple=True,
             metavar="PATH",
-            callback=_cgroups,
-            help="A cgroup of system services, instead of those that are detected; repeatable.",
+            callback=_parse_cgroup_paths,
+            help="A cgroup of system services; repeatable.  [default: detected]",
         ),
     },
 )
@@ -159,10 +168,10 @@ layout_options = option_group(
 
 @frozen(kw_only=True)
 class Policy:
-    """What was asked for; see `parse_config` for all but the first.
+    """The options that define the OOM configuration.
 
-    Attributes:
-        config: name of the file with the OOMConfig, None for Talos' defaults.
+    `config` is the path of the OOMConfig, or None for the Talos defaults. The other attributes
+    are arguments of `parse_config`.
     """
 
     config: str | None = None
@@ -174,73 +183,57 @@ class Policy:
     interval_ns: int | None = None
     swap: bool = False
 
+    @property
+    def talos_label(self) -> str:
+        """The Talos version for display, marked as assumed if none was specified."""
+        return f"Talos {self.talos}" if self.talos else f"Talos {DEFAULT_TALOS} (assumed)"
+
     def read(self) -> OOMConfig:
-        """Read the configuration.
+        """Read the configuration file and pass it to `parse`."""
+        return self.parse(None if self.config is None else read_input(self.config))
+
+    def parse(self, source: bytes | None) -> OOMConfig:
+        """Parse a configuration, and apply the patches and overrides.
 
         Raises:
-            HostIOError: a file cannot be read.
-            ConfigError: Talos would refuse it.
-            InputError: there is no OOMConfig in it.
+            HostIOError: A patch cannot be read.
+            InputError: The configuration is missing, invalid or unsupported.
         """
-        given = asdict(self)
-        del given["config"]
-        # As talosctl takes them: @FILE, or the patch itself.
-        given["patches"] = [
+        arguments = asdict(self)
+        del arguments["config"]
+        # Like talosctl, accept either @FILE or an inline patch.
+        arguments["patches"] = [
             patch if patch[:1] in "{[" or "\n" in patch else read_input(patch.removeprefix("@"))
             for patch in self.patches
         ]
         try:
-            return parse_config(None if self.config is None else read_input(self.config), **given)
+            return parse_config(source, **arguments)
         except ConfigError:
             raise
         except InputError as error:
             raise error.locate(source=self.config) from None
 
     def require(self) -> OOMConfig:
-        """Read the configuration, and say what was assumed; exit if there is a problem."""
+        """Read the configuration and print its notes. Exit if it is invalid or unsupported."""
         try:
             config = self.read()
         except (ConfigError, UnsupportedExpressionError) as error:
             for problem in error.problems:
-                click.echo(f"memqos: {printable(str(problem))}", err=True)
+                click.echo(f"memqos: {printable(with_hint(str(problem)))}", err=True)
                 if isinstance(error, UnsupportedExpressionError):
-                    click.echo(problem.excerpt, err=True)
+                    click.echo("\n".join(map(printable, problem.excerpt.splitlines())), err=True)
             output = click.get_current_context().params.get("output", "text")
-            if output != "text":
+            if output in ("json", "yaml"):
                 write(document.render("OOMConfigCheck", config_fields(error), output))
             raise click.exceptions.Exit(
-                NO if isinstance(error, ConfigError) else NO_ANSWER
+                FAIL if isinstance(error, ConfigError) else UNKNOWN
             ) from None
         for text in config.notes:
             note(text if self.config is None else f"{self.config}: {text}")
         return config
 
 
-def config_fields(result: OOMConfig | ConfigError | UnsupportedExpressionError) -> dict[str, Any]:
-    """Return the fields of an OOMConfigCheck document, without the lint warnings."""
-    fields: dict[str, Any] = {
-        "valid": None,
-        "errors": [],
-        "unsupported": [],
-        "effective": None,
-        "warnings": [],
-        "notes": [],
-    }
-    if isinstance(result, OOMConfig):
-        effective = {
-            "triggerExpression": result.trigger.text,
-            "cgroupRankingExpression": result.ranking.text,
-            "strictCgroupClassOrdering": result.strict,
-            "sampleIntervalNanoseconds": result.interval_ns,
-        }
-        return {**fields, "valid": True, "effective": effective, "notes": result.notes}
-    problems = [document.pick(problem, "field message line column") for problem in result.problems]
-    if isinstance(result, ConfigError):
-        return {**fields, "valid": False, "errors": problems}
-    return {**fields, "unsupported": problems}
-
-
-def _talos(_ctx: Any, _param: Any, value: str | None) -> str | None:
+def _validate_talos_version(_ctx: Any, _param: Any, value: str | None) -> str | None:
     if value is not None:
         try:
             parse_talos_version(value)
@@ -252,7 +245,7 @@ def _talos(_ctx: Any, _param: Any, value: str | None) -> str | None:
 _OPTIONS: dict[str, Callable[[Any], Any]] = {
     "config": file_option(
         "--config",
-        help="OOMConfig, alone, in a machine configuration or as talosctl prints it.  "
+        help="An OOMConfig, a Talos machine configuration, or talosctl output.  "
         "[default: Talos' defaults]",
     ),
     "patches": file_option(
@@ -266,38 +259,32 @@ _OPTIONS: dict[str, Callable[[Any], Any]] = {
         "--talos-version",
         "talos",
         metavar="1.NN",
-        callback=_talos,
+        callback=_validate_talos_version,
         help=f"The Talos version to follow, 1.12 or later.  [default: {DEFAULT_TALOS}]",
     ),
-    "trigger": click.option(
-        "--trigger", metavar="EXPR", help="Use this instead of triggerExpression."
-    ),
-    "ranking": click.option(
-        "--ranking", metavar="EXPR", help="Use this instead of cgroupRankingExpression."
-    ),
+    "trigger": click.option("--trigger", metavar="EXPR", help="Override triggerExpression."),
+    "ranking": click.option("--ranking", metavar="EXPR", help="Override cgroupRankingExpression."),
     "strict": click.option(
         "--strict-class-order/--no-strict-class-order",
         "strict",
         default=None,
-        help="Use this instead of strictCgroupClassOrdering.",
+        help="Override strictCgroupClassOrdering.",
     ),
     "interval_ns": duration_option(
         "--interval",
         "interval_ns",
-        help_text="Use this instead of sampleInterval; derivatives are divided by it.",
+        help_text="Override sampleInterval, which is also used to compute derivatives.",
     ),
     "swap": click.option(
         "--swap-variables",
         "swap",
         is_flag=True,
-        help="Add variables that Talos lacks: qos_memory_swap_current, "
-        "d_qos_memory_swap_current, swap_total and swap_free in the trigger, "
-        "memory_swap_current in the ranking. A node without swap has a swap_free of 0: "
-        "test swap_total > 0u, too.",
+        help="Allow swap variables in expressions. Talos does not support them. "
+        "See 'memqos check-oom-config --list --swap-variables'.",
     ),
 }
 
 
 def policy_options(*names: str) -> Callable[[Command], Command]:
-    """Add the options with these names, which are fields of `Policy`; a command takes `policy`."""
+    """Add the options for the named `Policy` fields, and pass them to the command as `policy`."""
     return option_group("policy", Policy, {name: _OPTIONS[name] for name in names})

@@ -8,6 +8,8 @@ from attrs import evolve
 
 from memqos.errors import MissingDependencyError
 from memqos.manifests.pod import ContainerRole, Pod, QOSClass, qos_class
+from memqos.oom.config import parse_config
+from memqos.oom.killable import find_killable
 from memqos.oom.postmortem.events import Eviction, Killer, KillOutcome
 from memqos.oom.postmortem.incident import Diagnosis, DiagnosisCode, Incident
 from memqos.oom.postmortem.remedies import fix, kubectl_pod, run
@@ -118,7 +120,7 @@ def _talos_by_class(incident: Incident, replay: Step, missing: MissingInput) -> 
     if "/besteffort/" in incident.event.cgroup:
         evidence = _BEST_EFFORT
     elif "/burstable/" in incident.event.cgroup:
-        evidence = "The pod is Burstable, and is eligible if any container lacks a memory limit."
+        evidence = "A Burstable pod is eligible if any container has no limit."
     else:
         return _talos_not_eligible("Guaranteed pods or system services", replay)
     return Diagnosis(
@@ -130,10 +132,6 @@ def _talos_by_class(incident: Incident, replay: Step, missing: MissingInput) -> 
 
 
 def _talos_by_manifest(pod: Pod, replay: Step) -> Diagnosis:
-    # Only Talos kills need the expression engine, which is slow to load and optional.
-    from memqos.oom.config import parse_config
-    from memqos.oom.killable import find_killable
-
     (ranking,) = find_killable(parse_config(), [evolve(pod, active=True)])
     if not ranking.eligible:
         return _talos_not_eligible("this pod, which has a memory limit", replay)

@@ -14,7 +14,7 @@ from memqos.memory_manager.remediation.advice import Action
 from memqos.memory_qos.advice import fix
 from memqos.memory_qos.findings import PLAN_CODES, Finding, FindingCode, Severity
 from memqos.oom.action_log import ActionOutcome
-from memqos.oom.config import parse_config
+from memqos.oom.config import ProblemCode, parse_config
 from memqos.oom.handler import CycleOutcome
 from memqos.oom.lint import LintCode, lint_config
 from memqos.oom.postmortem.events import KillCause
@@ -42,7 +42,14 @@ PAGES: dict[str, Iterable[str]] = {
     "oom-config": LintCode,
     "next-steps": Action,
     "reboot-forecast": RebootOutcome,
-    "oom-outcomes": [*CycleOutcome, *ActionOutcome, *Eligibility, *KillCause, *DiagnosisCode],
+    "oom-outcomes": [
+        *ProblemCode,
+        *CycleOutcome,
+        *ActionOutcome,
+        *Eligibility,
+        *KillCause,
+        *DiagnosisCode,
+    ],
 }
 
 

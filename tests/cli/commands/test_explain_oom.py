@@ -97,7 +97,21 @@ def test_400_kills_of_three_workloads_fit_on_one_screen(
         ("api", "90", "300.0", "389.0"),
         ("db", "10", "390.0", "399.0"),
     ]
-    assert len(text.splitlines()) <= 36
+    assert len(text.splitlines()) <= 24
+    assert max(map(len, text.splitlines())) <= 80
+
+
+def test_kills_with_three_different_causes_fit_on_one_screen() -> None:
+    names = ("own-limit", "tmpfs", "hugepages")
+    log = "".join((REAL_LOGS / f"{name}.log").read_text() for name in names)
+    log = re.sub(r"(?m)^\[ *[0-9.]+\] ", "", log)
+    repeated = "".join(log_text(log.splitlines(), f"[{second}.0] ") for second in range(7))
+
+    lines = memqos("explain-oom", "-", stdin=repeated.encode()).out.splitlines()
+
+    assert len(lines) <= 24
+    for code in ("process-memory", "tmpfs", "hugepages"):
+        assert any(line.startswith(f"[{code}] ") for line in lines)
 
 
 def test_wide_output_lists_each_kill() -> None:
@@ -118,7 +132,7 @@ def test_talos_kill_states_how_the_handler_works() -> None:
 def test_log_without_kills_exits_1() -> None:
     result = memqos("explain-oom", "-", stdin=b"[    0.000000] Linux version 6.12\n")
 
-    assert (result.code, result.out) == (1, "Found no OOM kill in the log.\n")
+    assert (result.code, result.out) == (1, "UNKNOWN: Found no OOM kill in the log.\n")
 
 
 def test_kubectl_describe_output_exits_3() -> None:

@@ -21,6 +21,11 @@ DATA = Path(__file__).parents[2] / "data"
 STORM = DATA / "recordings" / "starve-classic.jsonl.gz"
 
 
+def unwrap(text: str) -> str:
+    """Join wrapped lines."""
+    return " ".join(text.split())
+
+
 def config_file(folder: Path, **fields: Any) -> Path:
     """Write an OOMConfig in a machine configuration of several documents."""
     path = folder / "config.yaml"
@@ -78,12 +83,12 @@ class TestCheckOOMConfig:
         path = config_file(tmp_path, triggerExpression="memory_ful_avg10 > 12.0")
         answer = memqos("check-oom-config", path)
         assert answer.code == 1
-        assert answer.out.splitlines()[0].endswith("did you mean memory_full_avg10?")
-        assert answer.out.splitlines()[1:] == [" | memory_ful_avg10 > 12.0", " | ^"]
+        assert "did you mean memory_full_avg10?" in unwrap(answer.out)
+        assert "\n | memory_ful_avg10 > 12.0\n | ^\n" in answer.out
         path = config_file(tmp_path, triggerExpression="memory_full_avg10 > 12")
         answer = memqos("check-oom-config", path)
-        assert "write a number with a point, such as 12.0" in answer.out
-        assert answer.out.endswith(" | memory_full_avg10 > 12\n | ..................^\n")
+        assert "write a number with a decimal point, such as 12.0" in unwrap(answer.out)
+        assert " | memory_full_avg10 > 12\n | ..................^\n" in answer.out
 
     @pytest.mark.parametrize(
         ("expression", "right"),
@@ -104,26 +109,33 @@ class TestCheckOOMConfig:
             ("qos_memory_current[Burstable] > 500M", "500u * MB"),
             ("memory_full_avg10 > 60%", "60.0"),
             ("memory_full_avg10 > 12.5% && true", "12.5"),
-            ("qos_memory_current[Burstable] > double(10 * GiB)", "a number with a u, such as 12u"),
+            (
+                "qos_memory_current[Burstable] > double(10 * GiB)",
+                "a number with the suffix u, such as 12u",
+            ),
             ('qos_memory_full_avg10["System"] > 9.0', "a name without quotation marks"),
             ("has(memory_max)", "NAME.hasValue() for an optional value"),
-            ('"false"', "it without quotation marks of its own"),
+            ('"false"', "the expression without inner quotation marks"),
         ],
     )
     def test_what_other_languages_write(self, expression: str, right: str, tmp_path: Path) -> None:
         """Of an operator, of a duration and of other values; and what copied texts have."""
         answer = memqos("check-oom-config", config_file(tmp_path, triggerExpression=expression))
-        assert f"; write {right}" in answer.out.splitlines()[0]
+        assert f"; write {right}" in unwrap(answer.out)
 
     @pytest.mark.parametrize(
         ("field", "expression", "hint"),
         [
             ("triggerExpression", "False", "did you mean false?"),
-            ("triggerExpression", "class == Burstable", "only cgroupRankingExpression has it"),
-            ("triggerExpression", "swap_free < 9u", "Talos lacks it, --swap-variables adds it"),
-            ("cgroupRankingExpression", "memory_full_avg10", "only triggerExpression has it"),
-            ("cgroupRankingExpression", "0", "write a number with a point"),
-            ("cgroupRankingExpression", "{System: 0, Burstable: 1.0}[class]", "with a point"),
+            ("triggerExpression", "class == Burstable", "only in cgroupRankingExpression"),
+            ("triggerExpression", "swap_free < 9u", "no swap variables; pass --swap-variables"),
+            ("cgroupRankingExpression", "memory_full_avg10", "only in triggerExpression"),
+            ("cgroupRankingExpression", "0", "write a number with a decimal point"),
+            (
+                "cgroupRankingExpression",
+                "{System: 0, Burstable: 1.0}[class]",
+                "with a decimal point",
+            ),
             ("cgroupRankingExpression", "double(memory_peak)", "write NAME.orValue(0u)"),
             ("cgroupRankingExpression", "double(memory_peak.orValue(0))", "NAME.orValue(0u)"),
         ],
@@ -133,7 +145,7 @@ class TestCheckOOMConfig:
     ) -> None:
         """Names that only the other expression has, and values of another type."""
         answer = memqos("check-oom-config", config_file(tmp_path, **{field: expression}))
-        assert hint in answer.out.splitlines()[0]
+        assert hint in unwrap(answer.out)
 
     def test_an_interval_without_a_unit(self, tmp_path: Path) -> None:
         """Quotation marks alone would not make it valid."""
@@ -164,13 +176,28 @@ class TestCheckOOMConfig:
         assert any(field == "triggerExpression" for field, _ in found)
         text = memqos("check-oom-config", path)
         assert text.code == 1
-        assert f"{path}: cgroupRankingExpression:1:1: OOM cgroup scoring" in text.out
+        assert "cgroupRankingExpression:1:1\n  OOM cgroup scoring" in text.out
 
     def test_warnings(self, tmp_path: Path) -> None:
         """Valid and unwise is still 0."""
         answer = memqos("check-oom-config", config_file(tmp_path, triggerExpression="true"))
         assert answer.code == 0
-        assert "warning trigger-constant triggerExpression" in answer.out
+        assert "warning[trigger-constant] triggerExpression" in answer.out
+
+    @pytest.mark.parametrize(
+        ("threshold", "code"),
+        [("error", 0), ("warning", 1), ("trigger-constant", 1), ("peak-only", 0)],
+    )
+    def test_warning_has_a_line_and_fails_at_the_threshold(
+        self, threshold: str, code: int, tmp_path: Path
+    ) -> None:
+        """A threshold is either a severity or a code."""
+        path = tmp_path / "oom.yaml"
+        path.write_text("apiVersion: v1alpha1\nkind: OOMConfig\ntriggerExpression: 'true'\n")
+        answer = memqos("check-oom-config", path, "--fail-on", threshold)
+        assert answer.code == code
+        assert answer.out.startswith("FAIL: " if code else "OK: ")
+        assert f"{path}:3: warning[trigger-constant]" in unwrap(answer.out)
 
     def test_patch_as_talosctl_takes_it(self, tmp_path: Path) -> None:
         """With an @ before the name, or the text in place of a file."""
@@ -250,7 +277,20 @@ class TestSelectVictim:
         """The highest score, whatever its class."""
         answer = memqos("select-victim", "--cgroup-root", tree, "--no-strict-class-order")
         assert answer.code == 0
-        assert answer.out.startswith("victim /sys/fs/cgroup/kubepods/burstable/pod2")
+        assert answer.out.startswith("OK: The victim would be pod2.")
+
+    def test_pod_list_names_the_victim_and_wide_shows_bytes(self, tree: Path) -> None:
+        """Pods are matched to cgroups by UID."""
+        uid = "5f0c9a1e-0000-4000-8000-000000000001"
+        cgroup(tree / f"kubepods/besteffort/pod{uid}", memory_current="1048576")
+        metadata = {"name": "web", "namespace": "shop", "uid": uid}
+        spec = {"containers": [{"name": "web"}]}
+        pod = json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+        arguments = ("select-victim", "--cgroup-root", tree, "-f", "-")
+        text = memqos(*arguments, stdin=pod.encode()).out
+        wide = memqos(*arguments, "-o", "wide", stdin=pod.encode()).out
+        assert "shop/web BestEffort 1Mi 1Mi victim" in unwrap(text)
+        assert f"1048576 victim - /sys/fs/cgroup/kubepods/besteffort/pod{uid}" in unwrap(wide)
 
     def test_nobody(self, tree: Path) -> None:
         """That is an answer too."""
@@ -287,9 +327,7 @@ class TestSelectVictim:
             ("never", "never"),
             ("plain", "another-preference-goes-first"),
         ]
-        assert "preferences decide, then the least important" in " ".join(
-            memqos(*arguments).out.split()
-        )
+        assert "Preferences were applied first" in " ".join(memqos(*arguments).out.split())
 
     def test_xattrs(self, tree: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         """What cgroups say of themselves counts on request, on a live tree."""
@@ -333,14 +371,14 @@ class TestSelectVictim:
     def test_another_layout(self, tree: Path) -> None:
         """Pods that are there are not denied."""
         answer = memqos("select-victim", "--cgroup-root", tree, "--layout", "systemd")
-        assert "kubepods is not of the layout systemd" in answer.out
+        assert "kubepods does not match the systemd layout" in answer.out
 
     def test_no_figures(self, tree: Path) -> None:
         """Without the memory controller nobody scores: that is not "nobody uses any"."""
         for file in tree.glob("**/memory.current"):
             file.unlink()
         answer = memqos("select-victim", "--cgroup-root", tree)
-        assert "who uses how much is unknown" in answer.out
+        assert "memory usage is unknown" in answer.out
 
     @pytest.mark.parametrize("output", ["text", "json", "yaml"])
     def test_names_that_are_no_text(self, tree: Path, output: str) -> None:
@@ -397,8 +435,8 @@ class TestListKillable:
     def test_text(self, manifests: Path) -> None:
         """Who goes first stands first."""
         lines = memqos("list-killable", "-f", manifests).out.splitlines()
-        assert lines[1].startswith("Pod/batch/job")
-        assert " never " in lines[2]
+        assert lines[3].split() == ["batch/job", "BestEffort", "-", "1"]
+        assert lines[4].split() == ["prod/db", "Guaranteed", "1Gi", "never"]
 
     @pytest.mark.parametrize(
         ("pattern", "code"), [("prod/*", 0), ("batch/job", 1), ("*/*", 1), ("batch/jo", 0)]
@@ -407,7 +445,7 @@ class TestListKillable:
         """Those that must survive."""
         answer = memqos("list-killable", "-f", manifests, "--protect", pattern)
         assert answer.code == code
-        assert ("Pod/batch/job must survive" in answer.err) is (code == 1)
+        assert ("error[eligible] batch/job" in unwrap(answer.out)) is (code == 1)
 
     def test_a_trigger_alone(self, manifests: Path, tmp_path: Path) -> None:
         """That an earlier Talos ignores it is said wherever it decides."""
@@ -422,11 +460,11 @@ class TestListKillable:
         arguments = ("list-killable", "-f", manifests, "--config", config, "--protect", "batch/*")
         answer = memqos(*arguments)
         assert answer.code == 1
-        (row,) = (line for line in answer.out.splitlines() if line.startswith("Pod/batch/job"))
-        assert " unknown " in row
+        (row,) = (line for line in answer.out.splitlines() if line.startswith("batch/job"))
+        assert row.endswith(" unknown")
         assert "never" not in row
-        assert "might be killed: the ranking expression fails for it" in answer.err
-        assert "can be killed" not in answer.err
+        assert "might be killed: the ranking expression fails" in answer.out
+        assert "batch/job The pod can be killed" not in unwrap(answer.out)
         pod = memqos(*arguments, "-o", "json").json["pods"][1]
         assert (pod["eligible"], pod["order"]) == (None, None)
 
@@ -492,7 +530,7 @@ class TestReplayOOM:
             "path": f"/sys/fs/cgroup/{largest}",
             "memoryCurrent": limited[largest],
         }
-        assert "largest exempt pod" in memqos("replay-oom", STORM).out
+        assert "Largest exempt candidate" in memqos("replay-oom", STORM).out
 
     def test_guards(self, tmp_path: Path) -> None:
         """As watch-oom has them, and select-victim: the other pod goes."""
@@ -531,7 +569,7 @@ class TestReplayOOM:
         assert answer.json["summary"]["outcomes"]["fire"] == 1
         assert answer.json["compared"]["summary"]["outcomes"] == {"no-fire": 60}
         text = memqos("replay-oom", STORM, "--diff", config)
-        assert "B, the second configuration\n60 samples: 60 no-fire" in text.out
+        assert "60 samples: 60 no-fire" in text.out.partition("Proposed configuration")[2]
         assert memqos("replay-oom", "-", "--diff", config).code == 2
 
     def test_compare_for_a_release(self, tmp_path: Path) -> None:
@@ -558,7 +596,7 @@ class TestReplayOOM:
         assert metrics["qos_memory_full_avg10"]["System"] > 5
         assert metrics["time_since_trigger"] == 2**63 - 1
 
-    @pytest.mark.parametrize("output", ["text", "json", "yaml"])
+    @pytest.mark.parametrize("output", ["wide", "json", "yaml"])
     @pytest.mark.parametrize("character", [0xDCFF, 0xD800, 0x1B])
     def test_names_that_are_no_text(self, tmp_path: Path, character: int, output: str) -> None:
         """JSON can hold halves of characters, and a recording of a live tree does."""
@@ -582,9 +620,9 @@ class TestReplayOOM:
         text = path.read_text(encoding="utf-8")
         svg = text[text.index("<svg") : text.index("</svg>") + 6]
         ET.fromstring(svg)  # noqa: S314  # our own
-        assert "OOM trigger over 29 s: 2 fires in 60 samples" in svg
+        assert "OOM replay over 29 s: 2 triggers in 60 samples" in svg
         assert "kills pod5f0c9a1e-0004" in svg
-        assert "holds" in svg
+        assert "clauses" in svg
         assert memqos("replay-oom", STORM, "--plot", tmp_path / "x.pdf").code == 2
 
     def test_dates(self, tmp_path: Path) -> None:
@@ -597,14 +635,11 @@ class TestReplayOOM:
         )
         options = ("--trigger", "true", "--layout", "talos")
         answer = memqos("replay-oom", path, *options, "--plot", tmp_path / "r.svg")
-        assert (
-            "0.00s  fire: no pod is eligible\n             at 2001-09-09 01:47:00 UTC"
-            in answer.out
-        )
+        assert "2001-09-09 01:47:00 UTC   no eligible pod" in answer.out
         steps = memqos("replay-oom", path, *options, "-o", "json").json["steps"]
         assert [step["time"] for step in steps] == [1e9, 1e9 + 5, 1e9 + 20]
         svg = (tmp_path / "r.svg").read_text("utf-8")
-        assert "OOM trigger over 20 s" in svg
+        assert "OOM replay over 20 s" in svg
         assert "3  at 20.0 s, 01:47:00, no pod is eligible" in svg
         assert "2001-09-09" in svg
 

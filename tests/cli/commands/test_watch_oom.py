@@ -209,7 +209,7 @@ def test_preferred_pod_is_selected_unless_protected(mount_with_uid: Path, tmp_pa
     line = f"would kill /sys/fs/cgroup/kubepods/besteffort/pod{UID} (score 3)"
     assert line in memqos(*arguments).out
     assert f"would kill /sys/fs/cgroup/{VICTIM}" in memqos(*arguments, "--protect-uid", UID).out
-    assert "so that has no effect" in memqos(*arguments, "--protect-uid", "5f0c9a1f").err
+    assert "so the setting has no effect" in memqos(*arguments, "--protect-uid", "5f0c9a1f").err
     preferences.write_text(f"{UID} maybe\n")
     answer = memqos(*arguments)
     assert (answer.code, answer.out) == (3, "")
@@ -591,7 +591,7 @@ def test_action_log_does_not_overwrite_an_unrelated_file(
     arguments = ("--cgroup-root", mount, "--config", config_file(tmp_path), "--actions", path)
     answer = memqos("watch-oom", "--once", *arguments)
     assert (answer.code, answer.out) == (3, "")
-    assert answer.err == f"memqos: {path}: line 1: not an action, as memqos logs them\n"
+    assert answer.err == f"memqos: {path}: line 1: not an action record from a memqos action log\n"
     assert path.read_text() == text
 
 
@@ -811,7 +811,7 @@ def test_reload_rejects_an_empty_file_but_accepts_a_machine_config(
         config.write_text("")
         process.send_signal(signal.SIGHUP)
         line = read_until(process, "keeping the previous configuration", err=True)
-        assert "no OOMConfig in it: found nothing" in line
+        assert "no OOMConfig: found nothing" in line
         config.write_text("{version: v1alpha1, machine: {}}")
         process.send_signal(signal.SIGHUP)
         read_until(process, "reloaded the configuration", err=True)

@@ -150,12 +150,12 @@ def test_a_machine_configuration_without_one() -> None:
         ([{}], "found an empty object"),
         ([{"kind": "Pod"}], "found kind 'Pod'"),
         ([{"machine": {}}], "found an object with machine"),  # a patch, not the whole
-        ([{"kind": "OomConfig"}], "did you mean"),
-        ([MACHINE, {"kind": "OOMconfig"}], "did you mean"),
-        ([MACHINE, {"kind": "OMMConfig"}], "did you mean"),
+        ([{"kind": "OomConfig"}], "check the spelling"),
+        ([MACHINE, {"kind": "OOMconfig"}], "check the spelling"),
+        ([MACHINE, {"kind": "OMMConfig"}], "check the spelling"),
         ([MACHINE, {"triggerExpression": "1+"}], "without a kind"),
         ([{"metadata": {"type": "OOMActions.talos.dev"}, "spec": {}}], "OOMActions"),
-        ([{"nodes": [{"patches": ["@./a/oom.yaml"]}]}], r"the name of the file \./a/oom\.yaml,"),
+        ([{"nodes": [{"patches": ["@./a/oom.yaml"]}]}], r"reference to the file \./a/oom\.yaml,"),
         ([{"kind": "Cluster", "patches": [{"file": "a/oom.yaml"}]}], "file a/oom.yaml"),
     ],
 )
@@ -206,7 +206,7 @@ def test_forms(documents: Any) -> None:
 
 def test_nodes_that_differ() -> None:
     """Which of them is meant cannot be told."""
-    with pytest.raises(InputError, match="differ, so give one node's: a, b"):
+    with pytest.raises(InputError, match="nodes a, b have different OOMConfigs"):
         parse_config([resource("a", MACHINE, OFF), resource("b", MACHINE)])
 
 
@@ -217,7 +217,7 @@ def test_patches_of_several_nodes() -> None:
         for name in ("true", "false")
     )
     assert parse_config([{"nodes": [off, off]}]).trigger.text == "false"
-    with pytest.raises(InputError, match="of its patches differ, so give one") as raised:
+    with pytest.raises(InputError, match="patches contain different OOMConfigs") as raised:
         parse_config([{"nodes": [on, off]}])
     assert not isinstance(raised.value, ConfigError)
 
@@ -277,7 +277,7 @@ def test_variables_that_came_later() -> None:
         "cgroupRankingExpression": "1.0",
     }
     assert parse_config([document(**both)], talos="1.12.2").notes
-    with pytest.raises(ConfigError, match="this release has no qos_memory_full_avg10"):
+    with pytest.raises(ConfigError, match=r"qos_memory_full_avg10 requires Talos 1\.12\.2"):
         parse_config([document(**both)], talos="1.12.1")
 
 
@@ -285,7 +285,7 @@ def test_a_field_that_came_later() -> None:
     """Talos refuses a document with a field that it does not know."""
     text = "{apiVersion: v1alpha1, kind: OOMConfig, strictCgroupClassOrdering: false}"
     assert not parse_config(text, talos="1.13.4").strict
-    with pytest.raises(ConfigError, match=r"unknown field in this release"):
+    with pytest.raises(ConfigError, match=r"unknown field in this Talos version"):
         parse_config(text, talos="1.13.3")
 
 

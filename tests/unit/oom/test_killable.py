@@ -44,7 +44,7 @@ def test_one_init_container_without_a_limit() -> None:
     (found,) = judge(pod("a", container("x", memory="1Gi"), initContainers=[container("setup")]))
     assert (found.memory_max, found.eligible) == (None, True)
     assert "setup" in found.reason
-    assert found.remedy == "a memory limit on setup"
+    assert found.remedy == "set a memory limit on setup"
 
 
 def test_classes_go_in_order() -> None:
@@ -72,6 +72,7 @@ def test_a_ranking_that_asks_for_much() -> None:
     ranking = "memory_current.orValue(0u) > 8u * GiB ? 1.0 : 0.0"
     found = judge(pod("a", container()), pod("b", container(memory="1Gi")), ranking=ranking)
     assert [item.eligible for item in found] == [True, False]
+    assert found[1].reason == "class Burstable scores 0"
 
 
 def test_a_handler_that_is_off() -> None:

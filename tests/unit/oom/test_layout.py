@@ -54,7 +54,7 @@ def test_pods_of_nested_clusters() -> None:
     """Those nearest to the root are the node's; of two at one height it cannot be told."""
     nested = "docker/0123/kubelet/kubepods/pod9"
     assert POD in str(find_candidates({POD: FILES, nested: FILES}, detect_layout([POD, nested])))
-    with pytest.raises(InputError, match="--layout"):
+    with pytest.raises(InputError, match="layout is ambiguous"):
         detect_layout(["kubepods", "kubepods.slice"])
     assert detect_layout(["kubepods", "kubepods.slice"], "systemd").name == "systemd"
     with pytest.raises(InputError, match="in one of the nodes"):

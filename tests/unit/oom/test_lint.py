@@ -75,7 +75,7 @@ def test_the_branch_is_named() -> None:
     """So that it can be found."""
     config = parse_config(trigger=f"{GROWS} && {COOL} || {GROWS}")
     (warning,) = lint_config(config)
-    assert warning.message.startswith(f"branch 2, {GROWS}: nothing keeps it from killing")
+    assert warning.message.startswith(f"branch 2 ({GROWS}): the handler can kill")
 
 
 BEST_EFFORT = "(class == Besteffort ? 1.0 : 0.0)"

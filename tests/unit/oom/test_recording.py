@@ -65,11 +65,11 @@ def test_a_second_fire_is_doubted() -> None:
     """Caches refill after a kill, and can look like a shortage."""
     summary = summarize(run("starve-classic", summed=True))
     assert summary.outcomes["fire"] == 2
-    assert "1 fire chose a pod that the fire before would have killed" in "".join(summary.notes)
+    assert "1 trigger selected a pod that would already have been killed" in "".join(summary.notes)
     followed = summarize(run("starve-classic", summed=True, follow_kills=True))
     first, second = followed.victims
     assert first != second
-    assert f"{second} may be innocent" in "".join(followed.notes)
+    assert f"{Path(second).name} may be unnecessary" in "".join(followed.notes)
     assert summarize(run("starve-classic")).notes == ()
 
 
@@ -146,13 +146,13 @@ def test_another_watcher_began() -> None:
     config = parse_config(trigger='time_since_trigger > duration("5s")')
     steps = list(replay(config, found, layout=lambda _: TALOS))
     assert fires(steps) == [0, 1, 3]
-    assert "follows" not in "".join(summarize(steps).notes)  # nobody was killed
+    assert "again" not in "".join(summarize(steps).notes)  # nobody was killed
 
 
 def test_samples_out_of_order() -> None:
     """One that is written with its newest sample first is refused, and not taken for many."""
     found = [parse_sample({"t": t, "tree": {}}) for t in (3, 2, 1)]
-    with pytest.raises(InputError, match="sort them, the oldest first"):
+    with pytest.raises(InputError, match="sort them oldest first"):
         list(replay(parse_config(), found, layout=lambda _: TALOS))
 
 
@@ -217,7 +217,7 @@ def test_silence_has_one_cause(files: dict[str, str], trigger: str | None, expec
 
 @pytest.mark.parametrize(
     ("enabled", "expected"),
-    [("0x0007\n", "MGLRU is on"), ("0x0000\n", "no service waited"), (None, "where MGLRU is on")],
+    [("0x0007\n", "MGLRU is on"), ("0x0000\n", "stayed below"), (None, "if MGLRU is on")],
 )
 def test_the_kernels_part_in_silence(enabled: str | None, expected: str) -> None:
     """It is blamed where the recording has it."""

@@ -72,7 +72,7 @@ class TestParse:
     )
     def test_malformed(self, line: str) -> None:
         """The line is named: a pod that was to be spared must not be killed for a slip."""
-        expected = r"expected a pod's UID and prefer, avoid, never$"
+        expected = r"expected a pod UID followed by one of: prefer, avoid, never$"
         with pytest.raises(InputError, match=expected) as caught:
             parse_preferences(f"{B} never\n# next\n{line}\n")
         assert caught.value.line == 3
@@ -386,7 +386,7 @@ def test_what_no_class_covers() -> None:
         "docker": {"memory.current": str(7 << 20)},
     }
     (gap,) = select_victim_in_tree(parse_config(), tree).gaps
-    assert gap == "docker holds 7 MiB and belongs to no class: nothing in it is ever killed"
+    assert gap == "cgroup docker uses 7Mi but belongs to no class, so it is never killed"
     tree["docker"] = {"memory.current": str(4 << 20)}
     assert select_victim_in_tree(parse_config(), tree).gaps == ()
 

@@ -6,6 +6,8 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from attrs import evolve
+
 from memqos._util import counted
 from memqos.oom import (
     Consumer,
@@ -29,11 +31,14 @@ from memqos_cli.output.results import (
     skipped_fields,
     skipped_text,
 )
-from memqos_cli.output.terminal import table, wrap
+from memqos_cli.output.screen import paragraph, sections, verdict_line
+from memqos_cli.output.terminal import color, table
 
 
 _HINTS = HINTS | {MissingInput.PODS: "Pass the output of kubectl get pods -A -o json with -f."}
 _DETAILED_GROUPS = 5
+# From this many events in several groups, the default output is condensed to one screen.
+_STORM_EVENTS = 20
 _LISTED_NAMES = 3
 _LISTED_CONSUMERS = 10
 _MIN_SHOWN_SHARE = 0.01
@@ -52,14 +57,16 @@ def render(report: OOMReport, output: str) -> str:
     if output not in ("text", "wide"):
         return document.render("OOMKills", _report_fields(report), output)
     if not report.events:
-        return "Found no OOM kill in the log.\n"
-    sections = [_verdict(report), _group_table(report.groups)]
-    sections += (
-        map(_event_text, report.events) if output == "wide" else _group_texts(report.groups)
-    )
+        return verdict_line(None, "Found no OOM kill in the log.")
+    if output == "wide":
+        details = list(map(_event_text, report.events))
+    elif len(report.groups) > 1 and len(report.events) >= _STORM_EVENTS:
+        details = ["".join(_storm_texts(report.groups))]
+    else:
+        details = list(_group_texts(report.groups))
     notes = _paragraph(f"Note: {' '.join(report.notes)}", 0) if report.notes else ""
-    sections.append(notes + skipped_text(report.skipped, _HINTS))
-    return "\n".join(filter(None, sections))
+    footer = notes + skipped_text(report.skipped, _HINTS)
+    return sections(_verdict(report), _group_table(report.groups), *details, footer)
 
 
 def _verdict(report: OOMReport) -> str:
@@ -71,7 +78,10 @@ def _verdict(report: OOMReport) -> str:
         (len(report.events) - len(killed), "OOM event", " without a victim"),
     )
     parts = [counted(count, noun) + suffix for count, noun, suffix in counts if count]
-    return f"Found {', '.join(parts)}.\n"
+    events = ", ".join(parts)
+    if all(group.example.diagnoses[0].certain for group in report.groups):
+        return verdict_line(True, f"Found the cause of {events}.")
+    return verdict_line(None, f"Found {events}, but the log does not prove every cause.")
 
 
 def _group_table(groups: Sequence[KillGroup]) -> str:
@@ -85,7 +95,12 @@ def _group_table(groups: Sequence[KillGroup]) -> str:
         )
         for group in groups
     ]
-    return table(("WORKLOAD", "COUNT", "CAUSE", "FIRST", "LAST"), rows, figures=(1,))
+    header = ("WORKLOAD", "COUNT", "CAUSE", "FIRST", "LAST")
+    days = {time.rpartition(" ")[0] for row in rows for time in row[3:]}
+    if len(days) == 1 and (day := days.pop()):  # Showing the day once leaves room for the names.
+        header = (*header[:3], f"FIRST ({day})", "LAST")
+        rows = [(*row[:3], row[3].split()[-1], row[4].split()[-1]) for row in rows]
+    return table(header, rows, figures=(1,))
 
 
 def _is_possible(diagnosis: Diagnosis) -> bool:
@@ -99,6 +114,34 @@ def _cause_cell(diagnosis: Diagnosis) -> str:
 def _short_time(when: str) -> str:
     match = _DAY_AND_TIME.search(when)
     return " ".join(match.groups()) if match else when or "-"
+
+
+def _storm_texts(groups: Sequence[KillGroup]) -> Iterator[str]:
+    """Describe each cause once, with the evidence for its most affected workloads."""
+    causes: dict[tuple[DiagnosisCode, Advice], dict[str, list[str]]] = {}
+    for group in groups:
+        example = group.example
+        for diagnosis in example.diagnoses:
+            evidence = causes.setdefault((diagnosis.code, _generic_advice(example, diagnosis)), {})
+            text = diagnosis.evidence + (" (Possible cause.)" if _is_possible(diagnosis) else "")
+            evidence.setdefault(text, []).append(example.workload)
+    for (code, advice), evidence in causes.items():
+        tag = f"[{code}]"
+        for text, workloads in list(evidence.items())[:_LISTED_NAMES]:
+            names = ", ".join(workloads[:_LISTED_NAMES])
+            if len(workloads) > _LISTED_NAMES:
+                names += f" and {len(workloads) - _LISTED_NAMES} more"
+            yield _paragraph(f"{tag} {names}: {text}", 0).replace(tag, color(tag, "red"), 1)
+        yield advice_text(advice if len(causes) == 1 else evolve(advice, steps=()), 2)
+    yield "Use -o wide for each event, its memory breakdown and the full advice.\n"
+
+
+def _generic_advice(item: KillExplanation, diagnosis: Diagnosis) -> Advice:
+    """Remove the container's name from advice, so that several workloads can share it."""
+    text = diagnosis.advice.explanation.replace(
+        f"of container {item.container}", "of the container"
+    )
+    return evolve(diagnosis.advice, explanation=text)
 
 
 def _group_texts(groups: Sequence[KillGroup]) -> Iterator[str]:
@@ -160,7 +203,8 @@ def _event_text(item: KillExplanation) -> str:
 
 def _evidence_text(diagnosis: Diagnosis) -> str:
     label = "Possible cause" if _is_possible(diagnosis) else "Cause"
-    return _paragraph(f"{label} [{diagnosis.code}]: {diagnosis.evidence}")
+    tag = f"[{diagnosis.code}]"
+    return _paragraph(f"{label} {tag}: {diagnosis.evidence}").replace(tag, color(tag, "red"), 1)
 
 
 def _memory_text(item: KillExplanation, *, is_wide: bool) -> str:
@@ -190,7 +234,7 @@ def _consumer_text(consumer: Consumer) -> str:
 
 
 def _paragraph(text: str, indent: int = 2) -> str:
-    return f"{' ' * indent}{wrap(text, indent + 2)}\n"
+    return paragraph(text, indent, hanging=2)
 
 
 def _report_fields(report: OOMReport) -> dict[str, Any]:

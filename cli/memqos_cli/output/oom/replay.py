@@ -1,7 +1,8 @@
-"""What the OOM handler would have done, as text and as plain data."""
+"""Render the result of replay-oom."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -17,30 +18,40 @@ from memqos.oom import (
     Step,
     summarize,
 )
+from memqos.oom.variables import NEVER_NS
 from memqos_cli.output import document
-from memqos_cli.output.terminal import printable, utc, wrap
+from memqos_cli.output.oom.labels import (
+    cgroup_label,
+    class_label,
+    notes_text,
+    score_label,
+    size_label,
+    with_hint,
+)
+from memqos_cli.output.screen import paragraph, sections, verdict_line
+from memqos_cli.output.terminal import table, utc
 
 
 class Replay(NamedTuple):
-    """A replay: the steps that are shown, and all in all."""
+    """The steps to display, and the summary of all steps."""
 
     steps: list[Step]
     summary: ReplaySummary
 
 
-def sum_up(steps: Iterable[Step], *, every: bool, metrics: bool) -> Replay:
-    """Run a replay, and keep of its steps what will be shown: a day's has 170,000.
+def collect_replay(steps: Iterable[Step], *, keep_all: bool, metrics: bool) -> Replay:
+    """Run a replay and keep only the data to display. One day has about 170,000 steps.
 
     Args:
-        steps: of the replay.
-        every: whether those without a fire are shown, too.
-        metrics: whether the trigger's variables are.
+        steps: The steps of the replay.
+        keep_all: Whether to keep the steps in which the trigger did not fire.
+        metrics: Whether to keep the variables that the trigger does not read.
     """
     kept: list[Step] = []
 
     def keep() -> Iterator[Step]:
         for step in steps:
-            if every or step.outcome is not CycleOutcome.NO_FIRE:
+            if keep_all or step.outcome is not CycleOutcome.NO_FIRE:
                 names = step.values if metrics else step.trigger.names.intersection(step.values)
                 kept.append(evolve(step, values={name: step.values[name] for name in names}))
             yield step
@@ -49,30 +60,34 @@ def sum_up(steps: Iterable[Step], *, every: bool, metrics: bool) -> Replay:
 
 
 def replay_fields(replays: Sequence[Replay], *, metrics: bool, summed: bool) -> dict[str, Any]:
-    """Lay out one or two replays as the contract has it."""
+    """Return the fields of an OOMReplay document for one or two replays."""
     summary = replays[0].summary
-    laid_out = [_replay(replay, metrics=metrics) for replay in replays]
+    results = [_result_fields(replay, metrics=metrics) for replay in replays]
     return {
         "layout": summary.layout,
         "sumChildren": summed,
         "sources": _sources(summary),
-        **laid_out[0],
-        **({"compared": laid_out[1]} if laid_out[1:] else {}),
+        **results[0],
+        **({"compared": results[1]} if results[1:] else {}),
     }
 
 
-def _replay(replay: Replay, *, metrics: bool) -> dict[str, Any]:
+def _result_fields(replay: Replay, *, metrics: bool) -> dict[str, Any]:
     summary = asdict(replay.summary)
     del summary["layout"], summary["sources"]
-    return {"steps": [_step(step, metrics=metrics) for step in replay.steps], "summary": summary}
+    summary["notes"] = list(map(with_hint, summary["notes"]))
+    return {
+        "steps": [_step_fields(step, metrics=metrics) for step in replay.steps],
+        "summary": summary,
+    }
 
 
 def _sources(summary: ReplaySummary) -> dict[str, Sequence[str]]:
-    """Return where the figures of each class came from."""
+    """Return the cgroups that were read, by class name."""
     return {oom_class.label: paths for oom_class, paths in summary.sources.items()}
 
 
-def _step(step: Step, *, metrics: bool) -> dict[str, Any]:
+def _step_fields(step: Step, *, metrics: bool) -> dict[str, Any]:
     victim = step.victim
     return {
         "t": step.seconds,
@@ -82,12 +97,12 @@ def _step(step: Step, *, metrics: bool) -> dict[str, Any]:
         "score": None if victim is None else document.number(victim.score),
         "error": step.error,
         "clauses": _clauses(step),
-        **(_circumstances(step) if step.fired else {}),
+        **(_trigger_fields(step) if step.fired else {}),
         **({"metrics": _metrics(step.values)} if metrics else {}),
     }
 
 
-def _circumstances(step: Step) -> dict[str, Any]:
+def _trigger_fields(step: Step) -> dict[str, Any]:
     spared = step.spared
     return {
         "memoryAvailable": step.available_bytes,
@@ -98,8 +113,8 @@ def _circumstances(step: Step) -> dict[str, Any]:
     }
 
 
-def _clauses(of: Step | Cycle) -> list[dict[str, Any]]:
-    return [{"text": clause.text, "value": clause.value} for clause in of.clauses]
+def _clauses(cycle: Step | Cycle) -> list[dict[str, Any]]:
+    return [{"text": clause.text, "value": clause.value} for clause in cycle.clauses]
 
 
 def _metrics(values: Mapping[str, Any]) -> dict[str, Any]:
@@ -111,60 +126,89 @@ def _metrics(values: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def replay_text(replays: Sequence[Replay]) -> str:
-    """Write what fired or failed, and the sum."""
-    parts = []
-    for name, replay in zip("AB", replays):
-        if len(replays) > 1:
-            parts.append(f"{name}, the {'second' if name == 'B' else 'first'} configuration\n")
-        parts += [_line(step) for step in replay.steps if step.outcome is not CycleOutcome.NO_FIRE]
-        summary = replay.summary
-        counts = ", ".join(f"{count} {name}" for name, count in summary.outcomes.items())
-        parts.append(f"{counted(summary.steps, 'sample')}: {counts}\n")
-        parts += [wrap(f"note: {text}") + "\n" for text in summary.notes]
+def replay_text(replays: Sequence[Replay], *, talos: str, is_wide: bool) -> str:
+    """Format one replay, or the current and the proposed configuration's replays."""
+    counts = [counted(len(replay.summary.fires), "time") for replay in replays]
+    verdict = f"The trigger would fire {counts[0]}"
+    titles = [""]
+    if len(replays) > 1:
+        verdict += f" (current) and {counts[1]} (proposed)"
+        titles = ["Current configuration (A):\n", "Proposed configuration (B):\n"]
+    has_errors = any(step.error for replay in replays for step in replay.steps)
+    if has_errors:
+        verdict += ", but some samples were skipped"
     sources = _sources(replays[0].summary)
-    read = [f"{name} {', '.join(sources[name]) or 'none'}" for name in ("System", "Podruntime")]
-    text = f"cgroups read: {'; '.join(read)}"
-    parts.append(wrap(text + (" (/*: the sum of those below)" if "/*" in text else "")) + "\n")
-    return "".join(parts)
+    cgroups = [
+        f"{', '.join(sources[name]) or 'none'} ({name})" for name in ("System", "Podruntime")
+    ]
+    return sections(
+        verdict_line(None if has_errors else True, f"{verdict}."),
+        *(
+            title + _replay_section(replay, is_wide=is_wide)
+            for title, replay in zip(titles, replays)
+        ),
+        paragraph(f"{talos}. Measured: {'; '.join(cgroups)}", hanging=2),
+    )
 
 
-def _line(step: Step) -> str:
-    head = f"{step.seconds:10.2f}s  {step.outcome}"
-    if step.error is not None:
-        return f"{head}: {printable(step.error)}\n"
-    victim = step.selection.victim if step.selection else None
-    whom = "no pod is eligible"
-    if victim is not None:
-        held = "held back from " if step.is_held_back else ""
-        whom = f"{held}{printable(victim.candidate.path)} (score {victim.score:g})"
-    lines = [f"{head}: {whom}\n"]
-    if step.time is not None:
-        lines.append(f"{'':13}at {utc(step.time, '%Y-%m-%d %H:%M:%S')} UTC\n")
-    if step.available_bytes is not None:
-        lines.append(f"{'':13}{_mib(step.available_bytes)} were available\n")
-    if step.spared is not None and step.spared.memory_current:
-        path = printable(step.spared.path)
-        lines.append(
-            f"{'':13}the largest exempt pod has {_mib(step.spared.memory_current)}: {path}\n"
+def _replay_section(replay: Replay, *, is_wide: bool) -> str:
+    fired = [step for step in replay.steps if step.fired]
+    errors = Counter(step.error for step in replay.steps if step.error)
+    notes = [f"skipped {counted(count, 'sample')}: {error}" for error, count in errors.items()]
+    summary = replay.summary
+    outcomes = ", ".join(f"{count} {name}" for name, count in summary.outcomes.items())
+    # By default, show each combination of true clauses only once.
+    first_by_clauses: dict[tuple[str, ...], Step] = {}
+    for step in fired:
+        first_by_clauses.setdefault(step.true_clauses, step)
+    return sections(
+        _trigger_table(fired, is_wide=is_wide) if fired else "",
+        *map(_step_text, fired if is_wide else first_by_clauses.values()),
+        notes_text([*notes, *summary.notes]) + f"{counted(summary.steps, 'sample')}: {outcomes}",
+    )
+
+
+def _trigger_table(steps: Sequence[Step], *, is_wide: bool) -> str:
+    rows = []
+    for step in steps:
+        victim = step.selection.victim if step.selection else None
+        name = "no eligible pod"
+        if victim is not None:
+            name = victim.path if is_wide else cgroup_label(victim.path, {})
+            if step.is_held_back:
+                name += " (not killed)"
+        score = score_label(victim.score if victim else None, exact=is_wide)
+        rows.append((_time(step), name, score, size_label(step.available_bytes, exact=is_wide)))
+    return table(("TIME", "VICTIM", "SCORE", "AVAILABLE"), rows, figures=(2, 3))
+
+
+def _time(step: Step) -> str:
+    if step.time is None:
+        return f"{step.seconds:.2f}s"
+    return utc(step.time, "%Y-%m-%d %H:%M:%S UTC")
+
+
+def _step_text(step: Step) -> str:
+    text = f"Trigger clauses at {_time(step)}:\n{_clause_lines(step)}"
+    exempt = step.spared
+    if exempt is not None and exempt.memory_current:
+        usage = size_label(exempt.memory_current)
+        text += paragraph(
+            f"Largest exempt candidate: {cgroup_label(exempt.path, {})} ({usage})", 2
         )
-    return "".join(lines) + _clause_lines(step)
+    return text
 
 
-def _mib(size: int) -> str:
-    return f"{size / 1024**2:,.0f} MiB"
-
-
-def _clause_lines(of: Step | Cycle) -> str:
+def _clause_lines(cycle: Step | Cycle) -> str:
+    labels = {True: "true ", False: "false", None: "error"}
     return "".join(
-        f"{'':13}{'?' if clause.value is None else str(clause.value).lower():<6} "
-        f"{printable(' '.join(clause.text.split()))}\n"
-        for clause in of.clauses
+        paragraph(f"{labels[clause.value]} {' '.join(clause.text.split())}", 2, hanging=6)
+        for clause in cycle.clauses
     )
 
 
 def action_fields(action: ActionRecord, verdicts: Sequence[Cycle]) -> dict[str, Any]:
-    """Lay out an action of a log with what one or two triggers make of it."""
+    """Convert a logged action, with each configuration's trigger result, to JSON."""
     return {
         "id": str(action.id),
         "node": action.node,
@@ -185,25 +229,37 @@ def action_fields(action: ActionRecord, verdicts: Sequence[Cycle]) -> dict[str, 
     }
 
 
-def action_text(action: ActionRecord, verdicts: Sequence[Cycle]) -> str:
-    """Write an action: what was killed, then the clauses and the values that they read."""
-    whom = action.path or ", ".join(action.processes[:3]) or "nobody"
-    what = "nobody was eligible" if action.outcome == "none" else f"{action.outcome} {whom}"
-    node = "" if action.node is None else f" of node {printable(action.node)}"
-    parts = [f"action {action.id}{node}: {printable(what)} (score {action.score:g})\n"]
-    for name, verdict in zip(("first", "second"), verdicts):
-        which = f"{name} configuration: " if len(verdicts) > 1 else "these rules: "
-        error = "" if verdict.error is None else f", as {printable(verdict.error)}"
-        parts.append(f"  {which}{verdict.outcome}{error}\n{_clause_lines(verdict)}")
-        parts += [
-            f"{'':20}{name} = {_value(name, value)}\n" for name, value in verdict.values.items()
-        ]
-    return "".join(parts)
+def actions_text(actions: Sequence[ActionRecord], results: Sequence[Sequence[Cycle]]) -> str:
+    """Format logged actions with the clauses and variables of each configuration's trigger."""
+    fired = sum(cycles[0].outcome is CycleOutcome.FIRE for cycles in results)
+    has_errors = any(cycle.error for cycles in results for cycle in cycles)
+    verdict = f"The trigger would fire for {fired} of {counted(len(actions), 'logged action')}."
+    return sections(
+        verdict_line(None if has_errors else True, verdict), *map(_action_text, actions, results)
+    )
 
 
-def _value(name: str, value: Any) -> str:
+def _action_text(action: ActionRecord, cycles: Sequence[Cycle]) -> str:
+    victim = ", ".join(action.processes[:3]) or "no process"
+    if action.path:
+        victim = cgroup_label(action.path, {}, full_uid=True)
+    outcome = "no eligible pod" if action.outcome == "none" else f"{action.outcome} {victim}"
+    node = "" if action.node is None else f" on {action.node}"
+    text = paragraph(
+        f"Action {action.id}{node}: {outcome} (score {score_label(action.score)})", hanging=4
+    )
+    titles = ("Current trigger", "Proposed trigger") if len(cycles) > 1 else ("Trigger",)
+    for title, cycle in zip(titles, cycles):
+        error = "" if cycle.error is None else f" ({cycle.error})"
+        text += paragraph(f"{title}: {cycle.outcome}{error}", 2) + _clause_lines(cycle)
+        for name, value in cycle.values.items():
+            text += paragraph(f"{name} = {_format_variable(name, value)}", 4, hanging=2)
+    return text
+
+
+def _format_variable(name: str, value: Any) -> str:
     if name == "time_since_trigger":
-        return "never" if value == 2**63 - 1 else f"{value / 1e9:g} s"
+        return "never" if value == NEVER_NS else f"{value / 1e9:g}s"
     if not isinstance(value, Mapping):
         return f"{value:g}"
-    return ", ".join(f"{OOMClass(key).label} {item:g}" for key, item in value.items())
+    return ", ".join(f"{class_label(OOMClass(key))} {item:g}" for key, item in value.items())

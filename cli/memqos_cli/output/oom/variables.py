@@ -1,31 +1,35 @@
-"""What the expressions of an OOMConfig may use, as tables."""
+"""Render the variables, constants and functions of OOM expressions."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any
 
-from memqos_cli.output.terminal import table, wrap
+from memqos_cli.output.screen import paragraph, sections
+from memqos_cli.output.terminal import table
 
 
 def names_text(names: Mapping[str, Any]) -> str:
-    """Write the names as tables."""
-
-    def variables(title: str, of: str) -> str:
-        rows = [(each["name"], each["type"], each["unit"], each["help"]) for each in names[of]]
-        return table((title, "TYPE", "UNIT", "WHAT IT IS"), rows)
-
-    def numbers(title: str, of: str) -> str:
-        return table((title, "VALUE"), [(name, str(value)) for name, value in names[of].items()])
-
-    functions = [(each["signature"], each["help"]) for each in names["triggerFunctions"]]
-    return "\n".join(
-        (
-            variables("TRIGGER VARIABLE", "triggerVariables"),
-            table(("TRIGGER FUNCTION", "WHAT IT GIVES"), functions),
-            variables("RANKING VARIABLE", "rankingVariables"),
-            numbers("CLASS", "classes"),
-            numbers("UNIT", "units"),
-            wrap("Functions of CEL in both: " + ", ".join(names["functions"])) + "\n",
-        )
+    """Format the result of `expression_names` as tables."""
+    functions = [
+        paragraph(f"Trigger function: {function['signature']}: {function['help']}", hanging=2)
+        for function in names["triggerFunctions"]
+    ]
+    return sections(
+        _variable_table("TRIGGER VARIABLE", names["triggerVariables"]),
+        paragraph("qos_* variables are indexed by class. The others cover the whole node."),
+        _variable_table("RANKING VARIABLE", names["rankingVariables"]),
+        _constant_table("CLASS", names["classes"]),
+        _constant_table("UNIT", names["units"]),
+        *functions,
+        paragraph(f"CEL functions: {', '.join(names['functions'])}", hanging=2),
     )
+
+
+def _variable_table(title: str, variables: list[dict[str, str]]) -> str:
+    rows = [(item["name"], item["type"], item["unit"], item["help"]) for item in variables]
+    return table((title, "TYPE", "UNIT", "DESCRIPTION"), rows)
+
+
+def _constant_table(title: str, constants: Mapping[str, int]) -> str:
+    return table((title, "VALUE"), [(name, str(value)) for name, value in constants.items()])

@@ -1,22 +1,45 @@
-"""Whom the OOM handler would kill, as text and as plain data."""
+"""Render the result of select-victim."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 from memqos._util import counted
 from memqos.oom import Preference, Selection
+from memqos.oom.victim import Eligibility, ScoredCandidate
 from memqos_cli.output import document
-from memqos_cli.output.terminal import table, wrap
+from memqos_cli.output.oom.labels import (
+    cgroup_label,
+    class_label,
+    notes_text,
+    score_label,
+    size_label,
+    with_hint,
+)
+from memqos_cli.output.screen import paragraph, sections, verdict_line
+from memqos_cli.output.terminal import table
+
+
+_STATUS = {
+    Eligibility.ELIGIBLE: "eligible",
+    Eligibility.LIMITED: "has limit",
+    Eligibility.NOT_POSITIVE: "exempt",
+    Eligibility.CLASS_IGNORED: "ignored",
+    Eligibility.ERROR: "error",
+    Eligibility.NEVER: "protected",
+    Eligibility.OTHER_PREFERENCE: "not preferred",
+    Eligibility.OTHER_CLASS: "higher class",
+}
 
 
 def selection_fields(selection: Selection, *, swap: bool, preferred: bool) -> dict[str, Any]:
-    """Lay out a choice as the contract has it.
+    """Return the fields of a VictimSelection document.
 
     Args:
-        selection: the choice.
-        swap: whether the variables of swap were asked for.
-        preferred: whether preferences were.
+        selection: The result of `select_victim`.
+        swap: Whether to include each candidate's swap usage.
+        preferred: Whether to include each candidate's preference.
     """
     victim = selection.victim
     return {
@@ -33,11 +56,11 @@ def selection_fields(selection: Selection, *, swap: bool, preferred: bool) -> di
         ],
         "tied": [item.candidate.path for item in selection.tied],
         "layout": selection.layout,
-        "notes": selection.gaps,
+        "notes": list(map(with_hint, selection.gaps)),
     }
 
 
-def _candidate(item: Any, *, swap: bool, preferred: bool) -> dict[str, Any]:
+def _candidate(item: ScoredCandidate, *, swap: bool, preferred: bool) -> dict[str, Any]:
     candidate = item.candidate
     return {
         "path": candidate.path,
@@ -54,35 +77,50 @@ def _candidate(item: Any, *, swap: bool, preferred: bool) -> dict[str, Any]:
     }
 
 
-def selection_text(selection: Selection, *, strict: bool) -> str:
-    """Say who goes and why, then list the candidates."""
-    victim = selection.victim
-    if victim is None:
-        head = f"no victim: of {counted(len(selection.scored), 'candidate')}, none is eligible"
-    else:
-        rule = "the least important class goes first, then" if strict else "whatever the class,"
-        if any(item.candidate.preference is not Preference.PLAIN for item in selection.scored):
-            rule = f"preferences decide, then {rule}"
-        head = (
-            f"victim {victim.candidate.path}: {rule} the highest score ({victim.score:g}); "
-            f"class {victim.candidate.oom_class.label}"
-        )
-    if selection.tied:
-        others = counted(len(selection.tied), "other")
-        head += f"; Talos would choose at random between it and {others} with the same score"
-    rows = [
-        (
-            item.candidate.path.removeprefix("/sys/fs/cgroup/"),
-            item.candidate.oom_class.label,
-            "-" if item.candidate.memory_current is None else str(item.candidate.memory_current),
-            "-" if item.candidate.memory_max is None else str(item.candidate.memory_max),
-            "-" if item.score is None else f"{item.score:g}",
-            item.error or item.eligibility,
-        )
-        for item in selection.scored
-    ]
-    header = ("CGROUP", "CLASS", "CURRENT", "MAX", "SCORE", "WHY")
-    lines = "".join(
-        f"{wrap(text)}\n" for text in (head, *(f"note: {each}" for each in selection.gaps))
+def selection_text(
+    selection: Selection, pod_names: Mapping[str, str], *, strict: bool, talos: str, is_wide: bool
+) -> str:
+    """Format the victim, the candidates and the reason. `pod_names` is keyed by UID."""
+    errors = dict.fromkeys(item.error for item in selection.scored if item.error)
+    notes = [*(f"the ranking expression failed: {error}" for error in errors), *selection.gaps]
+    eligible = sum(item.eligible for item in selection.scored)
+    summary = f"{talos}, {counted(len(selection.scored), 'candidate')}, {eligible} eligible"
+    verdict = "No victim. No cgroup is eligible."
+    reason = ""
+    if victim := selection.victim:
+        verdict = f"The victim would be {cgroup_label(victim.path, pod_names, full_uid=True)}."
+        reason = paragraph(_reason(selection, strict=strict))
+    return sections(
+        verdict_line(True, verdict),
+        _table(selection, pod_names, is_wide=is_wide),
+        reason + notes_text(notes) + paragraph(summary),
     )
-    return f"{lines}\n{table(header, rows)}"
+
+
+def _reason(selection: Selection, *, strict: bool) -> str:
+    scope = "in the lowest eligible class" if strict else "across all classes"
+    text = f"The victim has the highest score {scope}."
+    if any(item.candidate.preference is not Preference.PLAIN for item in selection.scored):
+        text += " Preferences were applied first."
+    if selection.tied:
+        text += f" Talos chooses at random among {len(selection.tied) + 1} tied candidates."
+    return text
+
+
+def _table(selection: Selection, pod_names: Mapping[str, str], *, is_wide: bool) -> str:
+    header = ["NAME", "CLASS", "USAGE", "SCORE", "STATUS"]
+    if is_wide:
+        header += ["LIMIT", "CGROUP"]
+    rows = []
+    for item in selection.scored:
+        row = [
+            cgroup_label(item.path, pod_names),
+            class_label(item.candidate.oom_class),
+            size_label(item.candidate.memory_current, exact=is_wide),
+            score_label(item.score, exact=is_wide),
+            "victim" if item is selection.victim else _STATUS[item.eligibility],
+        ]
+        if is_wide:
+            row += [size_label(item.candidate.memory_max, exact=True), item.path]
+        rows.append(row)
+    return table(header, rows, figures=(2, 3, 5)) if rows else ""

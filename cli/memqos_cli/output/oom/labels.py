@@ -1,0 +1,82 @@
+"""Format the names, scores and notes that the OOM commands share."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from memqos.cgroup import MOUNT
+from memqos.oom import OOMClass
+from memqos.oom.layout import pod_uid
+from memqos.oom.notices import Notice
+from memqos.quantity import format_bytes
+from memqos.results import Advice, AdviceType
+from memqos_cli.output.results import advice_text
+from memqos_cli.output.screen import paragraph
+
+
+_SHORT_UID_LENGTH = 13
+_HINTS = {
+    Notice.AMBIGUOUS_LAYOUT: "choose one with --layout",
+    Notice.NO_RUNTIME_CGROUP: "pass --runtime-cgroup",
+    Notice.NO_SYSTEM_CGROUP: "pass --system-cgroup",
+    Notice.NO_SWAP_VARIABLES: "pass --swap-variables to use them with memqos",
+    Notice.PRESSURE_TOO_LOW: "show the values with --metrics -o json",
+    Notice.REPEATED_VICTIM: "pass --follow-kills to see the next victim",
+}
+
+
+def with_hint(message: str) -> str:
+    """Append the option that resolves a library message, if there is one."""
+    for notice, hint in _HINTS.items():
+        if message.endswith(notice):
+            return f"{message}; {hint}"
+    return message
+
+
+def sentence(message: str) -> str:
+    """Add a period to a message, and capitalize it unless it starts with an identifier."""
+    first_word = message.partition(" ")[0]
+    if first_word.replace("-", "").isalpha() and first_word.islower() and first_word != "memqos":
+        message = message[0].upper() + message[1:]
+    return message if message.endswith((".", "?")) else f"{message}."
+
+
+def notes_text(notes: Iterable[str]) -> str:
+    """Format each note as a paragraph."""
+    return "".join(paragraph(f"Note: {with_hint(note)}.", hanging=2) for note in notes)
+
+
+def fix_text(fix: str) -> str:
+    """Format the fix of a finding."""
+    return advice_text(Advice(AdviceType.FIX, sentence(fix)), 2)
+
+
+def class_label(oom_class: OOMClass) -> str:
+    """Return a class name, using the Kubernetes spelling of BestEffort."""
+    return "BestEffort" if oom_class is OOMClass.BESTEFFORT else oom_class.label
+
+
+def cgroup_label(path: str, pod_names: Mapping[str, str], *, full_uid: bool = False) -> str:
+    """Return the name or UID of a cgroup's pod, or a short path for other cgroups."""
+    uid = pod_uid(path)
+    if uid is not None:
+        return pod_names.get(uid) or f"pod {uid if full_uid else uid[:_SHORT_UID_LENGTH]}"
+    if "kubepods" in path:
+        return path.rpartition("/")[2]
+    return path.removeprefix(f"{MOUNT}/")
+
+
+def size_label(size: int | None, *, exact: bool = False) -> str:
+    """Format a size as a quantity or in bytes, and None as a dash."""
+    if size is None:
+        return "-"
+    return str(size) if exact else format_bytes(size)
+
+
+def score_label(score: float | None, *, exact: bool = False) -> str:
+    """Format a score. Large scores are usually weighted sizes, so they appear as quantities."""
+    if score is None:
+        return "-"
+    if exact:
+        return f"{score:.16g}"
+    return format_bytes(round(score)) if 1 << 19 <= abs(score) < 1 << 60 else f"{score:g}"
