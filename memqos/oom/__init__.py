@@ -1,20 +1,16 @@
-"""The OOM policy of Talos Linux: when would it fire, and which pod would it kill?
+"""Evaluate Talos Linux OOM policies, and explain OOM kills from logs.
 
-=======================  ===================================================================
-`parse_config`           Is this OOMConfig valid, and what does it mean?
-`lint_config`            What is unwise in it?
-`find_killable`          Which of these pods could it ever kill, and what would protect them?
-`select_victim`          Which pod would it kill now, and why not the others?
-`select_victim_in_tree`  The same, for the files of a cgroup tree.
-`replay`, `summarize`    When would it have fired in a recording, and for which pod?
-`evaluate_action`           Which clause fired in an action that was logged?
-`explain_oom`            Why did the kernel, or another, kill these containers?
-`run_cycle`              One cycle of the handler, for a loop of your own.
-=======================  ===================================================================
+- `select_victim` ranks candidates and selects the one that Talos would kill.
+- `select_victim_in_tree` does the same for the files of a cgroup tree.
+- `parse_config` validates an OOMConfig, and `lint_config` warns about risky expressions.
+- `find_killable` determines from their manifests which pods can be killed.
+- `replay` and `summarize` test a policy against a recording.
+- `evaluate_action` evaluates a trigger on the values of a logged action.
+- `run_cycle` runs one cycle of the handler.
+- `explain_oom` finds the causes of the OOM kills in a log.
 
-What cannot be understood raises `memqos.errors.InputError`. Sizes are bytes; a tree maps a
-cgroup's path below the mount to the texts of its files. `memqos.adapters.oom.reader` reads all of
-it from a node.
+Invalid input raises `memqos.errors.InputError`. Sizes are bytes. A tree maps each cgroup's path,
+relative to the mount, to the contents of its files. `memqos.adapters.oom.reader` reads trees.
 """
 
 from __future__ import annotations
@@ -84,7 +80,7 @@ __all__ = [
     "summarize",
 ]
 
-if not TYPE_CHECKING:  # or every name would pass
+if not TYPE_CHECKING:  # Otherwise, type checkers would accept any attribute.
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {

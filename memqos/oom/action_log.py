@@ -1,11 +1,11 @@
-"""The action log: what was done, the last 50 of it; and what a trigger makes of it afterwards."""
+"""Parse and format OOM action logs, and evaluate triggers on the logged values."""
 
 from __future__ import annotations
 
 import json
 import re
 from collections.abc import Iterable, Mapping
-from math import isfinite, isnan
+from math import isfinite
 from typing import Any
 
 from attrs import frozen
@@ -22,29 +22,27 @@ from memqos.oom.handler import Cycle, CycleOutcome, clause_values
 from memqos.oom.layout import OOMClass
 
 
-#: Talos keeps this many.
+#: The maximum number of records in a log, as in Talos.
 KEPT_ACTIONS = 50
-# Of one record, in characters: a pod can have thousands, each with a long command line.
-_MOST_PROCESSES = 64 * 1024
-# Scores that JSON lacks.
-_NO_NUMBERS = ("NaN", "Infinity", "-Infinity")
-# By which a line is known.
-_FIELDS = {"id", "outcome", "triggerContext"}
+# Limits a record's size, because a pod can have thousands of long command lines.
+_MAX_PROCESS_LIST_LENGTH = 64 * 1024
+_NON_FINITE_SCORES = ("NaN", "Infinity", "-Infinity")
+_REQUIRED_FIELDS = {"id", "outcome", "triggerContext"}
 
 
 class ActionOutcome(StrEnum):
-    """What was done when the trigger fired.
+    """The action taken after the trigger fired.
 
     Attributes:
-        NONE: nobody is eligible.
-        DRY_RUN: killing was not asked for.
-        HELD_BACK: enough memory is available.
-        KILLED: every process of the cgroup has ended.
-        PARTLY_KILLED: some have not.
-        EMPTY: the cgroup had no processes.
-        GONE: it was removed, or got another limit, before it could be killed.
-        REFUSED: it must not be killed.
-        FAILED: none has ended, or the kernel refused.
+        NONE: No cgroup was eligible.
+        DRY_RUN: Killing is disabled.
+        HELD_BACK: The kill was skipped because enough memory was available.
+        KILLED: All processes in the cgroup exited.
+        PARTLY_KILLED: Some processes are still running.
+        EMPTY: The cgroup had no processes.
+        GONE: The cgroup was removed, or its limit changed, before the kill.
+        REFUSED: A safety check prevented the kill.
+        FAILED: The kernel rejected the kill, or no process exited.
     """
 
     NONE = "none"
@@ -60,19 +58,19 @@ class ActionOutcome(StrEnum):
 
 @frozen(kw_only=True)
 class ActionRecord:
-    """One firing of the trigger.
+    """A log entry, written each time the trigger fires.
 
     Attributes:
-        id: number since the watcher's start, from 0.
-        time: seconds since the epoch; None where a log of Talos has none.
-        outcome: an `ActionOutcome`, or what another's log says.
-        trigger_context: the trigger's variables as JSON text, as Talos stores them.
-        score: of the victim, 0 without one.
-        path: of the victim, None without one.
-        oom_class: of the victim, None without one.
-        processes: command lines of the processes that were killed.
-        error: what went wrong, None if nothing did.
-        node: as ``talosctl`` names it, None in our own log.
+        id: A sequence number that starts at 0 when the handler starts.
+        time: Seconds since the epoch, or None if it was not logged.
+        outcome: Usually an `ActionOutcome`. Unknown values from a log are preserved.
+        trigger_context: The trigger's variables as JSON text, in the format of Talos.
+        score: The victim's score, or 0 without a victim.
+        path: The victim's cgroup path, if known.
+        oom_class: The victim's class, if known.
+        processes: The command lines of the killed processes.
+        error: The error message, if the action failed.
+        node: The node name printed by ``talosctl``. None in a memqos log.
     """
 
     id: int
@@ -88,27 +86,27 @@ class ActionRecord:
 
 
 def trigger_context(values: Mapping[str, Any], trigger: CompiledExpression) -> str:
-    """Write the variables that a trigger reads as JSON.
+    """Serialize the variables that a trigger reads as JSON.
 
     As in Talos, classes are keys "0" to "4", and numbers that are not finite are 0. Talos also
     writes the variables that the trigger does not read.
     """
 
-    def plain(value: Any) -> Any:
+    def to_json(value: Any) -> Any:
         if isinstance(value, Mapping):
             keys = value if trigger.keys is None else trigger.keys.intersection(value)
-            return {str(key): plain(value[key]) for key in sorted(keys)}
+            return {str(key): to_json(value[key]) for key in sorted(keys)}
         return 0.0 if isinstance(value, float) and not isfinite(value) else value
 
-    read = {name: plain(value) for name, value in values.items() if name in trigger.names}
-    return json.dumps(read, separators=(",", ":"))
+    context = {name: to_json(value) for name, value in values.items() if name in trigger.names}
+    return json.dumps(context, separators=(",", ":"))
 
 
 def parse_log(text: str) -> tuple[str, ...]:
-    """Read the lines of an action log, each with its record, as `append_record` wants them.
+    """Validate an action log and return its lines, for use with `append_record`.
 
     Raises:
-        InputError: a line is no record; `line` says which.
+        InputError: A line is not an action record.
     """
     lines = tuple(text.removesuffix("\n").split("\n")) if text else ()
     for number, line in enumerate(lines, start=1):
@@ -116,24 +114,24 @@ def parse_log(text: str) -> tuple[str, ...]:
             record = json.loads(line)
         except (ValueError, RecursionError):
             record = None
-        if not isinstance(record, dict) or not _FIELDS.issubset(record):
+        if not isinstance(record, dict) or not _REQUIRED_FIELDS.issubset(record):
             raise InputError("not an action record from a memqos action log", line=number)
     return lines
 
 
 def append_record(lines: Iterable[str], record: ActionRecord) -> tuple[str, ...]:
-    """Add a record's line to a log's, and drop the oldest beyond `KEPT_ACTIONS`."""
+    """Append a record to a log's lines, keeping only the newest `KEPT_ACTIONS`."""
     return (*lines, record_line(record))[-KEPT_ACTIONS:]
 
 
 def record_line(record: ActionRecord) -> str:
-    """Write a record as one line of JSON, which can be encoded whatever processes are called.
+    """Serialize a record as one line of JSON that can always be encoded as UTF-8.
 
-    Bytes of a name that are not UTF-8 are escapes of surrogates, as Python has them, and a score
-    that JSON lacks is "NaN", "Infinity" or "-Infinity".
+    Invalid bytes in process names become surrogate escapes. Scores that are not finite become
+    the strings "NaN", "Infinity" and "-Infinity".
     """
     processes = list(record.processes)
-    while len(json.dumps(processes)) > _MOST_PROCESSES:
+    while len(json.dumps(processes)) > _MAX_PROCESS_LIST_LENGTH:
         processes = processes[: len(processes) // 2]
     if len(processes) < len(record.processes):
         processes.append(f"and {len(record.processes) - len(processes)} more")
@@ -143,7 +141,7 @@ def record_line(record: ActionRecord) -> str:
         "outcome": record.outcome,
         "path": record.path,
         "class": None if record.oom_class is None else record.oom_class.label,
-        "score": _number(record.score),
+        "score": _json_number(record.score),
         "processes": processes,
         "error": record.error,
         "triggerContext": record.trigger_context,
@@ -152,20 +150,18 @@ def record_line(record: ActionRecord) -> str:
     return text.encode("utf-8", "backslashreplace").decode()
 
 
-def _number(value: float) -> float | str:
-    if isfinite(value):
-        return value
-    return "NaN" if isnan(value) else "Infinity" if value > 0 else "-Infinity"
+def _json_number(value: float) -> float | str:
+    return value if isfinite(value) else json.dumps(value)
 
 
 def parse_actions(source: str | bytes) -> tuple[ActionRecord, ...]:
-    """Read actions: what ``talosctl get oomactions -o yaml`` prints, or lines of our own log.
+    """Parse a memqos action log, or the output of ``talosctl get oomactions -o yaml``.
 
     Raises:
-        InputError: it is not YAML, or a document is no action; `document` says which.
+        InputError: The input is not YAML or JSON, or a document is not an action.
     """
     data = source.encode() if isinstance(source, str) else source
-    found = []
+    actions = []
     for document in parse_documents(
         data, "", hint="pass the output of 'talosctl get oomactions -o yaml'"
     ):
@@ -174,15 +170,17 @@ def parse_actions(source: str | bytes) -> tuple[ActionRecord, ...]:
                 "table output is incomplete; expected talosctl get oomactions -o yaml"
             )
         try:
-            found.append(_action(fields.mapping(document.data, "$")))
+            actions.append(_parse_action(fields.mapping(document.data, "$")))
         except InputError as error:
             raise error.locate(document=document.number) from None
-    return tuple(found)
+    return tuple(actions)
 
 
-def _action(body: Mapping[str, object]) -> ActionRecord:
-    spec, identifier = body, body.get("id")
-    outcome, time = body.get("outcome"), body.get("time")
+def _parse_action(body: Mapping[str, object]) -> ActionRecord:
+    spec = body
+    identifier = body.get("id")
+    outcome = body.get("outcome")
+    time = body.get("time")
     if "spec" in body:
         spec = fields.mapping(body["spec"], "$.spec")
         metadata = fields.mapping(body.get("metadata"), "$.metadata")
@@ -198,7 +196,7 @@ def _action(body: Mapping[str, object]) -> ActionRecord:
         time=None if time is None else fields.number(time, "$.time"),
         outcome=fields.string(outcome, "$.outcome"),
         trigger_context=fields.string(spec["triggerContext"], "triggerContext"),
-        score=float(score) if score in _NO_NUMBERS else fields.number(score, "score"),
+        score=float(score) if score in _NON_FINITE_SCORES else fields.number(score, "score"),
         path=None if body.get("path") is None else fields.string(body["path"], "$.path"),
         processes=tuple(fields.strings(spec.get("processes"), "processes")),
         node=None if body.get("node") is None else fields.string(body["node"], "$.node"),
@@ -206,12 +204,14 @@ def _action(body: Mapping[str, object]) -> ActionRecord:
 
 
 def evaluate_action(config: OOMConfig, action: ActionRecord) -> Cycle:
-    """Say what a trigger makes of the values on which another one, or the same, has fired.
+    """Evaluate the configuration's trigger on the variables logged with an action.
 
-    Its outcome is ``eval-error`` where a value that decides was not logged.
+    Returns:
+        The outcome and the value of each clause. The outcome is ``eval-error`` if the result
+        depends on a variable that was not logged.
 
     Raises:
-        InputError: the action's values cannot be read.
+        InputError: The action's ``triggerContext`` is malformed.
     """
     trigger = config.trigger
     logged = _logged_values(action.trigger_context)
@@ -236,17 +236,18 @@ def _logged_values(text: str) -> dict[str, Any]:
         raise InputError("invalid JSON", path=path) from None
     values: dict[str, Any] = {}
     for name, value in fields.mapping(context, path).items():
-        known, place = TRIGGER_NAMES.get(name), fields.member(path, name)
-        if known is None:
-            continue  # of a later Talos
-        if known.type.kind == "map":
-            classes = fields.mapping(value, place)
+        variable = TRIGGER_NAMES.get(name)
+        value_path = fields.member(path, name)
+        if variable is None:
+            continue  # Added by a newer Talos version.
+        if variable.type.kind == "map":
+            classes = fields.mapping(value, value_path)
             values[name] = {
-                int(oom_class): fields.number(classes.get(str(int(oom_class)), 0), place)
+                int(oom_class): fields.number(classes.get(str(int(oom_class)), 0), value_path)
                 for oom_class in OOMClass
             }
-        elif str(known.type) == "double":
-            values[name] = fields.number(value, place)
+        elif str(variable.type) == "double":
+            values[name] = fields.number(value, value_path)
         else:
-            values[name] = fields.integer(value, place, low=-(2**63), high=2**64 - 1)
+            values[name] = fields.integer(value, value_path, low=-(2**63), high=2**64 - 1)
     return values

@@ -27,19 +27,18 @@ from memqos.oom.victim import Candidate, Preference, ScoredCandidate, Selection,
 from memqos.quantity import format_bytes
 
 
-#: What a cgroup uses where no node tells: a usual size, and one above what expressions ask for.
+#: Usage values for testing a ranking without a node. The large one exceeds realistic thresholds.
 TYPICAL_BYTES: Final = 1024**3
 LARGE_BYTES: Final = 1024**4
-#: Where Talos has the cgroups of each class.
+#: The parent cgroup of each class on Talos.
 PARENTS: Final = {
     part.oom_class: f"{MOUNT}/{part.path}" for part in detect_layout((), "talos").candidates
 }
 _MAX_INT64 = 2**63 - 1
-#: Stands in for a pod UID that is not known.
+#: A placeholder for an unknown pod UID.
 EXAMPLE_UID: Final = "00000000-0000-4000-8000-000000000000"
 
-#: Extended attributes of a cgroup's directory, by which it tells other daemons how it is to be
-#: treated: those of systemd-oomd (ManagedOOMPreference=omit and avoid) and those of oomd.
+#: The extended attributes that systemd-oomd and oomd use to mark cgroups.
 ATTRIBUTES: Final[Mapping[str, Preference]] = {
     "user.oomd_omit": Preference.NEVER,
     "user.oomd_avoid": Preference.AVOID,
@@ -47,36 +46,38 @@ ATTRIBUTES: Final[Mapping[str, Preference]] = {
     "trusted.oomd_prefer": Preference.PREFER,
 }
 
-_WORDS = {
+_PREFERENCES_BY_LABEL = {
     preference.label: preference for preference in Preference if preference is not Preference.PLAIN
 }
-# The API's, or a static pod's: its cgroup has the hash of its manifest, as has the annotation
-# kubernetes.io/config.hash of its mirror pod.
+# A UUID, or the manifest hash of a static pod (the annotation kubernetes.io/config.hash).
 _UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{32}")
-# All that a name may contain, one within another too: what comes before a UID can look like its
-# beginning.
+# Finds overlapping matches, because the "d" of "pod" can look like the start of a UID.
 _UIDS = re.compile(f"(?=({_UID.pattern}))")
 
 
 def parse_preferences(text: str) -> dict[str, Preference]:
-    """Read lines of ``UID prefer|avoid|never``; ``#`` begins a comment.
+    """Parse lines of ``UID prefer|avoid|never`` into preferences by pod UID.
 
-    LF or CRLF ends a line, and nothing else that Unicode calls a line's end.
+    ``#`` starts a comment. Only LF and CRLF end a line.
 
     Raises:
-        InputError: a line is none; `line` says which.
+        InputError: A line is malformed.
     """
-    found: dict[str, Preference] = {}
+    preferences: dict[str, Preference] = {}
     for number, line in enumerate(text.split("\n"), start=1):
         words = line.partition("#")[0].split()
         if not words:
             continue
-        if len(words) != 2 or not _UID.fullmatch(words[0]) or words[1] not in _WORDS:
-            message = f"expected a pod UID followed by one of: {', '.join(_WORDS)}"
+        if (
+            len(words) != 2
+            or not _UID.fullmatch(words[0])
+            or words[1] not in _PREFERENCES_BY_LABEL
+        ):
+            message = f"expected a pod UID followed by one of: {', '.join(_PREFERENCES_BY_LABEL)}"
             raise InputError(message, line=number)
-        uid, preference = words[0], _WORDS[words[1]]
-        found[uid] = max(preference, found.get(uid, preference))
-    return found
+        uid, preference = words[0], _PREFERENCES_BY_LABEL[words[1]]
+        preferences[uid] = max(preference, preferences.get(uid, preference))
+    return preferences
 
 
 def preference_of(
@@ -85,47 +86,46 @@ def preference_of(
     attributes: Iterable[str] = (),
     protected: Iterable[str] = (),
 ) -> Preference:
-    """Return a cgroup's preference; of several, never wins over avoid, and avoid over prefer.
+    """Return a cgroup's kill preference. If several apply, the most protective one wins.
 
-    That a cgroup which is both preferred and avoided is avoided is the careful reading: oomd
-    itself prefers it.
+    This differs from oomd, where prefer wins over avoid.
 
     Args:
-        path: of the cgroup.
-        by_uid: of pods.
-        attributes: names of `ATTRIBUTES` that are set on its directory.
-        protected: UIDs of pods that are never chosen, or parts of them.
+        path: The cgroup path.
+        by_uid: Preferences by pod UID.
+        attributes: The names from `ATTRIBUTES` that are set on the cgroup's directory.
+        protected: Full or partial UIDs of pods that must never be killed.
     """
-    # systemd's names of slices have _ where a UID has -.
+    # systemd slice names replace the dashes in a UID with underscores.
     name = path.rpartition("/")[2].replace("_", "-")
     if any(part in name for part in protected):
         return Preference.NEVER
-    given = [by_uid[uid[1]] for uid in _UIDS.finditer(name) if uid[1] in by_uid]
-    given += [ATTRIBUTES[attribute] for attribute in attributes]
-    return max(given, default=Preference.PLAIN)
+    matches = [by_uid[uid[1]] for uid in _UIDS.finditer(name) if uid[1] in by_uid]
+    matches += [ATTRIBUTES[attribute] for attribute in attributes]
+    return max(matches, default=Preference.PLAIN)
 
 
 def find_candidates(tree: Tree, layout: Layout) -> tuple[Candidate, ...]:
-    """List the candidates of a tree: members of the classes, in Talos' order."""
+    """Return the cgroups that can be ranked, in the order in which Talos lists them."""
     return tuple(
         Candidate(
             f"{MOUNT}/{path}",
             oom_class,
-            _reported(tree, path, "memory.current"),
-            _reported(tree, path, "memory.peak"),
-            _reported(tree, path, "memory.max"),
-            _reported(tree, path, "memory.swap.current"),
+            _file_size(tree, path, "memory.current"),
+            _file_size(tree, path, "memory.peak"),
+            _file_size(tree, path, "memory.max"),
+            _file_size(tree, path, "memory.swap.current"),
         )
         for path, oom_class in expand_selectors(layout.candidates, children(tree))
     )
 
 
-def _reported(tree: Tree, path: str, name: str) -> int | None:
+def _file_size(tree: Tree, path: str, name: str) -> int | None:
     return parse_cgroup_size(tree.get(path, {}).get(name, ""))
 
 
 def parse_cgroup_size(text: str) -> int | None:
-    """Read an int64; ``max``, fractions, negatives and garbage are not reported."""
+    """Parse a non-negative int64. Return None for ``max`` and for invalid text."""
     text = text.strip()
     if not re.fullmatch(r"\+?[0-9]{1,19}", text) or parse_int(text) > _MAX_INT64:
         return None
@@ -134,16 +134,16 @@ def parse_cgroup_size(text: str) -> int | None:
 
 @frozen(kw_only=True)
 class Guards:
-    """All off by default.
+    """Optional restrictions on victim selection. All are disabled by default.
 
     Attributes:
-        skip_unpopulated: pass over cgroups without processes, which a kill would waste a cycle on.
-        skip_unknown_limit: pass over cgroups whose memory.max cannot be read, which the default
-            ranking takes for unlimited.
-        preferences: of pods, by UID.
-        protected: UIDs of pods that are never chosen, or parts of them.
-        own: paths below the mount of cgroups in which the watcher itself runs: never chosen.
-        available_bytes: do nothing while MemAvailable is at least this; None for no such guard.
+        skip_unpopulated: Skip cgroups without processes, because killing them frees nothing.
+        skip_unknown_limit: Skip cgroups whose memory.max is unreadable. The default ranking
+            treats them as unlimited.
+        preferences: Kill preferences by pod UID.
+        protected: Full or partial UIDs of pods that must never be killed.
+        own: The cgroups that contain the watcher, relative to the mount. They are never killed.
+        available_bytes: Do not kill while MemAvailable is at or above this value.
     """
 
     skip_unpopulated: bool = False
@@ -163,16 +163,15 @@ def guarded_candidates(
     guards: Guards,
     attributes: Callable[[str], Iterable[str]] | None = None,
 ) -> Iterator[Candidate]:
-    """Yield the candidates that no guard holds back, in the order of enumeration.
+    """Yield the candidates with their preferences, omitting those that a guard skips.
 
-    Those that are never to be chosen are among them, so that it can be told why they are not.
+    Protected candidates are included, so that the result can explain why they were not selected.
 
     Args:
-        tree: the cgroups' files.
-        layout: which cgroups make up which class.
-        guards: what is held back or preferred.
-        attributes: tells a path's extended attributes (see `ATTRIBUTES`); None where
-            they do not count.
+        tree: The cgroup files.
+        layout: The assignment of cgroups to classes.
+        guards: The restrictions to apply.
+        attributes: Returns the `ATTRIBUTES` set on a path. None ignores extended attributes.
     """
     for candidate in find_candidates(tree, layout):
         path = candidate.path.removeprefix(f"{MOUNT}/")
@@ -183,17 +182,17 @@ def guarded_candidates(
             r"max|[0-9]+", files.get("memory.max", "").strip()
         ):
             continue
-        given = () if attributes is None else attributes(path)
-        preference = preference_of(path, guards.preferences, given, guards.protected)
+        attribute_names = () if attributes is None else attributes(path)
+        preference = preference_of(path, guards.preferences, attribute_names, guards.protected)
         if path in guards.own:
             preference = Preference.NEVER
         yield evolve(candidate, preference=preference)
 
 
 def unknown_uid_warnings(guards: Guards, paths: Iterable[str]) -> Iterator[str]:
-    """Say which pods are named by guards and have none of these cgroups.
+    """Warn about UIDs in the guards that match none of the cgroup paths.
 
-    A recreated pod has another UID, and would die although somebody wanted to spare it.
+    A recreated pod gets a new UID, and would otherwise lose its protection silently.
     """
     names = [path.rpartition("/")[2].replace("_", "-") for path in paths]
     named = (*guards.protected, *guards.preferences)
@@ -206,13 +205,13 @@ def unknown_uid_warnings(guards: Guards, paths: Iterable[str]) -> Iterator[str]:
         )
 
 
-def _describe_outside(
+def _unclassified_memory_warnings(
     layout: Layout, tree: Tree, scored: Iterable[ScoredCandidate]
 ) -> Iterator[str]:
-    """Name what holds more than any candidate and cannot be one, such as escaped containers."""
+    """Warn if a cgroup outside all classes uses more memory than any candidate."""
     known = {path.partition("/")[0] for path in layout.protected}
     sizes = {
-        path: _reported(tree, path, "memory.current") or 0
+        path: _file_size(tree, path, "memory.current") or 0
         for path in tree
         if "/" not in path and path not in known
     }
@@ -235,11 +234,11 @@ def select_victim_in_tree(
     """Find the candidates in a cgroup tree and pass them to `select_victim`.
 
     Args:
-        config: ranking and order.
-        tree: the cgroups' files; ``memory.current`` and ``memory.max`` at least.
-        layout: tells which cgroups are whose.
-        guards: what is held back or preferred.
-        attributes: tells a path's extended attributes, see `ATTRIBUTES`.
+        config: The OOM configuration.
+        tree: The cgroup files, including at least ``memory.current`` and ``memory.max``.
+        layout: Detects the layout of the tree.
+        guards: The restrictions to apply.
+        attributes: Returns the `ATTRIBUTES` set on a path.
         has_real_paths: False for a ``talosctl cgroups`` table, which replaces UIDs by pod names.
 
     Raises:
@@ -256,10 +255,10 @@ def select_victim_in_tree(
     candidates = guarded_candidates(tree, node_layout, guards, attributes)
     selection = select_victim(candidates, config)
     absent = unknown_uid_warnings(guards, (item.path for item in selection.scored))
-    outside = _describe_outside(node_layout, tree, selection.scored)
-    gaps = [*missing_cgroup_warnings(node_layout, tree), *outside, *absent]
+    outside = _unclassified_memory_warnings(node_layout, tree, selection.scored)
+    warnings = [*missing_cgroup_warnings(node_layout, tree), *outside, *absent]
     if selection.scored and all(
         item.candidate.memory_current is None for item in selection.scored
     ):
-        gaps.append("no cgroup has a memory.current file, so memory usage is unknown")
-    return evolve(selection, layout=node_layout.name, gaps=tuple(gaps))
+        warnings.append("no cgroup has a memory.current file, so memory usage is unknown")
+    return evolve(selection, layout=node_layout.name, warnings=tuple(warnings))

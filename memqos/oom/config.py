@@ -1,6 +1,6 @@
-"""The ``OOMConfig`` document of Talos Linux: its defaults and faults.
+"""Validate a Talos ``OOMConfig`` document and apply its defaults.
 
-Source: the Talos documentation of the OOM handler; where it is silent, its code.
+Source: the documentation and source code of the Talos OOM handler.
 """
 
 from __future__ import annotations
@@ -41,14 +41,14 @@ class ProblemCode(StrEnum):
 
 @frozen
 class ConfigProblem:
-    """One thing that is wrong.
+    """An error or an unsupported construct in an OOMConfig.
 
     Attributes:
-        field: the field, empty for the document.
-        message: in words.
-        line: 1-based line within the expression, None for other fields.
-        column: 1-based column within that line.
-        excerpt: that line with a caret below the place, as cel-go prints it.
+        field: The field name, or an empty string for the document as a whole.
+        message: A description of the problem.
+        line: The 1-based line within an expression. None for other fields.
+        column: The 1-based column within that line.
+        excerpt: That line with a caret under the problem, as cel-go prints it.
     """
 
     field: str
@@ -68,7 +68,7 @@ class ConfigProblem:
 
 
 class ConfigError(InputError):
-    """An OOMConfig that Talos would refuse; `problems` has everything that is wrong with it."""
+    """Talos would reject the OOMConfig. `problems` lists the errors."""
 
     def __init__(self, problems: Sequence[ConfigProblem]) -> None:
         super().__init__("; ".join(f"{problem.field}: {problem.message}" for problem in problems))
@@ -89,15 +89,15 @@ class UnsupportedExpressionError(InputError):
 
 @frozen(kw_only=True)
 class OOMConfig:
-    """A configuration that is valid.
+    """A valid OOM configuration with its defaults applied. Create one with `parse_config`.
 
     Attributes:
-        trigger: checked trigger expression.
-        ranking: checked ranking expression.
+        trigger: the compiled trigger expression.
+        ranking: the compiled ranking expression.
         strict: ``strictCgroupClassOrdering``.
         interval_ns: ``sampleInterval`` in nanoseconds.
-        swap: whether the expressions may use the variables of swap.
-        notes: what was assumed, in words.
+        swap: whether the expressions may use the swap variables.
+        notes: assumptions, and limitations of the Talos version.
         talos: the behavior of the chosen Talos version.
         default_fields: the expression fields for which Talos' default is in effect.
         reset_fields: the expression fields that a patch reset by omitting them.
@@ -137,20 +137,20 @@ def parse_config(
     swap: bool = False,
     talos: str | None = None,
 ) -> OOMConfig:
-    """Read an OOMConfig, and fill in Talos' defaults.
+    """Parse and validate an OOMConfig, and apply the Talos defaults.
 
     >>> parse_config("{apiVersion: v1alpha1, kind: OOMConfig, sampleInterval: 1s}").interval_ns
     1000000000
 
     Args:
-        source: the text, or plain data of its documents: the OOMConfig alone, in a machine
-            configuration, or in what tools make of that; None for the defaults alone.
-        patches: more such texts, applied in order. An omitted expression is reset.
-        trigger: in place of ``triggerExpression``.
-        ranking: in place of ``cgroupRankingExpression``.
-        strict: in place of ``strictCgroupClassOrdering``.
-        interval_ns: in place of ``sampleInterval``.
-        swap: whether the expressions may use the variables of swap, which Talos does not have.
+        source: YAML or JSON text, a mapping, or a list of documents. Accepts an OOMConfig, a
+            machine configuration, or talosctl output. None selects the defaults.
+        patches: OOMConfig patches, applied in order. An omitted expression is reset.
+        trigger: overrides ``triggerExpression``.
+        ranking: overrides ``cgroupRankingExpression``.
+        strict: overrides ``strictCgroupClassOrdering``.
+        interval_ns: overrides ``sampleInterval``.
+        swap: whether the expressions may use the swap variables, which Talos does not have.
         talos: the Talos version to follow, such as ``1.12.3``; None for the newest.
 
     Raises:
@@ -169,16 +169,16 @@ def parse_config(
     if source is not None and not documents:
         notes.insert(0, f"no {KIND} in this machine configuration: Talos' defaults apply")
     notes += rules.notes()
-    problems += _structure(document)
+    problems += _validate_fields(document)
 
-    texts = {
-        TRIGGER_FIELD: trigger or _text(document, TRIGGER_FIELD, problems),
-        RANKING_FIELD: ranking or _text(document, RANKING_FIELD, problems),
+    sources = {
+        TRIGGER_FIELD: trigger or _expression_text(document, TRIGGER_FIELD, problems),
+        RANKING_FIELD: ranking or _expression_text(document, RANKING_FIELD, problems),
     }
-    expressions, unsupported = _compile(texts, rules, problems, swap=swap)
+    expressions, unsupported = _compile(sources, rules, problems, swap=swap)
     is_strict = _class_ordering(document, rules, problems, override=strict)
-    interval = _interval(document, problems)
-    if problems:  # one error is enough for Talos, whatever the unsupported parts mean
+    interval = _parse_interval(document, problems)
+    if problems:  # Talos rejects the document regardless of the unsupported parts.
         raise ConfigError(problems)
     if unsupported:
         raise UnsupportedExpressionError(unsupported)
@@ -191,8 +191,8 @@ def parse_config(
         swap=swap,
         notes=tuple(notes),
         talos=rules,
-        default_fields=tuple(name for name in EXPRESSIONS if not texts[name]),
-        reset_fields=tuple(name for name in reset_fields if not texts[name]),
+        default_fields=tuple(name for name in EXPRESSIONS if not sources[name]),
+        reset_fields=tuple(name for name in reset_fields if not sources[name]),
     )
     configured = set_expressions(document)
     if len(configured) != 1 or trigger or ranking or swap:
@@ -239,12 +239,12 @@ def _class_ordering(
     return value is not False
 
 
-def _structure(document: Mapping[str, object]) -> list[ConfigProblem]:
+def _validate_fields(document: Mapping[str, object]) -> list[ConfigProblem]:
     problems = []
     for key in document:
         if key not in FIELDS:
-            near = nearest(str(key), FIELDS)
-            hint = f"; did you mean {near}?" if near else ""
+            suggestion = nearest(str(key), FIELDS)
+            hint = f"; did you mean {suggestion}?" if suggestion else ""
             problems.append(ConfigProblem(str(key), f"unknown field {str(key)!r}{hint}"))
     version = document.get("apiVersion")
     if document and not version:
@@ -254,11 +254,13 @@ def _structure(document: Mapping[str, object]) -> list[ConfigProblem]:
     return problems
 
 
-def _text(document: Mapping[str, object], name: str, problems: list[ConfigProblem]) -> str | None:
+def _expression_text(
+    document: Mapping[str, object], name: str, problems: list[ConfigProblem]
+) -> str | None:
     value = document.get(name)
     if value is None or value == "":
         return None
-    if isinstance(value, (int, float)):  # of JSON, and of YAML that others have read
+    if isinstance(value, (int, float)):  # An unquoted literal such as false or 0.0.
         return json.dumps(value)
     try:
         return fields.string(value, name)
@@ -268,7 +270,7 @@ def _text(document: Mapping[str, object], name: str, problems: list[ConfigProble
 
 
 def _compile(
-    texts: Mapping[str, str | None],
+    sources: Mapping[str, str | None],
     rules: TalosRules,
     problems: list[ConfigProblem],
     *,
@@ -281,7 +283,7 @@ def _compile(
         (TRIGGER_FIELD, compile_trigger, rules.default_trigger, "trigger"),
         (RANKING_FIELD, compile_ranking, DEFAULT_RANKING, "cgroup scoring"),
     ):
-        text = texts[name] or default
+        text = sources[name] or default
         try:
             expressions[name] = compiler(text, swap=swap, legacy_cel=rules.legacy_cel)
         except UnsupportedError as error:
@@ -306,7 +308,7 @@ def _expression_problem(
     return ConfigProblem(name, f"{prefix}{error}{hint}", line, column, error.excerpt(text))
 
 
-def _interval(document: Mapping[str, object], problems: list[ConfigProblem]) -> int:
+def _parse_interval(document: Mapping[str, object], problems: list[ConfigProblem]) -> int:
     value = document.get("sampleInterval")
     if value is None or (type(value) is int and value == 0):
         return DEFAULT_INTERVAL_NS

@@ -1,4 +1,4 @@
-"""Where an ``OOMConfig`` stands in what people hold, and what patches make of it."""
+"""Find ``OOMConfig`` documents in Talos configuration files, and apply patches."""
 
 from __future__ import annotations
 
@@ -16,29 +16,29 @@ KIND = "OOMConfig"
 TRIGGER_FIELD = "triggerExpression"
 RANKING_FIELD = "cgroupRankingExpression"
 EXPRESSIONS = (TRIGGER_FIELD, RANKING_FIELD)
-_POLICY = (*EXPRESSIONS, "strictCgroupClassOrdering", "sampleInterval")
-FIELDS = ("apiVersion", "kind", *_POLICY)
+_POLICY_FIELDS = (*EXPRESSIONS, "strictCgroupClassOrdering", "sampleInterval")
+FIELDS = ("apiVersion", "kind", *_POLICY_FIELDS)
 _FORMAT_HINT = "pass the output of 'talosctl get machineconfig -o yaml'"
-# Below these keys, tools that make machine configurations keep patches, as data or as text.
-_HOLDERS = frozenset(
+# The keys under which configuration generators store patches, as objects or as text.
+_PATCH_KEYS = frozenset(
     {"patches", "configPatches", "config_patches", "strategicPatches", "inline", "data"}
 )
 # The kinds of Cluster API and Omni that have patches.
 _PATCH_OWNERS = re.compile(r"Talos\w+|Cluster|ControlPlane|Workers|Machine")
-_MEANT = re.compile("oom_?config|triggerExpression|cgroupRanking", re.IGNORECASE)
-_FILE = re.compile(r"@?\S{0,255}oom\S{0,255}\.ya?ml", re.IGNORECASE)
+_OOM_KEYWORD = re.compile("oom_?config|triggerExpression|cgroupRanking", re.IGNORECASE)
+_OOM_FILE_NAME = re.compile(r"@?\S{0,255}oom\S{0,255}\.ya?ml", re.IGNORECASE)
 
 
-def _read(source: str | bytes | Iterable[object]) -> list[object]:
-    """Return the documents of a text, and those that stand inside others.
+def _expand_documents(source: str | bytes | Iterable[object]) -> list[object]:
+    """Return the top-level and embedded documents of the input.
 
-    ``talosctl get machineconfig -o yaml`` prints a resource for each node, with the configuration
-    as text below ``spec``; talhelper, Omni and Cluster API keep patches as text.
+    ``talosctl get machineconfig -o yaml`` embeds each node's configuration as text in ``spec``.
+    talhelper, Omni and Cluster API embed patches.
 
     Raises:
-        InputError: it is not YAML, or several nodes or patches have different OOMConfigs.
+        InputError: The input is not YAML, or its nodes or patches have different OOMConfigs.
     """
-    found: list[object] = []
+    top_level: list[object] = []
     patches: list[object] = []
     nodes: dict[tuple[str, str], list[object]] = {}
     documents = _documents(source)
@@ -46,35 +46,35 @@ def _read(source: str | bytes | Iterable[object]) -> list[object]:
     for document in documents:
         resource = _resource(document)
         if resource is None:
-            found.append(document)
+            top_level.append(document)
             if has_config and _is_unrelated(document):
                 continue
-            inner = _embedded(document, held=isinstance(document, list))
-            patches += [each for each in inner if each is not document]
+            embedded = _embedded(document, in_patch=isinstance(document, list))
+            patches += [item for item in embedded if item is not document]
             continue
         node, identifier, spec = resource
         nodes[node, identifier] = _documents(spec) if isinstance(spec, str) else [spec]
-    ours = list(filter(_is_ours, patches))
-    if any(patch != ours[0] for patch in ours):
+    oom_patches = list(filter(_is_oom_config, patches))
+    if any(patch != oom_patches[0] for patch in oom_patches):
         raise InputError("the patches contain different OOMConfigs; pass only one of them")
-    patches = [patch for patch in patches if not _is_ours(patch)]
-    patches += [patch for patch in ours[:1] if patch not in found]
-    # Beside the active configuration there may be the one that is saved for the next boot.
+    patches = [patch for patch in patches if not _is_oom_config(patch)]
+    patches += [patch for patch in oom_patches[:1] if patch not in top_level]
+    # Prefer the active configuration to the one saved for the next boot.
     active = {
-        node: inner
-        for (node, identifier), inner in nodes.items()
+        node: embedded
+        for (node, identifier), embedded in nodes.items()
         if identifier != "persistent" or (node, "v1alpha1") not in nodes
     }
-    policies = [list(filter(_is_ours, inner)) for inner in active.values()]
+    policies = [list(filter(_is_oom_config, embedded)) for embedded in active.values()]
     if any(policy != policies[0] for policy in policies):
         names = ", ".join(node or "unknown" for node in active)
         raise InputError(f"nodes {names} have different OOMConfigs; pass only one of them")
-    return found + patches + next(iter(active.values()), [])
+    return top_level + patches + next(iter(active.values()), [])
 
 
 def _is_talos_config(document: object) -> bool:
     is_machine_config = isinstance(document, dict) and "machine" in document
-    return is_machine_config or _is_ours(document) or _resource(document) is not None
+    return is_machine_config or _is_oom_config(document) or _resource(document) is not None
 
 
 def _is_unrelated(document: object) -> bool:
@@ -87,8 +87,8 @@ def _documents(source: str | bytes | Iterable[object]) -> list[object]:
     if isinstance(source, str):
         source = source.encode("utf-8", "surrogatepass")
     if isinstance(source, bytes):
-        found = parse_documents(source, "", raw_keys=EXPRESSIONS, hint=_FORMAT_HINT)
-        return [document.data for document in found]
+        documents = parse_documents(source, "", raw_keys=EXPRESSIONS, hint=_FORMAT_HINT)
+        return [document.data for document in documents]
     return [source] if isinstance(source, Mapping) else list(source)
 
 
@@ -102,37 +102,38 @@ def _resource(document: object) -> tuple[str, str, object] | None:
     return str(document.get("node") or ""), str(metadata.get("id")), document.get("spec")
 
 
-def _embedded(value: object, *, held: bool = False) -> Iterator[object]:
-    """Yield documents that are kept as patches somewhere below a value, and names of files."""
+def _embedded(value: object, *, in_patch: bool = False) -> Iterator[object]:
+    """Recursively yield embedded patches and references to OOM patch files."""
     if isinstance(value, str):
-        if held and _FILE.fullmatch(value):
+        if in_patch and _OOM_FILE_NAME.fullmatch(value):
             yield value
-        elif held and _MEANT.search(value):  # others may be scripts
-            yield from (each for each in _documents(value) if isinstance(each, dict))
+        elif in_patch and _OOM_KEYWORD.search(value):  # Other text may not be YAML.
+            yield from (document for document in _documents(value) if isinstance(document, dict))
     elif isinstance(value, dict):
-        if _is_ours(value) or (held and "kind" in value):
+        if _is_oom_config(value) or (in_patch and "kind" in value):
             yield value
         for key, item in value.items():
-            yield from _embedded(item, held=held or key in _HOLDERS)
+            yield from _embedded(item, in_patch=in_patch or key in _PATCH_KEYS)
     elif isinstance(value, list):
         for item in value:
-            yield from _embedded(item, held=held)
+            yield from _embedded(item, in_patch=in_patch)
 
 
-def _is_ours(document: object) -> bool:
+def _is_oom_config(document: object) -> bool:
     return isinstance(document, dict) and document.get("kind") == KIND
 
 
 def find_configs(source: str | bytes | Iterable[object]) -> list[Mapping[str, Any]]:
-    """Return the OOMConfigs in a text; a whole machine configuration may have none.
+    """Return the OOMConfigs in the input. A complete machine configuration may have none.
 
     Raises:
-        InputError: there is neither, or a document that was meant to be an OOMConfig.
+        InputError: The input has neither an OOMConfig nor a complete machine configuration, or
+            an OOMConfig's kind is missing or misspelled.
     """
-    found: list[Mapping[str, Any]] = []
+    configs: list[Mapping[str, Any]] = []
     others: list[str] = []
-    is_whole = False
-    for document in _read(source):
+    is_machine_config = False
+    for document in _expand_documents(source):
         if document is None:
             continue
         if not isinstance(document, dict):
@@ -140,18 +141,20 @@ def find_configs(source: str | bytes | Iterable[object]) -> list[Mapping[str, An
             continue
         kind = document.get("kind")
         if kind == KIND:
-            found.append(document)
+            configs.append(document)
             continue
-        if _is_meant(kind):
+        if _is_misspelled_kind(kind):
             raise InputError(f"found kind {kind!r}, expected {KIND}; check the spelling")
-        if kind is None and (given := [name for name in _POLICY if name in document]):
-            raise InputError(f"{given[0]} is in a document without a kind: add kind: {KIND}")
-        is_whole = is_whole or (kind is None and {"version", "machine"} <= document.keys())
+        if kind is None and (present := [name for name in _POLICY_FIELDS if name in document]):
+            raise InputError(f"{present[0]} is in a document without a kind: add kind: {KIND}")
+        is_machine_config = is_machine_config or (
+            kind is None and {"version", "machine"} <= document.keys()
+        )
         others.append(_describe(document))
-    if not found and not is_whole:
-        what = ", ".join(dict.fromkeys(others)) or "nothing"
-        raise InputError(f"the input has no {KIND}: found {what}, expected kind: {KIND}")
-    return found
+    if not configs and not is_machine_config:
+        contents = ", ".join(dict.fromkeys(others)) or "nothing"
+        raise InputError(f"the input has no {KIND}: found {contents}, expected kind: {KIND}")
+    return configs
 
 
 def field_lines(source: bytes) -> dict[str, int]:
@@ -163,14 +166,14 @@ def field_lines(source: bytes) -> dict[str, int]:
     return {key: numbers[0] for key, numbers in lines.items() if len(numbers) == 1}
 
 
-def _is_meant(kind: object) -> bool:
-    """Tell a kind that is misspelt; Talos has many that end in Config."""
+def _is_misspelled_kind(kind: object) -> bool:
+    """Return whether a kind is probably a misspelling of OOMConfig."""
     name = str(kind).lower()
     return "oom" in name or bool(nearest(name, [KIND.lower()], 0.8))
 
 
 def _describe_other(document: object) -> str:
-    if isinstance(document, str) and _FILE.fullmatch(document):
+    if isinstance(document, str) and _OOM_FILE_NAME.fullmatch(document):
         return f"a reference to the file {document.removeprefix('@')}"
     return "a list" if isinstance(document, list) else "plain text"
 
@@ -199,7 +202,7 @@ def _merge(base: Mapping[str, object], patch: Mapping[str, object]) -> dict[str,
 
 
 def set_expressions(document: Mapping[str, object]) -> list[str]:
-    """Name the expressions that a document sets; an empty one is none."""
+    """Return the names of the expression fields that have a non-empty value."""
     return [name for name in EXPRESSIONS if document.get(name) not in (None, "")]
 
 

@@ -18,8 +18,8 @@ from memqos.oom.layout import OOMClass
 from memqos.oom.notices import Notice
 
 
-class Name(NamedTuple):
-    """A variable: its type, the unit of its numbers, and what it is."""
+class Variable(NamedTuple):
+    """The declaration of an expression variable: its type, unit and description."""
 
     type: Type
     unit: str
@@ -29,9 +29,9 @@ class Name(NamedTuple):
 
 _BY_CLASS = map_of(INT, DOUBLE)
 _PSI_FIELDS = {
-    "avg10": ("%", "10s average"),
-    "avg60": ("%", "60s average"),
-    "avg300": ("%", "300s average"),
+    "avg10": ("%", "10s avg"),
+    "avg60": ("%", "60s avg"),
+    "avg300": ("%", "300s avg"),
     "total": ("µs", "total"),
 }
 _FILES = {
@@ -45,37 +45,37 @@ _FILES = {
 def _pressure_variables() -> Iterator[tuple[str, str, str]]:
     for line in ("some", "full"):
         for psi_field, (unit, description) in _PSI_FIELDS.items():
-            yield f"memory_{line}_{psi_field}", unit, f"{line} PSI, {description}"
+            yield f"memory_{line}_{psi_field}", unit, f"{line} PSI {description}"
 
 
-def _trigger_names() -> Iterator[tuple[str, Name]]:
+def _trigger_names() -> Iterator[tuple[str, Variable]]:
     for name, unit, description in _pressure_variables():
-        yield name, Name(DOUBLE, unit, description)
-        yield f"d_{name}", Name(DOUBLE, f"{unit}/s", "rate of change")
+        yield name, Variable(DOUBLE, unit, description)
+        yield f"d_{name}", Variable(DOUBLE, f"{unit}/s", "rate of change")
     sizes = [(name, "bytes", file) for name, file in _FILES.items()]
     for name, unit, description in (*_pressure_variables(), *sizes):
         is_swap = "swap" in name
-        yield f"qos_{name}", Name(_BY_CLASS, unit, description, is_swap)
-        yield f"d_qos_{name}", Name(_BY_CLASS, f"{unit}/s", "rate of change", is_swap)
-    yield "time_since_trigger", Name(DURATION, "", "time since last trigger")
-    yield "swap_total", Name(UINT, "bytes", "total swap", is_swap=True)
-    yield "swap_free", Name(UINT, "bytes", "free swap", is_swap=True)
+        yield f"qos_{name}", Variable(_BY_CLASS, unit, description, is_swap)
+        yield f"d_qos_{name}", Variable(_BY_CLASS, f"{unit}/s", "rate of change", is_swap)
+    yield "time_since_trigger", Variable(DURATION, "", "time since it fired")
+    yield "swap_total", Variable(UINT, "bytes", "total swap", is_swap=True)
+    yield "swap_free", Variable(UINT, "bytes", "free swap", is_swap=True)
 
 
 #: The variables of ``triggerExpression``.
 TRIGGER_NAMES: Final = dict(_trigger_names())
-#: What ``cgroupRankingExpression`` may use.
+#: The variables of ``cgroupRankingExpression``.
 RANKING_NAMES: Final = {
     **{
-        name: Name(optional_of(UINT), "bytes", what, "swap" in name)
-        for name, what in _FILES.items()
+        name: Variable(optional_of(UINT), "bytes", description, "swap" in name)
+        for name, description in _FILES.items()
     },
-    "path": Name(STRING, "", "cgroup path, with the pod UID"),
-    "class": Name(INT, "", "class of the cgroup"),
+    "path": Variable(STRING, "", "cgroup path, with the pod UID"),
+    "class": Variable(INT, "", "class of the cgroup"),
 }
-#: The classes, by the names that both may use.
+#: The class constants, available in both expressions.
 CLASSES: Final = {oom_class.label: int(oom_class) for oom_class in OOMClass}
-#: Units of bytes.
+#: The size constants, in bytes.
 UNITS: Final = {
     **{f"{prefix}iB": 1024**power for power, prefix in enumerate("KMGTPE", start=1)},
     **{f"{prefix}B": 1000**power for power, prefix in enumerate("kMGTPE", start=1)},
@@ -91,13 +91,13 @@ def multiply_qos_vectors(values: dict[Any, float], weights: dict[Any, float]) ->
 
 
 class Function(NamedTuple):
-    """A function that CEL lacks: its code, and what it does."""
+    """The implementation and description of a function that Talos adds to CEL."""
 
     run: Callable[..., Any]
     help: str
 
 
-#: What the trigger has beside CEL's own functions, by signature.
+#: The functions that Talos adds for the trigger, by signature.
 TRIGGER_FUNCTIONS: Final = {
     "multiply_qos_vectors(map(dyn, double), map(dyn, double)) -> double": Function(
         multiply_qos_vectors, "sum of each class's value times its weight"
@@ -105,7 +105,7 @@ TRIGGER_FUNCTIONS: Final = {
 }
 
 
-def _environment(names: Mapping[str, Name], *, swap: bool, legacy_cel: bool) -> Environment:
+def _environment(names: Mapping[str, Variable], *, swap: bool, legacy_cel: bool) -> Environment:
     is_trigger = names is TRIGGER_NAMES
     other_names = RANKING_NAMES if is_trigger else TRIGGER_NAMES
     other_field = "cgroupRankingExpression" if is_trigger else "triggerExpression"
@@ -191,9 +191,9 @@ def compile_expression(
         CompileError: Talos rejects the expression.
         MissingDependencyError: celpy is not installed, as in the zipapp.
     """
-    try:
-        from memqos.cel.program import Program, parse_and_check  # slow, optional
-        from memqos.oom.clauses import map_keys, path_literals, split  # celpy
+    try:  # celpy is slow to load, and missing in the zipapp.
+        from memqos.cel.program import Program, parse_and_check  # noqa: PLC0415
+        from memqos.oom.clauses import map_keys, path_literals, split  # noqa: PLC0415
     except ModuleNotFoundError as error:
         raise MissingDependencyError(
             "OOM expressions need cel-python, which is not installed (the zipapp cannot include "
@@ -220,17 +220,25 @@ def compile_expression(
 
 
 def expression_names(*, swap: bool = False) -> dict[str, Any]:
-    """Return all that expressions may use, as plain data: names, types, units, what each is.
+    """List the variables, constants and functions available in expressions.
 
     Args:
-        swap: whether the variables of swap are among them, which Talos does not have.
+        swap: Whether to include the swap variables, which Talos does not have.
+
+    Returns:
+        The fields of an OOMExpressionNames document.
     """
 
-    def variables(names: Mapping[str, Name]) -> list[dict[str, str]]:
+    def variables(names: Mapping[str, Variable]) -> list[dict[str, str]]:
         return [
-            {"name": name, "type": str(of.type), "unit": of.unit, "help": of.help}
-            for name, of in names.items()
-            if swap or not of.is_swap
+            {
+                "name": name,
+                "type": str(variable.type),
+                "unit": variable.unit,
+                "help": variable.help,
+            }
+            for name, variable in names.items()
+            if swap or not variable.is_swap
         ]
 
     functions = {"has", *(signature.name.lstrip(".") for signature in SIGNATURES)}

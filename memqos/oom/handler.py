@@ -1,4 +1,4 @@
-"""One cycle of the OOM handler, as a function from state to state."""
+"""Run one cycle of the OOM handler as a pure function."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from memqos.oom.victim import Candidate, Selection, select_victim
 
 
 class CycleOutcome(StrEnum):
-    """What a cycle comes to."""
+    """The result of evaluating the trigger for one sample."""
 
     FIRE = "fire"
     NO_FIRE = "no-fire"
@@ -28,24 +28,24 @@ class CycleOutcome(StrEnum):
 
 @frozen
 class HandlerState:
-    """What is kept between cycles.
+    """The state carried from one cycle to the next.
 
     Attributes:
-        previous: what the derivatives start from: files by cgroup.
-        last_trigger_ns: time of the last trigger, None before the first.
-        members: the cgroups that the metrics are made of.
-        found_in: the layout and the directories in which `members` were found.
+        previous: The previous sample's files, used to compute derivatives.
+        last_trigger_ns: When the trigger last fired, or None if it never has.
+        members: The cgroups that contribute to the trigger's variables.
+        members_key: The layout and directories for which `members` is valid.
     """
 
     previous: Tree = Factory(dict)
     last_trigger_ns: int | None = None
     members: Members = ()
-    found_in: tuple[object, ...] = ()
+    members_key: tuple[object, ...] = ()
 
 
 @frozen
 class ClauseValue:
-    """One clause of the trigger: its text and value, None where it failed."""
+    """A trigger clause and its value, which is None if evaluation failed."""
 
     text: str
     value: bool | None
@@ -53,17 +53,17 @@ class ClauseValue:
 
 @frozen(kw_only=True)
 class Cycle:
-    """One cycle.
+    """The result of `run_cycle`.
 
     Attributes:
-        outcome: what it came to.
-        values: the trigger's variables, empty after a collect error.
-        clauses: the trigger's clauses with their values, for a logged action.
-        selection: who is killed, None unless it fired.
-        error: in words, None without one.
-        is_blind: whether the trigger needs stalls, and no cgroup that was read has any.
-        trigger: that was evaluated.
-        state: for the next cycle.
+        outcome: Whether the trigger fired, or which step failed.
+        values: The trigger's variables. Empty after a collection error.
+        clauses: The value of each clause. Set only by `evaluate_action`.
+        selection: The victim selection, if the trigger fired.
+        error: The error message, if the cycle failed.
+        is_blind: Whether the trigger needs PSI, but no cgroup provides it.
+        trigger: The evaluated trigger.
+        state: The state for the next cycle.
     """
 
     outcome: CycleOutcome
@@ -76,12 +76,12 @@ class Cycle:
     state: HandlerState = HandlerState()
 
     def acted(self, now_ns: int) -> Cycle:
-        """Let the cool-down begin when the action ended: as in Talos, its time does not count."""
+        """Return a copy whose cool-down starts at `now_ns`, the end of the kill, as in Talos."""
         return evolve(self, state=evolve(self.state, last_trigger_ns=now_ns))
 
 
 def initial_cycle(last_trigger_ns: int | None = None) -> Cycle:
-    """Return what stands for the cycle before the first one."""
+    """Return a placeholder to pass as `before` to the first `run_cycle`."""
     state = HandlerState(last_trigger_ns=last_trigger_ns)
     return Cycle(outcome=CycleOutcome.NO_FIRE, values={}, state=state)
 
@@ -99,25 +99,28 @@ def run_cycle(
     meminfo: str = "",
     candidates: Callable[[], Iterable[Candidate]] | None = None,
 ) -> Cycle:
-    """Collect, evaluate, and choose a victim if the trigger fires.
+    """Evaluate the trigger for one sample, and select a victim if it fires.
+
+    As in Talos, ``time_since_trigger`` restarts when the trigger fires, even without a victim.
 
     Args:
-        config: expressions, order, interval.
-        tree: the cgroups' files.
-        now_ns: monotonic time.
-        before: the cycle before this one.
-        layout: which cgroups make up which class; by default it is told by the tree.
-        meminfo: text of /proc/meminfo, for the variables of swap.
-        candidates: called when the trigger fires; the default finds them in `tree`.
-
-    The timer restarts whenever the trigger fires, even when nothing is eligible.
+        config: The OOM configuration.
+        tree: The cgroup files.
+        now_ns: The monotonic time in nanoseconds.
+        before: The previous cycle.
+        layout: The assignment of cgroups to classes. Detected from `tree` by default.
+        meminfo: The contents of /proc/meminfo, used for the swap variables.
+        candidates: Returns the candidates when the trigger fires. Defaults to those in `tree`.
     """
-    layout, state = layout or detect_layout(tree), before.state
-    if state.found_in != (layout, tree.keys()):
+    layout = layout or detect_layout(tree)
+    state = before.state
+    if state.members_key != (layout, tree.keys()):
         ignored = config.talos.ignored_classes
-        parts = tuple(part for part in layout.metrics if part.oom_class not in ignored)
-        members = tuple(expand_selectors(parts, children(tree), tree))
-        state = evolve(state, members=members, found_in=(layout, tree.keys()))
+        selectors = tuple(
+            selector for selector in layout.metrics if selector.oom_class not in ignored
+        )
+        members = tuple(expand_selectors(selectors, children(tree), tree))
+        state = evolve(state, members=members, members_key=(layout, tree.keys()))
     since = NEVER_NS if state.last_trigger_ns is None else now_ns - state.last_trigger_ns
     values = Variables(
         tree=tree,
@@ -130,7 +133,7 @@ def run_cycle(
     )
     is_quiet = before.outcome is CycleOutcome.NO_FIRE and before.trigger is config.trigger
     if is_quiet and before.values == values:
-        return before  # a node at rest
+        return before  # The same inputs produce the same result.
     try:
         state = evolve(state, previous=derivative_baseline(values))
     except CollectError as error:
@@ -148,7 +151,7 @@ def run_cycle(
         state=state,
     )
     try:
-        if not config.trigger.evaluate(_only(values, config.trigger.keys)):
+        if not config.trigger.evaluate(_restrict_to_classes(values, config.trigger.keys)):
             return cycle
     except EvaluationError as error:
         text = f"cannot evaluate OOM trigger expression: {error}"
@@ -162,22 +165,22 @@ def run_cycle(
     )
 
 
-def _only(values: Variables, keys: Collection[int] | None) -> Variables:
-    """Leave out the classes that a trigger does not look at, which may have most cgroups."""
+def _restrict_to_classes(values: Variables, keys: Collection[int] | None) -> Variables:
+    """Drop the classes that the trigger does not read, to avoid summing their cgroups."""
     if keys is None:
         return values
-    return evolve(values, members=tuple(each for each in values.members if each[1] in keys))
+    return evolve(values, members=tuple(member for member in values.members if member[1] in keys))
 
 
 def clause_values(
     trigger: CompiledExpression, values: Mapping[str, Any]
 ) -> tuple[ClauseValue, ...]:
-    """Return a trigger's clauses with their values, none without variables."""
+    """Evaluate each clause of a trigger. Return no clauses if `values` is empty."""
     clauses = trigger.clauses if values else ()
-    return tuple(ClauseValue(clause.text, _value(clause, values)) for clause in clauses)
+    return tuple(ClauseValue(clause.text, _evaluate_clause(clause, values)) for clause in clauses)
 
 
-def _value(clause: CompiledExpression, values: Mapping[str, Any]) -> bool | None:
+def _evaluate_clause(clause: CompiledExpression, values: Mapping[str, Any]) -> bool | None:
     try:
         return bool(clause.evaluate(values))
     except EvaluationError:
@@ -185,15 +188,15 @@ def _value(clause: CompiledExpression, values: Mapping[str, Any]) -> bool | None
 
 
 def next_tick(tick_ns: int, interval_ns: int, now_ns: int) -> tuple[int, int]:
-    """Return when the next cycle is due, and how many ticks were dropped before it.
+    """Return the time of the next cycle, and the number of dropped ticks.
 
-    As with Go's time.Ticker, which Talos uses: one late tick is made up for at once, the others
-    that a long cycle covered are dropped.
+    Follows Go's time.Ticker, which Talos uses: after a slow cycle, one missed tick runs
+    immediately and the others are dropped.
 
     Args:
-        tick_ns: the tick whose cycle has just ended.
-        interval_ns: time between two ticks, above 0.
-        now_ns: the time now, on the same clock.
+        tick_ns: The scheduled time of the cycle that just ended.
+        interval_ns: The positive interval between ticks.
+        now_ns: The current time on the same clock.
     """
     due = tick_ns + interval_ns
     dropped = max(0, (now_ns - due) // interval_ns)

@@ -1,4 +1,4 @@
-"""Which cgroups make up which class, wherever a node keeps its pods and its container runtime."""
+"""Detect a node's cgroup layout, and assign its cgroups to OOM classes."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from memqos.errors import InputError
 from memqos.oom.notices import Notice
 
 
-#: cgroup directory (``""`` is the root) to file name to text
+#: File contents by cgroup path and file name. The root cgroup's path is ``""``.
 Tree = Mapping[str, Mapping[str, str]]
 
 
 class OOMClass(IntEnum):
-    """The classes of the Talos OOM handler, least important first; expressions use the values."""
+    """The classes of the Talos OOM handler, in kill order."""
 
     BESTEFFORT = 0
     BURSTABLE = 1
@@ -33,20 +33,20 @@ class OOMClass(IntEnum):
         return self.name.capitalize()
 
 
-#: directories, each with the class that it counts towards
+#: Pairs of a cgroup path and its class.
 Members = tuple[tuple[str, OOMClass], ...]
 
 
 class CgroupSelector(NamedTuple):
-    """Cgroups that count towards a class.
+    """Selects a cgroup, or its children, as members of a class.
 
     Attributes:
-        path: a directory, relative to the mount.
-        oom_class: the class.
-        each: the directories right below `path`, not `path` itself.
-        only: pattern that their names must match, None for all.
-        skip: pattern of names to leave out, None for none.
-        unless: take `path` itself after all, unless a name below it matches this pattern.
+        path: The cgroup, relative to the mount.
+        oom_class: The class of the selected cgroups.
+        each: Whether to select the direct children instead of the cgroup itself.
+        only: If set, select only the children whose names match this pattern.
+        skip: If set, omit the children whose names match this pattern.
+        unless: If set, select the cgroup itself unless a child's name matches this pattern.
     """
 
     path: str
@@ -59,13 +59,13 @@ class CgroupSelector(NamedTuple):
 
 @frozen(kw_only=True)
 class Layout:
-    """A node's cgroups.
+    """The assignment of a node's cgroups to OOM classes.
 
     Attributes:
         name: ``talos``, ``systemd`` or ``cgroupfs``.
-        metrics: whose pressure and memory is added up, in the order of reading.
-        candidates: whose members can be killed, in the order of enumeration.
-        has_pods: whether kubelet's cgroup was there to be found.
+        metrics: The cgroups that contribute to the trigger's variables, in reading order.
+        candidates: The cgroups that can be killed, in the order in which Talos lists them.
+        has_pods: Whether the kubepods cgroup exists.
     """
 
     name: str
@@ -75,24 +75,23 @@ class Layout:
 
     @property
     def protected(self) -> frozenset[str]:
-        """Directories that are never killed themselves: parents of candidates and metrics."""
-        return frozenset(part.path for part in (*self.metrics, *self.candidates)) | {""}
+        """The root and class-level cgroups, which must never be killed as a whole."""
+        return frozenset(selector.path for selector in (*self.metrics, *self.candidates)) | {""}
 
 
 LAYOUTS = ("talos", "systemd", "cgroupfs")
 
 _UNITS = r"kubelet|kubelite|containerd|dockerd?|cri-?o|cri-dockerd?|k3s(-.+)?|k0s.*|rke2-.+"
-#: Units of kubelet and the container runtime: as packages, distributions and snaps call them.
+#: The systemd units of kubelet and the container runtime in common distributions.
 _RUNTIME = rf"(snap\.[^.]+\.)?(daemon-)?({_UNITS})\.service"
-# Slices that distributions make for them; others are known by the units in them.
+# Well-known runtime slices. Other slices are recognized by the units they contain.
 _RUNTIME_SLICES = {
     f"{name}.slice" for name in ("runtime", "podruntime", "kubereserved", "kube-reserved")
 }
-# kubelet's own cgroup, below any cgroupRoot; the systemd driver repeats the names of parents.
+# With a custom cgroupRoot, the systemd driver prefixes the name with those of its parents.
 _PODS = re.compile(r"kubepods|(?:.+-)?kubepods\.slice")
 _POD_CGROUP = re.compile(r"pod([0-9a-f_-]{32,36})(?:\.slice)?$")
-#: How far below the mount kubelet's cgroup and the runtime's units are looked for. In a container,
-#: as kind has its nodes, they are this deep.
+#: The search depth for kubepods and the runtime, which is enough for a kind node in a container.
 MAX_DEPTH = 4
 
 
@@ -104,40 +103,42 @@ def detect_layout(
     system: Collection[str] = (),
     summed: bool | None = None,
 ) -> Layout:
-    """Find out which cgroups are whose.
+    """Detect which cgroups belong to each OOM class.
 
     Args:
-        directories: of the tree, relative to the mount; those of pods may be left out.
-        name: one of `LAYOUTS`, or ``auto`` to tell it by the directories.
-        runtime: cgroups of the container runtime and kubelet, in place of those that are found.
-        system: cgroups of the system's services, in place of those that are found.
-        summed: True to add up what is below a class' cgroup, which is more and fires at other
-            times; False to read the cgroup itself, even where others' units lie in it; None to do
-            so unless they do.
+        directories: The cgroup paths, relative to the mount. Pod cgroups may be omitted.
+        name: One of `LAYOUTS`, or ``auto`` to detect it.
+        runtime: Overrides the detected cgroups of kubelet and the container runtime.
+        system: Overrides the detected cgroups of system services.
+        summed: True sums each class's child cgroups, which can report more pressure. False reads
+            the parent cgroup. None sums only the slices that contain runtime units.
 
     Raises:
-        InputError: there are several cgroups of pods, and it cannot be told which counts.
+        InputError: There are several kubepods cgroups at the same depth.
     """
     paths = _with_parents(directories)
-    pods = _find_kubepods(paths, name)
-    tops = {path for path in paths if "/" not in path}
+    kubepods = _find_kubepods(paths, name)
+    top_level = {path for path in paths if "/" not in path}
     if name == "auto":
-        if pods is not None and pods.endswith(".slice"):
+        if kubepods is not None and kubepods.endswith(".slice"):
             name = "systemd"
-        elif tops & {"system.slice", "init.scope"} and not tops & {"podruntime", "init"}:
+        elif top_level & {"system.slice", "init.scope"} and not top_level & {"podruntime", "init"}:
             name = "cgroupfs"
         else:
             name = "talos"
-    root = pods or ("kubepods.slice" if name == "systemd" else "kubepods")
+    root = kubepods or ("kubepods.slice" if name == "systemd" else "kubepods")
     stem = root.removesuffix(".slice").rpartition("/")[2]
-    lower = [f"{stem}-{qos}.slice" for qos in ("besteffort", "burstable")]
+    qos_names = [f"{stem}-{qos}.slice" for qos in ("besteffort", "burstable")]
     if name != "systemd":
-        lower = ["besteffort", "burstable"]
-    besteffort, burstable = (f"{root}/{each}" for each in lower)
+        qos_names = ["besteffort", "burstable"]
+    besteffort, burstable = (f"{root}/{qos_name}" for qos_name in qos_names)
     guaranteed = CgroupSelector(
-        root, OOMClass.GUARANTEED, each=True, skip="|".join(re.escape(each) for each in lower)
+        root,
+        OOMClass.GUARANTEED,
+        each=True,
+        skip="|".join(re.escape(qos_name) for qos_name in qos_names),
     )
-    services = _services(name, paths, root, runtime, system)
+    services = _service_selectors(name, paths, root, runtime, system)
     metrics = (
         *services,
         CgroupSelector(besteffort, OOMClass.BESTEFFORT),
@@ -146,31 +147,31 @@ def detect_layout(
     )
     return Layout(
         name=name,
-        metrics=tuple(_read_as(part, summed) for part in metrics),
+        metrics=tuple(_apply_summing(selector, summed) for selector in metrics),
         candidates=(
             CgroupSelector(besteffort, OOMClass.BESTEFFORT, each=True),
             CgroupSelector(burstable, OOMClass.BURSTABLE, each=True),
             guaranteed,
             *(
-                part._replace(each=True, unless=None)
-                for part in reversed(services)
-                if not _is_unit(part.path) and part.path != "init"
+                selector._replace(each=True, unless=None)
+                for selector in reversed(services)
+                if not _is_unit(selector.path) and selector.path != "init"
             ),
         ),
-        has_pods=pods is not None,
+        has_pods=kubepods is not None,
     )
 
 
 def _with_parents(directories: Iterable[str]) -> set[str]:
-    """Return the directories down to `MAX_DEPTH`, with those that lead to them."""
-    found: set[str] = set()
+    """Return the directories and their ancestors, up to `MAX_DEPTH`."""
+    paths: set[str] = set()
     for directory in directories:
         names = directory.split("/", MAX_DEPTH + 1)[: MAX_DEPTH + 1]
         path = "/".join(names)
-        while path and path not in found:
-            found.add(path)
+        while path and path not in paths:
+            paths.add(path)
             path = path.rpartition("/")[0]
-    return found
+    return paths
 
 
 def pod_uid(path: str) -> str | None:
@@ -180,7 +181,7 @@ def pod_uid(path: str) -> str | None:
 
 
 def is_kubepods(path: str) -> bool:
-    """Tell whether a directory has the name of kubelet's own cgroup, where pods begin."""
+    """Return whether a path names the kubepods cgroup, the ancestor of all pods."""
     return _PODS.fullmatch(path.rpartition("/")[2]) is not None
 
 
@@ -199,47 +200,53 @@ def _find_kubepods(paths: Collection[str], name: str) -> str | None:
     return matches[0] if matches else None
 
 
-def _services(
+def _service_selectors(
     name: str,
     paths: Collection[str],
     pods: str,
     runtime: Collection[str],
     system: Collection[str],
 ) -> tuple[CgroupSelector, ...]:
-    """Return the parts of the system and of the runtime, in the order of reading."""
+    """Return the selectors for the System and Podruntime classes."""
     if name == "talos":
         return (
             *(CgroupSelector(path, OOMClass.SYSTEM) for path in system or ("init", "system")),
             *(CgroupSelector(path, OOMClass.PODRUNTIME) for path in runtime or ("podruntime",)),
         )
     system = system or ("init.scope", "system.slice")
-    ours = "|".join(re.escape(path.rpartition("/")[2]) for path in runtime) or _RUNTIME
+    runtime_pattern = "|".join(re.escape(path.rpartition("/")[2]) for path in runtime) or _RUNTIME
     if not runtime:
-        holders = {path.rpartition("/")[0] for path in paths if _is_runtime(path)}
-        runtime = sorted((holders | _RUNTIME_SLICES.intersection(paths)) - {*system, ""})
-    parts = []
+        parents = {path.rpartition("/")[0] for path in paths if _is_runtime(path)}
+        runtime = sorted((parents | _RUNTIME_SLICES.intersection(paths)) - {*system, ""})
+    selectors = []
     for path in system:
         if _is_unit(path):
-            parts.append(CgroupSelector(path, OOMClass.SYSTEM))
+            selectors.append(CgroupSelector(path, OOMClass.SYSTEM))
             continue
-        # Its own pressure would count a runtime that lives inside it twice.
-        parts.append(CgroupSelector(path, OOMClass.SYSTEM, each=True, skip=ours, unless=ours))
-        parts.append(CgroupSelector(path, OOMClass.PODRUNTIME, each=True, only=ours))
+        # The slice's own pressure would include any runtime unit inside it.
+        selectors.append(
+            CgroupSelector(
+                path, OOMClass.SYSTEM, each=True, skip=runtime_pattern, unless=runtime_pattern
+            )
+        )
+        selectors.append(
+            CgroupSelector(path, OOMClass.PODRUNTIME, each=True, only=runtime_pattern)
+        )
     for path in runtime:
         parent, _, unit = path.rpartition("/")
         if _is_unit(path):
             if parent not in system:
                 only = re.escape(unit)
-                parts.append(CgroupSelector(parent, OOMClass.PODRUNTIME, each=True, only=only))
+                selectors.append(CgroupSelector(parent, OOMClass.PODRUNTIME, each=True, only=only))
         elif pods.startswith(f"{path}/"):
-            parts.append(CgroupSelector(path, OOMClass.PODRUNTIME, each=True, only=_RUNTIME))
+            selectors.append(CgroupSelector(path, OOMClass.PODRUNTIME, each=True, only=_RUNTIME))
         else:
-            parts.append(CgroupSelector(path, OOMClass.PODRUNTIME, each=True, unless=_RUNTIME))
-    return tuple(parts)
+            selectors.append(CgroupSelector(path, OOMClass.PODRUNTIME, each=True, unless=_RUNTIME))
+    return tuple(selectors)
 
 
 def _is_runtime(path: str) -> bool:
-    """Tell a unit of the runtime right below a slice; deeper ones are those of nested clusters."""
+    """Return whether a path is a runtime unit directly under a top-level slice."""
     return path.count("/") == 1 and re.fullmatch(_RUNTIME, path.partition("/")[2]) is not None
 
 
@@ -247,29 +254,29 @@ def _is_unit(path: str) -> bool:
     return path.endswith((".service", ".scope"))
 
 
-def _read_as(part: CgroupSelector, summed: bool | None) -> CgroupSelector:
-    """Let a part be the sum of what is below it, or its own cgroup: see `detect_layout`."""
-    if summed is True and not _is_unit(part.path) and part.path != "init":
-        return part._replace(each=True, unless=None)
-    return part._replace(each=False) if summed is False and part.unless else part
+def _apply_summing(selector: CgroupSelector, summed: bool | None) -> CgroupSelector:
+    """Apply the `summed` argument of `detect_layout` to a selector."""
+    if summed is True and not _is_unit(selector.path) and selector.path != "init":
+        return selector._replace(each=True, unless=None)
+    return selector._replace(each=False) if summed is False and selector.unless else selector
 
 
 def children(directories: Collection[str]) -> Mapping[str, list[str]]:
-    """Map each directory to the names right below it, in byte order."""
-    found: dict[str, set[str]] = {}
+    """Map each directory to the names of its direct children, sorted bytewise."""
+    child_names: dict[str, set[str]] = {}
     for path in directories:
         while path:
             parent, _, name = path.rpartition("/")
-            names = found.setdefault(parent, set())
+            names = child_names.setdefault(parent, set())
             if name in names:
                 break
             names.add(name)
             path = parent  # noqa: PLW2901  # walking up
-    return {parent: sorted(names, key=_bytes_of) for parent, names in found.items()}
+    return {parent: sorted(names, key=_bytewise_key) for parent, names in child_names.items()}
 
 
-def _bytes_of(name: str) -> tuple[bytes, str]:
-    """Return a name's bytes, whatever a recording has in it; two names are never the same."""
+def _bytewise_key(name: str) -> tuple[bytes, str]:
+    """Return a bytewise sort key that also works for names with lone surrogates."""
     try:
         return name.encode("utf-8", "surrogateescape"), name
     except UnicodeEncodeError:
@@ -277,59 +284,62 @@ def _bytes_of(name: str) -> tuple[bytes, str]:
 
 
 def expand_selectors(
-    parts: Iterable[CgroupSelector], below: Mapping[str, list[str]], tree: Tree | None = None
+    selectors: Iterable[CgroupSelector],
+    child_names: Mapping[str, list[str]],
+    tree: Tree | None = None,
 ) -> Iterator[tuple[str, OOMClass]]:
-    """Yield the directories of parts, with their classes.
+    """Yield the path and class of each selected cgroup.
 
     Args:
-        parts: of a layout.
-        below: the names below each directory.
-        tree: what was read; without it, everything can be.
+        selectors: The selectors to expand.
+        child_names: The result of `children`.
+        tree: The files that were read. None assumes that every cgroup is readable.
     """
-    for part in parts:
-        if _is_whole(part, below, tree):
-            yield part.path, part.oom_class
+    for selector in selectors:
+        if _selects_parent(selector, child_names, tree):
+            yield selector.path, selector.oom_class
             continue
-        for name in below.get(part.path, ()):
-            if _belongs(part, name):
-                yield f"{part.path}/{name}", part.oom_class
+        for name in child_names.get(selector.path, ()):
+            if _selects_child(selector, name):
+                yield f"{selector.path}/{name}", selector.oom_class
 
 
-def _is_whole(part: CgroupSelector, below: Mapping[str, list[str]], tree: Tree | None) -> bool:
-    """Tell whether a part's own cgroup is read, not those below it."""
-    if not part.each:
+def _selects_parent(
+    selector: CgroupSelector, child_names: Mapping[str, list[str]], tree: Tree | None
+) -> bool:
+    """Return whether a selector selects its own cgroup instead of the children."""
+    if not selector.each:
         return True
-    if part.unless is None or (tree is not None and not tree.get(part.path)):
+    if selector.unless is None or (tree is not None and not tree.get(selector.path)):
         return False
-    return not any(_matches(part.unless, name) for name in below.get(part.path, ()))
+    return not any(_matches(selector.unless, name) for name in child_names.get(selector.path, ()))
 
 
-def _belongs(part: CgroupSelector, name: str) -> bool:
-    if part.only is not None and not _matches(part.only, name):
+def _selects_child(selector: CgroupSelector, name: str) -> bool:
+    if selector.only is not None and not _matches(selector.only, name):
         return False
-    return part.skip is None or not _matches(part.skip, name)
+    return selector.skip is None or not _matches(selector.skip, name)
 
 
-@lru_cache(maxsize=4096)  # asked again every cycle
+@lru_cache(maxsize=4096)  # Every cycle matches the same names.
 def _matches(pattern: str, name: str) -> bool:
     return re.fullmatch(pattern, name) is not None
 
 
 def class_sources(layout: Layout, tree: Tree) -> dict[OOMClass, tuple[str, ...]]:
-    """Return where each class' figures come from; ``/*`` marks the sum of what is below.
-
-    A class without any has no cgroup in this tree.
-    """
-    below = children(tree)
-    found: dict[OOMClass, list[str]] = {oom_class: [] for oom_class in OOMClass}
-    for part in layout.metrics:
-        if _is_whole(part, below, tree):
-            if tree.get(part.path) or part.path in below:
-                found[part.oom_class].append(part.path)
-        elif names := [name for name in below.get(part.path, ()) if _belongs(part, name)]:
-            named = names if part.only is not None else ["*"]
-            found[part.oom_class] += [f"{part.path}/{name}" for name in named]
-    return {oom_class: tuple(paths) for oom_class, paths in found.items()}
+    """Return the cgroups that are read for each class. ``/*`` means the sum of the children."""
+    child_names = children(tree)
+    sources: dict[OOMClass, list[str]] = {oom_class: [] for oom_class in OOMClass}
+    for selector in layout.metrics:
+        if _selects_parent(selector, child_names, tree):
+            if tree.get(selector.path) or selector.path in child_names:
+                sources[selector.oom_class].append(selector.path)
+        elif names := [
+            name for name in child_names.get(selector.path, ()) if _selects_child(selector, name)
+        ]:
+            named = names if selector.only is not None else ["*"]
+            sources[selector.oom_class] += [f"{selector.path}/{name}" for name in named]
+    return {oom_class: tuple(paths) for oom_class, paths in sources.items()}
 
 
 def missing_cgroup_warnings(

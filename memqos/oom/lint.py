@@ -1,4 +1,4 @@
-"""What is valid and still unwise in an OOM configuration; each from a public report."""
+"""Warn about risky expressions in a valid OOMConfig. codes/oom-config.md lists the sources."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from memqos.oom.variables import NEVER_NS, Variables
 from memqos.oom.victim import Candidate, ScoredCandidate, score_candidate
 
 
-_SHORTEST_NS = 100_000_000
-_LONGEST_NS = 10_000_000_000
-# The kernel works out its averages this often.
-_AVERAGES_NS = 2_000_000_000
-# An average over 10 s has decayed by then.
+_MIN_INTERVAL_NS = 100_000_000
+_MAX_INTERVAL_NS = 10_000_000_000
+# The kernel updates its pressure averages this often.
+_PSI_UPDATE_NS = 2_000_000_000
+# The time that avg10 needs to decay after a kill.
 _DECAYED_NS = 10_000_000_000
 _TIME = "time_since_trigger"
-_MOST_BRANCHES = 32
+_MAX_BRANCHES = 32
 _MAX_QUOTE_LENGTH = 60
 _LINES = ("some", "full")
 # Talos never stores the previous sample of these.
@@ -44,7 +44,7 @@ _UID_FRAGMENT = re.compile(r"(?:pod|(?=.*[0-9]|.{8}|[_-]$))[0-9a-f_-]*")
 
 
 class LintCode(StrEnum):
-    """What kind."""
+    """The warning codes of `lint_config`."""
 
     NO_COOL_DOWN = "no-cool-down"
     SHORT_COOL_DOWN = "short-cool-down"
@@ -136,7 +136,7 @@ def lint_config(config: OOMConfig) -> Iterator[LintWarning]:
             )
         else:
             yield warning
-    if not _SHORTEST_NS <= config.interval_ns <= _LONGEST_NS:
+    if not _MIN_INTERVAL_NS <= config.interval_ns <= _MAX_INTERVAL_NS:
         message = f"{config.interval_ns / 1e9:g}s is outside the useful range of 100ms to 10s"
         yield _warning("sampleInterval", LintCode.INTERVAL_EXTREME, message)
 
@@ -171,7 +171,7 @@ def _lint_trigger(config: OOMConfig) -> Iterator[LintWarning]:
         yield _trigger_warning(LintCode.TRIGGER_CONSTANT, f"the trigger {effect}")
         return
     yield from _lint_extremes(config)
-    branches = list(filter(_can_hold, _branches(trigger)))
+    branches = list(filter(_can_be_true, _branches(trigger)))
     for number, branch in enumerate(branches, start=1):
         text = " ".join(branch[0].text.split())
         if len(text) > _MAX_QUOTE_LENGTH:
@@ -192,15 +192,15 @@ def _lint_extremes(config: OOMConfig) -> Iterator[LintWarning]:
                 message += " or without swap"
             yield _trigger_warning(LintCode.TRUE_ON_ZERO, message)
         scenario = "a completely stalled node"
-        if not trigger.evaluate(_standstill(config)):
+        if not trigger.evaluate(_stalled_node(config)):
             message = f"the trigger does not fire even on {scenario}"
             yield _trigger_warning(LintCode.NEVER_FIRES, message)
     except EvaluationError as error:
         yield _trigger_warning(LintCode.TRIGGER_FAILS, f"the trigger fails on {scenario}: {error}")
 
 
-def _standstill(config: OOMConfig) -> Variables:
-    """Return the variables of a node where everything waits, and ever more so."""
+def _stalled_node(config: OOMConfig) -> Variables:
+    """Return the variables of a fully stalled node whose pressure is still rising."""
 
     def files(share: int) -> dict[str, str]:
         spans = " ".join(f"{span}={share}" for span in ("avg10", "avg60", "avg300"))
@@ -212,8 +212,12 @@ def _standstill(config: OOMConfig) -> Variables:
         }
 
     # The sum of a class can exceed 100 %.
-    classes = [each for each in OOMClass if each not in config.talos.ignored_classes]
-    members = tuple((f"{each.label}{number}", each) for each in classes for number in range(10))
+    classes = [
+        oom_class for oom_class in OOMClass if oom_class not in config.talos.ignored_classes
+    ]
+    members = tuple(
+        (f"{oom_class.label}{number}", oom_class) for oom_class in classes for number in range(10)
+    )
     paths = ("", *(path for path, _ in members))
     return Variables(
         tree=dict.fromkeys(paths, files(100)),
@@ -226,21 +230,21 @@ def _standstill(config: OOMConfig) -> Variables:
 
 
 def _branches(trigger: CompiledExpression) -> tuple[tuple[CompiledExpression, ...], ...]:
-    """Return the ways in which a trigger can fire: each is a list of clauses that all hold.
+    """Expand a trigger into at most `_MAX_BRANCHES` branches (disjunctive normal form).
 
-    Of a trigger with very many ways, the first are returned.
+    The trigger fires if all clauses of any one branch are true.
     """
     if trigger.joined == "":
         return ((trigger,),)
     parts = [_branches(clause) for clause in trigger.clauses]
     if trigger.joined == "||":
-        return tuple(islice(chain.from_iterable(parts), _MOST_BRANCHES))
-    ways = islice(product(*parts), _MOST_BRANCHES)
-    return tuple(tuple(chain.from_iterable(way)) for way in ways)
+        return tuple(islice(chain.from_iterable(parts), _MAX_BRANCHES))
+    combinations = islice(product(*parts), _MAX_BRANCHES)
+    return tuple(tuple(chain.from_iterable(branch)) for branch in combinations)
 
 
-def _can_hold(way: Sequence[CompiledExpression]) -> bool:
-    return all(clause.constant is not False for clause in way)
+def _can_be_true(branch: Sequence[CompiledExpression]) -> bool:
+    return all(clause.constant is not False for clause in branch)
 
 
 def _lint_branch(branch: Sequence[CompiledExpression]) -> Iterator[LintWarning]:
@@ -249,7 +253,7 @@ def _lint_branch(branch: Sequence[CompiledExpression]) -> Iterator[LintWarning]:
     cool_down_ns = _cool_down(branch)
     if cool_down_ns == 0:
         yield _trigger_warning(LintCode.NO_COOL_DOWN, "the handler can kill a pod at every sample")
-    elif cool_down_ns is not None and cool_down_ns < _AVERAGES_NS:
+    elif cool_down_ns is not None and cool_down_ns < _PSI_UPDATE_NS:
         yield _trigger_warning(
             LintCode.SHORT_COOL_DOWN,
             f"the handler can kill again after {cool_down_ns / 1e9:g}s, before the kernel has "
@@ -269,29 +273,29 @@ def _lint_branch(branch: Sequence[CompiledExpression]) -> Iterator[LintWarning]:
         )
 
 
-def _cool_down(way: Sequence[CompiledExpression]) -> int | None:
-    """Return for how many nanoseconds after a trigger a branch cannot hold; None if unknown."""
-    clauses = [clause for clause in way if clause.names == {_TIME}]
+def _cool_down(branch: Sequence[CompiledExpression]) -> int | None:
+    """Return a branch's minimum time between triggers in nanoseconds, or None if unknown."""
+    clauses = [clause for clause in branch if clause.names == {_TIME}]
     if not clauses:
-        return None if any(_TIME in clause.names for clause in way) else 0
+        return None if any(_TIME in clause.names for clause in branch) else 0
 
-    def holds(now: int) -> bool:
+    def is_true(now: int) -> bool:
         try:
             return all(clause.evaluate({_TIME: now}) for clause in clauses)
         except EvaluationError:
             return False
 
-    if holds(0):
+    if is_true(0):
         return 0
     low, high = 0, NEVER_NS
     while high - low > 1:
         middle = (low + high) // 2
-        low, high = (low, middle) if holds(middle) else (middle, high)
+        low, high = (low, middle) if is_true(middle) else (middle, high)
     return low
 
 
-def _candidates() -> Iterator[Candidate]:
-    """Yield cgroups of each class: as usual, at their peak, at a limit, and not readable."""
+def _test_candidates() -> Iterator[Candidate]:
+    """Yield test cgroups for each class: typical, at peak usage, at the limit, and unreadable."""
     for current, peak, limit in (
         (TYPICAL_BYTES, 2 * TYPICAL_BYTES, None),
         (LARGE_BYTES, LARGE_BYTES, None),
@@ -321,7 +325,7 @@ def _lint_ranking(config: OOMConfig) -> Iterator[LintWarning]:
         return
 
     scores = []
-    for candidate in _candidates():
+    for candidate in _test_candidates():
         scored = score_candidate(candidate, config)
         scores.append(scored)
         if scored.error is not None:

@@ -1,4 +1,4 @@
-"""Replaying a recording: when the trigger would have fired, and whom it would have killed."""
+"""Replay recorded cgroup samples through the OOM handler, and summarize the result."""
 
 from __future__ import annotations
 
@@ -37,9 +37,9 @@ from memqos.oom.notices import Notice
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection
 
 
-# Either way of 0: beyond any clock, and exact in nanoseconds as an integer.
+# Larger than any real clock value.
 _MAX_SECONDS = 1e12
-# In the year 5138, and in reach of every calendar.
+# The year 5138, which date functions can still format.
 _MAX_TIME = 1e11
 
 
@@ -48,13 +48,13 @@ class Sample:
     """One line of a recording.
 
     Attributes:
-        seconds: when it was taken.
-        tree: the cgroups' files.
-        proc: files of /proc and /sys, by path.
-        acted: when the action of this cycle ended, in seconds; None without one.
-        restarts: whether rates begin at 0 here, as at the start of a watch or of a file.
-        last_trigger: when the trigger last fired before, in seconds; counts where it restarts.
-        time: the date, in seconds since the epoch; None in older recordings.
+        seconds: The monotonic time of the sample.
+        tree: The cgroup files.
+        proc: The contents of files in /proc and /sys, by path.
+        acted: The monotonic time at which this cycle's action ended, if there was one.
+        restarts: Whether the watcher or the file starts here, which resets the derivatives.
+        last_trigger: The monotonic time of the previous trigger. Used only with `restarts`.
+        time: Seconds since the epoch, if recorded.
     """
 
     seconds: float
@@ -68,25 +68,25 @@ class Sample:
 
 @frozen
 class Step:
-    """One cycle of a replay.
+    """The result of replaying one sample.
 
     Attributes:
-        seconds: when its sample was taken.
-        time: the same as a date, in seconds since the epoch; None where it was not recorded.
-        interval_ns: the configured interval, for which rates are worked out.
-        outcome: what the cycle came to.
-        trigger: that was evaluated.
-        selection: who is killed, None unless the trigger fired.
-        is_held_back: whether enough memory was available for `Guards.available_bytes`.
-        error: in words, None without one.
-        values: the trigger's variables; they hold the whole sample, a `dict` of them does not.
-        available_bytes: MemAvailable, None where it was not recorded.
-        total_bytes: MemTotal, None where it was not recorded.
-        layout: which cgroups were taken for which class.
-        sources: where each class' figures came from, see `class_sources`.
-        gaps: what the node seems not to have, see `missing_cgroup_warnings`.
-        is_blind: whether the trigger needs stalls, and no cgroup has a ``memory.pressure``.
-        has_mglru: whether the multi-generational LRU is on, None where it was not recorded.
+        seconds: The monotonic time of the sample.
+        time: Seconds since the epoch, if recorded.
+        interval_ns: The configured interval, used to compute derivatives.
+        outcome: Whether the trigger fired, or which step failed.
+        trigger: The evaluated trigger.
+        selection: The victim selection, if the trigger fired.
+        is_held_back: Whether `Guards.available_bytes` prevents a kill.
+        error: The error message, if the cycle failed.
+        values: The trigger's variables. Copy them to a dict to release the sample's memory.
+        available_bytes: MemAvailable, if recorded.
+        total_bytes: MemTotal, if recorded.
+        layout: The assignment of cgroups to classes.
+        sources: The cgroups that were read for each class.
+        warnings: Warnings about missing cgroups.
+        is_blind: Whether the trigger needs PSI, but no cgroup provides it.
+        has_mglru: Whether the multi-generational LRU is enabled, if recorded.
     """
 
     seconds: float
@@ -102,7 +102,7 @@ class Step:
     total_bytes: int | None
     layout: Layout
     sources: Mapping[OOMClass, tuple[str, ...]]
-    gaps: tuple[str, ...]
+    warnings: tuple[str, ...]
     is_blind: bool
     has_mglru: bool | None
 
@@ -113,7 +113,7 @@ class Step:
 
     @property
     def victim(self) -> ScoredCandidate | None:
-        """Who dies; None if the trigger did not fire, was held back, or found nobody."""
+        """The candidate that would be killed in this step, if any."""
         return None if self.selection is None or self.is_held_back else self.selection.victim
 
     @property
@@ -125,7 +125,7 @@ class Step:
             for item in scored
             if not item.eligible and item.candidate.oom_class < OOMClass.PODRUNTIME
         ]
-        return max(exempt, key=lambda each: each.memory_current or 0, default=None)
+        return max(exempt, key=lambda candidate: candidate.memory_current or 0, default=None)
 
     @property
     def clauses(self) -> tuple[ClauseValue, ...]:
@@ -134,39 +134,40 @@ class Step:
 
     @property
     def true_clauses(self) -> tuple[str, ...]:
-        """The clauses of the trigger that held."""
+        """The text of each trigger clause that was true."""
         return tuple(clause.text for clause in self.clauses if clause.value)
 
 
 def parse_sample(document: object) -> Sample:
-    """Read one line of a recording from plain data.
+    """Convert one decoded JSON line of a recording to a `Sample`.
 
     Raises:
-        InputError: a field is missing, has another type or is out of range.
+        InputError: A field is missing, has the wrong type or is out of range.
     """
     body = fields.mapping(document, "$")
-    seconds = _seconds(body, "t")
+    seconds = _parse_seconds(body, "t")
     if body.get("tree") is None:
         raise InputError("missing; expected a map of cgroup paths to files", path="$.tree")
     acted, last_trigger = (
-        None if body.get(name) is None else _seconds(body, name)
+        None if body.get(name) is None else _parse_seconds(body, name)
         for name in ("acted", "last_trigger")
     )
     proc = fields.string_map(body.get("proc"), "$.proc")
     return Sample(
         seconds=seconds,
-        tree=_tree(body["tree"]),
+        tree=_parse_tree(body["tree"]),
         proc=proc,
         acted=acted,
         restarts="last_trigger" in body,
         last_trigger=last_trigger,
-        time=_time(body),
+        time=_parse_time(body),
     )
 
 
-def _tree(value: object) -> Tree:
-    """Take the cgroups' files. A fault's place is looked for only if there is one."""
+def _parse_tree(value: object) -> Tree:
+    """Validate a sample's cgroup files, and make their paths relative to the mount."""
     tree: Mapping[str, Any] = fields.mapping(value, "$.tree")
+    # Check the types in bulk, and use the slow validation only to locate an error.
     if not (
         set(map(type, tree.values())) <= {dict}
         and set(map(type, chain.from_iterable(map(dict.values, tree.values())))) <= {str}
@@ -175,11 +176,11 @@ def _tree(value: object) -> Tree:
             path: fields.string_map(files, fields.member("$.tree", path))
             for path, files in tree.items()
         }
-    # Others than memqos may write the mount, too.
+    # Recordings made by other tools may use absolute paths.
     return {path.rpartition(MOUNT)[2].strip("/"): files for path, files in tree.items()}
 
 
-def _seconds(body: Mapping[str, object], name: str) -> float:
+def _parse_seconds(body: Mapping[str, object], name: str) -> float:
     path = f"$.{name}"
     seconds = fields.number(body.get(name), path)
     if abs(seconds) > _MAX_SECONDS:
@@ -187,7 +188,7 @@ def _seconds(body: Mapping[str, object], name: str) -> float:
     return seconds
 
 
-def _time(body: Mapping[str, object]) -> float | None:
+def _parse_time(body: Mapping[str, object]) -> float | None:
     if body.get("time") is None:
         return None
     time = fields.number(body["time"], "$.time")
@@ -205,26 +206,26 @@ def replay(
     since_trigger_ns: int | None = None,
     follow_kills: bool = False,
 ) -> Iterator[Step]:
-    """Run the handler over samples: when would the trigger fire, and on whom?
+    """Run the OOM handler over recorded samples, and yield one step per sample.
 
     Args:
-        config: expressions, order, interval.
-        samples: in order of time; where it goes back once, another watcher began.
-        layout: tells which cgroups are whose. It is asked again when others are there, as kubelet
-            may make its own only later; where it then raises InputError, the last layout stays.
-        guards: what is held back or preferred.
-        since_trigger_ns: time since the last trigger at the first sample; None: never triggered.
-        follow_kills: drop a victim from later samples.
+        config: The OOM configuration.
+        samples: The samples, oldest first. A single step back in time is treated as a restart.
+        layout: Detects the layout. Called again whenever the set of cgroups changes; if such a
+            call raises InputError, the previous layout is kept.
+        guards: The restrictions on victim selection.
+        since_trigger_ns: ``time_since_trigger`` at the first sample. None means never triggered.
+        follow_kills: Whether to remove each victim from later samples.
 
     Raises:
-        InputError: the layout of the first sample cannot be told, or samples are not in order.
+        InputError: The first sample's layout is ambiguous, or the samples are out of order.
     """
     require_type(config, OOMConfig, "config")
     cycle = initial_cycle()
     killed: set[str] = set()
     last: int | None = None
     went_back = False
-    places: _Places | None = None
+    detected: _DetectedLayout | None = None
     for sample in samples:
         now = round(sample.seconds * 1e9)
         if last is None and since_trigger_ns is not None:
@@ -240,53 +241,54 @@ def replay(
             cycle = initial_cycle()
         went_back = last is not None and now < last
         last = now
-        if places is None or places.directories != sample.tree.keys():
-            places = _find_places(sample.tree, layout, config, places)
-        tree = _without(sample.tree, killed) if killed else sample.tree
+        if detected is None or detected.directories != sample.tree.keys():
+            detected = _redetect_layout(sample.tree, layout, config, detected)
+        tree = _remove_cgroups(sample.tree, killed) if killed else sample.tree
         cycle = run_cycle(
             config,
             tree,
             now,
             before=cycle,
-            layout=places.layout,
+            layout=detected.layout,
             meminfo=sample.proc.get("proc/meminfo", ""),
-            candidates=partial(guarded_candidates, tree, places.layout, guards),
+            candidates=partial(guarded_candidates, tree, detected.layout, guards),
         )
         if cycle.outcome is CycleOutcome.FIRE and sample.acted is not None:
             cycle = cycle.acted(round(sample.acted * 1e9))
-        step = _make_step(config, sample, cycle, places, guards.available_bytes)
+        step = _make_step(config, sample, cycle, detected, guards.available_bytes)
         if follow_kills and step.victim is not None:
             killed.add(step.victim.candidate.path.removeprefix(f"{MOUNT}/"))
         yield step
 
 
-class _Places(NamedTuple):
-    """What is told from the directories of a sample."""
+class _DetectedLayout(NamedTuple):
+    """The layout information that is cached until the set of cgroups changes."""
 
     directories: Collection[str]
     layout: Layout
     sources: Mapping[OOMClass, tuple[str, ...]]
-    gaps: tuple[str, ...]
+    warnings: tuple[str, ...]
 
 
-def _find_places(
-    tree: Tree, detect: Callable[[Tree], Layout], config: OOMConfig, before: _Places | None
-) -> _Places:
+def _redetect_layout(
+    tree: Tree, detect: Callable[[Tree], Layout], config: OOMConfig, before: _DetectedLayout | None
+) -> _DetectedLayout:
     try:
         layout = detect(tree)
     except InputError:
         if before is None:
             raise
         layout = before.layout
-    gaps = tuple(missing_cgroup_warnings(layout, tree, config.trigger.keys))
-    return _Places(tree.keys(), layout, class_sources(layout, tree), gaps)
+    warnings = tuple(missing_cgroup_warnings(layout, tree, config.trigger.keys))
+    return _DetectedLayout(tree.keys(), layout, class_sources(layout, tree), warnings)
 
 
 def _make_step(
-    config: OOMConfig, sample: Sample, cycle: Cycle, places: _Places, floor: int | None
+    config: OOMConfig, sample: Sample, cycle: Cycle, detected: _DetectedLayout, floor: int | None
 ) -> Step:
     meminfo = sample.proc.get("proc/meminfo", "")
-    available, total = (meminfo_bytes(meminfo, f"Mem{name}") for name in ("Available", "Total"))
+    available = meminfo_bytes(meminfo, "MemAvailable")
+    total = meminfo_bytes(meminfo, "MemTotal")
     return Step(
         seconds=sample.seconds,
         time=sample.time,
@@ -294,33 +296,33 @@ def _make_step(
         outcome=cycle.outcome,
         trigger=config.trigger,
         selection=cycle.selection,
-        is_held_back=None not in (floor, available) and (available or 0) >= (floor or 0),
+        is_held_back=floor is not None and available is not None and available >= floor,
         error=cycle.error,
         values=cycle.values,
         available_bytes=available,
         total_bytes=total,
-        layout=places.layout,
-        sources=places.sources,
-        gaps=places.gaps,
+        layout=detected.layout,
+        sources=detected.sources,
+        warnings=detected.warnings,
         is_blind=cycle.is_blind,
         has_mglru=has_mglru(sample.proc.get(MGLRU, "")),
     )
 
 
-def _without(tree: Tree, killed: set[str]) -> dict[str, Mapping[str, str]]:
+def _remove_cgroups(tree: Tree, killed: set[str]) -> dict[str, Mapping[str, str]]:
     return {
         path: files
         for path, files in tree.items()
-        if not any(path == gone or path.startswith(f"{gone}/") for gone in killed)
+        if not any(path == victim or path.startswith(f"{victim}/") for victim in killed)
     }
 
 
-#: Without any pressure file; the kernel's config or command line has PSI off.
+#: The warning for a kernel that has PSI disabled.
 NO_PRESSURE = (
     "the trigger cannot fire because PSI is off (no cgroup has a memory.pressure file); "
     "boot the kernel with psi=1"
 )
-# Of MemTotal, in MemAvailable: a node that thrashes, and one that has room again.
+# MemAvailable as a share of MemTotal on a starved node, and on a recovered one.
 _STARVED_SHARE = 0.02
 _PLENTY_SHARE = 0.1
 _CACHE_REFILL_NS = 30_000_000_000
@@ -328,16 +330,16 @@ _CACHE_REFILL_NS = 30_000_000_000
 
 @frozen(kw_only=True)
 class ReplaySummary:
-    """What a replay teaches.
+    """The totals and warnings of a replay.
 
     Attributes:
-        steps: number of samples.
-        outcomes: outcome to number of steps.
-        fires: seconds of each fire.
-        victims: paths, in order.
-        notes: what the fires, or their absence, suggest.
-        layout: how the node names its cgroups, as of the last step.
-        sources: where each class' figures come from, as of the last step.
+        steps: The number of samples.
+        outcomes: The number of steps for each outcome.
+        fires: The monotonic times, in seconds, at which the trigger fired.
+        victims: The victims' cgroup paths, in order.
+        notes: Warnings about repeated kills, missed shortages and incomplete data.
+        layout: The name of the layout in the last step.
+        sources: The cgroups that were read for each class in the last step.
     """
 
     steps: int
@@ -350,7 +352,7 @@ class ReplaySummary:
 
 
 # Why a trigger stays quiet on a starved node, by whether MGLRU is enabled (None if unknown).
-_SILENT = {
+_QUIET_REASONS = {
     True: "MGLRU is on, so only refaults of active pages count as stalls",
     False: Notice.PRESSURE_TOO_LOW.value,
     None: "if MGLRU is on, only refaults of active pages count as stalls",
@@ -358,7 +360,7 @@ _SILENT = {
 
 
 def summarize(steps: Iterable[Step]) -> ReplaySummary:
-    """Sum up a replay; of its steps, only those that fired are kept meanwhile.
+    """Count the outcomes of a replay in one pass, and warn about suspicious results.
 
     Raises:
         InputError: there are no steps.
@@ -366,15 +368,15 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
     fires: list[Step] = []
     outcomes: Counter[str] = Counter()
     starved = 0
-    last = 0.0
-    sees_nothing = True
+    previous_seconds = 0.0
+    lacks_psi = True
     step = None
-    gaps: list[float] = []
+    intervals: list[float] = []
     for step in steps:
-        gaps.append(step.seconds - last)
-        last = step.seconds
+        intervals.append(step.seconds - previous_seconds)
+        previous_seconds = step.seconds
         outcomes[str(step.outcome)] += 1
-        sees_nothing = sees_nothing and step.is_blind
+        lacks_psi = lacks_psi and step.is_blind
         if step.fired:
             fires.append(step)
         share = _share_available(step)
@@ -382,13 +384,13 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
             starved += share < _STARVED_SHARE
     if step is None:
         raise InputError("the recording has no samples")
-    notes = [*_repeated_fires(fires), *step.gaps, *_other_interval(step, gaps[1:])]
-    if sees_nothing:
+    notes = [*_repeated_fires(fires), *step.warnings, *_interval_warnings(step, intervals[1:])]
+    if lacks_psi:
         notes.append(NO_PRESSURE)
-    elif starved and not fires and not step.gaps:
+    elif starved and not fires and not step.warnings:
         notes.append(
             f"almost no memory is available in {counted(starved, 'sample')}, but the trigger "
-            "never fires: " + _SILENT[step.has_mglru]
+            "never fires: " + _QUIET_REASONS[step.has_mglru]
         )
     return ReplaySummary(
         steps=sum(outcomes.values()),
@@ -401,15 +403,15 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
     )
 
 
-def _other_interval(step: Step, gaps: Sequence[float]) -> Iterator[str]:
-    """Tell when samples are not as far apart as the handler would take them."""
-    if not gaps or not any(name.startswith("d_") for name in step.trigger.names):
+def _interval_warnings(step: Step, intervals: Sequence[float]) -> Iterator[str]:
+    """Warn if the recording's interval differs from the configured one."""
+    if not intervals or not any(name.startswith("d_") for name in step.trigger.names):
         return
-    usual, configured = sorted(gaps)[len(gaps) // 2], step.interval_ns / 1e9
-    if usual > 0 and not 2 / 3 < usual / configured < 3 / 2:
+    median, configured = sorted(intervals)[len(intervals) // 2], step.interval_ns / 1e9
+    if median > 0 and not 2 / 3 < median / configured < 3 / 2:
         yield (
-            f"samples are {usual:.3g}s apart but the configured interval is {configured:.3g}s, "
-            f"so d_* rates are {usual / configured:.3g} times their real value; "
+            f"samples are {median:.3g}s apart but the configured interval is {configured:.3g}s, "
+            f"so d_* rates are {median / configured:.3g} times their real value; "
             "replay with the interval of the recording"
         )
 
@@ -421,24 +423,26 @@ def _share_available(step: Step) -> float | None:
 
 
 def _repeated_fires(fires: Sequence[Step]) -> Iterator[str]:
-    gone: list[float] = []
-    for last, step in zip(fires, fires[1:]):
-        if not 0 <= (step.seconds - last.seconds) * 1e9 < _CACHE_REFILL_NS:
+    repeats: list[float] = []
+    for previous, step in zip(fires, fires[1:]):
+        if not 0 <= (step.seconds - previous.seconds) * 1e9 < _CACHE_REFILL_NS:
             continue
-        if last.victim is None or step.victim is None:
+        if previous.victim is None or step.victim is None:
             continue  # nobody was killed
         path = step.victim.candidate.path
-        if path == last.victim.candidate.path:
-            gone.append(step.seconds)
+        if path == previous.victim.candidate.path:
+            repeats.append(step.seconds)
             continue
         share = _share_available(step)
         free = "" if share is None or share < _PLENTY_SHARE else " although memory is free again"
         yield (
-            f"the trigger fired at {last.seconds:.1f}s and again at {step.seconds:.1f}s{free}; "
+            f"the trigger fired at {previous.seconds:.1f}s "
+            f"and again at {step.seconds:.1f}s{free}; "
             "refilling caches after a kill also causes pressure, so killing "
             f"{path.rpartition('/')[2]} may be unnecessary"
         )
-    if gone:
+    if repeats:
         yield (
-            f"starting at {gone[0]:.1f}s, {counted(len(gone), 'trigger')} {Notice.REPEATED_VICTIM}"
+            f"starting at {repeats[0]:.1f}s, {counted(len(repeats), 'trigger')} "
+            f"{Notice.REPEATED_VICTIM}"
         )

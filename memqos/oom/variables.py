@@ -1,7 +1,7 @@
-"""The variables of the trigger, from the texts of a cgroup tree.
+"""Compute the trigger's variables from the files of a cgroup tree.
 
-Source: Talos' OOM handler. A file that is missing or garbled counts as 0; one that is readable
-but lacks a line or a span fails the cycle.
+As in Talos, a missing or malformed file counts as 0, and a pressure file that lacks a line or a
+field fails the cycle.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from memqos.cgroup import meminfo_bytes
 from memqos.oom.layout import CgroupSelector, Members, OOMClass, Tree
 
 
-#: time_since_trigger before the first trigger: Go saturates there.
+#: time_since_trigger before the first trigger: the largest Go duration.
 NEVER_NS = 2**63 - 1
 
 _PRESSURE = "memory.pressure"
 _LINES = ("some", "full")
-_SPANS = ("avg10", "avg60", "avg300", "total")
-_NO_PRESSURE = {f"memory_{line}_{span}": 0.0 for line in _LINES for span in _SPANS}
+_PSI_FIELDS = ("avg10", "avg60", "avg300", "total")
+_NO_PRESSURE = {f"memory_{line}_{psi_field}": 0.0 for line in _LINES for psi_field in _PSI_FIELDS}
 _FILES = {
     "memory_current": "memory.current",
     "memory_peak": "memory.peak",
@@ -34,37 +34,33 @@ _FILES = {
 _SWAP_TOTALS = {"swap_total": "SwapTotal", "swap_free": "SwapFree"}
 _CLASSES = tuple(map(int, OOMClass))
 _ROOT: Members = (("", OOMClass.SYSTEM),)
-_MOST_PREVIOUS = 2_000
+_MAX_BASELINE_CGROUPS = 2_000
 _INTEGER = re.compile(r"-?[0-9]{1,19}")
 _DECIMAL = re.compile(r"-?[0-9]{1,20}(\.[0-9]{1,20})?")
 
 
 class CollectError(Exception):
-    """The cycle is skipped: a pressure file is readable but not whole."""
+    """A pressure file is incomplete, so the cycle is skipped."""
 
     def __init__(self, message: str, previous: Tree) -> None:
         super().__init__(message)
         self.message = message
-        #: what the next sample's derivatives start from: with the cgroups read before the fault
+        #: The baseline for the next derivatives, including the cgroups read before the error.
         self.previous = previous
 
 
 @frozen(kw_only=True)
 class Variables(Mapping[str, Any]):
-    """The trigger's variables in a sample: numbers, or numbers by class.
-
-    Each is worked out when it is read, as a trigger reads few of them.
+    """The trigger's variables for one sample, each computed on first access.
 
     Attributes:
-        tree: the cgroups' files.
-        previous: the files that derivatives start from; they are 0 for a cgroup without any.
-        members: the cgroups that are added up, with their classes.
-        interval_ns: the configured interval; derivatives are divided by it, not by the time that
-            really passed.
-        since_trigger_ns: time since the last trigger.
-        swap: whether the variables of swap are among them. Swap that is not there is 0, too:
-            0 bytes of free swap are no sign of pressure.
-        meminfo: text of /proc/meminfo, for those of the node.
+        tree: The cgroup files.
+        previous: The previous sample's files. Derivatives are 0 for a new cgroup.
+        members: The cgroups to sum, with their classes.
+        interval_ns: The configured interval. Talos divides by this, not by the elapsed time.
+        since_trigger_ns: The time since the last trigger.
+        swap: Whether to include the swap variables. They are 0 on a node without swap.
+        meminfo: The contents of /proc/meminfo, used for the swap totals.
     """
 
     tree: Tree = Factory(dict)
@@ -74,28 +70,31 @@ class Variables(Mapping[str, Any]):
     since_trigger_ns: int = NEVER_NS
     swap: bool = False
     meminfo: str = ""
-    _known: dict[str, Any] = field(factory=dict, init=False, eq=False, repr=False)
+    _cache: dict[str, Any] = field(factory=dict, init=False, eq=False, repr=False)
 
     def __getitem__(self, name: str) -> Any:
-        if name not in self._known:
-            self._known[name] = self._work_out(name)
-        return self._known[name]
+        if name not in self._cache:
+            self._cache[name] = self._compute(name)
+        return self._cache[name]
 
-    def _work_out(self, name: str) -> Any:
+    def _compute(self, name: str) -> Any:
         if name not in _names(swap=self.swap):
             raise KeyError(name)
         if name == "time_since_trigger":
             return self.since_trigger_ns
         if name in _SWAP_TOTALS:
             return meminfo_bytes(self.meminfo, _SWAP_TOTALS[name]) or 0
-        figure = name.removeprefix("d_").removeprefix("qos_")
-        is_rate, seconds = name.startswith("d_"), self.interval_ns / 1e9
+        metric = name.removeprefix("d_").removeprefix("qos_")
+        is_rate = name.startswith("d_")
+        seconds = self.interval_ns / 1e9
         sums = dict.fromkeys(_CLASSES, 0.0)
         for path, oom_class in self.members if "qos_" in name else _ROOT:
-            value = _figure(self.tree.get(path, {}), figure)
+            value = _metric_value(self.tree.get(path, {}), metric)
             if is_rate:
                 before = self.previous.get(path)
-                value = 0.0 if before is None else (value - _figure(before, figure)) / seconds
+                value = (
+                    0.0 if before is None else (value - _metric_value(before, metric)) / seconds
+                )
             sums[oom_class] += value
         return sums if "qos_" in name else sums[OOMClass.SYSTEM]
 
@@ -111,17 +110,17 @@ def _names(*, swap: bool) -> Mapping[str, None]:
     """Return the names of all variables, in order."""
     files = [name for name in _FILES if swap or "swap" not in name]
     names = [*_NO_PRESSURE, *(f"qos_{name}" for name in (*_NO_PRESSURE, *files))]
-    rates = [each for name in names for each in (name, f"d_{name}")]
+    rates = [variant for name in names for variant in (name, f"d_{name}")]
     return dict.fromkeys((*rates, *(_SWAP_TOTALS if swap else ()), "time_since_trigger"))
 
 
 class TriggerInputs(NamedTuple):
-    """What a trigger is worked out from.
+    """The cgroup files that a trigger needs.
 
     Attributes:
-        parts: of the layout, whose cgroups count.
-        files: of each cgroup.
-        root: whether those of the root count, too.
+        parts: The selectors of the cgroups to read.
+        files: The files to read in each cgroup.
+        root: Whether to also read the root cgroup.
     """
 
     parts: tuple[CgroupSelector, ...]
@@ -129,91 +128,91 @@ class TriggerInputs(NamedTuple):
     root: bool
 
 
-@lru_cache  # the same trigger asks every cycle
+@lru_cache  # Called with the same arguments in every cycle.
 def trigger_inputs(
     names: frozenset[str], keys: frozenset[int] | None, parts: tuple[CgroupSelector, ...]
 ) -> TriggerInputs:
-    """Return what has to be read for some variables.
+    """Return the files needed to compute the named variables.
 
     Args:
-        names: of the variables.
-        keys: classes that matter, None for all.
-        parts: of the layout.
+        names: The variables that the trigger reads.
+        keys: The classes that the trigger reads, or None for all classes.
+        parts: The layout's metric selectors.
     """
-    figures = {name.removeprefix("d_").removeprefix("qos_") for name in names}
+    metrics = {name.removeprefix("d_").removeprefix("qos_") for name in names}
     return TriggerInputs(
         parts=tuple(part for part in parts if keys is None or part.oom_class in keys),
-        files=(_PRESSURE, *(file for name, file in _FILES.items() if name in figures)),
+        files=(_PRESSURE, *(file for name, file in _FILES.items() if name in metrics)),
         root=any(name.removeprefix("d_") in _NO_PRESSURE for name in names),
     )
 
 
 def is_blind(names: frozenset[str], tree: Tree) -> bool:
-    """Tell whether some variables come from stalls, and no cgroup has a ``memory.pressure``."""
-    return _come_from_stalls(names) and not any(_PRESSURE in files for files in tree.values())
+    """Return whether the named variables need PSI, but no cgroup has a ``memory.pressure``."""
+    return _needs_psi(names) and not any(_PRESSURE in files for files in tree.values())
 
 
 @lru_cache
-def _come_from_stalls(names: frozenset[str]) -> bool:
+def _needs_psi(names: frozenset[str]) -> bool:
     return any("_some_" in name or "_full_" in name for name in names)
 
 
-def derivative_baseline(of: Variables) -> Tree:
-    """Return what the next sample's derivatives start from.
+def derivative_baseline(variables: Variables) -> Tree:
+    """Validate a sample and return the baseline for the next sample's derivatives.
 
-    Talos keeps the figures of cgroups that are gone; here they are dropped once there are many.
+    Talos keeps the values of removed cgroups forever. memqos prunes them to bound its memory.
 
     Raises:
-        CollectError: a pressure file lacks a line or a span, or the interval is not positive.
+        CollectError: A pressure file is incomplete, or the interval is not positive.
     """
-    if of.interval_ns <= 0:
-        raise CollectError("the sample interval is not positive", of.previous)
-    kept = dict(of.previous)
-    for path in ("", *(path for path, _ in of.members)):
-        files = of.tree.get(path, {})
+    if variables.interval_ns <= 0:
+        raise CollectError("the sample interval is not positive", variables.previous)
+    baseline = dict(variables.previous)
+    for path in ("", *(path for path, _ in variables.members)):
+        files = variables.tree.get(path, {})
         try:
-            _pressure(files.get(_PRESSURE))
+            _parse_pressure(files.get(_PRESSURE))
         except ValueError as error:
             where = path or "the root cgroup"
             message = f"cannot populate PSI context: {where}: {error}"
-            raise CollectError(message, kept) from None
-        kept[path] = files
-    if len(kept) > _MOST_PREVIOUS:
-        kept = {path: files for path, files in kept.items() if path in of.tree}
-    return kept
+            raise CollectError(message, baseline) from None
+        baseline[path] = files
+    if len(baseline) > _MAX_BASELINE_CGROUPS:
+        baseline = {path: files for path, files in baseline.items() if path in variables.tree}
+    return baseline
 
 
-def _figure(files: Mapping[str, str], name: str) -> float:
+def _metric_value(files: Mapping[str, str], name: str) -> float:
     if name in _FILES:
         return _int64(files.get(_FILES[name], ""))
-    return _pressure(files.get(_PRESSURE))[name]
+    return _parse_pressure(files.get(_PRESSURE))[name]
 
 
-@lru_cache(maxsize=1024)  # at rest most files stay the same
-def _pressure(text: str | None) -> Mapping[str, float]:
-    """Read a pressure file; all is 0 where it is missing or garbled.
+@lru_cache(maxsize=1024)  # Most files do not change on an idle node.
+def _parse_pressure(text: str | None) -> Mapping[str, float]:
+    """Parse a pressure file. All values are 0 if the file is missing or malformed.
 
     Raises:
-        ValueError: it lacks a line or a span, or a span is ``max``.
+        ValueError: A line or a field is missing, or a field is ``max``.
     """
     if text is None:
         return _NO_PRESSURE
-    found = {}
+    values = {}
     for line in filter(None, text.splitlines()):
-        key, space, spans = line.partition(" ")
-        for pair in spans.split():
-            span, _, number = pair.partition("=")
+        key, space, psi_fields = line.partition(" ")
+        for pair in psi_fields.split():
+            psi_field, _, number = pair.partition("=")
             if _DECIMAL.fullmatch(number):
-                found[f"memory_{key}_{span}"] = float(number)
+                values[f"memory_{key}_{psi_field}"] = float(number)
             elif number != "max":
                 return _NO_PRESSURE
         if not space:
             return _NO_PRESSURE
     for name in _NO_PRESSURE:
-        if name not in found:
-            _, key, span = name.split("_")
-            raise ValueError(f"no {span} in the {key} line")
-    return found
+        if name not in values:
+            _, key, psi_field = name.split("_")
+            raise ValueError(f"no {psi_field} in the {key} line")
+    return values
 
 
 def _int64(text: str) -> float:

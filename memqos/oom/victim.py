@@ -25,7 +25,7 @@ _CLASS_NAMES = {"BestEffort": OOMClass.BESTEFFORT, **{member.label: member for m
 
 
 class Preference(IntEnum):
-    """Cgroups go in this order; within one group the ranking decides as usual."""
+    """A cgroup's kill priority, in kill order. The ranking decides within each priority."""
 
     PREFER = 0
     PLAIN = 1
@@ -34,7 +34,7 @@ class Preference(IntEnum):
 
     @property
     def label(self) -> str:
-        """The word, such as ``avoid``."""
+        """The name used in a preferences file, such as ``avoid``."""
         return self.name.lower()
 
 
@@ -86,7 +86,7 @@ class Candidate:
 
 
 class Eligibility(StrEnum):
-    """Why a candidate can be chosen, or not."""
+    """The reason why a candidate can or cannot be the victim."""
 
     ELIGIBLE = "eligible"
     LIMITED = "limited"
@@ -100,7 +100,7 @@ class Eligibility(StrEnum):
 
 @frozen
 class ScoredCandidate:
-    """A candidate with its score, None where the expression failed."""
+    """A ranked candidate. If the ranking failed, `score` is None and `error` is set."""
 
     candidate: Candidate
     score: float | None
@@ -119,7 +119,7 @@ class ScoredCandidate:
 
     @property
     def eligible(self) -> bool:
-        """Whether it can be a victim at all, whatever the order of preferences and classes."""
+        """Whether the candidate can be killed, even if other candidates come first."""
         return self.eligibility in (
             Eligibility.ELIGIBLE,
             Eligibility.OTHER_PREFERENCE,
@@ -132,18 +132,18 @@ class Selection:
     """The result of `select_victim`.
 
     Attributes:
-        victim: None when nothing is eligible.
-        scored: every candidate, in the order of enumeration.
-        tied: others with the victim's class and score; Talos picks one of them by chance.
-        layout: how the node names its cgroups, where that had to be found out.
-        gaps: Warnings about missing cgroups, unknown pod UIDs and unclassified memory.
+        victim: The selected candidate, or None if no candidate is eligible.
+        scored: Every candidate, in input order.
+        tied: The candidates that tie with the victim. Talos chooses among them at random.
+        layout: The name of the cgroup layout, if the candidates came from a tree.
+        warnings: Warnings about missing cgroups, unknown pod UIDs and unclassified memory.
     """
 
     victim: ScoredCandidate | None
     scored: tuple[ScoredCandidate, ...]
     tied: tuple[ScoredCandidate, ...] = ()
     layout: str = ""
-    gaps: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
 
 
 def select_victim(

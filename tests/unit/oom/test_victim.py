@@ -337,15 +337,15 @@ class TestSelectVictim:
             config = parse_config(ranking="double(memory_current.value())", strict=strict)
             selection = select_victim_in_tree(config, self.TREE)
             assert victim(selection) == f"{MOUNT}/{expected}"
-            assert (selection.layout, selection.gaps) == ("systemd", ())
+            assert (selection.layout, selection.warnings) == ("systemd", ())
 
     def test_unknown_use(self) -> None:
         """It is said when no candidate has a figure, not when one has."""
         tree: dict[str, dict[str, str]] = {path: {} for path in self.TREE}
-        (gap,) = select_victim_in_tree(parse_config(), tree).gaps
+        (gap,) = select_victim_in_tree(parse_config(), tree).warnings
         assert gap.startswith("no cgroup has a memory.current")
         tree[self.LARGE] = {"memory.current": "9\n"}
-        assert select_victim_in_tree(parse_config(), tree).gaps == ()
+        assert select_victim_in_tree(parse_config(), tree).warnings == ()
 
     @pytest.mark.parametrize(
         ("uids", "named"),
@@ -361,8 +361,8 @@ class TestSelectVictim:
         selection = select_victim_in_tree(
             parse_config(), self.TREE, guards=Guards(protected=(*uids,))
         )
-        assert [f"UID {named}" in gap for gap in selection.gaps] == ([True] if named else [])
-        assert all(gap.endswith("kubernetes.io/config.hash") for gap in selection.gaps)
+        assert [f"UID {named}" in gap for gap in selection.warnings] == ([True] if named else [])
+        assert all(gap.endswith("kubernetes.io/config.hash") for gap in selection.warnings)
 
     @pytest.mark.parametrize(
         ("arguments", "message"),
@@ -385,10 +385,10 @@ def test_what_no_class_covers() -> None:
         "podruntime/kubelet": {"memory.current": str(1 << 20)},
         "docker": {"memory.current": str(7 << 20)},
     }
-    (gap,) = select_victim_in_tree(parse_config(), tree).gaps
+    (gap,) = select_victim_in_tree(parse_config(), tree).warnings
     assert gap == "cgroup docker uses 7Mi but belongs to no class, so it is never killed"
     tree["docker"] = {"memory.current": str(4 << 20)}
-    assert select_victim_in_tree(parse_config(), tree).gaps == ()
+    assert select_victim_in_tree(parse_config(), tree).warnings == ()
 
 
 @pytest.mark.parametrize("spelling", ["BestEffort", "Besteffort"])

@@ -56,7 +56,7 @@ def selection_fields(selection: Selection, *, swap: bool, preferred: bool) -> di
         ],
         "tied": [item.candidate.path for item in selection.tied],
         "layout": selection.layout,
-        "notes": list(map(with_hint, selection.gaps)),
+        "notes": list(map(with_hint, selection.warnings)),
     }
 
 
@@ -82,7 +82,7 @@ def selection_text(
 ) -> str:
     """Format the victim, the candidates and the reason. `pod_names` is keyed by UID."""
     errors = dict.fromkeys(item.error for item in selection.scored if item.error)
-    notes = [*(f"the ranking expression failed: {error}" for error in errors), *selection.gaps]
+    notes = [*(f"the ranking expression failed: {error}" for error in errors), *selection.warnings]
     eligible = sum(item.eligible for item in selection.scored)
     summary = f"{talos}, {counted(len(selection.scored), 'candidate')}, {eligible} eligible"
     verdict = "No victim. No cgroup is eligible."
