@@ -23,22 +23,39 @@ from memqos._util import load_on_demand
 if TYPE_CHECKING:
     from memqos.oom.action_log import ActionOutcome, ActionRecord, evaluate_action, parse_actions
     from memqos.oom.candidates import Guards, select_victim_in_tree
-    from memqos.oom.config import ConfigError, OOMConfig, UnsupportedExpressionError, parse_config
+    from memqos.oom.config import (
+        ConfigError,
+        OOMConfig,
+        ProblemCode,
+        UnsupportedExpressionError,
+        parse_config,
+    )
+    from memqos.oom.config_loader import field_lines
     from memqos.oom.expression import expression_names
     from memqos.oom.handler import Cycle, CycleOutcome, run_cycle
     from memqos.oom.killable import KillablePod, find_killable
-    from memqos.oom.layout import LAYOUTS, OOMClass, detect_layout
-    from memqos.oom.lint import lint_config, lint_variables
+    from memqos.oom.layout import LAYOUTS, Layout, OOMClass, detect_layout, pod_uid
+    from memqos.oom.lint import LintCode, LintWarning, lint_config, lint_variables
+    from memqos.oom.notices import Notice
     from memqos.oom.postmortem.accounting import Consumer, MemoryKind
     from memqos.oom.postmortem.events import KillCause, KillOutcome
     from memqos.oom.postmortem.incident import Diagnosis, DiagnosisCode
     from memqos.oom.postmortem.report import KillExplanation, KillGroup, OOMReport, explain_oom
     from memqos.oom.recording import ReplaySummary, Sample, Step, replay, summarize
-    from memqos.oom.victim import Candidate, Preference, Selection, select_victim
+    from memqos.oom.variables import NEVER_NS
+    from memqos.oom.victim import (
+        Candidate,
+        Eligibility,
+        Preference,
+        ScoredCandidate,
+        Selection,
+        select_victim,
+    )
 
 
 __all__ = [
     "LAYOUTS",
+    "NEVER_NS",
     "ActionOutcome",
     "ActionRecord",
     "Candidate",
@@ -48,19 +65,26 @@ __all__ = [
     "CycleOutcome",
     "Diagnosis",
     "DiagnosisCode",
+    "Eligibility",
     "Guards",
     "KillCause",
     "KillExplanation",
     "KillGroup",
     "KillOutcome",
     "KillablePod",
+    "Layout",
+    "LintCode",
+    "LintWarning",
     "MemoryKind",
+    "Notice",
     "OOMClass",
     "OOMConfig",
     "OOMReport",
     "Preference",
+    "ProblemCode",
     "ReplaySummary",
     "Sample",
+    "ScoredCandidate",
     "Selection",
     "Step",
     "UnsupportedExpressionError",
@@ -68,11 +92,13 @@ __all__ = [
     "evaluate_action",
     "explain_oom",
     "expression_names",
+    "field_lines",
     "find_killable",
     "lint_config",
     "lint_variables",
     "parse_actions",
     "parse_config",
+    "pod_uid",
     "replay",
     "run_cycle",
     "select_victim",
@@ -86,17 +112,20 @@ if not TYPE_CHECKING:  # Otherwise, type checkers would accept any attribute.
         {
             "action_log": "ActionOutcome ActionRecord evaluate_action parse_actions",
             "candidates": "Guards select_victim_in_tree",
-            "config": "ConfigError OOMConfig UnsupportedExpressionError parse_config",
+            "config": "ProblemCode ConfigError OOMConfig UnsupportedExpressionError parse_config",
             "expression": "expression_names",
             "handler": "Cycle CycleOutcome run_cycle",
             "killable": "KillablePod find_killable",
-            "layout": "LAYOUTS OOMClass detect_layout",
-            "lint": "lint_config lint_variables",
+            "layout": "Layout pod_uid LAYOUTS OOMClass detect_layout",
+            "lint": "LintCode LintWarning lint_config lint_variables",
             "postmortem.accounting": "Consumer MemoryKind",
             "postmortem.events": "KillCause KillOutcome",
             "postmortem.incident": "Diagnosis DiagnosisCode",
             "postmortem.report": "KillGroup KillExplanation OOMReport explain_oom",
             "recording": "Sample Step replay ReplaySummary summarize",
-            "victim": "Candidate Preference Selection select_victim",
+            "config_loader": "field_lines",
+            "notices": "Notice",
+            "variables": "NEVER_NS",
+            "victim": "Eligibility ScoredCandidate Candidate Preference Selection select_victim",
         },
     )

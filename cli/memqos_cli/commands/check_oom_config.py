@@ -8,12 +8,12 @@ from attrs import evolve
 from memqos.adapters.fs.files import read_input
 from memqos.oom import (
     ConfigError,
+    LintCode,
     UnsupportedExpressionError,
     expression_names,
+    field_lines,
     lint_config,
 )
-from memqos.oom.config_loader import field_lines
-from memqos.oom.lint import LintCode
 from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
 from memqos_cli.options.common import (
     debug_option,

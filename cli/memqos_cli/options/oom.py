@@ -17,12 +17,12 @@ from memqos.oom import (
     LAYOUTS,
     ConfigError,
     Guards,
+    Layout,
     OOMConfig,
     UnsupportedExpressionError,
     detect_layout,
     parse_config,
 )
-from memqos.oom.layout import Layout
 from memqos.versions import DEFAULT_TALOS, parse_talos_version
 from memqos_cli.exit_codes import FAIL, UNKNOWN
 from memqos_cli.options.common import (

@@ -7,9 +7,7 @@ from typing import Any
 
 from attrs import asdict
 
-from memqos.oom import ConfigError, OOMConfig, UnsupportedExpressionError
-from memqos.oom.config import ProblemCode
-from memqos.oom.lint import LintWarning
+from memqos.oom import ConfigError, LintWarning, OOMConfig, ProblemCode, UnsupportedExpressionError
 from memqos_cli.output import document
 from memqos_cli.output.oom.labels import fix_text, notes_text, sentence, with_hint
 from memqos_cli.output.screen import finding_block, sections, summary_line, verdict_line

@@ -7,8 +7,7 @@ from typing import Any
 
 from memqos._util import counted
 from memqos.adapters.source_map import SourceMap
-from memqos.oom import KillablePod
-from memqos.oom.victim import Eligibility
+from memqos.oom import Eligibility, KillablePod
 from memqos_cli.output import document
 from memqos_cli.output.oom.labels import class_label, fix_text, size_label
 from memqos_cli.output.screen import finding_block, sections, summary_line, verdict_line

@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from memqos.cgroup import MOUNT
-from memqos.oom import OOMClass
-from memqos.oom.layout import pod_uid
-from memqos.oom.notices import Notice
+from memqos.oom import Notice, OOMClass, pod_uid
 from memqos.quantity import format_bytes
 from memqos.results import Advice, AdviceType
 from memqos_cli.output.results import advice_text

@@ -10,6 +10,7 @@ from attrs import asdict, evolve
 
 from memqos._util import counted
 from memqos.oom import (
+    NEVER_NS,
     ActionRecord,
     Cycle,
     CycleOutcome,
@@ -18,7 +19,6 @@ from memqos.oom import (
     Step,
     summarize,
 )
-from memqos.oom.variables import NEVER_NS
 from memqos_cli.output import document
 from memqos_cli.output.oom.labels import (
     cgroup_label,

@@ -6,8 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from memqos._util import counted
-from memqos.oom import Preference, Selection
-from memqos.oom.victim import Eligibility, ScoredCandidate
+from memqos.oom import Eligibility, Preference, ScoredCandidate, Selection
 from memqos_cli.output import document
 from memqos_cli.output.oom.labels import (
     cgroup_label,
