@@ -1,4 +1,4 @@
-"""What people have pasted into public reports about OOM handlers, and the right answers."""
+"""Regression tests for inputs taken from public reports about OOM handlers."""
 
 import gzip
 import json
@@ -38,8 +38,7 @@ def replay(name: str, *arguments: str | Path) -> Any:
         ("config-short-cooldown.yaml", 0, "kills-limited"),
     ],
 )
-def test_configurations(name: str, code: int, text: str) -> None:
-    """Read, or refused with what was found."""
+def test_reported_config_gets_the_expected_verdict(name: str, code: int, text: str) -> None:
     answer = memqos("check-oom-config", REPORTS / name)
     assert answer.code == code
     assert text in " ".join(f"{answer.out}{answer.err}".split())
@@ -47,8 +46,7 @@ def test_configurations(name: str, code: int, text: str) -> None:
 
 @pytest.mark.parametrize("command", ["replay-oom", "list-killable", "select-victim", "watch-oom"])
 @pytest.mark.parametrize("name", ["config-without-kind.yaml", "config-kind-misspelt.yaml"])
-def test_no_command_takes_it_for_the_defaults(command: str, name: str) -> None:
-    """A watcher would kill although the trigger says "false"."""
+def test_config_with_wrong_kind_never_falls_back_to_defaults(command: str, name: str) -> None:
     arguments: dict[str, tuple[str | Path, ...]] = {
         "replay-oom": (REPORTS / "recording-bare-slices.jsonl",),
         "list-killable": ("-f", REPORTS / "config-fetched.yaml"),
@@ -59,76 +57,70 @@ def test_no_command_takes_it_for_the_defaults(command: str, name: str) -> None:
     assert "OOMConfig" in answer.err
 
 
-def test_a_fetched_configuration_is_in_force() -> None:
-    """The trigger "false" below `spec` does not fire where the default does."""
+def test_config_embedded_in_talosctl_output_is_applied() -> None:
     since = ("--time-since-trigger", "5500ms")
     config = ("--config", REPORTS / "config-fetched.yaml")
     assert replay("recording-bare-slices.jsonl", *since)["summary"]["fires"] == [0.5]
     assert replay("recording-bare-slices.jsonl", *since, *config)["summary"]["fires"] == []
 
 
-def test_bare_slices() -> None:
-    """No unit lies below them: 400 µs/s of 8 and 200 of 4 are 4000, and 3 % and 3 % are 6."""
-    found = replay("recording-bare-slices.jsonl", "--metrics")
-    metrics = found["steps"][1]["metrics"]
+def test_slices_without_units_are_read_directly() -> None:
+    result = replay("recording-bare-slices.jsonl", "--metrics")
+    metrics = result["steps"][1]["metrics"]
     assert metrics["d_qos_memory_full_total"] == {
         **dict.fromkeys(("Besteffort", "Burstable", "Guaranteed"), 0.0),
         "System": 400.0,
         "Podruntime": 200.0,
     }
-    assert found["sources"]["System"] == ["init.scope", "system.slice"]
-    assert found["sources"]["Podruntime"] == ["runtime.slice"]
+    assert result["sources"]["System"] == ["init.scope", "system.slice"]
+    assert result["sources"]["Podruntime"] == ["runtime.slice"]
 
 
-def test_units_are_added_up_on_request() -> None:
-    """Eight services wait 0.7 % each, and their slice 1 %; what was read is said."""
+def test_units_are_summed_only_on_request() -> None:
+    """Eight services each stall 0.7% of the time, and their slice stalls 1%."""
     name = "recording-units-sum.jsonl"
-    found = replay(name, "--metrics")
-    assert found["steps"][0]["metrics"]["qos_memory_full_avg10"]["System"] == 1.0
-    assert found["sources"]["System"] == ["init.scope", "system.slice"]
-    assert found["summary"]["fires"] == []
-    assert "container runtime or kubelet" in found["summary"]["notes"][0]
+    result = replay(name, "--metrics")
+    assert result["steps"][0]["metrics"]["qos_memory_full_avg10"]["System"] == 1.0
+    assert result["sources"]["System"] == ["init.scope", "system.slice"]
+    assert result["summary"]["fires"] == []
+    assert "container runtime or kubelet" in result["summary"]["notes"][0]
     summed = replay(name, "--metrics", "--sum-children")
     average = summed["steps"][0]["metrics"]["qos_memory_full_avg10"]["System"]
     assert average == pytest.approx(5.6)
     assert summed["sources"]["System"] == ["init.scope", "system.slice/*"]
 
 
-def test_a_runtime_in_a_slice_of_its_own() -> None:
-    """It is found by its units; 100 ms of stall in each half second, and 40 %."""
-    found = replay("recording-runtime-slice.jsonl", "--follow-kills")
-    assert found["sources"]["Podruntime"] == ["podruntime.slice/*"]
-    assert found["summary"]["victims"][0].endswith(POD)
+def test_runtime_slice_is_detected_by_its_units() -> None:
+    result = replay("recording-runtime-slice.jsonl", "--follow-kills")
+    assert result["sources"]["Podruntime"] == ["podruntime.slice/*"]
+    assert result["summary"]["victims"][0].endswith(POD)
     named = replay("recording-runtime-slice.jsonl", "--runtime-cgroup", "/sys/fs/cgroup/x.slice")
     assert named["summary"]["fires"] == []
     assert "--runtime-cgroup" in named["summary"]["notes"][0]
 
 
-def test_a_runtime_that_is_one_unit() -> None:
-    """k0s: 500 µs/s times 4 are below 3000, where those of the system's times 8 are not."""
-    found = replay("k0s-worker.jsonl", "--metrics")
-    assert found["steps"][0]["metrics"]["qos_memory_current"]["Podruntime"] == 1268776960
-    assert found["summary"]["fires"] == []
+def test_k0s_unit_is_classified_as_runtime() -> None:
+    """The stall rate of 500 µs/s would exceed the threshold with the System weight of 8."""
+    result = replay("k0s-worker.jsonl", "--metrics")
+    assert result["steps"][0]["metrics"]["qos_memory_current"]["Podruntime"] == 1268776960
+    assert result["summary"]["fires"] == []
 
 
-def test_without_psi() -> None:
-    """The true cause, and no other."""
+def test_recording_without_psi_gets_one_note() -> None:
     (note,) = replay("recording-without-psi.jsonl")["summary"]["notes"]
     assert "PSI is off" in note
 
 
-def test_pods_below_another_cgroup() -> None:
-    """Kubelet's cgroupRoot is container.slice."""
+def test_pods_under_a_custom_cgroup_root_are_candidates() -> None:
     tree = REPORTS / "tree-below-container-slice"
-    found = memqos("select-victim", "--cgroup-root", tree, "-o", "json").json
-    assert found["victim"]["path"].endswith(POD)
-    classes = {each["path"].rpartition("/")[2]: each["class"] for each in found["candidates"]}
+    result = memqos("select-victim", "--cgroup-root", tree, "-o", "json").json
+    assert result["victim"]["path"].endswith(POD)
+    classes = {each["path"].rpartition("/")[2]: each["class"] for each in result["candidates"]}
     assert classes == {POD: "Besteffort", "docker.service": "Podruntime", "sshd.service": "System"}
-    assert found["notes"] == []
+    assert result["notes"] == []
 
 
-def test_no_pods(tmp_path: Path) -> None:
-    """It is said, not only that nobody is eligible."""
+def test_tree_without_pods_is_reported(tmp_path: Path) -> None:
     service = tmp_path / "system.slice/kubelet.service"
     service.mkdir(parents=True)
     (service / "memory.current").write_text("4096\n")
@@ -139,14 +131,14 @@ def test_no_pods(tmp_path: Path) -> None:
     assert "no pods found" in watched.err
 
 
-def test_the_table_of_talosctl() -> None:
-    """Talos has no shell, and its pods have names there (siderolabs/talos#13329)."""
+def test_talosctl_table_works_for_select_victim_but_not_for_audit() -> None:
+    """See siderolabs/talos#13329."""
     table = (REPORTS / "talosctl-cgroups.txt").read_text()
-    found = memqos("select-victim", "--root", "-", "-o", "json", stdin=table.encode()).json
-    assert found["victim"]["path"].endswith("/kubepods/besteffort/kube-system_kube-proxy-a")
+    result = memqos("select-victim", "--root", "-", "-o", "json", stdin=table.encode()).json
+    assert result["victim"]["path"].endswith("/kubepods/besteffort/kube-system_kube-proxy-a")
     sizes = {
         each["path"].rpartition("/")[2]: (each["memoryCurrent"], each["memoryMax"])
-        for each in found["candidates"]
+        for each in result["candidates"]
     }
     assert sizes == {
         "kube-system_kube-proxy-a": (12 * MIB, None),
@@ -154,7 +146,7 @@ def test_the_table_of_talosctl() -> None:
         "kubelet": (47 * MIB, None),
         "apid": (18 * MIB, None),
     }
-    assert found["notes"] == []
+    assert result["notes"] == []
     answer = memqos("select-victim", "--root", "-", stdin=table.replace("MemMax", "").encode())
     assert (answer.code, "run talosctl cgroups --preset memory" in answer.err) == (3, True)
     answer = memqos("audit-cgroups", "--root", REPORTS / "talosctl-cgroups.txt")
@@ -171,8 +163,9 @@ def test_the_table_of_talosctl() -> None:
     ],
 )
 @pytest.mark.parametrize("command", ["select-victim", "effective-protection"])
-def test_no_tree_of_cgroup_v2(command: str, given: str, message: str, tmp_path: Path) -> None:
-    """Nobody would be eligible in it, and nothing protected."""
+def test_directory_that_is_not_cgroup_v2_exits_3(
+    command: str, given: str, message: str, tmp_path: Path
+) -> None:
     for name in ("proc", "sys/fs/cgroup/memory/kubepods/burstable"):
         (tmp_path / name).mkdir(parents=True)
     for name in ("memory", "memory/kubepods"):
@@ -182,110 +175,107 @@ def test_no_tree_of_cgroup_v2(command: str, given: str, message: str, tmp_path: 
 
 
 @pytest.mark.parametrize("command", ["select-victim", "audit-cgroups", "measure-events"])
-def test_a_tree_given_as_a_root(command: str, tmp_path: Path) -> None:
-    """As `cp -r /sys/fs/cgroup` and `talosctl copy /sys/fs/cgroup` make it."""
+def test_cgroup_tree_passed_as_root_names_the_correct_option(command: str, tmp_path: Path) -> None:
     (tmp_path / "kubepods.slice").mkdir()
     answer = memqos(command, "--root", tmp_path)
     message = "a cgroup tree, not a node's root; give it as --cgroup-root"
     assert (answer.code, answer.err) == (3, f"memqos: {tmp_path}: {message}\n")
 
 
-class TestActions:
-    """The log of an OOM handler: which clause fired on which values."""
+def test_talos_action_shows_clauses_and_values() -> None:
+    answer = memqos("replay-oom", REPORTS / "oomactions.yaml", "-o", "json")
+    (action,) = answer.json["actions"]
+    assert (action["id"], action["node"], action["t"]) == ("3", "192.0.2.21", None)
+    assert (action["outcome"], action["score"]) == ("killed", 251658000.0)
+    assert action["processes"] == ["/usr/bin/storage-manager --debug"]
+    (verdict,) = action["verdicts"]
+    assert verdict["outcome"] == "fire"
+    assert [clause["value"] for clause in verdict["clauses"]] == [True, True, True]
+    assert verdict["metrics"]["d_qos_memory_full_total"]["Podruntime"] == 1000.0
+    text = memqos("replay-oom", REPORTS / "oomactions.yaml").out
+    assert "qos_memory_full_avg10 = " in text
+    assert "System 4" in text
 
-    def test_of_talos(self) -> None:
-        """4 x 1000 + 8 x 600 µs/s are 8800, 3 % and 4 % are 7, and it never fired before."""
-        answer = memqos("replay-oom", REPORTS / "oomactions.yaml", "-o", "json")
-        (action,) = answer.json["actions"]
-        assert (action["id"], action["node"], action["t"]) == ("3", "192.0.2.21", None)
-        assert (action["outcome"], action["score"]) == ("killed", 251658000.0)
-        assert action["processes"] == ["/usr/bin/storage-manager --debug"]
-        (verdict,) = action["verdicts"]
-        assert verdict["outcome"] == "fire"
-        assert [clause["value"] for clause in verdict["clauses"]] == [True, True, True]
-        assert verdict["metrics"]["d_qos_memory_full_total"]["Podruntime"] == 1000.0
-        text = memqos("replay-oom", REPORTS / "oomactions.yaml").out
-        assert "qos_memory_full_avg10 = " in text
-        assert "System 4" in text
 
-    def judge(self, *arguments: str | Path) -> Answer:
-        """Ask another trigger."""
-        return memqos("replay-oom", REPORTS / "oomactions.yaml", *arguments)
+def replay_actions(*arguments: str | Path) -> Answer:
+    """Replay the example Talos action log."""
+    return memqos("replay-oom", REPORTS / "oomactions.yaml", *arguments)
 
-    def test_other_rules(self) -> None:
-        """What was not logged cannot decide, unless the rest decides alone."""
-        config = REPORTS / "config-short-cooldown.yaml"  # avg10 is 6.04 there, and not above 12
-        both = self.judge("--diff", config, "-o", "json").json["actions"][0]["verdicts"]
-        assert [verdict["outcome"] for verdict in both] == ["fire", "no-fire"]
-        trigger = "memory_full_avg10 > 6.0 && memory_some_avg10 > 1.0"
-        (action,) = self.judge("--trigger", trigger, "-o", "json").json["actions"]
-        (verdict,) = action["verdicts"]
-        assert verdict["outcome"] == "eval-error"
-        assert "memory_some_avg10" in verdict["error"]
-        assert [clause["value"] for clause in verdict["clauses"]] == [True, None]
 
-    def test_rules_of_an_earlier_release(self, tmp_path: Path) -> None:
-        """Talos 1.12.1 fires after half a second."""
-        values = {"memory_full_avg10": 12.95, "d_memory_full_avg10": 0.4}
-        context = json.dumps({**values, "time_since_trigger": 501_000_000})
-        spec = {"triggerContext": context, "score": 0.0, "processes": []}
-        action = {
-            "node": "a",
-            "metadata": {"type": "OOMActions.talos.dev", "id": "7"},
-            "spec": spec,
-        }
-        path = tmp_path / "pasted"
-        path.write_text(f"{json.dumps(action)}\n")
-        answer = memqos("replay-oom", path)
-        assert "Action 7 on a: no eligible pod (score 0)" in answer.out
-        assert "time_since_trigger = 0.501s" in answer.out
-        assert "pass --config or --talos-version" in answer.err
-        answer = memqos("replay-oom", path, "--talos-version", "1.12.1")
-        assert "Trigger: fire" in answer.out
-        assert "pass --config" not in answer.err
+def test_unlogged_variable_is_an_error_only_if_the_result_depends_on_it() -> None:
+    config = REPORTS / "config-short-cooldown.yaml"  # avg10 is 6.04 there, and not above 12
+    both = replay_actions("--diff", config, "-o", "json").json["actions"][0]["verdicts"]
+    assert [verdict["outcome"] for verdict in both] == ["fire", "no-fire"]
+    trigger = "memory_full_avg10 > 6.0 && memory_some_avg10 > 1.0"
+    (action,) = replay_actions("--trigger", trigger, "-o", "json").json["actions"]
+    (verdict,) = action["verdicts"]
+    assert verdict["outcome"] == "eval-error"
+    assert "memory_some_avg10" in verdict["error"]
+    assert [clause["value"] for clause in verdict["clauses"]] == [True, None]
 
-    def test_of_memqos(self, tmp_path: Path) -> None:
-        """What watch-oom --actions writes."""
-        tree, log = REPORTS / "tree-below-container-slice", tmp_path / "actions.jsonl"
-        config = tmp_path / "oom.yaml"
-        config.write_text(
-            "{apiVersion: v1alpha1, kind: OOMConfig, "
-            "triggerExpression: 'qos_memory_current[System] > 1.0'}"
-        )
-        arguments = ("--cgroup-root", tree, "--config", config, "--actions", log)
-        assert memqos("watch-oom", "--once", *arguments).code == 1
-        found = memqos("replay-oom", log, "--config", config, "-o", "json").json["actions"]
-        assert [action["victim"].rpartition("/")[2] for action in found] == [POD, POD]
-        assert [action["verdicts"][0]["outcome"] for action in found] == ["fire", "fire"]
 
-    @pytest.mark.parametrize(
-        "text",
-        [
-            '{"id":"0"}',
-            "OOMActions",
-            "metadata: {type: OOMActions.talos.dev}\nspec: {triggerContext: '['}\n",
-            "metadata: {type: OOMActions.talos.dev}\nspec: {triggerContext: '{}', score: [1]}\n",
-            "metadata: {type: OOMActions.talos.dev}\nspec: {triggerContext: '{}', score: x}\n",
-        ],
+def test_action_from_older_talos_suggests_talos_version(tmp_path: Path) -> None:
+    values = {"memory_full_avg10": 12.95, "d_memory_full_avg10": 0.4}
+    context = json.dumps({**values, "time_since_trigger": 501_000_000})
+    spec = {"triggerContext": context, "score": 0.0, "processes": []}
+    action = {
+        "node": "a",
+        "metadata": {"type": "OOMActions.talos.dev", "id": "7"},
+        "spec": spec,
+    }
+    path = tmp_path / "pasted"
+    path.write_text(f"{json.dumps(action)}\n")
+    answer = memqos("replay-oom", path)
+    assert "Action 7 on a: no eligible pod (score 0)" in answer.out
+    assert "time_since_trigger = 0.501s" in answer.out
+    assert "pass --config or --talos-version" in answer.err
+    answer = memqos("replay-oom", path, "--talos-version", "1.12.1")
+    assert "Trigger: fire" in answer.out
+    assert "pass --config" not in answer.err
+
+
+def test_action_log_from_watch_oom_can_be_replayed(tmp_path: Path) -> None:
+    tree, log = REPORTS / "tree-below-container-slice", tmp_path / "actions.jsonl"
+    config = tmp_path / "oom.yaml"
+    config.write_text(
+        "{apiVersion: v1alpha1, kind: OOMConfig, "
+        "triggerExpression: 'qos_memory_current[System] > 1.0'}"
     )
-    def test_malformed(self, tmp_path: Path, text: str) -> None:
-        """One line, and no answer."""
-        path = tmp_path / "log"
-        path.write_text(text)
-        answer = memqos("replay-oom", path)
-        assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
+    arguments = ("--cgroup-root", tree, "--config", config, "--actions", log)
+    assert memqos("watch-oom", "--once", *arguments).code == 1
+    result = memqos("replay-oom", log, "--config", config, "-o", "json").json["actions"]
+    assert [action["victim"].rpartition("/")[2] for action in result] == [POD, POD]
+    assert [action["verdicts"][0]["outcome"] for action in result] == ["fire", "fire"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{"id":"0"}',
+        "OOMActions",
+        "metadata: {type: OOMActions.talos.dev}\nspec: {triggerContext: '['}\n",
+        "metadata: {type: OOMActions.talos.dev}\nspec: {triggerContext: '{}', score: [1]}\n",
+        "metadata: {type: OOMActions.talos.dev}\nspec: {triggerContext: '{}', score: x}\n",
+    ],
+)
+def test_malformed_action_log_exits_3(tmp_path: Path, text: str) -> None:
+    path = tmp_path / "log"
+    path.write_text(text)
+    answer = memqos("replay-oom", path)
+    assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
 
 
 @pytest.mark.parametrize(
     ("arguments", "line", "option"),
     [
         (["--max-samples", "10"], 11, "--max-samples"),
-        (["--max-size", "640"], 1, "--max-size"),  # a line may have a 64th
+        (["--max-size", "640"], 1, "--max-size"),  # one line is limited to 1/64 of the size
         (["--max-size", "1344"], 65, "--max-size"),
     ],
 )
-def test_bounds(tmp_path: Path, arguments: list[str], line: int, option: str) -> None:
-    """What is packed small can be large: where it ends is said, and which option goes on."""
+def test_oversized_recording_names_the_line_and_the_option(
+    tmp_path: Path, arguments: list[str], line: int, option: str
+) -> None:
     path = tmp_path / "bomb.gz"
     path.write_bytes(gzip.compress(b'{"t": 0, "tree": {}}\n' * 1000))  # 21 bytes each
     answer = memqos("replay-oom", path, *arguments)
@@ -297,25 +287,25 @@ def test_bounds(tmp_path: Path, arguments: list[str], line: int, option: str) ->
     assert "line 11: more than 10 samples" in memqos("replay-oom", path, "--max-samples", "10").err
 
 
-@pytest.mark.parametrize("packed", [False, True])
-def test_a_recording_of_a_node_that_died(packed: bool, tmp_path: Path) -> None:
-    """It ends within a sample; those before it are replayed, and that is said."""
+@pytest.mark.parametrize("compressed", [False, True])
+def test_truncated_recording_replays_its_complete_samples(
+    compressed: bool, tmp_path: Path
+) -> None:
     lines = gzip.decompress((ROOT / "tests/data/recordings/starve-classic.jsonl.gz").read_bytes())
-    whole = lines[: lines.index(b"\n", len(lines) // 2) + 1]
+    complete = lines[: lines.index(b"\n", len(lines) // 2) + 1]
     file = tmp_path / "r.jsonl"
-    if packed:
-        data = gzip.compress(whole + lines[len(whole) : len(whole) + 5000])
+    if compressed:
+        data = gzip.compress(complete + lines[len(complete) : len(complete) + 5000])
         file.write_bytes(data[: len(data) * 3 // 4])
     else:
-        file.write_bytes(whole + lines[len(whole) : len(whole) + 50])
+        file.write_bytes(complete + lines[len(complete) : len(complete) + 50])
     answer = memqos("replay-oom", file, "-o", "json")
     assert answer.code == 0
     assert answer.json["steps"]
     assert "skipped the last sample, which is truncated" in answer.err
 
 
-def test_a_kill_without_its_reason(tmp_path: Path) -> None:
-    """`dmesg | grep Killed` keeps the victim and loses the cause."""
+def test_filtered_kernel_log_asks_for_the_full_log(tmp_path: Path) -> None:
     text = (REPORTS / "dmesg-pod-limit").read_text()
     lines = [line for line in text.splitlines() if "Killed process" in line]
     assert lines

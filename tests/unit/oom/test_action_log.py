@@ -1,4 +1,4 @@
-"""The action log: spec section 7."""
+"""Tests for parsing and formatting action logs."""
 
 import json
 
@@ -18,8 +18,7 @@ from memqos.oom.layout import OOMClass
 from memqos.oom.variables import NEVER_NS
 
 
-def test_context_is_finite_json() -> None:
-    """It has what the trigger reads; time is nanoseconds; what is not finite is 0."""
+def test_context_has_only_used_variables_and_finite_numbers() -> None:
     text = (
         "qos_memory_current[Burstable] > memory_full_avg10 && time_since_trigger > duration('1s')"
     )
@@ -36,8 +35,7 @@ def test_context_is_finite_json() -> None:
     )
 
 
-def test_only_the_last_fifty_are_kept() -> None:
-    """Older ones go."""
+def test_log_keeps_the_last_50_records() -> None:
     lines: tuple[str, ...] = ()
     for number in range(53):
         record = ActionRecord(id=number, time=0.0, outcome="none", trigger_context="{}")
@@ -45,8 +43,7 @@ def test_only_the_last_fifty_are_kept() -> None:
     assert [json.loads(line)["id"] for line in lines] == [str(id_) for id_ in range(3, 53)]
 
 
-def test_a_log_is_read_again() -> None:
-    """Line by line, as it was; an empty file is a log without actions."""
+def test_log_lines_survive_a_round_trip() -> None:
     record = ActionRecord(
         id=0, time=0.0, outcome="none", trigger_context="{}", processes=("a\n\u2028\x85b",)
     )
@@ -56,16 +53,14 @@ def test_a_log_is_read_again() -> None:
 
 
 @pytest.mark.parametrize("line", ["", "x", "1", "[]", "{}", '{"id": "0"}', "[" * 100_000])
-def test_what_is_no_log(line: str) -> None:
-    """It is refused: the first action would replace it."""
+def test_line_that_is_not_a_record_is_rejected(line: str) -> None:
     record = ActionRecord(id=0, time=0.0, outcome="none", trigger_context="{}")
     with pytest.raises(InputError) as caught:
         parse_log(f"{record_line(record)}\n{line}\n")
     assert caught.value.line == 2
 
 
-def test_line() -> None:
-    """Talos' fields, and what they lack: path, class, time, outcome."""
+def test_record_is_one_json_line_with_all_fields() -> None:
     record = ActionRecord(
         id=7,
         time=1.5,
@@ -98,8 +93,7 @@ def test_line() -> None:
         (float("nan"), "NaN"),
     ],
 )
-def test_scores_that_json_lacks(score: float, expected: str) -> None:
-    """They are strings, as in the other documents."""
+def test_non_finite_score_is_written_as_a_string(score: float, expected: str) -> None:
     record = ActionRecord(id=0, time=0.0, outcome="killed", trigger_context="{}", score=score)
 
     def refuse(name: str) -> None:
@@ -108,8 +102,7 @@ def test_scores_that_json_lacks(score: float, expected: str) -> None:
     assert json.loads(record_line(record), parse_constant=refuse)["score"] == expected
 
 
-def test_thousands_of_processes() -> None:
-    """A pod cannot make the log so large that it cannot be read again."""
+def test_long_process_list_is_truncated() -> None:
     names = tuple(f"\x01 {number} {'x' * 4000}" for number in range(3000))
     record = ActionRecord(id=0, time=0.0, outcome="killed", trigger_context="{}", processes=names)
     line = record_line(record)
@@ -119,8 +112,7 @@ def test_thousands_of_processes() -> None:
     assert processes[-1] == f"and {3000 - len(processes) + 1} more"
 
 
-def test_names_that_are_not_utf8() -> None:
-    """A line can be encoded and read back, whatever a process calls itself."""
+def test_non_utf8_process_name_survives_a_round_trip() -> None:
     name = b"caf\xe9 \xc3\xa9".decode("utf-8", "surrogateescape")
     record = ActionRecord(
         id=0, time=0.0, outcome="killed", trigger_context="{}", path=name, processes=(name,)
@@ -130,8 +122,7 @@ def test_names_that_are_not_utf8() -> None:
     assert json.loads(line)["processes"] == [name]
 
 
-def test_a_table_of_actions() -> None:
-    """What talosctl prints without -o yaml says nothing of an action."""
+def test_talosctl_table_is_rejected() -> None:
     table = "NODE NAMESPACE TYPE ID VERSION\n192.0.2.1 runtime OOMAction 3 1\n"
     with pytest.raises(InputError, match="expected talosctl get oomactions -o yaml"):
         parse_actions(table)

@@ -1,4 +1,4 @@
-"""The OOMConfig document: spec section 2, and the forms in which people hold it."""
+"""Tests for loading and validating OOMConfig documents."""
 
 import json
 from typing import Any
@@ -18,15 +18,14 @@ def document(**fields: Any) -> dict[str, Any]:
     return {"apiVersion": "v1alpha1", "kind": "OOMConfig", **fields}
 
 
-def problems(*documents: Any, **more: Any) -> list[str]:
-    """Check documents that Talos refuses; return ``field: message``."""
+def problems(*documents: Any, **options: Any) -> list[str]:
+    """Parse invalid documents and return each problem as ``field: message``."""
     with pytest.raises(ConfigError) as raised:
-        parse_config(documents, **more)
+        parse_config(documents, **options)
     return [f"{problem.field}: {problem.message}" for problem in raised.value.problems]
 
 
-def test_defaults() -> None:
-    """No documents, one without fields, and empty strings all mean the defaults."""
+def test_missing_or_empty_fields_use_the_defaults() -> None:
     empty = document(triggerExpression="", cgroupRankingExpression=None, sampleInterval="0")
     for config in (parse_config(), parse_config([document()]), parse_config([empty])):
         assert config.trigger.text == DEFAULT_TRIGGER
@@ -34,8 +33,7 @@ def test_defaults() -> None:
         assert (config.strict, config.interval_ns, config.notes) == (True, 500_000_000, ())
 
 
-def test_overrides() -> None:
-    """What is given beside the document wins."""
+def test_arguments_override_the_document() -> None:
     config = parse_config(
         [document(triggerExpression="false", sampleInterval="1s")],
         trigger="true",
@@ -47,9 +45,8 @@ def test_overrides() -> None:
     assert (config.strict, config.interval_ns) == (False, 7)
 
 
-def test_all_errors_are_joined() -> None:
-    """Not only the first: an operator edits once."""
-    found = problems(
+def test_errors_in_all_fields_are_reported_together() -> None:
+    result = problems(
         document(
             triggerExpression="memory_full_avg10 >\n  disk",
             cgroupRankingExpression="0",
@@ -67,54 +64,47 @@ def test_all_errors_are_joined() -> None:
         ("sampleInterval", "OOM sample interval must be longer than 0"),
         ("strictCgroupClassOrdering", "expected true or false"),
     ):
-        assert any(line.startswith(f"{field}: ") and text in line for line in found), text
-    assert len(found) == 5
+        assert any(line.startswith(f"{field}: ") and text in line for line in result), text
+    assert len(result) == 5
 
 
 @pytest.mark.parametrize("value", [["true"], {"a": 1}])
-def test_an_expression_must_be_a_string(value: object) -> None:
-    """Talos cannot make one of anything else."""
+def test_list_or_map_as_expression_is_rejected(value: object) -> None:
     (problem,) = problems(document(triggerExpression=value))
     assert problem.startswith("triggerExpression: ")
     assert "expected a string" in problem
 
 
-def test_an_expression_without_quotes() -> None:
-    """Talos takes the text as it is written, whatever YAML makes of it."""
+def test_unquoted_yaml_expression_keeps_its_source_text() -> None:
     text = "apiVersion: v1alpha1\nkind: OOMConfig\ntriggerExpression: "
     assert parse_config(f"{text}false").trigger.constant is False
     with pytest.raises(ConfigError, match="undeclared reference to 'off'"):
         parse_config(f"{text}off")
 
 
-def test_an_expression_in_json() -> None:
-    """There it is a value by now; 0.0 is one that is set, so the other is missed."""
+def test_json_boolean_or_number_is_a_valid_expression() -> None:
     assert parse_config([document(triggerExpression=False)]).trigger.constant is False
-    found = parse_config(json.dumps(document(cgroupRankingExpression=0.0)))
-    assert (found.ranking.constant, len(found.notes)) == (0, 1)
+    result = parse_config(json.dumps(document(cgroupRankingExpression=0.0)))
+    assert (result.ranking.constant, len(result.notes)) == (0, 1)
 
 
-def test_an_interval_of_zero() -> None:
-    """The only number that Go's YAML takes for a duration."""
+def test_zero_interval_uses_the_default() -> None:
     assert parse_config([document(sampleInterval=0)]).interval_ns == 500_000_000
 
 
 @pytest.mark.parametrize("value", ["1", "5 s", "1d", 500, True, "x" * 10_000])
-def test_intervals_that_are_none(value: object) -> None:
-    """Go's durations have units, and YAML integers are not durations."""
+def test_interval_that_is_not_a_go_duration_is_rejected(value: object) -> None:
     (problem,) = problems(document(sampleInterval=value))
     assert problem.startswith("sampleInterval: ")
 
 
-def test_what_talos_refuses() -> None:
-    """Two documents, and another version."""
+def test_duplicate_document_and_wrong_api_version_are_rejected() -> None:
     assert "duplicate document" in problems(document(), document(sampleInterval="1s"))[0]
     assert problems(document(apiVersion="v2")) == ["apiVersion: expected v1alpha1, found 'v2'"]
     assert problems({"kind": "OOMConfig"}) == ["apiVersion: missing; add apiVersion: v1alpha1"]
 
 
-def test_patches() -> None:
-    """A patch that holds the interval alone resets the expressions, as on Talos."""
+def test_patch_keeps_omitted_fields_but_resets_expressions() -> None:
     base = [document(triggerExpression="false", strictCgroupClassOrdering=True)]
     patches = [
         [{"kind": "Other"}, document(sampleInterval="1s", triggerExpression="")],
@@ -134,8 +124,7 @@ def test_patches() -> None:
     assert "removes the OOMConfig" in deleted.notes[-1]
 
 
-def test_a_machine_configuration_without_one() -> None:
-    """There Talos' defaults apply, and that is said."""
+def test_machine_config_without_oom_config_notes_the_defaults() -> None:
     config = parse_config([MACHINE, None, {"kind": "HostnameConfig"}])
     assert config.trigger.text == DEFAULT_TRIGGER
     assert config.notes == ("no OOMConfig in this machine configuration: Talos' defaults apply",)
@@ -159,8 +148,8 @@ def test_a_machine_configuration_without_one() -> None:
         ([{"kind": "Cluster", "patches": [{"file": "a/oom.yaml"}]}], "file a/oom.yaml"),
     ],
 )
-def test_no_config_in_it(documents: list[object], message: str) -> None:
-    """Silently taken for the defaults, a watcher would kill although the trigger says "false"."""
+def test_input_without_oom_config_is_rejected(documents: list[object], message: str) -> None:
+    """Falling back to the defaults could enable a handler that the user meant to disable."""
     with pytest.raises(InputError, match=message) as raised:
         parse_config(documents)
     assert not isinstance(raised.value, ConfigError)
@@ -198,20 +187,17 @@ OFF = document(triggerExpression="false")
         [{"kind": "ConfigMap", "data": {"a": "# oom\necho a: b: c", "b": json.dumps(OFF)}}],
     ],
 )
-def test_forms(documents: Any) -> None:
-    """Alone, in a machine configuration, as talosctl prints it, in patches of other tools."""
+def test_config_is_extracted_from_each_supported_format(documents: Any) -> None:
     config: OOMConfig = parse_config(documents)
     assert config.trigger.text == "false"
 
 
-def test_nodes_that_differ() -> None:
-    """Which of them is meant cannot be told."""
+def test_nodes_with_different_configs_are_rejected() -> None:
     with pytest.raises(InputError, match="nodes a, b have different OOMConfigs"):
         parse_config([resource("a", MACHINE, OFF), resource("b", MACHINE)])
 
 
-def test_patches_of_several_nodes() -> None:
-    """They are no duplicates, which Talos would refuse; and the same one is no question."""
+def test_patches_of_several_nodes_must_be_identical() -> None:
     on, off = (
         {"hostname": name, "patches": [json.dumps(document(triggerExpression=name))]}
         for name in ("true", "false")
@@ -223,7 +209,7 @@ def test_patches_of_several_nodes() -> None:
 
 
 @pytest.mark.parametrize(
-    ("version", "clauses", "strict", "traps"),
+    ("version", "clauses", "strict", "note_count"),
     [
         ("1.12.0", 3, False, 3),
         ("v1.12.3", 2, False, 3),
@@ -234,28 +220,28 @@ def test_patches_of_several_nodes() -> None:
         ("1.14", 3, True, 0),
     ],
 )
-def test_releases(version: str, clauses: int, strict: bool, traps: int) -> None:
-    """The defaults of each, and what it does otherwise: the table in section 1."""
+def test_defaults_follow_the_talos_version(
+    version: str, clauses: int, strict: bool, note_count: int
+) -> None:
     config = parse_config(talos=version)
     assert (len(config.trigger.clauses), config.strict) == (clauses, strict)
-    assert len(config.notes) == traps
+    assert len(config.notes) == note_count
 
 
-def test_default_cool_down() -> None:
-    """It came with 1.12.10 and 1.13.6: DefaultOOMTriggerExpression at each tag."""
-    with_it = {
+def test_default_cool_down_starts_with_1_12_10_and_1_13_6() -> None:
+    has_cool_down = {
         version: 'duration("5s")' in parse_config(talos=version).trigger.text
         for version in ("1.12.9", "1.12.10", "1.12", "1.13.0", "1.13.5", "1.13.6")
     }
-    assert list(with_it.values()) == [False, True, True, False, False, True]
+    assert list(has_cool_down.values()) == [False, True, True, False, False, True]
 
 
 @pytest.mark.parametrize(
-    ("version", "is_mixed_up"),
+    ("version", "has_bug"),
     [("1.12.1", True), ("1.12.9", True), ("1.12.10", False), ("1.13.5", True), ("1.13.6", False)],
 )
-def test_one_expression_alone(version: str, is_mixed_up: bool) -> None:
-    """OOMV1Alpha1.TriggerExpression() looked at the ranking: siderolabs/talos#12526."""
+def test_older_talos_needs_both_expressions(version: str, has_bug: bool) -> None:
+    """See siderolabs/talos#12526."""
     alone = document(triggerExpression="false")
     ranking = document(cgroupRankingExpression="1.0")
     both = {**alone, **ranking}
@@ -263,15 +249,14 @@ def test_one_expression_alone(version: str, is_mixed_up: bool) -> None:
         parse_config([each], talos=version).trigger.constant for each in (alone, both, ranking)
     ]
     # An expression that is not set makes the handler fail.
-    assert never == ([None, False, False] if is_mixed_up else [False, False, None])
+    assert never == ([None, False, False] if has_bug else [False, False, None])
     (note,) = parse_config([alone]).notes
     assert "before 1.13.6, ignores triggerExpression unless" in note
     assert parse_config([both]).notes == ()
     assert parse_config([alone], ranking="1.0").notes == ()
 
 
-def test_variables_that_came_later() -> None:
-    """The first releases knew the pressure of the whole node alone: OOMTrigger at each tag."""
+def test_qos_variables_are_rejected_before_1_12_2() -> None:
     both = {
         "triggerExpression": "qos_memory_full_avg10[4] > 1.0",
         "cgroupRankingExpression": "1.0",
@@ -281,8 +266,7 @@ def test_variables_that_came_later() -> None:
         parse_config([document(**both)], talos="1.12.1")
 
 
-def test_a_field_that_came_later() -> None:
-    """Talos refuses a document with a field that it does not know."""
+def test_class_ordering_field_is_rejected_on_1_13_3() -> None:
     text = "{apiVersion: v1alpha1, kind: OOMConfig, strictCgroupClassOrdering: false}"
     assert not parse_config(text, talos="1.13.4").strict
     with pytest.raises(ConfigError, match=r"unknown field in this Talos version"):
@@ -290,7 +274,6 @@ def test_a_field_that_came_later() -> None:
 
 
 @pytest.mark.parametrize("version", ["1.11", "2.12", "", "1.12.x", "1.1²"])
-def test_unknown_releases(version: str) -> None:
-    """They are refused, not assumed."""
+def test_unsupported_talos_version_is_rejected(version: str) -> None:
     with pytest.raises(InputError, match=r"is not a supported Talos version"):
         parse_config(talos=version)

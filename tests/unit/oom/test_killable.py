@@ -1,4 +1,4 @@
-"""Which pods can be killed, before anything runs."""
+"""Tests for determining killable pods from manifests."""
 
 from typing import Any
 
@@ -27,61 +27,57 @@ def pod(name: str, *containers: dict[str, Any], **spec: Any) -> dict[str, Any]:
     }
 
 
-def read(manifest: dict[str, Any]) -> Pod:
+def parse_manifest(manifest: dict[str, Any]) -> Pod:
     """Parse a pod manifest."""
     pod = parse_pod("Pod", manifest["metadata"], manifest["spec"], manifest.get("status"))
     return default_requests(pod)
 
 
-def judge(*manifests: dict[str, Any], **more: Any) -> list[KillablePod]:
-    """Judge pods with the defaults."""
-    config = parse_config(**more)
-    return list(find_killable(config, [read(manifest) for manifest in manifests]))
+def evaluate(*manifests: dict[str, Any], **options: Any) -> list[KillablePod]:
+    """Run `find_killable` on pod manifests."""
+    config = parse_config(**options)
+    return list(find_killable(config, [parse_manifest(manifest) for manifest in manifests]))
 
 
-def test_one_init_container_without_a_limit() -> None:
-    """That is enough to lose the pod's limit."""
-    (found,) = judge(pod("a", container("x", memory="1Gi"), initContainers=[container("setup")]))
-    assert (found.memory_max, found.eligible) == (None, True)
-    assert "setup" in found.reason
-    assert found.remedy == "set a memory limit on setup"
+def test_init_container_without_a_limit_makes_the_pod_killable() -> None:
+    (result,) = evaluate(
+        pod("a", container("x", memory="1Gi"), initContainers=[container("setup")])
+    )
+    assert (result.memory_max, result.eligible) == (None, True)
+    assert "setup" in result.reason
+    assert result.remedy == "set a memory limit on setup"
 
 
-def test_classes_go_in_order() -> None:
-    """Strictly: Besteffort before Burstable. Otherwise all go by score."""
+def test_kill_order_follows_the_class_only_when_strict() -> None:
     manifests = (
         pod("bu", container("x", cpu="1")),
         pod("be", container()),
         pod("gu", container(cpu="1", memory="1Gi")),
     )
-    assert [item.order for item in judge(*manifests)] == [2, 1, None]
-    assert [item.order for item in judge(*manifests, strict=False)] == [1, 1, None]
+    assert [item.order for item in evaluate(*manifests)] == [2, 1, None]
+    assert [item.order for item in evaluate(*manifests, strict=False)] == [1, 1, None]
 
 
-def test_a_limit_that_does_not_protect() -> None:
-    """Where the ranking ignores limits, no limit is advised."""
+def test_limit_is_not_advised_if_the_ranking_ignores_it() -> None:
     ranking = "double(memory_current.orValue(0u))"
-    (found,) = judge(pod("a", container(memory="1Gi")), ranking=ranking)
-    assert found.eligible is True
-    assert found.remedy is not None
-    assert "a limit does not protect it" in found.remedy
+    (result,) = evaluate(pod("a", container(memory="1Gi")), ranking=ranking)
+    assert result.eligible is True
+    assert result.remedy is not None
+    assert "a limit does not protect it" in result.remedy
 
 
-def test_a_ranking_that_asks_for_much() -> None:
-    """A pod without a limit can use as much; one with a limit cannot."""
+def test_usage_threshold_exempts_pods_with_a_lower_limit() -> None:
     ranking = "memory_current.orValue(0u) > 8u * GiB ? 1.0 : 0.0"
-    found = judge(pod("a", container()), pod("b", container(memory="1Gi")), ranking=ranking)
-    assert [item.eligible for item in found] == [True, False]
-    assert found[1].reason == "class Burstable scores 0"
+    result = evaluate(pod("a", container()), pod("b", container(memory="1Gi")), ranking=ranking)
+    assert [item.eligible for item in result] == [True, False]
+    assert result[1].reason == "class Burstable scores 0"
 
 
-def test_a_handler_that_is_off() -> None:
-    """Nobody is killed, whatever the ranking says."""
-    (found,) = judge(pod("be", container()), trigger="false")
-    assert (found.eligible, found.reason) == (False, "the trigger never fires")
+def test_disabled_trigger_makes_no_pod_killable() -> None:
+    (result,) = evaluate(pod("be", container()), trigger="false")
+    assert (result.eligible, result.reason) == (False, "the trigger never fires")
 
 
-def test_finished_pods_are_left_out() -> None:
-    """They have no cgroup."""
+def test_finished_pods_are_omitted() -> None:
     done = {**pod("a", container()), "status": {"phase": "Succeeded"}}
-    assert judge(done) == []
+    assert evaluate(done) == []

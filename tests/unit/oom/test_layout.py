@@ -1,4 +1,4 @@
-"""Which cgroups make up which class, wherever a node keeps its pods and its runtime."""
+"""Tests for detecting cgroup layouts."""
 
 from typing import Any
 
@@ -24,8 +24,7 @@ POD = "kubepods.slice/kubepods-besteffort.slice/kubepods-besteffort-pod1.slice"
         ([], "talos"),
     ],
 )
-def test_names(directories: list[str], expected: str) -> None:
-    """By what stands at the top."""
+def test_layout_is_detected_from_top_level_cgroups(directories: list[str], expected: str) -> None:
     assert detect_layout(directories).name == expected
 
 
@@ -42,16 +41,16 @@ def test_names(directories: list[str], expected: str) -> None:
         ("docker/0123/kubelet/kubepods/burstable/pod1", "cgroupfs"),
     ],
 )
-def test_pods_below_any_cgroup_root(pod: str, driver: str) -> None:
-    """Kubelet's own cgroup is known by its name, and the driver by the form of that."""
+def test_pods_are_detected_under_a_custom_cgroup_root(pod: str, driver: str) -> None:
     tree = {"system.slice": FILES, pod: FILES}
     layout = detect_layout(tree)
     assert (layout.name, layout.has_pods) == (driver, True)
-    assert [each.path for each in find_candidates(tree, layout)] == [f"/sys/fs/cgroup/{pod}"]
+    assert [candidate.path for candidate in find_candidates(tree, layout)] == [
+        f"/sys/fs/cgroup/{pod}"
+    ]
 
 
-def test_pods_of_nested_clusters() -> None:
-    """Those nearest to the root are the node's; of two at one height it cannot be told."""
+def test_shallowest_kubepods_wins_and_ties_are_rejected() -> None:
     nested = "docker/0123/kubelet/kubepods/pod9"
     assert POD in str(find_candidates({POD: FILES, nested: FILES}, detect_layout([POD, nested])))
     with pytest.raises(InputError, match="layout is ambiguous"):
@@ -61,11 +60,11 @@ def test_pods_of_nested_clusters() -> None:
         detect_layout([nested, nested.replace("0123", "4567")])
 
 
-def sources(*paths: str, **more: Any) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return where the figures of the system and of the runtime come from."""
+def sources(*paths: str, **options: Any) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the cgroups that are read for the System and Podruntime classes."""
     tree = dict.fromkeys(("init.scope", POD, *paths), FILES)
-    found = class_sources(detect_layout(tree, **more), tree)
-    return found[SYSTEM][1:], found[RUNTIME]
+    result = class_sources(detect_layout(tree, **options), tree)
+    return result[SYSTEM][1:], result[RUNTIME]
 
 
 @pytest.mark.parametrize(
@@ -91,28 +90,26 @@ def sources(*paths: str, **more: Any) -> tuple[tuple[str, ...], tuple[str, ...]]
         ),
     ],
 )
-def test_runtime(paths: list[str], system: list[str], runtime: list[str]) -> None:
-    """A slice is read itself, unless units of the runtime lie in it: then units are added up."""
+def test_slice_is_summed_only_if_it_contains_runtime_units(
+    paths: list[str], system: list[str], runtime: list[str]
+) -> None:
     assert sources(*paths) == (tuple(system), tuple(runtime))
 
 
-def test_a_runtime_beside_pods() -> None:
-    """A slice that holds the pods as well is not the runtime's."""
+def test_slice_that_contains_pods_is_not_counted_as_runtime() -> None:
     paths = ("kubelet.slice/kubelet.service", "kubelet.slice/kubelet-kubepods.slice")
     tree = dict.fromkeys(paths, FILES)
     assert class_sources(detect_layout(tree), tree)[RUNTIME] == ("kubelet.slice/kubelet.service",)
 
 
-def test_named_by_the_user() -> None:
-    """What is named counts in place of what is found."""
+def test_explicit_cgroups_override_detection() -> None:
     paths = ("system.slice", "system.slice/a.service", "system.slice/docker.service", "x.slice")
     assert sources(*paths, runtime=["x.slice"]) == (("system.slice",), ("x.slice",))
     named = sources(*paths, runtime=["system.slice/a.service"], system=["init.scope", "x.slice"])
     assert named == (("x.slice",), ("system.slice/a.service",))
 
 
-def test_sums() -> None:
-    """On request everything is added up, or nothing."""
+def test_summed_argument_overrides_detection() -> None:
     tree = dict.fromkeys(
         ("system.slice", "system.slice/a.service", "system.slice/kubelet.service", POD), FILES
     )
@@ -123,8 +120,7 @@ def test_sums() -> None:
     assert summed[OOMClass.BESTEFFORT] == (f"{POD.rpartition('/')[0]}/*",)
 
 
-def test_gaps() -> None:
-    """What every node has and this one has not, as far as it matters."""
+def test_missing_cgroups_warn_only_for_classes_in_use() -> None:
     tree = {"init.scope": FILES}
     pods, runtime = missing_cgroup_warnings(detect_layout(tree), tree)
     assert pods.startswith("no pods found")
@@ -134,8 +130,7 @@ def test_gaps() -> None:
     assert missing_cgroup_warnings(detect_layout(tree), tree) == []
 
 
-def test_candidates() -> None:
-    """Pods of the three classes, then the runtime, then the units; the runtime only once."""
+def test_candidates_are_listed_once_in_class_order() -> None:
     paths = (
         "init.scope",
         POD,
@@ -145,14 +140,15 @@ def test_candidates() -> None:
         "system.slice/ssh.service",
     )
     tree = dict.fromkeys(paths, FILES)
-    found = find_candidates(tree, detect_layout(tree))
-    assert [each.path.removeprefix("/sys/fs/cgroup/") for each in found] == list(paths[1:])
-    assert [int(each.oom_class) for each in found] == [0, 1, 2, 3, 4]
+    result = find_candidates(tree, detect_layout(tree))
+    assert [candidate.path.removeprefix("/sys/fs/cgroup/") for candidate in result] == list(
+        paths[1:]
+    )
+    assert [int(candidate.oom_class) for candidate in result] == [0, 1, 2, 3, 4]
     assert {"", "kubepods.slice", "system.slice"} <= detect_layout(tree).protected
 
 
-def test_children() -> None:
-    """Directories that only lead to others count too, in the order of their bytes."""
+def test_children_include_ancestors_and_sort_bytewise() -> None:
     assert children(["a/c", "a/b/x", "é", "z"]) == {
         "": ["a", "z", "é"],
         "a": ["b", "c"],

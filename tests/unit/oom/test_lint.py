@@ -1,4 +1,4 @@
-"""What is valid and unwise; each from a public report that the code names."""
+"""Tests for the warnings about risky OOM configurations."""
 
 from unittest.mock import Mock
 
@@ -27,8 +27,7 @@ HIGH = "qos_memory_full_avg10[System] > 12.0"
 ROOT = "memory_full_avg10 > 75.0"
 
 
-def test_defaults() -> None:
-    """Talos' defaults are clean."""
+def test_default_config_has_no_warnings() -> None:
     assert codes() == set()
 
 
@@ -45,20 +44,20 @@ def test_defaults() -> None:
         (f"1 / int(d_qos_memory_full_total[System]) > 0 && {COOL}", {"trigger-fails"}),
         (f"100 / (100 - int(memory_full_avg10)) > 5 && {GROWS} && {COOL}", {"trigger-fails"}),
         (f"memory_full_avg10 > 100.0 && {GROWS} && {COOL}", {"never-fires"}),
-        (f"qos_memory_full_avg10[System] > 100.0 && {GROWS} && {COOL}", set()),  # of several
+        (f"qos_memory_full_avg10[System] > 100.0 && {GROWS} && {COOL}", set()),  # a class sum
         (f"memory_full_avg10 < 0.0 && {GROWS} && {COOL}", {"never-fires"}),
         (
             f"multiply_qos_vectors(d_qos_memory_full_total, {{'System': 1.0}}) > 5.0 && {COOL}",
             {"never-fires"},
         ),
-        # The kernel works out its averages every 2 s.
+        # The kernel updates its averages every 2 s.
         (f"{GROWS} && {COOL.replace('5s', '500ms')}", {"short-cool-down"}),
         (f"{GROWS} && {COOL.replace('5s', '1999ms')}", {"short-cool-down"}),
         (f"{GROWS} && {COOL.replace('5s', '2s')}", set()),
         (f"{GROWS} && time_since_trigger >= duration('0s')", {"no-cool-down"}),
         (f"{GROWS} && !(time_since_trigger < duration('5s'))", set()),
         (f"d_memory_full_avg10 > 0.0 && {COOL}", {"root-pressure"}),
-        # Each branch for itself.
+        # Each branch is checked separately.
         (f"{GROWS} || {HIGH} && {COOL.replace('5s', '10s')}", {"no-cool-down"}),
         (f"({GROWS} || {HIGH}) && {COOL.replace('5s', '10s')}", set()),
         (f"{COOL} && ({GROWS} || (({HIGH}) && {GROWS}))", set()),
@@ -66,13 +65,11 @@ def test_defaults() -> None:
         (f"{GROWS} && {COOL} || false && {HIGH}", set()),
     ],
 )
-def test_trigger(trigger: str, expected: set[str]) -> None:
-    """What it can do, not which words are in it."""
+def test_trigger_gets_the_expected_warnings(trigger: str, expected: set[str]) -> None:
     assert codes(trigger=trigger) == expected
 
 
-def test_the_branch_is_named() -> None:
-    """So that it can be found."""
+def test_warning_names_the_affected_branch() -> None:
     config = parse_config(trigger=f"{GROWS} && {COOL} || {GROWS}")
     (warning,) = lint_config(config)
     assert warning.message.startswith(f"branch 2 ({GROWS}): the handler can kill")
@@ -103,14 +100,12 @@ UNLIMITED = f"memory_max.hasValue() ? 0.0 : {BEST_EFFORT}"
         ),
     ],
 )
-def test_ranking(ranking: str, expected: set[str]) -> None:
-    """One fault each."""
+def test_ranking_gets_the_expected_warnings(ranking: str, expected: set[str]) -> None:
     assert codes(ranking=ranking) == expected
 
 
 @pytest.mark.parametrize("interval", [10**8 - 1, 10**10 + 1])
-def test_interval(interval: int) -> None:
-    """100 ms to 10 s is sane."""
+def test_interval_outside_100ms_to_10s_warns(interval: int) -> None:
     assert codes(interval=interval) == {"interval-extreme"}
     assert codes(interval=10**8) == codes(interval=10**10) == set()
 
@@ -124,20 +119,20 @@ def test_interval(interval: int) -> None:
         ("swap_free * 10u / swap_total < 1u", {"trigger-fails"}),
     ],
 )
-def test_no_swap_is_no_pressure(trigger: str, expected: set[str]) -> None:
-    """A node without swap has none free (rfjakob/earlyoom#351)."""
+def test_swap_trigger_warns_if_it_misbehaves_without_swap(
+    trigger: str, expected: set[str]
+) -> None:
+    """See rfjakob/earlyoom#351."""
     text = f"d_qos_memory_full_total[Burstable] >= 0.0 && {COOL} && {trigger}"
     assert codes(trigger=text, swap=True) == expected
 
 
-def test_swap_of_the_system() -> None:
-    """A ranking by swap can reach the node's own services like one by memory."""
+def test_swap_ranking_that_scores_services_warns() -> None:
     ranking = "memory_max.hasValue() ? 0.0 : double(memory_swap_current.orValue(0u))"
     assert codes(ranking=ranking, swap=True) == {"kills-system"}
 
 
-def test_a_ranking_that_takes_long() -> None:
-    """It is not evaluated again once it has failed: each time can take the whole budget."""
+def test_ranking_is_not_evaluated_again_after_a_failure() -> None:
     config = parse_config(ranking="double(memory_current.value())")
     evaluate = Mock(side_effect=EvaluationError("iteration budget exceeded"))
     config = evolve(config, ranking=evolve(config.ranking, evaluate=evaluate))

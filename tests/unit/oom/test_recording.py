@@ -1,4 +1,4 @@
-"""Recordings from real kernels; the fires are those that were found when they were made."""
+"""Tests for replaying recordings, including recordings from real kernels."""
 
 import gzip
 import json
@@ -33,11 +33,13 @@ def samples(name: str) -> tuple[Sample, ...]:
     return tuple(parse_sample(json.loads(line)) for line in text.splitlines())
 
 
-def run(name: str, *, summed: bool = False, trigger: str | None = None, **more: Any) -> list[Step]:
+def run(
+    name: str, *, summed: bool = False, trigger: str | None = None, **options: Any
+) -> list[Step]:
     """Replay a recording with the defaults."""
     layout = detect_layout((), "talos", summed=summed or None)
     config = parse_config(trigger=trigger)
-    return list(replay(config, samples(name), layout=lambda _: layout, **more))
+    return list(replay(config, samples(name), layout=lambda _: layout, **options))
 
 
 def fires(steps: list[Step]) -> list[int]:
@@ -55,14 +57,14 @@ def fires(steps: list[Step]) -> list[int]:
         ("limited", [], []),
     ],
 )
-def test_fires(name: str, expected: list[int], summed: list[int]) -> None:
-    """With the class cgroup as Talos reads it, and with its pods added up."""
+def test_real_recording_triggers_at_the_known_samples(
+    name: str, expected: list[int], summed: list[int]
+) -> None:
     assert fires(run(name)) == expected
     assert fires(run(name, summed=True)) == summed
 
 
-def test_a_second_fire_is_doubted() -> None:
-    """Caches refill after a kill, and can look like a shortage."""
+def test_second_trigger_soon_after_a_kill_gets_a_note() -> None:
     summary = summarize(run("starve-classic", summed=True))
     assert summary.outcomes["fire"] == 2
     assert "1 trigger selected a pod that would already have been killed" in "".join(summary.notes)
@@ -73,21 +75,18 @@ def test_a_second_fire_is_doubted() -> None:
     assert summarize(run("starve-classic")).notes == ()
 
 
-def test_a_node_that_thrashes_in_silence() -> None:
-    """Nothing is available, and the trigger never fires."""
+def test_starved_node_without_a_trigger_gets_a_note() -> None:
     (note,) = summarize(run("mglru-silent")).notes
     assert "never fires" in note
     assert summarize(run("quiet")).notes == ()
 
 
-def test_cycles_that_fail_are_not_silence() -> None:
-    """A trigger that could not be evaluated says nothing about the kernel."""
+def test_failed_cycles_do_not_count_as_missed_shortages() -> None:
     failing = "1 / int(memory_full_avg300 * 0.0) > 0"
     assert summarize(run("mglru-silent", trigger=failing)).notes == ()
 
 
-def test_follow_kills() -> None:
-    """A victim is not there any more."""
+def test_follow_kills_never_selects_a_victim_twice() -> None:
     always = "memory_full_avg10 >= 0.0"
     again = summarize(run("quiet", trigger=always)).victims
     followed = summarize(run("quiet", trigger=always, follow_kills=True)).victims
@@ -95,8 +94,7 @@ def test_follow_kills() -> None:
     assert len(set(followed)) == len(followed) > 1
 
 
-def test_time_since_trigger() -> None:
-    """As of the first sample; it grows with the samples' own time."""
+def test_time_since_trigger_advances_from_its_initial_value() -> None:
     steps = run("quiet", since_trigger_ns=3 * 10**9, trigger='time_since_trigger > duration("5s")')
     start = samples("quiet")[0].seconds
     first = fires(steps)[0]
@@ -126,49 +124,43 @@ def test_time_since_trigger() -> None:
         ({"t": 1, "tree": {}, "time": 1e12}, "$.time"),
     ],
 )
-def test_malformed_samples(document: object, path: str) -> None:
-    """The place is told."""
+def test_malformed_sample_reports_its_json_path(document: object, path: str) -> None:
     with pytest.raises(InputError) as raised:
         parse_sample(document)
     assert raised.value.path == path
 
 
-def test_whole_paths() -> None:
-    """A script of one's own may write the mount, too, of a host that is mounted as well."""
+def test_absolute_cgroup_paths_become_relative() -> None:
     for mount in (MOUNT, f"/host{MOUNT}"):
         tree = {f"{mount}{path}": {"memory.max": ""} for path in ("", "/kubepods/besteffort/pod1")}
         assert [*parse_sample({"t": 0, "tree": tree}).tree] == ["", "kubepods/besteffort/pod1"]
 
 
-def test_another_watcher_began() -> None:
-    """Where time goes back nothing is known of what was before, a trigger neither."""
-    found = [parse_sample({"t": t, "tree": {}}) for t in (900, 0, 3, 6)]
+def test_step_back_in_time_resets_the_cool_down() -> None:
+    recording = [parse_sample({"t": t, "tree": {}}) for t in (900, 0, 3, 6)]
     config = parse_config(trigger='time_since_trigger > duration("5s")')
-    steps = list(replay(config, found, layout=lambda _: TALOS))
+    steps = list(replay(config, recording, layout=lambda _: TALOS))
     assert fires(steps) == [0, 1, 3]
     assert "again" not in "".join(summarize(steps).notes)  # nobody was killed
 
 
-def test_samples_out_of_order() -> None:
-    """One that is written with its newest sample first is refused, and not taken for many."""
-    found = [parse_sample({"t": t, "tree": {}}) for t in (3, 2, 1)]
+def test_samples_in_reverse_order_are_rejected() -> None:
+    recording = [parse_sample({"t": t, "tree": {}}) for t in (3, 2, 1)]
     with pytest.raises(InputError, match="sort them oldest first"):
-        list(replay(parse_config(), found, layout=lambda _: TALOS))
+        list(replay(parse_config(), recording, layout=lambda _: TALOS))
 
 
-def test_the_widest_times() -> None:
-    """What is within the bounds can be replayed, also with a trigger in between."""
-    found = [parse_sample({"t": t, "tree": {}}) for t in (-1e12, 1e12)]
+def test_extreme_timestamps_replay_without_errors() -> None:
+    recording = [parse_sample({"t": t, "tree": {}}) for t in (-1e12, 1e12)]
     config = parse_config(trigger='time_since_trigger > duration("1s")')
-    steps = list(replay(config, found, layout=lambda _: TALOS, since_trigger_ns=0))
+    steps = list(replay(config, recording, layout=lambda _: TALOS, since_trigger_ns=0))
     assert [step.error for step in steps] == [None, None]
     assert fires(steps) == [1]
 
 
-def test_swap() -> None:
-    """The node's swap is in the recorded meminfo, a cgroup's in its files."""
+def test_swap_variables_come_from_meminfo_and_cgroup_files() -> None:
     swapped = {"kubepods/besteffort/pod1": 3, "kubepods/besteffort/pod2": 5}
-    found = [
+    recording = [
         Sample(
             float(seconds),
             {pod: {"memory.swap.current": f"{size}\n"} for pod, size in swapped.items()},
@@ -181,20 +173,19 @@ def test_swap() -> None:
         ranking="double(memory_swap_current.value())",
         swap=True,
     )
-    steps = list(replay(config, found, layout=lambda _: TALOS))
+    steps = list(replay(config, recording, layout=lambda _: TALOS))
     assert fires(steps) == [1]
     assert summarize(steps).victims == ("/sys/fs/cgroup/kubepods/besteffort/pod2",)
 
 
-def test_the_layout_is_followed() -> None:
-    """Its cgroups may come after the first sample; when in doubt, nothing changes."""
+def test_layout_is_redetected_unless_it_becomes_ambiguous() -> None:
     files = {"memory.current": "1\n", "memory.max": "max\n"}
     slices = {"system.slice": files, "init.scope": files}
     pod = "kubepods.slice/kubepods-besteffort.slice/kubepods-besteffort-podx.slice"
     trees = (slices, {**slices, "kubepods.slice": files, pod: files}, {pod: files, "kubepods": {}})
-    found = [Sample(float(t), tree, {}) for t, tree in enumerate(trees)]
+    recording = [Sample(float(t), tree, {}) for t, tree in enumerate(trees)]
     config = parse_config(trigger="true")
-    steps = list(replay(config, found))
+    steps = list(replay(config, recording))
     assert [step.layout.name for step in steps] == ["cgroupfs", "systemd", "systemd"]
     assert summarize(steps).victims == (f"/sys/fs/cgroup/{pod}",) * 2
 
@@ -207,8 +198,9 @@ def test_the_layout_is_followed() -> None:
         ({"memory.pressure": "garbled"}, None, "MGLRU"),
     ],
 )
-def test_silence_has_one_cause(files: dict[str, str], trigger: str | None, expected: str) -> None:
-    """Next to nothing is available, and the trigger stays silent: the note says why."""
+def test_missed_shortage_gets_exactly_one_explanation(
+    files: dict[str, str], trigger: str | None, expected: str
+) -> None:
     meminfo = {"proc/meminfo": "MemTotal: 1000 kB\nMemAvailable: 1 kB\n"}
     tree = dict.fromkeys(("", "system", "podruntime", "kubepods/besteffort"), files)
     (note,) = summarize(replay(parse_config(trigger=trigger), [Sample(0.0, tree, meminfo)])).notes
@@ -219,8 +211,9 @@ def test_silence_has_one_cause(files: dict[str, str], trigger: str | None, expec
     ("enabled", "expected"),
     [("0x0007\n", "MGLRU is on"), ("0x0000\n", "stayed below"), (None, "if MGLRU is on")],
 )
-def test_the_kernels_part_in_silence(enabled: str | None, expected: str) -> None:
-    """It is blamed where the recording has it."""
+def test_missed_shortage_note_follows_the_recorded_mglru_state(
+    enabled: str | None, expected: str
+) -> None:
     proc = {"proc/meminfo": "MemTotal: 1000 kB\nMemAvailable: 1 kB\n"}
     proc |= {"sys/kernel/mm/lru_gen/enabled": enabled} if enabled else {}
     files = {"memory.pressure": "garbled"}
@@ -229,13 +222,14 @@ def test_the_kernels_part_in_silence(enabled: str | None, expected: str) -> None
     assert expected in note
 
 
-def test_enough_is_available() -> None:
-    """A fire that --unless-available would hold back has no victim."""
+def test_enough_available_memory_prevents_the_kill() -> None:
     meminfo = {"proc/meminfo": "MemTotal: 1000 kB\nMemAvailable: 500 kB\n"}
     files = {"memory.current": "1\n", "memory.max": "max\n"}
-    found = [Sample(0.0, {"kubepods/besteffort/pod1": files}, meminfo)]
+    recording = [Sample(0.0, {"kubepods/besteffort/pod1": files}, meminfo)]
     for floor, victims in ((500 * 1024, 0), (500 * 1024 + 1, 1), (None, 1)):
-        (step,) = replay(parse_config(trigger="true"), found, guards=Guards(available_bytes=floor))
+        (step,) = replay(
+            parse_config(trigger="true"), recording, guards=Guards(available_bytes=floor)
+        )
         assert (step.fired, step.is_held_back) == (True, not victims)
         assert len(summarize([step]).victims) == victims
 
@@ -249,8 +243,9 @@ def test_enough_is_available() -> None:
         ("memory_full_avg10 > 1.0", "5s", None),
     ],
 )
-def test_samples_of_another_interval(trigger: str, interval: str, factor: str | None) -> None:
-    """Rates are divided by the configured one, as in Talos: a replay says when that is wrong."""
+def test_interval_mismatch_warns_if_the_trigger_uses_derivatives(
+    trigger: str, interval: str, factor: str | None
+) -> None:
     files = {"memory.pressure": "garbled"}
     tree = dict.fromkeys(("", "system", "podruntime", "kubepods/besteffort"), files)
     fields = {"triggerExpression": trigger, "sampleInterval": interval}

@@ -1,4 +1,4 @@
-"""Every case of oom-trigger.json and oom-victim.json, through the public functions."""
+"""Run the test vectors in oom-trigger.json and oom-victim.json."""
 
 import doctest
 import json
@@ -29,7 +29,7 @@ VICTIM = json.loads((VECTORS / "oom-victim.json").read_text(encoding="utf-8"))
 TALOS = detect_layout((), "talos")
 SPANS = ("avg10", "avg60", "avg300", "total")
 CLASSES = {oom_class.label: oom_class for oom_class in OOMClass}
-FOLDERS = {
+CLASS_CGROUPS = {
     "Besteffort": "kubepods/besteffort",
     "Burstable": "kubepods/burstable",
     "Guaranteed": "kubepods",
@@ -44,7 +44,7 @@ def parameters(document: Mapping[str, Any], section: str) -> list[Any]:
 
 
 def nanoseconds(seconds: float | None) -> int:
-    """Convert seconds, None being never."""
+    """Convert seconds to nanoseconds. None means that the trigger never fired."""
     return NEVER_NS if seconds is None else round(seconds * 1e9)
 
 
@@ -56,7 +56,7 @@ def assert_invalid(compiler: Callable[[str], object], text: str) -> None:
 
 
 def config(case: Mapping[str, Any]) -> OOMConfig:
-    """Put a trigger that must be valid into a configuration."""
+    """Build a configuration from a vector's trigger and interval."""
     ranking = compile_ranking(DEFAULT_RANKING)
     return OOMConfig(
         trigger=compile_trigger(case["expression"]),
@@ -65,21 +65,19 @@ def config(case: Mapping[str, Any]) -> OOMConfig:
     )
 
 
-def test_default_expressions() -> None:
-    """The defaults are Talos' to the letter."""
+def test_default_expressions_match_talos() -> None:
     assert TRIGGER["default_expression"] == DEFAULT_TRIGGER
     assert VICTIM["default_expression"] == DEFAULT_RANKING
 
 
 @pytest.mark.parametrize("case", parameters(TRIGGER, "cases"))
-def test_trigger(case: Mapping[str, Any]) -> None:
-    """A trigger, over samples or over given variables."""
+def test_trigger_outcome_matches_the_vector(case: Mapping[str, Any]) -> None:
     expected = case["expect"]
     if expected["outcome"] == "invalid-expression":
         assert_invalid(compile_trigger, case["expression"])
         return
     if "samples" in case:
-        assert sampled(case) == expected["outcome"]
+        assert run_samples(case) == expected["outcome"]
         return
     values = dict(Variables(since_trigger_ns=nanoseconds(case["time_since_trigger_s"])))
     for name, value in case["context_overrides"].items():
@@ -95,7 +93,7 @@ def test_trigger(case: Mapping[str, Any]) -> None:
 
 
 def files(values: Mapping[str, float]) -> dict[str, dict[str, str]]:
-    """Write the files of values by ``directory/memory_some_avg10`` and so on; others are 0."""
+    """Build pressure files from keys such as ``system/memory_some_avg10``, defaulting to 0."""
     spans: dict[str, dict[str, float]] = {}
     for key, value in values.items():
         path, _, name = key.rpartition("/")
@@ -103,15 +101,18 @@ def files(values: Mapping[str, float]) -> dict[str, dict[str, str]]:
     return {
         path: {
             "memory.pressure": "".join(
-                " ".join([line, *(f"{of}={found.get(f'{line}_{of}', 0)}" for of in SPANS)]) + "\n"
+                " ".join(
+                    [line, *(f"{span}={pressure.get(f'{line}_{span}', 0)}" for span in SPANS)]
+                )
+                + "\n"
                 for line in ("some", "full")
             )
         }
-        for path, found in spans.items()
+        for path, pressure in spans.items()
     }
 
 
-def sampled(case: Mapping[str, Any]) -> CycleOutcome:
+def run_samples(case: Mapping[str, Any]) -> CycleOutcome:
     """Run the handler over a case's samples; compare the last one's metrics."""
     now, since = 10**12, case["time_since_trigger_s"]
     last = None if since is None else now - nanoseconds(since)
@@ -122,16 +123,15 @@ def sampled(case: Mapping[str, Any]) -> CycleOutcome:
         cycle = run_cycle(config(case), sample, now, before=before, layout=TALOS)
         previous = cycle.state.previous
     for name, value in case["expect"].get("metrics", {}).items():
-        found = cycle.values[name]
+        actual = cycle.values[name]
         if isinstance(value, Mapping):
-            found = {OOMClass(key).label: item for key, item in found.items()}
-        assert found == pytest.approx(value, rel=1e-12), name
+            actual = {OOMClass(key).label: item for key, item in actual.items()}
+        assert actual == pytest.approx(value, rel=1e-12), name
     return cycle.outcome
 
 
 @pytest.mark.parametrize("case", parameters(TRIGGER, "sequences"))
-def test_sequence(case: Mapping[str, Any]) -> None:
-    """Cycle after cycle, with the state kept between."""
+def test_consecutive_cycles_match_the_vector(case: Mapping[str, Any]) -> None:
     cycle = initial_cycle()
     outcomes = []
     for step in case["steps"]:
@@ -155,32 +155,31 @@ def tree_of(candidates: list[Mapping[str, Any]]) -> dict[str, dict[str, str]]:
 
 
 @pytest.mark.parametrize("case", parameters(VICTIM, "cases"))
-def test_victim(case: Mapping[str, Any]) -> None:
-    """Scores, eligibility and the choice."""
+def test_scores_and_victim_match_the_vector(case: Mapping[str, Any]) -> None:
     expected = case["expect"]
     if expected["outcome"] == "invalid-expression":
         assert_invalid(compile_ranking, case["expression"])
         return
     policy = parse_config(ranking=case["expression"], strict=case["strict"])
-    found = []
+    candidates = []
     for candidate in case["candidates"]:
-        # The reading of the files is the subject too: place each where its class is found.
-        place = f"{FOLDERS[candidate['class']]}/x"
-        (read,) = find_candidates({place: tree_of([candidate])[candidate["path"]]}, TALOS)
-        assert read.oom_class is CLASSES[candidate["class"]]
-        found.append(evolve(read, path=candidate["path"]))
-    selection = select_victim(found, policy)
+        # Use real cgroup files, so that parsing is also tested.
+        path = f"{CLASS_CGROUPS[candidate['class']]}/x"
+        (parsed,) = find_candidates({path: tree_of([candidate])[candidate["path"]]}, TALOS)
+        assert parsed.oom_class is CLASSES[candidate["class"]]
+        candidates.append(evolve(parsed, path=candidate["path"]))
+    selection = select_victim(candidates, policy)
     victim = selection.victim
     assert (victim.candidate.path if victim else None) == expected["victim"]
-    assert (spelled(victim.score) if victim else None) == expected["score"]
-    scores = {item.candidate.path: spelled(item.score) for item in selection.scored}
+    assert (vector_score(victim.score) if victim else None) == expected["score"]
+    scores = {item.candidate.path: vector_score(item.score) for item in selection.scored}
     assert scores == expected["scores"]
     eligible = [item.candidate.path for item in selection.scored if item.eligible]
     assert sorted(eligible) == sorted(expected["eligible"])
 
 
-def spelled(score: float | None) -> float | str:
-    """Write a score as the vectors do."""
+def vector_score(score: float | None) -> float | str:
+    """Convert a score to the notation of the vectors."""
     if score is None:
         return "error"
     if math.isfinite(score):
@@ -189,18 +188,16 @@ def spelled(score: float | None) -> float | str:
 
 
 @pytest.mark.parametrize("case", parameters(VICTIM, "enumeration"))
-def test_enumeration(case: Mapping[str, Any]) -> None:
-    """Candidates are found in Talos' order."""
-    found = find_candidates(case["tree"], detect_layout((), case["layout"]))
+def test_candidate_order_matches_the_vector(case: Mapping[str, Any]) -> None:
+    actual = find_candidates(case["tree"], detect_layout((), case["layout"]))
     assert [
         [candidate.path.removeprefix("/sys/fs/cgroup/"), candidate.oom_class.label]
-        for candidate in found
+        for candidate in actual
     ] == case["expect_candidates"]
 
 
 @pytest.mark.parametrize("module", [oom, oom.config])
-def test_examples_in_docstrings(module: ModuleType) -> None:
-    """They run, and give what they say."""
+def test_docstring_examples_pass(module: ModuleType) -> None:
     assert doctest.testmod(module).failed == 0
 
 
@@ -212,21 +209,20 @@ def test_examples_in_docstrings(module: ModuleType) -> None:
         'time_since_trigger > duration("3s") && d_memory_full_total == 0.0',
     ],
 )
-def test_a_node_at_rest(trigger: str) -> None:
-    """A sample that is as the one before is answered as if it were new."""
+def test_cached_cycle_matches_a_fresh_evaluation(trigger: str) -> None:
     trees = [
         {path: files({f"{path}/memory_full_total": total})[path] for path in ("", "system")}
         for total in (0, 0, 0, 5, 5, 5, 5, 0, 0, 0)
     ]
-    remembering = forgetting = initial_cycle()
+    cached = fresh = initial_cycle()
     outcomes = []
     for second, tree in enumerate(trees):
         checked = parse_config(trigger=trigger)
         cycles = [
             run_cycle(checked, tree, second * 10**9, before=before, layout=TALOS)
-            for before in (remembering, forgetting)
+            for before in (cached, fresh)
         ]
         outcomes.append([cycle.outcome for cycle in cycles])
-        remembering, forgetting = cycles[0], evolve(cycles[1], trigger=None)
+        cached, fresh = cycles[0], evolve(cycles[1], trigger=None)
     assert all(first == second for first, second in outcomes)
     assert {first for first, _ in outcomes} == {CycleOutcome.FIRE, CycleOutcome.NO_FIRE}

@@ -1,0 +1,100 @@
+"""Tests for ``memqos list-killable``."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.support.oom_commands import config_file, unwrap
+from tests.support.program import memqos
+
+
+POD = """\
+apiVersion: v1
+kind: Pod
+metadata: {name: %s, namespace: %s}
+spec:
+  containers: [{name: main, resources: {%s}}]
+"""
+
+
+@pytest.fixture
+def manifests(tmp_path: Path) -> Path:
+    """Return two pods: one protected, one not."""
+    path = tmp_path / "pods.yaml"
+    safe = "limits: {memory: 1Gi, cpu: 1}"
+    path.write_text(f"{POD % ('db', 'prod', safe)}---\n{POD % ('job', 'batch', '')}")
+    return path
+
+
+def test_json_lists_pods_in_manifest_order(manifests: Path) -> None:
+    answer = memqos("list-killable", "-f", manifests, "-o", "json")
+    assert answer.code == 0
+    actual = [(pod["pod"], pod["class"], pod["eligible"]) for pod in answer.json["pods"]]
+    assert actual == [
+        ("Pod/prod/db", "Guaranteed", False),
+        ("Pod/batch/job", "Besteffort", True),
+    ]
+    assert answer.json["pods"][0]["memoryMax"] == 1024**3
+
+
+def test_table_lists_pods_in_kill_order(manifests: Path) -> None:
+    lines = memqos("list-killable", "-f", manifests).out.splitlines()
+    assert lines[3].split() == ["batch/job", "BestEffort", "-", "1"]
+    assert lines[4].split() == ["prod/db", "Guaranteed", "1Gi", "never"]
+
+
+@pytest.mark.parametrize(
+    ("pattern", "code"), [("prod/*", 0), ("batch/job", 1), ("*/*", 1), ("batch/jo", 0)]
+)
+def test_protect_exits_1_if_a_matching_pod_is_killable(
+    manifests: Path, pattern: str, code: int
+) -> None:
+    answer = memqos("list-killable", "-f", manifests, "--protect", pattern)
+    assert answer.code == code
+    assert ("error[eligible] batch/job" in unwrap(answer.out)) is (code == 1)
+
+
+def test_trigger_without_ranking_warns_about_older_talos(manifests: Path, tmp_path: Path) -> None:
+    config = config_file(tmp_path, triggerExpression="false")
+    answer = memqos("list-killable", "-f", manifests, "--config", config)
+    assert "ignores triggerExpression unless" in answer.err
+
+
+def test_failing_ranking_makes_eligibility_unknown(manifests: Path, tmp_path: Path) -> None:
+    ranking = "double(memory_max.value())"  # fails without a limit
+    config = config_file(tmp_path, cgroupRankingExpression=ranking)
+    arguments = ("list-killable", "-f", manifests, "--config", config, "--protect", "batch/*")
+    answer = memqos(*arguments)
+    assert answer.code == 1
+    (row,) = (line for line in answer.out.splitlines() if line.startswith("batch/job"))
+    assert row.endswith(" unknown")
+    assert "never" not in row
+    assert "might be killed: the ranking expression fails" in answer.out
+    assert "batch/job The pod can be killed" not in unwrap(answer.out)
+    pod = memqos(*arguments, "-o", "json").json["pods"][1]
+    assert (pod["eligible"], pod["order"]) == (None, None)
+
+
+def test_malformed_or_unmatched_protect_pattern_is_reported(manifests: Path) -> None:
+    assert memqos("list-killable", "-f", manifests, "--protect", "prod").code == 2
+    misspelled = memqos("list-killable", "-f", manifests, "--protect", "kube-sytem/*")
+    assert "--protect kube-sytem/* matches no pod" in misspelled.err
+
+
+def test_swap_ranking_assumes_that_pods_use_swap(manifests: Path, tmp_path: Path) -> None:
+    ranking = "memory_max.hasValue() ? 0.0 : double(memory_swap_current.orValue(0u))"
+    config = config_file(tmp_path, cgroupRankingExpression=ranking)
+    arguments = ("list-killable", "-f", manifests, "--config", config)
+    assert memqos(*arguments).code == 1
+    pods = memqos(*arguments, "--swap-variables", "-o", "json").json["pods"]
+    assert [pod["eligible"] for pod in pods] == [False, True]
+
+
+def test_invalid_config_exits_1_without_listing_pods(manifests: Path, tmp_path: Path) -> None:
+    config = config_file(tmp_path, cgroupRankingExpression="1")
+    arguments = ("list-killable", "-f", manifests, "--config", config)
+    answer = memqos(*arguments)
+    assert (answer.code, answer.out) == (1, "")
+    document = memqos(*arguments, "-o", "json").json
+    assert (document["kind"], document["valid"]) == ("OOMConfigCheck", False)
+    assert "expected double" in document["errors"][0]["message"]

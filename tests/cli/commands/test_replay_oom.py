@@ -1,0 +1,190 @@
+"""Tests for ``memqos replay-oom``."""
+
+import gzip
+import json
+import re
+from itertools import product
+from pathlib import Path
+from xml.etree import ElementTree as ET
+
+import pytest
+
+from tests.support.oom_commands import STORM, config_file
+from tests.support.program import memqos
+
+
+def test_recorded_storm_triggers_once() -> None:
+    answer = memqos("replay-oom", STORM, "-o", "json")
+    assert answer.code == 0
+    fired = [step for step in answer.json["steps"] if step["outcome"] == "fire"]
+    assert len(fired) == 1
+    assert [clause["value"] for clause in fired[0]["clauses"]] == [True, True, True]
+    assert answer.json["summary"]["victims"] == [fired[0]["victim"]]
+    assert answer.json["layout"] == "talos"
+    text = memqos("replay-oom", STORM)
+    assert "60 samples: 1 fire, 59 no-fire" in text.out
+
+
+def test_trigger_reports_available_memory_and_largest_exempt_pod() -> None:
+    step = next(
+        each
+        for each in memqos("replay-oom", STORM, "-o", "json").json["steps"]
+        if each["outcome"] == "fire"
+    )
+    with gzip.open(STORM, "rt") as file:
+        sample = next(each for each in map(json.loads, file) if each["t"] == step["t"])
+    (available,) = re.findall(r"MemAvailable: +([0-9]+) kB", sample["proc"]["proc/meminfo"])
+    assert step["memoryAvailable"] == int(available) * 1024
+    limited = {
+        path: int(files["memory.current"])
+        for path, files in sample["tree"].items()
+        if "/pod" in path and files["memory.max"] != "max\n"
+    }
+    largest = max(limited, key=lambda path: limited[path])
+    assert step["largestExempt"] == {
+        "path": f"/sys/fs/cgroup/{largest}",
+        "memoryCurrent": limited[largest],
+    }
+    assert "Largest exempt candidate" in memqos("replay-oom", STORM).out
+
+
+def test_each_guard_protects_a_pod_in_replay_and_select_victim(tmp_path: Path) -> None:
+    uids = [f"1234abcd-0000-0000-0000-00000000000{number}" for number in (1, 2)]
+    files = {"memory.current": "1000\n", "memory.max": "max\n"}
+    recording, preferences = tmp_path / "r.jsonl", tmp_path / "pods"
+    empty = {**files, "cgroup.events": "populated 0\n"}
+    unknown = {"memory.current": "1000\n"}
+    guards: list[tuple[dict[str, str], list[str | Path]]] = [
+        (files, ["--preferences", preferences]),
+        (files, ["--protect-uid", "UID"]),
+        (empty, ["--skip-unpopulated"]),
+        (unknown, ["--skip-unknown-limit"]),
+    ]
+    for (never, other), (guarded_files, arguments) in product((uids, uids[::-1]), guards):
+        preferences.write_text(f"{never} never\n")
+        pods = {f"kubepods/besteffort/pod{never}": guarded_files}
+        pods[f"kubepods/besteffort/pod{other}"] = files
+        recording.write_text(json.dumps({"t": 0, "tree": pods}) + "\n")
+        root = tmp_path / f"{never}{arguments[0]}"
+        for path, texts in pods.items():
+            (root / path).mkdir(parents=True)
+            for name, text in texts.items():
+                (root / path / name).write_text(text)
+        options = [never if item == "UID" else item for item in arguments]
+        victim = f"/sys/fs/cgroup/kubepods/besteffort/pod{other}"
+        answer = memqos("replay-oom", recording, "--trigger", "true", *options, "-o", "json")
+        assert answer.json["summary"]["victims"] == [victim]
+        answer = memqos("select-victim", "--cgroup-root", root, *options, "-o", "json")
+        assert answer.json["victim"]["path"] == victim
+
+
+def test_diff_replays_both_configurations(tmp_path: Path) -> None:
+    config = config_file(tmp_path, triggerExpression="false")
+    answer = memqos("replay-oom", STORM, "--diff", config, "-o", "json")
+    assert answer.json["summary"]["outcomes"]["fire"] == 1
+    assert answer.json["compared"]["summary"]["outcomes"] == {"no-fire": 60}
+    text = memqos("replay-oom", STORM, "--diff", config)
+    assert "60 samples: 60 no-fire" in text.out.partition("Proposed configuration")[2]
+    assert memqos("replay-oom", "-", "--diff", config).code == 2
+
+
+def test_diff_applies_the_talos_version_to_both_configurations(tmp_path: Path) -> None:
+    """Talos 1.13.5 ignores a trigger that has no ranking."""
+    (tmp_path / "b.yaml").write_text(
+        "{apiVersion: v1alpha1, kind: OOMConfig, triggerExpression: 'false'}"
+    )
+    arguments = ("replay-oom", STORM, "--diff", tmp_path / "b.yaml", "--talos-version")
+    silent = ["60 no-fire" in memqos(*arguments, each).out for each in ("1.13.5", "1.14")]
+    assert silent == [False, True]
+
+
+def test_stdin_accepts_plain_and_gzipped_recordings() -> None:
+    data = STORM.read_bytes()
+    expected = memqos("replay-oom", STORM).out
+    assert memqos("replay-oom", "-", stdin=data).out == expected
+    assert memqos("replay-oom", "-", stdin=gzip.decompress(data)).out == expected
+
+
+def test_metrics_use_class_names_and_nanoseconds() -> None:
+    answer = memqos("replay-oom", STORM, "--metrics", "-o", "json")
+    metrics = answer.json["steps"][33]["metrics"]
+    assert len(metrics) == 39
+    assert metrics["qos_memory_full_avg10"]["System"] > 5
+    assert metrics["time_since_trigger"] == 2**63 - 1
+
+
+@pytest.mark.parametrize("output", ["wide", "json", "yaml"])
+@pytest.mark.parametrize("character", [0xDCFF, 0xD800, 0x1B])
+def test_unprintable_cgroup_name_is_escaped(tmp_path: Path, character: int, output: str) -> None:
+    files = {"memory.current": "1000\n", "memory.max": "max\n"}
+    sample = {"t": 0, "tree": {f"kubepods/besteffort/pod{chr(character)}": files}}
+    path = tmp_path / "r.jsonl"
+    path.write_text(json.dumps(sample) + "\n")
+    plot = ("--plot", tmp_path / "r.svg")
+    answer = memqos("replay-oom", path, "--trigger", "true", "-o", output, *plot)
+    assert (answer.code, answer.err) == (0, "")
+    assert "kubepods/besteffort/pod" in answer.out
+    svg = ET.parse(tmp_path / "r.svg").getroot()  # noqa: S314  # generated by this test
+    shown = chr(character).encode("unicode_escape").decode()
+    assert f"kills pod{shown} (" in "".join(svg.itertext())
+
+
+@pytest.mark.parametrize("ending", ["svg", "html"])
+def test_plot_is_valid_svg_and_names_the_victim(tmp_path: Path, ending: str) -> None:
+    path = tmp_path / f"storm.{ending}"
+    assert memqos("replay-oom", STORM, "--sum-children", "--plot", path).code == 0
+    text = path.read_text(encoding="utf-8")
+    svg = text[text.index("<svg") : text.index("</svg>") + 6]
+    ET.fromstring(svg)  # noqa: S314  # generated by this test
+    assert "OOM replay over 29 s: 2 triggers in 60 samples" in svg
+    assert "kills pod5f0c9a1e-0004" in svg
+    assert "clauses" in svg
+    assert memqos("replay-oom", STORM, "--plot", tmp_path / "x.pdf").code == 2
+
+
+def test_wall_clock_times_survive_a_watcher_restart(tmp_path: Path) -> None:
+    path = tmp_path / "r.jsonl"
+    # date -u -d @1000000000 says 2001-09-09 01:46:40.
+    times = ((0, 1e9), (5, 1e9 + 5), (0, 1e9 + 20))
+    path.write_text("".join(f'{{"t": {t}, "time": {time}, "tree": {{}}}}\n' for t, time in times))
+    options = ("--trigger", "true", "--layout", "talos")
+    answer = memqos("replay-oom", path, *options, "--plot", tmp_path / "r.svg")
+    assert "2001-09-09 01:47:00 UTC   no eligible pod" in answer.out
+    steps = memqos("replay-oom", path, *options, "-o", "json").json["steps"]
+    assert [step["time"] for step in steps] == [1e9, 1e9 + 5, 1e9 + 20]
+    svg = (tmp_path / "r.svg").read_text("utf-8")
+    assert "OOM replay over 20 s" in svg
+    assert "3  at 20.0 s, 01:47:00, no pod is eligible" in svg
+    assert "2001-09-09" in svg
+
+
+def test_plot_succeeds_when_every_sample_fails(tmp_path: Path) -> None:
+    recording = tmp_path / "r.jsonl"
+    broken = {"system": {"memory.pressure": "some avg10=0.00\n"}}
+    recording.write_text("".join(f'{{"t": {t}, "tree": {json.dumps(broken)}}}\n' for t in (0, 1)))
+    assert memqos("replay-oom", recording, "--plot", tmp_path / "x.svg").code == 0
+    assert "2 collect-error" in memqos("replay-oom", recording).out
+
+
+@pytest.mark.parametrize(
+    ("data", "place"),
+    [
+        (b"", "no samples"),
+        (b"{}\n", "not a recording; expected a memqos watch-oom recording"),
+        (b"some avg10=14.02 avg60=5.11\n", "not a recording; expected"),
+        (b'{"t": null, "tree": {}}\n', "$.t"),
+        (b"\xff\xfe\n", "line 1"),
+        (b"[" * 100_000, "line 1"),
+        (b"\x1f\x8bgarbage", "read"),
+    ],
+    ids=["empty", "no fields", "pressure", "no time", "binary", "deep", "no gzip"],
+)
+def test_malformed_recording_exits_3_with_one_line(
+    tmp_path: Path, data: bytes, place: str
+) -> None:
+    path = tmp_path / "r"
+    path.write_bytes(data)
+    answer = memqos("replay-oom", path)
+    assert (answer.code, answer.out) == (3, "")
+    assert len(answer.err.splitlines()) == 1
+    assert place in answer.err

@@ -1,0 +1,178 @@
+"""Tests for ``memqos select-victim``."""
+
+import errno
+import json
+import os
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from tests.support.oom_commands import unwrap
+from tests.support.program import memqos
+
+
+def cgroup(directory: Path, **files: str) -> None:
+    """Create a cgroup directory. Underscores in file names become dots."""
+    directory.mkdir(parents=True)
+    for name, text in files.items():
+        (directory / name.replace("_", ".")).write_text(f"{text}\n")
+
+
+@pytest.fixture
+def tree(tmp_path: Path) -> Path:
+    """Create a cgroup tree with the Talos layout."""
+    root = tmp_path / "cgroup"
+    cgroup(root / "kubepods/besteffort/pod1", memory_current="100", memory_max="max")
+    cgroup(root / "kubepods/burstable/pod2", memory_current="900", memory_max="max")
+    cgroup(root / "kubepods/pod3", memory_current="950", memory_max="1000")
+    cgroup(root / "podruntime/kubelet", memory_current="50", memory_max="max")
+    cgroup(root / "system/apid", memory_current="50", memory_max="max")
+    return root
+
+
+def test_json_lists_the_victim_and_every_candidate(tree: Path) -> None:
+    answer = memqos("select-victim", "--cgroup-root", tree, "-o", "json")
+    assert answer.code == 0
+    document = answer.json
+    assert document["outcome"] == "victim"
+    assert document["victim"] == {
+        "path": "/sys/fs/cgroup/kubepods/besteffort/pod1",
+        "class": "Besteffort",
+        "score": 100.0,
+    }
+    assert [(c["class"], c["score"], c["reason"]) for c in document["candidates"]] == [
+        ("Besteffort", 100.0, "eligible"),
+        ("Burstable", 450.0, "a-less-important-class-goes-first"),
+        ("Guaranteed", 0.0, "limited"),
+        ("Podruntime", 0.0, "score-not-positive"),
+        ("System", 0.0, "score-not-positive"),
+    ]
+
+
+def test_highest_score_wins_without_class_order(tree: Path) -> None:
+    answer = memqos("select-victim", "--cgroup-root", tree, "--no-strict-class-order")
+    assert answer.code == 0
+    assert answer.out.startswith("OK: The victim would be pod2.")
+
+
+def test_pod_list_names_the_victim_and_wide_shows_bytes(tree: Path) -> None:
+    """Pods are matched to cgroups by UID."""
+    uid = "5f0c9a1e-0000-4000-8000-000000000001"
+    cgroup(tree / f"kubepods/besteffort/pod{uid}", memory_current="1048576")
+    metadata = {"name": "web", "namespace": "shop", "uid": uid}
+    spec = {"containers": [{"name": "web"}]}
+    pod = json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+    arguments = ("select-victim", "--cgroup-root", tree, "-f", "-")
+    text = memqos(*arguments, stdin=pod.encode()).out
+    wide = memqos(*arguments, "-o", "wide", stdin=pod.encode()).out
+    assert "shop/web BestEffort 1Mi 1Mi victim" in unwrap(text)
+    assert f"1048576 victim - /sys/fs/cgroup/kubepods/besteffort/pod{uid}" in unwrap(wide)
+
+
+def test_no_eligible_candidate_exits_0(tree: Path) -> None:
+    answer = memqos("select-victim", "--cgroup-root", tree, "--ranking", "0.0", "-o", "json")
+    assert answer.code == 0
+    assert (answer.json["outcome"], answer.json["victim"]) == ("none", None)
+
+
+def test_infinite_score_is_a_json_string(tree: Path) -> None:
+    answer = memqos("select-victim", "--cgroup-root", tree, "--ranking", "1.0 / 0.0", "-o", "json")
+    assert answer.json["victim"]["score"] == "Infinity"
+    assert len(answer.json["tied"]) == 0  # other classes do not tie under strict order
+
+
+def test_preferred_pod_is_selected_first(tree: Path, tmp_path: Path) -> None:
+    uids = [f"5f0c9a1e-0000-4000-8000-00000000000{number}" for number in range(3)]
+    pods = tree / "kubepods/besteffort"
+    for uid in uids:
+        cgroup(pods / f"pod{uid}", memory_current="7", memory_max="max")
+    preferences = tmp_path / "pods"
+    words = ("prefer", "avoid", "never")
+    preferences.write_text(
+        "".join(f"{uid} {word}\n" for uid, word in zip(uids, words, strict=True))
+    )
+    arguments = ("select-victim", "--cgroup-root", tree, "--preferences", preferences)
+    document = memqos(*arguments, "-o", "json").json
+    assert document["victim"]["path"] == f"/sys/fs/cgroup/kubepods/besteffort/pod{uids[0]}"
+    assert [(c["preference"], c["reason"]) for c in document["candidates"][:5]] == [
+        ("plain", "another-preference-goes-first"),
+        ("prefer", "eligible"),
+        ("avoid", "another-preference-goes-first"),
+        ("never", "never"),
+        ("plain", "another-preference-goes-first"),
+    ]
+    assert "Preferences were applied first" in " ".join(memqos(*arguments).out.split())
+
+
+def test_extended_attributes_apply_only_on_request_to_a_live_tree(
+    tree: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+
+    def getxattr(path: str, name: str) -> bytes:
+        if path.endswith("/pod2") and name == "trusted.oomd_prefer":
+            return b"1"
+        raise OSError(errno.ENODATA, "No data available")
+
+    monkeypatch.setattr(os, "getxattr", getxattr)
+    plain = memqos("select-victim", "--cgroup-root", tree, "-o", "json").json
+    assert plain["victim"]["path"].endswith("/pod1")
+    assert "preference" not in plain["candidates"][0]
+    with_xattrs = memqos("select-victim", "--cgroup-root", tree, "--xattrs", "-o", "json").json
+    assert with_xattrs["victim"]["path"].endswith("/pod2")
+    archive = tmp_path / "node.tar"
+    with tarfile.open(archive, "w") as tar:
+        tar.add(tree, "sys/fs/cgroup")
+    assert memqos("select-victim", "--root", archive).code == 0
+    assert memqos("select-victim", "--root", archive, "--xattrs").code == 2
+
+
+def test_swap_usage_is_ranked_and_reported_only_when_enabled(tree: Path) -> None:
+    (tree / "kubepods/burstable/pod2/memory.swap.current").write_text("64\n")
+    ranking = ("--ranking", "double(memory_swap_current.orValue(0u))")
+    arguments = ("select-victim", "--cgroup-root", tree, "-o", "json")
+    document = memqos(*arguments, *ranking, "--swap-variables").json
+    assert document["victim"]["path"] == "/sys/fs/cgroup/kubepods/burstable/pod2"
+    assert [c["memorySwapCurrent"] for c in document["candidates"]] == [None, 64] + [None] * 3
+    assert memqos(*arguments, *ranking).code == 1
+    assert "memorySwapCurrent" not in memqos(*arguments).json["candidates"][1]
+
+
+def test_ambiguous_layout_exits_3_and_names_the_option(tree: Path) -> None:
+    (tree / "kubepods.slice").mkdir()
+    answer = memqos("select-victim", "--cgroup-root", tree)
+    assert answer.code == 3
+    assert "--layout" in answer.err
+    assert memqos("select-victim", "--cgroup-root", tree, "--layout", "talos").code == 0
+
+
+def test_wrong_layout_reports_the_mismatch(tree: Path) -> None:
+    answer = memqos("select-victim", "--cgroup-root", tree, "--layout", "systemd")
+    assert "kubepods does not match the systemd layout" in answer.out
+
+
+def test_missing_memory_current_is_reported_as_unknown_usage(tree: Path) -> None:
+    for file in tree.glob("**/memory.current"):
+        file.unlink()
+    answer = memqos("select-victim", "--cgroup-root", tree)
+    assert "memory usage is unknown" in answer.out
+
+
+@pytest.mark.parametrize("output", ["text", "json", "yaml"])
+def test_non_utf8_cgroup_name_is_escaped(tree: Path, output: str) -> None:
+    cgroup(tree / os.fsdecode(b"kubepods/besteffort/pod\xff"), memory_current="1000")
+    answer = memqos("select-victim", "--cgroup-root", tree, "-o", output)
+    shown = "pod?" if output == "yaml" else r"pod\udcff"
+    assert (answer.code, shown in answer.out) == (0, True)
+
+
+def test_invalid_ranking_exits_1(tree: Path) -> None:
+    answer = memqos("select-victim", "--cgroup-root", tree, "--ranking", "1")
+    assert answer.code == 1
+    assert "expression output type is int, expected double" in answer.err
+
+
+def test_missing_tree_exits_3(tmp_path: Path) -> None:
+    answer = memqos("select-victim", "--cgroup-root", tmp_path / "gone")
+    assert answer.code == 3
+    assert len(answer.err.splitlines()) == 1
