@@ -110,6 +110,7 @@ class Pod:
         name: its name.
         owner: the name of the workload that controls the pod, if any.
         node: ``spec.nodeName``, None before it is scheduled.
+        node_selector: the (label, value) pairs of ``spec.nodeSelector``.
         uid: the UID in the pod's cgroup name; None before the pod is created. For a static pod,
             this is kubelet's hash and not the UID of the mirror pod.
         containers: app, init, sidecar and ephemeral containers, in the order of the manifest.
@@ -139,6 +140,7 @@ class Pod:
     name: str
     owner: str | None = None
     node: str | None = None
+    node_selector: tuple[tuple[str, str], ...] = ()
     uid: str | None = None
     containers: tuple[Container, ...] = ()
     requests: Resources | None = None

@@ -90,6 +90,7 @@ def parse_pod(
         name=_name(metadata, path),
         owner=owner_name(metadata),
         node=_optional_name(spec.get("nodeName"), f"{path}.spec.nodeName"),
+        node_selector=_node_selector(spec.get("nodeSelector")),
         uid=_uid(metadata, annotations, path),
         requests=_cpu_and_memory(resources.requests) if has_pod_level else None,
         limits=_cpu_and_memory(resources.limits) if has_pod_level else None,
@@ -268,6 +269,12 @@ def _runtime(status: Mapping[str, object], path: str) -> str | None:
         if isinstance(container_id, str) and "://" in container_id:
             return container_id.partition("://")[0]
     return None
+
+
+def _node_selector(selector: object) -> tuple[tuple[str, str], ...]:
+    if not isinstance(selector, dict):
+        return ()
+    return tuple((label, value) for label, value in selector.items() if isinstance(value, str))
 
 
 def _is_for_windows(spec: Mapping[str, object]) -> bool:

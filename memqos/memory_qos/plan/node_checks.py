@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from memqos._util import parse_int
 from memqos.kubelet.config import smaller_reservations
@@ -32,6 +32,7 @@ from memqos.versions import Feature, kubelet_has
 
 # Alpha feature gates whose cgroups and values are not modeled.
 _NOT_PLANNED = ("QOSReserved", DRA_GATE, "NodeSystemPartition")
+_INVALID_AMOUNTS = (FindingCode.RESERVATION_INVALID, FindingCode.EVICTION_INVALID)
 _FIRST_KERNEL = (5, 9)  # memory.high can livelock before it (kernel commit b3ff92916af3)
 
 
@@ -75,7 +76,8 @@ def startup_errors(plan: Plan) -> Iterator[Finding]:
             configure("Remove the field.", singleProcessOOMKill=None),
         )
     reservation, capacity = plan.allocatable.reservation, plan.node.capacity_bytes
-    if reservation is not None and capacity is not None and reservation > capacity:
+    is_valid = not any(error.code in _INVALID_AMOUNTS for error in plan.config.errors)
+    if is_valid and reservation is not None and capacity is not None and reservation > capacity:
         yield _finding(
             FindingCode.RESERVATION_EXCEEDS_CAPACITY,
             Severity.ERROR,
@@ -324,16 +326,34 @@ def _requests_on_one_node(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -
 
     The scheduler spreads unbound pods, so each of them only has to fit by itself.
     """
-    on_every_node = largest_pod = 0
+    requests = [to_bytes(pod_request(pod, dra=plan.config.dra_memory)) for pod in pods]
+    if colocated:
+        return sum(requests)
     by_node: Counter[str] = Counter()
-    for pod in pods:
-        request = to_bytes(pod_request(pod, dra=plan.config.dra_memory))
-        largest_pod = max(largest_pod, request)
-        if colocated or pod.kind == "DaemonSet":
-            on_every_node += request
+    by_selector: Counter[tuple[tuple[str, str], ...]] = Counter()
+    for pod, request in zip(pods, requests):
+        if pod.kind == "DaemonSet":
+            by_selector[pod.node_selector] += request
         elif pod.node:
             by_node[pod.node] += request
-    return max(largest_pod, on_every_node + max(by_node.values(), default=0))
+    daemons = max(
+        (_daemon_requests(dict(selector), by_selector) for selector in by_selector), default=0
+    )
+    bound = max(by_node.values(), default=0)
+    return max([daemons + bound, *requests])
+
+
+def _daemon_requests(
+    labels: Mapping[str, str], by_selector: Mapping[tuple[tuple[str, str], ...], int]
+) -> int:
+    """Add up the requests of DaemonSets that can run together on a node with these labels."""
+    node_labels = dict(labels)
+    total = 0
+    for selector, request in by_selector.items():
+        if all(node_labels.get(label, value) == value for label, value in selector):
+            node_labels.update(selector)
+            total += request
+    return total
 
 
 def _check_total(plan: Plan, protected: int) -> Iterator[Finding]:

@@ -146,11 +146,11 @@ def test_fix_removes_its_finding_and_announces_every_change(case: Any) -> None:
 def test_fixes_make_a_rejected_configuration_valid(settings: Any) -> None:
     inputs: dict[str, Any] = {"pods": [SMALL]}
     for _ in codes(settings, inputs):
-        found = planned(settings, SMALL)
-        if found.kubelet_starts:
+        plan = planned(settings, SMALL)
+        if plan.kubelet_starts:
             break
-        settings, inputs = follow(found.findings[0].advice, settings, inputs)
-        assert found.findings[0].code not in codes(settings, inputs)
+        settings, inputs = follow(plan.findings[0].advice, settings, inputs)
+        assert plan.findings[0].code not in codes(settings, inputs)
     assert planned(settings, SMALL).kubelet_starts
 
 
@@ -166,10 +166,10 @@ def test_fix_resolves_a_finding_about_a_configuration_change(
     )
     compared = compare_plans(now, then)
     files = {f"{Path(item.path).name}/{item.file}": item for item in compared.changes or ()}
-    found = [item for item in compared.findings if item.code == code]
+    findings = [item for item in compared.findings if item.code == code]
 
-    assert found
-    for item in found:
+    assert findings
+    for item in findings:
         if item.advice.edits:
             settings, _ = follow(item.advice, after[1], {})
             fixed = compare_plans(now, planned(settings, SMALL, minor_version=after[0]))

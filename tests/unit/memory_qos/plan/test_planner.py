@@ -697,3 +697,31 @@ def test_status_with_a_request_above_its_limit_is_planned() -> None:
 @pytest.mark.parametrize("size", ["100Ei", "1e30", "9223372036854775808"])
 def test_limit_beyond_int64_does_not_prevent_the_plan(size: str) -> None:
     assert planned(FACTOR | TIERED, pod(resources("1Gi", size))).kubelet_starts
+
+
+@pytest.mark.parametrize(
+    "invalid", [{"kubeReserved": {"memory": "1GB"}}, {"evictionHard": {"memory.available": "1GB"}}]
+)
+def test_invalid_amount_with_an_oversized_reservation_is_a_finding(invalid: Any) -> None:
+    assert not planned(invalid | {"systemReserved": {"memory": "99Gi"}}).kubelet_starts
+
+
+@pytest.mark.parametrize(
+    ("other", "is_reported"),
+    [({"pool": "b"}, False), ({"pool": "a"}, True), ({"gpu": "yes"}, True), ({}, True)],
+)
+def test_daemonsets_add_up_unless_their_selectors_conflict(
+    other: dict[str, str], is_reported: bool
+) -> None:
+    daemons = [
+        parse_pod(
+            "DaemonSet", {"name": name}, pod(resources("9Gi"), nodeSelector=selector)["spec"]
+        )
+        for name, selector in (("first", {"pool": "a"}), ("second", other))
+    ]
+
+    plan = plan_cgroups(TIERED, NodeFacts(capacity_bytes=16 << 30), daemons)
+
+    assert (
+        any(item.code == "protection-exceeds-allocatable" for item in plan.findings) is is_reported
+    )
