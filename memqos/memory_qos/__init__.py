@@ -26,7 +26,7 @@ from memqos._util import load_on_demand
 
 if TYPE_CHECKING:
     from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
-    from memqos.memory_qos.audit.event_checks import event_findings, merge_stall_findings
+    from memqos.memory_qos.audit.event_checks import event_findings
     from memqos.memory_qos.audit.events import (
         CgroupState,
         EventDelta,
@@ -140,7 +140,6 @@ __all__ = [
     "failing_findings",
     "measure_events",
     "measure_workloads",
-    "merge_stall_findings",
     "name_cgroups",
     "parse_baseline",
     "parse_ignore_annotations",
@@ -161,7 +160,7 @@ if not TYPE_CHECKING:  # A type checker would accept any name from __getattr__.
             "audit.throttling": "ThrottledPod throttled_pods",
             "cluster": "ClusterStatus FindingGroup Health NodeChange NodeProtection NodeSettings "
             "NodeStatus Proposal SettingDifference cluster_status",
-            "audit.event_checks": "merge_stall_findings event_findings",
+            "audit.event_checks": "event_findings",
             "audit.events": "Window CgroupState EventDelta measure_events pod_events",
             "canary.comparison": "Change ContainerComparison ContainerRates "
             "MeasurementComparison QueryComparison compare_measurements require_window",

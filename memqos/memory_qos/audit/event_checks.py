@@ -25,8 +25,6 @@ _NEGLIGIBLE_PERCENT = 1.0
 _NEGLIGIBLE_SECONDS = 10.0
 _AVG10_SECONDS = 10
 _TEMPORARY = "The command's effect ends when the container restarts."
-# Each of these findings describes the same stall as the later ones, and says more about it.
-_STALL_CODES = (FindingCode.LIVELOCK_SUSPECTED, FindingCode.THROTTLED, FindingCode.PRESSURE)
 
 
 @frozen(kw_only=True)
@@ -115,17 +113,6 @@ def _check_tree(deltas: Mapping[str, EventDelta], mount: str) -> Iterator[Findin
             yield from _check_low(cgroup)
         if not any(_is_under_pressure(deltas[child]) for child in children[path]):
             yield from _check_pressure(cgroup)
-
-
-def merge_stall_findings(findings: Sequence[Finding]) -> list[Finding]:
-    """Keep only the most specific of the findings that describe one cgroup's stall."""
-    present = {(finding.path, finding.code) for finding in findings}
-
-    def is_repeated(finding: Finding) -> bool:
-        rank = _STALL_CODES.index(finding.code) if finding.code in _STALL_CODES else 0
-        return any((finding.path, code) in present for code in _STALL_CODES[:rank])
-
-    return [finding for finding in findings if not is_repeated(finding)]
 
 
 def _own_events(delta: EventDelta, children: Sequence[EventDelta]) -> Mapping[str, int]:

@@ -49,6 +49,11 @@ def test_throttling_is_reported_only_for_the_container(tmp_path: Path) -> None:
         ("pressure", "warning", path),
     }
     assert document["intervalSeconds"] is None
+    assert [item["duplicateOf"] for item in container["findings"]] == [
+        None,
+        "livelock-suspected",
+        "livelock-suspected",
+    ]
     assert (container["state"], container["local"]["high"]) == ("same", 1962)
     assert container["stallFullMicroseconds"] > 6_000_000
 

@@ -58,6 +58,7 @@ def audit_fields(audit: Audit, tree: CgroupTree, labels: Mapping[str, str]) -> d
                     finding, "code severity path file expected actual ancestor message"
                 ),
                 "clearedBy": finding.cleared_by,
+                "duplicateOf": finding.duplicate_of,
                 "next": advice_fields(finding.advice),
             }
             for finding in audit.findings

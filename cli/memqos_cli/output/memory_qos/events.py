@@ -17,7 +17,6 @@ from memqos.memory_qos import (
     Measurement,
     MeasurementComparison,
     failing_findings,
-    merge_stall_findings,
 )
 from memqos.results import MissingInput
 from memqos_cli.output import document
@@ -109,7 +108,11 @@ def _fields(path: str, delta: EventDelta, findings: list[Finding]) -> dict[str, 
         "pressure": _pressure(delta.pressure),
         **document.pick(delta, "stall_percent usage usage_change"),
         "findings": [
-            {**document.pick(item, "code severity message"), "next": advice_fields(item.advice)}
+            {
+                **document.pick(item, "code severity message"),
+                "duplicateOf": item.duplicate_of,
+                "next": advice_fields(item.advice),
+            }
             for item in findings
         ],
     }
@@ -125,13 +128,9 @@ def _pressure(pressure: Pressure | None) -> dict[str, Any] | None:
 
 
 def _text(report: EventReport, skipped: str, *, wide: bool) -> str:
-    findings = merge_stall_findings(list(report.findings))
-    view = FindingsView(findings, report.fail_on, report.names, wide=wide)
-    # Merging can drop the finding that --fail-on names, so the verdict uses all of them.
-    verdict = FindingsView(report.findings, report.fail_on).verdict()
-    if report.passed:
-        verdict = view.verdict()
-    elif report.passed is None:
+    view = FindingsView(report.findings, report.fail_on, report.names, wide=wide)
+    verdict = view.verdict()
+    if report.passed is None:
         verdict = verdict_line(None, "no container appears in both measurements.")
     if report.comparison:
         verdict += paragraph(comparison_summary(report.comparison))

@@ -52,7 +52,7 @@ class FindingsView:
 
     def verdict(self) -> str:
         """Format the OK or FAIL line."""
-        failures = _by_severity(failing_findings(self.findings, self.fail_on))
+        failures = _by_severity(failing_findings(self._distinct(), self.fail_on))
         if any(finding.prevents_startup for finding in failures):
             return verdict_line(False, "kubelet does not start with this configuration.")
         if failures:
@@ -61,7 +61,7 @@ class FindingsView:
             if len(codes) > _MAX_CODES_IN_VERDICT:
                 listed += ", ..."
             return verdict_line(False, f"found {counted(len(failures), 'problem')} ({listed}).")
-        counts = Counter(finding.severity for finding in self.findings)
+        counts = Counter(finding.severity for finding in self._distinct())
         if counts[Severity.ERROR]:
             return verdict_line(True, "there are errors, but none matches --fail-on.")
         if warnings := counts[Severity.WARNING]:
@@ -92,14 +92,29 @@ class FindingsView:
 
     def summary(self, scope: str) -> str:
         """Format the last line: `scope`, such as ``3 pods``, and the count of each severity."""
-        hidden = len(self.findings) - len(self._visible())
-        return summary_line(scope, (finding.severity for finding in self.findings), hidden=hidden)
+        hidden = len(self._distinct()) - len(self._visible())
+        return summary_line(
+            scope, (finding.severity for finding in self._distinct()), hidden=hidden
+        )
+
+    def _distinct(self) -> Sequence[Finding]:
+        """Return one finding per problem, and the duplicates whose code --fail-on names.
+
+        With -v, every cgroup below an unprotected ancestor is listed.
+        """
+        return [
+            item
+            for item in self.findings
+            if not item.duplicate_of
+            or item.code in self.fail_on
+            or (item.ancestor and is_verbose())
+        ]
 
     def _visible(self) -> Sequence[Finding]:
         if is_verbose():
-            return self.findings
+            return self._distinct()
         shown = {Severity.WARNING, *_ALWAYS_SHOWN, *self.fail_on}
-        return [finding for finding in self.findings if finding.matches(shown)]
+        return [finding for finding in self._distinct() if finding.matches(shown)]
 
     def _block(self, finding: Finding) -> str:
         problem = finding_block(
