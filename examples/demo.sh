@@ -1,32 +1,36 @@
 #!/usr/bin/env bash
-# The main job on nodes that ship with the project; each command is one a user would type.
-set -u
-cd "$(dirname "$0")/.." || exit 1  # where the commands can be pasted
-failed=0
+# Demonstrate the three subsystems on a temporary copy of the examples.
+set -eu
+copy=$(mktemp -d)
+trap 'rm -rf "$copy"' EXIT
+examples=$(dirname "$0")
+cp -R "$examples/worker-1" "$examples/ci" "$copy"
+cd "$copy"
 
-show() { # expected exit status, then the command
+# Usage: show EXPECTED_EXIT_CODE COMMAND...
+show() {
     local expected=$1 status=0
     shift
     printf '$ %s\n' "$*"
     "$@" || status=$?
-    printf 'exit status %d\n\n' "$status"
-    [ "$status" -eq "$expected" ] && return
-    echo "expected exit status $expected; 'git checkout examples' undoes changes of these files" >&2
-    failed=1
+    echo
+    if [ "$status" -ne "$expected" ]; then
+        echo "Expected exit code $expected, got $status." >&2
+        exit 1
+    fi
 }
 
-echo "# A reboot moved the kernel image to the other NUMA node, so kubelet 1.37 does not start:"
-show 1 memqos validate-checkpoint --root examples/nodes/drifted
-echo "# Re-baseline a copy of the node. kubelet then accepts the checkpoint:"
-copy=$(mktemp -d) || exit 1
-trap 'rm -rf "$copy"' EXIT
-cp -R examples/nodes/drifted/. "$copy"
-show 0 memqos rebaseline-checkpoint --root "$copy" --write
-show 0 memqos validate-checkpoint --root "$copy"
-echo "# The same drift on a kubelet with KEP-6232, which no release up to 1.38 includes:"
-show 0 memqos validate-checkpoint --root examples/kep-6232
-echo "# Half of a node's memory is gone:"
-show 1 memqos validate-checkpoint --root examples/nodes/lost-dimm
-echo "# Somebody edited the file:"
-show 1 memqos validate-checkpoint --root examples/nodes/corrupt
-exit "$failed"
+echo "# 1. Memory Manager: after a reboot, kubelet rejects its checkpoint."
+show 1 memqos validate-checkpoint --root worker-1/rebooted
+echo "# Repair the checkpoint. The demo works on a copy."
+show 0 memqos rebaseline-checkpoint --root worker-1/rebooted --write
+echo "# kubelet now accepts it."
+show 0 memqos validate-checkpoint --root worker-1/rebooted
+
+echo "# 2. Memory QoS: preview the cgroup values for three workloads."
+show 0 memqos plan-cgroups ci/pods.yaml --kubelet-config ci/kubelet-next.yaml --capacity 64Gi
+
+echo "# 3. OOM handling: find the pod that the Talos policy would kill first."
+show 0 memqos select-victim --root worker-1/after.tar.gz -f worker-1/pods.json
+
+echo "# Next: docs/quick-start.md"

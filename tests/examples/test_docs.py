@@ -1,95 +1,128 @@
-"""README and docs: each command there prints what stands there, and each link leads somewhere."""
+"""Check the commands, screens and links of the README and the guides.
 
+Commands in `console` blocks run on a copy of the examples. Commands in `sh` blocks need a live
+node or the reader's own files, so they are only parsed. tests/cluster runs the kubectl plugin.
+"""
+
+import io
 import os
 import re
 import shlex
+import shutil
+import subprocess
+from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
-from typing import NamedTuple
 
+import click
 import pytest
 
-from tests.support.examples import check_command
-from tests.support.program import memqos
+from memqos_cli.main import cli
+from memqos_cli.run import run
+from tests.support.examples import EXAMPLES, check_command
+from tests.support.program import PROGRAM, memqos
+from tests.support.screens import PAGES, ROOT, check_screens, code_blocks
 
 
-ROOT = Path(__file__).parents[2]
-PAGES = [
-    ROOT / "README.md",
-    ROOT / "CONTRIBUTING.md",
-    *ROOT.glob("docs/*.md"),
-    *ROOT.glob("examples/*.md"),
-]
-#: Where a page's files lie; else in the repository.
-FOLDERS = {
-    "kubelet-does-not-start.md": "tests/data/reports/stories",
-    "oom-answers.md": "tests/data/reports/oom",
+#: Replaces the time in the name of a checkpoint backup.
+BACKUP_TIME = "20261225T090000Z"
+#: Options that the pages mention, but that belong to other programs or to the plugin.
+OTHER_OPTIONS = {
+    *("--root-dir", "--no-pager", "--collector"),
+    *("--as", "--context", "--field-selector", "--image", "--concurrency", "--timeout"),
 }
-BLOCK = re.compile(r"^```console\n(.*?)^```", re.DOTALL | re.MULTILINE)
-COMMAND = re.compile(r"^([$#]) (.+)\n((?:(?![$#] ).*\n)*)", re.MULTILINE)
 
 
-class Shown(NamedTuple):
-    """A command in a console block; the prompt is # for root."""
-
-    page: str
-    prompt: str
-    command: str
-    output: str
+def page_id(page: Path) -> str:
+    return page.relative_to(ROOT).as_posix()
 
 
-FOUND = [
-    Shown(page.name, *found)
-    for page in PAGES
-    for block in BLOCK.findall(page.read_text(encoding="utf-8"))
-    for found in COMMAND.findall(block)
-]
-ANSWERED = [item for item in FOUND if item.output and item.command.startswith("memqos ")]
+def run_command(command: str) -> str | None:
+    """Run a documented command, and return its output as a terminal would show it."""
+    program, *arguments = shlex.split(command)
+    if command.startswith("kubectl memqos "):
+        return None
+    if program == "cd":
+        os.chdir(arguments[0])
+        return ""
+    if program != "memqos":
+        return subprocess.check_output([program, *arguments], text=True)
+    if ">" in arguments:
+        result = memqos(*arguments[:-2])
+        assert result.code in (0, 1), result.err
+        Path(arguments[-1]).write_text(result.out, encoding="utf-8")
+        return result.err
 
-
-@pytest.mark.parametrize(("page", "prompt", "command", "output"), ANSWERED)
-def test_output(
-    page: str, prompt: str, command: str, output: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A command prints what its page shows; a line … stands for any lines."""
-    monkeypatch.chdir(ROOT / FOLDERS.get(page, "."))
-    monkeypatch.setattr(os, "geteuid", lambda: 0 if prompt == "#" else 1000)
-
-    answer = memqos(*shlex.split(command)[1:])
-
-    pattern = re.escape(output).replace("…\\\n", r"(?:.*\n)*")
-    texts = (answer.out, answer.out + answer.err)
-    is_shown = any(re.fullmatch(pattern, text) for text in texts)
-    assert is_shown, f"{page}: {command}\n{texts[-1]}"
-
-
-def runs_memqos(command: str) -> bool:
-    """Return whether a command line runs memqos itself, rather than the kubectl plugin."""
-    prefix, program, _ = command.partition("memqos ")
-    return bool(program) and "kubectl" not in prefix.split("|")[-1]
+    terminal = io.TextIOWrapper(io.BytesIO(), encoding="utf-8", write_through=True)
+    with redirect_stdout(terminal), redirect_stderr(terminal):
+        exit_code = run(arguments)
+    output = terminal.buffer.getvalue().decode()
+    assert exit_code in (0, 1), f"{command}\n{output}"
+    return re.sub(r"\d{8}T\d{6}Z", BACKUP_TIME, output)
 
 
 @pytest.mark.parametrize(
-    "command",
-    {item.command: None for item in FOUND if not item.output and runs_memqos(item.command)},
+    "page", [page for page in PAGES if code_blocks(page, "console")], ids=page_id
 )
-def test_command_parses(command: str) -> None:
-    """A command without output has options that memqos knows."""
-    words = shlex.split(command, comments=True)
-    words = words[words.index("memqos") + 1 :]
-    ends = [words.index(word) for word in ("|", ">") if word in words]
-    check_command(words[: min(ends, default=None)])
+def test_screens_match_real_output(
+    page: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shutil.copytree(EXAMPLES, tmp_path / "examples")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+
+    check_screens(page, run_command)
 
 
-def test_other_commands() -> None:
-    """No other command has output on a page, as no test would compare it."""
-    # tests/cluster compares the output of the plugin.
-    local = [item for item in FOUND if not item.command.startswith("kubectl memqos ")]
-    assert [item for item in local if item.output] == ANSWERED
+@pytest.mark.parametrize("shown", ["OK\n", "FAIL\n", "OK\n…\n"])
+def test_outdated_screen_fails_the_check(
+    shown: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("UPDATE_SCREENS", raising=False)
+    page = tmp_path / "page.md"
+    page.write_text(f"```console\n$ memqos version\n{shown}```\n", encoding="utf-8")
+
+    with pytest.raises(AssertionError, match="make screens"):
+        check_screens(page, lambda _: "FAIL\n\nDetails\n")
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.relative_to(ROOT).as_posix())
-def test_links(page: Path) -> None:
-    """Each relative link leads to a file or folder."""
+@pytest.mark.parametrize("page", PAGES, ids=page_id)
+def test_shell_examples_use_valid_options_and_make_targets(page: Path) -> None:
+    script = "".join(code_blocks(page, "sh")).replace("\\\n", "")
+    makefile = (ROOT / "Makefile").read_text(encoding="utf-8")
+
+    for arguments in re.findall(r"\bmemqos(?:\.pyz)? ([a-z][^|>\n]*)", script):
+        check_command(shlex.split(arguments, comments=True))
+    for target in re.findall(r"(?:^|`)make ([a-z-]+)", page.read_text("utf-8"), re.MULTILINE):
+        assert f"\n{target}:" in makefile
+
+
+def test_options_named_in_prose_exist() -> None:
+    context = click.Context(cli)
+    options = set(OTHER_OPTIONS)
+    for name in cli.list_commands(context):
+        command = cli.get_command(context, name)
+        assert command is not None
+        for parameter in command.get_params(context):
+            options.update(parameter.opts, parameter.secondary_opts)
+
+    for page in set(PAGES) - {ROOT / "CHANGELOG.md"}:
+        named = re.findall(r"`(?:[a-z]+-[a-z]+ )?(--[a-z][a-z-]+)", page.read_text("utf-8"))
+        assert set(named) <= options, page.name
+
+
+@pytest.mark.parametrize("page", PAGES, ids=page_id)
+def test_relative_links_resolve(page: Path) -> None:
     links = re.findall(r"\]\((?!https?:|#)([^)#]+)", page.read_text(encoding="utf-8"))
 
     assert [link for link in links if not (page.parent / link).exists()] == []
+
+
+def test_demo_shows_all_three_subsystems() -> None:
+    environment = os.environ | {"PATH": f"{PROGRAM.parent}{os.pathsep}{os.environ['PATH']}"}
+
+    output = subprocess.check_output(["bash", EXAMPLES / "demo.sh"], env=environment, text=True)
+
+    verdicts = re.findall(r"^(OK|FAIL|UNKNOWN):", output, re.MULTILINE)
+    assert verdicts == ["FAIL", "OK", "OK", "OK", "OK"]
+    assert "486.4Mi" in output  # 256Mi + 0.9 * (512Mi - 256Mi)
+    assert "shop/report-worker-1" in output

@@ -1,0 +1,72 @@
+"""Capture examples/worker-1 from a real kubelet in the QEMU guest.
+
+Run `python -m hack.capture_example_node`, then `make screens` to update the guides.
+"""
+
+import tarfile
+from collections.abc import Mapping
+from pathlib import Path
+
+import yaml
+
+from tests.support.guest import Guest, prepare_guest
+from tests.support.tools import conda_program
+
+
+ROOT = Path(__file__).parents[1]
+NODE = ROOT / "examples/worker-1"
+SCRIPT = ROOT / "tests/guest/scripts/example_node.py"
+KUBELET_VERSION = "1.34.3"
+# KASLR moves the kernel to the other NUMA node in about half of all boots.
+MAX_REBOOTS = 12
+# Avoid what QEMU emulates slowly.
+KERNEL_PARAMETERS = "clearcpuid=erms,fsrm,smap mitigations=off init_on_alloc=0 no5lvl"
+
+
+def boot(guest: Guest, stage: str, **files: bytes) -> dict[str, bytes]:
+    """Run one stage of the capture, and return the files that it wrote."""
+    kubelet = conda_program("kubelet", f"kubernetes-node={KUBELET_VERSION}")
+    result = guest.run(
+        SCRIPT,
+        stage,
+        memory_mib=4096,
+        append=KERNEL_PARAMETERS,
+        files={"kubelet": kubelet.read_bytes(), **files},
+        scratch_mib=128,
+        timeout=1800,
+    )
+    if result.status:
+        raise SystemExit(result.stderr)
+    return dict(result.files)
+
+
+def save(files: Mapping[str, bytes]) -> None:
+    """Write captured files to the example node."""
+    for name, content in files.items():
+        (NODE / name).parent.mkdir(parents=True, exist_ok=True)
+        (NODE / name).write_bytes(content)
+
+
+def extract_config() -> None:
+    """Save the kubelet configuration of the first snapshot as a separate file."""
+    with tarfile.open(NODE / "before.tar.gz") as archive:
+        config = yaml.safe_load(archive.extractfile("var/lib/kubelet/config.yaml") or "")
+    save({"kubelet.yaml": yaml.safe_dump(config, sort_keys=False).encode()})
+
+
+def main() -> None:
+    """Capture the load tests, then reboot until kubelet rejects its checkpoint."""
+    guest = prepare_guest()
+    files = boot(guest, "measure")
+    checkpoint = files.pop("checkpoint")
+    save(files)
+    extract_config()
+    for _ in range(MAX_REBOOTS):
+        if files := boot(guest, "reboot", checkpoint=checkpoint):
+            save(files)
+            return
+    raise SystemExit(f"The kernel stayed on one NUMA node for {MAX_REBOOTS} boots. Try again.")
+
+
+if __name__ == "__main__":
+    main()
