@@ -1,4 +1,4 @@
-"""Sphinx makes the site and the man pages of this folder: `make docs`."""
+"""Sphinx configuration for the site and the man pages. Build them with `make docs`."""
 
 import shutil
 from pathlib import Path
@@ -12,63 +12,86 @@ from memqos_cli.main import COMMAND_GROUPS, COMMANDS, cli
 
 HERE = Path(__file__).parent
 GENERATED = HERE / "generated"
+PUBLIC_MODULES = (
+    "memqos",
+    "memqos.adapters",
+    "memqos.errors",
+    "memqos.kubelet",
+    "memqos.manifests",
+    "memqos.memory_manager",
+    "memqos.memory_qos",
+    "memqos.oom",
+    "memqos.results",
+)
 
 project = "memqos"
 version = release = __version__
-copyright = "the memqos authors"  # noqa: A001  # Sphinx' name for it
-extensions = ["myst_parser", "sphinx_copybutton"]
-smartquotes = False  # they make a dash of the "--" of an option
+copyright = "the memqos authors"  # noqa: A001  # Sphinx requires this name.
+extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx.ext.napoleon", "sphinx_copybutton"]
+smartquotes = False  # Keep "--" in option names.
 html_theme = "furo"
 html_title = "memqos"
-html_use_index = False  # it would be empty
-pygments_dark_style = "a11y-dark"  # the theme's own underlines modules, as if they were links
+pygments_dark_style = "a11y-dark"  # The theme's default makes module names look like links.
 html_static_path = ["static"]
 html_css_files = ["wide.css"]
 man_pages = [
-    (f"generated/commands/{name}", f"memqos-{name}", text, [], 1)
-    for name, text in COMMANDS.items()
+    (f"generated/commands/{name}", f"memqos-{name}", summary, [], 1)
+    for name, summary in COMMANDS.items()
 ]
 myst_heading_anchors = 3
-# Links that lead out of this folder are for readers of the repository; a test follows them.
+# Some links point to files outside the site. tests/examples/test_docs.py checks them.
 suppress_warnings = ["myst.xref_missing", "misc.highlighting_failure"]
-# Prompts are not copied, and neither is output.
-copybutton_prompt_text = r"[$#] "
-copybutton_prompt_is_regexp = True
+copybutton_prompt_text = "$ "
+copybutton_line_continuation_character = "\\"
+default_role = "literal"
+add_module_names = False
+maximum_signature_line_length = 80
+python_use_unqualified_type_names = True
+toc_object_entries_show_parents = "hide"
+napoleon_use_ivar = True
+autodoc_preserve_defaults = True
 
 
-def write_commands(folder: Path) -> None:
-    """Write a page for each command, with the text of its help, and a list of them by job.
-
-    A man page indents the text by 10 columns, and a terminal may have 80.
-    """
-    folder.mkdir(parents=True)
+def write_commands(directory: Path) -> None:
+    """Write a page with the help of each command, and an index by group."""
+    directory.mkdir(parents=True)
     context = click.Context(cli, info_name="memqos")
-    for name in COMMANDS:
-        command = cli.get_command(context, name)
-        assert command is not None  # noqa: S101  # the list is that of the group
-        text = command.get_help(click.Context(command, context, name, terminal_width=72))
-        (folder / f"{name}.md").write_text(f"# {name}\n\n```text\n{text}\n```\n")
-    lines = []
-    for job, commands in COMMAND_GROUPS.items():
-        lines += ["", f"## {job}", ""]
-        lines += [
-            f"- [{name}](generated/commands/{name}.md): {commands[name]}" for name in commands
-        ]
-    (folder.parent / "jobs.txt").write_text("\n".join(lines))
+    index = []
+    for group, summaries in COMMAND_GROUPS.items():
+        index += ["", f"## {group}", ""]
+        for name, summary in summaries.items():
+            command = cli.get_command(context, name)
+            assert command is not None  # noqa: S101  # The names come from the CLI itself.
+            # Leave space for the indentation of a man page.
+            text = command.get_help(click.Context(command, context, name, terminal_width=72))
+            (directory / f"{name}.md").write_text(f"# {name}\n\n```text\n{text}\n```\n")
+            index.append(f"- [{name}](generated/commands/{name}.md): {summary}")
+    (directory.parent / "commands.txt").write_text("\n".join(index))
 
 
-def drop_links_out(_app: Any, doctree: Any, _name: str) -> None:
-    """Leave the text of links to what is not on the site."""
+def write_api(directory: Path) -> None:
+    """Write an autodoc page for each public module."""
+    directory.mkdir(parents=True)
+    for module in PUBLIC_MODULES:
+        page = f"{module}\n{'=' * len(module)}\n\n.. automodule:: {module}\n   :members:\n"
+        if module == "memqos":
+            page += "   :no-index:\n"  # The subpackages document the same objects.
+        (directory / f"{module}.rst").write_text(page)
+
+
+def unlink_repository_files(_app: Any, doctree: Any, _name: str) -> None:
+    """Replace links to files outside the site with their text."""
     for node in list(doctree.findall(lambda node: node.tagname == "reference")):
         if str(node.get("refid", "")).startswith("../"):
             node.replace_self(node.children)
 
 
 def setup(app: Any) -> None:
-    """Be called by Sphinx."""
-    app.connect("doctree-resolved", drop_links_out)
+    """Register the Sphinx event handlers."""
+    app.connect("doctree-resolved", unlink_repository_files)
 
 
 shutil.rmtree(GENERATED, ignore_errors=True)
 shutil.copytree(HERE.parent / "memqos" / "codes", GENERATED / "codes")
 write_commands(GENERATED / "commands")
+write_api(GENERATED / "api")

@@ -1,17 +1,17 @@
-"""Are the values in a node's cgroup tree right? Without an argument, those of this machine.
+"""Audit the cgroups of a snapshot, or of this machine if no path is passed.
 
-python examples/library/audit.py examples/memory-qos.tar.gz
+Usage: python examples/library/audit.py examples/worker-1/before.tar.gz
 """
 
 import sys
 
-from memqos import memory_qos
+from memqos import audit_cgroups
 from memqos.adapters import read_cgroups
 
 
-tree = read_cgroups(sys.argv[1] if sys.argv[1:] else "/")
-audit = memory_qos.audit_cgroups(tree)
+root = sys.argv[1] if len(sys.argv) > 1 else "/"
+audit = audit_cgroups(read_cgroups(root))
 for finding in audit.findings:
     print(finding.severity, finding.code, finding.path, finding.message)
-for path, protected in audit.protected.items():
-    print(path, protected.effective_min, protected.effective_low)
+for skipped in audit.skipped:
+    print("skipped", skipped.check, "needs", skipped.needs)

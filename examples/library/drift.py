@@ -1,21 +1,20 @@
-"""Will kubelet start after this reboot, and if not, which checkpoint would let it?
+"""Check whether kubelet accepts a node's checkpoint, and recommend a fix.
 
-Give it the root of a node: ``/``, a mounted host, or what ``memqos snapshot`` saved.
-
-    python examples/library/drift.py examples/nodes/drifted
+Usage: python examples/library/drift.py examples/worker-1/rebooted
 """
 
 import sys
 
+from memqos import validate_checkpoint
 from memqos.adapters import read_validation_input
-from memqos.memory_manager import advise, rebaseline, validate_checkpoint
+from memqos.memory_manager import advise
 
 
-start = read_validation_input(sys.argv[1])
-decision = validate_checkpoint(start)
-print(decision.verdict, decision.reason, decision.message)
-for drift in decision.drifts:
-    print(drift.numa_node, drift.recorded_bytes, drift.current_bytes)
-if not decision.starts:
-    print(advise(start, decision).explanation)
-    print("a re-baseline helps:", rebaseline(start).checkpoint is not None)
+inputs = read_validation_input(sys.argv[1])
+result = validate_checkpoint(inputs)
+print(result.verdict, result.reason, result.message)
+for drift in result.drifts:
+    print(f"NUMA node {drift.numa_node}: {drift.drift_bytes:+} bytes")
+if not result.starts:
+    remedy = advise(inputs, result)
+    print(remedy.action, remedy.explanation)

@@ -1,19 +1,15 @@
-"""Would this OOMConfig have fired in a recording, and which pod would it have killed?
+"""Replay a recording with Talos' default OOM policy, and print each victim.
 
-cd examples/recordings
-python ../library/victim.py node-pressure.yaml throttled.jsonl.gz
+Usage: python examples/library/victim.py examples/recordings/storm.jsonl.gz
 """
 
 import sys
-from pathlib import Path
 
 from memqos import oom
 from memqos.adapters import read_recording
 
 
-policy, recording = sys.argv[1:]
-config = oom.parse_config(Path(policy).read_text())
-for step in oom.replay(config, read_recording(recording)):
-    if step.fired:
-        print(f"at {step.seconds:.1f} s, as {' and '.join(step.true_clauses)}")
-        print(f"kills {step.victim.path if step.victim else 'nobody'}")
+config = oom.parse_config()  # Pass the text of an OOMConfig to test your own policy.
+for step in oom.replay(config, read_recording(sys.argv[1])):
+    if step.fired and step.victim:
+        print(f"{step.seconds:.1f}s: would kill {step.victim.path}")

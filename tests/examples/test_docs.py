@@ -126,3 +126,12 @@ def test_demo_shows_all_three_subsystems() -> None:
     assert verdicts == ["FAIL", "OK", "OK", "OK", "OK"]
     assert "486.4Mi" in output  # 256Mi + 0.9 * (512Mi - 256Mi)
     assert "shop/report-worker-1" in output
+
+
+@pytest.mark.parametrize("page", PAGES, ids=page_id)
+def test_source_paths_in_prose_exist(page: Path) -> None:
+    text = page.read_text(encoding="utf-8")
+    paths = set(re.findall(r"`((?:memqos|cli|tests|hack|docs|examples)/[\w/.]+)`", text))
+    paths.discard("memqos/ignore")  # An annotation.
+
+    assert [path for path in paths if not (ROOT / path).exists()] == []
