@@ -8,6 +8,7 @@ SEED ?= 0
 VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.installed
+RUNTIME_STAMP := $(VENV)/.runtime-installed
 PIP := $(BIN)/python -m pip --disable-pip-version-check -qq
 
 # Make builds reproducible.
@@ -15,12 +16,12 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
 
 .DEFAULT_GOAL := help
 .PHONY: docs help demo test test-tools test-cluster test-guest conformance coverage fuzz mutants lint format bench
-.PHONY: zipapp binary release clean
+.PHONY: screens zipapp binary release clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-demo: $(STAMP) ## Run the examples, from validating a checkpoint onwards
+demo: $(RUNTIME_STAMP) ## Repair a checkpoint, plan cgroups and select an OOM victim
 	@PATH="$(CURDIR)/$(BIN):$$PATH" bash examples/demo.sh
 
 test: lint ## Run the linters and the tests that need only Python
@@ -70,7 +71,11 @@ docs: $(STAMP) ## Build the site and the man pages from docs/ into build/
 	$(BIN)/python -m sphinx -q -b man docs build/man
 	@echo "Open build/docs/index.html, or read build/man"
 
-bench: $(STAMP) ## Run the benchmarks
+screens: $(STAMP) ## Update the command output in the README and guides
+	UPDATE_SCREENS=1 $(BIN)/python -m pytest -k screens_match \
+		tests/examples/test_docs.py tests/cluster/test_plugin.py
+
+bench: $(STAMP) ## Compare what people wait for with the least that any program has to do
 	$(BIN)/python -m tests.benchmarks.commands
 	$(BIN)/python -m tests.benchmarks.ranking
 
@@ -98,6 +103,11 @@ $(BIN)/python:
 		{ echo "Development needs Python 3.11 or later. Run: make PYTHON=/path/to/python3.11"; exit 1; }
 	@echo "Creating $(VENV) with $$($(PYTHON) --version)"
 	@$(PYTHON) -m venv $(VENV)
+
+$(RUNTIME_STAMP): pyproject.toml | $(BIN)/python
+	@echo "Installing memqos and its run-time dependencies into $(VENV)"
+	@$(PIP) install -e .
+	@touch $@
 
 $(STAMP): pyproject.toml | $(BIN)/python
 	@$(BIN)/python -c "import sys; sys.exit(sys.version_info < (3, 11))" || \

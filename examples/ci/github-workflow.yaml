@@ -1,6 +1,6 @@
-# Copy to .github/workflows/. Manifests are built by kustomize from deploy/, and the nodes' kubelet
-# configuration lies in node/kubelet.yaml. With "buildMetadata: [originAnnotations]" in the
-# kustomization, findings stand beside the lines that people edit.
+# Copy this file to .github/workflows/. It expects a kustomization in deploy/ and the kubelet
+# configuration in node/kubelet.yaml. Add "buildMetadata: [originAnnotations]" to the
+# kustomization, so that findings point to the source files.
 name: memory-qos
 on:
   pull_request:
@@ -16,10 +16,10 @@ jobs:
     - uses: actions/setup-python@v6
       with:
         python-version: "3.13"
-    - name: Install memqos  # the wheel of a release, kept beside the manifests
+    - name: Install memqos  # Build the wheel with "pip wheel --no-deps ." and commit it.
       run: pip install ./memqos-0.1.0-py3-none-any.whl
     - name: Plan the cgroups
-      shell: bash  # with pipefail, so that a failing kustomize fails the job
+      shell: bash  # Enables pipefail, so that a kustomize error fails the job.
       run: >-
         kustomize build deploy |
         memqos plan-cgroups -f - --kubelet-config node/kubelet.yaml --capacity memory=64Gi

@@ -1,4 +1,4 @@
-# What the platform team proposes: requests are protected as well.
+# The proposed configuration, which also protects memory requests.
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 cgroupDriver: systemd

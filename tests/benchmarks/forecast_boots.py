@@ -119,8 +119,8 @@ def row(name: str, score: Score) -> str:
 
 def main() -> None:
     print(
-        "| machine | reboots | image moved | first move within bounds | others off by at most "
-        '| "stays down" was right | "may stay down" and started |'
+        "| Machine | Reboots | Kernel moved | First move in range | Largest other error "
+        "| Failed as predicted | Uncertain, and started |"
     )
     print("| --- | --- | --- | --- | --- | --- | --- |")
     total = Score()
@@ -133,7 +133,7 @@ def main() -> None:
                 compare(kept, forecast, before, after)
         print(row(f"`{name}`", score))
     print(row("**all**", total))
-    print(f"\nBy their chances, the forecasts expected {total.expected:.0f} images to move.")
+    print(f"\nThe forecast probabilities add up to {total.expected:.0f} expected moves.")
 
 
 if __name__ == "__main__":

@@ -28,6 +28,7 @@ from tests.support.cluster import (
     pod_object,
 )
 from tests.support.control_plane import ControlPlane, wait_for
+from tests.support.screens import PAGES, check_screens
 
 
 GIB = 1 << 30
@@ -110,8 +111,17 @@ def test_documented_command_works_with_the_viewer_role(
 
     assert answer.code == 0, answer.out + answer.err
     assert not re.search(r"forbidden|/memqos-\w+/", answer.out + answer.err)
-    shown = documented_commands(with_image=False)[arguments] or "…\n"
-    assert re.fullmatch(re.escape(shown).replace("…\\\n", r"(?:.*\n)*"), answer.out), answer.out
+
+
+def test_screens_match_real_output(cluster: ControlPlane) -> None:
+    screens = documented_commands(with_image=False)
+
+    def run(command: str) -> str | None:
+        arguments = command.removeprefix("kubectl memqos ")
+        return plugin(cluster, arguments).out if screens.get(arguments) else None
+
+    for page in PAGES:
+        check_screens(page, run)
 
 
 def test_status_sums_all_namespaces_and_groups_by_workload(cluster: ControlPlane) -> None:

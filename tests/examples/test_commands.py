@@ -10,7 +10,10 @@ NODES = EXAMPLES / "nodes"
 TEXTS = {
     path.relative_to(EXAMPLES).as_posix(): path.read_text(encoding="utf-8")
     for path in sorted(EXAMPLES.rglob("*"))
-    if path.is_file() and path.suffix != ".gz" and NODES not in path.parents
+    if path.is_file()
+    and path.suffix != ".gz"
+    and NODES not in path.parents
+    and path.suffix != ".pyc"
 }
 LINES = [(name, words) for name, text in TEXTS.items() for words in commands(text)]
 

@@ -15,7 +15,7 @@ from tests.support.boots import configs
 
 
 ROOT = Path(__file__).parents[2]
-PAGES = 64 * 1024  # what no forecast knows
+PAGES = 64 * 1024  # Unpredictable variation between boots.
 
 
 @pytest.fixture(scope="module")
@@ -31,14 +31,14 @@ def test_the_table_is_what_the_script_prints(
     script["main"]()
 
     table = capsys.readouterr().out
-    assert table in (ROOT / "docs" / "forecast.md").read_text(encoding="utf-8")
+    assert table in (ROOT / "docs" / "verification.md").read_text(encoding="utf-8")
     assert "| **all** | 136 | 70 | 15 of 15 | 8 KiB | 70 of 70 | 55 of 66 |" in table
 
 
-@pytest.mark.parametrize("help_", ["tolerated", "re-baselined"])
-def test_help_makes_each_captured_reboot_certain(script: dict[str, Any], help_: str) -> None:
+@pytest.mark.parametrize("mitigation", ["tolerated", "re-baselined"])
+def test_help_makes_each_captured_reboot_certain(script: dict[str, Any], mitigation: str) -> None:
     """The forecast says that kubelet starts, and with a tolerance it does."""
-    tolerance = "auto" if help_ == "tolerated" else None
+    tolerance = "auto" if mitigation == "tolerated" else None
     outcomes, started = set(), set()
     for _, boots in script["machines"]():
         for number in range(1, len(boots)):
@@ -91,7 +91,7 @@ def test_the_released_kubelets_stay_down_where_it_was_forecast(
     records = {boot.boot_id: boots for _, boots in script["machines"]() for boot in boots}
     reboots = [pair for config in configs() for pair in pairwise(captured(config))]
     answers = set()
-    for case in cases:  # those that ask the same are recorded once
+    for case in cases:  # Identical cases are recorded only once.
         before, now = reboots[int(case["name"].removeprefix("boots/"))]
         boots = records[now.name]
         last, coming = (

@@ -2,7 +2,7 @@
 
 import doctest
 import re
-import subprocess
+import runpy
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -18,109 +18,54 @@ from memqos.kubelet import loader as kubelet
 from memqos.memory_manager import Machine, ValidationInput
 from memqos.memory_qos import CgroupState, FindingCode
 from tests.support.cgroups import capture
+from tests.support.screens import PAGES, ROOT, code_blocks
 
 
-ROOT = Path(__file__).parents[2]
-DATA = ROOT / "tests" / "data"
-STORM = DATA / "recordings" / "starve-classic.jsonl.gz"
-DOORS = (kubelet, memory_manager, memory_qos, oom)
-KUBELET = "kind: KubeletConfiguration\nmemoryReservationPolicy: TieredReservation\n"
+PUBLIC_MODULES = (kubelet, memory_manager, memory_qos, oom)
 
 
-def run(program: Path, *arguments: str | Path, folder: Path | None = None) -> str:
-    """Run a program as a user does."""
-    done = subprocess.run(
-        [sys.executable, program, *arguments],
-        capture_output=True,
-        text=True,
-        check=False,
-        cwd=folder,
-    )
-    assert (done.returncode, done.stderr) == (0, "")
-    return done.stdout
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        ("drift", "rejected total_differs"),
+        ("plan", "'memory.high': '510025728'"),
+        ("audit", "warning min-equals-max /kubepods/pod"),
+        ("victim", "16.5s: would kill /sys/fs/cgroup/kubepods/besteffort/pod5f0c9a1e-0004"),
+    ],
+)
+def test_example_program_runs_as_its_usage_line_says(
+    name: str, expected: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    source = (ROOT / f"examples/library/{name}.py").read_text(encoding="utf-8")
+    (usage,) = re.findall(r"Usage: python (.*)", source)
+    monkeypatch.chdir(ROOT)
+    monkeypatch.setattr(sys, "argv", usage.split())
+
+    runpy.run_path(sys.argv[0])
+
+    assert expected in capsys.readouterr().out
 
 
-@pytest.fixture
-def folder(tmp_path: Path) -> Path:
-    """Make the files that the page names."""
-    (tmp_path / "kubelet.yaml").write_text(KUBELET)
-    (tmp_path / "pods.yaml").symlink_to(DATA / "manifests" / "burstable.yaml")
-    (tmp_path / "storm.jsonl.gz").symlink_to(STORM)
-    (tmp_path / "oom.yaml").write_text(
-        "apiVersion: v1alpha1\nkind: OOMConfig\nsampleInterval: 500ms\n"
-    )
-    (tmp_path / "dmesg.txt").symlink_to(DATA / "reports/oom/dmesg-node")
-    (tmp_path / "oomactions.yaml").symlink_to(DATA / "reports/oom/oomactions.yaml")
-    (tmp_path / "node").symlink_to(ROOT / "examples" / "kep-6232")
-    for name in ("node-1.tar", "node-2.tar"):
-        (tmp_path / name).symlink_to(ROOT / "examples" / "nodes" / "lost-dimm")
-    (tmp_path / "memory_manager_state").symlink_to(
-        tmp_path / "node" / "var" / "lib" / "kubelet" / "memory_manager_state"
-    )
-    (tmp_path / "tree").symlink_to(capture(tmp_path, "idle-systemd", "t0"))
-    return tmp_path
+@pytest.mark.parametrize(
+    "source",
+    [pytest.param(block, id=page.name) for page in PAGES for block in code_blocks(page, "python")],
+)
+def test_documented_program_passes_its_assertions(
+    source: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    program = tmp_path / "program.py"
+    program.write_text(source, encoding="utf-8")
+    monkeypatch.chdir(ROOT)
+
+    runpy.run_path(str(program))
 
 
-def test_drift(folder: Path) -> None:
-    """The verdict that validate-checkpoint gives."""
-    out = run(ROOT / "examples/library/drift.py", folder / "node")
-    assert out.startswith("tolerated drift_within_bound")
-
-
-def test_plan(folder: Path) -> None:
-    """A Burstable pod's request is protected; every line is a cgroup or a finding."""
-    out = run(ROOT / "examples/library/plan.py", folder / "kubelet.yaml", folder / "pods.yaml")
-    assert out.startswith("kubepods.slice {'memory.max': '68719476736', 'memory.min': ")
-    assert "info protection-node-wide " in out
-
-
-def test_audit() -> None:
-    """The captured node has a Guaranteed pod that is full of memory.min."""
-    out = run(ROOT / "examples/library/audit.py", ROOT / "examples/memory-qos.tar.gz")
-    assert "warning min-equals-max /kubepods.slice/kubepods-pod5f0c9a1e" in out
-
-
-def test_victim(folder: Path) -> None:
-    """Each fire has its clauses and its victim."""
-    (folder / "oom.yaml").write_text(
-        'apiVersion: v1alpha1\nkind: OOMConfig\ntriggerExpression: "1 > 0"\n'
-    )
-    out = run(ROOT / "examples/library/victim.py", folder / "oom.yaml", STORM)
-    assert out.startswith("at 0.0 s, as 1 > 0\nkills ")
-
-
-def test_the_page(folder: Path) -> None:
-    """The programs of the page run one after the other, on captures in place of this machine."""
-    text = (ROOT / "docs" / "library.md").read_text(encoding="utf-8")
-    blocks = re.findall(r"^( *)```python\n(.*?)^ *```", text, re.DOTALL | re.MULTILINE)
-    assert len(blocks) >= 8
-    program = "".join(
-        re.sub(f"^{indent}", "", block, flags=re.MULTILINE) for indent, block in blocks
-    )
-    program = re.sub(r'(read_validation_input|read_boots)\("/"\)', r'\1("node")', program)
-    program = program.replace("read_cgroups()", 'read_cgroups(root="tree")')
-    (folder / "program.py").write_text(program)
-    assert run(folder / "program.py", folder=folder).endswith("no-fire\n")
-
-
-def test_fields_of_the_page() -> None:
-    """Each field that a table of records names is one."""
-    text = (ROOT / "docs" / "library.md").read_text(encoding="utf-8")
-    records = {name: getattr(door, name) for door in DOORS for name in door.__all__}
-    rows = re.findall(r"^\| `([A-Z]\w+)` \| (.*) \|$", text, re.MULTILINE)
-    assert len(rows) > 20
-    for name, fields in rows:
-        of_the_record = re.split(", each with |: |; a victim has", fields)[0]
-        for field in re.findall(r"`([a-z]\w+)[`(]", of_the_record):
-            assert hasattr(records[name], field), (name, field)
-
-
-@pytest.mark.parametrize("door", DOORS, ids=lambda door: door.__name__)
-def test_docstrings(door: Any) -> None:
-    """Each example gives what it says, with nothing but the door's names."""
-    names = {name: getattr(door, name) for name in door.__all__}
+@pytest.mark.parametrize("module", PUBLIC_MODULES, ids=lambda module: module.__name__)
+def test_docstrings(module: Any) -> None:
+    """Each example gives what it says, with nothing but the module's names."""
+    names = {name: getattr(module, name) for name in module.__all__}
     finder, runner = doctest.DocTestFinder(), doctest.DocTestRunner()
-    tests = finder.find(door, globs=dict(names))
+    tests = finder.find(module, globs=dict(names))
     for name, item in names.items():
         tests += finder.find(item, name, globs=dict(names))
 

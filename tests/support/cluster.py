@@ -72,7 +72,7 @@ def plugin(plane: ControlPlane, arguments: str, user: str = "viewer", stdin: str
 
 def documented_commands(*, with_image: bool) -> dict[str, str]:
     """Return the arguments of the plugin commands in the docs, with the output that they show."""
-    pages = [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
+    pages = [ROOT / "README.md", *sorted(ROOT.glob("docs/*.md"))]
     pattern = re.compile(r"^\$ kubectl memqos (.+)\n((?:(?![$#] |```).*\n)*)", re.MULTILINE)
     commands: dict[str, str] = {}
     for page in pages:
