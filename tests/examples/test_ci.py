@@ -1,4 +1,4 @@
-"""The files in examples/ci, and the hook for pre-commit."""
+"""Test the GitHub workflow and the pre-commit hook."""
 
 import re
 import shlex
@@ -15,8 +15,7 @@ CI = EXAMPLES / "ci"
 HOOKS = EXAMPLES.parent / ".pre-commit-hooks.yaml"
 
 
-def test_workflow() -> None:
-    """The job is a workflow whose command memqos takes, and whose result is uploaded."""
+def test_workflow_runs_a_valid_command_and_uploads_its_sarif() -> None:
     (workflow,) = documents(CI / "github-workflow.yaml")
     (job,) = workflow["jobs"].values()
 
@@ -35,8 +34,7 @@ def test_workflow() -> None:
     assert upload["if"].startswith("always()")
 
 
-def test_hook(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The hook's command runs as it stands, in a folder of manifests."""
+def test_pre_commit_hook_plans_the_working_directory(monkeypatch: pytest.MonkeyPatch) -> None:
     (hook,) = yaml.safe_load(HOOKS.read_text(encoding="utf-8"))
     entry = shlex.split(hook["entry"])
 

@@ -1,4 +1,4 @@
-"""examples/collect.sh: what memqos reads of a node, by a shell and nothing else."""
+"""Test examples/collect.sh."""
 
 import json
 import os
@@ -45,7 +45,7 @@ FILES = {
 
 @pytest.fixture
 def node(tmp_path: Path) -> Path:
-    """Make a root with all that a node has, and secrets beside it."""
+    """Create a complete node root that also contains secrets."""
     root = tmp_path / "node"
     shutil.copytree(EXAMPLES / "kep-6232", root)
     for name, text in FILES.items():
@@ -77,10 +77,10 @@ def collect(
     )
 
 
-def check_answers(root: Path, done: subprocess.CompletedProcess[bytes], target: Path) -> None:
-    """Compare what memqos says of the archive with what it says of the node itself."""
-    assert done.returncode == 0, done.stderr
-    target.write_bytes(done.stdout)
+def check_answers(root: Path, process: subprocess.CompletedProcess[bytes], target: Path) -> None:
+    """Assert that the archive and the node produce the same results."""
+    assert process.returncode == 0, process.stderr
+    target.write_bytes(process.stdout)
     for command in ("validate-checkpoint", "derive-tolerance", "effective-protection"):
         arguments = [command, "-o", "json"]
         if command == "validate-checkpoint":
@@ -88,14 +88,14 @@ def check_answers(root: Path, done: subprocess.CompletedProcess[bytes], target: 
         on_node = memqos(*arguments, "--root", root)
         assert on_node.code == 0, on_node.err
         assert memqos(*arguments, "--root", target).json == on_node.json
-        assert memqos(*arguments, "--root", "-", stdin=done.stdout).json == on_node.json
+        assert memqos(*arguments, "--root", "-", stdin=process.stdout).json == on_node.json
 
 
-def test_results_from_the_archive_match_the_node(node: Path, tmp_path: Path) -> None:
+def test_archive_gives_the_same_results_as_the_node(node: Path, tmp_path: Path) -> None:
     check_answers(node, collect(node), tmp_path / "node.tar")
 
 
-def test_forecast_uses_the_collected_page_size(tmp_path: Path) -> None:
+def test_forecast_from_archive_honors_64k_pages(tmp_path: Path) -> None:
     root = running_node(tmp_path / "node", page_size=65536)
     (root / "proc/self").mkdir()
     (root / "proc/self/smaps").write_text("Size:  132 kB\nKernelPageSize:       64 kB\n" * 2)
@@ -108,22 +108,22 @@ def test_forecast_uses_the_collected_page_size(tmp_path: Path) -> None:
 
 
 @pytest.mark.tools
-def test_collector_runs_with_only_busybox(node: Path, tmp_path: Path) -> None:
+def test_script_runs_with_only_busybox(node: Path, tmp_path: Path) -> None:
     busybox = tool("busybox")
-    folder = tmp_path / "bin"
-    folder.mkdir()
+    directory = tmp_path / "bin"
+    directory.mkdir()
     names = subprocess.run([busybox, "--list"], capture_output=True, text=True, check=True).stdout
     for name in names.split():
-        (folder / name).symlink_to(busybox)
-    done = collect(node, by=(busybox, "sh"), path=str(folder))
-    check_answers(node, done, tmp_path / "node.tar")
+        (directory / name).symlink_to(busybox)
+    process = collect(node, by=(busybox, "sh"), path=str(directory))
+    check_answers(node, process, tmp_path / "node.tar")
 
 
 def test_archive_contains_no_secrets(node: Path) -> None:
     assert SECRET.encode() not in collect(node).stdout
 
 
-def test_cgroup_file_list_matches_the_library() -> None:
+def test_script_copies_every_cgroup_file_that_memqos_reads() -> None:
     script = (EXAMPLES / "collect.sh").read_text()
     found = re.findall(r"^(\w+)='([^']*)'$", script, re.MULTILINE)
     lists = {name: words.split() for name, words in found}
@@ -133,23 +133,25 @@ def test_cgroup_file_list_matches_the_library() -> None:
 @pytest.mark.tools
 def test_scripts_pass_shellcheck() -> None:
     scripts = [EXAMPLES / "collect.sh", *(EXAMPLES.parent / "hack" / "release").glob("*.sh")]
-    done = run_tool("shellcheck", "--shell=sh", "--severity=warning", *scripts)
-    assert (done.returncode, done.stdout) == (0, "")
+    process = run_tool("shellcheck", "--shell=sh", "--severity=warning", *scripts)
+    assert (process.returncode, process.stdout) == (0, "")
 
 
-def test_unreadable_file_is_reported_and_not_treated_as_absent(node: Path, tmp_path: Path) -> None:
+def test_unreadable_file_is_reported_instead_of_treated_as_missing(
+    node: Path, tmp_path: Path
+) -> None:
     state = node / "var/lib/kubelet/memory_manager_state"
     state.unlink()
     state.mkdir()  # which no `cat` reads, not even root's
-    done = collect(node, "--no-cgroups")
+    process = collect(node, "--no-cgroups")
     line = "/var/lib/kubelet/memory_manager_state cannot be read"
-    assert done.returncode == 3
-    assert f"collect.sh: not collected: {line}\n" in done.stderr.decode()
-    with tarfile.open(fileobj=BytesIO(done.stdout)) as archive:
+    assert process.returncode == 3
+    assert f"collect.sh: not collected: {line}\n" in process.stderr.decode()
+    with tarfile.open(fileobj=BytesIO(process.stdout)) as archive:
         told = archive.extractfile("./memqos/not-collected")
         assert told is not None
         assert line in told.read().decode().splitlines()
-    (tmp_path / "node.tar").write_bytes(done.stdout)
+    (tmp_path / "node.tar").write_bytes(process.stdout)
     assert memqos("validate-checkpoint", "--root", tmp_path / "node.tar").code == 3
 
 
@@ -157,33 +159,32 @@ def test_unreadable_file_is_reported_and_not_treated_as_absent(node: Path, tmp_p
 def test_unreadable_ancestor_is_not_a_first_start(
     ancestor: str, node: Path, tmp_path: Path
 ) -> None:
-    """Without root the checkpoint may be there: no answer then, and not kubelet's first start."""
     with TemporaryDirectory() as name:  # others cannot reach tmp_path
         Path(name).chmod(0o755)
         root = shutil.copytree(node, Path(name, "node"))
         (root / ancestor).chmod(0)
-        done = collect(root, "--no-cgroups", user=None if os.geteuid() else 65534)
+        process = collect(root, "--no-cgroups", user=None if os.geteuid() else 65534)
         (root / ancestor).chmod(0o700)
-    assert done.returncode == 3
-    assert b"/var/lib/kubelet/memory_manager_state cannot be read\n" in done.stderr
-    (tmp_path / "node.tar").write_bytes(done.stdout)
+    assert process.returncode == 3
+    assert b"/var/lib/kubelet/memory_manager_state cannot be read\n" in process.stderr
+    (tmp_path / "node.tar").write_bytes(process.stdout)
     assert memqos("validate-checkpoint", "--root", tmp_path / "node.tar").code == 3
 
 
-def test_node_without_kubelet_gives_no_verdict(node: Path, tmp_path: Path) -> None:
+def test_host_without_kubelet_gets_no_verdict(node: Path, tmp_path: Path) -> None:
     shutil.rmtree(node / "var/lib/kubelet")
     shutil.rmtree(node / "proc/812")
-    done = collect(node, "--no-cgroups")
-    assert done.returncode == 3
-    lines = done.stderr.decode().splitlines()
+    process = collect(node, "--no-cgroups")
+    assert process.returncode == 3
+    lines = process.stderr.decode().splitlines()
     assert [line for line in lines if not line.startswith("collect.sh: not collected: ")] == []
-    (tmp_path / "node.tar").write_bytes(done.stdout)
+    (tmp_path / "node.tar").write_bytes(process.stdout)
     assert memqos("validate-checkpoint", "--root", tmp_path / "node.tar").code == 3
 
 
 def test_unknown_argument_exits_2_without_an_archive(node: Path) -> None:
-    done = collect(node, "--cgroups")
-    assert (done.returncode, done.stdout) == (2, b"")
+    process = collect(node, "--cgroups")
+    assert (process.returncode, process.stdout) == (2, b"")
 
 
 @pytest.mark.parametrize("config", ["/etc/demo/*", "/../../etc/demo/*", "/etc/demo/fifo"])
@@ -203,7 +204,6 @@ def test_process_named_kubelet_cannot_select_files(config: str, node: Path) -> N
 
 
 def test_root_dir_selects_the_checkpoint(node: Path) -> None:
-    """The checkpoint is read from --root-dir."""
     root_dir = (node / "var/lib/kubelet").rename(node / "data")
 
     result = collect(node, "--root-dir", "/data")
@@ -231,7 +231,6 @@ def test_missing_checkpoint_is_not_a_first_start(node: Path) -> None:
 
 
 def test_reset_is_advised_only_with_config_and_version(node: Path, tmp_path: Path) -> None:
-    """The advice then names the checkpoint in the node's --root-dir."""
     (node / "var/lib/kubelet").rename(node / "data")
     (node / "sys/devices/system/node/node0/meminfo").write_text("Node 0 MemTotal: 4000000 kB\n")
     (tmp_path / "config.yaml").write_text(STATIC_CONFIG)

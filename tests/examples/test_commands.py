@@ -1,4 +1,4 @@
-"""Every memqos command line in examples/."""
+"""Test that the command lines in examples/ are valid."""
 
 import click
 import pytest
@@ -20,20 +20,17 @@ LINES = [(name, words) for name, text in TEXTS.items() for words in commands(tex
 
 @pytest.mark.parametrize(("name", "arguments"), LINES)
 def test_command_line_parses(name: str, arguments: list[str]) -> None:
-    """Memqos has each command and takes each option that an example uses."""
     assert arguments != [], name
     check_command(arguments)
 
 
 @pytest.mark.parametrize("words", [["validate-checkpoint", "--wrong"], ["no-such-command"]])
-def test_wrong_command_line_is_noticed(words: list[str]) -> None:
-    """An option or a command that memqos lacks is an error, so the test above can fail."""
+def test_unknown_option_or_command_fails_the_check(words: list[str]) -> None:
     with pytest.raises(click.UsageError):
         check_command(words)
 
 
-def test_command_lines_are_found() -> None:
-    """The demo and the units are among what the test above looks at."""
+def test_check_covers_the_demo_and_the_units() -> None:
     assert {name for name, _ in LINES} >= {
         "demo.sh",
         "systemd/kubelet.service.d/10-memqos.conf",

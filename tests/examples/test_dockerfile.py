@@ -1,4 +1,4 @@
-"""examples/kubernetes/Dockerfile, as far as it can be judged without a container engine."""
+"""Test the Dockerfile without a container engine."""
 
 import json
 import re
@@ -27,14 +27,12 @@ def instructions() -> list[tuple[str, str]]:
 
 @pytest.mark.tools
 def test_linter_has_no_findings() -> None:
-    """Hadolint has nothing to complain about."""
-    done = run_tool("hadolint", "--no-color", DOCKERFILE)
+    process = run_tool("hadolint", "--no-color", DOCKERFILE)
 
-    assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
+    assert (process.returncode, process.stdout, process.stderr) == (0, "", "")
 
 
 def test_every_copied_path_exists_and_is_in_the_context() -> None:
-    """What COPY takes from the repository is there, and .dockerignore lets it through."""
     ignored = (KUBERNETES / "Dockerfile.dockerignore").read_text(encoding="utf-8").splitlines()
     admitted = {line.removeprefix("!") for line in ignored if line.startswith("!")}
     copied = {
@@ -49,7 +47,6 @@ def test_every_copied_path_exists_and_is_in_the_context() -> None:
 
 
 def test_context_is_enough_to_build_the_wheel() -> None:
-    """The packages, the read-me and the licence that pyproject.toml names are copied."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
     copied = " ".join(rest for name, rest in instructions() if name == "COPY").split()
     packages = project["tool"]["hatch"]["build"]["targets"]["wheel"]["packages"]
@@ -59,8 +56,7 @@ def test_context_is_enough_to_build_the_wheel() -> None:
     assert wanted <= set(copied)
 
 
-def test_final_stage_holds_the_environment_alone() -> None:
-    """The last stage copies one directory, installs nothing, and starts memqos."""
+def test_final_stage_copies_only_the_virtual_environment() -> None:
     last = max(index for index, (name, _) in enumerate(instructions()) if name == "FROM")
     final = instructions()[last:]
     bases = [rest.split()[0] for name, rest in instructions() if name == "FROM"]

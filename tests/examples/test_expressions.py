@@ -1,4 +1,4 @@
-"""The examples in docs/expressions.md."""
+"""Test the examples in docs/expressions.md."""
 
 import re
 from pathlib import Path
@@ -14,15 +14,14 @@ PAGE = Path(__file__).parents[2] / "docs" / "expressions.md"
 
 
 def examples(language: str) -> list[str]:
-    """Return the lines of the blocks in a language."""
+    """Return the lines of all code blocks in one language."""
     text = PAGE.read_text(encoding="utf-8")
     blocks = re.findall(rf"^```{language}\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
     return [line for block in blocks for line in block.splitlines()]
 
 
 @pytest.mark.parametrize("line", examples("cel"))
-def test_the_value_is_as_written(line: str) -> None:
-    """The comment behind an expression is its value, or says why there is none."""
+def test_expression_has_the_documented_result(line: str) -> None:
     text, _, expected = line.partition("  // ")
     kind, _, reason = expected.partition(": ")
     errors = {"invalid": CompileError, "unsupported": UnsupportedError, "fails": EvaluationError}
@@ -45,7 +44,6 @@ def test_example_ranking_works_on_talos(line: str) -> None:
     assert list(lint_variables(parse_config(ranking=line))) == []
 
 
-def test_nothing_is_left_out() -> None:
-    """Each function and macro has an example."""
+def test_every_function_and_macro_has_an_example() -> None:
     text = "\n".join([*examples("cel"), *examples("trigger"), *examples("ranking")])
     assert [name for name in expression_names()["functions"] if f"{name}(" not in text] == []

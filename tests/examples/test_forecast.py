@@ -1,4 +1,4 @@
-"""The table in docs/forecast.md: each captured reboot, forecast from the boots before it."""
+"""Test forecasts against captured reboots, and the table in docs/verification.md."""
 
 import json
 import runpy
@@ -24,10 +24,9 @@ def script() -> dict[str, Any]:
     return runpy.run_path(str(ROOT / "tests" / "benchmarks" / "forecast_boots.py"))
 
 
-def test_the_table_is_what_the_script_prints(
+def test_accuracy_table_matches_the_script_output(
     script: dict[str, Any], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """No figure in the docs is older than the code."""
     script["main"]()
 
     table = capsys.readouterr().out
@@ -36,8 +35,9 @@ def test_the_table_is_what_the_script_prints(
 
 
 @pytest.mark.parametrize("mitigation", ["tolerated", "re-baselined"])
-def test_help_makes_each_captured_reboot_certain(script: dict[str, Any], mitigation: str) -> None:
-    """The forecast says that kubelet starts, and with a tolerance it does."""
+def test_kubelet_starts_after_every_reboot_with_a_mitigation(
+    script: dict[str, Any], mitigation: str
+) -> None:
     tolerance = "auto" if mitigation == "tolerated" else None
     outcomes, started = set(), set()
     for _, boots in script["machines"]():
@@ -54,8 +54,7 @@ def test_help_makes_each_captured_reboot_certain(script: dict[str, Any], mitigat
     assert started <= {True}
 
 
-def test_another_kernel_is_bounded_by_its_size(script: dict[str, Any]) -> None:
-    """The same machine under four kernels: from each to each of the others, on either node."""
+def test_memory_after_a_kernel_update_is_within_the_forecast_range(script: dict[str, Any]) -> None:
     kernels = [
         boots
         for name, boots in script["machines"]()
@@ -80,10 +79,9 @@ def test_another_kernel_is_bounded_by_its_size(script: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("release", ["1.34", "1.35", "1.36", "1.37"])
-def test_the_released_kubelets_stay_down_where_it_was_forecast(
+def test_recorded_kubelets_fail_when_the_forecast_predicts_it(
     script: dict[str, Any], release: str
 ) -> None:
-    """judge/ asked them about the captured reboots whose files are kept."""
     lines = (
         (ROOT / f"tests/data/conformance/{release}.jsonl").read_text(encoding="utf-8").splitlines()
     )

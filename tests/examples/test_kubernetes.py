@@ -1,4 +1,4 @@
-"""The files in examples/kubernetes, as Kubernetes and Prometheus judge them."""
+"""Test the manifests in examples/kubernetes."""
 
 import re
 import shutil
@@ -36,14 +36,12 @@ BY_NAME = [pytest.param(container, id=container["name"]) for container in CONTAI
     ids=lambda item: f"{item['kind']}-{item['metadata']['name']}",
 )
 def test_manifest_fits_the_kubernetes_schema(manifest: dict[str, Any]) -> None:
-    """Every object is valid for Kubernetes 1.37 in strict mode: no unknown fields either."""
     kind = f"{manifest['apiVersion']}/{manifest['kind']}"
 
     assert [error.message for error in validator(kind).iter_errors(manifest)] == []
 
 
-def test_schema_is_strict() -> None:
-    """A misspelt field deep in the pod is found, so the test above means something."""
+def test_schema_rejects_a_misspelled_field() -> None:
     broken = next(
         item
         for item in documents(KUBERNETES / "base/daemonset.yaml")
@@ -56,10 +54,9 @@ def test_schema_is_strict() -> None:
 
 
 @pytest.mark.parametrize("manifests", [MANIFESTS, WATCH_MANIFESTS])
-def test_a_quota_admits_critical_pods(manifests: list[dict[str, Any]]) -> None:
-    """GKE refuses system-node-critical pods in a namespace without such a quota."""
-    found = {item["kind"]: item for item in (*MANIFESTS, *manifests)}
-    quota, pods = found["ResourceQuota"], found["DaemonSet"]
+def test_quota_admits_critical_pods_as_gke_requires(manifests: list[dict[str, Any]]) -> None:
+    by_kind = {item["kind"]: item for item in (*MANIFESTS, *manifests)}
+    quota, pods = by_kind["ResourceQuota"], by_kind["DaemonSet"]
     (expression,) = quota["spec"]["scopeSelector"]["matchExpressions"]
 
     assert quota["metadata"]["namespace"] == pods["metadata"]["namespace"]
@@ -68,7 +65,6 @@ def test_a_quota_admits_critical_pods(manifests: list[dict[str, Any]]) -> None:
 
 @pytest.mark.parametrize("container", BY_NAME)
 def test_container_has_least_privilege(container: dict[str, Any]) -> None:
-    """Read-only root, no escalation, every capability dropped; the copy of iomem adds one."""
     context = container["securityContext"]
     added = ["SYS_ADMIN"] if container["name"] == "iomem" else None
 
@@ -80,8 +76,7 @@ def test_container_has_least_privilege(container: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("container", BY_NAME)
-def test_container_has_resources(container: dict[str, Any]) -> None:
-    """Requests and limits are set, and not all equal: Guaranteed pods are assigned memory."""
+def test_container_is_burstable_with_limits(container: dict[str, Any]) -> None:
     requests, limits = container["resources"]["requests"], container["resources"]["limits"]
 
     assert set(requests) == set(limits) == {"cpu", "memory"}
@@ -90,7 +85,6 @@ def test_container_has_resources(container: dict[str, Any]) -> None:
 
 
 def test_pod_shares_nothing_with_the_host_but_volumes() -> None:
-    """No host namespaces, no automatic API token, the runtime's seccomp profile, on every node."""
     assert not {"hostPID", "hostIPC", "hostNetwork"} & set(POD)
     assert POD["automountServiceAccountToken"] is False
     assert POD["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}
@@ -110,8 +104,7 @@ def test_no_host_mount_is_writable() -> None:
     assert host & writable == set()
 
 
-def test_secrets_below_the_kubelet_directory_are_covered() -> None:
-    """Volumes and tokens of pods, and the key of the node, are hidden by an empty directory."""
+def test_secrets_in_the_kubelet_directory_are_masked() -> None:
     mounts = {item["mountPath"]: item["name"] for item in POD["containers"][0]["volumeMounts"]}
     covered = {path for path, name in mounts.items() if name == "empty"}
 
@@ -144,7 +137,6 @@ NOT_MOUNTED = re.compile(
 
 @pytest.mark.parametrize("command", ["serve-metrics", "watch-oom"])
 def test_each_file_that_is_read_is_mounted(command: str, tmp_path: Path) -> None:
-    """On a node that has everything, the command looks at nothing that the pod would not have."""
     host = make_cgroup_host(tmp_path / "host")
     (tmp_path / "run/memqos").mkdir(parents=True)
     shutil.copy(host / "proc/iomem", tmp_path / "run/memqos/iomem")
@@ -160,25 +152,24 @@ def test_each_file_that_is_read_is_mounted(command: str, tmp_path: Path) -> None
     arguments.append("--once" if command == "watch-oom" else "--listen=192.0.2.1:0")
     here = [re.sub("(^|=)/", rf"\1{tmp_path}/", argument) for argument in arguments]
 
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-c", WATCHED, *here],
         capture_output=True, text=True, check=False, timeout=120,
     )  # fmt: skip
 
     read = {
         line.removeprefix(str(tmp_path))
-        for line in done.stderr.splitlines()
+        for line in process.stderr.splitlines()
         if line.startswith(str(host))
     }
     mounts = tuple(mount["mountPath"] for mount in container["volumeMounts"])
     assert read
-    assert "collector failed" not in done.stderr
+    assert "collector failed" not in process.stderr
     missing = [path for path in read if not path.startswith(mounts)]
     assert [path for path in missing if not NOT_MOUNTED.fullmatch(path)] == []
 
 
 def test_rules_use_metrics_that_memqos_writes(tmp_path: Path) -> None:
-    """Every memqos and kubelet metric in the rules is one that a command exports."""
     host = make_cgroup_host(tmp_path / "host")
     for usage in host.glob("sys/fs/cgroup/**/memory.current"):
         usage.with_name("memory.events").write_text("high 1\n")
@@ -205,11 +196,10 @@ def test_rules_use_metrics_that_memqos_writes(tmp_path: Path) -> None:
 @pytest.mark.tools
 @pytest.mark.parametrize("node", ["corrupt", "drifted", "lost-dimm"])
 def test_prometheus_accepts_the_metrics(node: str) -> None:
-    """`promtool check metrics` has nothing to complain about, whatever the verdict."""
     root = EXAMPLES / "nodes" / node
     text = memqos("validate-checkpoint", "--root", root, "-o", "prometheus").out
 
-    done = run_tool("promtool", "check", "metrics", input=text)
+    process = run_tool("promtool", "check", "metrics", input=text)
 
     assert text != ""
-    assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
+    assert (process.returncode, process.stdout, process.stderr) == (0, "", "")

@@ -1,4 +1,4 @@
-"""The programs of examples/library and docs/library.md, and the examples in docstrings."""
+"""Test the Python examples in examples/library, the guides and the docstrings."""
 
 import doctest
 import re
@@ -61,8 +61,7 @@ def test_documented_program_passes_its_assertions(
 
 
 @pytest.mark.parametrize("module", PUBLIC_MODULES, ids=lambda module: module.__name__)
-def test_docstrings(module: Any) -> None:
-    """Each example gives what it says, with nothing but the module's names."""
+def test_docstring_examples_pass_with_only_public_names(module: Any) -> None:
     names = {name: getattr(module, name) for name in module.__all__}
     finder, runner = doctest.DocTestFinder(), doctest.DocTestRunner()
     tests = finder.find(module, globs=dict(names))
@@ -102,15 +101,13 @@ CALLS: list[Callable[[], object]] = [
 ]
 
 
-def test_arguments_of_another_type() -> None:
-    """They are refused at once, with the name of the argument."""
+def test_wrong_argument_type_raises_type_error() -> None:
     for call in CALLS:
         with pytest.raises(TypeError, match=r" is of type \w+; expected | must be "):
             call()
 
 
-def test_copies_of_a_tree_are_compared(tmp_path: Path) -> None:
-    """The inodes of copies are their own: nothing was made anew, and what was counted counts."""
+def test_copied_cgroups_with_new_inodes_are_not_treated_as_recreated(tmp_path: Path) -> None:
     before, after = (
         read_cgroups(root=capture(tmp_path, "high-systemd", time))
         for time in ("t1-over-high", "t2-throttled")

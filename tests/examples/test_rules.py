@@ -1,4 +1,4 @@
-"""The alerts and recording rules, as Prometheus judges them, and the alerts of watch-oom."""
+"""Test the Prometheus alerts and recording rules."""
 
 import re
 import shutil
@@ -18,12 +18,11 @@ NAME = "prometheus-oom-rules.yaml"
 
 @pytest.mark.tools
 def test_prometheus_accepts_the_rules() -> None:
-    """`promtool check rules` finds the rules and nothing to complain about."""
     names = ("prometheus-rules.yaml", "prometheus-fleet-rules.yaml", NAME)
-    done = run_tool("promtool", "check", "rules", *names, cwd=str(KUBERNETES))
+    process = run_tool("promtool", "check", "rules", *names, cwd=str(KUBERNETES))
 
-    assert re.findall(r"(\d+) rules found", done.stdout) == ["6", "9", "5"]
-    assert (done.returncode, done.stderr) == (0, "")
+    assert re.findall(r"(\d+) rules found", process.stdout) == ["6", "9", "5"]
+    assert (process.returncode, process.stderr) == (0, "")
 
 
 def test_generated_prometheus_rule_is_current() -> None:
@@ -31,7 +30,7 @@ def test_generated_prometheus_rule_is_current() -> None:
     assert generate_prometheus_rule.TARGET.read_text() == generate_prometheus_rule.generate()
 
 
-# What can be changed in each file of rules, and a test of the rules must notice.
+# Mutations that the unit tests of each rule file must detect.
 CHANGES = {
     "prometheus-qos-rules": [
         ("< 0.05", "< 0.02"),
@@ -85,11 +84,10 @@ CHANGES = {
 
 @pytest.mark.tools
 @pytest.mark.parametrize("name", CHANGES)
-def test_rules_fire_when_they_should(name: str) -> None:
-    """The rules' own unit tests pass in `promtool test rules`."""
-    done = run_tool("promtool", "test", "rules", f"{name}-test.yaml", cwd=str(KUBERNETES))
+def test_rule_unit_tests_pass_in_promtool(name: str) -> None:
+    process = run_tool("promtool", "test", "rules", f"{name}-test.yaml", cwd=str(KUBERNETES))
 
-    assert (done.returncode, done.stderr) == (0, "")
+    assert (process.returncode, process.stderr) == (0, "")
 
 
 @pytest.mark.tools
@@ -97,7 +95,6 @@ def test_rules_fire_when_they_should(name: str) -> None:
     ("name", "old", "new"), [(name, *pair) for name, pairs in CHANGES.items() for pair in pairs]
 )
 def test_rule_tests_notice_a_changed_rule(tmp_path: Path, name: str, old: str, new: str) -> None:
-    """Each figure and operator of the rules is held by a unit test."""
     rules, tests = f"{name}.yaml", f"{name}-test.yaml"
     text = (KUBERNETES / rules).read_text(encoding="utf-8")
     assert old in text
@@ -115,14 +112,13 @@ def exported() -> str:
 
 
 def rules() -> list[dict[str, Any]]:
-    """Read the rules on watch-oom."""
+    """Read the alert rules for watch-oom."""
     (document,) = documents(KUBERNETES / NAME)
     (group,) = document["groups"]
     return list(group["rules"])
 
 
 def test_rules_use_metrics_and_outcomes_that_exist(exported: str) -> None:
-    """Every metric and outcome in the rules is one that watch-oom exports from the start."""
     text = " ".join(rule["expr"] for rule in rules())
     outcomes = {
         name
@@ -138,8 +134,7 @@ def test_rules_use_metrics_and_outcomes_that_exist(exported: str) -> None:
     assert {f"# TYPE {name} counter" for name in used} <= set(exported.splitlines())
 
 
-def test_every_outcome_of_an_action_has_an_alert_or_was_asked_for(exported: str) -> None:
-    """Only held-back raises no alert."""
+def test_every_action_outcome_except_held_back_has_an_alert(exported: str) -> None:
     alerts = " ".join(rule["expr"] for rule in rules() if "alert" in rule)
     patterns = "|".join(re.findall(r'outcome=~"([^"]+)"', alerts)).split("|")
     outcomes = set(re.findall(r'memqos_oom_actions_total{outcome="([^"]+)"}', exported))

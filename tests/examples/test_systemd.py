@@ -1,4 +1,4 @@
-"""Tests for the units in examples/systemd."""
+"""Test the units in examples/systemd."""
 
 import shutil
 from pathlib import Path
@@ -19,7 +19,7 @@ UNITS = (
     RECORD,
     WATCH,
 )
-#: The services that read kubelet's checkpoint.
+#: The units that access the checkpoint.
 SERVICES = ["memqos-rebaseline.service", "memqos-validate.service"]
 DROP_IN = SYSTEMD / "kubelet.service.d" / "10-memqos.conf"
 KILL = SYSTEMD / f"{WATCH}.d" / "10-kill.conf"
@@ -44,7 +44,7 @@ def settings(path: Path) -> list[tuple[str, str]]:
 
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
-    """Create an isolated root with the units and stubs for their programs."""
+    """Create an isolated root with the units and stubs of their programs."""
     tool("systemd-analyze")
     for name in ("usr/local/bin/memqos", "usr/local/bin/kubelet", "bin/kill"):
         program = tmp_path / name
@@ -68,21 +68,19 @@ def root(tmp_path: Path) -> Path:
 
 
 def verify(root: Path, *units: str) -> str:
-    """Run `systemd-analyze verify`; return its output and exit status."""
-    done = run_tool("systemd-analyze", "verify", "--man=no", f"--root={root}", *units)
-    return f"{done.stdout}{done.stderr}exit status {done.returncode}"
+    """Run `systemd-analyze verify`, and return its output and exit code."""
+    process = run_tool("systemd-analyze", "verify", "--man=no", f"--root={root}", *units)
+    return f"{process.stdout}{process.stderr}exit status {process.returncode}"
 
 
 @pytest.mark.tools
 @pytest.mark.parametrize("unit", [*UNITS, "kubelet.service"])
 def test_systemd_accepts_the_unit(root: Path, unit: str) -> None:
-    """Every unit, with its drop-in if it has one, passes `systemd-analyze verify`."""
     assert verify(root, unit) == "exit status 0"
 
 
 @pytest.mark.tools
 def test_systemd_accepts_the_watcher_without_its_drop_in(root: Path) -> None:
-    """The unit is complete without --kill."""
     shutil.rmtree(root / "etc/systemd/system" / KILL.parent.name)
 
     assert verify(root, WATCH) == "exit status 0"
@@ -92,7 +90,7 @@ def test_systemd_accepts_the_watcher_without_its_drop_in(root: Path) -> None:
 @pytest.mark.parametrize(
     ("drop_in", "unit"), [(DROP_IN, "kubelet.service"), (KILL, WATCH)], ids=["kubelet", "watch"]
 )
-def test_systemd_reads_the_drop_in(root: Path, drop_in: Path, unit: str) -> None:
+def test_systemd_reports_an_error_in_a_drop_in(root: Path, drop_in: Path, unit: str) -> None:
     path = root / "etc/systemd/system" / drop_in.parent.name / drop_in.name
     path.write_text("[Service]\nExecStartPre=-/usr/local/bin/no-such-program\nNoSuchKey=1\n")
 
@@ -101,21 +99,20 @@ def test_systemd_reads_the_drop_in(root: Path, drop_in: Path, unit: str) -> None
 
 @pytest.mark.tools
 @pytest.mark.parametrize("unit", [*SERVICES, RECORD, WATCH])
-def test_systemd_rates_the_sandbox_as_tight(root: Path, unit: str) -> None:
-    """`systemd-analyze security` finds an exposure of 3 or less out of 10."""
+def test_unit_exposure_is_at_most_3(root: Path, unit: str) -> None:
     review = ("security", "--offline=true", f"--root={root}", "--threshold=30", unit)
-    done = run_tool("systemd-analyze", *review)
-    if "unrecognized option" in done.stderr:
+    process = run_tool("systemd-analyze", *review)
+    if "unrecognized option" in process.stderr:
         pytest.skip("this systemd-analyze reviews no files")
 
-    assert (done.returncode, done.stderr) == (0, "")
-    assert f"exposure level for {unit}" in done.stdout
+    assert (process.returncode, process.stderr) == (0, "")
+    assert f"exposure level for {unit}" in process.stdout
 
 
 @pytest.mark.parametrize(
     "path", [*(SYSTEMD / name for name in (*SERVICES, RECORD, WATCH)), DROP_IN, KILL]
 )
-def test_units_run_valid_memqos_commands(path: Path) -> None:
+def test_units_run_only_valid_memqos_commands(path: Path) -> None:
     started = [value for key, value in settings(path) if key.startswith("ExecStart") and value]
 
     assert {value.lstrip("-").split()[0] for value in started} == {"/usr/local/bin/memqos"}
@@ -123,8 +120,7 @@ def test_units_run_valid_memqos_commands(path: Path) -> None:
         check_command(arguments)
 
 
-def test_drop_in_is_advisory() -> None:
-    """Nothing in the drop-in can keep kubelet from starting, and ExecCondition is not used."""
+def test_drop_in_cannot_prevent_kubelet_from_starting() -> None:
     assert [key for key, _ in settings(DROP_IN)] == ["ExecStartPre"]
     assert all(value.startswith("-") for _, value in settings(DROP_IN))
 
@@ -168,14 +164,13 @@ def test_rebaseline_comes_before_each_start_of_kubelet() -> None:
 
 
 def test_watcher_cannot_kill_as_shipped() -> None:
-    """No --kill, no capability, and the cgroups are read-only."""
     assigned = dict(settings(SYSTEMD / WATCH))
 
     assert "--kill" not in assigned["ExecStart"]
     assert (assigned["CapabilityBoundingSet"], assigned["ProtectControlGroups"]) == ("", "yes")
 
 
-def test_kill_drop_in_adds_only_the_flag_and_writable_cgroups() -> None:
+def test_kill_drop_in_adds_only_the_option_and_cgroup_access() -> None:
     command = dict(settings(SYSTEMD / WATCH))["ExecStart"]
 
     assert settings(KILL) == [
@@ -185,7 +180,7 @@ def test_kill_drop_in_adds_only_the_flag_and_writable_cgroups() -> None:
     ]
 
 
-def test_watcher_is_sandboxed_but_sees_processes() -> None:
+def test_watcher_sandbox_is_strict_but_keeps_proc_visible() -> None:
     assigned = dict(settings(SYSTEMD / WATCH))
 
     assert (assigned["ProtectSystem"], assigned["NoNewPrivileges"]) == ("strict", "yes")
@@ -200,7 +195,7 @@ def test_watcher_is_sandboxed_but_sees_processes() -> None:
     assert HIDING_SETTINGS & set(assigned) == set()
 
 
-def test_watcher_is_protected_from_memory_pressure() -> None:
+def test_watcher_is_protected_from_memory_pressure_and_always_restarts() -> None:
     assigned = dict(settings(SYSTEMD / WATCH))
 
     assert assigned["Slice"] == "-.slice"
@@ -211,7 +206,7 @@ def test_watcher_is_protected_from_memory_pressure() -> None:
     assert assigned["OOMPolicy"] == "continue"
 
 
-def test_watcher_uses_notify_watchdog_and_sighup() -> None:
+def test_watcher_uses_notify_watchdog_and_reload() -> None:
     assigned = dict(settings(SYSTEMD / WATCH))
 
     assert (assigned["Type"], assigned["NotifyAccess"]) == ("notify", "main")
@@ -219,5 +214,5 @@ def test_watcher_uses_notify_watchdog_and_sighup() -> None:
     assert assigned["ExecReload"] == "/bin/kill -HUP $MAINPID"
 
 
-def test_watcher_does_not_pin_a_layout() -> None:
+def test_watcher_unit_does_not_fix_the_cgroup_layout() -> None:
     assert "--layout" not in dict(settings(SYSTEMD / WATCH))["ExecStart"]

@@ -1,4 +1,4 @@
-"""The DaemonSet in examples/kubernetes that runs watch-oom."""
+"""Test the DaemonSet that runs watch-oom."""
 
 import json
 import re
@@ -26,7 +26,7 @@ def option(name: str) -> str:
 
 
 def expanded(arguments: list[str]) -> list[str]:
-    """Expand $(POD_UID), as kubelet does."""
+    """Substitute $(POD_UID), as kubelet does."""
     return [item.replace("$(POD_UID)", UID) for item in arguments]
 
 
@@ -42,7 +42,7 @@ def test_pod_cannot_kill_as_shipped() -> None:
     assert [mount["readOnly"] for mount in CONTAINER["volumeMounts"]] == [True]
 
 
-def test_documented_edits_enable_kills() -> None:
+def test_following_the_manifest_comments_enables_kills() -> None:
     text = FILE.read_text(encoding="utf-8")
     text, options = re.subn(r"# - --kill  # to kill, .*", "- --kill", text)
     text, mounts = re.subn("readOnly: true  # to kill, false", "readOnly: false", text)
@@ -57,7 +57,6 @@ def test_documented_edits_enable_kills() -> None:
 
 
 def test_container_has_least_privilege() -> None:
-    """Read-only root, no escalation, and the one capability that locking memory needs."""
     context = CONTAINER["securityContext"]
 
     assert context["readOnlyRootFilesystem"] is True
@@ -66,7 +65,7 @@ def test_container_has_least_privilege() -> None:
     assert "privileged" not in context
 
 
-def test_pod_shares_only_the_host_pid_namespace() -> None:
+def test_pod_shares_the_processes_of_the_host_and_nothing_else() -> None:
     assert POD["hostPID"] is True
     assert not {"hostIPC", "hostNetwork"} & set(POD)
     assert POD["automountServiceAccountToken"] is False
@@ -75,7 +74,7 @@ def test_pod_shares_only_the_host_pid_namespace() -> None:
     assert POD["securityContext"]["runAsUser"] == 0
 
 
-def test_pod_has_limits_critical_priority_and_tolerates_all_taints() -> None:
+def test_pod_is_critical_and_tolerates_all_taints() -> None:
     resources = CONTAINER["resources"]
 
     assert set(resources["requests"]) == set(resources["limits"]) == {"cpu", "memory"}
@@ -83,7 +82,7 @@ def test_pod_has_limits_critical_priority_and_tolerates_all_taints() -> None:
     assert POD["tolerations"] == [{"operator": "Exists"}]
 
 
-def test_probe_and_network_policy_match_the_listen_port() -> None:
+def test_probe_and_network_policy_use_the_metrics_port() -> None:
     (port,) = CONTAINER["ports"]
     policy = documents(KUBERNETES / "base/network-policy.yaml")[0]["spec"]
     (rule,) = policy["ingress"]
@@ -98,7 +97,7 @@ def test_probe_and_network_policy_match_the_listen_port() -> None:
     assert "egress" not in policy
 
 
-def test_pod_never_selects_itself_even_when_largest(tmp_path: Path) -> None:
+def test_pod_never_chooses_itself(tmp_path: Path) -> None:
     assert option("--protect-uid") == "$(POD_UID)"
     assert CONTAINER["env"] == [
         {"name": "POD_UID", "valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}
@@ -118,7 +117,7 @@ def test_pod_never_selects_itself_even_when_largest(tmp_path: Path) -> None:
     local_arguments = [
         item.replace("/host/", f"{tmp_path}/host/").replace(option("--listen"), "127.0.0.1:0")
         for item in expanded(ARGUMENTS)
-        if item != "--protect-self"  # would lock pytest's memory
+        if item != "--protect-self"  # It would affect the test process.
     ]
 
     answer = memqos(*local_arguments, "--once", "--config", config)
@@ -129,7 +128,7 @@ def test_pod_never_selects_itself_even_when_largest(tmp_path: Path) -> None:
     assert line.endswith(f"/kubepods-besteffort-pod{other}.slice (score 5)")
 
 
-def test_unit_and_pod_use_the_same_policy_options() -> None:
+def test_unit_and_daemonset_use_the_same_policy_options() -> None:
     ((_, *unit),) = commands((SYSTEMD / "memqos-watch-oom.service").read_text(encoding="utf-8"))
     location_options = {"--actions", "--listen", "--cgroup-root", "--protect-uid"}
     names = {item.partition("=")[0] for item in (*unit, *ARGUMENTS) if item.startswith("--")}
