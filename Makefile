@@ -75,7 +75,7 @@ screens: $(STAMP) ## Update the command output in the README and guides
 	UPDATE_SCREENS=1 $(BIN)/python -m pytest -k screens_match \
 		tests/examples/test_docs.py tests/cluster/test_plugin.py
 
-bench: $(STAMP) ## Compare what people wait for with the least that any program has to do
+bench: $(STAMP) ## Run the benchmarks
 	$(BIN)/python -m tests.benchmarks.commands
 	$(BIN)/python -m tests.benchmarks.ranking
 

@@ -3,12 +3,15 @@
 Run `python -m hack.capture_example_node`, then `make screens` to update the guides.
 """
 
+import gzip
+import io
 import tarfile
 from collections.abc import Mapping
 from pathlib import Path
 
 import yaml
 
+from memqos.adapters.node.kubelet_version import VERSION_RECORD
 from tests.support.guest import Guest, prepare_guest
 from tests.support.tools import conda_program
 
@@ -54,6 +57,20 @@ def extract_config() -> None:
     save({"kubelet.yaml": yaml.safe_dump(config, sort_keys=False).encode()})
 
 
+def record_version() -> None:
+    """Add the kubelet version to the snapshots. Detection can time out under emulation."""
+    record = f"Kubernetes v{KUBELET_VERSION}\n".encode()
+    save({f"rebooted/{VERSION_RECORD}": record})
+    member = tarfile.TarInfo(VERSION_RECORD)
+    member.size = len(record)
+    for path in NODE.glob("*.tar.gz"):
+        buffer = io.BytesIO(gzip.decompress(path.read_bytes()))
+        with tarfile.open(fileobj=buffer, mode="a") as archive:
+            if VERSION_RECORD not in archive.getnames():
+                archive.addfile(member, io.BytesIO(record))
+        path.write_bytes(gzip.compress(buffer.getvalue(), mtime=0))
+
+
 def main() -> None:
     """Capture the load tests, then reboot until kubelet rejects its checkpoint."""
     guest = prepare_guest()
@@ -64,6 +81,7 @@ def main() -> None:
     for _ in range(MAX_REBOOTS):
         if files := boot(guest, "reboot", checkpoint=checkpoint):
             save(files)
+            record_version()
             return
     raise SystemExit(f"The kernel stayed on one NUMA node for {MAX_REBOOTS} boots. Try again.")
 
