@@ -1,6 +1,8 @@
 """Sphinx configuration for the site and the man pages. Build them with `make docs`."""
 
 import shutil
+from enum import Enum
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 
@@ -49,7 +51,6 @@ maximum_signature_line_length = 80
 python_use_unqualified_type_names = True
 toc_object_entries_show_parents = "hide"
 napoleon_use_ivar = True
-autodoc_preserve_defaults = True
 
 
 def write_commands(directory: Path) -> None:
@@ -72,11 +73,28 @@ def write_commands(directory: Path) -> None:
 def write_api(directory: Path) -> None:
     """Write an autodoc page for each public module."""
     directory.mkdir(parents=True)
-    for module in PUBLIC_MODULES:
-        page = f"{module}\n{'=' * len(module)}\n\n.. automodule:: {module}\n   :members:\n"
-        if module == "memqos":
-            page += "   :no-index:\n"  # The subpackages document the same objects.
-        (directory / f"{module}.rst").write_text(page)
+    for name in PUBLIC_MODULES:
+        module = import_module(name)
+        # The subpackages document the same objects as the top-level package.
+        options = "\n   :no-index:" if name == "memqos" else ""
+        functions = []
+        classes = []
+        for member in module.__all__:
+            value = getattr(module, member)
+            if isinstance(value, type):
+                values = "\n   :undoc-members:" if issubclass(value, Enum) else ""
+                classes.append(f".. autoclass:: {member}\n   :members:{values}{options}")
+            elif callable(value):
+                functions.append(f".. autofunction:: {member}{options}")
+        header = f"{name}\n{'=' * len(name)}\n\n.. automodule:: {name}"
+        (directory / f"{name}.rst").write_text("\n\n".join([header, *functions, *classes]))
+
+
+def keep_summary_intact(_app: Any, kind: str, *arguments: Any) -> None:
+    """Prevent napoleon from reading the text before a colon as the type of a property."""
+    lines = arguments[-1]
+    if kind in ("property", "attribute") and lines:
+        lines[0] = f": {lines[0]}"
 
 
 def unlink_repository_files(_app: Any, doctree: Any, _name: str) -> None:
@@ -88,6 +106,7 @@ def unlink_repository_files(_app: Any, doctree: Any, _name: str) -> None:
 
 def setup(app: Any) -> None:
     """Register the Sphinx event handlers."""
+    app.connect("autodoc-process-docstring", keep_summary_intact, priority=0)
     app.connect("doctree-resolved", unlink_repository_files)
 
 
