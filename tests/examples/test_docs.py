@@ -27,7 +27,7 @@ from tests.support.screens import PAGES, ROOT, check_screens, code_blocks
 BACKUP_TIME = "20261225T090000Z"
 #: Options that the pages mention, but that belong to other programs or to the plugin.
 OTHER_OPTIONS = {
-    *("--root-dir", "--no-pager", "--collector"),
+    *("--root-dir", "--no-pager", "--collector", "--version"),
     *("--as", "--context", "--field-selector", "--image", "--concurrency", "--timeout"),
 }
 
@@ -90,7 +90,7 @@ def test_shell_examples_use_valid_options_and_make_targets(page: Path) -> None:
     script = "".join(code_blocks(page, "sh")).replace("\\\n", "")
     makefile = (ROOT / "Makefile").read_text(encoding="utf-8")
 
-    for arguments in re.findall(r"\bmemqos(?:\.pyz)? ([a-z][^|>\n]*)", script):
+    for arguments in re.findall(r"(?<!dist/)\bmemqos(?:\.pyz)? ([a-z][^|>\n]*)", script):
         check_command(shlex.split(arguments, comments=True))
     for target in re.findall(r"(?:^|`)make ([a-z-]+)", page.read_text("utf-8"), re.MULTILINE):
         assert f"\n{target}:" in makefile

@@ -76,22 +76,22 @@ def test_docstring_examples_pass_with_only_public_names(module: Any) -> None:
 
 TEXT: Any = "/"
 BYTES: Any = b"1-2 : Kernel code"
-START = ValidationInput(machine=Machine((), 0), checkpoint=None, kernel_image=None, config=None)
+INPUTS = ValidationInput(machine=Machine((), 0), checkpoint=None, kernel_image=None, config=None)
 CALLS: list[Callable[[], object]] = [
     lambda: memory_manager.validate_checkpoint(TEXT),
     lambda: memory_manager.advise(TEXT, TEXT),
-    lambda: memory_manager.advise(START, TEXT),
+    lambda: memory_manager.advise(INPUTS, TEXT),
     lambda: memory_manager.rebaseline(TEXT),
     lambda: memory_manager.parse_iomem(BYTES),
     lambda: memory_manager.explain_log(BYTES, None),
-    lambda: evolve(START, machine=TEXT),
-    lambda: evolve(START, checkpoint=TEXT),
-    lambda: evolve(START, config=TEXT),
-    lambda: evolve(START, minor_version=TEXT),
+    lambda: evolve(INPUTS, machine=TEXT),
+    lambda: evolve(INPUTS, checkpoint=TEXT),
+    lambda: evolve(INPUTS, config=TEXT),
+    lambda: evolve(INPUTS, minor_version=TEXT),
     lambda: kubelet.parse_kubelet(BYTES),
-    lambda: memory_qos.plan_cgroups(TEXT),
+    lambda: memory_qos.plan_cgroups(BYTES),
     lambda: memory_qos.audit_cgroups(TEXT),
-    lambda: memory_qos.audit_cgroups(CgroupTree(), TEXT),
+    lambda: memory_qos.audit_cgroups(CgroupTree(), BYTES),
     lambda: memory_qos.effective_protection(TEXT),
     lambda: oom.select_victim_in_tree(TEXT, {}),
     lambda: oom.select_victim_in_tree(oom.parse_config(), TEXT),
