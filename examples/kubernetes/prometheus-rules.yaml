@@ -56,8 +56,8 @@ groups:
           summary: >-
             memqos on {{ $labels.instance }} has stopped reporting.
           description: >-
-            The node is unreachable or has not reported since it booted. If kubelet is down, run
-            memqos validate-checkpoint on the node.
+            The node is unreachable or has not reported since it booted. If kubelet is down,
+            run memqos validate-checkpoint on the node.
 
       # Three missed runs at five-minute intervals.
       - alert: MemqosMetricsStale

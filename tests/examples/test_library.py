@@ -48,7 +48,11 @@ def test_example_program_runs_as_its_usage_line_says(
 
 @pytest.mark.parametrize(
     "source",
-    [pytest.param(block, id=page.name) for page in PAGES for block in code_blocks(page, "python")],
+    [
+        pytest.param(block, id=f"{page.name}-{index}")
+        for page in PAGES
+        for index, block in enumerate(code_blocks(page, "python"))
+    ],
 )
 def test_documented_program_passes_its_assertions(
     source: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
