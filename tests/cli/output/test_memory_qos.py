@@ -50,6 +50,20 @@ def test_info_is_shown_only_if_verbose_or_failing(
     assert "2 info" in rows(answer)[-1]
 
 
+def test_every_reason_for_no_swap_is_shown(tmp_path: Path) -> None:
+    config = tmp_path / "kubelet.yaml"
+    config.write_text(
+        "kind: KubeletConfiguration\nfailSwapOn: false\nmemorySwap: {swapBehavior: LimitedSwap}"
+    )
+    pods = [*map(pod, "abcdefg"), pod("last", **memory("1Gi", "1Gi"))]
+
+    answer = plan(
+        stream(*pods), "--kubelet-config", config, "--capacity", "8Gi,swap=4Gi", output="text"
+    )
+
+    assert "info[no-swap] Pod/default/last" in answer.out
+
+
 def test_plan_with_an_error_exits_1_by_default() -> None:
     answer = memqos(*PLAN, "--capacity", "4Gi", "--replicas")
 

@@ -80,6 +80,8 @@ class FindingsView:
         groups: dict[tuple[FindingCode, str | None, str | None], list[Finding]] = {}
         for finding in _by_severity(self._visible()):
             key = (finding.code, finding.ancestor, finding.ancestor and finding.file)
+            if finding.code in _ALWAYS_SHOWN:  # The limit must not hide a different reason.
+                key = (finding.code, None, finding.message)
             groups.setdefault(key, []).append(finding)
         blocks: list[str] = []
         for (code, ancestor, _), group in groups.items():
