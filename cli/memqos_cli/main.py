@@ -74,8 +74,7 @@ class _LazyGroup(click.Group):
         if name not in COMMANDS:
             return None
         module = import_module(f"memqos_cli.commands.{name.replace('-', '_')}")
-        module.command.format_options = GroupedCommand.format_options.__get__(module.command)
-        command: click.Command = module.command
+        command: GroupedCommand = module.command
         return command
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:

@@ -78,6 +78,7 @@ def test_help_lists_every_option_within_80_columns(name: str) -> None:
     text = memqos(name, "--help").out
 
     assert {opt for param in OPTIONS[name] for opt in param.opts} <= set(re.split(r"[\s,]", text))
+    assert "\nGeneral options:\n" in text
     assert [line for line in text.splitlines() if len(line) > 80 and "memqos " not in line] == []
 
 

@@ -44,6 +44,7 @@ from memqos_cli.options.suppressions import (
     suppression_options,
 )
 from memqos_cli.output import document
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.memory_qos.audit import audit_fields, audit_text, rollback_text
 from memqos_cli.output.memory_qos.findings import FindingsView
 from memqos_cli.output.memory_qos.labels import display_names
@@ -52,7 +53,7 @@ from memqos_cli.output.memory_qos.state import version_warnings
 from memqos_cli.output.terminal import note, write
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @root_option
 @cgroup_root_option
 @kubelet_config_option

@@ -23,12 +23,13 @@ from memqos_cli.options.common import (
 )
 from memqos_cli.options.oom import Policy, policy_options
 from memqos_cli.output import document
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.oom.config import config_fields, problems_text, valid_config_text
 from memqos_cli.output.oom.variables import names_text
 from memqos_cli.output.terminal import note, write
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @click.argument("file", type=click.Path(readable=False, allow_dash=True), required=False)
 @click.option(
     "--list",

@@ -22,6 +22,7 @@ from memqos_cli.options.common import (
 )
 from memqos_cli.options.node import NodeOptions, node_options
 from memqos_cli.output import document
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.memory_qos.policies import comparison_fields, comparison_text
 from memqos_cli.output.terminal import note, write
 
@@ -30,7 +31,7 @@ _NO_CONFIG = "no kubelet configuration: kubelet's defaults are assumed"
 _USAGE_ASSUMED = "assuming each container uses its limit or request; measure with --root"
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @manifests_option
 @click.option(
     "--root",

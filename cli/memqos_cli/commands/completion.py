@@ -6,10 +6,11 @@ import click
 from click.shell_completion import get_completion_class
 
 from memqos_cli.options.common import debug_option
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.terminal import write
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @click.argument("shell", type=click.Choice(["bash", "fish", "zsh"]))
 @debug_option
 @click.pass_context

@@ -11,11 +11,12 @@ from memqos.quantity import format_bytes
 from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import debug_option, file_option, output_option, root_option
 from memqos_cli.output import document
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.screen import paragraph, sections, verdict_line
 from memqos_cli.output.terminal import note, table, write
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @root_option
 @file_option("--iomem", help="Read this file instead of ROOT/proc/iomem.")
 @output_option("wide")

@@ -27,6 +27,7 @@ from memqos_cli.options.common import (
     root_option,
 )
 from memqos_cli.output import document
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.memory_qos.labels import display_names
 from memqos_cli.output.memory_qos.protection import protection_fields, protection_text
 from memqos_cli.output.memory_qos.protection_plot import draw
@@ -34,7 +35,7 @@ from memqos_cli.output.plot import PlotFile
 from memqos_cli.output.terminal import note, write
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @root_option
 @cgroup_root_option
 @click.option(

@@ -9,6 +9,7 @@ import click
 from memqos._util import did_you_mean
 from memqos.adapters.package_data import CodeText, code_texts
 from memqos_cli.options.common import debug_option
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.screen import labeled, paragraph, sections
 from memqos_cli.output.terminal import color, write
 
@@ -17,7 +18,7 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
     return sorted({text.code for text in code_texts() if text.code.startswith(incomplete)})
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @click.argument("code", required=False, shell_complete=_complete)
 @click.option("--list", "list_all", is_flag=True, help="List all codes with their meaning.")
 @debug_option

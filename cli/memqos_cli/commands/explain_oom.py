@@ -11,11 +11,12 @@ from memqos.manifests import ManifestReader
 from memqos.oom import explain_oom
 from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import debug_option, file_option, output_option, require_one_stdin
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.oom.postmortem import render
 from memqos_cli.output.terminal import write
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @click.argument("log", type=click.Path(readable=False, allow_dash=True))
 @file_option(
     *("-f", "--filename", "filenames"),

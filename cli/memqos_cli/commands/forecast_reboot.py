@@ -33,6 +33,7 @@ from memqos_cli.options.common import (
     valid_drift_tolerance_option,
 )
 from memqos_cli.output import document
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.memory_manager.forecast import (
     fleet_text,
     fleet_warnings,
@@ -42,7 +43,7 @@ from memqos_cli.output.memory_manager.forecast import (
 from memqos_cli.output.terminal import note, progress, write
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @click.argument("snapshots", metavar="[SNAPSHOT]...", nargs=-1, type=click.Path(readable=False))
 @root_option
 @file_option(

@@ -6,6 +6,7 @@ import click
 
 from memqos_cli.main import COMMANDS, cli
 from memqos_cli.options.common import debug_option
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.terminal import write
 
 
@@ -13,7 +14,7 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
     return [name for name in COMMANDS if name.startswith(incomplete)]
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @click.argument("name", metavar="[COMMAND]", required=False, shell_complete=_complete)
 @debug_option
 @click.pass_context

@@ -18,11 +18,12 @@ from memqos_cli.options.common import (
 )
 from memqos_cli.options.oom import Policy, policy_options
 from memqos_cli.output import document
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.oom.killable import killable_fields, killable_text
 from memqos_cli.output.terminal import note, write
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @manifests_option
 @policy_options("config", "talos", "swap")
 @click.option(

@@ -35,6 +35,7 @@ from memqos_cli.options.common import (
     output_option,
 )
 from memqos_cli.options.comparison import ComparisonOptions, comparison_options
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.memory_qos.events import EventReport, render
 from memqos_cli.output.memory_qos.labels import display_names
 from memqos_cli.output.terminal import progress, write
@@ -44,7 +45,7 @@ _SNAPSHOT_HINT = "compare two snapshots with --before and --after"
 _SNAPSHOT_PATH = click.Path(readable=False)
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @click.argument("paths", nargs=-1, metavar="[PATH...]")
 @live_root_option(f"; {_SNAPSHOT_HINT}")
 @cgroup_root_option

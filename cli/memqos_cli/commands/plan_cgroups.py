@@ -44,6 +44,7 @@ from memqos_cli.options.suppressions import (
     report_suppressed,
     suppression_options,
 )
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.memory_qos import plan as plan_report
 from memqos_cli.output.memory_qos.plan import CI_FORMATS
 from memqos_cli.output.memory_qos.state import version_warnings
@@ -58,7 +59,7 @@ _NO_PODS = (
 )
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @click.argument(
     "paths", nargs=-1, metavar="[PATH]...", type=click.Path(readable=False, allow_dash=True)
 )
@@ -195,7 +196,7 @@ def command(
     sources = SourceMap(workloads=workloads, config=next(config_files, None), root=source_dir)
     notes = []
     if output in CI_FORMATS:
-        from memqos_cli.output.memory_qos import ci  # noqa: PLC0415, RUF100 - slow to import
+        from memqos_cli.output.memory_qos import ci  # noqa: PLC0415 - slow to import
 
         write(ci.render(plan, sources, output, (start_time, now())))
         notes += [*plan_report.context_lines(plan), *_source_notes(sources)]

@@ -37,6 +37,7 @@ from memqos_cli.options.oom import (
     timed_guard_options,
 )
 from memqos_cli.output import document
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.oom.replay import (
     action_fields,
     actions_text,
@@ -49,7 +50,7 @@ from memqos_cli.output.plot import PlotFile
 from memqos_cli.output.terminal import note, progress, write
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @click.argument("recording", type=click.Path(readable=False, allow_dash=True))
 @policy_options("config", "talos", "trigger", "ranking", "strict", "swap", "interval_ns")
 @file_option("--diff", help="A second OOMConfig to replay and compare.")

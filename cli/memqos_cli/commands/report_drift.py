@@ -27,6 +27,7 @@ from memqos_cli.options.common import (
 )
 from memqos_cli.options.prometheus import prometheus_options, read_prometheus, require_prometheus
 from memqos_cli.output import document
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.memory_manager.drift import (
     csv_header,
     csv_rows,
@@ -40,7 +41,7 @@ from memqos_cli.output.plot import PlotFile
 from memqos_cli.output.terminal import note, progress, write
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @click.argument(
     "snapshots",
     metavar="[SNAPSHOT]...",

@@ -35,6 +35,7 @@ from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import kubelet_version_option, output_option
 from memqos_cli.options.kubelet import read_reservations, reservation_options
 from memqos_cli.output import document
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.memory_manager.allocation import admission_fields, admission_text
 from memqos_cli.output.memory_manager.formatting import sentence
 from memqos_cli.output.memory_manager.next_step import config_text, remedy_fields, remedy_text
@@ -62,7 +63,7 @@ def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int]
         raise click.BadParameter(error.message) from None
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @reservation_options
 @click.option(
     "--numa-node",

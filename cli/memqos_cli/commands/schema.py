@@ -6,6 +6,7 @@ import click
 
 from memqos.adapters.package_data import schema_kinds, schema_text
 from memqos_cli.options.common import debug_option
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.terminal import write
 
 
@@ -13,7 +14,7 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
     return [kind for kind in schema_kinds() if kind.startswith(incomplete)]
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @click.argument("kind", required=False, shell_complete=_complete)
 @debug_option
 def command(kind: str | None) -> None:

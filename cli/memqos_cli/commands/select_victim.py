@@ -33,11 +33,12 @@ from memqos_cli.options.oom import (
     xattrs_option,
 )
 from memqos_cli.output import document
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.oom.victim import selection_fields, selection_text
 from memqos_cli.output.terminal import write
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @root_option
 @cgroup_root_option
 @file_option(

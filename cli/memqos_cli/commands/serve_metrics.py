@@ -15,13 +15,14 @@ from memqos_cli.collectors import MetricsCache, NodeCollectors
 from memqos_cli.options.common import duration_option
 from memqos_cli.options.kubelet import checkpoint_options
 from memqos_cli.options.listen import listen_option
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.terminal import note
 
 
 _MAX_COLLECTION_NS: Final = 120 * 10**9
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @listen_option(default=":9811", show_default=True)
 @duration_option(
     "--interval",

@@ -16,11 +16,12 @@ from memqos.errors import HostIOError, InputError
 from memqos_cli.exit_codes import OK
 from memqos_cli.options.common import debug_option, file_option, output_option, root_option
 from memqos_cli.output import document
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.screen import verdict_line
 from memqos_cli.output.terminal import note, note_replaced, printable, write, write_bytes
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @click.argument("target", metavar="FILE.tar|DIR")
 @root_option
 @click.option(

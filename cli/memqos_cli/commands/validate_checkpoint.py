@@ -97,7 +97,7 @@ def _validate(inputs: NodeInputs) -> tuple[ValidationResult, Remedy]:
 
 def _evaluate_scenarios(inputs: NodeInputs, host: Host) -> Mapping[str, memory_manager.NodeResult]:
     """Validate with each drift tolerance that the metrics report."""
-    from memqos.adapters.node.boot_history import read_boots  # startup time
+    from memqos.adapters.node.boot_history import read_boots  # startup time  # noqa: PLC0415
 
     if inputs.validation is None:
         return {}

@@ -6,10 +6,11 @@ import click
 
 from memqos import __version__
 from memqos_cli.options.common import debug_option
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.terminal import write
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @debug_option
 def command() -> None:
     """Print the version of memqos."""

@@ -41,6 +41,7 @@ from memqos_cli.options.oom import (
     xattrs_option,
 )
 from memqos_cli.options.watch import Destinations, Hooks, destination_options, hook_options
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.oom.labels import with_hint
 from memqos_cli.output.oom.watch import WatchOutputs, announce
 from memqos_cli.output.terminal import note
@@ -145,7 +146,7 @@ def _require_file(name: str | None) -> None:
         raise InputError("standard input cannot be read again")
 
 
-@click.command()
+@click.command(cls=GroupedCommand)
 @live_root_option()
 @cgroup_root_option
 @layout_options

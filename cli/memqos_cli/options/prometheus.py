@@ -100,7 +100,7 @@ def read_prometheus(
     """Read each node's latest Memory Manager metrics."""
     if drift_tolerance not in (None, "auto", "off"):
         raise click.UsageError("with --prometheus, --drift-tolerance must be auto or off")
-    from memqos.adapters.fleet.prometheus import Prometheus  # loads OpenSSL
+    from memqos.adapters.fleet.prometheus import Prometheus  # loads OpenSSL  # noqa: PLC0415
 
     timestamp = None if at is None else at.timestamp()
     server = Prometheus(url=prometheus, token_file=bearer_token_file, time=timestamp)

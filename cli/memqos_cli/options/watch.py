@@ -57,7 +57,7 @@ class Destinations:
             outputs.recorder = Recorder(self.record, limit=self.record_size)
             context.call_on_close(outputs.recorder.close)
         if self.listen is not None:
-            from memqos.adapters.metrics_server import MetricsServer  # uses 3 MiB
+            from memqos.adapters.metrics_server import MetricsServer  # uses 3 MiB  # noqa: PLC0415
 
             server = MetricsServer(*self.listen, outputs.counters.render)
             context.call_on_close(server.close)

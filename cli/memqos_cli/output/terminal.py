@@ -109,9 +109,6 @@ def color(text: str, name: str | None = None, *, bold: bool = False) -> str:
     return click.style(text, fg=name, bold=bold or None)
 
 
-colour = color
-
-
 def _is_terminal(stream: TextIO) -> bool:
     return stream.isatty() and os.environ.get("TERM") != "dumb"
 

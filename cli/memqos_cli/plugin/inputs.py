@@ -67,7 +67,7 @@ COMMAND_INPUTS: Final = {
         pods="--filename", node="--node-file", config="--kubelet-config"
     ),
     "reserve-memory": CommandInputs(snapshot="--root"),
-    "select-victim": CommandInputs(snapshot="--root", reads_cgroups=True),
+    "select-victim": CommandInputs(pods="--filename", snapshot="--root", reads_cgroups=True),
     "validate-checkpoint": CommandInputs(version="--kubelet-version", snapshot="--root"),
 }
 _CONFIGZ_TIMEOUT_SECONDS: Final = 60

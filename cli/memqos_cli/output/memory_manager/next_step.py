@@ -24,6 +24,7 @@ from memqos.kubelet.loader import parse_fragment
 from memqos.kubelet.merge import ConfigFragment
 from memqos.memory_manager import Action, NodeAccess, Remedy, plan_steps
 from memqos.results import Advice, Edit, Step
+from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.results import advice_fields, advice_text, command_line, edit_lines
 from memqos_cli.output.screen import paragraph
 from memqos_cli.output.terminal import escape
@@ -36,7 +37,7 @@ _RANCHER_LOG_LINE = r"(?<!\S)(k3s|rke2)\[[0-9]+\]: |\"kubelet exited: "
 _NOT_FORWARDED = ("output", "textfile", "drift_tolerance", "backup_dir")
 
 
-class CheckpointCommand(click.Command):
+class CheckpointCommand(GroupedCommand):
     """A command that saves its raw arguments, so that a suggested command can repeat them."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:

@@ -21,6 +21,7 @@ from memqos.memory_qos import (
 )
 from memqos.quantity import format_bytes
 from memqos_cli.output.document import pick
+from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN
 from memqos_cli.output.results import advice_fields, advice_text
 from memqos_cli.output.screen import finding_block, paragraph, sections, summary_line, verdict_line
 from memqos_cli.output.terminal import table
@@ -161,7 +162,7 @@ def _unchecked_nodes(status: ClusterStatus) -> Iterator[str]:
 
 
 def _shown_groups(status: ClusterStatus, *, verbose: bool) -> list[FindingGroup]:
-    criteria = {Severity.INFO if verbose else Severity.WARNING, *status.fail_on}
+    criteria = {Severity.INFO if verbose else Severity.WARNING, *ALWAYS_SHOWN, *status.fail_on}
     return [group for group in status.findings if group.example.matches(criteria)]
 
 

@@ -19,7 +19,7 @@ _MAX_PER_CODE = 5
 _MAX_CODES_IN_VERDICT = 2
 _RANK = {severity: rank for rank, severity in enumerate(reversed(Severity))}
 # The values in the table would be misleading without these.
-_ALWAYS_SHOWN = frozenset(
+ALWAYS_SHOWN = frozenset(
     {
         FindingCode.CGROUP_V1,
         FindingCode.GATE_NOT_PLANNED,
@@ -80,7 +80,7 @@ class FindingsView:
         groups: dict[tuple[FindingCode, str | None, str | None], list[Finding]] = {}
         for finding in _by_severity(self._visible()):
             key = (finding.code, finding.ancestor, finding.ancestor and finding.file)
-            if finding.code in _ALWAYS_SHOWN:  # The limit must not hide a different reason.
+            if finding.code in ALWAYS_SHOWN:  # The limit must not hide a different reason.
                 key = (finding.code, None, finding.message)
             groups.setdefault(key, []).append(finding)
         blocks: list[str] = []
@@ -115,7 +115,7 @@ class FindingsView:
     def _visible(self) -> Sequence[Finding]:
         if is_verbose():
             return self._distinct()
-        shown = {Severity.WARNING, *_ALWAYS_SHOWN, *self.fail_on}
+        shown = {Severity.WARNING, *ALWAYS_SHOWN, *self.fail_on}
         return [finding for finding in self._distinct() if finding.matches(shown)]
 
     def _block(self, finding: Finding) -> str:

@@ -275,7 +275,7 @@ def _ticks(x_min: int, largest: int, *, logarithmic: bool) -> Iterator[int]:
 
 def _draw_stripe(axes: Axes, index: int, width: float) -> None:
     """Shade a row transform the full width of the figure."""
-    from matplotlib.patches import Rectangle  # noqa: PLC0415, RUF100 - optional dependency
+    from matplotlib.patches import Rectangle  # noqa: PLC0415 - optional dependency
 
     axes.add_patch(
         Rectangle(
@@ -342,8 +342,8 @@ def _draw_row(axes: Axes, index: int, row: Row, x_max: float, width: float) -> N
 
 
 def _legend(axes: Axes, *, has_ineffective: bool) -> None:
-    from matplotlib.lines import Line2D  # noqa: PLC0415, RUF100 - optional dependency
-    from matplotlib.patches import Patch  # noqa: PLC0415, RUF100
+    from matplotlib.lines import Line2D  # noqa: PLC0415 - optional dependency
+    from matplotlib.patches import Patch  # noqa: PLC0415
 
     handles: list[Patch | Line2D] = [
         Patch(color=_USAGE_COLOR, label="usage"),
