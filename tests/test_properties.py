@@ -43,7 +43,7 @@ def shuffled(value: Any, rng: Random) -> Any:
     return [shuffled(item, rng) for item in value] if isinstance(value, list) else value
 
 
-def make_start(rng: Random, minor: int = 36) -> ValidationInput:
+def make_start(rng: Random, minor: int = 38) -> ValidationInput:
     """Generate a node, its configuration and a checkpoint that may have drifted."""
     case = random_start(rng, minor)
     document = {
