@@ -252,7 +252,7 @@ def on_a_terminal(**environment: str) -> str:
 
 
 def test_color_is_used_only_on_a_capable_terminal() -> None:
-    assert "\x1b[31mERROR\x1b[0m: " in on_a_terminal()
+    assert "\x1b[31m\x1b[1mFAIL\x1b[0m: " in on_a_terminal()
     assert "\x1b" not in on_a_terminal(NO_COLOR="1")
     assert "\x1b" not in on_a_terminal(TERM="dumb")
     piped = run_program("validate-checkpoint", "--root", CORRUPT)

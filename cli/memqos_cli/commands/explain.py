@@ -42,9 +42,11 @@ def _look_up(code: str) -> list[CodeText]:
         return exact
     if similar := [entry for entry in entries if _normalize(entry.code) == _normalize(code)]:
         return similar
+    codes = [entry.code for entry in entries]
     # The argument may be a phrase from the text output, which the examples quote.
-    quoted_by = (entry.code for entry in entries if code.lower() in entry.example.lower())
-    hint = did_you_mean(next(quoted_by, _normalize(code)), [entry.code for entry in entries])
+    quoted_by = [entry.code for entry in entries if code.lower() in entry.example.lower()]
+    is_phrase = " " in code and bool(quoted_by)
+    hint = did_you_mean(quoted_by[0] if is_phrase else _normalize(code), codes)
     raise click.UsageError(f"unknown code {code!r}; {hint or 'use --list to see all codes'}")
 
 

@@ -115,7 +115,7 @@ def test_list_includes_every_code() -> None:
     ("arguments", "hint"),
     [
         (["thottled"], "did you mean throttled?"),
-        (["MAY STAY DOWN"], "did you mean uncertain?"),
+        (["may fail"], "did you mean uncertain?"),
         (["xyzzy"], "use --list to see all codes"),
         ([], "pass either a CODE or --list"),
         (["oom", "--list"], "pass either a CODE or --list"),
