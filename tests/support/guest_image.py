@@ -1,7 +1,6 @@
-"""Building what a guest is booted from: QEMU, a kernel, a small root.
+"""Build the guest image: QEMU, a kernel and a small root file system.
 
-All of it comes out of Debian packages, which are unpacked into a cache and never installed. A
-second build finds the cache and takes no time.
+Everything comes from Debian packages, which are unpacked into a cache instead of installed.
 """
 
 import fcntl
@@ -28,9 +27,8 @@ _MACHINE = Path(__file__).parents[1] / "guest" / "machine"
 
 _SUITE = "bookworm"
 _HOST = ("qemu-system-x86", "e2fsprogs")
-_KERNEL = "linux-image-6.12-cloud-amd64"  # of the security updates; 6.1 is the suite's own
-# libstdc++6 is for what memqos depends on, the next three are what it is compared with, and the
-# last run the pods of a kubelet.
+_KERNEL = "linux-image-6.12-cloud-amd64"  # from bookworm-security; the default kernel is 6.1
+# The base system, the OOM handlers that memqos is compared with, and the container runtime.
 _GUEST = (
     *("python3", "bash", "coreutils", "busybox-static", "libstdc++6"),
     *("nohang", "earlyoom", "systemd-oomd"),
@@ -46,7 +44,7 @@ _STEP_SECONDS = 120
 
 @frozen
 class Image:
-    """What a guest is booted from.
+    """The files and commands needed to boot a guest.
 
     Attributes:
         qemu: the beginning of a command that runs QEMU.
@@ -54,7 +52,7 @@ class Image:
         python: a command that runs the guest's Python on this machine.
         kernel: the kernel image.
         initrd: its initial RAM file system.
-        root: the root disk, only ever read.
+        root: the read-only root disk.
     """
 
     qemu: tuple[str, ...]
@@ -66,13 +64,13 @@ class Image:
 
 
 def guest_image() -> Image:
-    """Return the image in the cache; build it when there is none, or skip the test."""
+    """Return the cached image, building it if needed. Skip the test if it cannot be built."""
     if platform.machine() != "x86_64":
-        pytest.skip("the guest is an x86-64 machine, and this one is not")
+        pytest.skip("the guest requires an x86-64 host")
     CACHE.mkdir(parents=True, exist_ok=True)
     (CACHE / ".gitignore").write_text("*\n", encoding="utf-8")
-    target = CACHE / _recipe()
-    with locked(CACHE / "build.lock"):  # of several workers, one builds and the others wait
+    target = CACHE / _image_name()
+    with locked(CACHE / "build.lock"):  # only one test worker builds the image
         host = debian_root(_SUITE, *_HOST)
         if not target.exists():
             _build(target, host)
@@ -81,14 +79,14 @@ def guest_image() -> Image:
 
 @contextmanager
 def locked(path: Path) -> Iterator[None]:
-    """Hold a lock among processes."""
+    """Hold an exclusive file lock."""
     with path.open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
 
 
-def _recipe() -> str:
-    """Name the image by what it is made from: this file, and the guest's."""
+def _image_name() -> str:
+    """Derive the image name from a hash of this module and tests/guest/machine."""
     digest = hashlib.sha256()
     for path in (Path(__file__), *sorted(_MACHINE.iterdir())):
         if path.is_file():
@@ -96,9 +94,9 @@ def _recipe() -> str:
     return f"image-{digest.hexdigest()[:12]}"
 
 
-def _image(folder: Path, host: Path) -> Image:
-    (kernel,) = folder.glob("vmlinuz-*")
-    (python,) = (folder / "root/usr/bin").glob("python3.[0-9]*")
+def _image(directory: Path, host: Path) -> Image:
+    (kernel,) = directory.glob("vmlinuz-*")
+    (python,) = (directory / "root/usr/bin").glob("python3.[0-9]*")
     return Image(
         (
             *("env", f"QEMU_MODULE_DIR={host / 'usr/lib/x86_64-linux-gnu/qemu'}"),
@@ -107,47 +105,55 @@ def _image(folder: Path, host: Path) -> Image:
             *("-L", str(host / "usr/share/seabios")),
         ),
         _unpacked(host, "mke2fs"),
-        _unpacked(folder / "root", python.name),
+        _unpacked(directory / "root", python.name),
         kernel,
-        folder / "initrd",
-        folder / "root.img",
+        directory / "initrd",
+        directory / "root.img",
     )
 
 
 def _unpacked(root: Path, program: str) -> tuple[str, ...]:
-    """Run a program in an unpacked root with its own dynamic linker and libraries."""
-    folder = "sbin" if (root / "usr/sbin" / program).exists() else "bin"
+    """Return the command that runs a program with the linker and libraries in `root`."""
+    directory = "sbin" if (root / "usr/sbin" / program).exists() else "bin"
     return (
         str(root / "usr/lib64/ld-linux-x86-64.so.2"),
         "--library-path",
         str(root / "usr/lib/x86_64-linux-gnu"),
-        str(root / "usr" / folder / program),
+        str(root / "usr" / directory / program),
     )
 
 
 def _build(target: Path, host: Path) -> None:
     for stale in [*CACHE.glob("image-*"), CACHE / "work"]:
         shutil.rmtree(stale, ignore_errors=True)
-    folder = CACHE / "work"
-    root = folder / "root"
+    directory = CACHE / "work"
+    root = directory / "root"
     shutil.copytree(debian_root(_SUITE, *_GUEST), root, symlinks=True)
     packages = debian_root(_SUITE, _KERNEL)
     (kernel,) = (packages / "boot").glob("vmlinuz-*")
-    shutil.copy(kernel, folder)
+    shutil.copy(kernel, directory)
     (modules,) = (packages / "usr/lib/modules").iterdir()
-    (folder / "initrd").write_bytes(_initrd(modules, root / "usr/bin/busybox"))
-    _furnish(root)
-    image = _image(folder, host)
+    (directory / "initrd").write_bytes(_initrd(modules, root / "usr/bin/busybox"))
+    _prepare_root(root)
+    image = _image(directory, host)
     compile_python(image, root / "usr/lib", prefix=root, skip=_UNUSED_PYTHON)
     size = sum(path.lstat().st_size for path in root.rglob("*"))
     make_disk(image, image.root, (size >> 20) * 5 // 4 + 32, content=root)
-    folder.rename(target)
+    directory.rename(target)
 
 
-def compile_python(image: Image, folder: Path, *, prefix: Path, skip: str = "^$") -> None:
-    """Compile modules beforehand with the guest's Python: under emulation that takes long."""
+def compile_python(image: Image, directory: Path, *, prefix: Path, skip: str = "^$") -> None:
+    """Precompile modules with the guest's Python, because compiling is slow under emulation."""
     command = [*image.python, "-E", "-s", "-m", "compileall", "-q", "-x", skip]
-    command += ["--invalidation-mode", "unchecked-hash", "-s", str(prefix), "-p", "/", str(folder)]
+    command += [
+        "--invalidation-mode",
+        "unchecked-hash",
+        "-s",
+        str(prefix),
+        "-p",
+        "/",
+        str(directory),
+    ]
     home = next((image.root.parent / "root/usr").glob("lib/python3.[0-9]*")).parents[1]
     _run(command, environment={"PYTHONHOME": str(home)})
 
@@ -161,8 +167,8 @@ def make_disk(image: Image, path: Path, mebibytes: int, content: Path | None = N
     _run([*command, str(path), f"{mebibytes}M"])
 
 
-def _furnish(root: Path) -> None:
-    """Make a root for a guest of unpacked packages."""
+def _prepare_root(root: Path) -> None:
+    """Turn unpacked packages into a bootable root file system."""
     for name in _UNUSED:
         shutil.rmtree(root / name, ignore_errors=True)
     for name in (
@@ -180,13 +186,13 @@ def _furnish(root: Path) -> None:
     site = root / "usr/lib/python3/dist-packages"
     shutil.rmtree(site, ignore_errors=True)
     site.parent.mkdir(exist_ok=True)
-    site.symlink_to("/job/site")  # which is unpacked anew for every run
+    site.symlink_to("/job/site")  # unpacked for each run
     for path in _MACHINE.iterdir():
         if path.is_file() and path.name != "init":
-            place = root / "usr/local/bin" / path.stem
-            place.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(path, place)
-            place.chmod(0o755)
+            program = root / "usr/local/bin" / path.stem
+            program.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(path, program)
+            program.chmod(0o755)
     listed = _run([str(root / "usr/bin/busybox"), "--list"])
     for applet in listed.split():
         if not any((root / "usr" / name / applet).exists() for name in ("bin", "sbin")):
@@ -194,9 +200,9 @@ def _furnish(root: Path) -> None:
 
 
 def _initrd(modules: Path, busybox: Path) -> bytes:
-    """Make the initial RAM file system: busybox, drivers in the order of their names, /init."""
-    folders = ("bin", "dev", "mod", "newroot", "proc", "sys")
-    files: dict[str, tuple[int, bytes]] = dict.fromkeys(folders, (0o040755, b""))
+    """Build the initramfs from busybox, /init and the drivers, numbered in load order."""
+    directories = ("bin", "dev", "mod", "newroot", "proc", "sys")
+    files: dict[str, tuple[int, bytes]] = dict.fromkeys(directories, (0o040755, b""))
     files["bin/busybox"] = (0o100755, busybox.read_bytes())
     files["bin/sh"] = (0o120777, b"busybox")
     files["init"] = (0o100755, (_MACHINE / "init").read_bytes())
@@ -217,14 +223,14 @@ def _cpio(inode: int, name: str, mode: int, data: bytes) -> bytes:
 
 
 def _drivers(modules: Path) -> dict[str, bytes]:
-    """Return the wanted modules after those that they depend on; what is built in is absent."""
+    """Return the required kernel modules, dependencies first. Built-in modules are omitted."""
     files = {
         path.name.partition(".ko")[0].replace("-", "_"): path for path in modules.rglob("*.ko*")
     }
-    found: dict[str, bytes] = {}
+    drivers: dict[str, bytes] = {}
 
     def add(name: str) -> None:
-        if name in found or name not in files:
+        if name in drivers or name not in files:
             return
         data = files[name].read_bytes()
         if files[name].suffix == ".xz":
@@ -233,15 +239,15 @@ def _drivers(modules: Path) -> dict[str, bytes]:
         names = listed[1].decode().split(",") if listed else []
         for other in (*_SOFT_DEPENDENCIES.get(name, ()), *names):
             add(other)
-        found[name] = data
+        drivers[name] = data
 
     for name in _MODULES:
         add(name)
-    return found
+    return drivers
 
 
 def _run(command: list[str], environment: dict[str, str] | None = None) -> str:
-    done = subprocess.run(
+    result = subprocess.run(
         command,
         check=False,
         timeout=_STEP_SECONDS,
@@ -250,6 +256,8 @@ def _run(command: list[str], environment: dict[str, str] | None = None) -> str:
         text=True,
         env={**os.environ, **(environment or {})},
     )
-    if done.returncode:
-        raise RuntimeError(f"{command}: status {done.returncode}: {done.stdout}{done.stderr}")
-    return done.stdout
+    if result.returncode:
+        raise RuntimeError(
+            f"{command}: status {result.returncode}: {result.stdout}{result.stderr}"
+        )
+    return result.stdout

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The `memqos` of the guest."""
+"""The entry point of memqos in the guest."""
 
 from memqos_cli.__main__ import main
 

@@ -1,20 +1,20 @@
 #!/usr/bin/python3 -ISu
-"""Uses memory in known ways, for the guest.
+"""Generate predictable memory workloads in the guest.
 
 Usage:
     memtool anon MIB [STEP_MIB MS]  touch anonymous memory, step by step, and hold it
-    memtool hot MIB [MS]            touch all of it again and again
+    memtool hot MIB [MS]            touch all of it repeatedly
     memtool cache FILE              read a file once and hold it open
-    memtool reread FILE [MS]        read it again and again
-    memtool mapread FILE [MS]       map it and touch every page again and again
-    memtool maptext FILE [MS]       the same, mapped as the code of a program is
+    memtool reread FILE [MS]        read it repeatedly
+    memtool mapread FILE [MS]       map it and touch every page repeatedly
+    memtool maptext FILE [MS]       the same, mapped as executable code
     memtool mkfile FILE MIB         write a file and drop it from the page cache
     memtool drop FILE               drop a file from the page cache
     memtool mrelease PID            process_mrelease(2)
     memtool killrelease PID         SIGKILL, then process_mrelease(2)
 
 The first six run until they are killed. Progress goes to stdout as `name=value` words. The
-interpreter's own memory, some MiB, comes on top.
+interpreter's own memory adds a few MiB.
 """
 
 import ctypes
@@ -28,7 +28,7 @@ from pathlib import Path
 
 MIB = 1 << 20
 PAGE = 4096
-MAP_NORESERVE = 0x4000  # the module has it from 3.13 on
+MAP_NORESERVE = 0x4000  # mmap defines this only in Python 3.13 and later
 SYS_PROCESS_MRELEASE = 448
 
 
@@ -64,7 +64,7 @@ def anon(mebibytes: int, step: int = 0, milliseconds: int = 1000) -> None:
 
 
 def hot(mebibytes: int, milliseconds: int = 1000) -> None:
-    """Touch memory again and again."""
+    """Touch memory repeatedly."""
     memory = anonymous(mebibytes * MIB)
     number = 0
     while True:
@@ -75,7 +75,7 @@ def hot(mebibytes: int, milliseconds: int = 1000) -> None:
 
 
 def read(path: str, milliseconds: int | None) -> None:
-    """Read a file, once or again and again."""
+    """Read a file, once or repeatedly."""
     descriptor = os.open(path, os.O_RDONLY)
     number = 0
     while True:
@@ -92,7 +92,7 @@ def read(path: str, milliseconds: int | None) -> None:
 
 
 def mapread(path: str, milliseconds: int = 0, *, more: int = 0) -> None:
-    """Map a file and read from every page again and again."""
+    """Map a file and read from every page repeatedly."""
     descriptor = os.open(path, os.O_RDONLY)
     memory = mmap.mmap(descriptor, 0, prot=mmap.PROT_READ | more)
     number = 0
@@ -121,7 +121,7 @@ def drop(path: str) -> None:
 
 
 def mrelease(pid: int, *, kill: bool) -> int:
-    """Let the kernel free the memory of a dying process at once; ESRCH when it is gone."""
+    """Free a dying process's memory with process_mrelease(2). Return 1 on failure."""
     syscall = ctypes.CDLL(None, use_errno=True).syscall
     descriptor = os.pidfd_open(pid)
     if kill:
