@@ -26,7 +26,7 @@ class TalosEvaluator(Evaluator):
         return CELEvalError(value.args[0]) if isinstance(value, CELEvalError) else value
 
     def conditionaland(self, tree: Node) -> Any:
-        """Short-circuit: on a calm node, a trigger ends at its first clause."""
+        """Short-circuit: on an idle node, a trigger ends at its first clause."""
         left = self.visit(tree.children[0])
         return FUNCTIONS["_&&_"](left, self.visit(tree.children[1])) if left else left
 

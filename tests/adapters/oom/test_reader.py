@@ -58,7 +58,7 @@ def test_malformed_preferences_raise_with_file_and_line(tmp_path: Path) -> None:
     path.write_text(f"{UID} never\n")
     assert read_preferences(str(path)) == {UID: Preference.NEVER}
     path.write_bytes(b"# \xff\n\xff\n")
-    with pytest.raises(InputError, match=f"{path}: line 2: expected a pod's UID"):
+    with pytest.raises(InputError, match=f"{path}: line 2: expected a pod UID"):
         read_preferences(str(path))
     with pytest.raises(HostIOError, match="No such file"):
         read_preferences(str(tmp_path / "gone"))

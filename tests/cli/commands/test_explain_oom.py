@@ -114,6 +114,17 @@ def test_kills_with_three_different_causes_fit_on_one_screen() -> None:
         assert any(line.startswith(f"[{code}] ") for line in lines)
 
 
+def test_repeated_node_ooms_show_the_memory_breakdown() -> None:
+    log = re.sub(r"(?m)^\[ *[0-9.]+\] ", "", (REAL_LOGS / "bystander.log").read_text())
+    repeated = "".join(log_text(log.splitlines(), f"[{second}.0] ") for second in range(10))
+
+    text = memqos("explain-oom", "-", stdin=repeated.encode()).out
+
+    assert "Largest processes: backup-agent" in text
+    assert "oom_score_adj of 998" in " ".join(text.split())
+    assert len(text.splitlines()) <= 24
+
+
 def test_wide_output_lists_each_kill() -> None:
     log = log_text([*cgroup_report(pid=7), *cgroup_report(pid=8)])
 

@@ -133,6 +133,9 @@ def _storm_texts(groups: Sequence[KillGroup]) -> Iterator[str]:
                 names += f" and {len(workloads) - _LISTED_NAMES} more"
             yield _paragraph(f"{tag} {names}: {text}", 0).replace(tag, color(tag, "red"), 1)
         yield advice_text(advice if len(causes) == 1 else evolve(advice, steps=()), 2)
+    node_ooms = [group.example for group in groups if group.example.cause is KillCause.NODE]
+    if node_ooms and len(causes) < _LISTED_NAMES:  # More causes already fill the screen.
+        yield _paragraph(node_ooms[0].message, 0) + _memory_text(node_ooms[0], is_wide=False)
     yield "Use -o wide for each event, its memory breakdown and the full advice.\n"
 
 
