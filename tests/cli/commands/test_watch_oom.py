@@ -213,7 +213,7 @@ def test_preferred_pod_is_selected_unless_protected(mount_with_uid: Path, tmp_pa
     preferences.write_text(f"{UID} maybe\n")
     answer = memqos(*arguments)
     assert (answer.code, answer.out) == (3, "")
-    assert answer.err.startswith(f"memqos: {preferences}: line 1: expected a pod's UID")
+    assert answer.err.startswith(f"memqos: {preferences}: line 1: expected a pod UID")
 
 
 def test_sighup_reloads_only_valid_preferences(mount_with_uid: Path, tmp_path: Path) -> None:
