@@ -93,7 +93,7 @@ def test_truncated_checkpoint_exits_1_in_every_format(tmp_path: Path) -> None:
     answers = {output: memqos(*words, output, stdin=state) for output in outputs(words[0])}
 
     assert {answer.code for answer in answers.values()} == {1}
-    assert re.search(r"standard input\W+format v3\W*\n", answers["wide"].out)
+    assert re.search(r"\nFormat: +v3\n", answers["wide"].out)
 
 
 def test_arguments_cover_every_command_with_output_formats() -> None:

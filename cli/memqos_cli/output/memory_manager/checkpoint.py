@@ -226,7 +226,8 @@ def _details(inputs: NodeInputs, result: ValidationResult, remedy: Remedy) -> st
     if validation := inputs.validation:
         details.append(("Version", f"1.{validation.minor_version} ({inputs.version_source})"))
         if (loaded := validation.loaded) and loaded.format:
-            details.append(("Format", f"{loaded.format}, checksum {loaded.checksum_status}"))
+            checksum = f", checksum {loaded.checksum_status}" if loaded.checksum_status else ""
+            details.append(("Format", f"{loaded.format}{checksum}"))
     if inputs.image and inputs.image.size_bytes is not None:
         details.append(("Kernel image", f"{inputs.image.size_bytes} bytes"))
     if tolerance := result.tolerance:
