@@ -1,8 +1,8 @@
-# A trigger on the pressure of the whole node: it also fires when one pod is at its own limit.
+# Triggers on node-wide pressure, so it also fires when a single pod reaches its own limit.
 apiVersion: v1alpha1
 kind: OOMConfig
 triggerExpression: memory_full_avg10 > 8.0 && time_since_trigger > duration("10s")
-# Talos' default, written out: earlier releases ignore a trigger without a ranking.
+# The Talos default, set explicitly because older versions ignore a trigger without a ranking.
 cgroupRankingExpression: |-
   memory_max.hasValue() ? 0.0 :
   {Besteffort: 1.0, Burstable: 0.5, Guaranteed: 0.0, Podruntime: 0.0, System: 0.0}[class] *

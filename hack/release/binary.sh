@@ -1,7 +1,7 @@
 #!/bin/sh
-# Build one program that needs no Python: hack/release/binary.sh TARGET, as root on a Debian.
+# Build a standalone executable. Usage, as root on Debian: hack/release/binary.sh TARGET
 #
-# It runs where glibc is 2.31 or newer, for it is built in a Debian 11; RHEL 9 has 2.34.
+# The build uses Debian 11, so the executable requires glibc 2.31 or later (RHEL 9 has 2.34).
 set -eu
 
 target=$(realpath -m "$1")
@@ -23,7 +23,7 @@ mkdir "$root/build"
 "$PYTHON" -m zipfile -e "$root/build/memqos.pyz" "$root/build/memqos"
 "$PYTHON" -m hack.release.install_cel "$root/build/memqos" 3.9
 
-# The mounts are seen by nobody else, and end with the command.
+# Use a private mount namespace, so that the mounts disappear when the command exits.
 unshare --mount sh -euc '
     mount --bind /dev "$1/dev"
     mount -t proc proc "$1/proc"

@@ -25,14 +25,14 @@ mkdir -p "$work/lists/partial" "$work/archives/partial"
 : >"$work/status"
 options="[signed-by=/usr/share/keyrings/debian-archive-keyring.gpg check-valid-until=no]"
 echo "deb $options $mirror $suite main" >"$work/sources.list"
-if [ "$suite" != sid ]; then # which gets its fixes directly
+if [ "$suite" != sid ]; then # sid has no separate security suite
     fixes=$(echo "$mirror" | sed 's,/debian\b,/debian-security,')
     echo "deb $options $fixes $suite-security main" >>"$work/sources.list"
 fi
 apt update
 apt --yes --no-install-recommends --download-only install "$@"
 
-for folder in bin sbin lib lib64; do # as in every Debian from 12 on
+for folder in bin sbin lib lib64; do # merged /usr, as in Debian 12 and later
     mkdir -p "$root/usr/$folder"
     ln -s "usr/$folder" "$root/$folder"
 done

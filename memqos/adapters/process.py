@@ -27,7 +27,7 @@ class SignalClock:
         self._pending_exit: SystemExit | None = None
         self._is_exit_deferred = False
         self._reload = False
-        # Python writes a byte for each signal, so that `wait` also sees one that came before it.
+        # Python writes a byte per signal, so `wait` also sees signals that arrived earlier.
         self._wakeup_reader, self._wakeup_writer = socket.socketpair()
         self._wakeup_writer.setblocking(False)
         self._poll = select.poll()

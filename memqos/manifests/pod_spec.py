@@ -419,7 +419,7 @@ def _amount(body: Mapping[str, object], name: str, path: str) -> int | None:
     if value is None:
         return 0 if name in body else None
     nanos = _cached_nanos(value.strip(" ")) if isinstance(value, str) else None
-    if nanos is None:  # not a string, or not a quantity, which raises with the path
+    if nanos is None:  # parse again to raise an error that includes the path
         nanos = fields.quantity(value, fields.member(path, name)).nanos
     if nanos < 0:
         raise InputError(f"{value} is negative", path=fields.member(path, name))

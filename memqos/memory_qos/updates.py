@@ -14,7 +14,7 @@ from memqos.versions import Feature, kubelet_has
 
 
 class When(StrEnum):
-    """The first event after which a file has its new value."""
+    """The event that applies a new value to a cgroup file."""
 
     KUBELET_START = "kubelet-start"
     RESIZE = "resize"

@@ -113,7 +113,7 @@ def shrink(question: Question, oracle: Oracle, minor: int) -> Question:
             if oracle.differs(candidate, minor):
                 return shrink(candidate, oracle, minor)
         except (KeyError, TypeError, ValueError, MemqosError):
-            continue  # a part that a question must have
+            continue  # a required field
     return question
 
 

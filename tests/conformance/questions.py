@@ -123,7 +123,7 @@ def _texts(amounts: dict[str, int]) -> dict[str, str]:
 
 
 def _file(case: vectors.Case, minor: int) -> str | None:
-    """Return the checkpoint of a case in a format that this release reads."""
+    """Return a case's checkpoint in a format that this kubelet version reads."""
     checkpoint = case["checkpoint"]
     if checkpoint is None or "text" in checkpoint:
         return vectors.file_text(case)
@@ -255,7 +255,7 @@ def random_cgroups(rng: Random, minor: int) -> Question:
         "singleProcessOOMKill": (True, False),
         "memorySwap": ({"swapBehavior": "LimitedSwap"}, {"swapBehavior": "NoSwap"}, {}),
     }
-    if minor < 36:  # not known yet: kubelet reads such a file again, leniently
+    if minor < 36:  # unknown field: kubelet falls back to lenient decoding
         del choices["memoryReservationPolicy"]
     for name, values in choices.items():
         if rng.random() < 0.35:

@@ -142,7 +142,7 @@ def test_unreadable_file_is_reported_instead_of_treated_as_missing(
 ) -> None:
     state = node / "var/lib/kubelet/memory_manager_state"
     state.unlink()
-    state.mkdir()  # which no `cat` reads, not even root's
+    state.mkdir()  # unreadable by `cat`, even as root
     process = collect(node, "--no-cgroups")
     line = "/var/lib/kubelet/memory_manager_state cannot be read"
     assert process.returncode == 3

@@ -20,7 +20,7 @@ PAGES = 64 * 1024  # Unpredictable variation between boots.
 
 @pytest.fixture(scope="module")
 def script() -> dict[str, Any]:
-    """Load the script that makes the table."""
+    """Load the script that generates the forecast accuracy table."""
     return runpy.run_path(str(ROOT / "tests" / "benchmarks" / "forecast_boots.py"))
 
 

@@ -125,8 +125,8 @@ print(*sorted(seen), sep="\\n", file=sys.stderr)
 """
 
 
-# Kubelet's flags, its own or a unit's, which the manifest's comment asks for; names of pods, which
-# metrics do not have; the page size and capture time; and what only a snapshot has.
+# Optional inputs: kubelet flags (see the comment in the manifest), pod names (unused in
+# metrics), the page size, the capture time, and files that exist only in snapshots.
 NOT_MOUNTED = re.compile(
     r"/host/(proc(/1/\w+)?|proc/(self/smaps|stat|uptime)|memqos/captured-at"
     r"|(etc|run|lib|usr/(local/)?lib)/systemd/system/.*|etc/default/kubelet"

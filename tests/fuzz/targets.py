@@ -60,7 +60,7 @@ def scratch() -> Path:
     return folder
 
 
-# --- what takes an input -------------------------------------------------------------------------
+# Targets
 
 
 def text(parse: Callable[[str], object]) -> Callable[[bytes], object]:
@@ -119,7 +119,7 @@ def command(folder: str, arguments: Sequence[str], name: str, data: bytes) -> No
     assert len({answer.code for answer in answers}) == 1, [answer.code for answer in answers]
 
 
-# --- inputs that are understood ------------------------------------------------------------------
+# Valid seed inputs
 
 
 def files(*patterns: str) -> Callable[[], Iterable[bytes]]:

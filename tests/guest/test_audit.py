@@ -178,10 +178,10 @@ def test_predicted_protection_survives_global_pressure(answer: Any) -> None:
     assert predicted["g1"]["effectiveMin"] >= 96 * MIB
     assert kept["g1"] >= 95 * MIB
     assert predicted["b1"]["effectiveLow"] >= 64 * MIB
-    # memory.low is no floor; without MGLRU and with enough else to reclaim it is one.
+    # memory.low is best effort, but holds without MGLRU if other memory is reclaimable.
     assert kept["b1"] >= 56 * MIB
     assert predicted["other"]["effectiveMin"] == predicted["other"]["effectiveLow"] == 0
-    # Which unprotected cgroup loses first is arbitrary: their sum gave way.
+    # The reclaim order of unprotected cgroups is arbitrary, so compare their sum.
     assert kept["e1"] + kept["other"] < kept["b1"] + kept["g1"]
     assert kept["other"] < run["before"]["other"]
 

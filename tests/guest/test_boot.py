@@ -80,7 +80,7 @@ def test_script_is_killed_on_timeout(guest: Guest) -> None:
 def test_guest_is_killed_and_cleaned_up_on_timeout(guest: Guest) -> None:
     with pytest.raises(GuestError, match="machine was killed after 2 s"):
         guest.run("sleep 60", timeout=1, boot_timeout=1)
-    with locked(CACHE / "run.lock"):  # another worker's guest has a folder there
+    with locked(CACHE / "run.lock"):  # another worker may be running a guest
         assert not (CACHE / "run").exists()
 
 

@@ -22,7 +22,7 @@ MIB = 1 << 20
 # KASLR places the kernel image at random, so consecutive boots rarely have the same totals.
 MOST_BOOTS = 8
 NEWEST = pytest.param("newest", marks=pytest.mark.source_build)
-# memqos knows Memory QoS from 1.34 on.
+# memqos supports Memory QoS for kubelet 1.34 and later.
 with_qos = pytest.mark.parametrize("kubelet", [NEWEST, "1.34.3"], indirect=True, scope="module")
 
 
@@ -133,7 +133,7 @@ def test_kubelet_rejects_checkpoint_with_predicted_totals(later: dict[str, Any])
     before = later["before"]
     assert (before["verdict"], before["reason"]) == ("rejected", "total_differs")
     assert later["refused"]["code"] == 1
-    # Before 1.32 they stand in the states alone.
+    # Before 1.32, the sizes appear only in the state dumps.
     sizes = r'(?:TotalMemSize|emoryState)\d=(?:\{"total":)?(\d+)'
     recorded, now, *_ = map(int, re.findall(sizes, later["refused"]["log"]))
     drift = now - recorded

@@ -14,8 +14,8 @@ from tests.support.program import validator
 
 SCRIPT = Path(__file__).parent / "scripts" / "memory_manager.py"
 
-# The kernel chooses its place at random, each of two nodes about as often: so many boots in a row
-# on one node come once in 4000.
+# KASLR picks either NUMA node with about equal probability. The odds of this many consecutive
+# boots on one node are 1 in 4,000.
 MOST_BOOTS = 13
 
 # Variation between boots that a forecast cannot predict.
@@ -75,7 +75,7 @@ def print_measurements(first: dict[str, Any], later: dict[str, Any], boots: int)
 
 
 def document(answer: dict[str, Any], code: int) -> dict[str, Any]:
-    """Return the document of a command that exited with `code`."""
+    """Assert the exit code of a command and return its JSON output."""
     assert answer["code"] == code, answer["stderr"]
     report: dict[str, Any] = answer["document"]
     validator(report["kind"]).validate(report)

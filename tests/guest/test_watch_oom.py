@@ -15,9 +15,9 @@ LAYOUTS = ("talos", "cgroupfs", "systemd")
 SCENARIOS = ("replayed", "mechanics", *LAYOUTS)
 MOUNT = "/sys/fs/cgroup/"
 MIB = 1 << 20
-# Of the pod that is protected, as in the script.
+# Memory usage of the protected pod; must match the guest script.
 SAFE_MIB = 450
-# What it runs.
+# The processes of the memory hog.
 HOG = ["bash", "memtool", "memtool", "sleep", "sleep"]
 PODRUNTIME, SYSTEM = "3", "4"
 

@@ -1,7 +1,7 @@
-"""The cases of tests/data/reports: what people typed, and what any right answer says.
+"""Run the regression cases in tests/data/reports.
 
-Each folder has its files and a `case.json`: the commands, their exit statuses, patterns that must
-and must not be in the answer, and values of the JSON document.
+Each directory holds input files and a `case.json` with the commands, their exit codes, required
+and forbidden output patterns, and expected JSON values.
 """
 
 import json
@@ -31,7 +31,7 @@ def value_at(value: Any, path: str) -> Any:
     "name", sorted(str(case.parent.relative_to(CASES)) for case in CASES.glob("*/*/case.json"))
 )
 def test_case(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Every command of the case, run where its files are."""
+    """Each command produces the expected output when run in the case directory."""
     monkeypatch.chdir(CASES / name)
     for step in json.loads(Path("case.json").read_text(encoding="utf-8"))["steps"]:
         stdin = Path(step["stdin"]).read_bytes() if "stdin" in step else b""

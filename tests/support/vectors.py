@@ -48,7 +48,7 @@ def fnv1a(data: bytes) -> int:
 
 
 def v3_text(document: object) -> str:
-    """Write decoded content as a v3 file without its compatibility copy."""
+    """Encode checkpoint content as a v3 file without the compatibility copy."""
     data = json.dumps(document)
     checksum = fnv1a(b"(string)" + data.encode())
     return json.dumps({"data": data, "dataChecksum": checksum})

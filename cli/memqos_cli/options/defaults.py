@@ -117,7 +117,7 @@ def _parse_value(name: str, value: object) -> object:
         valid_names = ("ignore", *PRESETS)
         hint = did_you_mean(name, valid_names) or f"the settings are {', '.join(valid_names)}"
         raise InputError(f"{name!r} is not a setting; {hint}", path=path)
-    if isinstance(value, float):  # 1.30 would be 1.3
+    if isinstance(value, float):  # YAML parses 1.30 as 1.3
         raise InputError("expected a string, got a number; quote the value", path=path)
     if isinstance(value, list):
         text: str | list[str] = list(fields.strings(value, path))

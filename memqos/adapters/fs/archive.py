@@ -25,7 +25,7 @@ from memqos.formats.compression import GZIP_MAGIC
 _MAX_BYTES = 512 * 1024 * 1024  # after decompression
 _MAX_MEMORY_BYTES = 128 * 1024 * 1024  # for the names and contents that are kept
 _ENTRY_OVERHEAD = 120  # bytes, in addition to the name and content
-_MAX_ENTRIES = 100_000  # twice what a node with 1,000 pods has
+_MAX_ENTRIES = 100_000  # twice the count on a node with 1,000 pods
 # Limits for one member's headers. An extended header has one line per field. A long number in
 # one takes quadratic time in Python before 3.11.10 and 3.12.6.
 _MAX_HEADER = 64 * 1024

@@ -257,9 +257,9 @@ def _open_parent(path: str) -> Iterator[tuple[int, str]]:
         try:
             yield dir_fd, name
         finally:
-            with suppress(OSError):  # nothing was written through it
+            with suppress(OSError):  # no data was written to this descriptor
                 os.close(dir_fd)
-    except ValueError as error:  # a NUL
+    except ValueError as error:  # the path contains a NUL byte
         raise HostIOError(path, str(error)) from error
     except OSError as error:
         raise host_io_error(path, error) from error

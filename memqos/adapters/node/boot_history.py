@@ -84,7 +84,7 @@ def read_boots(host: Root = "/") -> BootRecord:
     host = open_host(host)
     try:
         record = _read_recorded(host)
-        if not host.exists(_BOOT_ID):  # a snapshot, whose record ends with its own boot
+        if not host.exists(_BOOT_ID):  # a snapshot's history ends with the captured boot
             return record
         return record._replace(boots=add_boot(record.boots, read_boot(host)))
     except MemqosError as error:

@@ -265,7 +265,7 @@ def _open_directory(directory: str) -> Iterator[int]:
     try:
         yield descriptor
     finally:
-        with suppress(OSError):  # nothing was written through it
+        with suppress(OSError):  # no data was written to this descriptor
             os.close(descriptor)
 
 
@@ -308,7 +308,7 @@ def _check_unchanged(path: str, name: str, dir_fd: int, expected: bytes) -> _Fil
                 break
         attributes = _read_attributes(descriptor)
     finally:
-        with suppress(OSError):  # nothing was written through it
+        with suppress(OSError):  # no data was written to this descriptor
             os.close(descriptor)
     if content != expected:
         raise StateFileError(path, "has changed since it was read")

@@ -113,8 +113,8 @@ def read_image_file(name: str) -> KernelImage:
     """Read the kernel image from a copy of ``/proc/iomem``, which may be empty.
 
     Raises:
-        HostIOError: the file cannot be read.
-        InputError: it is something else.
+        HostIOError: The file cannot be read.
+        InputError: The file is not in ``/proc/iomem`` format.
     """
     text = strip_line_prefixes(read_input(name).decode("utf-8", "replace"))
     image = parse_iomem(text)

@@ -369,7 +369,7 @@ def write_archive(
     Raises:
         HostIOError: The archive would be too large for memqos to read.
     """
-    now = int(time.time())  # a fraction would cost an extended header for each file
+    now = int(time.time())  # a fractional mtime needs an extended header per file
     limits = ArchiveLimits()
     try:
         with tarfile.open(fileobj=file, mode=f"w:{compression}") as tar:  # type: ignore[call-overload]  # one of four

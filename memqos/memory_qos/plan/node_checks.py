@@ -33,7 +33,7 @@ from memqos.versions import Feature, kubelet_has
 # Alpha feature gates whose cgroups and values are not modeled.
 _NOT_PLANNED = ("QOSReserved", DRA_GATE, "NodeSystemPartition")
 _INVALID_AMOUNTS = (FindingCode.RESERVATION_INVALID, FindingCode.EVICTION_INVALID)
-_FIRST_KERNEL = (5, 9)  # memory.high can livelock before it (kernel commit b3ff92916af3)
+_FIRST_KERNEL = (5, 9)  # memory.high can livelock on older kernels (commit b3ff92916af3)
 
 
 def kernel_livelock(node: NodeFacts, severity: Severity) -> Finding | None:

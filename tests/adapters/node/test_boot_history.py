@@ -1,4 +1,4 @@
-"""memqos.adapters.node.boot_history: this boot of a node, and the file that keeps all of them."""
+"""Tests for reading the current boot and storing the boot history."""
 
 import shutil
 import stat
@@ -16,7 +16,7 @@ from tests.support.boots import running_node
 
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
-    """Make the root of a running node, whose kernel image lies on NUMA node 0."""
+    """Create the root of a running node with its kernel image on NUMA node 0."""
     return running_node(tmp_path / "node")
 
 

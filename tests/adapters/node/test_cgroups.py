@@ -27,7 +27,7 @@ NAMES = ("memory.min", "memory.current")
 
 
 def walk(root: Path, names: tuple[str, ...] = NAMES, top: str = "/") -> list[str]:
-    """List the paths of a walk."""
+    """Return the cgroup paths that a tree walk visits."""
     return [item.path for item in read_tree(Host(), names, root=str(root), top=top)]
 
 

@@ -86,7 +86,7 @@ def checkpoint(tmp_path: Path) -> Path:
 
 
 def replace(path: Path, *, backup_dir: Path | None = None) -> str | None:
-    """Replace OLD by NEW, with the backup beside it unless told otherwise."""
+    """Replace OLD with NEW. By default, save the backup in the same directory."""
     where = path.parent if backup_dir is None else backup_dir
     return replace_checkpoint(str(path), expected=OLD, new=NEW, backup_dir=str(where))
 
@@ -98,7 +98,7 @@ def leftovers(path: Path) -> list[str]:
 
 
 def check_recovery(path: Path) -> None:
-    """Check that no third state exists, and that the next run finishes the work."""
+    """Assert that the file holds the old or new content, and that a retry succeeds."""
     assert path.read_bytes() in (OLD, NEW)
     for backup in path.parent.glob(f"{NAME}.backup-*"):
         assert backup.read_bytes() == OLD
@@ -333,7 +333,7 @@ def test_longest_file_name_can_be_replaced(letter: str, length: int, tmp_path: P
 
 
 def acl(*entries: tuple[int, int, int]) -> bytes:
-    """Pack entries of tag, permissions and id into a list, in the kernel's own form."""
+    """Encode (tag, permissions, ID) entries in the kernel's ACL format."""
     return struct.pack("<I", 2) + b"".join(struct.pack("<HHI", *entry) for entry in entries)
 
 
@@ -346,7 +346,7 @@ GRANT = acl(
 
 
 def set_acl(path: Path, kind: str) -> None:
-    """Grant user 1234 to read, where the file system has access control lists."""
+    """Grant user 1234 read access if the file system supports ACLs."""
     try:
         os.setxattr(path, f"system.posix_acl_{kind}", GRANT)
     except OSError as error:
@@ -385,7 +385,7 @@ def test_write_keeps_extended_attributes(name: str, checkpoint: Path) -> None:
 def test_keeps_the_selinux_context_or_fails(
     checkpoint: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A context that cannot be given to the new file leaves the old one in place."""
+    """The old file stays in place if its context cannot be applied to the new file."""
     contexts = {"old": b"kubelet_t"}
 
     def getxattr(descriptor: int, name: str) -> bytes:
@@ -405,7 +405,7 @@ def test_keeps_the_selinux_context_or_fails(
         replace_checkpoint(str(checkpoint), expected=OLD, new=NEW, backup_dir=None)
     assert checkpoint.read_bytes() == OLD
     assert leftovers(checkpoint) == []
-    contexts["new"] = b"kubelet_t"  # as policy has it already: nothing to set
+    contexts["new"] = b"kubelet_t"  # the policy already assigned this context
     replace_checkpoint(str(checkpoint), expected=OLD, new=NEW, backup_dir=None)
     assert checkpoint.read_bytes() == NEW
 

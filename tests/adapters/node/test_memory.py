@@ -26,7 +26,7 @@ def root(fs: FakeFilesystem) -> Path:
 
 
 def make_node(root: Path, number: int, kib: int, **pages: str) -> Path:
-    """Make one NUMA node as the kernel shows it."""
+    """Create the sysfs files of one NUMA node."""
     directory = root / NODES / f"node{number}"
     directory.mkdir(parents=True)
     (directory / "meminfo").write_text(

@@ -1,4 +1,4 @@
-"""memqos.adapters.{snapshot,archive}: what is saved answers like the host it came from."""
+"""Tests for saving snapshots and reading archives."""
 
 import errno
 import fcntl
@@ -215,11 +215,11 @@ def test_long_chain_of_extended_headers_is_rejected(tmp_path: Path) -> None:
 
 
 def record(text: bytes) -> bytes:
-    """Make an extended header with this text."""
+    """Build an extended header that contains the text."""
     return header("x", b"%011o" % len(text), b"x") + text + bytes(-len(text) % 512)
 
 
-# As GNU tar writes a sparse file: its map of the holes is in the content, and ends with a line.
+# GNU tar stores the hole map of a sparse file in its content, terminated by a newline.
 SPARSE = b"22 GNU.sparse.major=1\n22 GNU.sparse.minor=0\n25 GNU.sparse.name=name\n"
 HEADERS = {
     "a long number": record(b"1" * 60_000),
@@ -312,7 +312,7 @@ def test_link_targets_count_toward_the_memory_limit(
 
 
 def small_files(number: int) -> Snapshot:
-    """Make a snapshot of many small files, as a tree of cgroups is."""
+    """Build a snapshot of many small files, like a cgroup tree."""
     return Snapshot(files={f"tree/é{n:05}/memory.current": b"4096\n" for n in range(number)})
 
 
@@ -348,7 +348,7 @@ def test_writer_stays_within_the_limits_of_the_reader(
         outcomes.append((not refused, not unread))
     assert outcomes[0] == (False, False)
     assert outcomes[-1] == (True, True)
-    # Of the length, the writer leaves a MiB for the end.
+    # The writer reserves 1 MiB of the size limit for the trailer.
     assert outcomes.count((False, True)) == (8 if limit == "_MAX_BYTES" else 0)
     assert (True, False) not in outcomes
 
@@ -357,7 +357,7 @@ def test_writer_stays_within_the_limits_of_the_reader(
     ("name", "blocks"),
     [
         ("proc/meminfo", 2),
-        (f"{'x' * 155}/{'y' * 100}", 2),  # the most, in two fields of a header
+        (f"{'x' * 155}/{'y' * 100}", 2),  # the longest name that fits in the header
         (f"{'x' * 155}/{'y' * 101}", 4),
         ("proc/é", 4),
         ("proc/\udcff", 4),
@@ -434,7 +434,7 @@ def test_killed_save_leaves_no_usable_snapshot(tmp_path: Path) -> None:
     assert [entry.name[:8] for entry in target.iterdir()] == [".memqos-"]
     with pytest.raises(HostIOError, match="no such directory"):
         read_checkpoint(Host(str(target)))
-    save_snapshot(snapshot, str(target))  # which clears up
+    save_snapshot(snapshot, str(target))  # removes the leftovers
     assert sorted(entry.name for entry in target.iterdir()) == ["memqos", "proc", "sys", "var"]
 
 

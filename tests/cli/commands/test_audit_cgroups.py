@@ -103,7 +103,7 @@ PATHS = {
     "container:g/c": f"/kubepods/podg/{ID}",
 }
 
-# The pods that kubelet would write each case's desired files for.
+# For each case, the pods that produce its expected cgroup values.
 BURSTABLE = pod("b", "b", containers={"c": ("128Mi", "256Mi", ID)})
 PODS: dict[str, tuple[Any, Any]] = {
     "page-rounding-is-not-a-difference": (
@@ -244,7 +244,7 @@ REQUESTS: dict[str, list[tuple[str, str | None, str | None]]] = {
 
 
 def pods_of(name: str) -> bytes:
-    """Return the pods of a scenario as the API server has them."""
+    """Return a scenario's pods as API objects."""
     paths = scenario(name)["containers"]
     classes = {"g": "Guaranteed", "b": "Burstable", "e": "BestEffort"}
     return pod_list(
@@ -276,7 +276,7 @@ def test_idle_capture_differs_from_the_plan_only_in_kubepods_min(
     names = scenario(name)
     kubepods = "/kubepods.slice" if name == "idle-systemd" else "/kubepods"
     expected = {
-        # The machine had Guaranteed requests alone there; 1.37 adds the Burstable ones.
+        # The capture counts only Guaranteed requests here; 1.37 adds Burstable requests.
         ("value-differs", "error", kubepods, "memory.min"),
         ("min-equals-max", "warning", names["pods"]["g1"], "memory.min"),
     }

@@ -100,7 +100,7 @@ class Node:
                 "--memory-recursiveprot"
             )
         elif command == "kubectl get pods -A -o json | memqos audit-cgroups -f -":
-            self.pods = []  # it has ended meanwhile
+            self.pods = []  # the pod has terminated
         elif command.startswith("kubectl -n default delete pod "):
             self.remove_pods()
             self.start_kubelet()

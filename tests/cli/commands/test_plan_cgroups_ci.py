@@ -232,7 +232,7 @@ def test_kustomize_findings_prefer_the_longest_matching_name(workspace: Path) ->
 
     built = KUSTOMIZE.replace("prod-web", "prod-webhook")
 
-    second = DEPLOYMENT.count("\n") + 10  # where the first has its resources in line 10
+    second = DEPLOYMENT.count("\n") + 10  # the first document has resources on line 10
     assert locations(built, "overlays/prod") == {("base/web.yaml", str(second))}
 
 

@@ -298,7 +298,7 @@ def test_unreadable_cgroup_file_fails_the_same_commands_as_on_the_node(
     assert {
         command[0]
         for command, (code, _) in zip(TREE_COMMANDS, answers, strict=True)
-        if code == 3  # no answer
+        if code == 3  # UNKNOWN
     } == REQUIRED_BY[name]
     for target in ("saved", "saved.tar.gz", "again.tar"):
         assert [outcome(command, tmp_path / target) for command in TREE_COMMANDS] == answers

@@ -15,8 +15,8 @@ import (
 	kubelettypes "k8s.io/kubernetes/pkg/kubelet/types" // from 1.38
 )
 
-// JudgeConfiguration returns the configuration that a command line and its files come to. It takes
-// the steps of NewKubeletCommand up to the validation.
+// JudgeConfiguration returns the effective configuration for a command line and its files.
+// It follows NewKubeletCommand up to validation.
 func JudgeConfiguration(args []string) (*kubeletconfig.KubeletConfiguration, error) {
 	flags := options.NewKubeletFlags()
 	config, err := options.NewKubeletConfiguration()
@@ -60,7 +60,7 @@ func JudgeConfiguration(args []string) (*kubeletconfig.KubeletConfiguration, err
 	return config, validation.ValidateKubeletConfiguration(config, gates)
 }
 
-// JudgeNodeConfig returns what the container manager is given of a configuration, as in run.
+// JudgeNodeConfig builds the container manager's NodeConfig, as kubelet's run function does.
 func JudgeNodeConfig(config *kubeletconfig.KubeletConfiguration) (node cm.NodeConfig, err error) {
 	if config.CgroupsPerQOS && config.CgroupRoot == "" {
 		config.CgroupRoot = "/"

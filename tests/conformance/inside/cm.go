@@ -17,7 +17,7 @@ import (
 // Written is every memory file that kubelet writes, by cgroup and file name.
 type Written map[string]map[string]string
 
-// ledger takes down what kubelet writes into cgroups, none of which exists.
+// ledger records kubelet's cgroup writes without creating any cgroups.
 type ledger struct {
 	CgroupManager
 	mutex   sync.Mutex
@@ -49,7 +49,7 @@ func (l *ledger) Update(config *CgroupConfig) error               { return l.tak
 func (l *ledger) Create(_ klog.Logger, config *CgroupConfig) error { return l.take(config) } // from 1.35
 func (l *ledger) Update(_ klog.Logger, config *CgroupConfig) error { return l.take(config) } // from 1.35
 
-// Judge returns what kubelet writes at its start and for pods, and node allocatable.
+// Judge returns the cgroup values that kubelet writes at startup and for pods, and node allocatable.
 func Judge(config NodeConfig, capacity v1.ResourceList, swap int64, hasSwapController bool, pods []*v1.Pod) (Written, v1.ResourceList, error) {
 	ctx := context.Background()
 	logger := klog.FromContext(ctx)
@@ -104,7 +104,7 @@ func Judge(config NodeConfig, capacity v1.ResourceList, swap int64, hasSwapContr
 	if err := manager.enforceNodeAllocatableCgroups(logger); err != nil { // from 1.35
 		return nil, nil, err
 	}
-	// It writes kubepods in the background, and says when it has.
+	// kubelet updates kubepods asynchronously and emits an event when it is done.
 	for event := ""; len(root) > 0 && !strings.Contains(event, "across pods"); {
 		event = <-recorder.Events
 	}

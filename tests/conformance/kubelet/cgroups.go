@@ -13,7 +13,7 @@ import (
 	"k8s.io/kubernetes/pkg/kubelet/kuberuntime"
 )
 
-// CgroupsQuestion is a node with its pods; the configuration is that of ConfigurationQuestion.
+// CgroupsQuestion describes a node and its pods. ConfigurationQuestion supplies the configuration.
 type CgroupsQuestion struct {
 	Capacity          int64     `json:"capacity"` // bytes of memory
 	HugePages         int64     `json:"hugepages"` // bytes of 2 MiB pages

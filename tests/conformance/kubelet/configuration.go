@@ -10,10 +10,10 @@ import (
 	kubeletconfig "k8s.io/kubernetes/pkg/kubelet/apis/config"
 )
 
-// ConfigurationQuestion is a command line of kubelet, with the files that it names.
+// ConfigurationQuestion holds a kubelet command line and the files that it references.
 type ConfigurationQuestion struct {
-	Files map[string]string `json:"files"` // path below FOLDER to text
-	Args  []string          `json:"args"`  // FOLDER stands for where the files are
+	Files map[string]string `json:"files"` // contents by path, relative to FOLDER
+	Args  []string          `json:"args"`  // FOLDER is replaced by the directory of Files
 }
 
 func (q ConfigurationQuestion) load(folder string) (*kubeletconfig.KubeletConfiguration, error) {
@@ -33,7 +33,7 @@ func (q ConfigurationQuestion) load(folder string) (*kubeletconfig.KubeletConfig
 	return app.JudgeConfiguration(args)
 }
 
-// Gate is a feature gate that this release knows.
+// Gate describes a feature gate of this kubelet version.
 type Gate struct {
 	Stage     string   `json:"stage"`
 	IsOn      bool     `json:"default"`

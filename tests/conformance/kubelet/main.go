@@ -1,4 +1,4 @@
-// Answers questions, one JSON document a line, with the released kubelet's own code.
+// This program evaluates test cases with kubelet's own code. It reads and writes JSON Lines.
 package main
 
 import (
@@ -10,7 +10,7 @@ import (
 	utilfeature "k8s.io/apiserver/pkg/util/feature"
 )
 
-// Question is a case; its kind says which fields count.
+// Question is a test case. Its kind determines which fields are used.
 type Question struct {
 	Kind string `json:"kind"`
 	MemoryManagerQuestion
@@ -18,11 +18,11 @@ type Question struct {
 	CgroupsQuestion
 }
 
-// Answer has what kubelet makes of it, or its error.
+// Answer holds kubelet's result or error.
 type Answer struct {
-	Stage         string      `json:"stage,omitempty"` // of the Memory Manager: where it failed
+	Stage         string      `json:"stage,omitempty"` // the Memory Manager stage that failed
 	Error         string      `json:"error,omitempty"`
-	After         *string     `json:"after,omitempty"` // text of the checkpoint afterwards
+	After         *string     `json:"after,omitempty"` // checkpoint contents after the run
 	Configuration interface{} `json:"configuration,omitempty"`
 	Cgroups       interface{} `json:"cgroups,omitempty"`
 	Allocatable   string      `json:"allocatable,omitempty"`
@@ -54,7 +54,7 @@ func answer(question Question, gates func()) (result Answer) {
 }
 
 func main() {
-	// Gates are global: each question gets those that kubelet starts with.
+	// Feature gates are global, so reset them to their defaults for each question.
 	initial := utilfeature.DefaultMutableFeatureGate.DeepCopy()
 	gates := func() {
 		utilfeature.DefaultMutableFeatureGate = initial.DeepCopy()

@@ -20,17 +20,17 @@ import (
 
 const checkpointName = "memory_manager_state"
 
-// MemoryManagerQuestion is a start of the Memory Manager, or the load of its checkpoint alone.
+// MemoryManagerQuestion describes a Memory Manager startup, or only a checkpoint load.
 type MemoryManagerQuestion struct {
 	Policy      string            `json:"policy"`
 	Gates       map[string]bool   `json:"gates"`
-	Checkpoint  *string           `json:"checkpoint"` // text; null: no file
+	Checkpoint  *string           `json:"checkpoint"` // contents, or null if there is no file
 	Nodes       []NUMANode        `json:"nodes"`
-	Reservation map[string]string `json:"reservation"` // of node allocatable
+	Reservation map[string]string `json:"reservation"` // node allocatable reservation
 	Reserved    []Reservation     `json:"reserved"`    // reservedMemory
 }
 
-// NUMANode is one of cadvisor's machine information.
+// NUMANode is a NUMA node as cAdvisor reports it.
 type NUMANode struct {
 	ID        int    `json:"id"`
 	Memory    uint64 `json:"memory_bytes"`

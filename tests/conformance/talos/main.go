@@ -1,4 +1,4 @@
-// Answers with Talos' own environments what an expression comes to, one JSON document a line.
+// This program evaluates expressions in the Talos CEL environments. It reads and writes JSON Lines.
 package main
 
 import (
@@ -25,7 +25,7 @@ type Question struct {
 	Class      int                        `json:"class"`
 }
 
-// Answer is a value, or which step refused the expression.
+// Answer holds the value, or the stage that rejected the expression.
 type Answer struct {
 	Value   any    `json:"value"`
 	Refused string `json:"refused,omitempty"`

@@ -35,7 +35,7 @@ def holds(file: Path, size: int) -> bool:
 
 
 def memqos(*arguments: str) -> Any:
-    """Run memqos; return its document and its exit status."""
+    """Run memqos and return its JSON output and exit code."""
     done = subprocess.run(
         ["memqos", *arguments, "-o", "json"], check=False, capture_output=True, text=True
     )
@@ -81,7 +81,7 @@ def plan(driver: str) -> dict[str, str]:
     for role, path in paths.items():
         if role in ids():
             run(path, "sleep", "1000")
-            # The sandbox is a container that no status names.
+            # The sandbox container does not appear in the pod status.
             sandbox = "f0" * 32
             scope = f"cri-containerd-{sandbox}.scope" if driver == "systemd" else sandbox
             run(f"{path.rpartition('/')[0]}/{scope}", "sleep", "1000")

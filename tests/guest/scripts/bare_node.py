@@ -28,7 +28,7 @@ def hide(path: str, *, is_directory: bool = False) -> None:
 
 
 def collect() -> dict[str, Any]:
-    """Collect the node with busybox alone."""
+    """Collect the node's files using only BusyBox."""
     programs = Path("/run/busybox")
     programs.mkdir()
     for name in subprocess.check_output(["busybox", "--list"], text=True).split():

@@ -32,7 +32,7 @@ from tests.guest.scripts.node import (
 
 
 NODE = NODES["systemd"]
-# Which is when earlyoom and nohang act by default, too.
+# Matches the default threshold of earlyoom and nohang.
 SHORT_PERCENT = 10
 OOMD_SOCKET = Path("/run/systemd/io.system.ManagedOOM")
 
@@ -51,9 +51,9 @@ def start_memqos() -> subprocess.Popen[bytes]:
 
 
 def start_oomd() -> subprocess.Popen[bytes]:
-    """Start systemd-oomd, with a stand-in for systemd.
+    """Start systemd-oomd with a fake systemd.
 
-    It tells oomd that pods of the slice of BestEffort ones may be killed for pressure.
+    The fake enables memory pressure kills for the BestEffort slice.
     """
     parent = NODE.hog.rpartition("/")[0]
     (OOMD_SOCKET.parent / "oom").mkdir(parents=True, exist_ok=True)  # for a socket of its own
@@ -100,7 +100,7 @@ def measure(name: str, rest: int, longest: int, attempts: int) -> dict[str, Any]
     make(NODE.hog)
     watcher = WATCHERS[name]()
     serve(NODE.services)
-    time.sleep(10)  # whatever a watcher does once
+    time.sleep(10)  # exclude startup work
     if watcher.poll() is not None:
         raise SystemExit(f"{name} ended")
     before = cpu_ms(watcher.pid)

@@ -123,9 +123,9 @@ def kill_chosen(path: str, inode: int, seconds: float = 60) -> dict[str, Any]:
     """Kill a cgroup as the watcher does.
 
     Args:
-        path: below the mount.
-        inode: of the cgroup that was chosen.
-        seconds: how long to wait for the end of its processes.
+        path: The cgroup path, relative to the mount.
+        inode: The inode of the selected cgroup.
+        seconds: How long to wait for its processes to exit.
     """
     try:
         with (
@@ -157,7 +157,7 @@ def interfere(act: Act, seconds: float = 60) -> list[dict[str, Any]]:
 
 
 def kill_disturbed(act: Act, step: int, seconds: float) -> dict[str, Any]:
-    """Kill a cgroup of two processes, and interfere before a system call of the kill."""
+    """Kill a two-process cgroup, injecting a race before one of the system calls."""
     processes = [Process("one", VICTIM), Process("two", VICTIM)]
     inode = choose(VICTIM)
     with Interference(step, lambda: processes.extend(act(*processes))) as interference:
@@ -192,12 +192,12 @@ def reused() -> list[dict[str, Any]]:
             Path("/proc/sys/kernel/ns_last_pid").write_text(str(one.pid - 1))
             innocent = Process("innocent", "test/other")
             if innocent.pid == one.pid:
-                # That object stands for the new process now.
+                # The object now refers to the new process.
                 one.name = "innocent"
                 return []
             innocent.end()
 
-    return interfere(act, 0.2)  # it waits in vain for the other process to end
+    return interfere(act, 0.2)  # the wait for the other process times out
 
 
 def moved() -> list[dict[str, Any]]:

@@ -26,7 +26,7 @@ reservedMemory:
 - {numaNode: 0, limits: {memory: 100Mi}}
 - {numaNode: 1, limits: {memory: 100Mi}}
 """
-# Of each NUMA node.
+# Per NUMA node.
 RESERVED_BYTES = 100 * MIB
 #: A pod that is pinned to node 0.
 DATABASE: ContainerAssignments = {

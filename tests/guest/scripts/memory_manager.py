@@ -1,8 +1,8 @@
-"""Runs in the guest: a node with a Memory Manager checkpoint, made from its own /sys.
+"""Guest script: build a Memory Manager checkpoint from /sys and run memqos on it.
 
 Usage:
-    memory_manager.py record    write the checkpoint of this boot; it is the answer
-    memory_manager.py drift     after a later boot, with that checkpoint: go through the commands
+    memory_manager.py record    write and return the checkpoint of this boot
+    memory_manager.py drift     run the commands on that checkpoint after a reboot
     memory_manager.py snapshot  validate the checkpoint of this boot, and take a snapshot
 """
 

@@ -19,9 +19,9 @@ SERVICE_MIB = 24
 LEFT_MIB = 16
 SLOW_MIB = 96
 LONGEST = 60
-# The kernel's own OOM killer chooses by these if it must; it must not come to that.
+# oom_score_adj values for the kernel OOM killer, which should never run in these tests.
 SERVICE_ADJ, POD_ADJ, HOG_ADJ = -999, 0, 1000
-# A configuration that needs no stall.
+# A configuration that triggers without memory stalls.
 THRESHOLD = """\
 apiVersion: v1alpha1
 kind: OOMConfig

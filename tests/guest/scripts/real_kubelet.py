@@ -1,10 +1,10 @@
-"""Runs in the guest: a released kubelet, standalone, with containerd and static pods.
+"""Guest script: run a standalone kubelet with containerd and static pods.
 
 Usage:
-    real_kubelet.py first    start it, compare what it wrote, turn Memory QoS off
-    real_kubelet.py later    after another boot, with the checkpoint of the first
+    real_kubelet.py first    start kubelet, compare its cgroup values, disable Memory QoS
+    real_kubelet.py later    start kubelet after a reboot, with the first boot's checkpoint
 
-The answer is JSON in the file `answer`.
+Writes the results as JSON to the file `answer`.
 """
 
 import hashlib
@@ -29,11 +29,11 @@ CGROUPS = Path("/sys/fs/cgroup")
 PROGRAM = IN / "kubelet"
 ASKED = subprocess.run([PROGRAM, "--version"], check=True, capture_output=True, text=True)
 VERSION = ASKED.stdout.split()[-1]
-# The first release whose Memory QoS memqos knows.
+# memqos supports Memory QoS for kubelet 1.34 and later.
 HAS_QOS = int(VERSION.split(".")[1]) >= 34
 SOCKET = "/run/containerd/containerd.sock"
 IMAGE = "memqos.example/busybox:1"
-# Under emulation, on a busy machine, a start takes minutes.
+# Startup can take minutes under emulation on a busy host.
 PATIENCE = 900
 
 CONTAINERD = f"""\
@@ -213,7 +213,7 @@ def tree() -> dict[str, dict[str, str]]:
 
 
 def memqos(*arguments: str, pods: Any = None) -> dict[str, Any]:
-    """Run memqos; return its document and its exit status."""
+    """Run memqos and return its JSON output and exit code."""
     text = None if pods is None else json.dumps({"kind": "PodList", "apiVersion": "v1", **pods})
     done = subprocess.run(
         ["memqos", *arguments, "--kubelet-version", VERSION, "-o", "json"],
@@ -271,7 +271,7 @@ def later() -> dict[str, Any]:
     (KUBELET / "config.yaml").write_text(json.dumps(CONFIG))
     answer: dict[str, Any] = {"before": memqos("validate-checkpoint")}
     if answer["before"]["verdict"] == "exact":
-        return answer  # the kernel image is where it was
+        return answer  # the kernel image did not move
     kubelet = Kubelet("refused")
     kubelet.process.wait()
     answer["refused"] = {"code": kubelet.process.returncode, "log": kubelet.log.read_text()}

@@ -18,9 +18,9 @@ from typing import Any
 from tests.guest.scripts.node import MOUNT, cpu_ms, make, number, run, wait_for
 
 
-# One in five is Guaranteed, which the trigger reads one by one, and one BestEffort.
+# Of every five pods, one is BestEffort and one Guaranteed (which the trigger reads individually).
 CLASSES = ("-burstable", "-burstable", "-burstable", "-besteffort", "")
-# Pods that go and come in a second.
+# Pods replaced per second.
 CHURN = 2
 SAMPLE_SECONDS = 5
 INTERVAL = 0.5
@@ -61,7 +61,7 @@ def start_memqos() -> subprocess.Popen[bytes]:
 
 
 def start_nohang() -> subprocess.Popen[bytes]:
-    """Start nohang at the same interval, with its check of pressure."""
+    """Start nohang with the same interval and with PSI checks enabled."""
     config = Path("/etc/nohang/nohang.conf").read_text()
     wanted = dict.fromkeys(("min_sleep", "max_sleep"), str(INTERVAL))
     for name, value in {**wanted, "psi_checking_enabled": "True"}.items():
@@ -82,7 +82,7 @@ def main(seconds: int, pods: int) -> None:
         "kubepods.slice/kubepods-burstable.slice/kubepods-burstable-podff.slice/a.scope"
     )
     watchers = {"memqos": start_memqos(), "nohang": start_nohang()}
-    time.sleep(10)  # whatever they do once
+    time.sleep(10)  # exclude startup work
     samples: dict[str, list[dict[str, float]]] = {name: [] for name in watchers}
     begin = time.monotonic()
     stalls = False

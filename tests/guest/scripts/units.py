@@ -79,7 +79,7 @@ def put(name: str) -> Path:
 
 
 def install(*dropins: str) -> None:
-    """Install watch-oom's unit with drop-ins, and a configuration in its command line."""
+    """Install the watch-oom unit with drop-ins and a custom OOM configuration."""
     for name in (WATCH, *dropins):
         target = put(name)
         text = target.read_text()
@@ -173,7 +173,7 @@ def start_kubelet() -> dict[str, Any]:
 
 
 def rebaseline() -> dict[str, Any]:
-    """Start kubelet with the unit, and again with the drop-in; validate beside it."""
+    """Start kubelet with the unit, then with the drop-in, and run the validation unit."""
     TEXTFILE.parent.mkdir(parents=True)
     (KUBELET / "config.yaml").write_text(KUBELET_CONFIG)
     program = shutil.copy("/usr/bin/sleep", "/run/kubelet")

@@ -43,11 +43,11 @@ from tests.guest.scripts.node import (
 
 # Timeout in seconds for detecting memory pressure.
 PATIENCE = 60
-# Of the default trigger, and a little more.
+# Slightly longer than the default trigger's cooldown.
 COOL_DOWN = 6
 # Usage of the protected pod, which exceeds that of the hog.
 SAFE_MIB = 450
-# Fires when a service stalls, and then not for a second.
+# Fires when a service stalls, at most once per second.
 STALLED = 'd_qos_memory_full_total[System] > 0.0 && time_since_trigger > duration("1s")'
 HOOK = (
     "bash -c 'echo $MEMQOS_OUTCOME $MEMQOS_VICTIM >> hook;"
@@ -65,12 +65,12 @@ class Watch:
         words = ["memqos", "watch-oom", "--actions", str(self.actions_file)]
         words += ["--textfile", str(self.metrics), *options]
         with self.out.open("w") as out, self.err.open("w") as err:
-            # In a process group of its own: while it is stopped, the kernel sends its group
-            # SIGHUP when an orphan in it ends, as some of the hog's do.
+            # Use a separate process group. The kernel sends SIGHUP to a group with a stopped
+            # member when the group becomes orphaned, which an exiting hog process can cause.
             self.process = subprocess.Popen(words, stdout=out, stderr=err, start_new_session=True)
 
     def ready(self) -> bool:
-        """Wait for its first cycle."""
+        """Wait for the watcher's first cycle."""
         return wait_for(lambda: self.metrics.exists() or self.process.poll() is not None)
 
     def actions(self) -> list[dict[str, Any]]:
@@ -84,7 +84,7 @@ class Watch:
         return wait_for(lambda: len(self.actions()) >= times)
 
     def locked_kib(self) -> int:
-        """Return how much of its memory is locked."""
+        """Return the amount of memory that the watcher has locked."""
         return number(f"/proc/{self.process.pid}/status", "VmLck:")
 
     def stop(self) -> dict[str, Any]:
@@ -137,7 +137,7 @@ def starving(name: str, *, dry_first: bool) -> dict[str, Any]:
     if dry is not None:
         answer["dry_ready"] = dry.ready()
         answer["dry_locked_kib"] = dry.locked_kib()
-        kill.process.send_signal(signal.SIGSTOP)  # its turn comes
+        kill.process.send_signal(signal.SIGSTOP)  # resumed later
         answer["fired"] = provoke(node.hog, dry)
         answer["available_mib"] = available_mib()
         answer["after_dry"] = populated(*watched)

@@ -17,7 +17,7 @@ from memqos.kubelet.config import (
         ("0.5", 1),
         ("0%", 0),
         ("100%", 0),
-        # In single precision 5% is 13421773/2^28, and 10Gi/2^28 is 40.
+        # As a float32, 5% is 13421773/2^28, and 10Gi/2^28 is 40.
         ("5%", 13421773 * 40),
         ("10%", 1073741840),
         ("50%", 5 * 2**30),

@@ -16,7 +16,7 @@ def codes(
     *,
     swap: bool = False,
 ) -> set[str]:
-    """Return the codes of a configuration."""
+    """Return the warning codes for a configuration."""
     config = parse_config(trigger=trigger, ranking=ranking, interval_ns=interval, swap=swap)
     return {str(warning.code) for warning in lint_config(config)}
 

@@ -138,7 +138,7 @@ def test_candidate_sizes_come_from_the_matching_files() -> None:
         ),
         (f'path == "{PATH}" ? 1.0 : 0.0', {}, (1.0, None, "eligible")),
         ("class == Burstable ? 1.0 : -1.0", {}, (-1.0, None, "score-not-positive")),
-        # A limit is the reason only where there is one and the ranking looks at it.
+        # The reason mentions a limit only if the pod has one and the ranking uses it.
         ("memory_max.hasValue() ? 0.0 : 1.0", {"memory_max": 7}, (0.0, None, "limited")),
         ("memory_max.hasValue() ? 1.0 : 0.0", {}, (0.0, None, "score-not-positive")),
         ("0.0", {"memory_max": 7}, (0.0, None, "score-not-positive")),

@@ -247,13 +247,13 @@ CASES: list[Any] = [
         "warning",
         (TIERED, {"pods": [pod(GUARANTEED)]}),
         (TIERED, {"pods": [SMALL]}),
-        (TIERED, {"pods": [pod(GUARANTEED, overhead={"memory": "1Mi"})]}),  # room in the pod
+        (TIERED, {"pods": [pod(GUARANTEED, overhead={"memory": "1Mi"})]}),  # the overhead adds headroom
         ({}, {"pods": [pod(GUARANTEED)]}),
     ),
     (
         "min-equals-max",
         "warning",
-        # an init container as large: each phase reaches the pod's limit
+        # an equally large init container: each phase reaches the pod's limit
         (
             TIERED,
             {"pods": [pod(GUARANTEED, initContainers=[{"name": "i", "resources": GUARANTEED}])]},
@@ -396,7 +396,7 @@ LATER_LIMITS = pod(
 # Values derived from kubelet's source, which no vector or conformance recording covers. Each case
 # has the settings, a pod, the node, and the expected (cgroup, file, value).
 FILES: list[Any] = [
-    # pod-level CPU is enough for a memory.high of the pod: 64Mi + 0.9 * 192Mi, down to a page
+    # pod-level CPU alone enables the pod's memory.high: 64Mi + 0.9 * 192Mi, page-aligned
     (
         FACTOR,
         pod(resources("64Mi", "256Mi"), resources={"limits": {"cpu": "1"}}),
@@ -645,7 +645,7 @@ def test_finding_names_its_container_and_sizes() -> None:
     finding = findings(FACTOR, pod(resources("95Mi", "100Mi")))["request-near-limit"]
 
     assert finding.subject == "Pod/default/p/c0"
-    # 100Mi less (95Mi + 0.9 * 5Mi), and down to a page
+    # 100Mi - (95Mi + 0.9 * 5Mi), page-aligned
     assert "The request is 95% of the limit" in finding.message
     assert "throttling starts only 512Ki below it" in finding.message
     # a gap of less than a page has no memory.high at all
