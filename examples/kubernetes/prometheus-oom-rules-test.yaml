@@ -5,7 +5,7 @@ evaluation_interval: 1m
 
 tests:
   # Every outcome is exported from the start.
-  - name: each action of the OOM handler is told for ten minutes, the first one too
+  - name: each OOM handler action alerts for 10 minutes, including the first
     interval: 1m
     input_series:
       - series: memqos_oom_actions_total{instance="first", outcome="killed"}
@@ -51,7 +51,7 @@ tests:
         alertname: MemqosOomHandlerKilledNobody
         exp_alerts: *none
 
-  - name: the OOM handler fired and killed nobody
+  - name: a trigger without a victim alerts
     interval: 1m
     input_series:
       - series: memqos_oom_actions_total{instance="nobody", outcome="none"}
@@ -95,7 +95,7 @@ tests:
 
   # "gone" is down, "stuck" responds but runs no cycles, "moved" is no longer a target, and "other"
   # is not memqos.
-  - name: an OOM handler that does not run is told after five minutes
+  - name: a stopped OOM handler alerts after 5 minutes
     interval: 1m
     input_series:
       - series: up{job="oom", instance="gone"}
@@ -145,7 +145,7 @@ tests:
         exp_samples: *both
 
   # A 500ms interval is 120 samples per minute.
-  - name: an OOM handler that misses more than a tenth of its ticks is late
+  - name: an OOM handler that misses more than 10% of its ticks alerts
     interval: 1m
     input_series:
       - series: memqos_oom_missed_ticks_total{instance="late"}
@@ -168,7 +168,7 @@ tests:
           - labels: '{instance="late"}'
             value: 1
 
-  - name: an OOM handler whose cycles fail is blind
+  - name: failing OOM handler cycles alert
     interval: 1m
     input_series:
       - series: memqos_oom_cycles_total{instance="collect", outcome="collect-error"}

@@ -4,7 +4,7 @@ rule_files:
 evaluation_interval: 1m
 
 tests:
-  - name: a refusal is reported once it has lasted ten minutes
+  - name: a rejected checkpoint alerts after 10 minutes
     interval: 1m
     input_series:
       - series: memqos_kubelet_starts{instance="refused"}
@@ -74,7 +74,7 @@ tests:
         alertname: MemqosDriftApproachesBound
         exp_alerts: []
 
-  - name: a tolerance in bytes counts in place of the derived bound
+  - name: an explicit tolerance overrides the derived one
     interval: 1m
     input_series:
       - series: memqos_numa_node_memory_drift_bytes{instance="explicit", numa_node="0"}
@@ -90,7 +90,7 @@ tests:
           - labels: '{instance="explicit", numa_node="0"}'
             value: 1
 
-  - name: metrics of kubelet itself are enough, and an unknown bound raises no alert
+  - name: kubelet metrics are sufficient, and an unknown tolerance does not alert
     interval: 1m
     input_series:
       - series: kubelet_memory_manager_drift_bytes{job="kubelet", instance="own", numa_node="0"}
@@ -107,7 +107,7 @@ tests:
             value: 1
 
   # "never" does not run memqos, and "gone" is no longer a target.
-  - name: a node that is silent since its boot is told after a quarter of an hour
+  - name: a node without metrics since boot alerts after 15 minutes
     interval: 1m
     input_series:
       - series: up{job="node", instance="down"}
@@ -141,7 +141,7 @@ tests:
             value: 1
 
   # Covers the file labels of both old and new node_exporter versions.
-  - name: a file that is not written any more is reported, whatever else is in the directory
+  - name: a stale textfile alerts even if other textfiles are fresh
     interval: 1m
     input_series:
       - series: node_textfile_mtime_seconds{instance="old", file="memqos.prom"}

@@ -1,10 +1,10 @@
 #!/bin/sh
-# Unpack packages of a Debian release, and those that they need, into a new folder:
+# Unpack Debian packages and their dependencies into a new directory:
 #
-#   hack/release/debian.sh SUITE FOLDER PACKAGE…
+#   hack/release/debian.sh SUITE DIR PACKAGE…
 #
-# Nothing is installed, and apt resolves against an empty system, so that the folder depends on
-# nothing of this one. The packages stay beside it, in FOLDER.debs.
+# Nothing is installed. apt resolves dependencies against an empty system, so the result does not
+# depend on the host. The downloaded packages are kept in DIR.debs.
 set -eu
 
 suite=$1
@@ -32,9 +32,9 @@ fi
 apt update
 apt --yes --no-install-recommends --download-only install "$@"
 
-for folder in bin sbin lib lib64; do # merged /usr, as in Debian 12 and later
-    mkdir -p "$root/usr/$folder"
-    ln -s "usr/$folder" "$root/$folder"
+for directory in bin sbin lib lib64; do # merged /usr, as in Debian 12 and later
+    mkdir -p "$root/usr/$directory"
+    ln -s "usr/$directory" "$root/$directory"
 done
 mkdir -p "$root/dev" "$root/proc" "$root/tmp"
 for package in "$work"/archives/*.deb; do

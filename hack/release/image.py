@@ -1,7 +1,7 @@
-"""Assemble an image of memqos without a container engine: Debian's Python and shell, and memqos.
+"""Build a container image with Debian's Python, a shell and memqos, without a container engine.
 
-``ctr images import``, ``docker load``, ``podman load`` and ``skopeo`` take the archive. The
-DaemonSets run in it as in the image of examples/kubernetes/Dockerfile.
+Load the archive with ``ctr images import``, ``docker load``, ``podman load`` or ``skopeo``. The
+DaemonSets can use it instead of the image from examples/kubernetes/Dockerfile.
 """
 
 from __future__ import annotations
@@ -39,24 +39,24 @@ main()
 """
 
 
-def make_root(folder: Path) -> None:
+def make_root(directory: Path) -> None:
     """Unpack Debian's Python, install memqos, and compile the bytecode."""
     script = ROOT / "hack" / "release" / "debian.sh"
-    subprocess.run([script, "bookworm", folder, *_PACKAGES], check=True)
+    subprocess.run([script, "bookworm", directory, *_PACKAGES], check=True)
     for name in _UNUSED:
-        shutil.rmtree(folder / name, ignore_errors=True)
-    site = folder / "site"
+        shutil.rmtree(directory / name, ignore_errors=True)
+    site = directory / "site"
     install(site)
-    copy_packages(site, folder / "usr/lib/python3/dist-packages")
+    copy_packages(site, directory / "usr/lib/python3/dist-packages")
     shutil.rmtree(site)
-    install_cel(folder / "usr/lib/python3/dist-packages", "3.11")
-    program = folder / "usr/local/bin/memqos"
+    install_cel(directory / "usr/lib/python3/dist-packages", "3.11")
+    program = directory / "usr/local/bin/memqos"
     program.parent.mkdir(parents=True, exist_ok=True)
     program.write_text(_PROGRAM)
     program.chmod(0o755)
     # The root file system is read-only at run time, so bytecode cannot be cached there.
     compiling = ["-m", "compileall", "-q", "--invalidation-mode", "unchecked-hash", "/usr/lib"]
-    command = ["chroot", str(folder), "/usr/bin/python3", *compiling]
+    command = ["chroot", str(directory), "/usr/bin/python3", *compiling]
     subprocess.run(
         command, check=False, env={**os.environ, "PYTHONHASHSEED": "0"}, stdout=subprocess.DEVNULL
     )
@@ -74,22 +74,22 @@ def plain(entry: tarfile.TarInfo) -> tarfile.TarInfo:
     entry.uid = entry.gid = 0
     entry.uname = entry.gname = ""
     entry.mtime = _EPOCH
-    entry.mode = 0o755 if entry.mode & 0o100 else 0o644  # whatever the umask was
+    entry.mode = 0o755 if entry.mode & 0o100 else 0o644  # ignore the umask
     return entry
 
 
-def pack_layer(folder: Path) -> bytes:
+def pack_layer(directory: Path) -> bytes:
     """Archive a root file system as an image layer."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
-        for path in sorted(folder.rglob("*")):
-            archive.add(path, str(path.relative_to(folder)), recursive=False, filter=plain)
+        for path in sorted(directory.rglob("*")):
+            archive.add(path, str(path.relative_to(directory)), recursive=False, filter=plain)
     return buffer.getvalue()
 
 
-def write_image(folder: Path, target: Path, compresslevel: int = 9) -> None:
-    """Write a root as an image of one layer, in an OCI archive."""
-    layer = pack_layer(folder)
+def write_image(directory: Path, target: Path, compresslevel: int = 9) -> None:
+    """Write a root file system as a single-layer image in an OCI archive."""
+    layer = pack_layer(directory)
     config = {
         "architecture": "amd64",
         "os": "linux",
@@ -127,6 +127,6 @@ def write_image(folder: Path, target: Path, compresslevel: int = 9) -> None:
 
 
 if __name__ == "__main__":
-    root = ROOT / ".cache" / "image"  # sbom.py lists the packages beside it
+    root = ROOT / ".cache" / "image"  # sbom.py reads the packages in image.debs
     make_root(root)
     write_image(root, Path(sys.argv[1]))

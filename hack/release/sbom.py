@@ -17,11 +17,11 @@ from memqos import __version__
 
 def python_packages() -> Iterator[dict[str, Any]]:
     """List the bundled Python packages, including those that build the binary."""
-    with TemporaryDirectory() as folder:
-        install(Path(folder))
-        directories = [folder, str(ROOT / ".cache/debian-11/opt/builder")]
+    with TemporaryDirectory() as directory:
+        install(Path(directory))
+        directories = [directory, str(ROOT / ".cache/debian-11/opt/builder")]
         for python_version in ("3.9", "3.11"):  # of the binary and of the image
-            directories.append(f"{folder}/{python_version}")
+            directories.append(f"{directory}/{python_version}")
             install_cel(Path(directories[-1]), python_version)
         for package in sorted(distributions(path=directories), key=lambda package: package.name):
             license_name = package.metadata["License-Expression"] or package.metadata["License"]
@@ -32,8 +32,8 @@ def python_packages() -> Iterator[dict[str, Any]]:
 
 def debian_packages() -> Iterator[dict[str, Any]]:
     """List the Debian packages in the binary and the image, if those were built."""
-    for folder in ("debian-11.debs", "image.debs"):
-        for path in sorted((ROOT / ".cache" / folder / "archives").glob("*.deb")):
+    for directory in ("debian-11.debs", "image.debs"):
+        for path in sorted((ROOT / ".cache" / directory / "archives").glob("*.deb")):
             name, version, _ = unquote(path.name).split("_")
             yield component(name, version, f"pkg:deb/debian/{name}")
 

@@ -21,8 +21,8 @@ _MAIN = """\
 import sys
 
 if sys.version_info < (3, 9):
-    found = sys.version.split()[0]
-    sys.stderr.write("memqos: needs Python 3.9 or newer, and this is %s\\n" % found)
+    version = sys.version.split()[0]
+    sys.stderr.write("memqos: needs Python 3.9 or newer, and this is %s\\n" % version)
     sys.exit(3)
 
 from memqos_cli.__main__ import main
@@ -32,21 +32,21 @@ main()
 
 
 def install(
-    folder: Path, requirements: str = "requirements.txt", python_version: str = "3.9"
+    directory: Path, requirements: str = "requirements.txt", python_version: str = "3.9"
 ) -> None:
     """Install the wheels that a requirements file in hack/release pins."""
     command = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet", "install"]
-    command += ["--target", str(folder), "--no-deps", "--no-compile"]
+    command += ["--target", str(directory), "--no-deps", "--no-compile"]
     command += ["--python-version", python_version, "--only-binary", ":all:"]
     subprocess.run([*command, "-r", str(ROOT / "hack" / "release" / requirements)], check=True)
 
 
-def copy_packages(site: Path, folder: Path) -> None:
+def copy_packages(site: Path, directory: Path) -> None:
     """Copy memqos and the packages in `site` into a directory."""
     for source in (*_SOURCES, *site.iterdir()):
         if source.is_dir():
             ignore = shutil.ignore_patterns(*_LEFT_OUT)
-            shutil.copytree(source, folder / source.name, ignore=ignore, dirs_exist_ok=True)
+            shutil.copytree(source, directory / source.name, ignore=ignore, dirs_exist_ok=True)
 
 
 def build(target: Path, site: Path) -> None:
@@ -57,20 +57,20 @@ def build(target: Path, site: Path) -> None:
         _pack(Path(work), target)
 
 
-def _pack(folder: Path, target: Path) -> None:
+def _pack(directory: Path, target: Path) -> None:
     stamp = time.gmtime(int(os.environ.get("SOURCE_DATE_EPOCH", "315532800")))[:6]  # 1980
     target.parent.mkdir(parents=True, exist_ok=True)
     with target.open("wb") as file:
         file.write(b"#!/usr/bin/env python3\n")
         with ZipFile(file, "w") as archive:
-            for path in sorted(path for path in folder.rglob("*") if path.is_file()):
-                entry = ZipInfo(path.relative_to(folder).as_posix(), stamp)
+            for path in sorted(path for path in directory.rglob("*") if path.is_file()):
+                entry = ZipInfo(path.relative_to(directory).as_posix(), stamp)
                 entry.external_attr = 0o100644 << 16
                 archive.writestr(entry, path.read_bytes(), ZIP_DEFLATED)
     target.chmod(0o755)
 
 
 if __name__ == "__main__":
-    with TemporaryDirectory() as folder:
-        install(Path(folder))
-        build(Path(sys.argv[1]), Path(folder))
+    with TemporaryDirectory() as directory:
+        install(Path(directory))
+        build(Path(sys.argv[1]), Path(directory))

@@ -322,11 +322,11 @@ def random_configuration(rng: Random, minor: int) -> Question:
         "enforce-node-allocatable": "pods",
     }
     args = [f"--{name}={flags[name]}" for name in rng.sample(sorted(flags), rng.randint(0, 2))]
-    folder = ["--config-dir=FOLDER/d"] if len(files) > 1 else []
+    directory = ["--config-dir=FOLDER/d"] if len(files) > 1 else []
     return {
         "kind": "configuration",
         "files": files,
-        "args": ["--config=FOLDER/kubelet.json", *folder, *args],
+        "args": ["--config=FOLDER/kubelet.json", *directory, *args],
     }
 
 

@@ -55,9 +55,9 @@ class Target(NamedTuple):
 @cache
 def scratch() -> Path:
     """Create a temporary directory that is removed at exit."""
-    folder = Path(tempfile.mkdtemp(prefix="memqos-fuzz-"))
-    atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    return folder
+    directory = Path(tempfile.mkdtemp(prefix="memqos-fuzz-"))
+    atexit.register(shutil.rmtree, directory, ignore_errors=True)
+    return directory
 
 
 # Targets
@@ -103,10 +103,10 @@ def evaluate_generated(data: bytes) -> None:
     outcome(random_case(Random(data)))
 
 
-def command(folder: str, arguments: Sequence[str], name: str, data: bytes) -> None:
+def command(directory: str, arguments: Sequence[str], name: str, data: bytes) -> None:
     """Run a regression command with one file replaced, and check that its outputs agree."""
     place = scratch() / "case"
-    shutil.copytree(CASES / folder, place)
+    shutil.copytree(CASES / directory, place)
     try:
         (place / name).write_bytes(data)
         with chdir(place):

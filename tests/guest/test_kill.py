@@ -16,7 +16,7 @@ BOTH = ["one", "two"]
 def answer(guest: Guest) -> dict[str, Any]:
     """Run all scenarios in one boot."""
     result = run_watchers(guest, "kill.py", timeout=600)
-    sys.stdout.write(f"\nguest: {result['told']}")
+    sys.stdout.write(f"\nguest: {result['transcript']}")
     return result
 
 

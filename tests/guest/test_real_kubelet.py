@@ -20,7 +20,7 @@ from tests.support.tools import conda_program
 SCRIPT = Path(__file__).parent / "scripts" / "real_kubelet.py"
 MIB = 1 << 20
 # KASLR places the kernel image at random, so consecutive boots rarely have the same totals.
-MOST_BOOTS = 8
+MAX_BOOTS = 8
 NEWEST = pytest.param("newest", marks=pytest.mark.source_build)
 # memqos supports Memory QoS for kubelet 1.34 and later.
 with_qos = pytest.mark.parametrize("kubelet", [NEWEST, "1.34.3"], indirect=True, scope="module")
@@ -55,11 +55,11 @@ def first(guest: Guest, kubelet: bytes) -> dict[str, Any]:
 def later(guest: Guest, kubelet: bytes, first: dict[str, Any]) -> dict[str, Any]:
     """Boot again until a node's memory has changed."""
     files = {"kubelet": kubelet, "checkpoint": first["checkpoint"].encode()}
-    for _ in range(MOST_BOOTS):
+    for _ in range(MAX_BOOTS):
         answer = boot(guest, "later", files)
         if "refused" in answer:
             return answer
-    pytest.fail(f"the memory of each node was the same in {MOST_BOOTS} boots")
+    pytest.fail(f"the memory of each node was the same in {MAX_BOOTS} boots")
 
 
 def containers(answer: dict[str, Any]) -> dict[str, str]:
@@ -78,12 +78,12 @@ def test_plan_matches_every_value_that_kubelet_wrote(first: dict[str, Any]) -> N
     assert len(ids) == 4
     planned = {}
     for cgroup in first["plan"]["cgroups"]:
-        folder = cgroup["path"].replace("?", ids.get(cgroup["role"], "?"))
-        planned[folder] = cgroup["files"]
-    for folder, files in first["tree"].items():
+        directory = cgroup["path"].replace("?", ids.get(cgroup["role"], "?"))
+        planned[directory] = cgroup["files"]
+    for directory, files in first["tree"].items():
         kernel = {"memory.min": "0", "memory.low": "0", "memory.oom.group": "0"}
-        expected = dict.fromkeys(files, "max") | kernel | planned.pop(folder, {})
-        assert files == expected, folder
+        expected = dict.fromkeys(files, "max") | kernel | planned.pop(directory, {})
+        assert files == expected, directory
     assert planned == {}
 
 
@@ -118,8 +118,8 @@ def stale(document: dict[str, Any]) -> set[tuple[str, str]]:
 @with_qos
 def test_rollback_leaves_only_predicted_values(first: dict[str, Any]) -> None:
     left = {
-        (folder, name)
-        for folder, files in first["off_tree"].items()
+        (directory, name)
+        for directory, files in first["off_tree"].items()
         for name, value in files.items()
         if (name in ("memory.min", "memory.low") and value != "0")
         or (name == "memory.high" and value != "max")

@@ -16,7 +16,7 @@ SCRIPT = Path(__file__).parent / "scripts" / "memory_manager.py"
 
 # KASLR picks either NUMA node with about equal probability. The odds of this many consecutive
 # boots on one node are 1 in 4,000.
-MOST_BOOTS = 13
+MAX_BOOTS = 13
 
 # Variation between boots that a forecast cannot predict.
 PAGES = 64 * 1024
@@ -34,7 +34,7 @@ class Reboot:
 def reboot(guest: Guest) -> Reboot:
     """Record a checkpoint in one boot, and boot until the image is on the other node."""
     first: dict[str, Any] = {}
-    for boots in range(1, MOST_BOOTS + 1):
+    for boots in range(1, MAX_BOOTS + 1):
         if not first:
             answer = boot(guest, "record", {})
             first = answer if answer["image"]["node"] else {}
@@ -46,7 +46,7 @@ def reboot(guest: Guest) -> Reboot:
         if later["image"]["node"] not in ("", home):
             print_measurements(first, later, boots)
             return Reboot(first, later)
-    pytest.fail(f"the kernel image stayed on one NUMA node for {MOST_BOOTS} boots")
+    pytest.fail(f"the kernel image stayed on one NUMA node for {MAX_BOOTS} boots")
 
 
 def boot(guest: Guest, command: str, files: dict[str, bytes]) -> dict[str, Any]:

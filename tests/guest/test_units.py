@@ -31,7 +31,7 @@ def answer(guest: Guest) -> dict[str, Any]:
         if path.is_file()
     }
     result = run_watchers(guest, "units.py", files=files, systemd=True, timeout=600)
-    sys.stdout.write(f"\nguest: {result['told']}")
+    sys.stdout.write(f"\nguest: {result['transcript']}")
     return result
 
 

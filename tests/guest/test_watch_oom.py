@@ -26,7 +26,7 @@ PODRUNTIME, SYSTEM = "3", "4"
 def answer(guest: Guest) -> dict[str, Any]:
     """Run all scenarios in one boot."""
     result = run_watchers(guest, "watch_oom.py", *SCENARIOS, timeout=900)
-    sys.stdout.write(f"\nguest: {result['told']}")
+    sys.stdout.write(f"\nguest: {result['transcript']}")
     return result
 
 

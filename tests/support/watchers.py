@@ -54,8 +54,8 @@ def run_watchers(
         for name, text in sorted(result.files.items())
         if name.endswith(".err") and text
     )
-    told = f"{result.seconds:.1f} s\n{result.stdout}{result.stderr}{error_logs}"
+    transcript = f"{result.seconds:.1f} s\n{result.stdout}{result.stderr}{error_logs}"
     if result.status:
-        raise RuntimeError(f"{script}: status {result.status}: {told}")
+        raise RuntimeError(f"{script}: status {result.status}: {transcript}")
     answer: dict[str, Any] = json.loads(result.files["answer"])
-    return {**answer, "told": told}
+    return {**answer, "transcript": transcript}

@@ -1,4 +1,4 @@
-"""``memqos check-oom-config``."""
+"""The ``memqos check-oom-config`` command."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``memqos completion``."""
+"""The ``memqos completion`` command."""
 
 from __future__ import annotations
 

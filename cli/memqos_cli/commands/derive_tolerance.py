@@ -1,4 +1,4 @@
-"""``memqos derive-tolerance``."""
+"""The ``memqos derive-tolerance`` command."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``memqos explain``."""
+"""The ``memqos explain`` command."""
 
 from __future__ import annotations
 

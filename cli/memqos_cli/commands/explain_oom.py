@@ -1,4 +1,4 @@
-"""``memqos explain-oom``."""
+"""The ``memqos explain-oom`` command."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``memqos forecast-reboot``."""
+"""The ``memqos forecast-reboot`` command."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``memqos help``."""
+"""The ``memqos help`` command."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``memqos list-killable``."""
+"""The ``memqos list-killable`` command."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``memqos rebaseline-checkpoint``."""
+"""The ``memqos rebaseline-checkpoint`` command."""
 
 from __future__ import annotations
 

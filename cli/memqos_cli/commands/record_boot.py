@@ -1,4 +1,4 @@
-"""``memqos record-boot``."""
+"""The ``memqos record-boot`` command."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``memqos replay-oom``."""
+"""The ``memqos replay-oom`` command."""
 
 from __future__ import annotations
 

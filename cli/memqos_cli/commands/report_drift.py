@@ -1,4 +1,4 @@
-"""``memqos report-drift``."""
+"""The ``memqos report-drift`` command."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``memqos reserve-memory``."""
+"""The ``memqos reserve-memory`` command."""
 
 from __future__ import annotations
 

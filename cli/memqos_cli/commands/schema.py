@@ -1,4 +1,4 @@
-"""``memqos schema``."""
+"""The ``memqos schema`` command."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``memqos select-victim``."""
+"""The ``memqos select-victim`` command."""
 
 from __future__ import annotations
 

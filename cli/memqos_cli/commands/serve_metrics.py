@@ -1,4 +1,4 @@
-"""``memqos serve-metrics``."""
+"""The ``memqos serve-metrics`` command."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``memqos validate-checkpoint``."""
+"""The ``memqos validate-checkpoint`` command."""
 
 from __future__ import annotations
 

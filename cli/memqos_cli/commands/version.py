@@ -1,4 +1,4 @@
-"""``memqos version``."""
+"""The ``memqos version`` command."""
 
 from __future__ import annotations
 

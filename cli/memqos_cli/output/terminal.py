@@ -83,7 +83,7 @@ def offer(stream: TextIO, line: str) -> None:
     poll = select.poll()
     poll.register(descriptor, select.POLLOUT)
     if not poll.poll(0):
-        raise BlockingIOError(errno.EAGAIN, "nobody reads it")
+        raise BlockingIOError(errno.EAGAIN, "the reader is not consuming the output")
     data = line.encode("utf-8", "replace")
     if len(data) > select.PIPE_BUF:
         data = data[: select.PIPE_BUF - 1] + b"\n"

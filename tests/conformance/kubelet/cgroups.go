@@ -22,8 +22,8 @@ type CgroupsQuestion struct {
 	Pods              []*v1.Pod `json:"pods"`
 }
 
-func (q Question) cgroups(folder string) Answer {
-	config, err := q.load(folder)
+func (q Question) cgroups(dir string) Answer {
+	config, err := q.load(dir)
 	if err != nil {
 		return Answer{Stage: "configuration", Error: err.Error()}
 	}

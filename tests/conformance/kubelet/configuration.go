@@ -16,9 +16,9 @@ type ConfigurationQuestion struct {
 	Args  []string          `json:"args"`  // FOLDER is replaced by the directory of Files
 }
 
-func (q ConfigurationQuestion) load(folder string) (*kubeletconfig.KubeletConfiguration, error) {
+func (q ConfigurationQuestion) load(dir string) (*kubeletconfig.KubeletConfiguration, error) {
 	for name, text := range q.Files {
-		path := filepath.Join(folder, name)
+		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			panic(err)
 		}
@@ -28,7 +28,7 @@ func (q ConfigurationQuestion) load(folder string) (*kubeletconfig.KubeletConfig
 	}
 	var args []string
 	for _, word := range q.Args {
-		args = append(args, strings.ReplaceAll(word, "FOLDER", folder))
+		args = append(args, strings.ReplaceAll(word, "FOLDER", dir))
 	}
 	return app.JudgeConfiguration(args)
 }
@@ -54,10 +54,10 @@ func gateList() Answer {
 	return Answer{Configuration: gates}
 }
 
-func (q ConfigurationQuestion) configuration(folder string) Answer {
-	config, err := q.load(folder)
+func (q ConfigurationQuestion) configuration(dir string) Answer {
+	config, err := q.load(dir)
 	if err != nil {
-		return Answer{Error: strings.ReplaceAll(err.Error(), folder, "FOLDER")}
+		return Answer{Error: strings.ReplaceAll(err.Error(), dir, "FOLDER")}
 	}
 	return Answer{Configuration: config}
 }

@@ -35,18 +35,18 @@ func answer(question Question, gates func()) (result Answer) {
 			result = Answer{Stage: "panic", Error: fmt.Sprint(fault)}
 		}
 	}()
-	folder, err := os.MkdirTemp("", "judge")
+	dir, err := os.MkdirTemp("", "judge")
 	if err != nil {
 		panic(err)
 	}
-	defer os.RemoveAll(folder)
+	defer os.RemoveAll(dir)
 	switch question.Kind {
 	case "load", "start":
-		return question.memoryManager(question.Kind == "load", folder)
+		return question.memoryManager(question.Kind == "load", dir)
 	case "configuration":
-		return question.configuration(folder)
+		return question.configuration(dir)
 	case "cgroups":
-		return question.cgroups(folder)
+		return question.cgroups(dir)
 	case "gates":
 		return gateList()
 	}

@@ -54,11 +54,11 @@ func resources(amounts map[string]string) v1.ResourceList {
 	return list
 }
 
-func (q MemoryManagerQuestion) memoryManager(onlyLoad bool, folder string) (answer Answer) {
+func (q MemoryManagerQuestion) memoryManager(onlyLoad bool, dir string) (answer Answer) {
 	if err := utilfeature.DefaultMutableFeatureGate.SetFromMap(q.Gates); err != nil {
 		return Answer{Stage: "gates", Error: err.Error()}
 	}
-	file := filepath.Join(folder, checkpointName)
+	file := filepath.Join(dir, checkpointName)
 	if q.Checkpoint != nil {
 		if err := os.WriteFile(file, []byte(*q.Checkpoint), 0o600); err != nil {
 			panic(err)
@@ -73,18 +73,18 @@ func (q MemoryManagerQuestion) memoryManager(onlyLoad bool, folder string) (answ
 	ctx := context.Background()
 	logger := klog.FromContext(ctx)
 	if onlyLoad {
-		if _, err := state.NewCheckpointState(logger, folder, checkpointName, q.Policy); err != nil {
+		if _, err := state.NewCheckpointState(logger, dir, checkpointName, q.Policy); err != nil {
 			return Answer{Stage: "load", Error: err.Error()}
 		}
 		return Answer{}
 	}
 	machine := &cadvisorapi.MachineInfo{}
 	for _, node := range q.Nodes {
-		found := cadvisorapi.Node{Id: node.ID, Memory: node.Memory}
+		numaNode := cadvisorapi.Node{Id: node.ID, Memory: node.Memory}
 		for _, pages := range node.HugePages {
-			found.HugePages = append(found.HugePages, cadvisorapi.HugePagesInfo{PageSize: pages.PageSize, NumPages: pages.NumPages})
+			numaNode.HugePages = append(numaNode.HugePages, cadvisorapi.HugePagesInfo{PageSize: pages.PageSize, NumPages: pages.NumPages})
 		}
-		machine.Topology = append(machine.Topology, found)
+		machine.Topology = append(machine.Topology, numaNode)
 	}
 	var reserved []kubeletconfig.MemoryReservation
 	for _, item := range q.Reserved {
@@ -92,8 +92,8 @@ func (q MemoryManagerQuestion) memoryManager(onlyLoad bool, folder string) (answ
 	}
 	affinity := topologymanager.NewFakeManager() // until 1.36
 	affinity := topologymanager.NewFakeManager(logger) // from 1.37
-	manager, err := memorymanager.NewManager(ctx, q.Policy, machine, resources(q.Reservation), reserved, folder, affinity) // until 1.34
-	manager, err := memorymanager.NewManager(logger, q.Policy, machine, resources(q.Reservation), reserved, folder, affinity) // from 1.35
+	manager, err := memorymanager.NewManager(ctx, q.Policy, machine, resources(q.Reservation), reserved, dir, affinity) // until 1.34
+	manager, err := memorymanager.NewManager(logger, q.Policy, machine, resources(q.Reservation), reserved, dir, affinity) // from 1.35
 	if err != nil {
 		return Answer{Stage: "new", Error: err.Error()}
 	}

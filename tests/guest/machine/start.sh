@@ -1,7 +1,7 @@
 #!/bin/bash
-# The first process on the root disk: mount what a node has, unpack the job, run it in /job/out,
-# send back what it left there, power off. With guest.systemd on the kernel's command line systemd
-# becomes the first process, and calls this again with the argument "job".
+# PID 1 on the root disk: mount a node's file systems, unpack the job, run it in /job/out, return
+# its output files and power off. With guest.systemd on the kernel command line, systemd becomes
+# PID 1 and runs this script again with the argument "job".
 export PATH=/usr/local/bin:/usr/bin HOME=/tmp LC_ALL=C
 if [ "$1" != job ]; then
   mount -t proc proc /proc

@@ -1,6 +1,6 @@
 """Guest script: audit modified cgroup trees, and measure page cache under pressure.
 
-The answer is JSON in the file `answer`, an object for each scenario.
+Writes one JSON object per scenario to the file `answer`.
 """
 
 import json
@@ -74,9 +74,9 @@ def plan(driver: str) -> dict[str, str]:
             identity = ids()[cgroup["role"]]
             scope = f"cri-containerd-{identity}.scope" if driver == "systemd" else identity
             path = f"{path.rpartition('/')[0]}/{scope}"
-        folder = make(path)
+        directory = make(path)
         for name, text in cgroup["files"].items():
-            (folder / name).write_text(text)
+            (directory / name).write_text(text)
         paths[cgroup["role"]] = f"/{path}"
     for role, path in paths.items():
         if role in ids():

@@ -1,6 +1,6 @@
 """Guest script: kill cgroups while injecting a race at each system call.
 
-The answer is JSON in the file `answer`, an object for each scenario.
+Writes one JSON object per scenario to the file `answer`.
 """
 
 import ctypes

@@ -41,17 +41,17 @@ def facts() -> dict[str, Any]:
     """
     nodes = Path("/sys/devices/system/node")
     totals = {
-        folder.name[4:]: int((folder / "meminfo").read_text().split()[3]) * 1024
-        for folder in sorted(nodes.glob("node[0-9]*"))
+        directory.name[4:]: int((directory / "meminfo").read_text().split()[3]) * 1024
+        for directory in sorted(nodes.glob("node[0-9]*"))
     }
     iomem = Path("/proc/iomem").read_text()
     ((start, _),) = re.findall(r"([0-9a-f]+)-([0-9a-f]+) : Kernel code", iomem)
     ((_, end),) = re.findall(r"([0-9a-f]+)-([0-9a-f]+) : Kernel bss", iomem)
     block = int(Path("/sys/devices/system/memory/block_size_bytes").read_text(), 16)
     homes = {
-        folder.parent.name[4:]
+        directory.parent.name[4:]
         for address in (start, end)
-        for folder in nodes.glob(f"node[0-9]*/memory{int(address, 16) // block}")
+        for directory in nodes.glob(f"node[0-9]*/memory{int(address, 16) // block}")
     }
     home = homes.pop() if len(homes) == 1 else ""
     return {"totals": totals, "image": {"node": home, "start": start, "end": end}}

@@ -98,12 +98,12 @@ def wait_for_end(path: str) -> None:
 
 def make(path: str) -> Path:
     """Make a cgroup with the memory controller."""
-    folder = MOUNT
+    directory = MOUNT
     for name in path.strip("/").split("/"):
-        (folder / "cgroup.subtree_control").write_text("+memory")
-        folder /= name
-        folder.mkdir(exist_ok=True)
-    return folder
+        (directory / "cgroup.subtree_control").write_text("+memory")
+        directory /= name
+        directory.mkdir(exist_ok=True)
+    return directory
 
 
 def run(path: str, *command: str, adj: int = POD_ADJ, log: str = os.devnull) -> None:
@@ -162,9 +162,9 @@ def clear(*tops: str) -> None:
     for top in tops:
         (MOUNT / top / "cgroup.kill").write_text("1")
         wait_for_end(top)
-        folders = [file.parent for file in (MOUNT / top).rglob("cgroup.procs")]
-        for folder in sorted(folders, reverse=True):
-            folder.rmdir()
+        directories = [file.parent for file in (MOUNT / top).rglob("cgroup.procs")]
+        for directory in sorted(directories, reverse=True):
+            directory.rmdir()
 
 
 def passes(services: tuple[str, ...]) -> dict[str, list[float]]:

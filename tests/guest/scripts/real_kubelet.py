@@ -34,7 +34,7 @@ HAS_QOS = int(VERSION.split(".")[1]) >= 34
 SOCKET = "/run/containerd/containerd.sock"
 IMAGE = "memqos.example/busybox:1"
 # Startup can take minutes under emulation on a busy host.
-PATIENCE = 900
+TIMEOUT_SECONDS = 900
 
 CONTAINERD = f"""\
 version = 2
@@ -77,7 +77,7 @@ PODS: dict[str, list[dict[str, Any]]] = {
 
 def wait_for(what: str, condition: Callable[[], object]) -> None:
     """Wait until a condition is met."""
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TIMEOUT_SECONDS
     while not condition():
         if time.monotonic() > end:
             raise SystemExit(f"waited in vain for {what}")
@@ -203,12 +203,12 @@ class Kubelet:
 def tree() -> dict[str, dict[str, str]]:
     """Read every memory file that kubelet or the runtime writes."""
     return {
-        str(folder.relative_to(CGROUPS)): {
+        str(directory.relative_to(CGROUPS)): {
             file.name: file.read_text().strip()
-            for file in sorted(folder.glob("memory.*"))
+            for file in sorted(directory.glob("memory.*"))
             if re.fullmatch(r"memory\.(min|low|high|max|oom\.group|swap\.max)", file.name)
         }
-        for folder in sorted(CGROUPS.glob("kubepods/**/"))
+        for directory in sorted(CGROUPS.glob("kubepods/**/"))
     }
 
 

@@ -38,8 +38,7 @@ LOG = Path("/job/out/watch.err")
 CONFIG = Path("/run/oom.yaml")
 POD = f"{BESTEFFORT}2d0f4f3f_9d1c.slice"
 POD_MIB = 80
-# Fires while the pod is there, once in four seconds.
-# There is no journal here.
+# The guest has no journal, so the drop-in logs to a file.
 WATCHDOG_SECONDS = 10
 TEST = f"[Service]\nWatchdogSec={WATCHDOG_SECONDS}\nStandardError=append:{LOG}\n"
 TEXTFILE = Path("/var/lib/node_exporter/textfile_collector/memqos.prom")
@@ -86,9 +85,9 @@ def install(*dropins: str) -> None:
         target.write_text(
             text.replace("memqos watch-oom ", f"memqos watch-oom --config {CONFIG} ")
         )
-    folder = UNITS / f"{WATCH}.d"
-    folder.mkdir(exist_ok=True)
-    (folder / "90-test.conf").write_text(TEST)
+    directory = UNITS / f"{WATCH}.d"
+    directory.mkdir(exist_ok=True)
+    (directory / "90-test.conf").write_text(TEST)
     systemctl("daemon-reload")
 
 

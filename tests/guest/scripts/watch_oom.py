@@ -1,6 +1,6 @@
 """Guest script: run watch-oom under memory pressure in each cgroup layout.
 
-The answer is JSON in the file `answer`, an object for each scenario.
+Writes one JSON object per scenario to the file `answer`.
 """
 
 import json
@@ -42,7 +42,7 @@ from tests.guest.scripts.node import (
 
 
 # Timeout in seconds for detecting memory pressure.
-PATIENCE = 60
+TIMEOUT_SECONDS = 60
 # Slightly longer than the default trigger's cooldown.
 COOL_DOWN = 6
 # Usage of the protected pod, which exceeds that of the hog.
@@ -111,7 +111,7 @@ def provoke(hog: str, watch: Watch) -> bool:
     """
     for _ in range(3):
         starve(hog)
-        if wait_for(watch.actions, PATIENCE):
+        if wait_for(watch.actions, TIMEOUT_SECONDS):
             return True
         for file in MOUNT.glob("*/memory.pressure"):
             sys.stderr.write(f"{file.parent.name}: {file.read_text()}")
@@ -143,7 +143,7 @@ def starving(name: str, *, dry_first: bool) -> dict[str, Any]:
         answer["after_dry"] = populated(*watched)
         answer["dry"] = dry.stop()
         kill.process.send_signal(signal.SIGCONT)
-        answer["killed"] = wait_for(kill.actions, PATIENCE)
+        answer["killed"] = wait_for(kill.actions, TIMEOUT_SECONDS)
         if not answer["killed"]:
             end(node.hog)
     if not answer.get("killed"):

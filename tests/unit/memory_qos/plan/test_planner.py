@@ -247,7 +247,10 @@ CASES: list[Any] = [
         "warning",
         (TIERED, {"pods": [pod(GUARANTEED)]}),
         (TIERED, {"pods": [SMALL]}),
-        (TIERED, {"pods": [pod(GUARANTEED, overhead={"memory": "1Mi"})]}),  # the overhead adds headroom
+        (
+            TIERED,
+            {"pods": [pod(GUARANTEED, overhead={"memory": "1Mi"})]},
+        ),  # the overhead adds headroom
         ({}, {"pods": [pod(GUARANTEED)]}),
     ),
     (
