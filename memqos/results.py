@@ -12,6 +12,7 @@ from typing import Final
 from attrs import frozen
 
 from memqos._util import StrEnum
+from memqos.errors import InputError
 
 
 __all__ = [
@@ -23,6 +24,7 @@ __all__ = [
     "Command",
     "Edit",
     "MissingInput",
+    "MissingInputError",
     "SkippedCheck",
     "Step",
 ]
@@ -130,7 +132,10 @@ class MissingInput(StrEnum):
     CHECKPOINT = "checkpoint"
     CPU_CHECKPOINT = "cpu-checkpoint"
     CPU_TOPOLOGY = "cpu-topology"
+    COMPLETE_KUBELET_CONFIG = "complete-kubelet-config"
+    EXISTING_CHECKPOINT = "existing-checkpoint"
     IOMEM = "iomem"
+    MATCHING_MACHINE = "matching-machine"
     KERNEL_REPORT = "kernel-report"
     KUBELET_CONFIG = "kubelet-config"
     KUBELET_VERSION = "kubelet-version"
@@ -146,6 +151,25 @@ class MissingInput(StrEnum):
     KERNEL_VERSION = "kernel-version"
     SWAP_CAPACITY = "swap-capacity"
     VALID_KUBELET_CONFIG = "valid-kubelet-config"
+
+
+class MissingInputError(InputError):
+    """There is no verdict without another input.
+
+    Attributes:
+        needs: The input to supply.
+    """
+
+    def __init__(
+        self,
+        needs: MissingInput,
+        message: str,
+        *,
+        source: str | None = None,
+        path: str | None = None,
+    ) -> None:
+        super().__init__(message, source=source, path=path)
+        self.needs = needs
 
 
 @frozen

@@ -78,7 +78,9 @@ def _run(arguments: list[str], name: str, dispatch: Callable[[list[str], str], i
     except BrokenPipeError:
         return BROKEN_PIPE
     except MemqosError as error:
-        return _fail(f"memqos: {error}", UNKNOWN)
+        from memqos_cli.output.results import error_text  # noqa: PLC0415 - slows down --help
+
+        return _fail(f"memqos: {error_text(error)}", UNKNOWN)
     except MemoryError:
         return _fail("memqos: out of memory", UNKNOWN)
     except OSError as error:

@@ -94,6 +94,10 @@ class MemoryManagerConfig(NamedTuple):
     config_rejection: ConfigRejection | None = None
     minor_version: int = DEFAULT_KUBELET
 
+    def with_tolerance(self, option: str) -> MemoryManagerConfig:
+        """Return a copy with ``memory-drift-tolerance`` set and its feature gate enabled."""
+        return self._replace(policy_options={DRIFT_TOLERANCE: option}, drift_tolerance_gate=True)
+
 
 def settings_from_config(
     config: KubeletConfig,

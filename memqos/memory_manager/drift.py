@@ -19,6 +19,7 @@ from memqos.memory_manager.state import (
     MemoryTable,
     NUMANodeState,
     is_hugepages,
+    memory_map,
 )
 
 
@@ -26,8 +27,8 @@ Cells = tuple[int, ...]
 #: stored, expected
 States = tuple[MachineState, MachineState]
 Tables = tuple[MemoryTable, MemoryTable]
-Found = Optional["Difference"]
-Check = Callable[[int, Cells, str, Tables], Found]
+#: Compares the tables of one resource, given the NUMA node ID, its group and the resource name.
+Check = Callable[[int, Cells, str, Tables], Optional["Difference"]]
 
 
 @frozen(kw_only=True)
@@ -133,27 +134,28 @@ def compare_exactly(
     """
 
     def check(node_id: int, cells: Cells, resource: str, tables: Tables) -> Difference | None:
-        recorded, wanted = tables
+        recorded, current = tables
         group = (node_id,) if per_node else cells
+        if not compare_drift({node_id: recorded.total}, {node_id: current.total}).within_tolerance:
+            return _compare_field(Reason.TOTAL_DIFFERS, "total", recorded.total, current.total)
         return (
-            _field(Reason.TOTAL_DIFFERS, "total", recorded.total, wanted.total)
-            or _system_reserved(tables)
-            or _field(
+            _compare_system_reserved(tables)
+            or _compare_field(
                 Reason.ALLOCATABLE_DIFFERS,
                 "allocatable",
                 recorded.allocatable,
-                wanted.allocatable,
+                current.allocatable,
             )
-            or _sums(Reason.GROUP_FREE_DIFFERS, "free", states, group, resource)
-            or _sums(Reason.GROUP_RESERVED_DIFFERS, "reserved", states, group, resource)
+            or _compare_sums(Reason.GROUP_FREE_DIFFERS, "free", states, group, resource)
+            or _compare_sums(Reason.GROUP_RESERVED_DIFFERS, "reserved", states, group, resource)
         )
 
     states = (stored, expected)
-    return _compare(states, check)
+    return _first_difference(states, check)
 
 
 def compare_within(
-    stored: MachineState, expected: MachineState, bound_bytes: int
+    stored: MachineState, expected: MachineState, tolerance_bytes: int
 ) -> Difference | None:
     """Compare as KEP-6232 does with a tolerance: `memory` may drift, within the bound.
 
@@ -161,32 +163,43 @@ def compare_within(
     available to pods must follow the total, and the assignments must need what is recorded.
     """
 
-    def consistent(_node_id: int, _cells: Cells, _resource: str, tables: Tables) -> Found:
+    def check_consistency(
+        _node_id: int, _cells: Cells, _resource: str, tables: Tables
+    ) -> Difference | None:
         recorded, _ = tables
         limits = (
             ("allocatable", recorded.allocatable, min(recorded.allocatable, recorded.total)),
             ("reserved", recorded.reserved, min(recorded.reserved, recorded.allocatable)),
             ("free", recorded.free, recorded.allocatable - recorded.reserved),
         )
-        for field, value, wanted in limits:
-            if value != wanted:
-                return _field(Reason.MEMORY_TABLE_INCONSISTENT, field, value, wanted)
+        for field, value, current in limits:
+            if value != current:
+                return _compare_field(Reason.MEMORY_TABLE_INCONSISTENT, field, value, current)
         return None
 
-    def reserved(_node_id: int, cells: Cells, resource: str, _tables: Tables) -> Found:
-        return _sums(Reason.GROUP_RESERVED_DIFFERS, "reserved", states, cells, resource)
+    def check_reserved(
+        _node_id: int, cells: Cells, resource: str, _tables: Tables
+    ) -> Difference | None:
+        return _compare_sums(Reason.GROUP_RESERVED_DIFFERS, "reserved", states, cells, resource)
 
-    def drift(_node_id: int, _cells: Cells, resource: str, tables: Tables) -> Found:
-        found = _system_reserved(tables)
-        if found is None:
-            found = _hugepages(tables) if is_hugepages(resource) else _drift(tables, bound_bytes)
-        return found
+    def check_drift(
+        node_id: int, _cells: Cells, resource: str, tables: Tables
+    ) -> Difference | None:
+        if difference := _compare_system_reserved(tables):
+            return difference
+        if is_hugepages(resource):
+            return _compare_hugepages(tables)
+        return _compare_memory(node_id, tables, tolerance_bytes)
 
     states = (stored, expected)
-    return _compare(states, consistent) or _compare(states, reserved) or _compare(states, drift)
+    return (
+        _first_difference(states, check_consistency)
+        or _first_difference(states, check_reserved)
+        or _first_difference(states, check_drift)
+    )
 
 
-def _compare(states: States, check: Check) -> Difference | None:
+def _first_difference(states: States, check: Check) -> Difference | None:
     stored, expected = states
     node_sets = Difference(
         reason=Reason.NODE_SET_DIFFERS, recorded=sorted(stored), expected=sorted(expected)
@@ -199,29 +212,27 @@ def _compare(states: States, check: Check) -> Difference | None:
         node, other = stored[node_id], expected[node_id]
         if node is None or other is None:
             return Difference(reason=Reason.KUBELET_WOULD_PANIC, node=node_id)
-        found = _structure(node, other) or _resources(node_id, node, other, check)
-        if found is not None:
-            return found._replace(node=node_id)
+        difference = _compare_structure(node, other) or _compare_resources(
+            node_id, node, other, check
+        )
+        if difference is not None:
+            return difference._replace(node=node_id)
     return None
 
 
-def _resources(
+def _compare_resources(
     node_id: int, node: NUMANodeState, other: NUMANodeState, check: Check
 ) -> Difference | None:
-    recorded, wanted = node.memory_map or {}, other.memory_map or {}
-    for resource in sorted(recorded):
-        table, other_table = recorded[resource], wanted.get(resource)
-        found = (
-            Difference(reason=Reason.RESOURCE_SET_DIFFERS, recorded=resource)
-            if table is None or other_table is None
-            else check(node_id, node.cells or (), resource, (table, other_table))
-        )
-        if found is not None:
-            return found._replace(resource=resource)
+    for resource, recorded in sorted(memory_map(node).items()):
+        current = memory_map(other).get(resource)
+        if recorded is None or current is None:
+            return Difference(Reason.RESOURCE_SET_DIFFERS, resource=resource, recorded=resource)
+        if difference := check(node_id, node.cells or (), resource, (recorded, current)):
+            return difference._replace(resource=resource)
     return None
 
 
-def _structure(node: NUMANodeState, other: NUMANodeState) -> Difference | None:
+def _compare_structure(node: NUMANodeState, other: NUMANodeState) -> Difference | None:
     if node.number_of_assignments != other.number_of_assignments:
         return Difference(
             reason=Reason.ASSIGNMENT_COUNT_DIFFERS,
@@ -240,58 +251,62 @@ def _structure(node: NUMANodeState, other: NUMANodeState) -> Difference | None:
     return None
 
 
-def _system_reserved(tables: Tables) -> Difference | None:
-    recorded, wanted = tables
-    return _field(
+def _compare_system_reserved(tables: Tables) -> Difference | None:
+    recorded, current = tables
+    return _compare_field(
         Reason.SYSTEM_RESERVED_DIFFERS,
         "systemReserved",
         recorded.system_reserved,
-        wanted.system_reserved,
+        current.system_reserved,
     )
 
 
-def _hugepages(tables: Tables) -> Difference | None:
-    recorded, wanted = tables
-    return _field(Reason.HUGEPAGES_DIFFER, "total", recorded.total, wanted.total) or _field(
-        Reason.HUGEPAGES_DIFFER, "allocatable", recorded.allocatable, wanted.allocatable
+def _compare_hugepages(tables: Tables) -> Difference | None:
+    recorded, current = tables
+    return _compare_field(
+        Reason.HUGEPAGES_DIFFER, "total", recorded.total, current.total
+    ) or _compare_field(
+        Reason.HUGEPAGES_DIFFER, "allocatable", recorded.allocatable, current.allocatable
     )
 
 
-def _drift(tables: Tables, bound_bytes: int) -> Difference | None:
-    recorded, wanted = tables
+def _compare_memory(node_id: int, tables: Tables, tolerance_bytes: int) -> Difference | None:
+    recorded, current = tables
     # The same part of the total must be set aside.
-    allocatable = (recorded.allocatable + wanted.total - recorded.total) & UINT64
-    if allocatable != wanted.allocatable:
-        return _field(
-            Reason.ALLOCATABLE_DIFFERS, "allocatable", recorded.allocatable, wanted.allocatable
+    allocatable = (recorded.allocatable + current.total - recorded.total) & UINT64
+    if allocatable != current.allocatable:
+        return _compare_field(
+            Reason.ALLOCATABLE_DIFFERS, "allocatable", recorded.allocatable, current.allocatable
         )
-    if abs(recorded.total - wanted.total) > bound_bytes:
-        return _field(Reason.DRIFT_EXCEEDS_BOUND, "total", recorded.total, wanted.total)
+    drift = compare_drift(
+        {node_id: recorded.total}, {node_id: current.total}, tolerance_bytes=tolerance_bytes
+    )
+    if not drift.within_tolerance:
+        return _compare_field(Reason.DRIFT_EXCEEDS_BOUND, "total", recorded.total, current.total)
     return None
 
 
-def _sums(
+def _compare_sums(
     reason: Reason, field: str, states: States, cells: Cells, resource: str
 ) -> Difference | None:
-    recorded, wanted = (_group_sum(state, cells, resource, field) for state in states)
-    if recorded is None or wanted is None:
+    recorded, current = (_group_sum(state, cells, resource, field) for state in states)
+    if recorded is None or current is None:
         return Difference(reason=Reason.KUBELET_WOULD_PANIC)
-    return _field(reason, field, recorded, wanted)
+    return _compare_field(reason, field, recorded, current)
 
 
 def _group_sum(state: MachineState, cells: Cells, resource: str, field: str) -> int | None:
     """Sum over a group, modulo 2^64; None where kubelet would follow a nil pointer."""
     total = 0
     for node_id in cells:
-        node = state.get(node_id)
-        table = None if node is None else (node.memory_map or {}).get(resource)
+        table = memory_map(state.get(node_id)).get(resource)
         if table is None:
             return None
         total += table.free if field == "free" else table.reserved
     return total & UINT64
 
 
-def _field(reason: Reason, field: str, recorded: int, expected: int) -> Difference | None:
+def _compare_field(reason: Reason, field: str, recorded: int, expected: int) -> Difference | None:
     if recorded == expected:
         return None
     return Difference(reason=reason, field=field, recorded=recorded, expected=expected)

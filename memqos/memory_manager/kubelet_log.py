@@ -228,6 +228,9 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
         drifts=tuple(drifts[node] for node in sorted(drifts)),
         skipped=(SkippedCheck("node-state", MissingInput.NUMA_TOPOLOGY),),
     )
+    if decision.drifts and (image is None or image.size_bytes is None):
+        skipped = (*decision.skipped, SkippedCheck("drift-cause", MissingInput.IOMEM))
+        decision = evolve(decision, skipped=skipped)
     moved = (drift.drift_bytes for drift in decision.drifts)
     worst = max(moved, key=abs, default=_unplaced_drift(cause))
     advice = _advice(cause, worst, image, host or "that node")

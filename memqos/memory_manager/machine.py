@@ -12,6 +12,7 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.memory_manager.state import MEMORY, UINT64, MachineState, MemoryTable, NUMANodeState
 from memqos.quantity import bytes_quantity
+from memqos.results import MissingInput, MissingInputError
 
 
 _MEM_TOTAL = r"MemTotal:\s*([0-9]+) kB"
@@ -135,9 +136,12 @@ def parse_machine_info(document: object) -> Machine:
     """
     top = fields.mapping(document, "$")
     if not isinstance(top.get("topology"), list):
-        raise InputError(
-            "expected cAdvisor's MachineInfo with its NUMA nodes, which GET /api/v1.3/machine "
-            "returns; kubelet serves none, so run memqos snapshot there, and use --root",
+        raise MissingInputError(
+            MissingInput.NUMA_TOPOLOGY,
+            (
+                "expected cAdvisor's MachineInfo (GET /api/v1.3/machine), which kubelet does "
+                "not serve; use memqos snapshot instead"
+            ),
             path="$.topology",
         )
     nodes: dict[int, NUMANode] = {}

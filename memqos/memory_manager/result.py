@@ -90,6 +90,11 @@ class ValidationResult:
         return self.verdict in STARTING and self.excess is None
 
     @property
+    def largest_drift_bytes(self) -> int:
+        """The signed drift of the NUMA node that changed most, or 0."""
+        return max((drift.drift_bytes for drift in self.drifts), key=abs, default=0)
+
+    @property
     def state_document(self) -> dict[str, dict[str, object] | None] | None:
         """`state_after` as plain data, in the checkpoint's own form."""
         return machine_state_document(self.state_after)

@@ -80,3 +80,16 @@ class CheckpointContent(NamedTuple):
 def is_hugepages(resource: str) -> bool:
     """Tell whether a resource name is a hugepage size."""
     return resource.startswith("hugepages-")
+
+
+def memory_map(node: NUMANodeState | None) -> Mapping[str, MemoryTable | None]:
+    """Return a NUMA node's tables by resource, treating a nil node or map as empty."""
+    if node is None or node.memory_map is None:
+        return {}
+    return node.memory_map
+
+
+def memory_totals(state: MachineState) -> dict[int, int]:
+    """Return the total bytes of regular memory by NUMA node, skipping nil entries."""
+    tables = {node_id: memory_map(node).get(MEMORY) for node_id, node in state.items()}
+    return {node_id: table.total for node_id, table in tables.items() if table is not None}

@@ -12,7 +12,7 @@ from functools import cached_property
 from attrs import evolve, field, frozen
 from attrs.validators import instance_of, optional
 
-from memqos.errors import InputError, require_type
+from memqos.errors import require_type
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import resolve_gates
 from memqos.kubelet.validation.memory_manager import policy_error
@@ -26,7 +26,6 @@ from memqos.memory_manager.assignments import (
 from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.config import (
-    DRIFT_TOLERANCE,
     GATE,
     POD_LEVEL_GATE,
     DriftAssumption,
@@ -40,7 +39,7 @@ from memqos.memory_manager.config import (
     resolve_tolerance,
     settings_from_config,
 )
-from memqos.memory_manager.drift import Difference, compare_exactly, compare_within
+from memqos.memory_manager.drift import Difference, compare_drift, compare_exactly, compare_within
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Machine, default_state
 from memqos.memory_manager.other_managers import (
@@ -51,8 +50,14 @@ from memqos.memory_manager.other_managers import (
 )
 from memqos.memory_manager.reasons import ConfigRejection, Reason, UnknownReason, Verdict
 from memqos.memory_manager.result import CORRUPT, STARTING, NodeDrift, ValidationResult
-from memqos.memory_manager.state import MEMORY, CheckpointContent, MachineState, is_hugepages
-from memqos.results import MissingInput, SkippedCheck
+from memqos.memory_manager.state import (
+    CheckpointContent,
+    MachineState,
+    is_hugepages,
+    memory_map,
+    memory_totals,
+)
+from memqos.results import MissingInput, MissingInputError, SkippedCheck
 from memqos.versions import (
     DEFAULT_KUBELET,
     Feature,
@@ -61,227 +66,18 @@ from memqos.versions import (
 )
 
 
-def decide(
-    settings: MemoryManagerConfig,
-    machine: Machine,
-    checkpoint: LoadedCheckpoint | LoadFailure | None,
-    image: KernelImage | None,
-) -> ValidationResult:
-    """Decide a kubelet start.
-
-    Args:
-        settings: kubelet's configuration.
-        machine: the NUMA nodes now.
-        checkpoint: as this kubelet loads it, None when there is no file.
-        image: the kernel image, None when its size is unknown.
-    """
-    refusal = _policy_refusal(settings)
-    if refusal is not None:
-        return _error(refusal)
-    if settings.policy_name != "Static":
-        return _load_without_validation(settings, checkpoint)
-    if isinstance(settings.system_reserved, ConfigRejection):
-        return _error(settings.system_reserved)
-    tolerance = resolve_tolerance(
-        settings.policy_options, gate=settings.drift_tolerance_gate, image=image
-    )
-    if isinstance(tolerance, ConfigRejection):
-        return _error(tolerance)
-    idle = default_state(machine, settings.system_reserved)
-    content = _load(settings, checkpoint)
-    if isinstance(content, ValidationResult):
-        decision = content
-    elif not content.machine_state:
-        decision = _start_from_nothing(content, idle)
-    else:
-        decision = _validate_state(settings, content, content.machine_state, idle, tolerance)
-    return evolve(decision, tolerance=tolerance)
-
-
-def _error(cause: LoadFailure | ConfigRejection | Difference) -> ValidationResult:
-    if not isinstance(cause, LoadFailure):
-        reason = cause.reason
-    elif cause.kind in CORRUPT:
-        reason = Reason.CHECKPOINT_CORRUPT
-    else:
-        reason = Reason.CHECKPOINT_INVALID_JSON
-    return ValidationResult(verdict=Verdict.ERROR, reason=reason, cause=cause)
-
-
-def _policy_refusal(settings: MemoryManagerConfig) -> ConfigRejection | None:
-    name = settings.policy_name
-    if settings.config_rejection is not None:
-        return settings.config_rejection
-    error = policy_error(name)
-    if error and name != "BestEffort":
-        return ConfigRejection(Reason.UNKNOWN_POLICY, error)
-    if name != "Static" and settings.policy_options:
-        options = " ".join(sorted(settings.policy_options))
-        return ConfigRejection(
-            Reason.OPTION_UNSUPPORTED_FOR_POLICY,
-            f'policy "{name}" does not support policy options: {options}',
-        )
-    return ConfigRejection(Reason.POLICY_UNAVAILABLE, error) if error else None
-
-
-def _load(
-    settings: MemoryManagerConfig, checkpoint: LoadedCheckpoint | LoadFailure | None
-) -> CheckpointContent | ValidationResult:
-    """Take the content of a checkpoint, or decide what stops kubelet from doing so."""
-    if checkpoint is None:
-        return CheckpointContent()
-    if isinstance(checkpoint, LoadFailure):
-        return _error(checkpoint)
-    content = checkpoint.content
-    if content.policy_name != settings.policy_name:
-        message = (
-            f'[memorymanager] configured policy "{settings.policy_name}" differs from '
-            f'state checkpoint policy "{content.policy_name}"'
-        )
-        return _error(ConfigRejection(Reason.POLICY_MISMATCH, message))
-    for node_id, node in sorted((content.machine_state or {}).items()):
-        for resource, table in sorted(((node and node.memory_map) or {}).items()):
-            if table is None:
-                panic = Difference(
-                    reason=Reason.KUBELET_WOULD_PANIC, node=node_id, resource=resource
-                )
-                return _error(panic)
-    return content
-
-
-def _load_without_validation(
-    settings: MemoryManagerConfig, checkpoint: LoadedCheckpoint | LoadFailure | None
-) -> ValidationResult:
-    content = _load(settings, checkpoint)
-    if isinstance(content, ValidationResult):
-        return evolve(content, tolerance=_NO_TOLERANCE)
-    return ValidationResult(
-        verdict=Verdict.EXACT,
-        reason=Reason.POLICY_NONE_NOT_VALIDATED,
-        tolerance=_NO_TOLERANCE,
-        file_rewritten=checkpoint is None,
-        state_after=content.machine_state or {},
-    )
-
-
 _NO_TOLERANCE = Tolerance(0, ToleranceSource.UNSET)
 
 
-def _start_from_nothing(content: CheckpointContent, idle: MachineState) -> ValidationResult:
-    if content.entries:
-        return ValidationResult(
-            verdict=Verdict.REJECTED, reason=Reason.MACHINE_STATE_EMPTY_WITH_ASSIGNMENTS
-        )
-    return ValidationResult(
-        verdict=Verdict.EXACT,
-        reason=Reason.INITIALIZED,
-        file_rewritten=True,
-        state_after=idle,
-        expected=idle,
-    )
-
-
-def _validate_state(
-    settings: MemoryManagerConfig,
-    content: CheckpointContent,
-    stored: MachineState,
-    idle: MachineState,
-    tolerance: Tolerance,
-) -> ValidationResult:
-    items = assignments(
-        content.entries or {}, content.pod_entries if settings.pod_level_gate else None
-    )
-    per_node = not kubelet_has(settings.minor_version, Feature.NUMA_GROUP_SUMS)
-
-    def decide(order: tuple[Assignment, ...]) -> ValidationResult:
-        return _decide(stored, idle, order, tolerance.bytes, per_node=per_node)
-
-    decision = decide(items)
-    orders = other_orders(items)
-    decision = evolve(decision, order_dependent=not orders.complete)
-    for order in orders.tried:
-        other = decide(order)
-        if other.verdict is not decision.verdict:
-            decision = evolve(
-                decision, order_dependent=True, other_order=(other.verdict, other.reason)
-            )
-            break
-    return evolve(decision, drifts=_node_drifts(stored, idle))
-
-
-def _decide(
-    stored: MachineState,
-    idle: MachineState,
-    items: tuple[Assignment, ...],
-    bound_bytes: int,
-    *,
-    per_node: bool,
-) -> ValidationResult:
-    applied = apply_assignments(idle, items)
-    if isinstance(applied, AssignmentFailure):
-        return ValidationResult(
-            verdict=Verdict.REJECTED, reason=applied.reason, cause=applied, expected=idle
-        )
-    expected = applied.state
-    difference = compare_exactly(stored, expected, per_node=per_node)
-    if difference is None:
-        return ValidationResult(
-            verdict=Verdict.EXACT, reason=Reason.EQUAL, state_after=stored, expected=expected
-        )
-    if bound_bytes > 0 and applied.unsatisfiable:
-        return ValidationResult(
-            verdict=Verdict.REJECTED,
-            reason=applied.unsatisfiable[0].reason,
-            cause=applied.unsatisfiable[0],
-            expected=expected,
-        )
-    if bound_bytes > 0:
-        difference = compare_within(stored, expected, bound_bytes)
-    if difference is None:
-        return ValidationResult(
-            verdict=Verdict.TOLERATED,
-            reason=Reason.DRIFT_WITHIN_BOUND,
-            file_rewritten=True,
-            state_after=_sort_cells(expected),
-            expected=expected,
-        )
-    panics = difference.reason is Reason.KUBELET_WOULD_PANIC
-    return ValidationResult(
-        verdict=Verdict.ERROR if panics else Verdict.REJECTED,
-        reason=difference.reason,
-        cause=difference,
-        expected=expected,
-    )
-
-
-def _sort_cells(state: MachineState) -> MachineState:
-    return {
-        node_id: node and node._replace(cells=tuple(sorted(node.cells or ())))
-        for node_id, node in state.items()
-    }
-
-
-def _node_drifts(stored: MachineState, current: MachineState) -> tuple[NodeDrift, ...]:
-    """Pair the `memory` tables of the nodes that both states have."""
-    drifts = []
-    for node_id in sorted(stored.keys() & current.keys()):
-        old, new = stored[node_id], current[node_id]
-        recorded = ((old and old.memory_map) or {}).get(MEMORY)
-        now = ((new and new.memory_map) or {}).get(MEMORY)
-        if recorded is not None and now is not None:
-            drifts.append(NodeDrift(node_id, now.total - recorded.total, recorded.total))
-    return tuple(drifts)
-
-
-class UnknownAnswerError(InputError):
-    """The answer depends on something that was not collected.
+class UnknownAnswerError(MissingInputError):
+    """The verdict depends on data that was not collected from the node.
 
     Attributes:
-        reason: what that is.
+        reason: The code that fleet reports and metrics use for the missing data.
     """
 
-    def __init__(self, reason: UnknownReason, message: str) -> None:
-        super().__init__(message)
+    def __init__(self, reason: UnknownReason, needs: MissingInput, message: str) -> None:
+        super().__init__(needs, message)
         self.reason = reason
 
 
@@ -355,12 +151,12 @@ class ValidationInput:
     @property
     def warnings(self) -> tuple[str, ...]:
         """What kubelet reads otherwise than one may think."""
-        found = []
+        warnings = []
         if isinstance(self.loaded, LoadedCheckpoint) and self.loaded.dropped_pod_entries:
-            found.append("kubelet drops the podEntries of the checkpoint, it loads as v1")
+            warnings.append("kubelet drops the podEntries of the checkpoint, it loads as v1")
         if self.config is not None:
-            found += config_warnings(self.config)
-        return (*found, *self._version_warnings())
+            warnings += config_warnings(self.config)
+        return (*warnings, *self._version_warnings())
 
     def _version_warnings(self) -> Iterator[str]:
         if warning := kubelet_warning(self.minor_version):
@@ -382,11 +178,11 @@ class ValidationInput:
         """The checkpoint as this kubelet loads it, None when there is no file."""
         if self.checkpoint is None:
             return None
-        on = resolve_gates(self.gates, self.minor_version).on
+        enabled_gates = resolve_gates(self.gates, self.minor_version).on
         return load(
             self.checkpoint,
             minor_version=self.minor_version,
-            pod_level_gate=POD_LEVEL_GATE in on,
+            pod_level_gate=POD_LEVEL_GATE in enabled_gates,
         )
 
     @cached_property
@@ -419,14 +215,10 @@ class ValidationInput:
         loaded = self.loaded
         return loaded.content if isinstance(loaded, LoadedCheckpoint) else CheckpointContent()
 
-    @cached_property
-    def other_checks(self) -> tuple[StartupFailure | SkippedCheck, ...]:
-        """The checks of the Topology and CPU Managers that failed or were skipped."""
-        results = (
-            check_numa_limit(self.config, len(self.machine.nodes), self.minor_version),
-            check_cpu_state(self.config, self.cpu_checkpoint, self.online_cpus),
-        )
-        return tuple(filter(None, results))
+    @property
+    def stored_state(self) -> MachineState:
+        """The checkpoint's machine state. Empty without a valid checkpoint."""
+        return self.content.machine_state or {}
 
     def with_new_checkpoint(self) -> ValidationInput:
         """Return the start after one without a checkpoint: kubelet has written a new one.
@@ -445,76 +237,270 @@ class ValidationInput:
 
 
 def validate_checkpoint(inputs: ValidationInput) -> ValidationResult:
-    """Say whether kubelet starts with this checkpoint on this machine, and why.
+    """Validate a Memory Manager checkpoint as kubelet does at startup.
 
-    Source: kubelet's ``policy_static.go``, and KEP-6232 for the drift tolerance.
+    Source: ``validateState`` in kubelet's ``policy_static.go``, and KEP-6232 for the tolerance.
+
+    Args:
+        inputs: The checkpoint, NUMA nodes, kubelet configuration and version.
+
+    Returns:
+        The verdict, its reason and any skipped checks. A rejection is a result, not an error.
 
     Raises:
-        UnknownAnswerError: the answer depends on something that was not collected.
+        MissingInputError: The verdict depends on unknown configuration fields or node data.
+        InputError: The configured CPU reservation cannot be parsed.
 
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
     >>> machine = Machine((node,), capacity_bytes=8 << 30)
-    >>> start = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
-    >>> validate_checkpoint(start).reason
+    >>> inputs = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
+    >>> validate_checkpoint(inputs).reason
     <Reason.CHECKPOINT_INVALID_JSON: 'checkpoint_invalid_json'>
     """
     require_type(inputs, ValidationInput, "inputs")
-    decision = evaluate(inputs)
-    if decision.expected is None or decision.verdict in STARTING:
-        return decision
-    if decision.reason in (Reason.RESOURCE_SET_DIFFERS, Reason.ASSIGNMENT_RESOURCE_MISSING):
-        _require_hugepages(inputs)
-    image = inputs.kernel_image
-    tolerance = decision.tolerance
-    if (
-        (image is None or image.is_inconclusive)
-        and tolerance is not None
-        and tolerance.source is ToleranceSource.UNDERIVABLE
-        and _is_tolerable(inputs, decision)
-    ):
-        why = image.warning if image else "give its /proc/iomem (--iomem FILE)"
-        raise UnknownAnswerError(
-            UnknownReason.KERNEL_IMAGE,
-            "memory-drift-tolerance is auto and a NUMA node has drifted, so the answer depends on "
-            f"the kernel image of that boot, which is not known: {why}",
-        )
-    return decision
+    require_complete_config(inputs)
+    result = evaluate(inputs)
+    if result.expected is not None and result.verdict not in STARTING:
+        _require_hugepages(inputs, result)
+        _require_kernel_image(inputs, result)
+    return result
 
 
-def evaluate(inputs: ValidationInput) -> ValidationResult:
-    """Run kubelet's startup checks, treating the inputs as complete."""
-    return evolve(decide_with(inputs, inputs.settings), assumption=inputs.drift_assumption)
-
-
-def _is_tolerable(inputs: ValidationInput, decision: ValidationResult) -> bool:
-    """Whether a large enough tolerance lets kubelet start."""
-    drift = max((abs(drift.drift_bytes) for drift in decision.drifts), default=0)
-    options = {DRIFT_TOLERANCE: str(drift or 1)}
-    return (
-        decide_with(inputs, inputs.settings._replace(policy_options=options)).verdict in STARTING
-    )
-
-
-def decide_with(
-    inputs: ValidationInput, settings: MemoryManagerConfig, machine: Machine | None = None
+def evaluate(
+    inputs: ValidationInput,
+    settings: MemoryManagerConfig | None = None,
+    machine: Machine | None = None,
 ) -> ValidationResult:
-    """Decide a start with other settings than its own, or on another machine."""
+    """Run the checks of `validate_checkpoint`, assuming that the inputs are complete.
+
+    Args:
+        inputs: The node to check.
+        settings: A hypothetical configuration that replaces ``inputs.settings``.
+        machine: Hypothetical NUMA node sizes that replace ``inputs.machine``.
+    """
+    assumption = inputs.drift_assumption if settings is None else None
+    settings = settings or inputs.settings
     machine = machine or inputs.machine
     if _sum_needs_machine(inputs, settings):
         settings = settings._replace(system_reserved={})
-    decision = decide(settings, machine, inputs.loaded, inputs.kernel_image)
-    decision = evolve(
-        decision,
-        other_failures=tuple(
-            item for item in inputs.other_checks if isinstance(item, StartupFailure)
-        ),
-        skipped=tuple(_skipped_checks(inputs, decision)),
+    result = check_memory_manager(settings, machine, inputs.loaded, inputs.kernel_image)
+    other_checks = (
+        check_numa_limit(inputs.config, len(machine.nodes), inputs.minor_version),
+        check_cpu_state(inputs.config, inputs.cpu_checkpoint, inputs.online_cpus),
+    )
+    other_skipped = [check for check in other_checks if isinstance(check, SkippedCheck)]
+    result = evolve(
+        result,
+        other_failures=tuple(check for check in other_checks if isinstance(check, StartupFailure)),
+        skipped=(*_skipped_checks(inputs, result), *other_skipped),
+        assumption=assumption,
     )
     if not inputs.machine_known:
-        return evolve(decision, state_after=None, expected=None, file_rewritten=False)
-    if inputs.config is None or decision.verdict not in STARTING:
-        return decision
-    return evolve(decision, excess=excess_reservation(inputs.config, machine))
+        return evolve(result, state_after=None, expected=None, file_rewritten=False)
+    if inputs.config is None or result.verdict not in STARTING:
+        return result
+    return evolve(result, excess=excess_reservation(inputs.config, machine))
+
+
+def check_memory_manager(
+    settings: MemoryManagerConfig,
+    machine: Machine,
+    checkpoint: LoadedCheckpoint | LoadFailure | None,
+    image: KernelImage | None,
+) -> ValidationResult:
+    """Decide a kubelet start.
+
+    Args:
+        settings: kubelet's configuration.
+        machine: the NUMA nodes now.
+        checkpoint: as this kubelet loads it, None when there is no file.
+        image: the kernel image, None when its size is unknown.
+    """
+    rejection = _check_policy(settings)
+    if rejection is not None:
+        return _error(rejection)
+    if settings.policy_name != "Static":
+        return _load_without_validation(settings, checkpoint)
+    if isinstance(settings.system_reserved, ConfigRejection):
+        return _error(settings.system_reserved)
+    tolerance = resolve_tolerance(
+        settings.policy_options, gate=settings.drift_tolerance_gate, image=image
+    )
+    if isinstance(tolerance, ConfigRejection):
+        return _error(tolerance)
+    default = default_state(machine, settings.system_reserved)
+    content = _restore_content(settings, checkpoint)
+    if isinstance(content, ValidationResult):
+        result = content
+    elif not content.machine_state:
+        result = _initialize_state(content, default)
+    else:
+        result = _validate_state(settings, content, content.machine_state, default, tolerance)
+    return evolve(result, tolerance=tolerance)
+
+
+def _error(cause: LoadFailure | ConfigRejection | Difference) -> ValidationResult:
+    if not isinstance(cause, LoadFailure):
+        reason = cause.reason
+    elif cause.kind in CORRUPT:
+        reason = Reason.CHECKPOINT_CORRUPT
+    else:
+        reason = Reason.CHECKPOINT_INVALID_JSON
+    return ValidationResult(verdict=Verdict.ERROR, reason=reason, cause=cause)
+
+
+def _check_policy(settings: MemoryManagerConfig) -> ConfigRejection | None:
+    name = settings.policy_name
+    if settings.config_rejection is not None:
+        return settings.config_rejection
+    error = policy_error(name)
+    if error and name != "BestEffort":
+        return ConfigRejection(Reason.UNKNOWN_POLICY, error)
+    if name != "Static" and settings.policy_options:
+        options = " ".join(sorted(settings.policy_options))
+        return ConfigRejection(
+            Reason.OPTION_UNSUPPORTED_FOR_POLICY,
+            f'policy "{name}" does not support policy options: {options}',
+        )
+    return ConfigRejection(Reason.POLICY_UNAVAILABLE, error) if error else None
+
+
+def _restore_content(
+    settings: MemoryManagerConfig, checkpoint: LoadedCheckpoint | LoadFailure | None
+) -> CheckpointContent | ValidationResult:
+    """Take the content of a checkpoint, or decide what stops kubelet from doing so."""
+    if checkpoint is None:
+        return CheckpointContent()
+    if isinstance(checkpoint, LoadFailure):
+        return _error(checkpoint)
+    content = checkpoint.content
+    if content.policy_name != settings.policy_name:
+        message = (
+            f'[memorymanager] configured policy "{settings.policy_name}" differs from '
+            f'state checkpoint policy "{content.policy_name}"'
+        )
+        return _error(ConfigRejection(Reason.POLICY_MISMATCH, message))
+    for node_id, node in sorted((content.machine_state or {}).items()):
+        for resource, table in sorted(memory_map(node).items()):
+            if table is None:
+                panic = Difference(
+                    reason=Reason.KUBELET_WOULD_PANIC, node=node_id, resource=resource
+                )
+                return _error(panic)
+    return content
+
+
+def _load_without_validation(
+    settings: MemoryManagerConfig, checkpoint: LoadedCheckpoint | LoadFailure | None
+) -> ValidationResult:
+    content = _restore_content(settings, checkpoint)
+    if isinstance(content, ValidationResult):
+        return evolve(content, tolerance=_NO_TOLERANCE)
+    return ValidationResult(
+        verdict=Verdict.EXACT,
+        reason=Reason.POLICY_NONE_NOT_VALIDATED,
+        tolerance=_NO_TOLERANCE,
+        file_rewritten=checkpoint is None,
+        state_after=content.machine_state or {},
+    )
+
+
+def _initialize_state(content: CheckpointContent, default: MachineState) -> ValidationResult:
+    if content.entries:
+        return ValidationResult(
+            verdict=Verdict.REJECTED, reason=Reason.MACHINE_STATE_EMPTY_WITH_ASSIGNMENTS
+        )
+    return ValidationResult(
+        verdict=Verdict.EXACT,
+        reason=Reason.INITIALIZED,
+        file_rewritten=True,
+        state_after=default,
+        expected=default,
+    )
+
+
+def _validate_state(
+    settings: MemoryManagerConfig,
+    content: CheckpointContent,
+    stored: MachineState,
+    default: MachineState,
+    tolerance: Tolerance,
+) -> ValidationResult:
+    """Compare the machine states, and detect whether the verdict depends on the pod order."""
+    pod_entries = content.pod_entries if settings.pod_level_gate else None
+    sorted_order = assignments(content.entries or {}, pod_entries)
+    per_node = not kubelet_has(settings.minor_version, Feature.NUMA_GROUP_SUMS)
+    result = _compare_for_pod_order(
+        stored, default, sorted_order, tolerance.bytes, per_node=per_node
+    )
+    orders = other_orders(sorted_order)
+    result = evolve(
+        result, drifts=_node_drifts(stored, default), order_dependent=not orders.complete
+    )
+    for order in orders.tried:
+        other = _compare_for_pod_order(stored, default, order, tolerance.bytes, per_node=per_node)
+        if other.verdict is not result.verdict:
+            return evolve(result, order_dependent=True, other_order=(other.verdict, other.reason))
+    return result
+
+
+def _compare_for_pod_order(
+    stored: MachineState,
+    default: MachineState,
+    order: tuple[Assignment, ...],
+    tolerance_bytes: int,
+    *,
+    per_node: bool,
+) -> ValidationResult:
+    applied = apply_assignments(default, order)
+    if isinstance(applied, AssignmentFailure):
+        return ValidationResult(
+            verdict=Verdict.REJECTED, reason=applied.reason, cause=applied, expected=default
+        )
+    expected = applied.state
+    difference = compare_exactly(stored, expected, per_node=per_node)
+    if difference is None:
+        return ValidationResult(
+            verdict=Verdict.EXACT, reason=Reason.EQUAL, state_after=stored, expected=expected
+        )
+    if tolerance_bytes > 0 and applied.unsatisfiable:
+        return ValidationResult(
+            verdict=Verdict.REJECTED,
+            reason=applied.unsatisfiable[0].reason,
+            cause=applied.unsatisfiable[0],
+            expected=expected,
+        )
+    if tolerance_bytes > 0:
+        difference = compare_within(stored, expected, tolerance_bytes)
+    if difference is None:
+        return ValidationResult(
+            verdict=Verdict.TOLERATED,
+            reason=Reason.DRIFT_WITHIN_BOUND,
+            file_rewritten=True,
+            state_after=_sort_cells(expected),
+            expected=expected,
+        )
+    panics = difference.reason is Reason.KUBELET_WOULD_PANIC
+    return ValidationResult(
+        verdict=Verdict.ERROR if panics else Verdict.REJECTED,
+        reason=difference.reason,
+        cause=difference,
+        expected=expected,
+    )
+
+
+def _sort_cells(state: MachineState) -> MachineState:
+    return {
+        node_id: node and node._replace(cells=tuple(sorted(node.cells or ())))
+        for node_id, node in state.items()
+    }
+
+
+def _node_drifts(stored: MachineState, current: MachineState) -> tuple[NodeDrift, ...]:
+    """Return the drift of each NUMA node that is in both states."""
+    recorded = {node: total for node, total in memory_totals(stored).items() if node in current}
+    drifts = compare_drift(recorded, memory_totals(current)).drift_bytes
+    return tuple(NodeDrift(node, drift, recorded[node]) for node, drift in drifts.items())
 
 
 def _sum_needs_machine(inputs: ValidationInput, settings: MemoryManagerConfig) -> bool:
@@ -526,7 +512,7 @@ def _sum_needs_machine(inputs: ValidationInput, settings: MemoryManagerConfig) -
     return is_relative and isinstance(settings.system_reserved, ConfigRejection)
 
 
-def _skipped_checks(inputs: ValidationInput, decision: ValidationResult) -> Iterator[SkippedCheck]:
+def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterator[SkippedCheck]:
     if inputs.config is None:
         yield SkippedCheck("configuration", MissingInput.KUBELET_CONFIG)
     if inputs.checkpoint is None:
@@ -537,22 +523,82 @@ def _skipped_checks(inputs: ValidationInput, decision: ValidationResult) -> Iter
         for check in ("reservation-fits-machine", NUMA_LIMIT_CHECK):
             yield SkippedCheck(check, MissingInput.NUMA_TOPOLOGY)
     image_bytes = inputs.kernel_image.size_bytes if inputs.kernel_image else None
-    if image_bytes is None and any(drift.drift_bytes for drift in decision.drifts):
+    if image_bytes is None and any(drift.drift_bytes for drift in result.drifts):
         yield SkippedCheck("drift-cause", MissingInput.IOMEM)
-    yield from (item for item in inputs.other_checks if isinstance(item, SkippedCheck))
 
 
-def _require_hugepages(inputs: ValidationInput) -> None:
-    """Refuse to compare hugepages that are not known with those of the checkpoint."""
-    loaded = inputs.loaded
-    state = (isinstance(loaded, LoadedCheckpoint) and loaded.content.machine_state) or {}
+def require_complete_config(inputs: ValidationInput) -> None:
+    """Raise MissingInputError if the verdict depends on fields that the configuration omits."""
+    config = inputs.config
+    if config is None or not config.unspecified_fields:
+        return
+    needs = MissingInput.COMPLETE_KUBELET_CONFIG
+    prefix = "the kubelet configuration does not specify"
+    policy = config.memory_manager_policy
+    if "memoryManagerPolicy" in config.unspecified_fields:
+        loaded = inputs.loaded
+        if loaded is None:
+            raise MissingInputError(
+                needs, f"{prefix} memoryManagerPolicy, and there is no checkpoint"
+            )
+        if isinstance(loaded, LoadedCheckpoint) and loaded.policy_name != policy:
+            message = f"{prefix} memoryManagerPolicy, and the checkpoint uses {loaded.policy_name}"
+            raise MissingInputError(needs, message)
+    reserved = inputs.settings.system_reserved
+    sum_errors = (Reason.RESERVED_MEMORY_MISMATCH, Reason.NO_SYSTEM_RESERVED_MEMORY)
+    has_wrong_sum = isinstance(reserved, ConfigRejection) and reserved.reason in sum_errors
+    if policy == "Static" and has_wrong_sum:
+        names = " and ".join(config.unspecified_fields)
+        raise MissingInputError(needs, f"{prefix} {names}, and reservedMemory does not add up")
+
+
+def require_matching_machine(inputs: ValidationInput) -> None:
+    """Raise MissingInputError if the checks fail because of the machine's NUMA nodes.
+
+    Call this for a machine on which kubelet has never run, such as a laptop. A mismatch there
+    means that the checkpoint belongs to a different node, and says nothing about that node.
+    """
+    require_complete_config(inputs)
+    result = evaluate(inputs)
+    depends_on_machine = (
+        result.expected or result.excess or result.reason is Reason.RESERVED_MEMORY_UNKNOWN_NODE
+    )
+    if depends_on_machine and not result.starts:
+        message = "the checkpoint does not match this machine, where no kubelet has run"
+        raise MissingInputError(MissingInput.MATCHING_MACHINE, message)
+
+
+def _require_hugepages(inputs: ValidationInput, result: ValidationResult) -> None:
+    """Raise UnknownAnswerError if the rejection could be due to uncollected hugepage counts."""
+    if result.reason not in (Reason.RESOURCE_SET_DIFFERS, Reason.ASSIGNMENT_RESOURCE_MISSING):
+        return
     for node in inputs.machine.nodes:
-        recorded = state.get(node.id)
-        names = sorted(filter(is_hugepages, (recorded and recorded.memory_map) or ()))
+        recorded = memory_map(inputs.stored_state.get(node.id))
+        names = sorted(filter(is_hugepages, recorded))
         if node.hugepages is None and names:
             raise UnknownAnswerError(
                 UnknownReason.HUGEPAGES,
-                f"the checkpoint has {names[0]} on NUMA node {node.id}, and the hugepages of this "
-                "machine are not known: copy all of /sys/devices/system/node, or use "
-                "memqos snapshot",
+                MissingInput.NUMA_TOPOLOGY,
+                f"the checkpoint has {names[0]} on NUMA node {node.id}, but the machine's "
+                "hugepages are unknown; copy all of /sys/devices/system/node",
             )
+
+
+def _require_kernel_image(inputs: ValidationInput, result: ValidationResult) -> None:
+    """Raise UnknownAnswerError if the unknown automatic tolerance could cover the drift."""
+    image = inputs.kernel_image
+    if image is not None and not image.is_inconclusive:
+        return
+    if result.tolerance is None or result.tolerance.source is not ToleranceSource.UNDERIVABLE:
+        return
+    sufficient_bytes = max(abs(result.largest_drift_bytes), 1)
+    tolerant = evaluate(inputs, inputs.settings.with_tolerance(str(sufficient_bytes)))
+    if tolerant.verdict not in STARTING:
+        return
+    message = (
+        "memory-drift-tolerance is auto and a NUMA node has drifted, so the verdict depends on "
+        "the kernel image size, which is unknown"
+    )
+    if image is not None:
+        message += f": {image.warning}"
+    raise UnknownAnswerError(UnknownReason.KERNEL_IMAGE, MissingInput.IOMEM, message)

@@ -17,7 +17,7 @@ from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.config import MemoryManagerConfig, check_reserved_memory
-from memqos.memory_manager.validate import decide
+from memqos.memory_manager.validate import check_memory_manager
 from memqos.memory_qos import Driver, Plan, plan_cgroups
 from memqos.memory_qos.config import resolve_config
 from memqos.quantity import parse_quantity
@@ -145,7 +145,7 @@ def _start(question: Question, minor: int) -> Answer | None:
         if text is None
         else load(text.encode(), minor_version=minor, pod_level_gate=settings.pod_level_gate)
     )
-    decision = decide(settings, machine, loaded, None)
+    decision = check_memory_manager(settings, machine, loaded, None)
     if decision.order_dependent:
         return None
     if not decision.starts:

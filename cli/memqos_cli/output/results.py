@@ -9,6 +9,7 @@ import shlex
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from memqos.errors import MemqosError
 from memqos.results import (
     KERNEL_COMMAND_LINE,
     NODE,
@@ -17,6 +18,7 @@ from memqos.results import (
     Command,
     Edit,
     MissingInput,
+    MissingInputError,
     SkippedCheck,
     Step,
 )
@@ -28,6 +30,10 @@ HINTS: Final = {
     MissingInput.CAPTURE_TIME: "Needs two snapshots of the node, taken at different times.",
     MissingInput.CEL_ENGINE: "Needs cel-python: use the wheel, the binary or the image.",
     MissingInput.CHECKPOINT: "Pass the node's memory_manager_state file.",
+    MissingInput.COMPLETE_KUBELET_CONFIG: "Pass the file that kubelet reads with "
+    "--kubelet-config, or the missing flags, such as --memory-manager-policy.",
+    MissingInput.EXISTING_CHECKPOINT: "Use --first-start to validate without a checkpoint.",
+    MissingInput.MATCHING_MACHINE: "Pass the checkpoint's node with --root or --machine-info.",
     MissingInput.CPU_CHECKPOINT: "Needs the node's cpu_manager_state file.",
     MissingInput.CPU_TOPOLOGY: "Needs the node's /sys/devices/system/cpu/online.",
     MissingInput.IOMEM: "Run as root, or pass the node's /proc/iomem with --iomem.",
@@ -125,6 +131,13 @@ def skipped_fields(
     return [
         {"check": item.check, "needs": item.needs, "hint": hints[item.needs]} for item in skipped
     ]
+
+
+def error_text(error: MemqosError) -> str:
+    """Format an error. If an input is missing, name the option that supplies it."""
+    if isinstance(error, MissingInputError):
+        return f"{error}. {HINTS[error.needs]}"
+    return str(error)
 
 
 def _paragraph(text: str, indent: int, hanging: int = 2) -> str:

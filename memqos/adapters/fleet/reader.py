@@ -16,7 +16,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain, islice
 from tempfile import SpooledTemporaryFile
-from typing import BinaryIO, Generic, NamedTuple, Protocol, TypeVar, Union
+from typing import IO, BinaryIO, Generic, NamedTuple, Protocol, TypeVar, Union
 
 from attrs import define, frozen
 
@@ -26,11 +26,10 @@ from memqos.adapters.node.boot_history import read_boots
 from memqos.adapters.node.checkpoint_reader import read_node_inputs
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import HostIOError, InputError, MemqosError
-from memqos.memory_manager import NodeFailure, NodeResult, node_result
-from memqos.memory_manager.fleet.results import parse_validation
+from memqos.memory_manager import NodeFailure, node_result
+from memqos.memory_manager.fleet.results import NodeOutcome, parse_validation, select_latest
 
 
-NodeOutcome = Union[NodeResult, NodeFailure]
 Result = TypeVar("Result")
 
 _ROOT_FOLDERS = ("proc", "sys", "var")
@@ -255,27 +254,29 @@ class LatestPerNode(Generic[Node]):
     left_out: int = 0
 
     def __iter__(self) -> Iterator[Node]:
-        held = 0
-        newest: dict[str, int] = {}  # the last boot of a node, and the number of what counts
-        with SpooledTemporaryFile(_HELD_BYTES) as file:
+        count = 0
+        last_boots: dict[int, str] = {}
+        with SpooledTemporaryFile(_HELD_BYTES) as spool:
             for node in self.nodes:
-                if not node.boot_ids and not held:
+                if node.boot_ids:
+                    last_boots[count] = node.boot_ids[-1]
+                elif not count:
                     yield node
                     continue
-                pickle.dump(node, file)
-                newest.update(dict.fromkeys(node.boot_ids[-1:], held))
-                held += 1
-            file.seek(0)
-            for _ in range(held):
-                for earlier in pickle.load(file).boot_ids[:-1]:  # noqa: S301  # our own file
-                    newest.pop(earlier, None)
-            file.seek(0)
-            for number in range(held):
-                node = pickle.load(file)  # noqa: S301  # our own file
-                if not node.boot_ids or newest.get(node.boot_ids[-1]) == number:
+                pickle.dump(node, spool)
+                count += 1
+            histories = (node.boot_ids[:-1] for node in self._read_spool(spool, count))
+            latest = select_latest(last_boots, chain.from_iterable(histories))
+            for position, node in enumerate(self._read_spool(spool, count)):
+                if position in latest or not node.boot_ids:
                     yield node
                 else:
                     self.left_out += 1
+
+    def _read_spool(self, spool: IO[bytes], count: int) -> Iterator[Node]:
+        spool.seek(0)
+        for _ in range(count):
+            yield pickle.load(spool)  # noqa: S301 - this process wrote the file
 
     @property
     def warnings(self) -> tuple[str, ...]:

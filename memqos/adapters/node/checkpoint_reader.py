@@ -44,15 +44,13 @@ from memqos.memory_manager import (
     Machine,
     NodeAccess,
     ValidationInput,
-    evaluate,
     parse_machine_info,
 )
 from memqos.memory_manager.checkpoint.detect import describe_other_file, restore_checkpoint
-from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.config import placeholder_machine
 from memqos.memory_manager.machine import find_logged_machine
-from memqos.memory_manager.reasons import ConfigRejection, Reason
-from memqos.results import MissingInput
+from memqos.memory_manager.validate import require_matching_machine
+from memqos.results import MissingInput, MissingInputError
 
 
 _DISTRIBUTION_UNITS = (
@@ -65,7 +63,6 @@ _DISTRIBUTION_UNITS = (
     "microshift",
     "snap.microk8s.daemon-kubelite",
 )
-_RESERVATION = (Reason.RESERVED_MEMORY_MISMATCH, Reason.NO_SYSTEM_RESERVED_MEMORY)
 
 
 class NodeInputs(NamedTuple):
@@ -199,8 +196,7 @@ def read_node_inputs(
         start = _add_cpu_inputs(start, host, root_dir, checkpoint)
     if machine is None:
         notes, inputs = (), inputs._replace(warnings=())
-    _refuse_part(start)
-    place = _judged_for(host, checkpoint, machine_info, start)
+    place = _check_local_machine(host, checkpoint, machine_info, start)
     warnings = (
         *notes,
         *place,
@@ -307,11 +303,13 @@ def _check_checkpoint(
     if data is None:
         # The advice to do without a checkpoint moves it aside like that.
         if given and not may_miss and not os.path.lexists(f"{path}.old"):
-            raise InputError("no such file; --first-start judges a start without it", source=path)
+            raise MissingInputError(MissingInput.EXISTING_CHECKPOINT, "no such file", source=path)
         return None, (f"{path}: no such file, so this is judged as kubelet's first start",)
     if given and os.path.basename(path) != name:
         if data[257:262] == b"ustar":  # the mark of tar
-            raise InputError("a snapshot; --root reads a node from one", source=path)
+            raise MissingInputError(
+                MissingInput.MATCHING_MACHINE, "is a snapshot, not a checkpoint", source=path
+            )
         if (other := describe_other_file(data)) is not None:
             if (whole := restore_checkpoint(data)) is not None:
                 note = "the checkpoint in it is whole, as its checksum shows; the rest is left out"
@@ -325,58 +323,24 @@ def _check_checkpoint(
     return data, ()
 
 
-def _judged_for(
-    host: Host, checkpoint: str | None, machine_info: str | None, start: ValidationInput
+def _check_local_machine(
+    host: Host, checkpoint: str | None, machine_info: str | None, inputs: ValidationInput
 ) -> tuple[str, ...]:
-    """Say that a file from elsewhere is judged for this machine, if it may be its own."""
+    """Return a warning if a copied checkpoint is compared with the machine that runs memqos."""
     if checkpoint is None or machine_info is not None or host.root != "/":
         return ()
-    directory, place = os.path.dirname(CHECKPOINT), os.path.dirname(os.path.abspath(checkpoint))
-    if place == f"/{directory}":
+    default_dir = os.path.dirname(CHECKPOINT)
+    checkpoint_dir = os.path.dirname(os.path.abspath(checkpoint))
+    if checkpoint_dir == f"/{default_dir}":
         return ()
-    text = "the checkpoint is compared with this machine"
-    decision = evaluate(start)
-    is_compared = (
-        decision.expected
-        or decision.excess
-        or decision.reason is Reason.RESERVED_MEMORY_UNKNOWN_NODE
-    )
-    # A kubelet in another directory, such as /var/lib/k0s/kubelet, has its pods there.
-    has_kubelet = host.exists(directory) or os.path.isdir(f"{place}/pods")
-    if is_compared and not decision.starts and not has_kubelet:
-        raise InputError(
-            f"{text}, where no kubelet has run, and differs; give its node's --root or "
-            "--machine-info",
-            source=checkpoint,
-        )
-    return (f"{text}; --root or --machine-info gives another",)
-
-
-def _refuse_part(start: ValidationInput) -> None:
-    """Refuse to judge by a part of a configuration what the rest of it may turn around."""
-    config, loaded = start.config, start.loaded
-    if config is None or not config.unspecified_fields:
-        return
-    policy = config.memory_manager_policy
-    recorded = loaded.policy_name if isinstance(loaded, LoadedCheckpoint) else policy
-    if "memoryManagerPolicy" in config.unspecified_fields and (
-        recorded != policy or loaded is None
-    ):
-        what = f"the checkpoint is of {recorded}" if loaded else "there is no checkpoint"
-        raise InputError(
-            "the kubelet configuration does not say the policy of the Memory Manager, and "
-            f"{what}: give the file that kubelet reads, or --memory-manager-policy"
-        )
-    refusal = start.settings.system_reserved
-    if (
-        policy == "Static"
-        and isinstance(refusal, ConfigRejection)
-        and refusal.reason in _RESERVATION
-    ):
-        raise InputError(
-            f"the kubelet configuration does not say {' and '.join(config.unspecified_fields)}, "
-            "and reservedMemory does not add up: give the file that kubelet reads, too"
-        )
+    # A custom root directory, such as /var/lib/k0s/kubelet, contains a pods directory.
+    has_kubelet = host.exists(default_dir) or os.path.isdir(f"{checkpoint_dir}/pods")
+    if not has_kubelet:
+        try:
+            require_matching_machine(inputs)
+        except InputError as error:
+            raise error.locate(source=checkpoint) from None
+    return ("the checkpoint is compared with this machine",)
 
 
 def read_description(
@@ -437,7 +401,7 @@ def _read_checkpoint(
     if name == "-":
         return read_input("-", limit=MAX_LOG_BYTES), "standard input", None
     if name is not None and os.path.isdir(name):
-        raise HostIOError(name, "is a directory; --root reads a node from one")
+        raise MissingInputError(MissingInput.MATCHING_MACHINE, "is a directory", source=name)
     if name is not None:  # it may be a log, which is longer
         data = read_checkpoint(host, name, limit=MAX_LOG_BYTES)
         if data is None or os.path.basename(name) == os.path.basename(CHECKPOINT):

@@ -199,6 +199,25 @@ def what_if(
     }
 
 
+def select_latest(last_boots: Mapping[int, str], earlier_boots: Iterable[str]) -> set[int]:
+    """Select the latest snapshot of each node.
+
+    A snapshot is outdated if another one lists its last boot as an earlier boot. Of several
+    snapshots from the same boot, the last one is selected.
+
+    Args:
+        last_boots: The last boot ID of each snapshot, by its position in the input.
+        earlier_boots: The other boot IDs of all snapshots.
+
+    Returns:
+        The positions of the snapshots to keep.
+    """
+    positions = {boot_id: position for position, boot_id in last_boots.items()}
+    for boot_id in earlier_boots:
+        positions.pop(boot_id, None)
+    return set(positions.values())
+
+
 def _code_name(name: str, key: bytes) -> str:
     from hashlib import blake2b  # loads OpenSSL, and few reports need it
 

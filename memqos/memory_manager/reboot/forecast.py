@@ -22,7 +22,6 @@ from memqos.memory_manager.assignments import (
 )
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.config import (
-    DRIFT_TOLERANCE,
     MemoryManagerConfig,
 )
 from memqos.memory_manager.iomem import ImageStatus, KernelImage
@@ -33,8 +32,8 @@ from memqos.memory_manager.remediation.advice import Action, Remedy, advise, adv
 from memqos.memory_manager.remediation.config_fixes import repair_config
 from memqos.memory_manager.remediation.rebaseline import rebaseline
 from memqos.memory_manager.result import ValidationResult
-from memqos.memory_manager.state import MEMORY
-from memqos.memory_manager.validate import ValidationInput, decide_with, validate_checkpoint
+from memqos.memory_manager.state import memory_totals
+from memqos.memory_manager.validate import ValidationInput, evaluate, validate_checkpoint
 from memqos.results import AdviceType
 
 
@@ -87,91 +86,79 @@ class Placement:
     advice: Remedy
 
 
-def decide_landing(
+def _forecast_placement(
     inputs: ValidationInput,
-    place: int,
+    numa_node: int,
     memory: tuple[MemoryForecast, ...],
     *,
     probability: float,
     rebaselined: bool,
 ) -> Placement:
-    """Decide the start in the middle and at the ends of what is possible, and at the record."""
-    recorded = _recorded_memory(inputs)
+    """Forecast a boot that loads the kernel on `numa_node`.
+
+    The exact memory sizes are unpredictable. The checkpoint is validated at the middle and both
+    ends of their range, and at the sizes closest to the recorded ones.
+    """
+    recorded = memory_totals(inputs.stored_state)
     middle = {node.numa_node: (node.lowest_bytes + node.highest_bytes) // 2 for node in memory}
     lowest = {node.numa_node: max(0, node.lowest_bytes - _FEW_PAGES_BYTES) for node in memory}
     highest = {node.numa_node: node.highest_bytes + _FEW_PAGES_BYTES for node in memory}
-    nearest = {
+    closest = {
         node: min(max(recorded.get(node, 0), lowest[node]), highest[node]) for node in middle
     }
-    sizes = [middle, lowest, highest]
-    if nearest not in sizes:
-        sizes.append(nearest)
-    machines = [_with_memory(inputs, each) for each in sizes]
-    decisions = [_decide(inputs, machine, tolerant=rebaselined) for machine in machines]
-    up = repaired = [
-        item.starts and not (rebaselined and item.order_dependent) for item in decisions
-    ]
-    if not all(up) and not rebaselined:
-        tolerant = [_decide(inputs, machine, tolerant=True) for machine in machines]
-        repaired = [item.starts and not item.order_dependent for item in tolerant]
-    outcome = (
-        RebootOutcome.STARTS
-        if all(up)
-        else RebootOutcome.UNCERTAIN
-        if any(up)
-        else RebootOutcome.STAYS_DOWN
-    )
-    worst = up.index(min(up))
-    unsatisfiable = _misfits(inputs, machines[1])
-    advice = Remedy(action=Action.NOTHING, explanation="nothing to do")
-    if outcome is not RebootOutcome.STARTS:
-        then = evolve(inputs, machine=machines[worst])
-        changes_config = any(item.reason is Reason.RESERVED_MEMORY_MISMATCH for item in decisions)
-        if changes_config and inputs.config is not None:
-            advice = _fix_threshold(then, inputs.config)
+    samples = [middle, lowest, highest]
+    if closest not in samples:
+        samples.append(closest)
+    machines = [_with_memory(inputs, sizes) for sizes in samples]
+    results = [_evaluate_on(inputs, machine, tolerant=rebaselined) for machine in machines]
+    starts = [_always_starts(result) if rebaselined else result.starts for result in results]
+    unsatisfiable = _misfits(inputs, _with_memory(inputs, lowest))
+    if all(starts):
+        outcome = RebootOutcome.STARTS
+        worst = 0
+        advice = Remedy(action=Action.NOTHING, explanation="nothing to do")
+    else:
+        outcome = RebootOutcome.UNCERTAIN if any(starts) else RebootOutcome.STAYS_DOWN
+        worst = starts.index(False)
+        rebooted = evolve(inputs, machine=machines[worst])
+        reasons = {result.reason for result in results}
+        if Reason.RESERVED_MEMORY_MISMATCH in reasons and inputs.config is not None:
+            advice = _fix_threshold(rebooted, inputs.config)
         else:
-            advice = _advise(then, decisions[worst], unsatisfiable, helps=all(repaired))
+            helps = not rebaselined and _rebaseline_helps(inputs, machines)
+            advice = _advise(rebooted, results[worst], unsatisfiable, helps=helps)
     return Placement(
-        numa_node=place,
+        numa_node=numa_node,
         probability=probability,
         outcome=outcome,
         memory=memory,
-        reason=decisions[worst].reason,
+        reason=results[worst].reason,
         unsatisfiable=unsatisfiable,
         advice=advice,
     )
 
 
-def _decide(
-    inputs: ValidationInput, machine: Machine, *, tolerant: bool = False
-) -> ValidationResult:
-    """Decide the start on another machine; `tolerant`: with the drift that ``auto`` allows.
+def _always_starts(result: ValidationResult) -> bool:
+    return result.starts and not result.order_dependent
 
-    That is also the drift that a re-baseline takes away.
-    """
+
+def _rebaseline_helps(inputs: ValidationInput, machines: Sequence[Machine]) -> bool:
+    results = (_evaluate_on(inputs, machine, tolerant=True) for machine in machines)
+    return all(map(_always_starts, results))
+
+
+def _evaluate_on(inputs: ValidationInput, machine: Machine, *, tolerant: bool) -> ValidationResult:
+    """Validate against `machine`. With `tolerant`, accept the drift that a re-baseline repairs."""
     settings = _settings(inputs, machine)
     if tolerant:
-        options = {DRIFT_TOLERANCE: "auto"}
-        settings = settings._replace(policy_options=options, drift_tolerance_gate=True)
-    return decide_with(inputs, settings, machine)
+        settings = settings.with_tolerance("auto")
+    return evaluate(inputs, settings, machine)
 
 
 def _settings(inputs: ValidationInput, machine: Machine) -> MemoryManagerConfig:
     """Read the configuration again where its threshold is a share of the memory."""
     is_share = inputs.config and (inputs.config.memory_available or "").endswith("%")
     return evolve(inputs, machine=machine).settings if is_share else inputs.settings
-
-
-def _recorded_memory(inputs: ValidationInput) -> dict[int, int]:
-    """Return the totals that the checkpoint has."""
-    loaded = inputs.loaded
-    state = (isinstance(loaded, LoadedCheckpoint) and loaded.content.machine_state) or {}
-    tables = {node_id: ((node and node.memory_map) or {}) for node_id, node in state.items()}
-    return {
-        node_id: table.total
-        for node_id, memory_map in tables.items()
-        if (table := memory_map.get(MEMORY)) is not None
-    }
 
 
 def _with_memory(inputs: ValidationInput, sizes: dict[int, int]) -> Machine:
@@ -399,7 +386,7 @@ def forecast_reboot(
         return MemoryForecast(node.id, now_bytes, lowest, highest)
 
     placements = tuple(
-        decide_landing(
+        _forecast_placement(
             inputs,
             place,
             tuple(after(node, place) for node in inputs.machine.nodes),

@@ -29,7 +29,7 @@ from memqos.memory_manager.remediation.config_fixes import (
 from memqos.memory_manager.remediation.rebaseline import rebaseline
 from memqos.memory_manager.result import STARTING, ValidationResult
 from memqos.memory_manager.state import MEMORY, is_hugepages
-from memqos.memory_manager.validate import ValidationInput, decide_with, evaluate
+from memqos.memory_manager.validate import ValidationInput, evaluate, require_complete_config
 from memqos.quantity import bytes_quantity, mebibytes, parse_quantity
 from memqos.results import AdviceType
 
@@ -125,12 +125,13 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     """
     require_type(inputs, ValidationInput, "inputs")
     require_type(decision, ValidationResult, "decision")
+    require_complete_config(inputs)
     remedy = _next(inputs, decision)
     if remedy.action is Action.NOTHING and decision.other_failures:
         remedy = advise_failure(inputs, decision.other_failures[0])
     elif remedy.fields:
         remedy = evolve(remedy, side_effects=describe_side_effects(inputs, remedy.fields))
-    return evolve(remedy, what_if=_what_if(inputs))
+    return evolve(remedy, what_if=_try_tolerances(inputs))
 
 
 def advise_failure(inputs: ValidationInput, failure: StartupFailure) -> Remedy:
@@ -170,8 +171,7 @@ def _next(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     if reason in _UNREADABLE:
         return _unreadable(inputs)
     if reason is Reason.POLICY_MISMATCH:
-        loaded = inputs.loaded
-        policy = loaded.content.policy_name if isinstance(loaded, LoadedCheckpoint) else ""
+        policy = inputs.content.policy_name
         if not policy:
             return _unreadable(inputs)
         return _reset(
@@ -190,7 +190,7 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
     if rebaseline(untold).checkpoint is not None:
         return Remedy(action=Action.REBASELINE, explanation=cause)
     if is_crash_kernel_loss(decision.drifts, inputs.kernel_image):
-        tolerance = str(bytes_quantity(max(abs(drift.drift_bytes) for drift in decision.drifts)))
+        tolerance = str(bytes_quantity(abs(decision.largest_drift_bytes)))
         if rebaseline(evolve(inputs, drift_tolerance=tolerance)).checkpoint is not None:
             return Remedy(action=Action.REBASELINE, explanation=cause, tolerance=tolerance)
     auto = _with_tolerance(inputs, "auto")
@@ -209,10 +209,7 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
 
 
 def _with_tolerance(inputs: ValidationInput, option: str) -> ValidationResult:
-    """Decide with another ``memory-drift-tolerance``."""
-    options = {DRIFT_TOLERANCE: option}
-    settings = inputs.settings._replace(policy_options=options, drift_tolerance_gate=True)
-    return decide_with(inputs, settings)
+    return evaluate(inputs, inputs.settings.with_tolerance(option))
 
 
 def _reset(inputs: ValidationInput, why: str) -> Remedy:
@@ -286,7 +283,7 @@ def _changed(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
         return _reset(inputs, why)
     if cause.reason in _ASSIGNMENTS and not any(drift.drift_bytes for drift in decision.drifts):
         return _assignments_differ(inputs)
-    worst = max((drift.drift_bytes for drift in decision.drifts), key=abs, default=0)
+    worst = decision.largest_drift_bytes
     too_large = explain_large_drift(worst, inputs.kernel_image)
     if is_crash_kernel_loss(decision.drifts, inputs.kernel_image):
         too_large = explain_drift(decision.drifts, inputs.kernel_image)
@@ -330,10 +327,8 @@ def _lost_assignment(cause: object) -> str:
 def _assignments_differ(inputs: ValidationInput) -> Remedy:
     """What pods hold depends on whether they are assigned memory as a whole."""
     on = inputs.settings.pod_level_gate
-    loaded = inputs.loaded
-    pods = loaded.content.pod_entries if isinstance(loaded, LoadedCheckpoint) else None
     why = "the assignments of the pods do not add up to the recorded machine state"
-    if pods:
+    if inputs.content.pod_entries:
         why += (
             f"; {POD_LEVEL_GATE} is {'on' if on else 'off'}, so the podEntries "
             f"{'replace the entries of their containers' if on else 'are ignored'}"
@@ -375,16 +370,19 @@ def _known_difference(cause: Difference, too_large: str | None) -> str:
     return "the pinned pods no longer match this machine"
 
 
-def _what_if(inputs: ValidationInput) -> tuple[WhatIf, ...]:
+def _try_tolerances(inputs: ValidationInput) -> tuple[WhatIf, ...]:
+    """Evaluate ``off``, ``auto`` and the smallest tolerance that covers the drift."""
     if inputs.settings.policy_name != "Static":
         return ()
-    exact = _with_tolerance(inputs, "off")
-    found = [("off", exact)]
+    results = {"off": _with_tolerance(inputs, "off")}
     image = inputs.kernel_image
     if image is not None and image.status is not ImageStatus.HIDDEN and not image.is_incomplete:
-        found.append(("auto", _with_tolerance(inputs, "auto")))
-    needed = max((abs(drift.drift_bytes) for drift in exact.drifts), default=0)
-    if 0 < needed <= _LARGEST_BOUND_BYTES:
-        enough = _with_tolerance(inputs, str(needed))
-        found += [(str(needed), enough)] if enough.verdict in STARTING else []
-    return tuple(WhatIf(option, made.verdict, made.reason) for option, made in found)
+        results["auto"] = _with_tolerance(inputs, "auto")
+    drift_bytes = abs(results["off"].largest_drift_bytes)
+    if 0 < drift_bytes <= _LARGEST_BOUND_BYTES:
+        tolerant = _with_tolerance(inputs, str(drift_bytes))
+        if tolerant.verdict in STARTING:
+            results[str(drift_bytes)] = tolerant
+    return tuple(
+        WhatIf(option, result.verdict, result.reason) for option, result in results.items()
+    )

@@ -18,11 +18,16 @@ from memqos.memory_manager.checkpoint.encoder import (
     machine_state_document,
 )
 from memqos.memory_manager.checkpoint.loader import Format, LoadedCheckpoint, load
-from memqos.memory_manager.config import DRIFT_TOLERANCE, ToleranceSource
+from memqos.memory_manager.config import ToleranceSource
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.result import STARTING, ValidationResult
 from memqos.memory_manager.state import MachineState
-from memqos.memory_manager.validate import ValidationInput, decide, decide_with, evaluate
+from memqos.memory_manager.validate import (
+    ValidationInput,
+    check_memory_manager,
+    evaluate,
+    require_complete_config,
+)
 from memqos.versions import (
     NEWEST_KUBELET,
     Feature,
@@ -66,14 +71,14 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
     to start with it.
     """
     require_type(inputs, ValidationInput, "inputs")
+    require_complete_config(inputs)
     settings = inputs.settings
     # Here `drift_tolerance` is the bound of the re-baseline, not a what-if.
     decision = evolve(evaluate(inputs), assumption=inputs.configured_assumption)
     is_exact = decision.tolerance is not None and not decision.tolerance.bytes
     if decision.verdict not in STARTING and is_exact:
-        options = {DRIFT_TOLERANCE: "auto"}
-        settings = settings._replace(policy_options=options, drift_tolerance_gate=True)
-        decision = decide_with(inputs, settings)
+        settings = settings.with_tolerance("auto")
+        decision = evaluate(inputs, settings)
     if decision.verdict is Verdict.EXACT:
         return RebaselineResult(decision=decision)
 
@@ -95,7 +100,9 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
         return refuse("this is a v3 file whose data contradicts the copy that older kubelets read")
     exact = settings._replace(policy_options={})
     content = loaded.content._replace(machine_state=state)
-    check = decide(exact, inputs.machine, loaded._replace(content=content), inputs.kernel_image)
+    check = check_memory_manager(
+        exact, inputs.machine, loaded._replace(content=content), inputs.kernel_image
+    )
     if check.reason is not Reason.EQUAL or check.order_dependent:
         return refuse(
             "pinned pods use overlapping NUMA groups, and kubelet re-derives them in random "

@@ -198,15 +198,16 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
     Raises:
         InputError: kubelet cannot load the checkpoint, so the assignments are unknown.
     """
-    cause = evaluate(inputs).cause
+    result = evaluate(inputs)
+    cause = result.cause
     if isinstance(cause, LoadFailure):
         raise InputError("the checkpoint is unreadable; run memqos validate-checkpoint")
     is_static = inputs.config is not None and inputs.config.memory_manager_policy == "Static"
     is_invalid = isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH
-    if is_invalid or evaluate(inputs).excess or (inputs.checkpoint is None and not is_static):
+    if is_invalid or result.excess or (inputs.checkpoint is None and not is_static):
         return None
     # A kubelet that is still running keeps using a state that its next start would reject.
-    state = evaluate(inputs).state_after or inputs.content.machine_state
+    state = result.state_after or inputs.content.machine_state
     image_bytes = (inputs.kernel_image and inputs.kernel_image.size_bytes) or _USUAL_IMAGE_BYTES
     reserved = inputs.settings.system_reserved
     skipped = []

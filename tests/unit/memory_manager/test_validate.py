@@ -26,7 +26,7 @@ from memqos.memory_manager.state import (
     MemoryTable,
     NUMANodeState,
 )
-from memqos.memory_manager.validate import decide
+from memqos.memory_manager.validate import check_memory_manager
 from tests.support import vectors as of
 from tests.support.vectors import Case, named, vectors
 
@@ -82,7 +82,7 @@ def start(
         settings = settings._replace(
             policy_options={DRIFT_TOLERANCE: tolerance}, drift_tolerance_gate=True
         )
-    return decide(settings, machine, loaded, IMAGE)
+    return check_memory_manager(settings, machine, loaded, IMAGE)
 
 
 @pytest.mark.parametrize("case", named("validate"))
@@ -90,7 +90,9 @@ def test_vectors(case: Case) -> None:
     """Each case decides as kubelet does, in every field that is expected of it."""
     expected = case["expect"]
 
-    decision = decide(of.settings(case), of.machine(case), of.checkpoint(case), of.image(case))
+    decision = check_memory_manager(
+        of.settings(case), of.machine(case), of.checkpoint(case), of.image(case)
+    )
 
     assert (str(decision.verdict), str(decision.reason)) == (
         expected["verdict"],
