@@ -26,7 +26,7 @@ from memqos.memory_manager.state import MEMORY
 from memqos.quantity import (
     Quantity,
     bytes_quantity,
-    mebibytes,
+    format_bytes,
     parse_quantity,
 )
 from memqos.versions import (
@@ -172,8 +172,8 @@ def config_warnings(config: KubeletConfig) -> list[str]:
     threshold = config.memory_available or ""
     if config.has_relative_threshold and config.memory_manager_policy == "Static":
         found.append(
-            f"evictionHard memory.available of {threshold} moves with MemTotal at each boot, "
-            "while reservedMemory must match it to the byte: use an absolute threshold"
+            f"evictionHard memory.available of {threshold} changes with MemTotal at each "
+            "boot, but reservedMemory must match it exactly; use an absolute threshold"
         )
     return found
 
@@ -243,14 +243,15 @@ def excess_reservation(config: KubeletConfig, machine: Machine) -> str | None:
         if resource in reservation and reservation[resource].value > capacity:
             return (
                 f"systemReserved and kubeReserved reserve {reservation[resource]} of {resource}, "
-                f"and the node has {bytes_quantity(capacity)}"
+                f"but the node has {bytes_quantity(capacity)}"
             )
     wanted = reservation.get(MEMORY)
     if wanted is None or wanted.value <= machine.capacity_bytes:
         return None
     return (
-        f"systemReserved, kubeReserved and evictionHard set aside {mebibytes(wanted.value)}, and "
-        f"the node has {mebibytes(machine.capacity_bytes)}"
+        "systemReserved, kubeReserved and evictionHard reserve "
+        f"{format_bytes(wanted.value)}, but the node has "
+        f"{format_bytes(machine.capacity_bytes)}"
     )
 
 
@@ -351,7 +352,7 @@ def resolve_tolerance(
         return ConfigRejection(
             Reason.OPTION_BAD_VALUE,
             f'bad value for option "{DRIFT_TOLERANCE}": {error.message}; '
-            'valid are "auto", "off" and a quantity',
+            'expected "auto", "off" or a quantity',
         )
     if quantity.nanos < 0:
         return ConfigRejection(

@@ -92,28 +92,26 @@ class KernelImage:
     def warning(self) -> str | None:
         """What is odd about it, None for nothing."""
         if self.is_incomplete and self.segments:
-            return (
-                f"this copy of /proc/iomem is cut: parts of the kernel are missing; {_NOT_WHOLE}"
-            )
+            return f"this copy of /proc/iomem is truncated within the kernel image; {_NOT_WHOLE}"
         if self.is_incomplete:
             return (
-                "this is not a copy of /proc/iomem, or an empty one, as tar and kubectl cp make "
-                f"it; {_NOT_WHOLE}"
+                "the input is empty or not a copy of /proc/iomem (tar and kubectl cp "
+                f"create empty copies); {_NOT_WHOLE}"
             )
         if self.status is ImageStatus.ABSENT:
             return (
-                "no entry for the kernel image, which is right on POWER only; elsewhere this copy "
-                f"is cut: {_NOT_WHOLE}"
+                "no entry for the kernel image. Except on POWER, this means that the copy"
+                f" is truncated; {_NOT_WHOLE}"
             )
         if self.status is ImageStatus.HIDDEN:
             return (
-                "the kernel shows its addresses only to CAP_SYS_ADMIN, which kubelet has: run "
-                "memqos as root on the node, or in a privileged container"
+                "addresses are hidden without CAP_SYS_ADMIN; run memqos as root on the "
+                "node, or in a privileged container"
             )
         if self.size_bytes is not None and self.size_bytes > _IMPLAUSIBLE_BYTES:
             return (
-                f"a span of {self.size_bytes} bytes is not a plausible kernel image; kubelet "
-                "uses it all the same"
+                f"a span of {self.size_bytes} bytes is not a plausible kernel image, but "
+                "kubelet would use it"
             )
         return None
 
@@ -138,7 +136,7 @@ def parse_iomem(iomem: str) -> KernelImage:
     segments = tuple(segment for segment in parts if segment.name in _NAMES)
     kernels = sum(segment.name == _NAMES[0] for segment in segments)
     if kernels > 1 and ": System RAM" in iomem:  # their span would be a bound of any size
-        raise InputError(f"/proc/iomem of {kernels} machines; give that of one")
+        raise InputError(f"input contains /proc/iomem from {kernels} machines; expected one")
     if not segments:
         return KernelImage(
             status=ImageStatus.ABSENT,

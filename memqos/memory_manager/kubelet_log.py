@@ -21,9 +21,9 @@ from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.log_lines import BOOT_MARKERS, is_json_line, startup_lines
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.remediation.advice import Action, Remedy, explain_large_drift
-from memqos.memory_manager.result import NodeDrift, ValidationResult
+from memqos.memory_manager.result import NodeDrift, ValidationResult, format_change
 from memqos.memory_manager.state import MEMORY
-from memqos.quantity import mebibytes
+from memqos.quantity import format_bytes
 from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import Feature, first_kubelet
 
@@ -165,7 +165,7 @@ _ERRORS = (
 )
 # Each line that matters has one of these; most of a million lines have none.
 _TELLING = re.compile("emory|onfig|gate|policy|reservation|checkpoint|Node |v1[.]|-- ")
-_ASK_THERE = "memqos validate-checkpoint on {node} names what has changed, and the next step"
+_ASK_THERE = f"run memqos validate-checkpoint on {node} to find the cause and the fix"
 _UNEXPLAINED = (
     "the expected machine state is different from the real one",
     "Invalid state, please drain node",
@@ -216,7 +216,7 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
         found = again if again.cause else found
     cause, drifts, minor_version, host, messages, earlier_cause = found
     if cause is None:
-        problem = f"a kubelet log{_why_no_answer(text, messages)}"
+        problem = f"the kubelet log {_why_no_answer(text, messages)}"
         if earlier_cause is not None:
             problem += f" (only an earlier start failed with {earlier_cause.reason})"
         raise InputError(problem)
@@ -342,7 +342,10 @@ def _last_failures(text: str) -> tuple[list[str], str | None]:
         messages.reverse()
     hosts = sorted({host[1] for line in messages if (host := _HOST.search(line))})
     if len(hosts) > 1:
-        raise InputError(f"the logs of {len(hosts)} kubelets, on {', '.join(hosts[:4])}; give one")
+        raise InputError(
+            f"input contains logs from {len(hosts)} kubelets ({', '.join(hosts[:4])}); "
+            "expected one"
+        )
     started = max(
         (number for number, line in enumerate(messages, 1) if _STARTED in line), default=0
     )
@@ -352,24 +355,25 @@ def _last_failures(text: str) -> tuple[list[str], str | None]:
 def _why_no_answer(text: str, messages: Sequence[str]) -> str:
     if any(words in line for line in messages for words in _UNEXPLAINED):
         return (
-            " that says that the machine state differs, but not where: run memqos "
-            "validate-checkpoint on the node, or also give the lines before"
+            "reports a machine state mismatch without details; include the preceding "
+            "lines, or run memqos validate-checkpoint on the node"
         )
     own = [*filter(_HOST.search, messages)] or messages  # a journal has other programs, too
     if other := next(filter(None, map(_OTHER_FILE.search, reversed(own))), None):
-        return f" that ends with an error about another file: {other[1]}"
+        return f"ends with an error about another file: {other[1]}"
     if last := next(filter(None, map(_LAST_WORDS.search, reversed(own))), None):
-        return f" that ends with an error about something else: {last[1] or last[2]}"
+        return f"ends with an unrelated error: {last[1] or last[2]}"
     if rejected := _REJECTED_POD.search(text):
         return (
-            f" in which it runs, and its Memory Manager rejects a pod: {rejected[1]}; memqos "
-            "reserve-memory --pod-size on that node shows which assignments block it"
+            f"shows a running kubelet whose Memory Manager rejects a pod: {rejected[1]}; "
+            "run memqos reserve-memory with the pod's size on that node to list the "
+            "blocking assignments"
         )
     if any(_STARTED in line for line in startup_lines(text)):
-        return ", in which the last start went well"
+        return "shows that the last start succeeded"
     if re.search("(?m)\\S[>\N{HORIZONTAL ELLIPSIS}]$", text):
-        return " with cut lines; journalctl -u kubelet --no-pager has all of them"
-    return " without an error of the Memory Manager"
+        return "has truncated lines; use journalctl -u kubelet --no-pager"
+    return "contains no Memory Manager error"
 
 
 def _drift(found: Difference) -> NodeDrift | None:
@@ -461,24 +465,24 @@ def _advice(
     if isinstance(cause, ConfigRejection):
         return _config_advice(cause, node)
     if _is_cut(cause):
-        text = "the line is cut, as journalctl does on a terminal; --no-pager gives all of it"
+        text = "the log line is truncated; use journalctl --no-pager"
         return Remedy(action=Action.LOOK, explanation=text)
     if cause.reason is not Reason.TOTAL_DIFFERS or worst is None:
         return Remedy(action=Action.LOOK, explanation=_ASK_THERE.format(node=node))
     if too_large := explain_large_drift(worst, image):
         return Remedy(action=Action.LOOK, explanation=too_large)
     bound = image.tolerance_bytes if image else None
-    moved = mebibytes(worst, sign=True)
+    moved = format_change(worst)
     if bound is None:
         text = (
-            f"a moved kernel image may explain {moved}: it is tens of MiB large. To be sure, give "
-            "/proc/iomem of that boot with --iomem; the re-baseline checks it before it writes"
+            f"a moved kernel image may explain {moved}, but confirming that requires "
+            "/proc/iomem. The re-baseline checks it before writing"
         )
     elif abs(worst) <= bound - KernelImage.GRACE_BYTES + BOOT_NOISE_BYTES:
         text = f"a moved kernel image may explain {moved}; a log does not show every NUMA node"
     else:
         text = f"{moved} exceeds the kernel image, and the cause is unknown"
-    return Remedy(action=Action.REBASELINE, explanation=f"{text}. Run this on {node}")
+    return Remedy(action=Action.REBASELINE, explanation=f"{text}. Apply the fix on {node}")
 
 
 def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
@@ -490,22 +494,24 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
         if names:
             return Remedy(
                 action=Action.CONFIGURE,
-                explanation=f"kubelet knows this policy as {names[0]}",
+                explanation=f"the policy name is case-sensitive; use {names[0]}",
                 fields={"memoryManagerPolicy": names[0]},
             )
     too_much = re.match(_TOO_MUCH, cause.message)
     if too_much and too_much[1] == MEMORY:
-        reserved, capacity = (mebibytes(parse_int(too_much[n])) for n in (2, 3))
+        reserved, capacity = (format_bytes(parse_int(too_much[n])) for n in (2, 3))
         return Remedy(
             action=Action.LOOK,
-            explanation=f"systemReserved, kubeReserved and evictionHard set aside {reserved}, and "
-            f"{node} has {capacity}; memqos validate-checkpoint there gives fields that fit",
+            explanation=(
+                f"systemReserved, kubeReserved and evictionHard reserve {reserved}, but {node}"
+                f" has {capacity}; run memqos validate-checkpoint there for values that fit"
+            ),
         )
     if policies := re.search(r'policy "(\w+)" differs from .* policy "(\w+)"', cause.message):
         return Remedy(
             action=Action.LOOK,
             explanation=f"memoryManagerPolicy was changed from {policies[2]} to {policies[1]}; "
-            f"set it back to keep the pinned memory. {ask_there}",
+            f"set it back to keep the pinned memory, or {ask_there}",
         )
     if "no such file or directory" in cause.message:
         text = (
@@ -517,10 +523,10 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
         text = f"remove {gate[1]} from featureGates and --feature-gates on {node}"
         return Remedy(action=Action.CONFIGURE, explanation=text)
     if cause.reason is Reason.CONFIG_INVALID:
-        text = f"kubelet names the field itself: correct it in the configuration of {node}"
+        text = f"correct the reported field in the kubelet configuration of {node}"
         return Remedy(action=Action.CONFIGURE, explanation=text)
     if cause.reason in (Reason.NO_SYSTEM_RESERVED_MEMORY, Reason.RESERVED_MEMORY_UNKNOWN_NODE):
-        text = f"memqos validate-checkpoint on {node} gives a reservedMemory that fits it"
+        text = f"run memqos validate-checkpoint on {node} to get a valid reservedMemory"
         return Remedy(action=Action.LOOK, explanation=text)
     sums = re.search(r'of type "([^"]*)" is not equal to the value "([^"]*)"', cause.message)
     if sums is None:
@@ -536,6 +542,6 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
     return Remedy(
         action=Action.CONFIGURE,
         explanation=f"reservedMemory must add up to {wanted}: systemReserved, kubeReserved and "
-        "the hard eviction threshold, 100Mi by default. With several NUMA nodes, share it out",
+        "the hard eviction threshold, 100Mi by default. It can be split across NUMA nodes",
         fields={"reservedMemory": [{"numaNode": 0, "limits": {MEMORY: wanted}}]},
     )

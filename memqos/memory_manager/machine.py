@@ -159,7 +159,7 @@ def parse_machine_info(document: object) -> Machine:
             )
         node_id = _unsigned(node, "node_id", path)
         if node_id in nodes:
-            raise InputError(f"NUMA node {node_id} is given twice", path=path)
+            raise InputError(f"NUMA node {node_id} is listed twice", path=path)
         # cAdvisor has null where it did not find their folder, as in OpenShift's must-gather.
         known = tuple(hugepages) if node.get("hugepages") is not None else None
         memory, has_cpus = _unsigned(node, "memory", path), bool(node.get("cores", True))
@@ -184,11 +184,13 @@ def find_logged_machine(text: str) -> Machine | None:
         return None
     machines = {name for line in lines for name in re.findall(r" MachineID:(\w+) ", line)}
     if len(machines) > 1:
-        raise InputError(f"the logs of {len(machines)} machines; give one")
+        raise InputError(f"input contains logs from {len(machines)} machines; expected one")
     head, _, topology = lines[-1].partition(" Topology:")
     capacity = re.search(r" MemoryCapacity:(\d{1,18}) ", head, re.ASCII)
     if capacity is None or "] CloudProvider:" not in topology:  # the next field
-        raise InputError("the line with the NUMA nodes is cut; run memqos snapshot on the node")
+        raise InputError(
+            "the line with the NUMA nodes is truncated; run memqos snapshot on the node"
+        )
     nodes = []
     for node_id, memory, sizes, core in re.findall(_LOGGED_NODE, topology, re.ASCII):
         found = re.findall(_LOGGED_HUGEPAGES, sizes, re.ASCII)

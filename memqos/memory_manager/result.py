@@ -13,7 +13,7 @@ from memqos.memory_manager.drift import Difference
 from memqos.memory_manager.other_managers import StartupFailure
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.state import MachineState
-from memqos.quantity import mebibytes
+from memqos.quantity import format_bytes
 from memqos.results import SkippedCheck
 
 
@@ -137,15 +137,16 @@ class ValidationResult:
         found = []
         if self.tolerance is not None and self.tolerance.saturated:
             found.append(
-                "memory-drift-tolerance is beyond 2^63-1, where kubelet's own value is undefined; "
-                "2^63-1 is used here"
+                "memory-drift-tolerance exceeds 2^63-1, which is undefined in kubelet; "
+                "assuming 2^63-1"
             )
         for node_id, node in sorted((self.expected or {}).items()):
             for resource, table in sorted(((node and node.memory_map) or {}).items()):
                 if table is not None and table.allocatable > table.total:
                     found.append(
-                        f"{resource} on NUMA node {node_id}: more is reserved than there is, and "
-                        f"kubelet's arithmetic wraps to {table.allocatable} bytes allocatable"
+                        f"{resource} on NUMA node {node_id}: the reservation exceeds the "
+                        f"total, and kubelet's arithmetic wraps to {table.allocatable} "
+                        "bytes allocatable"
                     )
         return found
 
@@ -169,8 +170,7 @@ def _message(decision: ValidationResult) -> str:
         return "the configuration checks pass"
     if decision.verdict is Verdict.EXACT:
         return {
-            Reason.INITIALIZED: "the startup checks pass: kubelet writes a fresh machine state, "
-            "as there is none to compare",
+            Reason.INITIALIZED: "the startup checks pass: kubelet creates a new machine state",
             Reason.POLICY_NONE_NOT_VALIDATED: "the startup checks pass: policy None does not "
             "compare the machine state",
         }.get(reason, "the startup checks pass: the checkpoint matches this machine exactly")
@@ -179,13 +179,13 @@ def _message(decision: ValidationResult) -> str:
         worst = max(decision.drifts, key=lambda drift: abs(drift.drift_bytes), default=None)
         drifted = (
             f"the largest drift is {worst.drift_bytes} bytes "
-            f"({mebibytes(worst.drift_bytes, sign=True)}) on NUMA node {worst.numa_node}"
+            f"({format_change(worst.drift_bytes)}) on NUMA node {worst.numa_node}"
             if worst is not None and worst.drift_bytes
-            else "no total drifted, only the recorded split differs"
+            else "no total drifted; only the distribution of assignments differs"
         )
         return (
             f"the startup checks pass, and kubelet re-baselines the checkpoint: {drifted}, "
-            f"within the bound of {bound} bytes ({mebibytes(bound)})"
+            f"within the tolerance of {bound} bytes ({format_bytes(bound)})"
         )
     return f"kubelet refuses to start: {_cause(decision, bound)}"
 
@@ -198,7 +198,7 @@ def _cause(decision: ValidationResult, bound: int) -> str:
         if cause.kind in CORRUPT:
             text = f"checkpoint is corrupted: {cause.message}"
         else:
-            text = f"the checkpoint is not the JSON that kubelet reads: {cause.message}"
+            text = f"the checkpoint is not valid JSON for kubelet: {cause.message}"
         return text + (f" ({cause.hint})" if cause.hint else "")
     if isinstance(cause, AssignmentFailure):
         short = f", {cause.missing_bytes} bytes short" if cause.missing_bytes else ""
@@ -216,7 +216,7 @@ def _difference(difference: Difference, bound: int) -> str:
         place = f"{difference.resource} on {place}"
     recorded, expected = difference.recorded, difference.expected
     if difference.reason is Reason.KUBELET_WOULD_PANIC:
-        return f"it would crash on {place} (nil dereference), and again at every restart"
+        return f"it crashes on {place} (nil dereference) at every restart"
     if difference.reason is Reason.NODE_SET_DIFFERS:
         if isinstance(recorded, int):  # a log has numbers alone
             return (
@@ -231,7 +231,7 @@ def _difference(difference: Difference, bound: int) -> str:
             return f"this machine has no {place}"
         if isinstance(recorded, int):
             resources = counted(recorded, "resource")
-            return f"the checkpoint has {resources} on {place}, this machine {expected}"
+            return f"the checkpoint has {resources} on {place}, this machine has {expected}"
         return (
             f"{place} has {_listing(recorded)} in the checkpoint, "
             f"and {_listing(expected)} on this machine"
@@ -239,26 +239,40 @@ def _difference(difference: Difference, bound: int) -> str:
     if difference.reason is Reason.CELLS_DIFFER:
         return (
             f"the group of {place} is recorded as {_listing(recorded)}, "
-            f"and works out as {_listing(expected)}"
+            f"but the assignments imply {_listing(expected)}"
         )
     if difference.reason is Reason.DRIFT_EXCEEDS_BOUND:
-        text = _figures(difference, place)
-        return f"{text}, more than the bound of {bound} bytes ({mebibytes(bound)})"
-    return _figures(difference, place)
+        text = _describe_values(difference, place)
+        return f"{text}, which exceeds the tolerance of {bound} bytes ({format_bytes(bound)})"
+    return _describe_values(difference, place)
 
 
 def _listing(names: object) -> str:
     return ", ".join(map(str, names)) if isinstance(names, list) and names else "none"
 
 
-def _figures(difference: Difference, place: str) -> str:
-    recorded, expected = difference.recorded, difference.expected
+def _describe_values(difference: Difference, place: str) -> str:
+    recorded = difference.recorded
+    expected = difference.expected
+    field = difference.field
     if not isinstance(recorded, int) or not isinstance(expected, int):
-        return f"{difference.field or 'the state'} of {place} differs"
-    grouped = difference.reason in (Reason.GROUP_FREE_DIFFERS, Reason.GROUP_RESERVED_DIFFERS)
-    field = f"{difference.field}{' of the group' if grouped else ''}"
+        return f"{field or 'the state'} of {place} differs"
     change = expected - recorded
+    if field == "total" and difference.node is not None and difference.resource is not None:
+        direction = "less" if change < 0 else "more"
+        return (
+            f"NUMA node {difference.node} has {format_bytes(abs(change))} {direction} "
+            f"{difference.resource} than the checkpoint records ({change:+d} bytes)"
+        )
+    if difference.reason in (Reason.GROUP_FREE_DIFFERS, Reason.GROUP_RESERVED_DIFFERS):
+        field = f"the group's {field}"
     amount = f"{change:+d}"
     if difference.reason is not Reason.ASSIGNMENT_COUNT_DIFFERS:
-        amount = f"{change:+d} bytes, {mebibytes(change, sign=True)}"
-    return f"{field} of {place} is recorded as {recorded}, and is {expected} now ({amount})"
+        amount += f" bytes, {format_change(change)}"
+    return f"{field} of {place} changed from {recorded} to {expected} ({amount})"
+
+
+def format_change(size_bytes: int) -> str:
+    """Format a size with its sign, such as ``+36.8Mi``."""
+    sign = "+" if size_bytes > 0 else ""
+    return sign + format_bytes(size_bytes)

@@ -153,7 +153,9 @@ class ValidationInput:
         """What kubelet reads otherwise than one may think."""
         warnings = []
         if isinstance(self.loaded, LoadedCheckpoint) and self.loaded.dropped_pod_entries:
-            warnings.append("kubelet drops the podEntries of the checkpoint, it loads as v1")
+            warnings.append(
+                "kubelet drops the podEntries of the checkpoint because it loads the file as v1"
+            )
         if self.config is not None:
             warnings += config_warnings(self.config)
         return (*warnings, *self._version_warnings())

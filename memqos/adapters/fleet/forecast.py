@@ -95,7 +95,9 @@ def _forecast_input(item: Input, options: ForecastOptions) -> NodeForecast:
         return NodeForecast(name=item.name, error=item.message)
     if isinstance(item, ResultDocument):
         place = f"{item.source}: line {item.line}"
-        return NodeForecast(name=place, error=f"{place}: a result; expected a snapshot")
+        return NodeForecast(
+            name=place, error=f"{place}: expected a snapshot, got a validation result"
+        )
     try:
         return forecast_node(item.path, open_host(item.path), options)
     except Exception as error:  # noqa: BLE001  # one snapshot is not to end the report on all

@@ -69,7 +69,7 @@ class Prometheus:
         )
         answers = {what: self.evaluate(text) for what, text in query.expressions().items()}
         if not answers["decision"] and not answers["silent"]:
-            raise HostIOError(self.url, "no such node has metrics of memqos validate-checkpoint")
+            raise HostIOError(self.url, "no matching node exports checkpoint metrics")
         return parse_metrics(query, answers)
 
     def evaluate(self, expression: str) -> list[Sample]:
@@ -109,19 +109,19 @@ class Prometheus:
         try:
             yield
         except (KeyError, TypeError, ValueError, IndexError, AttributeError):
-            raise HostIOError(self.url, "this is not an answer of Prometheus") from None
+            raise HostIOError(self.url, "not a Prometheus API response") from None
 
     def _query(self, endpoint: str, parameters: dict[str, str]) -> Any:
         response = self._post(endpoint, urlencode(parameters).encode())
         if response["status"] != "success":
             raise HostIOError(self.url, f"{response['errorType']}: {response['error']}")
         if response.get("warnings"):  # Thanos warns when some of its stores are unavailable.
-            raise HostIOError(self.url, f"an incomplete answer: {response['warnings'][0]}")
+            raise HostIOError(self.url, f"incomplete response: {response['warnings'][0]}")
         return response["data"]["result"]
 
     def _post(self, endpoint: str, form: bytes) -> Any:
         if not _URL.fullmatch(self.url):
-            text = "is not the URL of a Prometheus, such as http://HOST:9090"
+            text = "invalid Prometheus URL; expected one such as http://HOST:9090"
             if "@" in self.url:  # a malformed URL can have a password anywhere
                 raise HostIOError(
                     "Prometheus URL", "credentials are not supported; use a token file"
@@ -131,7 +131,9 @@ class Prometheus:
         if self.token_file is not None:
             token = read_input(self.token_file).decode("utf-8", "replace").strip()
             if not _TOKEN.fullmatch(token):  # http.client would quote it in its error
-                raise HostIOError(self.token_file, "no token: expected one word of ASCII")
+                raise HostIOError(
+                    self.token_file, "invalid token; expected ASCII text without spaces"
+                )
             # Not passed on to where a redirect leads.
             request.add_unredirected_header("Authorization", f"Bearer {token}")
         try:
@@ -150,7 +152,7 @@ class Prometheus:
         try:
             return json.loads(data)
         except (ValueError, RecursionError):
-            raise HostIOError(self.url, "this is not an answer of Prometheus") from None
+            raise HostIOError(self.url, "not a Prometheus API response") from None
 
     def _read(self, response: Any) -> bytes:
         deadline = time.monotonic() + _SECONDS
@@ -158,8 +160,8 @@ class Prometheus:
         while part := response.read1(_STEP):
             data += part
             if len(data) > _MAX_BYTES:
-                text = f"the answer is larger than {_MAX_BYTES} bytes: ask for fewer nodes"
+                text = f"the response is larger than {_MAX_BYTES} bytes; select fewer nodes"
                 raise HostIOError(self.url, text)
             if time.monotonic() > deadline:
-                raise HostIOError(self.url, f"no complete answer in {_SECONDS} seconds")
+                raise HostIOError(self.url, f"the response timed out after {_SECONDS} seconds")
         return bytes(data)

@@ -20,6 +20,7 @@ from typing import IO, BinaryIO, Generic, NamedTuple, Protocol, TypeVar, Union
 
 from attrs import define, frozen
 
+from memqos._util import counted
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, host_io_error, open_file, standard_input
 from memqos.adapters.fs.roots import ARCHIVES, open_host
 from memqos.adapters.node.boot_history import read_boots
@@ -92,7 +93,7 @@ def find_inputs(name: str) -> Iterator[Input]:
         found = True
         yield item
     if not found:
-        yield NodeFailure(name, f"{name}: there are no snapshots or results in it")
+        yield NodeFailure(name, f"{name}: contains no snapshots or results")
 
 
 def _inputs(name: str) -> Iterator[Input]:
@@ -151,8 +152,10 @@ def _documents(file: BinaryIO, source: str) -> Iterator[Input]:
             if size > MAX_INPUT_BYTES:
                 yield NodeFailure(
                     f"{source}:{start}",
-                    f"{source}: line {start}: larger than {MAX_INPUT_BYTES} bytes; what follows "
-                    "is not read",
+                    (
+                        f"{source}: line {start}: larger than {MAX_INPUT_BYTES} bytes; skipped"
+                        " the rest of the file"
+                    ),
                 )
                 return
             if bare == _BRACKETS.get(parts[0], bare):
@@ -283,7 +286,7 @@ class LatestPerNode(Generic[Node]):
         """Say what was left out."""
         if not self.left_out:
             return ()
-        return (f"snapshots left out, as newer ones of the same nodes are given: {self.left_out}",)
+        return (f"skipped {counted(self.left_out, 'snapshot')} superseded by newer ones",)
 
 
 # --- in parallel ---------------------------------------------------------------------------------

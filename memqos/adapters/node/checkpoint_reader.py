@@ -304,7 +304,7 @@ def _check_checkpoint(
         # The advice to do without a checkpoint moves it aside like that.
         if given and not may_miss and not os.path.lexists(f"{path}.old"):
             raise MissingInputError(MissingInput.EXISTING_CHECKPOINT, "no such file", source=path)
-        return None, (f"{path}: no such file, so this is judged as kubelet's first start",)
+        return None, (f"{path}: no such file; assuming kubelet's first start",)
     if given and os.path.basename(path) != name:
         if data[257:262] == b"ustar":  # the mark of tar
             raise MissingInputError(
@@ -312,9 +312,11 @@ def _check_checkpoint(
             )
         if (other := describe_other_file(data)) is not None:
             if (whole := restore_checkpoint(data)) is not None:
-                note = "the checkpoint in it is whole, as its checksum shows; the rest is left out"
+                note = (
+                    "extracted a checkpoint with a valid checksum and ignored the surrounding text"
+                )
                 return whole, (f"{path}: {note}",)
-            wanted = f"expected kubelet's {name}; validate-checkpoint also reads its log"
+            wanted = f"expected kubelet's {name} (or, for validate-checkpoint, a kubelet log)"
             raise InputError(f"{other}; {wanted}", source=path)
     # kubectl debug and ssh print their own lines before the file that they copy.
     has_banner = not is_live and not data.lstrip().startswith(b"{") and b"\n{" in data
@@ -390,7 +392,7 @@ def find_unit(host: Host) -> str | None:
 def _release(host: Host, requested: int | None) -> tuple[int | None, str]:
     """Return kubelet's minor version, or None if it is unknown, and the source of that value."""
     if requested is not None:
-        return requested, "as asked for"
+        return requested, "specified"
     return read_kubelet_version(host) or (None, "assumed")
 
 
@@ -435,9 +437,7 @@ def _read_image(
 ) -> tuple[KernelImage | None, str | None]:
     """Return the kernel image, None when it is not known, and what is odd about it."""
     if iomem is None and elsewhere:
-        return None, (
-            "the kernel image of that node is not known; give its /proc/iomem with --iomem FILE"
-        )
+        return None, ("the kernel image size is unknown without the node's /proc/iomem")
     if iomem is not None:
         image = read_image_file(iomem)
     else:

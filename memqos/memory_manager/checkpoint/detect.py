@@ -28,11 +28,11 @@ _PROMPT = re.compile(r'\}\s*[^\s\0{}"][^{}"]*\Z')
 # The first key of an object, or as much of it as there is.
 _FIRST_KEY = re.compile(r'\s*\{\s*(?:"([^"\\]*)(?="|\Z)|\Z)')
 _BINARY = {
-    b"\xfd7zXZ\0": "packed with xz: unpack it",
-    b"\x28\xb5\x2f\xfd": "packed with zstd: unpack it",
-    b"BZh": "packed with bzip2: unpack it",
-    b"PK\x03\x04": "packed with zip: unpack it",
-    b"LPKSHHRH": "a journal of systemd: give what journalctl --file FILE -u kubelet prints",
+    b"\xfd7zXZ\0": "file is xz-compressed; decompress it first",
+    b"\x28\xb5\x2f\xfd": "file is zstd-compressed; decompress it first",
+    b"BZh": "file is bzip2-compressed; decompress it first",
+    b"PK\x03\x04": "file is a zip archive; extract it first",
+    b"LPKSHHRH": "file is a binary journal; convert it with journalctl --file FILE -u kubelet",
 }
 
 
@@ -91,9 +91,9 @@ def describe_other_file(data: bytes) -> str | None:
         return _BINARY[start]
     text = strip_colors(data.decode("utf-8", "replace"))
     if found := _KIND.search(text):
-        return f"a {found[1] or found[2]}"
+        return f"file contains a {found[1] or found[2]}"
     if '"defaultCpuSet"' in text:
-        return "the state of the CPU Manager; that of the Memory Manager is beside it"
+        return "file is the CPU Manager's checkpoint"
     begin = _BEGINNING.search(text)
     if begin and (
         b"\x1b[" in data
@@ -101,15 +101,15 @@ def describe_other_file(data: bytes) -> str | None:
         or _PROMPT.search(text)
         or ("\n" in text.strip() and not _is_json(text))
     ):
-        return "a checkpoint with other text or line breaks in it: copy the file itself"
+        return "the checkpoint contains extra text or line breaks; copy the file itself"
     if not text.strip():
-        return "empty"
+        return "file is empty"
     text = text.replace("\0", "").lstrip("\ufeff\ufffd")
     if not text.strip():
         return None
     key = _FIRST_KEY.match(text)
     if key is None:
-        return "text in another format"
+        return "file is not a JSON object"
     name = fold(key[1] or "")
     if name in _FIELDS or (key.end() == len(text) and "policyname".startswith(name)):
         return None
@@ -117,8 +117,8 @@ def describe_other_file(data: bytes) -> str | None:
     try:
         document = parse(text)
     except JSONSyntaxError:
-        return None if name in known else f"an object that begins with {key[1]!r}"
+        return None if name in known else f"unexpected first JSON key {key[1]!r}"
     names = [name for name, _ in document] if isinstance(document, Object) else []
     if known.intersection(map(fold, names)):
         return None
-    return f"an object with {', '.join(names[:4]) or 'nothing in it'}"
+    return f"file contains a JSON object with {', '.join(names[:4]) or 'no fields'}"

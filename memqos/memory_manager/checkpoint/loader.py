@@ -197,8 +197,10 @@ def _load_v1(
             format=Format.V2 if has_pod_entries else Format.V1,
             checksum_status=ChecksumStatus.INVALID,
             policy_name=content.policy_name,
-            hint="the checksum is that of a 1.36 kubelet which hashed the v1 form under another "
-            "type name; other kubelets refuse it"
+            hint=(
+                "the checksum comes from a 1.36 kubelet that hashed format v1 under a "
+                "different type name; other kubelets reject it"
+            )
             if has_v1_name()
             else None,
         )

@@ -234,7 +234,10 @@ def parse_validation(document: object, name: str) -> NodeResult:
     data = mapping(document, "$")
     if data.get("kind") != "CheckpointValidation" or data.get("apiVersion") != "memqos/v1":
         raise InputError(
-            "not a CheckpointValidation of memqos/v1, as validate-checkpoint -o json prints it",
+            (
+                "not a CheckpointValidation document (memqos/v1); pass the JSON output of "
+                "validate-checkpoint"
+            ),
             path="$",
         )
 
@@ -274,13 +277,13 @@ def _word(data: Mapping[str, object], key: str, kind: type[Word]) -> Word:
     try:
         return kind(text)
     except ValueError:
-        raise InputError(f"{text!r} is not a {key} that memqos knows", path=f"$.{key}") from None
+        raise InputError(f"{text!r} is not a known {key}", path=f"$.{key}") from None
 
 
 def _drift(node: str, value: object) -> NodeDrift:
     path = member("$.driftPerNode", node)
     if not node.isascii() or not node.isdigit() or len(node) > len(str(_MAX_NODE_ID)):
-        raise InputError(f"{node!r} is not the number of a NUMA node", path=path)
+        raise InputError(f"{node!r} is not a NUMA node ID", path=path)
     return NodeDrift(parse_int(node), integer(value, path, low=-_UINT64, high=_UINT64))
 
 
@@ -356,14 +359,20 @@ def parse_metrics(
                 name=name, verdict=None, starts=None, reason=reason, message=reason.message
             )
         elif not told["decision"]:
-            yield _failure(name, "has no memqos_checkpoint_decision: its memqos is too old")
+            yield _failure(
+                name, "has no memqos_checkpoint_decision metric; upgrade memqos on the node"
+            )
         elif len(told["decision"]) > 1:
-            yield _failure(name, "several nodes have this name: tell them apart with --node-label")
+            yield _failure(
+                name, "several nodes have this name; add a node label that distinguishes them"
+            )
         else:
             try:
                 yield _result(query.drift_tolerance, name, told)
             except (KeyError, OverflowError, ValueError) as error:
-                yield _failure(name, f"its metrics are from another version of memqos: {error}")
+                yield _failure(
+                    name, f"its metrics are from a different version of memqos: {error}"
+                )
 
 
 def _failure(name: str, message: str) -> NodeFailure:

@@ -188,8 +188,9 @@ def _misfits(inputs: ValidationInput, machine: Machine) -> tuple[AssignmentFailu
 def _fix_threshold(inputs: ValidationInput, config: KubeletConfig) -> Remedy:
     """Take an amount for a threshold that is a share of the memory: nothing else moves the sum."""
     text = (
-        f"evictionHard memory.available of {config.memory_available} moves with MemTotal at each "
-        "boot, while reservedMemory must match it to the byte: set an amount"
+        f"evictionHard memory.available of {config.memory_available} changes with MemTotal"
+        " at each boot, but reservedMemory must match it exactly; use an absolute "
+        "threshold"
     )
     return Remedy(action=Action.CONFIGURE, explanation=text, fields=repair_config(inputs))
 
@@ -213,8 +214,9 @@ def _advise(
         return Remedy(action=Action.LOOK, explanation=text)
     if unsatisfiable:
         text = (
-            "too little memory is left for pinned pods: drain them from the node before the "
-            "reboot, or make them smaller; reserve-memory says how much a NUMA node has for pods"
+            "too little memory is left for pinned pods. Drain the node before the reboot,"
+            " or reduce their requests; memqos reserve-memory shows the capacity of each "
+            "NUMA node"
         )
         return Remedy(action=Action.RESET, explanation=text, type=AdviceType.WORKAROUND)
     return advise(inputs, decision)
@@ -297,22 +299,22 @@ class Forecast:
             for outcome in (RebootOutcome.STAYS_DOWN, RebootOutcome.UNCERTAIN)
         )
         if len(down) == len(self.placements):
-            return "kubelet does not start, wherever the kernel image lies"
+            return "kubelet does not start, wherever the kernel is loaded"
         if down:
             *others, last = map(str, down)
             nodes = f"{', '.join(others)} or {last}" if others else last
             return (
-                f"kubelet does not start if the kernel image lies on NUMA node {nodes}, a chance "
-                f"of {self.failure_probability:.0%}"
+                f"kubelet does not start if the kernel is loaded on NUMA node {nodes} "
+                f"(probability {self.failure_probability:.0%})"
             )
         if uncertain and self.image_node is None:
             return (
-                "kubelet may not start: it is not known on which NUMA node the kernel image lies "
-                "now; run memqos on the node as root, or take a new snapshot there"
+                "kubelet may not start: the kernel's current NUMA node is unknown; run "
+                "memqos on the node as root, or take a new snapshot there"
             )
         if uncertain:
             return "kubelet does not start if its memory changes by a single page"
-        return "the startup checks pass, wherever the kernel image lies"
+        return "the startup checks pass, wherever the kernel is loaded"
 
 
 def forecast_reboot(
@@ -345,7 +347,8 @@ def forecast_reboot(
         _IMAGE_SIZES.lowest <= next_image_bytes <= _IMAGE_SIZES.highest
     ):
         raise InputError(
-            f"no kernel image has {next_image_bytes} bytes; expected one such as 44Mi"
+            f"{next_image_bytes} bytes is not a plausible kernel image size; expected 1Mi "
+            "to 1Gi, such as 44Mi"
         )
     boots = boots if _is_of(inputs.machine, boots) else ()
     inputs = with_recorded_image(inputs, boots)

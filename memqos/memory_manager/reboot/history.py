@@ -81,7 +81,7 @@ def parse_boots(text: str) -> BootRecord:
         except (ValueError, RecursionError):
             reason = "not JSON"
         damaged += 1
-        warning = warning or f"line {number} is damaged, and left out: {reason}"
+        warning = warning or f"line {number} is damaged and was skipped: {reason}"
     if damaged > 1:
         warning = f"{warning} (and {damaged - 1} more)"
     return BootRecord(tuple(boots), warning)
@@ -163,7 +163,7 @@ def _document(boot: Boot) -> dict[str, Any]:
 
 def _boot(document: object) -> Boot:
     if not isinstance(document, dict):
-        raise InputError("expected an object, the record of a boot", path="$")
+        raise InputError("expected an object that describes a boot", path="$")
 
     def size(name: str) -> int | None:
         value = document.get(name)

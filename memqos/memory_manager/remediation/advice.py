@@ -27,10 +27,10 @@ from memqos.memory_manager.remediation.config_fixes import (
     repair_config,
 )
 from memqos.memory_manager.remediation.rebaseline import rebaseline
-from memqos.memory_manager.result import STARTING, ValidationResult
+from memqos.memory_manager.result import STARTING, ValidationResult, format_change
 from memqos.memory_manager.state import MEMORY, is_hugepages
 from memqos.memory_manager.validate import ValidationInput, evaluate, require_complete_config
-from memqos.quantity import bytes_quantity, mebibytes, parse_quantity
+from memqos.quantity import bytes_quantity, format_bytes, parse_quantity
 from memqos.results import AdviceType
 
 
@@ -152,8 +152,10 @@ def _next(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     if decision.order_dependent:
         remedy = _reset(
             inputs,
-            "the pinned pods use overlapping NUMA groups, and kubelet re-derives them in random "
-            "order: it may start at one attempt and fail at another",
+            (
+                "the pinned pods use overlapping NUMA groups, and kubelet applies them in "
+                "random order, so startup can fail intermittently"
+            ),
         )
         return evolve(remedy, type=AdviceType.WORKAROUND)
     if decision.excess is not None:
@@ -227,7 +229,7 @@ def _reset(inputs: ValidationInput, why: str) -> Remedy:
 
 def _configure(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     fields = repair_config(inputs)
-    explanation = "kubelet refuses its configuration, before it reads the checkpoint"
+    explanation = "kubelet rejects its configuration before it reads the checkpoint"
     policy = fields.get("memoryManagerPolicy")
     threshold = (inputs.config and inputs.config.memory_available) or ""
     if not inputs.machine_known and threshold.endswith("%"):
@@ -250,23 +252,29 @@ def _unreadable(inputs: ValidationInput) -> Remedy:
     if b'"defaultCpuSet"' in data:
         return Remedy(
             action=Action.LOOK,
-            explanation="this is the state of the CPU Manager; that of the Memory Manager is in "
-            "memory_manager_state beside it",
+            explanation=(
+                "the file is the CPU Manager's checkpoint; use memory_manager_state from the "
+                "same directory"
+            ),
         )
     if data.strip(b"\0 \n{}") and b'"poli' not in data[:4096]:
         return Remedy(
             action=Action.LOOK,
-            explanation="this does not look like a file that kubelet's Memory Manager wrote: "
-            "check the path, and change nothing on the node because of it",
+            explanation=(
+                "the file does not look like a Memory Manager checkpoint; check the path "
+                "before you change the node"
+            ),
         )
     hint = inputs.loaded.hint if isinstance(inputs.loaded, LoadFailure) else None
     if re.search(rb'"nodes"\s*:\s*\[', data):
-        hint = "kubelet 1.21 or 1.22 wrote this file, with a field that later ones call cells"
-    why = hint or "kubelet wrote this file and cannot read it any more"
+        hint = "kubelet 1.21 or 1.22 wrote this file, and later versions renamed its nodes field to cells"
+    why = hint or "the checkpoint is damaged"
     return _reset(
         inputs,
-        f"{why}. If this is a copy, compare it with the file on the node first; restore an "
-        "earlier one, if there is one",
+        (
+            f"{why}. If the file is a copy, compare it with the original on the node first. "
+            "Restore an earlier version if you have one"
+        ),
     )
 
 
@@ -278,7 +286,7 @@ def _changed(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     if cause.reason is Reason.SYSTEM_RESERVED_DIFFERS:
         why = "reservedMemory has changed since the checkpoint was written"
         if fields := repair_config(inputs):
-            why += "; these are the values from then"
+            why += "; restore the recorded values"
             return Remedy(action=Action.CONFIGURE, explanation=why, fields=fields)
         return _reset(inputs, why)
     if cause.reason in _ASSIGNMENTS and not any(drift.drift_bytes for drift in decision.drifts):
@@ -306,18 +314,18 @@ def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> str | No
     if abs(drift_bytes) <= largest:
         return None
     return (
-        f"{mebibytes(drift_bytes, sign=True)} is more than a moved kernel image explains "
-        f"({mebibytes(largest)}): check whether memory was added, removed or has failed"
+        f"{format_change(drift_bytes)} is more than a moved kernel image explains "
+        f"({format_bytes(largest)}): check whether memory was added, removed or has failed"
     )
 
 
 def _lost_assignment(cause: object) -> str:
     """Say what a pod holds that this machine has not."""
     if not isinstance(cause, AssignmentFailure):
-        return "the checkpoint has the memory of pinned pods, and no machine state"
+        return "the checkpoint has memory assignments but no machine state"
     holder = f"container {cause.container} of pod {cause.pod}" if cause.container else cause.pod
     if cause.missing_bytes is not None:
-        short = mebibytes(cause.missing_bytes)
+        short = format_bytes(cause.missing_bytes)
         return f"{holder} holds {short} more of {cause.resource} than its NUMA nodes have left"
     if cause.resource is None:
         return f"{holder} holds memory on NUMA node {cause.node}, which this machine does not have"
@@ -359,13 +367,13 @@ def _known_difference(cause: Difference, too_large: str | None) -> str:
             f"wrote the checkpoint{back}"
         )
     if cause.reason is Reason.KUBELET_WOULD_PANIC:
-        return f"the checkpoint lacks what kubelet needs of NUMA node {cause.node}"
+        return f"the checkpoint has a missing entry for NUMA node {cause.node}"
     if too_large:
         return too_large
     if cause.field is not None:
         return (
-            f"the recorded {cause.field} of {cause.resource} on NUMA node {cause.node} does not "
-            "follow from the other figures"
+            f"the recorded {cause.field} of {cause.resource} on NUMA node {cause.node} is "
+            "inconsistent with the other values"
         )
     return "the pinned pods no longer match this machine"
 

@@ -298,8 +298,8 @@ def explain_reservation(config: KubeletConfig, machine: Machine) -> str:
     text = f"reservedMemory must add up to {total}: {' + '.join(parts) or 'nothing is reserved'}"
     if config.has_relative_threshold:
         text += (
-            f"; {threshold} is a share of MemTotal, which moves at each boot, and no drift "
-            "tolerance covers that: use an absolute threshold"
+            f"; {threshold} depends on MemTotal, which changes at each boot regardless of "
+            "any drift tolerance, so use an absolute threshold"
         )
     reservation = node_reservation(config, machine)
     listed = {resource for item in config.reserved_memory for resource in item.limits}

@@ -105,8 +105,8 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
     )
     if check.reason is not Reason.EQUAL or check.order_dependent:
         return refuse(
-            "pinned pods use overlapping NUMA groups, and kubelet re-derives them in random "
-            "order: no file makes its start certain"
+            "pinned pods use overlapping NUMA groups, and kubelet applies them in random "
+            "order, so no checkpoint guarantees a start"
         )
     text = _ENCODERS[whole.format](whole.content._replace(machine_state=state)).encode()
     changes = _changes(loaded.content.machine_state or {}, state)

@@ -23,7 +23,7 @@ from memqos.memory_manager.remediation.config_fixes import (
 )
 from memqos.memory_manager.state import MEMORY, CheckpointContent
 from memqos.memory_manager.validate import ValidationInput, evaluate
-from memqos.quantity import bytes_quantity, mebibytes
+from memqos.quantity import bytes_quantity, format_bytes
 from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET
 
@@ -162,13 +162,13 @@ def reserve_memory(
     if invalid is not None:
         refusal = invalid.message
     elif not wanted:
-        refusal = "nothing is reserved, and the Static policy needs some memory for the system"
+        refusal = "nothing is reserved, but the Static policy needs some memory for the system"
     elif reservation and not reservation.is_integer:
-        refusal = f"{reservation} is not a whole number of bytes, and reservedMemory must be one"
+        refusal = f"{reservation} is not a whole number of bytes, which reservedMemory requires"
     elif sum(shares.values()) < wanted:
         refusal = (
-            f"{mebibytes(wanted)} must be reserved, and the NUMA nodes have "
-            f"{mebibytes(sum(room.values()))} beside the kernel image and hugepages"
+            f"{format_bytes(wanted)} must be reserved, but the NUMA nodes have "
+            f"{format_bytes(sum(room.values()))} excluding the kernel image and hugepages"
         )
     else:
         refusal = excess_reservation(config, machine)

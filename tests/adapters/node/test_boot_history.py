@@ -92,7 +92,7 @@ def test_truncated_line_is_dropped_at_the_next_write(root: Path) -> None:
     whole = Path(path).read_text()
     Path(path).write_text(whole + whole[:40])
     reboot(root, "second")
-    warning = f"{path}: line 2 is damaged, and left out: not JSON"
+    warning = f"{path}: line 2 is damaged and was skipped: not JSON"
 
     assert read_boots(host).warning == warning
     assert record_boot(host)[1].warning == warning

@@ -270,7 +270,7 @@ def test_a_damaged_record_is_a_warning(root: Path) -> None:
     assert memqos("record-boot", "--root", root).code == 0
     with (root / BOOTS).open("a") as file:
         file.write('{"bootID": "4f95')
-    warning = f"memqos: {root / BOOTS}: line 2 is damaged, and left out: not JSON\n"
+    warning = f"memqos: {root / BOOTS}: line 2 is damaged and was skipped: not JSON\n"
 
     for command in ("forecast-reboot", "record-boot"):
         answer = memqos(command, "--root", root)

@@ -449,7 +449,7 @@ def test_no_snapshots(output: str, tmp_path: Path) -> None:
         answer = memqos(COMMAND, tmp_path, *more, "-o", output)
 
         assert answer.code == 3
-        assert answer.err == f"memqos: {tmp_path}: there are no snapshots or results in it\n"
+        assert answer.err == f"memqos: {tmp_path}: contains no snapshots or results\n"
 
 
 # --- many ----------------------------------------------------------------------------------------

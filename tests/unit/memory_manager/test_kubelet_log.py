@@ -112,7 +112,7 @@ def test_json_logging() -> None:
         decision = explain_log(wrapper, None).decision
 
         assert str(decision.reason) == "allocatable_differs"
-        assert "is recorded as 5, and is 3 now" in decision.message
+        assert "changed from 5 to 3" in decision.message
 
 
 @pytest.mark.parametrize("line", (DATA / "log-lines.txt").read_text().splitlines())
@@ -162,13 +162,13 @@ def test_a_lost_module_is_no_kernel_image() -> None:
     advice = explain_log(lines, None).advice
 
     assert advice.action is Action.LOOK
-    assert "-4.00 GiB is more than a moved kernel image explains" in advice.explanation
+    assert "-4Gi is more than a moved kernel image explains" in advice.explanation
 
 
 def test_the_last_start_counts() -> None:
     """What was mended since is no answer, and what an earlier boot had is no drift of this one."""
     well = f'Mar 11 09:00:00 w7 kubelet[9121]: {HEAD}"Starting Kubelet Plugin Manager"\n'
-    with pytest.raises(InputError, match="the last start went well"):
+    with pytest.raises(InputError, match="the last start succeeded"):
         explain_log(start(0, 4 << 30) + well, None)
 
     boot = "-- Boot 0b0c0d0e00004000800000000000000a --\n"
@@ -180,7 +180,7 @@ def test_newest_first() -> None:
     """So prints journalctl -r; what is mended by now is no answer there either."""
     lines = [f'{HEAD}"Starting Kubelet Plugin Manager"\n', start(0, 4 << 30), start(1, 8 << 30)]
     lines = [line.replace("08:14", f"08:{20 - number}") for number, line in enumerate(lines)]
-    with pytest.raises(InputError, match="the last start went well"):
+    with pytest.raises(InputError, match="the last start succeeded"):
         explain_log("".join(lines), None)
 
 
@@ -190,7 +190,7 @@ def test_several_nodes() -> None:
     entries = [{"_HOSTNAME": host, "MESSAGE": TOTAL} for host in ("w7", "w8")]
     talos = (f"{host}: {json.dumps({'msg': TOTAL})}" for host in ("w7", "w8"))
     for text in (lines, "\n".join(map(json.dumps, entries)), "\n".join(talos)):
-        with pytest.raises(InputError, match="2 kubelets, on w7, w8"):
+        with pytest.raises(InputError, match=r"2 kubelets \(w7, w8\)"):
             explain_log(text, None)
 
 
@@ -201,7 +201,7 @@ def test_several_nodes() -> None:
 def test_the_names_of_kubelet(program: str) -> None:
     """A must-gather has one log for all masters, in which kubelet has OpenShift's name."""
     lines = (start(0, 8 << 30) + start(1, 9 << 30, host="w8")).replace("kubelet[9120]", program)
-    with pytest.raises(InputError, match="2 kubelets, on w7, w8"):
+    with pytest.raises(InputError, match=r"2 kubelets \(w7, w8\)"):
         explain_log(lines, None)
 
 
@@ -246,7 +246,7 @@ def test_two_cut_messages_without_their_lines() -> None:
 def test_a_cut_number() -> None:
     """MemTotal has whole KiB; what is left of a number is no size."""
     advice = explain_log(start(0, 85899), None).advice
-    assert "the line is cut" in advice.explanation
+    assert "the log line is truncated" in advice.explanation
 
 
 def test_cut_lines() -> None:
@@ -279,9 +279,9 @@ def test_hostile_lines(line: str) -> None:
 
 def test_nothing_to_say() -> None:
     """A log about something else is no answer."""
-    with pytest.raises(InputError, match="without an error of the Memory Manager"):
+    with pytest.raises(InputError, match="contains no Memory Manager error"):
         explain_log(HEAD + '"Started kubelet"', None)
-    with pytest.raises(InputError, match="but not where"):
+    with pytest.raises(InputError, match="without details"):
         explain_log(
             HEAD
             + 'err="[memorymanager] the expected machine state is different from the real one"',
@@ -312,7 +312,7 @@ def test_another_error(line: str, words: str) -> None:
     """Kubelet's last words are quoted: they are what to look for, whatever was well before."""
     well = f'{HEAD}"Starting Kubelet Plugin Manager"\n'
     rejected = f'{HEAD}"Allocate error" err="[memorymanager] no node has it"\n'
-    with pytest.raises(InputError, match=f"about something else: .*{words}$"):
+    with pytest.raises(InputError, match=f"unrelated error: .*{words}$"):
         explain_log(f"{well}{rejected}{HEAD}{line}\nkubelet.service: Failed\n", None)
 
 
@@ -327,14 +327,14 @@ def test_another_error(line: str, words: str) -> None:
 def test_a_pod_that_is_rejected(line: str) -> None:
     """The Memory Manager has an error then, too, but of a kubelet that runs."""
     assert is_kubelet_log(line.encode())
-    with pytest.raises(InputError, match="rejects a pod: no node has it; memqos reserve-me"):
+    with pytest.raises(InputError, match="rejects a pod: no node has it; run memqos reserve"):
         explain_log(line, None)
 
 
 def test_a_reservation_that_is_missing() -> None:
     """Nothing has changed then; the fields to set depend on the machine."""
     text = "[memorymanager] you should specify the system reserved memory"
-    assert "on that node gives a reservedMemory" in explain_log(text, None).advice.explanation
+    assert "to get a valid reservedMemory" in explain_log(text, None).advice.explanation
 
 
 def test_an_error_of_another_program() -> None:
@@ -343,7 +343,7 @@ def test_an_error_of_another_program() -> None:
         f'{time} w7 {program}[9]: {HEAD}"command failed" err="{program} has no file"'
         for time, program in (("Mar 11 08:14:07", "kubelet"), ("Mar 11 08:14:08", "kube-proxy"))
     )
-    with pytest.raises(InputError, match="something else: kubelet has no file"):
+    with pytest.raises(InputError, match="unrelated error: kubelet has no file"):
         explain_log("\n".join(lines), None)
 
 
@@ -352,7 +352,7 @@ def test_the_last_line_names_no_manager() -> None:
     line = '"command failed" err="failed to run Kubelet: unknown policy: \\"{}\\""'
     answer = explain_log(HEAD + line.format("static"), None)
     assert answer.advice.fields == {"memoryManagerPolicy": "Static"}
-    with pytest.raises(InputError, match="something else"):
+    with pytest.raises(InputError, match="unrelated error"):
         explain_log(HEAD + line.format("single"), None)
 
 
@@ -426,7 +426,7 @@ def test_a_message_without_the_name_of_the_manager(line: str) -> None:
 def test_a_message_that_does_not_say_where(text: str) -> None:
     """It is the best known of all, and asks for another line."""
     assert is_kubelet_log(text.encode())
-    with pytest.raises(InputError, match="but not where"):
+    with pytest.raises(InputError, match="without details"):
         explain_log(text, None)
 
 
@@ -439,13 +439,13 @@ def test_a_message_that_does_not_say_where(text: str) -> None:
 )
 def test_a_message_of_another_manager(text: str) -> None:
     """Others use the same words."""
-    with pytest.raises(InputError, match="without an error of the Memory Manager"):
+    with pytest.raises(InputError, match="contains no Memory Manager error"):
         explain_log(text, None)
 
 
 def test_the_node_is_named() -> None:
     """The next step is to be done there, and hardly where the log is read."""
-    assert "Run this on w7" in explain_log(start(0, (8 << 30) + 4096), None).advice.explanation
+    assert "Apply the fix on w7" in explain_log(start(0, (8 << 30) + 4096), None).advice.explanation
     advice = explain_log(
         'Mar 11 08:14:07 w7 kubelet[9120]: err="[memorymanager] configured policy "None" differs '
         'from state checkpoint policy "Static""',

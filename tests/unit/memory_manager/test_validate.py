@@ -269,7 +269,7 @@ def test_what_is_looked_at_first(
             f'memory manager policy option "{DRIFT_TOLERANCE}" requires',
         ),
         ("corrupt", {}, "checkpoint is corrupted: the checksum is 5"),
-        ("not json", {}, "the checkpoint is not the JSON that kubelet reads"),
+        ("not json", {}, "the checkpoint is not valid JSON for kubelet"),
     ],
 )
 def test_what_stops_kubelet_is_told(name: str, changes: dict[str, Any], text: str) -> None:

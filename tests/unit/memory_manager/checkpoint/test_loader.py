@@ -143,8 +143,8 @@ def test_checksum_hashed_under_the_v1_name_is_explained() -> None:
     )
 
     hint = refused(text % 366612212).hint or ""
-    assert hint.startswith("the checksum is that of a 1.36 kubelet")
-    assert hint.endswith("other kubelets refuse it")
+    assert hint.startswith("the checksum comes from a 1.36 kubelet")
+    assert hint.endswith("other kubelets reject it")
     assert refused(text % 366612213).hint is None
 
 

@@ -39,8 +39,8 @@ def test_kubelet_ends_after_its_memory_manager() -> None:
     [
         ({"decision": [Sample(DECISION | {"verdict": "maybe"}, 1)]}, "'maybe' is not a valid"),
         ({"decision": [Sample({"instance": "n"}, 1)]}, "verdict"),
-        ({"image": [Sample({"instance": "n"}, 1)]}, "its memqos is too old"),
-        ({"decision": [Sample(DECISION, 1)] * 2}, "--node-label"),
+        ({"image": [Sample({"instance": "n"}, 1)]}, "upgrade memqos"),
+        ({"decision": [Sample(DECISION, 1)] * 2}, "add a node label"),
     ]
     + [
         ({"decision": [Sample(DECISION, 1)], "drift": [Sample(labels, value)]}, words)

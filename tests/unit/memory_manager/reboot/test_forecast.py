@@ -258,7 +258,7 @@ def test_an_unknown_place_of_the_image_leaves_it_open(boots: list[Boot]) -> None
     tolerant = forecast_reboot(start(drift_tolerance="auto"), boots)
 
     assert [item.outcome for item in exact.placements] == [RebootOutcome.UNCERTAIN] * 2
-    assert "not known on which NUMA node" in exact.message
+    assert "current NUMA node is unknown" in exact.message
     assert landing(exact, 1).memory[1][2:] == (4 * GIB - 40 * MIB, 4 * GIB + 10 * MIB)
     assert tolerant.outcome is RebootOutcome.STARTS
 

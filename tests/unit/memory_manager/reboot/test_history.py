@@ -79,14 +79,14 @@ def test_a_damaged_line_is_left_out(line: str, message: str) -> None:
     boots, warning = parse_boots(f"{LINE}\n{line}\n{encode_boots([last])}")
 
     assert boots == (BOOT, last)
-    assert (warning or "").startswith(f"line 2 is damaged, and left out: {message}")
+    assert (warning or "").startswith(f"line 2 is damaged and was skipped: {message}")
 
 
 def test_many_damaged_lines_are_one_warning() -> None:
     """A file of anything else is no flood of messages."""
     assert parse_boots("x\n" * 1000) == (
         (),
-        "line 1 is damaged, and left out: not JSON (and 999 more)",
+        "line 1 is damaged and was skipped: not JSON (and 999 more)",
     )
 
 

@@ -140,7 +140,7 @@ def test_memory_for_pods_excludes_the_reservation_and_the_image() -> None:
 @pytest.mark.parametrize(
     ("reserved", "message"),
     [
-        (config(systemReserved="9Gi"), "9.10 GiB must be reserved, and the NUMA nodes have"),
+        (config(systemReserved="9Gi"), "9.1Gi must be reserved, but the NUMA nodes have"),
         (evolve(config(), eviction_hard={}), "nothing is reserved"),
     ],
 )
