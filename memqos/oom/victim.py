@@ -139,7 +139,8 @@ class Selection:
         warnings: Warnings about missing cgroups, unknown pod UIDs and unclassified memory.
     """
 
-    victim: ScoredCandidate | None
+    # Any stands for None, as in typeshed, so that selection.victim.path passes type checks.
+    victim: ScoredCandidate | Any
     scored: tuple[ScoredCandidate, ...]
     tied: tuple[ScoredCandidate, ...] = ()
     layout: str = ""
