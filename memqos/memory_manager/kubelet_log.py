@@ -165,7 +165,7 @@ _ERRORS = (
 )
 # Each line that matters has one of these; most of a million lines have none.
 _TELLING = re.compile("emory|onfig|gate|policy|reservation|checkpoint|Node |v1[.]|-- ")
-_ASK_THERE = f"run memqos validate-checkpoint on {node} to find the cause and the fix"
+_ASK_THERE = "run memqos validate-checkpoint on {node} to find the cause and the fix"
 _UNEXPLAINED = (
     "the expected machine state is different from the real one",
     "Invalid state, please drain node",
