@@ -1,26 +1,23 @@
-"""kubelet's Memory Manager: will kubelet start with its checkpoint, and if not, what helps?
+"""Predict whether kubelet starts with its Memory Manager checkpoint, and how to fix it.
 
-=====================  ======================================================================
-`validate_checkpoint`       Does kubelet start with this checkpoint on this machine, and why not?
-`advise`               What is the next step?
-`rebaseline`           Which checkpoint would let it start?
-`parse_iomem`     How much drift does ``memory-drift-tolerance: auto`` allow?
-`forecast_reboot`      Does kubelet still start after the next reboot?
-`reserve_memory`       Which ``reservedMemory`` adds up, and what is left for pods?
-`admit_container`      Does kubelet admit a Guaranteed pod, and if not, what blocks it?
-`explain_log`          The same questions, with nothing but kubelet's log.
-`node_result`          The decision on one node, for `report_drift`.
-`report_drift`         How far do the nodes of a fleet drift, and which refuse to start?
-=====================  ======================================================================
+- `parse_iomem` measures the kernel image and calculates the automatic drift tolerance.
+- `compare_drift` compares the memory of each NUMA node with its recorded size.
+- `validate_checkpoint` runs kubelet's startup checks, and `advise` recommends a fix.
+- `explain_log` diagnoses a failed start from kubelet's log alone.
+- `rebaseline` updates a checkpoint to match the current boot.
+- `forecast_reboot` predicts whether kubelet starts after the next reboot.
+- `reserve_memory` calculates a valid ``reservedMemory``.
+- `admit_container` predicts whether kubelet admits a Guaranteed pod.
+- `node_result` and `report_drift` summarize many nodes.
+
+Sizes are in bytes. Invalid input raises `memqos.errors.InputError`. Use
+`memqos.adapters.read_validation_input` to read the inputs from a node or a snapshot.
 
 >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
 >>> machine = Machine((node,), capacity_bytes=8 << 30)
->>> start = ValidationInput(machine=machine, checkpoint=None, kernel_image=None, config=None)
->>> validate_checkpoint(start).message
-'the startup checks pass: kubelet writes a fresh machine state, as there is none to compare'
-
-What cannot be understood raises `memqos.errors.InputError`. Sizes are bytes.
-`memqos.adapters.read_validation_input` makes a `ValidationInput` of a node or of a saved snapshot.
+>>> inputs = ValidationInput(machine=machine, checkpoint=None, kernel_image=None, config=None)
+>>> validate_checkpoint(inputs).message
+'the startup checks pass: kubelet creates a new machine state'
 """
 
 from typing import TYPE_CHECKING
@@ -118,7 +115,7 @@ __all__ = [
     "what_if",
 ]
 
-if not TYPE_CHECKING:  # or every name would pass
+if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept any name
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {

@@ -1,4 +1,4 @@
-"""Summarize a checkpoint: who holds memory on which NUMA nodes, and what is free."""
+"""Summarize a checkpoint's assignments and the free memory of each NUMA node."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ class NUMAUsage:
     Attributes:
         id: the NUMA node.
         group: the NUMA nodes that its assignments span; empty if it has no assignment.
-        allocatable_bytes: what Guaranteed pods can hold, by resource.
-        free_bytes: the part of that which is not assigned.
+        allocatable_bytes: the capacity for Guaranteed pods, by resource.
+        free_bytes: the unassigned capacity, by resource.
     """
 
     id: int

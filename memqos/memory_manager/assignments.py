@@ -1,6 +1,6 @@
-"""Re-deriving the machine state from what containers hold.
+"""Calculate the expected machine state from a checkpoint's memory assignments.
 
-Source: kubelet policy_static.go, validateState.
+Source: ``validateState`` in kubelet's ``policy_static.go``.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from memqos.memory_manager.state import (
 )
 
 
-# All orders of up to five pods with one container each are tried; of more, a few.
+# Enough for all orders of five single-container pods. Larger sets are sampled.
 _MAX_ORDERS = 120
 _MAX_SAMPLES = 16
 
 
 class Assignment(NamedTuple):
-    """The blocks of one container, or of one pod as a whole (`container` empty)."""
+    """The memory blocks of one container, or of an entire pod if `container` is empty."""
 
     pod: str
     container: str
@@ -35,23 +35,21 @@ class Assignment(NamedTuple):
 
     @property
     def label(self) -> str:
-        """How kubelet's messages begin."""
+        """The prefix of kubelet's error messages about this assignment."""
         return f"[memorymanager] (pod: {self.pod}, container: {self.container})"
 
 
 class AssignmentFailure(NamedTuple):
-    """An assignment that the machine cannot hold any more.
-
-    One that does not fit counts only with a drift tolerance.
+    """An assignment that the machine can no longer satisfy.
 
     Attributes:
-        reason: one of the three ``assignment_…`` codes.
-        message: kubelet's.
-        pod: pod UID.
-        container: container name, empty for a pod-level block.
-        node: the NUMA node that is missing or lacks the resource, else None.
-        resource: the resource, None when the node itself is missing.
-        missing_bytes: what does not fit.
+        reason: One of the ``assignment_*`` codes.
+        message: kubelet's error message.
+        pod: The pod UID.
+        container: The container name, or "" for a pod-level block.
+        node: The NUMA node that is missing or lacks the resource, if any.
+        resource: The resource name, or None if the NUMA node is missing.
+        missing_bytes: The shortfall. kubelet checks it only with a drift tolerance.
     """
 
     reason: Reason
@@ -66,12 +64,12 @@ class AssignmentFailure(NamedTuple):
 def assignments(
     entries: ContainerAssignments, pod_entries: PodAssignments | None
 ) -> tuple[Assignment, ...]:
-    """List the blocks to apply, in sorted order (kubelet's own order is random).
+    """List the assignments, sorted by pod and container. kubelet's order is random.
 
     Args:
-        entries: container blocks by pod UID.
-        pod_entries: pod blocks, None with PodLevelResourceManagers off. They replace the
-            container blocks of a pod that is in `entries`; others are never looked at.
+        entries: The container blocks, by pod UID.
+        pod_entries: The pod-level blocks, or None if PodLevelResourceManagers is disabled. They
+            replace the pod's container blocks. Pods that are not in `entries` are ignored.
     """
     result = []
     for pod in sorted(entries):
@@ -88,11 +86,11 @@ def assignments(
 
 
 class Orders(NamedTuple):
-    """Other orders in which kubelet may apply assignments.
+    """Alternative orders in which kubelet may apply the assignments.
 
     Attributes:
-        tried: the orders; none unless NUMA groups are joint.
-        complete: whether these are all that can give another result.
+        tried: The orders to evaluate. Empty unless NUMA groups overlap.
+        complete: False if `tried` is only a sample of the relevant orders.
     """
 
     tried: tuple[tuple[Assignment, ...], ...]
@@ -100,23 +98,23 @@ class Orders(NamedTuple):
 
 
 def other_orders(items: tuple[Assignment, ...]) -> Orders:
-    """List orders of pods, and of containers within a pod, that may give another result.
+    """List the orders of pods and containers that could change the verdict.
 
-    They matter where NUMA groups are joint: two affinities overlap without being equal
-    (kubernetes/kubernetes#113035). Of many, only some are tried.
+    The order matters only if two NUMA affinities overlap without being equal
+    (kubernetes/kubernetes#113035).
     """
     affinities = {block.numa_affinity for item in items for block in item.blocks}
-    joint = _joint_groups(set(map(_group, affinities)))
-    if not joint:
+    overlapping = _overlapping_groups(set(map(_group, affinities)))
+    if not overlapping:
         return Orders((), complete=True)
-    moved: dict[str, list[Assignment]] = {}
-    others = []
+    affected: dict[str, list[Assignment]] = {}
+    unaffected = []
     for item in items:
-        if any(_group(block.numa_affinity) in joint for block in item.blocks):
-            moved.setdefault(item.pod, []).append(item)
+        if any(_group(block.numa_affinity) in overlapping for block in item.blocks):
+            affected.setdefault(item.pod, []).append(item)
         else:
-            others.append(item)
-    pods = list(moved.values())
+            unaffected.append(item)
+    pods = list(affected.values())
     count = factorial(min(len(pods), 20)) * prod(factorial(min(len(pod), 20)) for pod in pods)
     if count <= _MAX_ORDERS:
         orders = [
@@ -125,12 +123,12 @@ def other_orders(items: tuple[Assignment, ...]) -> Orders:
             for order in product(*(permutations(pod) for pod in pod_order))
         ]
     else:
-        picked = pods[:: max(1, len(pods) // (_MAX_SAMPLES // 2))]
-        rests = [(pod, [other for other in pods if other is not pod]) for pod in picked]
-        by_pod = [[pod, *rest] for pod, rest in rests] + [[*rest, pod] for pod, rest in rests]
+        sampled = pods[:: max(1, len(pods) // (_MAX_SAMPLES // 2))]
+        splits = [(pod, [other for other in pods if other is not pod]) for pod in sampled]
+        by_pod = [[pod, *rest] for pod, rest in splits] + [[*rest, pod] for pod, rest in splits]
         by_pod.append([pod[::-1] for pod in reversed(pods)])
         orders = [tuple(chain.from_iterable(order)) for order in by_pod]
-    first = tuple(others)
+    first = tuple(unaffected)
     return Orders(tuple(first + order for order in orders), complete=count <= _MAX_ORDERS)
 
 
@@ -138,7 +136,7 @@ def _group(affinity: tuple[int, ...] | None) -> tuple[int, ...]:
     return tuple(sorted(affinity or ()))
 
 
-def _joint_groups(groups: set[tuple[int, ...]]) -> set[tuple[int, ...]]:
+def _overlapping_groups(groups: set[tuple[int, ...]]) -> set[tuple[int, ...]]:
     by_node: dict[int, set[tuple[int, ...]]] = {}
     for group in groups:
         for node_id in group:
@@ -147,7 +145,7 @@ def _joint_groups(groups: set[tuple[int, ...]]) -> set[tuple[int, ...]]:
 
 
 class Applied(NamedTuple):
-    """The state of a machine with its assignments, and those of them that do not fit."""
+    """A machine state with the assignments applied, and the assignments that did not fit."""
 
     state: MachineState
     unsatisfiable: tuple[AssignmentFailure, ...]
@@ -156,54 +154,53 @@ class Applied(NamedTuple):
 def apply_assignments(
     state: MachineState, items: Iterable[Assignment]
 ) -> Applied | AssignmentFailure:
-    """Apply assignments to an idle machine's state, in the order given.
+    """Apply assignments to the default machine state, in the given order.
 
-    A block's nodes are filled in the order of its affinity; `cells` becomes the affinity of the
-    last block that touched the node. Returns a failure where a node or resource does not exist.
+    Each block fills its NUMA nodes in affinity order. A node's `cells` becomes the affinity of its
+    last block. A missing NUMA node or resource returns an `AssignmentFailure`.
     """
     nodes = {node_id: node for node_id, node in state.items() if node is not None}
-    taken = {node_id: _Taken(Counter(), []) for node_id in nodes}
+    usage = {node_id: _Usage(Counter(), []) for node_id in nodes}
     unsatisfiable = []
     for item in items:
         for block in item.blocks:
-            failure = _take(nodes, taken, item, block)
+            failure = _allocate_block(nodes, usage, item, block)
             if failure is None:
                 continue
             if failure.reason is not Reason.ASSIGNMENT_DOES_NOT_FIT:
                 return failure
             unsatisfiable.append(failure)
-    state = {node_id: _less(node, taken[node_id]) for node_id, node in nodes.items()}
+    state = {node_id: _with_usage(node, usage[node_id]) for node_id, node in nodes.items()}
     return Applied(state, tuple(unsatisfiable))
 
 
-class _Taken(NamedTuple):
-    """What is taken of a node: bytes by resource, and the affinity of each block."""
+class _Usage(NamedTuple):
+    """The bytes assigned on one NUMA node by resource, and the affinity of each block."""
 
     sizes: Counter[str]
     groups: list[tuple[int, ...]]
 
 
-def _less(node: NUMANodeState, taken: _Taken) -> NUMANodeState:
-    """Return a node without what is taken of it."""
-    if not taken.groups:
+def _with_usage(node: NUMANodeState, usage: _Usage) -> NUMANodeState:
+    """Return a NUMA node's state with the assigned bytes moved from free to reserved."""
+    if not usage.groups:
         return node
-    tables = {
-        name: table
-        and table._replace(
-            reserved=table.reserved + taken.sizes[name], free=table.free - taken.sizes[name]
-        )
-        for name, table in (node.memory_map or {}).items()
-    }
-    return NUMANodeState(node.number_of_assignments + len(taken.groups), tables, taken.groups[-1])
+    tables = dict(node.memory_map or {})
+    for resource, size in usage.sizes.items():
+        if table := tables[resource]:
+            tables[resource] = table._replace(
+                reserved=table.reserved + size, free=table.free - size
+            )
+    return NUMANodeState(node.number_of_assignments + len(usage.groups), tables, usage.groups[-1])
 
 
-def _take(
+def _allocate_block(
     nodes: Mapping[int, NUMANodeState],
-    taken: Mapping[int, _Taken],
+    usage: Mapping[int, _Usage],
     item: Assignment,
     block: Block,
 ) -> AssignmentFailure | None:
-    """Take a block of its nodes, one after the other."""
+    """Allocate a block from its NUMA nodes in order, and record it in `usage`."""
     group = block.numa_affinity or ()
     missing = block.size
     for node_id in group:
@@ -227,16 +224,16 @@ def _take(
                 node=node_id,
                 resource=block.type,
             )
-        sizes, groups = taken[node_id]
+        sizes, groups = usage[node_id]
         size = min(missing, table.free - sizes[block.type])
         sizes[block.type] += size
         missing -= size
         groups.append(group)
     if missing > 0:
-        where = item.label if item.container else f"[memorymanager] (pod: {item.pod})"
+        prefix = item.label if item.container else f"[memorymanager] (pod: {item.pod})"
         return AssignmentFailure(
             reason=Reason.ASSIGNMENT_DOES_NOT_FIT,
-            message=f"{where} the memory assignment does not fit the machine state",
+            message=f"{prefix} the memory assignment does not fit the machine state",
             pod=item.pod,
             container=item.container,
             resource=block.type,

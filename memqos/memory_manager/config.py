@@ -1,4 +1,4 @@
-"""What the Memory Manager reads of kubelet's configuration, and what kubelet refuses of it."""
+"""Resolve and validate the Memory Manager's part of the kubelet configuration."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailur
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
-from memqos.memory_manager.state import MEMORY
+from memqos.memory_manager.state import MEMORY, memory_map
 from memqos.quantity import (
     Quantity,
     bytes_quantity,
@@ -63,7 +63,8 @@ def configured_assumption(
 ) -> DriftAssumption | None:
     """Return why the rules of KEP-6232 apply to a configuration, or None if they do not.
 
-    They apply if the configuration uses the KEP and the version, None if unknown, could have it.
+    They apply if the configuration uses the KEP and the kubelet version is unknown (None) or newer
+    than any verified release.
     """
     uses_kep = GATE in gates or bool(options)
     if not uses_kep or not may_have_kep_6232(minor_version):
@@ -74,16 +75,16 @@ def configured_assumption(
 
 
 class MemoryManagerConfig(NamedTuple):
-    """The part of kubelet's configuration that its Memory Manager looks at.
+    """The resolved configuration of the Memory Manager.
 
     Attributes:
         policy_name: ``memoryManagerPolicy``.
         policy_options: ``memoryManagerPolicyOptions``.
-        drift_tolerance_gate: whether MemoryManagerDriftTolerance is on.
-        pod_level_gate: whether PodLevelResourceManagers is on.
-        system_reserved: bytes per NUMA node, or kubelet's refusal of ``reservedMemory``.
-        config_rejection: what kubelet refuses before any of this, or None.
-        minor_version: NN of kubelet 1.NN.
+        drift_tolerance_gate: Whether MemoryManagerDriftTolerance is enabled.
+        pod_level_gate: Whether PodLevelResourceManagers is enabled.
+        system_reserved: The reserved bytes by NUMA node, or the error in ``reservedMemory``.
+        config_rejection: An error that stops kubelet before it creates the Memory Manager.
+        minor_version: The kubelet version, such as 37 for 1.37.
     """
 
     policy_name: str
@@ -107,15 +108,14 @@ def settings_from_config(
     drift_tolerance: str | None = None,
     kep_6232: bool = False,
 ) -> MemoryManagerConfig:
-    """Read kubelet's configuration as its Memory Manager does.
+    """Resolve the Memory Manager's settings from a kubelet configuration.
 
     Args:
-        config: the configuration.
-        machine: the NUMA nodes, for the checks of ``reservedMemory``.
-        minor_version: NN of kubelet 1.NN.
-        drift_tolerance: sets the ``memory-drift-tolerance`` option and its gate, whatever the
-            release, for the question "what if".
-        kep_6232: assume that this kubelet implements KEP-6232.
+        config: The kubelet configuration.
+        machine: The NUMA nodes that ``reservedMemory`` is validated against.
+        minor_version: The kubelet version, such as 37 for 1.37.
+        drift_tolerance: A ``memory-drift-tolerance`` to simulate on any kubelet version.
+        kep_6232: Whether to assume that kubelet implements KEP-6232.
     """
     gates = resolve_gates(config.feature_gates, minor_version, kep_6232=kep_6232)
     options = dict(config.memory_manager_policy_options) if kep_6232 else {}
@@ -123,19 +123,19 @@ def settings_from_config(
         options[DRIFT_TOLERANCE] = drift_tolerance
     reserved: SystemReserved | ConfigRejection
     try:
-        refusal = _config_refusal(config, minor_version, kep_6232=kep_6232)
+        rejection = _first_config_error(config, minor_version, kep_6232=kep_6232)
         reservation = node_reservation(config, machine)
         reserved = check_reserved_memory(config.reserved_memory, reservation, machine)
     except (InputError, QuantityError) as error:
-        refusal = ConfigRejection(Reason.CONFIG_INVALID, str(error))
-        reserved = refusal
+        rejection = ConfigRejection(Reason.CONFIG_INVALID, str(error))
+        reserved = rejection
     return MemoryManagerConfig(
         policy_name=config.memory_manager_policy,
         policy_options=options,
         drift_tolerance_gate=drift_tolerance is not None or GATE in gates.on,
         pod_level_gate=POD_LEVEL_GATE in gates.on,
         system_reserved=reserved,
-        config_rejection=refusal,
+        config_rejection=rejection,
         minor_version=minor_version,
     )
 
@@ -148,10 +148,7 @@ def assume_settings(
     kep_6232: bool = False,
     feature_gates: Mapping[str, bool] | None = None,
 ) -> MemoryManagerConfig:
-    """Take policy and reservations from the checkpoint, where no configuration is known.
-
-    That is, the configuration is taken to be what it was when the checkpoint was written.
-    """
+    """Infer the policy and reservations from a checkpoint when the configuration is unknown."""
     content = checkpoint.content if isinstance(checkpoint, LoadedCheckpoint) else None
     config = KubeletConfig(feature_gates=feature_gates or {})
     gates = resolve_gates(config.feature_gates, minor_version, kep_6232=kep_6232)
@@ -161,25 +158,25 @@ def assume_settings(
         drift_tolerance_gate=drift_tolerance is not None or GATE in gates.on,
         pod_level_gate=POD_LEVEL_GATE in gates.on,
         system_reserved=recorded_reservations(checkpoint),
-        config_rejection=_config_refusal(config, minor_version, kep_6232=kep_6232),
+        config_rejection=_first_config_error(config, minor_version, kep_6232=kep_6232),
         minor_version=minor_version,
     )
 
 
 def config_warnings(config: KubeletConfig) -> list[str]:
-    """Say what kubelet reads otherwise than one may think."""
-    found = []
+    """Return warnings about settings that are valid now but can fail after a reboot."""
+    warnings = []
     threshold = config.memory_available or ""
     if config.has_relative_threshold and config.memory_manager_policy == "Static":
-        found.append(
+        warnings.append(
             f"evictionHard memory.available of {threshold} changes with MemTotal at each "
             "boot, but reservedMemory must match it exactly; use an absolute threshold"
         )
-    return found
+    return warnings
 
 
 def placeholder_machine(config: KubeletConfig | None) -> Machine:
-    """Return a machine with room for any reservation, for checking a configuration alone."""
+    """Return a machine large enough for any reservation, to check a configuration alone."""
     node_ids = {item.numa_node for item in config.reserved_memory} if config else set()
     size_bytes = 1 << 50
     nodes = (NUMANode(node_id, size_bytes, None) for node_id in sorted(node_ids or {0}))
@@ -187,20 +184,18 @@ def placeholder_machine(config: KubeletConfig | None) -> Machine:
 
 
 def recorded_reservations(checkpoint: LoadedCheckpoint | LoadFailure | None) -> SystemReserved:
-    """Return what was reserved on each NUMA node when the checkpoint was written."""
-    content = checkpoint.content if isinstance(checkpoint, LoadedCheckpoint) else None
+    """Return the checkpoint's system reservations in bytes, by NUMA node and resource."""
+    if not isinstance(checkpoint, LoadedCheckpoint):
+        return {}
+    state = checkpoint.content.machine_state or {}
     return {
-        node_id: {
-            name: table.system_reserved
-            for name, table in (node.memory_map or {}).items()
-            if table is not None
-        }
-        for node_id, node in ((content and content.machine_state) or {}).items()
+        node_id: {name: table.system_reserved for name, table in memory_map(node).items() if table}
+        for node_id, node in state.items()
         if node is not None
     }
 
 
-def _config_refusal(
+def _first_config_error(
     config: KubeletConfig, minor_version: int, *, kep_6232: bool
 ) -> ConfigRejection | None:
     """Return the first error that kubelet finds in its configuration."""
@@ -208,7 +203,7 @@ def _config_refusal(
     return ConfigRejection(Reason.CONFIG_INVALID, errors[0].message) if errors else None
 
 
-def reservation_refusal(config: KubeletConfig, minor_version: int) -> ConfigRejection | None:
+def check_reservations(config: KubeletConfig, minor_version: int) -> ConfigRejection | None:
     """Return kubelet's first error in ``systemReserved`` and ``kubeReserved``."""
     fields = {"systemReserved": config.system_reserved, "kubeReserved": config.kube_reserved}
     for name, amounts in fields.items():
@@ -222,7 +217,7 @@ def reservation_refusal(config: KubeletConfig, minor_version: int) -> ConfigReje
 
 
 def node_reservation(config: KubeletConfig, machine: Machine) -> Mapping[str, Quantity]:
-    """Add up what Node Allocatable sets aside: system, kube, and the hard eviction threshold.
+    """Sum systemReserved, kubeReserved and the hard eviction threshold by resource.
 
     Raises:
         InputError: an amount is not a quantity.
@@ -231,13 +226,13 @@ def node_reservation(config: KubeletConfig, machine: Machine) -> Mapping[str, Qu
 
 
 def excess_reservation(config: KubeletConfig, machine: Machine) -> str | None:
-    """Say that more memory is set aside than the node has.
+    """Return an error message if a reservation exceeds the node's capacity.
 
-    kubelet checks this right after its Memory Manager has started, and ends.
+    kubelet runs this check after the Memory Manager has started.
     """
     try:
         reservation = node_reservation(config, machine)
-    except InputError:  # kubelet refuses it before that
+    except InputError:  # configuration validation reports this error
         return None
     for resource, capacity in (machine.hugepages_bytes or {}).items():
         if resource in reservation and reservation[resource].value > capacity:
@@ -245,12 +240,12 @@ def excess_reservation(config: KubeletConfig, machine: Machine) -> str | None:
                 f"systemReserved and kubeReserved reserve {reservation[resource]} of {resource}, "
                 f"but the node has {bytes_quantity(capacity)}"
             )
-    wanted = reservation.get(MEMORY)
-    if wanted is None or wanted.value <= machine.capacity_bytes:
+    reserved = reservation.get(MEMORY)
+    if reserved is None or reserved.value <= machine.capacity_bytes:
         return None
     return (
         "systemReserved, kubeReserved and evictionHard reserve "
-        f"{format_bytes(wanted.value)}, but the node has "
+        f"{format_bytes(reserved.value)}, but the node has "
         f"{format_bytes(machine.capacity_bytes)}"
     )
 
@@ -260,19 +255,19 @@ def check_reserved_memory(
     reservation: Mapping[str, Quantity],
     machine: Machine,
 ) -> SystemReserved | ConfigRejection:
-    """Apply the checks of the Static policy, in kubelet's order.
+    """Validate ``reservedMemory`` for the Static policy, in kubelet's order.
 
     Args:
-        reserved_memory: as configured.
-        reservation: systemReserved + kubeReserved + hard eviction threshold, per resource.
-        machine: whose NUMA nodes must exist.
+        reserved_memory: The configured entries.
+        reservation: The required sum for each resource, from `node_reservation`.
+        machine: The available NUMA nodes.
 
     Returns:
-        The bytes reserved per NUMA node, or kubelet's refusal.
+        The reserved bytes by NUMA node and resource, or the first error.
     """
-    known = {node.id for node in machine.nodes}
+    node_ids = {node.id for node in machine.nodes}
     for item in reserved_memory:
-        if item.numa_node not in known:
+        if item.numa_node not in node_ids:
             return ConfigRejection(
                 Reason.RESERVED_MEMORY_UNKNOWN_NODE,
                 "the reserved memory configuration references a NUMA node "
@@ -293,7 +288,7 @@ def check_reserved_memory(
 
 
 class ToleranceSource(StrEnum):
-    """Where the bound comes from; `UNDERIVABLE`: ``auto``, but the image size is unknown."""
+    """The origin of a tolerance. `UNDERIVABLE` means ``auto`` with an unknown kernel size."""
 
     UNSET = "unset"
     OFF = "off"
@@ -303,12 +298,12 @@ class ToleranceSource(StrEnum):
 
 
 class Tolerance(NamedTuple):
-    """The bound in effect; 0 bytes means exact comparison.
+    """The effective drift tolerance.
 
     Attributes:
-        bytes: the bound.
-        source: where it comes from.
-        saturated: the quantity is beyond 2^63-1, where kubelet's own value is undefined.
+        bytes: The largest accepted drift. 0 requires an exact match.
+        source: The origin of the value.
+        saturated: Whether the quantity was capped at 2^63-1.
     """
 
     bytes: int
@@ -319,12 +314,12 @@ class Tolerance(NamedTuple):
 def resolve_tolerance(
     options: Mapping[str, str], *, gate: bool, image: KernelImage | None
 ) -> Tolerance | ConfigRejection:
-    """Turn ``memoryManagerPolicyOptions`` into a bound.
+    """Resolve the drift tolerance, or return kubelet's error for invalid options.
 
     Args:
-        options: as configured.
-        gate: whether MemoryManagerDriftTolerance is on.
-        image: the kernel image, None when its size is unknown.
+        options: ``memoryManagerPolicyOptions``.
+        gate: Whether MemoryManagerDriftTolerance is enabled.
+        image: The kernel image, or None if it is unknown.
     """
     unknown = sorted(name for name in options if name != DRIFT_TOLERANCE)
     if unknown:
@@ -342,10 +337,10 @@ def resolve_tolerance(
     if text == "off":
         return Tolerance(0, ToleranceSource.OFF)
     if text == "auto":
-        bound = None if image is None else image.tolerance_bytes
-        if bound is None:
+        tolerance_bytes = None if image is None else image.tolerance_bytes
+        if tolerance_bytes is None:
             return Tolerance(0, ToleranceSource.UNDERIVABLE)
-        return Tolerance(bound, ToleranceSource.KERNEL_IMAGE)
+        return Tolerance(tolerance_bytes, ToleranceSource.KERNEL_IMAGE)
     try:
         quantity = parse_quantity(text)
     except QuantityError as error:

@@ -1,7 +1,8 @@
-"""Comparing the stored machine state with the expected one: exactly, and within a bound.
+"""Compare recorded and current NUMA memory, exactly or within a drift tolerance.
 
-kubelet walks Go maps in random order, so which difference it logs first is random. Here the order
-is fixed: node count, then node ids ascending, then resources by name.
+`compare_drift` compares total sizes. `compare_exactly` and `compare_within` use it to compare
+complete machine states. They check NUMA nodes by ID and resources by name. kubelet iterates in
+random order, so it may log a different mismatch first.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from memqos.memory_manager.state import (
 
 
 Cells = tuple[int, ...]
-#: stored, expected
+#: The recorded state, followed by the expected one.
 States = tuple[MachineState, MachineState]
 Tables = tuple[MemoryTable, MemoryTable]
 #: Compares the tables of one resource, given the NUMA node ID, its group and the resource name.
@@ -102,15 +103,15 @@ def _require_unsigned(value: object, name: str) -> None:
 
 
 class Difference(NamedTuple):
-    """The first difference.
+    """A mismatch between the recorded and the expected machine state.
 
     Attributes:
-        reason: its code.
-        field: the field in the checkpoint's spelling, None when a whole node or resource differs.
-        node: NUMA node id, None when the node sets differ.
-        resource: resource name, None when the difference is not about one.
-        recorded: the value in the checkpoint, None if there is none.
-        expected: the value that this machine gives, None if there is none.
+        reason: The reason code.
+        field: The checkpoint's field name, or None if an entire node or resource differs.
+        node: The NUMA node ID, or None if the sets of nodes differ.
+        resource: The resource name, if the mismatch concerns one.
+        recorded: The value in the checkpoint, if any.
+        expected: The value calculated for this machine, if any.
     """
 
     reason: Reason
@@ -124,13 +125,13 @@ class Difference(NamedTuple):
 def compare_exactly(
     stored: MachineState, expected: MachineState, *, per_node: bool = False
 ) -> Difference | None:
-    """Compare as kubelet does without a tolerance.
+    """Return the first mismatch that a kubelet without a drift tolerance rejects.
 
     Args:
-        stored: the checkpoint's state.
-        expected: the state re-derived on this machine.
-        per_node: as kubelet up to 1.31 did, compare `free` and `reserved` of each node by itself
-            instead of their sums over the node's group (kubernetes/kubernetes#127074).
+        stored: The checkpoint's state.
+        expected: The state calculated for this machine.
+        per_node: Compare free and reserved bytes per NUMA node instead of per group, as kubelet
+            did up to 1.31 (kubernetes/kubernetes#127074).
     """
 
     def check(node_id: int, cells: Cells, resource: str, tables: Tables) -> Difference | None:
@@ -157,10 +158,10 @@ def compare_exactly(
 def compare_within(
     stored: MachineState, expected: MachineState, tolerance_bytes: int
 ) -> Difference | None:
-    """Compare as KEP-6232 does with a tolerance: `memory` may drift, within the bound.
+    """Return the first mismatch that the drift tolerance of KEP-6232 does not cover.
 
-    Each node stands by itself, growth counts like loss, and the bound itself is inside. What is
-    available to pods must follow the total, and the assignments must need what is recorded.
+    Only regular memory may drift. Allocatable memory must change by the same amount as the total,
+    and the assigned bytes of each NUMA group must be unchanged.
     """
 
     def check_consistency(
@@ -209,7 +210,8 @@ def _first_difference(states: States, check: Check) -> Difference | None:
     for node_id in sorted(stored):
         if node_id not in expected:
             return node_sets
-        node, other = stored[node_id], expected[node_id]
+        node = stored[node_id]
+        other = expected[node_id]
         if node is None or other is None:
             return Difference(reason=Reason.KUBELET_WOULD_PANIC, node=node_id)
         difference = _compare_structure(node, other) or _compare_resources(
@@ -240,12 +242,14 @@ def _compare_structure(node: NUMANodeState, other: NUMANodeState) -> Difference 
             recorded=node.number_of_assignments,
             expected=other.number_of_assignments,
         )
-    cells, other_cells = sorted(node.cells or ()), sorted(other.cells or ())
+    cells = sorted(node.cells or ())
+    other_cells = sorted(other.cells or ())
     if cells != other_cells:
         return Difference(
             reason=Reason.CELLS_DIFFER, field="cells", recorded=cells, expected=other_cells
         )
-    names, other_names = sorted(node.memory_map or ()), sorted(other.memory_map or ())
+    names = sorted(node.memory_map or ())
+    other_names = sorted(other.memory_map or ())
     if len(names) != len(other_names):
         return Difference(reason=Reason.RESOURCE_SET_DIFFERS, recorded=names, expected=other_names)
     return None
@@ -272,7 +276,7 @@ def _compare_hugepages(tables: Tables) -> Difference | None:
 
 def _compare_memory(node_id: int, tables: Tables, tolerance_bytes: int) -> Difference | None:
     recorded, current = tables
-    # The same part of the total must be set aside.
+    # Allocatable memory must change by the same amount as the total.
     allocatable = (recorded.allocatable + current.total - recorded.total) & UINT64
     if allocatable != current.allocatable:
         return _compare_field(
@@ -296,7 +300,7 @@ def _compare_sums(
 
 
 def _group_sum(state: MachineState, cells: Cells, resource: str, field: str) -> int | None:
-    """Sum over a group, modulo 2^64; None where kubelet would follow a nil pointer."""
+    """Sum a field over a NUMA group modulo 2^64. Return None if kubelet would panic."""
     total = 0
     for node_id in cells:
         table = memory_map(state.get(node_id)).get(resource)

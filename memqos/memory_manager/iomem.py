@@ -1,4 +1,4 @@
-"""The kernel image's span, from the text of ``/proc/iomem`` (KEP-6232)."""
+"""Parse ``/proc/iomem`` to measure the kernel image and its drift tolerance (KEP-6232)."""
 
 from __future__ import annotations
 
@@ -11,12 +11,11 @@ from memqos._util import StrEnum, parse_int
 from memqos.errors import InputError, require_type
 
 
-# Kernel images are tens of MiB. A span above this comes from a stray entry: kubelet takes it,
-# memqos says so.
+# Kernel images are tens of MiB. A span above this limit indicates a stray entry.
 _IMPLAUSIBLE_BYTES = 1024 * 1024 * 1024
 
 _NAMES = ("Kernel code", "Kernel data", "Kernel bss")
-_NOT_WHOLE = "save it on the node with 'cat /proc/iomem > FILE' or 'memqos snapshot'"
+_HOW_TO_COPY = "save it on the node with 'cat /proc/iomem > FILE' or 'memqos snapshot'"
 _PARTS = (*_NAMES, "Kernel rodata")
 _CRASH_KERNEL = ("Crash kernel", "Crash kernel (low)")
 _RANGE = r"(?m)^[ \t]*[0-9a-fA-F]+-[0-9a-fA-F]+ : "
@@ -25,10 +24,12 @@ _HEX = re.compile(r"[0-9a-fA-F]+")
 
 
 class ImageStatus(StrEnum):
-    """Whether the size is known.
+    """The visibility of the kernel image in ``/proc/iomem``.
 
-    `HIDDEN`: the kernel shows addresses as zero to a reader without CAP_SYS_ADMIN, for all
-    entries or some. `ABSENT`: there is no entry for the kernel image, or not for all of it.
+    Attributes:
+        OK: The size is known.
+        HIDDEN: Addresses are zero, as they appear to readers without CAP_SYS_ADMIN.
+        ABSENT: Some or all of the kernel's entries are missing.
     """
 
     OK = "ok"
@@ -37,7 +38,7 @@ class ImageStatus(StrEnum):
 
 
 class Segment(NamedTuple):
-    """One entry of the kernel image; addresses are inclusive."""
+    """One address range of the kernel image. Both ends are inclusive."""
 
     name: str
     start: int
@@ -45,28 +46,27 @@ class Segment(NamedTuple):
 
     @property
     def size_bytes(self) -> int:
-        """Bytes from start to end, both included."""
+        """The size of the range."""
         return self.end - self.start + 1
 
 
 @frozen(kw_only=True)
 class KernelImage:
-    """What ``/proc/iomem`` says of the running kernel's image.
+    """The running kernel's image, as listed in ``/proc/iomem``.
 
     Attributes:
-        status: whether the size is known.
-        size_bytes: lowest start to highest end, None unless the status is `OK`. The span is what
-            bounds the drift: gaps between the segments stay reserved as well.
-        segments: the entries that count, in file order.
-        is_incomplete: the text is not all that a kernel serves, so nothing follows from it. It is
-            cut, or empty: tar and kubectl cp believe the size of 0 that files of /proc claim to
-            have.
-        parts_bytes: the sum of all named parts, the read-only data included. This much at least
-            stays occupied, and at most `size_bytes`; None unless the status is `OK`.
-        crash_kernel_bytes: the memory that is reserved for kdump; 0 if none is visible.
+        status: Whether the size is known.
+        size_bytes: The span from the lowest to the highest address, including gaps between
+            segments. None unless the status is `OK`.
+        segments: The code, data and bss ranges, in file order.
+        is_incomplete: Whether the text is empty or truncated. tar and kubectl cp create empty
+            copies, because files in ``/proc`` report a size of 0.
+        parts_bytes: The sum of the segments and the read-only data, which is the minimum that the
+            kernel occupies. None unless the status is `OK`.
+        crash_kernel_bytes: The memory reserved for kdump, or 0 if none is visible.
     """
 
-    #: KEP-6232's grace above the size, for the KiB-scale effects beside it.
+    #: The safety margin that KEP-6232 adds for small variations between boots.
     GRACE_BYTES: ClassVar = 64 * 1024 * 1024
 
     status: ImageStatus
@@ -78,30 +78,30 @@ class KernelImage:
 
     @property
     def tolerance_bytes(self) -> int | None:
-        """The bound that ``auto`` gives: the size plus the grace; None when it is unknown."""
+        """The automatic drift tolerance: the size plus 64Mi, or None if the size is unknown."""
         return None if self.size_bytes is None else self.size_bytes + self.GRACE_BYTES
 
     @property
     def is_inconclusive(self) -> bool:
-        """Whether kubelet, which runs as root, sees more than this text shows."""
+        """Whether the text lacks addresses that kubelet, running as root, would see."""
         return self.is_incomplete or (
             self.status is ImageStatus.HIDDEN and not any(segment.end for segment in self.segments)
         )
 
     @property
     def warning(self) -> str | None:
-        """What is odd about it, None for nothing."""
+        """Why the size is unknown or implausible, or None."""
         if self.is_incomplete and self.segments:
-            return f"this copy of /proc/iomem is truncated within the kernel image; {_NOT_WHOLE}"
+            return f"this copy of /proc/iomem is truncated within the kernel image; {_HOW_TO_COPY}"
         if self.is_incomplete:
             return (
                 "the input is empty or not a copy of /proc/iomem (tar and kubectl cp "
-                f"create empty copies); {_NOT_WHOLE}"
+                f"create empty copies); {_HOW_TO_COPY}"
             )
         if self.status is ImageStatus.ABSENT:
             return (
                 "no entry for the kernel image. Except on POWER, this means that the copy"
-                f" is truncated; {_NOT_WHOLE}"
+                f" is truncated; {_HOW_TO_COPY}"
             )
         if self.status is ImageStatus.HIDDEN:
             return (
@@ -117,36 +117,49 @@ class KernelImage:
 
 
 def strip_line_prefixes(text: str) -> str:
-    """Leave out what a mail, grep or a tool for many nodes puts before each line."""
+    """Remove the line prefixes that email quoting, grep or parallel SSH tools add."""
     return re.sub(_BEFORE_RANGE, "", text)
 
 
-def parse_iomem(iomem: str) -> KernelImage:
-    """Find the kernel image in the text of ``/proc/iomem``.
+def parse_iomem(text: str) -> KernelImage:
+    """Measure the kernel image in ``/proc/iomem``, as KEP-6232 specifies.
 
-    Lines that do not parse are skipped. One zeroed entry makes the whole size unknown, as the KEP
-    has it (an early kubelet revision only looked for all of them being zero).
+    Malformed lines are skipped. A single zeroed kernel entry makes the size unknown.
+
+    Args:
+        text: The contents of ``/proc/iomem``, read as root.
+
+    Returns:
+        The image's size and automatic tolerance in bytes. Both are None if the addresses are
+            hidden or missing; `KernelImage.warning` then gives the reason.
 
     Raises:
-        InputError: it has the kernels of several machines.
+        TypeError: `text` is not a string.
+        InputError: The text lists the kernels of several machines.
+
+    >>> image = parse_iomem("01000000-03bfffff : Kernel code")
+    >>> image.size_bytes >> 20, image.tolerance_bytes >> 20
+    (44, 108)
     """
-    require_type(iomem, str, "iomem")
-    entries = [segment for line in iomem.split("\n") if (segment := _segment(line)) is not None]
+    require_type(text, str, "text")
+    entries = [
+        segment for line in text.split("\n") if (segment := _parse_segment(line)) is not None
+    ]
     parts = [entry for entry in entries if entry.name in _PARTS]
     segments = tuple(segment for segment in parts if segment.name in _NAMES)
     kernels = sum(segment.name == _NAMES[0] for segment in segments)
-    if kernels > 1 and ": System RAM" in iomem:  # their span would be a bound of any size
+    if kernels > 1 and ": System RAM" in text:  # the combined span would be meaningless
         raise InputError(f"input contains /proc/iomem from {kernels} machines; expected one")
     if not segments:
         return KernelImage(
             status=ImageStatus.ABSENT,
             size_bytes=None,
             segments=(),
-            is_incomplete=not re.search(_RANGE, iomem),
+            is_incomplete=not re.search(_RANGE, text),
         )
     if any(segment.start == 0 and segment.end == 0 for segment in segments):
         return KernelImage(status=ImageStatus.HIDDEN, size_bytes=None, segments=segments)
-    if _is_cut(iomem, {segment.name for segment in segments}):
+    if _is_truncated(text, {segment.name for segment in segments}):
         return KernelImage(
             status=ImageStatus.ABSENT, size_bytes=None, segments=segments, is_incomplete=True
         )
@@ -163,28 +176,29 @@ def parse_iomem(iomem: str) -> KernelImage:
     )
 
 
-def _is_cut(iomem: str, names: set[str]) -> bool:
-    """Tell a copy that ends within the kernel; lines that were picked by hand are taken as given.
+def _is_truncated(text: str, names: set[str]) -> bool:
+    """Detect a copy that ends inside the kernel's entries. Excerpts from grep are accepted.
 
-    Every kernel has code and data. arm64 shows no bss, and no rodata either.
+    Every kernel lists code and data. arm64 lists neither bss nor rodata.
     """
-    if ": System RAM" not in iomem:
+    if ": System RAM" not in text:
         return False
-    return not names.issuperset(_NAMES if ": Kernel rodata" in iomem else _NAMES[:2])
+    return not names.issuperset(_NAMES if ": Kernel rodata" in text else _NAMES[:2])
 
 
-def _segment(line: str) -> Segment | None:
+def _parse_segment(line: str) -> Segment | None:
     addresses, colon, name = line.rpartition(":")
     if not colon or name.strip() not in (*_PARTS, *_CRASH_KERNEL):
         return None
     low, dash, high = addresses.strip().partition("-")
-    start, end = _address(low.strip()), _address(high.strip())
+    start = _parse_address(low.strip())
+    end = _parse_address(high.strip())
     if not dash or start is None or end is None or end < start:
         return None
     return Segment(name.strip(), start, end)
 
 
-def _address(text: str) -> int | None:
+def _parse_address(text: str) -> int | None:
     if not _HEX.fullmatch(text):
         return None
     digits = text.lstrip("0")

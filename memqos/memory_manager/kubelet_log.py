@@ -1,7 +1,7 @@
-"""What kubelet itself says in its log about a Memory Manager that does not start.
+"""Diagnose a Memory Manager startup failure from kubelet's log.
 
-The wording is that of kubelet 1.21 to 1.37: policy_static.go, memory_manager.go and the state's
-checkpoint. State 1 is always the recorded one.
+The patterns cover ``policy_static.go``, ``memory_manager.go`` and the checkpoint code of kubelet
+1.21 to 1.37. In their messages, state 1 is the recorded state.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _HEADER = re.compile(
     r"[IWEF]\d{4} \d\d:\d\d:\d\d\.\d+ |\b\w+\.go:\d+\] |\bkubelet\[\d+\]: "
     r"|\"MESSAGE\"\s*:|\"msg\":"
 )
-# A line can be long and hostile: none of these patterns goes over a part of it again and again.
+# Log lines are untrusted and can be long, so these patterns must avoid backtracking.
 _PAIR = re.compile(r'\b(\w+)=("(?:[^"\\]|\\.)*"|\{[^{}]*\}|\[[^][]*\]|[^\s,]+)')
 _OTHER_FILE = re.compile(
     r'[Pp]lease drain this node and delete .{0,80}? checkpoint file \\*"([^"\\]+)'
@@ -40,29 +40,30 @@ _OTHER_FILE = re.compile(
 _REJECTED_POD = re.compile(
     r'Allocate (?:error" err="|failed due to )\[memorymanager\] ([^",]{1,300})'
 )
-_LAST_WORDS = re.compile(
+_FATAL_ERROR = re.compile(
     r'(?:command failed|ailed to run kubelet|start ContainerManager)" err="(.{1,300})"\s*$'
     # k3s and RKE2; kubelet before 1.20
     r'|(?:kubelet exited:|failed to run Kubelet:|start ContainerManager) (.{1,300}?)"*$'
 )
-_SMALLEST_HUGEPAGE = 64 * 1024  # of arm64
-_WIDEST_MAIL = 78  # columns; RFC 5322
+_MIN_HUGEPAGE_BYTES = 64 * 1024  # on arm64
+_MAX_EMAIL_WIDTH = 78  # columns; RFC 5322
 _TIME = re.compile(r"(?<=[IWEF])\d{4} \d\d:\d\d:\d\d\.\d+(?= )")
 # OpenShift's kubelet is started by kubenswrapper or hyperkube; old syslogs have no PID.
 _HOST = re.compile(
     r"(?<!\S)(\S+) (?:[\w.-]{0,20}kubel\w+|kubenswrapper|hyperkube|k3s|rke2)"
     r"(?:\[\d*\]: |: (?=[IWEF]\d{4} ))"
 )
-# kubelet starts this manager when the Memory Manager runs.
+# kubelet logs this only after the Memory Manager has started.
 _STARTED = "Starting Kubelet Plugin Manager"
 _PID = re.compile(r"\d\.\d+ +(\d+) \w+\.go:\d+\] ")
 _VERSION = re.compile(r'kubeletVersion="?v1\.(\d+)')
 
-# Message to reason, the names of the two values, and the checkpoint's name of the field.
+# Messages that print the recorded and the expected memory table.
 _TABLES = (
     "Memory states for the NUMA node and resource are different",
     "NUMA node and resource had different memory states",
 )
+# The reason code and checkpoint field for each field name in the log.
 _FIELDS = {
     "TotalMemSize": (Reason.TOTAL_DIFFERS, "total"),
     "SystemReserved": (Reason.SYSTEM_RESERVED_DIFFERS, "systemReserved"),
@@ -88,7 +89,9 @@ _STRUCTURE = (
     ),
     (r"Memory state (does not|didn't) have resource", Reason.RESOURCE_SET_DIFFERS, ""),
 )
-_TOO_MUCH = r'Resource "([\w-]+)" has a reservation of (\d{1,20}) but capacity of (\d{1,20})'
+_EXCESS_RESERVATION = (
+    r'Resource "([\w-]+)" has a reservation of (\d{1,20}) but capacity of (\d{1,20})'
+)
 _BAD_GATE = (
     r"unrecognized feature gate: \w+"
     r"|cannot set feature gate \w+ to \w+, feature is locked to \w+"
@@ -96,13 +99,13 @@ _BAD_GATE = (
 _QUANTITY = re.compile(
     r"\{\{(\d{1,20}) 0\}[^{}]{0,9}(?:\{<nil>\}[^{}]{0,20})?\}"
 )  # as Go prints it
-_NAME = r"(?:\[memorymanager\] )?"  # who copies a message may leave it out
-# A pattern with one group has the message there.
+_NAME = r"(?:\[memorymanager\] )?"  # often omitted from pasted messages
+# If a pattern has exactly one group, that group captures the message.
 _ERRORS = (
     (r'initialize memory manager" err="(unknown policy: "[^"]*")', Reason.UNKNOWN_POLICY),
-    # The last line does not name the manager; the CPU Manager knows these two.
+    # The final error names no manager. The CPU Manager would accept these two policies.
     (r'(?:^\W*|run [Kk]ubelet: )(unknown policy: "(?:static|none)")', Reason.UNKNOWN_POLICY),
-    (_TOO_MUCH, Reason.CONFIG_INVALID),
+    (_EXCESS_RESERVATION, Reason.CONFIG_INVALID),
     (
         rf"(?:panic: failed to merge|failed to set feature gates) .{{0,200}}?({_BAD_GATE})",
         Reason.CONFIG_INVALID,
@@ -163,9 +166,9 @@ _ERRORS = (
         Reason.CHECKPOINT_INVALID_JSON,
     ),
 )
-# Each line that matters has one of these; most of a million lines have none.
-_TELLING = re.compile("emory|onfig|gate|policy|reservation|checkpoint|Node |v1[.]|-- ")
-_ASK_THERE = "run memqos validate-checkpoint on {node} to find the cause and the fix"
+# A fast filter for large logs: every relevant line contains one of these strings.
+_RELEVANT = re.compile("emory|onfig|gate|policy|reservation|checkpoint|Node |v1[.]|-- ")
+_CHECK_NODE = "run memqos validate-checkpoint on {node} to find the cause and the fix"
 _UNEXPLAINED = (
     "the expected machine state is different from the real one",
     "Invalid state, please drain node",
@@ -174,12 +177,12 @@ _UNEXPLAINED = (
 
 @frozen(kw_only=True)
 class LogDiagnosis:
-    """What a log says about the last start that failed.
+    """The diagnosis of the last failed start in a kubelet log.
 
     Attributes:
-        decision: kubelet's.
-        advice: what to do next on that node.
-        minor_version: NN of the kubelet 1.NN that wrote it, None when it does not say.
+        decision: The verdict that kubelet logged.
+        advice: The recommended action on the node.
+        minor_version: The kubelet version, such as 37 for 1.37, if the log includes it.
     """
 
     decision: ValidationResult
@@ -188,41 +191,43 @@ class LogDiagnosis:
 
 
 def is_kubelet_log(data: bytes) -> bool:
-    """Whether a text is a log of kubelet rather than a checkpoint."""
+    """Return whether `data` is a kubelet log rather than a checkpoint."""
     text = data[:65536].decode("utf-8", "replace").replace('\\"', '"')
     if '"machineState"' in text:
         return False
     if _HEADER.search(text) or any(
-        words in text for words in (*_TABLES, *_UNEXPLAINED, "[memorymanager]")
+        phrase in text for phrase in (*_TABLES, *_UNEXPLAINED, "[memorymanager]")
     ):
         return True
-    return _error(text) is not None
+    return _parse_error(text) is not None
 
 
 def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
-    """Answer from kubelet's log alone why it does not start.
+    """Explain why kubelet failed to start, using only its log.
 
     Args:
-        text: lines as kubelet writes them, or as journalctl does in any of its formats.
-        image: the kernel image of the boot that the log is from, None when it is not known.
+        text: kubelet's output, or any journalctl output format.
+        image: The kernel image of the logged boot, if known.
 
     Raises:
-        InputError: the log says nothing about a Memory Manager that does not start.
+        InputError: The last start has no Memory Manager error, or the log covers several nodes.
     """
     require_type(text, str, "text")
-    found = _find(text)
-    if (found.cause is None or _is_cut(found.cause)) and (mended := _mend(text)) != text.strip():
-        again = _find(mended)
-        found = again if again.cause else found
-    cause, drifts, minor_version, host, messages, earlier_cause = found
+    failure = _find_failure(text)
+    if (failure.cause is None or _is_truncated(failure.cause)) and (
+        unwrapped := _unwrap_lines(text)
+    ) != text.strip():
+        retry = _find_failure(unwrapped)
+        failure = retry if retry.cause else failure
+    cause, drifts, minor_version, host, messages, earlier_cause = failure
     if cause is None:
-        problem = f"the kubelet log {_why_no_answer(text, messages)}"
+        problem = f"the kubelet log {_describe_unrelated_log(text, messages)}"
         if earlier_cause is not None:
             problem += f" (only an earlier start failed with {earlier_cause.reason})"
         raise InputError(problem)
-    refused = isinstance(cause, ConfigRejection) and "(pod: " not in cause.message
+    is_config_error = isinstance(cause, ConfigRejection) and "(pod: " not in cause.message
     decision = ValidationResult(
-        verdict=Verdict.ERROR if refused else Verdict.REJECTED,
+        verdict=Verdict.ERROR if is_config_error else Verdict.REJECTED,
         reason=cause.reason,
         cause=cause,
         drifts=tuple(drifts[node] for node in sorted(drifts)),
@@ -231,16 +236,16 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
     if decision.drifts and (image is None or image.size_bytes is None):
         skipped = (*decision.skipped, SkippedCheck("drift-cause", MissingInput.IOMEM))
         decision = evolve(decision, skipped=skipped)
-    moved = (drift.drift_bytes for drift in decision.drifts)
-    worst = max(moved, key=abs, default=_unplaced_drift(cause))
-    advice = _advice(cause, worst, image, host or "that node")
+    changes = (drift.drift_bytes for drift in decision.drifts)
+    drift_bytes = max(changes, key=abs, default=_drift_without_node(cause))
+    advice = _advice(cause, drift_bytes, image, host or "that node")
     if is_crash_kernel_loss(decision.drifts, image):
         advice = evolve(advice, explanation=explain_drift(decision.drifts, image))
     advice = evolve(advice, needs_recheck=advice.action is Action.LOOK)
     return LogDiagnosis(decision=decision, advice=advice, minor_version=minor_version)
 
 
-class _Found(NamedTuple):
+class _LoggedFailure(NamedTuple):
     cause: Difference | ConfigRejection | None
     drifts: Mapping[int, NodeDrift]
     minor_version: int | None
@@ -249,7 +254,7 @@ class _Found(NamedTuple):
     earlier_cause: Difference | ConfigRejection | None = None
 
 
-def _find(text: str) -> _Found:
+def _find_failure(text: str) -> _LoggedFailure:
     """Find the cause of the last start that failed."""
     cause: Difference | ConfigRejection | None = None
     drifts: dict[int, NodeDrift] = {}
@@ -257,22 +262,22 @@ def _find(text: str) -> _Found:
     messages, host = _last_failures(text)
     last_start = _last_start(messages)
     if not any(map(_is_memory_failure, last_start)):
-        return _Found(None, {}, None, host, last_start, _last_cause(messages))
+        return _LoggedFailure(None, {}, None, host, last_start, _last_cause(messages))
     # Each attempt names one random NUMA node, so earlier attempts of this boot add to the drifts.
-    for line in filter(_TELLING.search, messages):
+    for line in filter(_RELEVANT.search, messages):
         if version := _VERSION.search(line):
             minor_version = parse_int(version[1])
         if line.startswith(BOOT_MARKERS):
             drifts = {}
-        found = _difference(line) or _error(line)
-        cause = found or cause
-        if isinstance(found, Difference) and (drift := _drift(found)):
+        line_cause = _parse_difference(line) or _parse_error(line)
+        cause = line_cause or cause
+        if isinstance(line_cause, Difference) and (drift := _drift(line_cause)):
             drifts[drift.numa_node] = drift
     if cause is None or cause.reason is not Reason.TOTAL_DIFFERS:
         drifts = {}
     if isinstance(cause, ConfigRejection) and _last_cause(last_start) is None:
         cause = None  # the last start got further than the one that logged it
-    return _Found(cause, drifts, minor_version, host, messages)
+    return _LoggedFailure(cause, drifts, minor_version, host, messages)
 
 
 def _last_start(messages: Sequence[str]) -> Sequence[str]:
@@ -282,32 +287,33 @@ def _last_start(messages: Sequence[str]) -> Sequence[str]:
     has_exited = False
     for index, line in enumerate(messages):
         pid = _PID.search(line)
-        is_fatal = _LAST_WORDS.search(line) is not None
+        is_fatal = _FATAL_ERROR.search(line) is not None
         is_new_process = pid is not None and last_pid not in (None, pid[1])
         if is_new_process or _VERSION.search(line) or (is_fatal and has_exited):
-            first, has_exited = index, False
+            first = index
+            has_exited = False
         has_exited = has_exited or is_fatal
         last_pid = pid[1] if pid else last_pid
     return messages[first:]
 
 
 def _is_memory_failure(line: str) -> bool:
-    return any(words in line for words in _UNEXPLAINED) or _last_cause([line]) is not None
+    return any(phrase in line for phrase in _UNEXPLAINED) or _last_cause([line]) is not None
 
 
 def _last_cause(messages: Sequence[str]) -> Difference | ConfigRejection | None:
-    for line in filter(_TELLING.search, reversed(messages)):
-        if cause := _difference(line) or _error(line):
+    for line in filter(_RELEVANT.search, reversed(messages)):
+        if cause := _parse_difference(line) or _parse_error(line):
             return cause
     return None
 
 
-def _is_cut(cause: Difference | ConfigRejection) -> bool:
+def _is_truncated(cause: Difference | ConfigRejection) -> bool:
     return cause.reason is Reason.TOTAL_DIFFERS and getattr(cause, "field", None) is None
 
 
-def _mend(text: str) -> str:
-    """Undo what a terminal or a mail made of long lines, and a web page or a table of quotes."""
+def _unwrap_lines(text: str) -> str:
+    """Rejoin wrapped lines, and undo HTML and CSV escaping."""
     lines = re.split("\r?\n", text)
     # Joining or unescaping these lines could turn a pod's text into a message of its own.
     if any(line.endswith("=<") or is_json_line(line) for line in lines):
@@ -315,25 +321,29 @@ def _mend(text: str) -> str:
     lines = [unescape(line).replace("\n", " ").replace('""', '"') for line in lines]
     widest = max(map(len, lines), default=0)
     pieces = []
-    last = 0
+    previous_length = 0
     for line in lines:
-        begins = (
+        starts_record = (
             _HEADER.search(line)
             or line.startswith(BOOT_MARKERS)
-            or any(words in line for words in _TABLES)  # two tables are never mixed
+            or any(phrase in line for phrase in _TABLES)  # never join two memory tables
         )
-        # A terminal breaks words, and may lose a space there; a mail does neither.
-        in_word = last == widest > _WIDEST_MAIL
-        pieces.append(f"\n{line}" if begins else line if in_word else f" {line}")
-        last = len(line)
+        # Terminals wrap in the middle of a word; email clients wrap at spaces.
+        in_word = previous_length == widest > _MAX_EMAIL_WIDTH
+        if starts_record:
+            pieces.append("\n")
+        elif not in_word:
+            pieces.append(" ")
+        pieces.append(line)
+        previous_length = len(line)
     return "".join(pieces).strip()
 
 
 def _last_failures(text: str) -> tuple[list[str], str | None]:
-    """Return what one kubelet wrote after its last start that went well, and the name of its node.
+    """Return the messages since the last successful start, and the node name.
 
     Raises:
-        InputError: the lines are of several nodes.
+        InputError: The log covers several nodes.
     """
     messages = list(startup_lines(text))
     times = [time[0] for line in messages if (time := _TIME.search(line))]
@@ -352,16 +362,18 @@ def _last_failures(text: str) -> tuple[list[str], str | None]:
     return messages[started:], hosts[0] if hosts else None
 
 
-def _why_no_answer(text: str, messages: Sequence[str]) -> str:
-    if any(words in line for line in messages for words in _UNEXPLAINED):
+def _describe_unrelated_log(text: str, messages: Sequence[str]) -> str:
+    if any(phrase in line for line in messages for phrase in _UNEXPLAINED):
         return (
             "reports a machine state mismatch without details; include the preceding "
             "lines, or run memqos validate-checkpoint on the node"
         )
-    own = [*filter(_HOST.search, messages)] or messages  # a journal has other programs, too
-    if other := next(filter(None, map(_OTHER_FILE.search, reversed(own))), None):
+    kubelet_lines = [
+        *filter(_HOST.search, messages)
+    ] or messages  # a journal has other programs, too
+    if other := next(filter(None, map(_OTHER_FILE.search, reversed(kubelet_lines))), None):
         return f"ends with an error about another file: {other[1]}"
-    if last := next(filter(None, map(_LAST_WORDS.search, reversed(own))), None):
+    if last := next(filter(None, map(_FATAL_ERROR.search, reversed(kubelet_lines))), None):
         return f"ends with an unrelated error: {last[1] or last[2]}"
     if rejected := _REJECTED_POD.search(text):
         return (
@@ -376,36 +388,37 @@ def _why_no_answer(text: str, messages: Sequence[str]) -> str:
     return "contains no Memory Manager error"
 
 
-def _drift(found: Difference) -> NodeDrift | None:
-    recorded, now = found.recorded, found.expected
+def _drift(difference: Difference) -> NodeDrift | None:
+    recorded = difference.recorded
+    current = difference.expected
     if (
-        found.reason is not Reason.TOTAL_DIFFERS
-        or found.resource not in (None, MEMORY)
-        or found.node is None
+        difference.reason is not Reason.TOTAL_DIFFERS
+        or difference.resource not in (None, MEMORY)
+        or difference.node is None
     ):
         return None
-    if not isinstance(recorded, int) or not isinstance(now, int):
+    if not isinstance(recorded, int) or not isinstance(current, int):
         return None
-    return NodeDrift(found.node, now - recorded, recorded)
+    return NodeDrift(difference.node, current - recorded, recorded)
 
 
-def _unplaced_drift(cause: Difference | ConfigRejection) -> int | None:
-    """Return the drift that kubelet 1.37 logs, without the NUMA node and the resource.
+def _drift_without_node(cause: Difference | ConfigRejection) -> int | None:
+    """Return the drift from a kubelet 1.37 message, which names no NUMA node or resource.
 
-    None where it may be one of hugepages, whose number somebody has changed.
+    Return None for a multiple of the hugepage size, because the page count may have changed.
     """
     if not isinstance(cause, Difference) or (cause.node, cause.resource) != (None, None):
         return None
     drift = _drift(cause._replace(node=0))
-    return drift.drift_bytes if drift and drift.drift_bytes % _SMALLEST_HUGEPAGE else None
+    return drift.drift_bytes if drift and drift.drift_bytes % _MIN_HUGEPAGE_BYTES else None
 
 
-def _difference(line: str) -> Difference | None:
+def _parse_difference(line: str) -> Difference | None:
     pairs = {key: value.strip('"') for key, value in _PAIR.findall(line)}
     node = _integer(pairs.get("node", pairs.get("nodeID", "")))
     resource = pairs.get("resource")
-    if any(words in line for words in _TABLES):
-        old, new = (_sizes(pairs.get(f"memoryState{number}", "")) for number in (1, 2))
+    if any(phrase in line for phrase in _TABLES):
+        old, new = (_parse_table(pairs.get(f"memoryState{number}", "")) for number in (1, 2))
         name = pairs.get("field") or next(
             (name for name in _FIELDS if name in new and old.get(name) != new[name]), ""
         )
@@ -413,7 +426,7 @@ def _difference(line: str) -> Difference | None:
         before = _integer(pairs.get(f"{name}1", "")) or old.get(name)
         now = _integer(pairs.get(f"{name}2", "")) or new.get(name)
         if reason is Reason.TOTAL_DIFFERS and ((before or 0) % 1024 or (now or 0) % 1024):
-            field = before = now = None  # MemTotal has whole KiB: the line is cut
+            field = before = now = None  # MemTotal is in KiB, so the number is truncated
         return Difference(
             reason=reason,
             field=field,
@@ -432,8 +445,8 @@ def _difference(line: str) -> Difference | None:
     return None
 
 
-def _sizes(text: str) -> dict[str, int]:
-    """Read a memory table as Go prints it, or as JSON; kubelet up to 1.31 names no field."""
+def _parse_table(text: str) -> dict[str, int]:
+    """Parse a memory table that is printed as a Go struct or as JSON."""
     json_names = {field: name for name, (_, field) in _FIELDS.items() if name[0].isupper()}
     return {
         json_names.get(name, name): parse_int(size)
@@ -447,38 +460,43 @@ def _integer(text: str) -> int | None:
 
 def _value(text: str) -> object:
     numbers = [parse_int(number) for number in re.findall(r"\d{1,20}", text)]
-    return numbers if text.startswith("[") else numbers[0] if numbers else None
+    if text.startswith("["):
+        return numbers
+    return numbers[0] if numbers else None
 
 
-def _error(line: str) -> ConfigRejection | None:
+def _parse_error(line: str) -> ConfigRejection | None:
     line = _QUANTITY.sub(r"\1", line)
     for pattern, reason in _ERRORS:
-        if found := re.search(pattern, line):
-            return ConfigRejection(reason, found[1] if found.re.groups == 1 else found[0])
+        if match := re.search(pattern, line):
+            return ConfigRejection(reason, match[1] if match.re.groups == 1 else match[0])
     return None
 
 
 def _advice(
-    cause: Difference | ConfigRejection, worst: int | None, image: KernelImage | None, node: str
+    cause: Difference | ConfigRejection,
+    drift_bytes: int | None,
+    image: KernelImage | None,
+    node: str,
 ) -> Remedy:
-    """Say what to do; `worst` is the largest drift of a NUMA node in bytes, where it is known."""
+    """Choose a remedy. `drift_bytes` is the largest drift of any NUMA node, if known."""
     if isinstance(cause, ConfigRejection):
         return _config_advice(cause, node)
-    if _is_cut(cause):
+    if _is_truncated(cause):
         text = "the log line is truncated; use journalctl --no-pager"
         return Remedy(action=Action.LOOK, explanation=text)
-    if cause.reason is not Reason.TOTAL_DIFFERS or worst is None:
-        return Remedy(action=Action.LOOK, explanation=_ASK_THERE.format(node=node))
-    if too_large := explain_large_drift(worst, image):
+    if cause.reason is not Reason.TOTAL_DIFFERS or drift_bytes is None:
+        return Remedy(action=Action.LOOK, explanation=_CHECK_NODE.format(node=node))
+    if too_large := explain_large_drift(drift_bytes, image):
         return Remedy(action=Action.LOOK, explanation=too_large)
-    bound = image.tolerance_bytes if image else None
-    moved = format_change(worst)
-    if bound is None:
+    tolerance = image.tolerance_bytes if image else None
+    moved = format_change(drift_bytes)
+    if tolerance is None:
         text = (
             f"a moved kernel image may explain {moved}, but confirming that requires "
             "/proc/iomem. The re-baseline checks it before writing"
         )
-    elif abs(worst) <= bound - KernelImage.GRACE_BYTES + BOOT_NOISE_BYTES:
+    elif abs(drift_bytes) <= tolerance - KernelImage.GRACE_BYTES + BOOT_NOISE_BYTES:
         text = f"a moved kernel image may explain {moved}; a log does not show every NUMA node"
     else:
         text = f"{moved} exceeds the kernel image, and the cause is unknown"
@@ -486,7 +504,7 @@ def _advice(
 
 
 def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
-    ask_there = _ASK_THERE.format(node=node)
+    check_node = _CHECK_NODE.format(node=node)
     if cause.reason is Reason.UNKNOWN_POLICY:
         names = [
             name for name in ("Static", "None") if f'"{name.lower()}"' in cause.message.lower()
@@ -497,9 +515,9 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
                 explanation=f"the policy name is case-sensitive; use {names[0]}",
                 fields={"memoryManagerPolicy": names[0]},
             )
-    too_much = re.match(_TOO_MUCH, cause.message)
-    if too_much and too_much[1] == MEMORY:
-        reserved, capacity = (format_bytes(parse_int(too_much[n])) for n in (2, 3))
+    excess = re.match(_EXCESS_RESERVATION, cause.message)
+    if excess and excess[1] == MEMORY:
+        reserved, capacity = (format_bytes(parse_int(excess[n])) for n in (2, 3))
         return Remedy(
             action=Action.LOOK,
             explanation=(
@@ -511,7 +529,7 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
         return Remedy(
             action=Action.LOOK,
             explanation=f"memoryManagerPolicy was changed from {policies[2]} to {policies[1]}; "
-            f"set it back to keep the pinned memory, or {ask_there}",
+            f"set it back to keep the pinned memory, or {check_node}",
         )
     if "no such file or directory" in cause.message:
         text = (
@@ -530,18 +548,19 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
         return Remedy(action=Action.LOOK, explanation=text)
     sums = re.search(r'of type "([^"]*)" is not equal to the value "([^"]*)"', cause.message)
     if sums is None:
-        return Remedy(action=Action.LOOK, explanation=ask_there)
-    resource, wanted = sums[1], sums[2]
+        return Remedy(action=Action.LOOK, explanation=check_node)
+    resource = sums[1]
+    required = sums[2]
     if resource != MEMORY:
         return Remedy(
             action=Action.LOOK,
-            explanation=f"{resource} in reservedMemory must add up to {wanted}, the amount in "
+            explanation=f"{resource} in reservedMemory must add up to {required}, the amount in "
             "systemReserved and kubeReserved. Before kubelet "
             f"1.{first_kubelet(Feature.RESERVED_HUGEPAGES)}, remove {resource} instead",
         )
     return Remedy(
         action=Action.CONFIGURE,
-        explanation=f"reservedMemory must add up to {wanted}: systemReserved, kubeReserved and "
+        explanation=f"reservedMemory must add up to {required}: systemReserved, kubeReserved and "
         "the hard eviction threshold, 100Mi by default. It can be split across NUMA nodes",
-        fields={"reservedMemory": [{"numaNode": 0, "limits": {MEMORY: wanted}}]},
+        fields={"reservedMemory": [{"numaNode": 0, "limits": {MEMORY: required}}]},
     )

@@ -39,7 +39,7 @@ BOOT_MARKERS = ("-- Boot ", "-- Reboot")
 
 
 def startup_lines(text: str) -> Iterator[str]:
-    """Yield the lines of a log as plain text. Of other messages, only the header remains."""
+    """Yield startup messages as plain text, and only the header of any other message."""
     in_value = False
     follows_other_message = False
     for raw_line in re.split("\r?\n", strip_colors(text)):

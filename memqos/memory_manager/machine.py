@@ -1,4 +1,4 @@
-"""The machine as kubelet sees it through cAdvisor, and the state it expects of it when idle."""
+"""Parse the NUMA topology as cAdvisor does, and build kubelet's default machine state."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from memqos.results import MissingInput, MissingInputError
 
 
 _MEM_TOTAL = r"MemTotal:\s*([0-9]+) kB"
-# As Go prints cAdvisor's; the last group is empty where the node has no CPUs.
+# A cAdvisor NUMA node in Go syntax. The last group is empty if the node has no CPUs.
 _LOGGED_NODE = r"\{Id:(\d{1,9}) Memory:(\d{1,18}) (?:HugePages:\[([^][]*)\] )?Cores:\[(\{?)"
 _LOGGED_HUGEPAGES = r"PageSize:(\d{1,9}) NumPages:(\d{1,18})"
 _HUGEPAGES_DIRECTORY = r"hugepages-([0-9]+)kB"
 
-#: NUMA node id to resource name to bytes set aside for the system.
+#: Bytes reserved for the system, by NUMA node ID and resource name.
 SystemReserved = Mapping[int, Mapping[str, int]]
 
 
 @frozen
 class Hugepages:
-    """Pages of one size on one node."""
+    """The number of hugepages of one size on one NUMA node."""
 
     page_size_kib: int
     pages: int
@@ -48,11 +48,10 @@ class NUMANode:
     """One NUMA node.
 
     Attributes:
-        id: its number.
-        memory_bytes: its MemTotal, hugepages included.
-        hugepages: one for each page size that the kernel knows, also without any pages; None when
-            they are not known.
-        has_cpus: False for memory alone, as that of a GPU or of CXL, which can come and go.
+        id: The NUMA node ID.
+        memory_bytes: MemTotal, including hugepages.
+        hugepages: One entry per supported page size, even with zero pages. None if unknown.
+        has_cpus: False for a memory-only node, such as hot-pluggable GPU or CXL memory.
     """
 
     id: int
@@ -95,17 +94,16 @@ def parse_mem_total(text: str) -> int:
 def parse_numa_node(
     node_id: int, meminfo: str, pages: Mapping[str, str] | None, cpulist: str = ""
 ) -> NUMANode:
-    """Read a NUMA node from the files below ``/sys/devices/system/node/nodeN``.
+    """Parse the files in ``/sys/devices/system/node/nodeN``.
 
     Args:
-        node_id: N.
-        meminfo: the text of ``meminfo``.
-        pages: the directories in ``hugepages``, each with the text of its ``nr_hugepages``; None
-            when they were not seen.
-        cpulist: the text of ``cpulist``, at least a new line; empty when it was not seen.
+        node_id: The NUMA node ID.
+        meminfo: The contents of ``meminfo``.
+        pages: The contents of each ``nr_hugepages`` by directory name, or None if unknown.
+        cpulist: The contents of ``cpulist``, including the newline, or "" if unknown.
 
     Raises:
-        InputError: a file is not in the kernel's form.
+        InputError: A file is malformed.
 
     >>> parse_numa_node(0, "Node 0 MemTotal: 4096 kB", {"hugepages-2048kB": "1"}).memory_bytes
     4194304
@@ -126,16 +124,15 @@ def _hugepages(name: str, nr_hugepages: str) -> Hugepages:
 
 
 def parse_machine_info(document: object) -> Machine:
-    """Read a cAdvisor MachineInfo document from plain data.
+    """Parse a decoded cAdvisor MachineInfo document.
 
-    Uses ``topology[].node_id``, ``memory`` (bytes), ``hugepages[].page_size`` (KiB) and
-    ``num_pages``, and ``memory_capacity`` (bytes; the sum of the nodes where it is missing).
+    If ``memory_capacity`` is missing, the capacity is the sum of the NUMA nodes.
 
     Raises:
-        InputError: a field is missing or has another type; `path` says which.
+        InputError: A field is missing or has the wrong type.
     """
-    top = fields.mapping(document, "$")
-    if not isinstance(top.get("topology"), list):
+    root = fields.mapping(document, "$")
+    if not isinstance(root.get("topology"), list):
         raise MissingInputError(
             MissingInput.NUMA_TOPOLOGY,
             (
@@ -145,39 +142,41 @@ def parse_machine_info(document: object) -> Machine:
             path="$.topology",
         )
     nodes: dict[int, NUMANode] = {}
-    for index, item in enumerate(fields.items(top["topology"], "$.topology")):
+    for index, item in enumerate(fields.items(root["topology"], "$.topology")):
         path = f"$.topology[{index}]"
         node = fields.mapping(item, path)
         hugepages: list[Hugepages] = []
         for number, size in enumerate(fields.items(node.get("hugepages"), f"{path}.hugepages")):
-            place = f"{path}.hugepages[{number}]"
-            pages = fields.mapping(size, place)
+            size_path = f"{path}.hugepages[{number}]"
+            pages = fields.mapping(size, size_path)
             hugepages.append(
                 Hugepages(
-                    _unsigned(pages, "page_size", place), _unsigned(pages, "num_pages", place)
+                    _unsigned(pages, "page_size", size_path),
+                    _unsigned(pages, "num_pages", size_path),
                 )
             )
         node_id = _unsigned(node, "node_id", path)
         if node_id in nodes:
             raise InputError(f"NUMA node {node_id} is listed twice", path=path)
-        # cAdvisor has null where it did not find their folder, as in OpenShift's must-gather.
-        known = tuple(hugepages) if node.get("hugepages") is not None else None
-        memory, has_cpus = _unsigned(node, "memory", path), bool(node.get("cores", True))
-        nodes[node_id] = NUMANode(node_id, memory, known, has_cpus)
+        # cAdvisor reports null if the directory is missing, as in OpenShift's must-gather.
+        known_hugepages = tuple(hugepages) if node.get("hugepages") is not None else None
+        memory = _unsigned(node, "memory", path)
+        has_cpus = bool(node.get("cores", True))
+        nodes[node_id] = NUMANode(node_id, memory, known_hugepages, has_cpus)
     capacity = sum(node.memory_bytes for node in nodes.values())
-    if "memory_capacity" in top:
-        capacity = _unsigned(top, "memory_capacity", "$")
+    if "memory_capacity" in root:
+        capacity = _unsigned(root, "memory_capacity", "$")
     return Machine(tuple(nodes[node_id] for node_id in sorted(nodes)), capacity)
 
 
 def find_logged_machine(text: str) -> Machine | None:
-    """Find the NUMA nodes in a log of kubelet, which has them at each start from ``-v=1`` on.
+    """Extract the NUMA topology that kubelet logs at verbosity 1 and above.
 
     Returns:
-        Those of the last start, None where there are none.
+        The topology of the last start, or None if the log has none.
 
     Raises:
-        InputError: they are of several machines, or cut.
+        InputError: The line is truncated, or the log covers several machines.
     """
     lines = [line for line in text.split("\n") if " Topology:[{Id:" in line]
     if not lines:
@@ -193,8 +192,8 @@ def find_logged_machine(text: str) -> Machine | None:
         )
     nodes = []
     for node_id, memory, sizes, core in re.findall(_LOGGED_NODE, topology, re.ASCII):
-        found = re.findall(_LOGGED_HUGEPAGES, sizes, re.ASCII)
-        hugepages = tuple(Hugepages(parse_int(size), parse_int(pages)) for size, pages in found)
+        counts = re.findall(_LOGGED_HUGEPAGES, sizes, re.ASCII)
+        hugepages = tuple(Hugepages(parse_int(size), parse_int(pages)) for size, pages in counts)
         nodes.append(
             NUMANode(parse_int(node_id), parse_int(memory), hugepages or None, has_cpus=bool(core))
         )
@@ -206,7 +205,7 @@ def _unsigned(members: Mapping[str, object], name: str, path: str) -> int:
 
 
 def default_state(machine: Machine, reserved: SystemReserved) -> MachineState:
-    """Build the state of a machine on which nothing is assigned; modulo 2^64, unchecked."""
+    """Build the machine state without assignments. As in kubelet, sizes wrap at 2^64."""
     return {node.id: _default_node(node, reserved.get(node.id, {})) for node in machine.nodes}
 
 
@@ -216,11 +215,11 @@ def _default_node(node: NUMANode, reserved: Mapping[str, int]) -> NUMANodeState:
     for hugepages in node.hugepages or ():
         total = hugepages.total_bytes
         hugepage_bytes += total
-        tables[hugepages.resource] = _idle_table(total, reserved.get(hugepages.resource, 0), 0)
-    tables[MEMORY] = _idle_table(node.memory_bytes, reserved.get(MEMORY, 0), hugepage_bytes)
+        tables[hugepages.resource] = _default_table(total, reserved.get(hugepages.resource, 0), 0)
+    tables[MEMORY] = _default_table(node.memory_bytes, reserved.get(MEMORY, 0), hugepage_bytes)
     return NUMANodeState(0, tables, (node.id,))
 
 
-def _idle_table(total: int, reserved: int, hugepage_bytes: int) -> MemoryTable:
+def _default_table(total: int, reserved: int, hugepage_bytes: int) -> MemoryTable:
     allocatable = total - reserved - hugepage_bytes & UINT64
     return MemoryTable(total, reserved & UINT64, allocatable, 0, allocatable)

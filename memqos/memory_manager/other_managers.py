@@ -132,7 +132,7 @@ def check_cpu_state(
 def _check_without_config(
     state: _CPUState, online: frozenset[int] | None
 ) -> StartupFailure | SkippedCheck:
-    """Report removed CPUs only. Those that the state lacks may be strictly reserved."""
+    """Check only for removed CPUs. Unrecorded CPUs may be due to strict-cpu-reservation."""
     recorded = state.shared | state.assigned
     if state.policy == "static" and online is not None and not recorded <= online:
         return _changed_cpus(recorded, online)

@@ -8,11 +8,13 @@ from memqos._util import StrEnum
 
 
 class Verdict(StrEnum):
-    """What kubelet decides at its start.
+    """The outcome of the Memory Manager's startup validation.
 
-    `EXACT`: it starts, and the state compares equal or is initialised. `TOLERATED`: it starts and
-    re-baselines the state. `REJECTED`: the state was read and the start refused. `ERROR`: it
-    never got to the comparison.
+    Attributes:
+        EXACT: The checkpoint matches, or there is no state to compare.
+        TOLERATED: The drift is within the tolerance, and kubelet updates the checkpoint.
+        REJECTED: The checkpoint does not match the machine.
+        ERROR: kubelet fails before it completes the comparison.
     """
 
     EXACT = "exact"
@@ -22,7 +24,7 @@ class Verdict(StrEnum):
 
 
 class Reason(StrEnum):
-    """Why."""
+    """The stable code that explains a verdict."""
 
     EQUAL = "equal"
     INITIALIZED = "initialized"
@@ -65,7 +67,7 @@ class Reason(StrEnum):
 
 
 class UnknownReason(StrEnum):
-    """Why nobody can tell whether a kubelet starts: what the answer depends on was not seen."""
+    """The missing data that prevents a verdict."""
 
     KERNEL_IMAGE = "kernel_image_not_collected"
     HUGEPAGES = "hugepages_not_collected"
@@ -73,7 +75,7 @@ class UnknownReason(StrEnum):
 
     @property
     def message(self) -> str:
-        """The reason in words."""
+        """A short description for reports."""
         return {
             UnknownReason.KERNEL_IMAGE: "collected without /proc/iomem (not root?)",
             UnknownReason.HUGEPAGES: "collected without all of /sys/devices/system/node",
@@ -82,7 +84,7 @@ class UnknownReason(StrEnum):
 
 
 class ConfigRejection(NamedTuple):
-    """kubelet refuses its own configuration: the reason, and its message."""
+    """A configuration error that stops kubelet, with its reason code and message."""
 
     reason: Reason
     message: str

@@ -1,4 +1,4 @@
-"""What kubelet decides at its start: the record, its sentence, and the gauges it would export."""
+"""The result of checkpoint validation, and its messages."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from memqos.memory_manager.config import DriftAssumption, Tolerance
 from memqos.memory_manager.drift import Difference
 from memqos.memory_manager.other_managers import StartupFailure
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
-from memqos.memory_manager.state import MachineState
+from memqos.memory_manager.state import MachineState, memory_map
 from memqos.quantity import format_bytes
 from memqos.results import SkippedCheck
 
@@ -23,12 +23,12 @@ CORRUPT = (LoadFailureKind.CORRUPTED, LoadFailureKind.V3_CORRUPTED)
 
 @frozen(order=True)
 class NodeDrift:
-    """How far the memory of one NUMA node has moved since the checkpoint was written; bytes.
+    """The change in a NUMA node's memory since the checkpoint was written.
 
     Attributes:
-        numa_node: its id.
-        drift_bytes: current minus recorded total.
-        recorded_bytes: the total in the checkpoint, None where only the difference is known.
+        numa_node: The NUMA node ID.
+        drift_bytes: The current total minus the recorded total.
+        recorded_bytes: The recorded total, or None if only the drift is known.
     """
 
     numa_node: int
@@ -37,31 +37,30 @@ class NodeDrift:
 
     @property
     def current_bytes(self) -> int | None:
-        """The total now, None where only the difference is known."""
+        """The current total, or None if only the drift is known."""
         return None if self.recorded_bytes is None else self.recorded_bytes + self.drift_bytes
 
 
 @frozen
 class ValidationResult:
-    """What kubelet decides.
+    """The result of kubelet's startup checks. Use `starts` for the overall outcome.
 
     Attributes:
-        verdict: the answer.
-        reason: its code.
-        cause: the load failure, refusal, assignment failure or first difference behind it.
-        tolerance: the bound in effect, None when kubelet stops before it knows one.
-        drifts: per NUMA node in both states; empty when no state was compared.
-        file_rewritten: kubelet writes the checkpoint at this start.
-        state_after: the machine state kubelet runs with, None when it does not start.
-        expected: the state re-derived on this machine (idle if the assignments failed), None
-            when it was not needed.
-        order_dependent: another order of the pods gives another verdict, or may: kubelet's own
-            order is random, and of many pods in joint NUMA groups not all orders were tried.
-        other_order: a (verdict, reason) that another order gives, None if none was found.
-        excess: why kubelet ends right after its Memory Manager has started, None if it does not.
-        other_failures: what the CPU and Topology Managers reject. It does not affect `verdict`.
-        skipped: the checks that lacked an input.
-        assumption: why the verdict follows KEP-6232; None if it describes a released kubelet.
+        verdict: The Memory Manager's verdict.
+        reason: The reason code.
+        cause: The details of a failure.
+        tolerance: The effective tolerance, or None if kubelet fails before resolving it.
+        drifts: The drift of each NUMA node. Empty if no state was compared.
+        file_rewritten: Whether kubelet writes the checkpoint during startup.
+        state_after: The machine state after startup, or None if validation fails.
+        expected: The state calculated for this machine, or None if kubelet does not calculate it.
+            It has no assignments if they cannot be applied.
+        order_dependent: Whether the verdict may depend on kubelet's random pod order.
+        other_order: The verdict and reason for a pod order with a different verdict, if found.
+        excess: An error message if the reservations exceed the node's capacity.
+        other_failures: The errors of the CPU and Topology Managers. They do not affect `verdict`.
+        skipped: The checks that lacked an input.
+        assumption: Why the verdict follows KEP-6232, or None for a released kubelet.
     """
 
     verdict: Verdict
@@ -96,12 +95,12 @@ class ValidationResult:
 
     @property
     def state_document(self) -> dict[str, dict[str, object] | None] | None:
-        """`state_after` as plain data, in the checkpoint's own form."""
+        """`state_after` as plain data with the checkpoint's field names."""
         return machine_state_document(self.state_after)
 
     @property
     def message(self) -> str:
-        """What kubelet does and why, in a sentence with the figures."""
+        """A short explanation of the verdict."""
         message = _message(self)
         others = "; ".join(failure.message for failure in self.other_failures)
         if others and self.memory_checks_pass:
@@ -112,19 +111,19 @@ class ValidationResult:
 
     @property
     def where(self) -> dict[str, int | str] | None:
-        """The node, resource, pod and container that the decision turns on, where they apply."""
+        """The NUMA node, resource, pod and container that caused the failure, if any."""
         cause = self.cause
-        found: dict[str, int | str | None] = {}
+        location: dict[str, int | str | None] = {}
         if isinstance(cause, AssignmentFailure):
-            found = {
+            location = {
                 "node": cause.node,
                 "pod": cause.pod,
                 "container": cause.container,
                 "resource": cause.resource,
             }
         elif isinstance(cause, Difference):
-            found = {"node": cause.node, "resource": cause.resource}
-        return {key: value for key, value in found.items() if value is not None} or None
+            location = {"node": cause.node, "resource": cause.resource}
+        return {key: value for key, value in location.items() if value is not None} or None
 
     @property
     def difference(self) -> Difference | None:
@@ -133,28 +132,28 @@ class ValidationResult:
 
     @property
     def warnings(self) -> list[str]:
-        """What is odd about the figures although kubelet continues with them."""
-        found = []
+        """Warnings about integer overflows that kubelet does not report."""
+        warnings = []
         if self.tolerance is not None and self.tolerance.saturated:
-            found.append(
+            warnings.append(
                 "memory-drift-tolerance exceeds 2^63-1, which is undefined in kubelet; "
                 "assuming 2^63-1"
             )
         for node_id, node in sorted((self.expected or {}).items()):
-            for resource, table in sorted(((node and node.memory_map) or {}).items()):
+            for resource, table in sorted(memory_map(node).items()):
                 if table is not None and table.allocatable > table.total:
-                    found.append(
+                    warnings.append(
                         f"{resource} on NUMA node {node_id}: the reservation exceeds the "
                         f"total, and kubelet's arithmetic wraps to {table.allocatable} "
                         "bytes allocatable"
                     )
-        return found
+        return warnings
 
     @property
     def drift_metric(self) -> dict[int, int]:
-        """``kubelet_memory_manager_drift_bytes`` (KEP-6232): NUMA node to absolute drift.
+        """The absolute drift by NUMA node, for ``kubelet_memory_manager_drift_bytes``.
 
-        0 at a first start; empty unless the start succeeds.
+        The values are 0 on the first start. The mapping is empty if validation fails.
         """
         if self.state_after is None or self.expected is None:
             return {}
@@ -174,7 +173,7 @@ def _message(decision: ValidationResult) -> str:
             Reason.POLICY_NONE_NOT_VALIDATED: "the startup checks pass: policy None does not "
             "compare the machine state",
         }.get(reason, "the startup checks pass: the checkpoint matches this machine exactly")
-    bound = decision.tolerance.bytes if decision.tolerance else 0
+    tolerance = decision.tolerance.bytes if decision.tolerance else 0
     if decision.verdict is Verdict.TOLERATED:
         worst = max(decision.drifts, key=lambda drift: abs(drift.drift_bytes), default=None)
         drifted = (
@@ -185,12 +184,12 @@ def _message(decision: ValidationResult) -> str:
         )
         return (
             f"the startup checks pass, and kubelet re-baselines the checkpoint: {drifted}, "
-            f"within the tolerance of {bound} bytes ({format_bytes(bound)})"
+            f"within the tolerance of {tolerance} bytes ({format_bytes(tolerance)})"
         )
-    return f"kubelet refuses to start: {_cause(decision, bound)}"
+    return f"kubelet refuses to start: {_describe_cause(decision, tolerance)}"
 
 
-def _cause(decision: ValidationResult, bound: int) -> str:
+def _describe_cause(decision: ValidationResult, tolerance: int) -> str:
     cause = decision.cause
     if isinstance(cause, ConfigRejection):
         return cause.message
@@ -201,62 +200,65 @@ def _cause(decision: ValidationResult, bound: int) -> str:
             text = f"the checkpoint is not valid JSON for kubelet: {cause.message}"
         return text + (f" ({cause.hint})" if cause.hint else "")
     if isinstance(cause, AssignmentFailure):
-        short = f", {cause.missing_bytes} bytes short" if cause.missing_bytes else ""
-        what = f" ({cause.resource}{short})" if cause.resource is not None else ""
-        place = f" on NUMA node {cause.node}" if cause.node is not None else ""
-        return cause.message + what + place
+        shortfall = f", {cause.missing_bytes} bytes short" if cause.missing_bytes else ""
+        detail = f" ({cause.resource}{shortfall})" if cause.resource is not None else ""
+        location = f" on NUMA node {cause.node}" if cause.node is not None else ""
+        return cause.message + detail + location
     if isinstance(cause, Difference):
-        return _difference(cause, bound)
+        return _describe_difference(cause, tolerance)
     return "[memorymanager] machine state can not be empty when it has memory assignments"
 
 
-def _difference(difference: Difference, bound: int) -> str:
-    place = "a NUMA node" if difference.node is None else f"NUMA node {difference.node}"
+def _describe_difference(difference: Difference, tolerance: int) -> str:
+    location = "a NUMA node" if difference.node is None else f"NUMA node {difference.node}"
     if difference.resource is not None:
-        place = f"{difference.resource} on {place}"
-    recorded, expected = difference.recorded, difference.expected
+        location = f"{difference.resource} on {location}"
+    recorded = difference.recorded
+    expected = difference.expected
     if difference.reason is Reason.KUBELET_WOULD_PANIC:
-        return f"it crashes on {place} (nil dereference) at every restart"
+        return f"it crashes on {location} (nil dereference) at every restart"
     if difference.reason is Reason.NODE_SET_DIFFERS:
-        if isinstance(recorded, int):  # a log has numbers alone
+        if isinstance(recorded, int):  # logs contain only the counts
             return (
                 f"the checkpoint has {counted(recorded, 'NUMA node')}, this machine has {expected}"
             )
         return (
-            f"the checkpoint has the NUMA nodes {_listing(recorded)}, "
-            f"this machine has {_listing(expected)}"
+            f"the checkpoint has the NUMA nodes {_format_list(recorded)}, "
+            f"this machine has {_format_list(expected)}"
         )
     if difference.reason is Reason.RESOURCE_SET_DIFFERS:
         if difference.resource is not None:
-            return f"this machine has no {place}"
+            return f"this machine has no {location}"
         if isinstance(recorded, int):
             resources = counted(recorded, "resource")
-            return f"the checkpoint has {resources} on {place}, this machine has {expected}"
+            return f"the checkpoint has {resources} on {location}, this machine has {expected}"
         return (
-            f"{place} has {_listing(recorded)} in the checkpoint, "
-            f"and {_listing(expected)} on this machine"
+            f"{location} has {_format_list(recorded)} in the checkpoint, "
+            f"and {_format_list(expected)} on this machine"
         )
     if difference.reason is Reason.CELLS_DIFFER:
         return (
-            f"the group of {place} is recorded as {_listing(recorded)}, "
-            f"but the assignments imply {_listing(expected)}"
+            f"the group of {location} is recorded as {_format_list(recorded)}, "
+            f"but the assignments imply {_format_list(expected)}"
         )
     if difference.reason is Reason.DRIFT_EXCEEDS_BOUND:
-        text = _describe_values(difference, place)
-        return f"{text}, which exceeds the tolerance of {bound} bytes ({format_bytes(bound)})"
-    return _describe_values(difference, place)
+        text = _describe_values(difference, location)
+        return (
+            f"{text}, which exceeds the tolerance of {tolerance} bytes ({format_bytes(tolerance)})"
+        )
+    return _describe_values(difference, location)
 
 
-def _listing(names: object) -> str:
+def _format_list(names: object) -> str:
     return ", ".join(map(str, names)) if isinstance(names, list) and names else "none"
 
 
-def _describe_values(difference: Difference, place: str) -> str:
+def _describe_values(difference: Difference, location: str) -> str:
     recorded = difference.recorded
     expected = difference.expected
     field = difference.field
     if not isinstance(recorded, int) or not isinstance(expected, int):
-        return f"{field or 'the state'} of {place} differs"
+        return f"{field or 'the state'} of {location} differs"
     change = expected - recorded
     if field == "total" and difference.node is not None and difference.resource is not None:
         direction = "less" if change < 0 else "more"
@@ -269,7 +271,7 @@ def _describe_values(difference: Difference, place: str) -> str:
     amount = f"{change:+d}"
     if difference.reason is not Reason.ASSIGNMENT_COUNT_DIFFERS:
         amount += f" bytes, {format_change(change)}"
-    return f"{field} of {place} changed from {recorded} to {expected} ({amount})"
+    return f"{field} of {location} changed from {recorded} to {expected} ({amount})"
 
 
 def format_change(size_bytes: int) -> str:

@@ -1,8 +1,7 @@
-"""Memory Manager's records, under kubelet's own names.
+"""The Memory Manager's state records, named as in kubelet.
 
-Maps and sequences that Go can leave nil are None then: the checksum tells nil from empty.
-Mappings are never changed after they were made. The three records that a checkpoint holds by the
-hundred are tuples, which are made in a fraction of the time.
+None represents Go's nil, because the checksum distinguishes nil from empty. The records are named
+tuples because a checkpoint contains hundreds of them, and tuples are cheap to create.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ UINT64 = 2**64 - 1
 
 
 class MemoryTable(NamedTuple):
-    """One resource of one NUMA node; bytes, unsigned 64 bit."""
+    """The accounting of one resource on one NUMA node, in bytes."""
 
     total: int = 0
     system_reserved: int = 0
@@ -28,13 +27,12 @@ class MemoryTable(NamedTuple):
 
 
 class NUMANodeState(NamedTuple):
-    """One NUMA node.
+    """The recorded state of one NUMA node.
 
     Attributes:
-        number_of_assignments: blocks that touch this node.
-        memory_map: resource name (``memory``, ``hugepages-2Mi``) to table; a None table is Go's
-            nil pointer, on which kubelet crashes.
-        cells: NUMA node ids of this node's group.
+        number_of_assignments: The number of blocks that use this node.
+        memory_map: The tables by resource name. A None table makes kubelet panic.
+        cells: The IDs of the NUMA nodes in this node's group.
     """
 
     number_of_assignments: int = 0
@@ -58,7 +56,7 @@ ContainerAssignments = Mapping[str, Optional[Mapping[str, Optional[tuple[Block, 
 
 
 class CheckpointContent(NamedTuple):
-    """What a checkpoint says, apart from its format and checksum."""
+    """The decoded contents of a checkpoint, without its format and checksum."""
 
     policy_name: str = ""
     machine_state: MachineState | None = None
@@ -67,7 +65,7 @@ class CheckpointContent(NamedTuple):
 
     @property
     def block_count(self) -> int:
-        """Blocks assigned to containers and pods."""
+        """The number of memory blocks assigned to containers and pods."""
         lists = [
             blocks
             for containers in (self.entries or {}).values()
@@ -78,7 +76,7 @@ class CheckpointContent(NamedTuple):
 
 
 def is_hugepages(resource: str) -> bool:
-    """Tell whether a resource name is a hugepage size."""
+    """Return whether a resource name refers to hugepages."""
     return resource.startswith("hugepages-")
 
 

@@ -1,13 +1,15 @@
-"""kubelet's start with the Memory Manager: one verdict, with its reason.
+"""Validate a Memory Manager checkpoint as kubelet does at startup.
 
-Source: kubelet policy_static.go (Start, validateState) and KEP-6232, whose text wins over the
-early revisions of its code.
+`validate_checkpoint` verifies that the inputs are sufficient for a verdict. `evaluate` combines
+the checks of all resource managers. `check_memory_manager` follows kubelet's
+``policy_static.go``, and the text of KEP-6232 for the drift tolerance.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import cached_property
+from typing import Any
 
 from attrs import evolve, field, frozen
 from attrs.validators import instance_of, optional
@@ -15,6 +17,7 @@ from attrs.validators import instance_of, optional
 from memqos.errors import require_type
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import resolve_gates
+from memqos.kubelet.loader import parse_kubelet
 from memqos.kubelet.validation.memory_manager import policy_error
 from memqos.memory_manager.assignments import (
     Assignment,
@@ -81,31 +84,36 @@ class UnknownAnswerError(MissingInputError):
         self.reason = reason
 
 
+def _parse_config(config: KubeletConfig | Mapping[str, Any] | str | None) -> KubeletConfig | None:
+    if config is None or isinstance(config, KubeletConfig):
+        return config
+    return parse_kubelet(config)
+
+
 @frozen(kw_only=True, slots=False)  # for cached_property
 class ValidationInput:
-    """What a start of kubelet is decided on.
+    """The node data that kubelet's startup checks depend on.
 
     Attributes:
-        machine: its NUMA nodes now.
-        checkpoint: the content of ``memory_manager_state``, None when there is no such file.
-        kernel_image: from ``/proc/iomem``, None when it is not known.
-        config: kubelet's configuration. None when it is not known: policy and reservations are
-            taken to be those that the checkpoint was written with.
-        feature_gates: override those of the configuration.
-        minor_version: NN of kubelet 1.NN. Pass None if it is unknown; the default is then assumed.
-        drift_tolerance: sets ``memory-drift-tolerance`` and its gate, whatever the release, for
-            the question "what if".
-        cpu_checkpoint: the content of ``cpu_manager_state``, None if unknown.
-        online_cpus: the IDs of the online CPUs, None if unknown.
-        machine_known: False if `machine` is a placeholder, for checking a configuration alone.
-        missing_inputs: what a copy of the node lacks, so that it had to be assumed. While there
-            are any, removing the checkpoint is never advised.
+        machine: The current NUMA topology.
+        checkpoint: The contents of ``memory_manager_state``, or None if the file does not exist.
+        kernel_image: The result of `parse_iomem`, or None if unknown.
+        config: The kubelet configuration: a KubeletConfig, a mapping or text. If None, the policy
+            and reservations are taken from the checkpoint.
+        feature_gates: Overrides for the configuration's feature gates.
+        minor_version: The kubelet version, such as 37 for 1.37. None assumes the default.
+        drift_tolerance: A ``memory-drift-tolerance`` to simulate on any kubelet version.
+        cpu_checkpoint: The contents of ``cpu_manager_state``, or None if unknown.
+        online_cpus: The IDs of the online CPUs, or None if unknown.
+        machine_known: False if `machine` is a placeholder for checking a configuration alone.
+        missing_inputs: The inputs that were assumed because a copy of the node lacks them. If
+            there are any, `advise` never recommends removing the checkpoint.
     """
 
     machine: Machine = field(validator=instance_of(Machine))
     checkpoint: bytes | None = field(validator=optional(instance_of(bytes)))
     kernel_image: KernelImage | None = field(validator=optional(instance_of(KernelImage)))
-    config: KubeletConfig | None = field(validator=optional(instance_of(KubeletConfig)))
+    config: KubeletConfig | None = field(converter=_parse_config)
     feature_gates: Mapping[str, bool] = field(factory=dict)
     _minor_version: int | None = field(default=None, validator=optional(instance_of(int)))
     drift_tolerance: str | None = None
@@ -133,13 +141,13 @@ class ValidationInput:
 
     @property
     def configured_assumption(self) -> DriftAssumption | None:
-        """Like `drift_assumption`, but without regard to `drift_tolerance`."""
+        """Why the configuration alone implies KEP-6232, or None if it does not."""
         options = self.config.memory_manager_policy_options if self.config else {}
         return configured_assumption(self.gates, options, self._minor_version)
 
     @property
     def assumptions(self) -> tuple[str, ...]:
-        """What is assumed for want of a configuration."""
+        """The assumptions made because the configuration is unknown."""
         if self.config is not None:
             return ()
         return (
@@ -150,7 +158,7 @@ class ValidationInput:
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """What kubelet reads otherwise than one may think."""
+        """Warnings about inputs that kubelet ignores or handles unexpectedly."""
         warnings = []
         if isinstance(self.loaded, LoadedCheckpoint) and self.loaded.dropped_pod_entries:
             warnings.append(
@@ -172,12 +180,12 @@ class ValidationInput:
 
     @property
     def gates(self) -> Mapping[str, bool]:
-        """The feature gates that are set."""
+        """The explicitly set feature gates, including overrides."""
         return {**(self.config.feature_gates if self.config else {}), **self.feature_gates}
 
     @cached_property
     def loaded(self) -> LoadedCheckpoint | LoadFailure | None:
-        """The checkpoint as this kubelet loads it, None when there is no file."""
+        """The loaded checkpoint, its load error, or None if there is no file."""
         if self.checkpoint is None:
             return None
         enabled_gates = resolve_gates(self.gates, self.minor_version).on
@@ -189,7 +197,7 @@ class ValidationInput:
 
     @cached_property
     def settings(self) -> MemoryManagerConfig:
-        """What the Memory Manager reads of the configuration."""
+        """The resolved configuration of the Memory Manager."""
         if self.config is None:
             return assume_settings(
                 self.loaded,
@@ -213,7 +221,7 @@ class ValidationInput:
 
     @property
     def content(self) -> CheckpointContent:
-        """What the checkpoint records; empty if there is none that kubelet can load."""
+        """The decoded checkpoint. Empty if it is missing or invalid."""
         loaded = self.loaded
         return loaded.content if isinstance(loaded, LoadedCheckpoint) else CheckpointContent()
 
@@ -223,10 +231,10 @@ class ValidationInput:
         return self.content.machine_state or {}
 
     def with_new_checkpoint(self) -> ValidationInput:
-        """Return the start after one without a checkpoint: kubelet has written a new one.
+        """Return a copy with the checkpoint that kubelet would write on its first start.
 
-        No pod is pinned in it, and every release reads it (format v1). It is None if kubelet does
-        not start without a checkpoint either.
+        The checkpoint has no assignments and uses format v1, which every version reads. It is None
+        if kubelet rejects the configuration.
         """
         fresh = evolve(self, checkpoint=None)
         state = evaluate(fresh).state_after
@@ -310,13 +318,13 @@ def check_memory_manager(
     checkpoint: LoadedCheckpoint | LoadFailure | None,
     image: KernelImage | None,
 ) -> ValidationResult:
-    """Decide a kubelet start.
+    """Check the policy, reservations, options and checkpoint, in kubelet's order.
 
     Args:
-        settings: kubelet's configuration.
-        machine: the NUMA nodes now.
-        checkpoint: as this kubelet loads it, None when there is no file.
-        image: the kernel image, None when its size is unknown.
+        settings: The Memory Manager's configuration.
+        machine: The current NUMA topology.
+        checkpoint: The loaded checkpoint, its load error, or None if there is no file.
+        image: The kernel image, or None if it is unknown.
     """
     rejection = _check_policy(settings)
     if rejection is not None:
@@ -370,7 +378,7 @@ def _check_policy(settings: MemoryManagerConfig) -> ConfigRejection | None:
 def _restore_content(
     settings: MemoryManagerConfig, checkpoint: LoadedCheckpoint | LoadFailure | None
 ) -> CheckpointContent | ValidationResult:
-    """Take the content of a checkpoint, or decide what stops kubelet from doing so."""
+    """Return the checkpoint's contents, or the error that prevents restoring them."""
     if checkpoint is None:
         return CheckpointContent()
     if isinstance(checkpoint, LoadFailure):
@@ -454,6 +462,7 @@ def _compare_for_pod_order(
     *,
     per_node: bool,
 ) -> ValidationResult:
+    """Apply the assignments in one order, and compare the result with the stored state."""
     applied = apply_assignments(default, order)
     if isinstance(applied, AssignmentFailure):
         return ValidationResult(

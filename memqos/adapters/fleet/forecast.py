@@ -1,4 +1,4 @@
-"""Forecasting the next reboot of a node, or of each node behind a snapshot."""
+"""Read nodes or snapshots, and forecast their next reboot."""
 
 from __future__ import annotations
 
@@ -33,15 +33,14 @@ from memqos.memory_manager import (
 
 @frozen(kw_only=True)
 class ForecastOptions:
-    """What is known of the reboot.
+    """Options that apply to the forecast of every node.
 
     Attributes:
-        kubelet_version: NN of kubelet 1.NN; None to find it out for each node.
-        kubelet_config: files to read instead of each node's own configuration.
-        drift_tolerance: sets the option and its gate, for the question "what if".
-        kernel_image_size: bytes of another kernel's image; None for the same kernel.
-        rebaselined: whether the checkpoint is re-baselined before each start of kubelet; None to
-            find it out for each node.
+        kubelet_version: The minor version, such as 37 for 1.37. None detects it per node.
+        kubelet_config: Files to read instead of each node's configuration.
+        drift_tolerance: A ``memory-drift-tolerance`` to simulate.
+        kernel_image_size: The next kernel's image size in bytes, or None if it is unchanged.
+        rebaselined: Whether the checkpoint is re-baselined at boot. None detects it per node.
     """
 
     kubelet_version: int | None = None
@@ -56,16 +55,16 @@ class NodeForecast:
     """The forecast for one node.
 
     Attributes:
-        name: the root or snapshot.
-        forecast: None when there is an error.
-        steps: what to do before the reboot, so that kubelet starts.
-        access: how to carry out those steps on the node.
-        error: why there is no forecast.
-        kubelet_version: NN of the kubelet 1.NN whose rules were applied.
-        rebaselined: the checkpoint is re-baselined before each start of kubelet.
-        pods: UID to ``namespace/name``, as far as the node's logs tell.
-        warnings: what was assumed, or looked odd.
-        boot_ids: as `memqos.memory_manager.NodeResult` has them.
+        name: The path of the root directory or snapshot.
+        forecast: The forecast, or None if there is an error.
+        steps: The remedies to apply before the reboot.
+        access: The paths and unit that those remedies act on.
+        error: Why there is no forecast.
+        kubelet_version: The minor version whose rules were applied.
+        rebaselined: Whether the checkpoint is re-baselined at boot.
+        pods: The known ``namespace/name`` of each pod, by UID.
+        warnings: Assumptions, and problems found while reading.
+        boot_ids: The boot IDs that identify the node, oldest first.
     """
 
     name: str
@@ -81,7 +80,7 @@ class NodeForecast:
 
 
 def forecast_fleet(names: Iterable[str], options: ForecastOptions) -> Generator[NodeForecast]:
-    """Forecast each node behind snapshots and directories of snapshots, in a stable order.
+    """Forecast snapshots and directories of snapshots, in input order.
 
     Raises:
         HostIOError: a worker process was killed, or could not be started.
@@ -94,27 +93,22 @@ def _forecast_input(item: Input, options: ForecastOptions) -> NodeForecast:
     if isinstance(item, NodeFailure):
         return NodeForecast(name=item.name, error=item.message)
     if isinstance(item, ResultDocument):
-        place = f"{item.source}: line {item.line}"
+        location = f"{item.source}: line {item.line}"
         return NodeForecast(
-            name=place, error=f"{place}: expected a snapshot, got a validation result"
+            name=location, error=f"{location}: expected a snapshot, got a validation result"
         )
     try:
         return forecast_node(item.path, open_host(item.path), options)
-    except Exception as error:  # noqa: BLE001  # one snapshot is not to end the report on all
+    except Exception as error:  # noqa: BLE001  # one bad snapshot must not stop the others
         return NodeForecast(name=item.path, error=describe_failure(item.path, error))
 
 
 def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForecast:
-    """Forecast one node.
-
-    Args:
-        name: what it is called.
-        host: its root.
-        options: what is known of the reboot.
+    """Read the node at `host` and forecast its next reboot. `name` labels the result.
 
     Raises:
-        HostIOError: something cannot be read.
-        InputError: something cannot be understood, or is not known.
+        HostIOError: A file cannot be read.
+        InputError: A required input is invalid or missing.
     """
     inputs = read_node_inputs(
         host,
@@ -122,9 +116,9 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         kubelet_version=options.kubelet_version,
         drift_tolerance=options.drift_tolerance,
     )
-    start = inputs.validation
-    assert start is not None  # noqa: S101  # a root is not a log
-    if not start.has_input and evaluate(start).starts:
+    validation = inputs.validation
+    assert validation is not None  # noqa: S101  # a root is not a log
+    if not validation.has_input and evaluate(validation).starts:
         message = "found no checkpoint and no kubelet configuration, so all checks were skipped"
         raise InputError(message, source=name)
     rebaselined = options.rebaselined
@@ -132,9 +126,11 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         rebaselined = is_rebaselined(host)
     boots, warning = read_boots(host)
     image_size = options.kernel_image_size
-    forecast = forecast_reboot(start, boots, next_image_bytes=image_size, rebaselined=rebaselined)
+    forecast = forecast_reboot(
+        validation, boots, next_image_bytes=image_size, rebaselined=rebaselined
+    )
     steps = prepare_reboot(
-        forecast, start, boots, next_image_bytes=image_size, rebaselined=rebaselined
+        forecast, validation, boots, next_image_bytes=image_size, rebaselined=rebaselined
     )
     return NodeForecast(
         name=name,
@@ -143,11 +139,11 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         access=NodeAccess(
             checkpoint=inputs.node_checkpoint, unit=inputs.unit, is_local=host.root == "/"
         ),
-        kubelet_version=start.minor_version,
+        kubelet_version=validation.minor_version,
         rebaselined=rebaselined,
         pods=inputs.pod_names,
         warnings=(
-            *start.assumptions,
+            *validation.assumptions,
             *inputs.warnings,
             *filter(None, [warning]),
         ),

@@ -1,4 +1,4 @@
-"""Asking a Prometheus, or what speaks its HTTP API, for the nodes that it scrapes."""
+"""Query a server that implements the Prometheus HTTP API."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ from memqos.memory_manager import NodeFailure, NodeResult
 from memqos.memory_manager.fleet.results import NodeQuery, Sample, parse_metrics
 
 
-_SECONDS = 300  # for an answer
-_SILENT_SECONDS = 60  # without a byte
-_MAX_BYTES = 256 * 1024 * 1024  # three times the drift of 100,000 nodes
-_STEP = 1024 * 1024
+_DEADLINE_SECONDS = 300  # for the entire response
+_IDLE_SECONDS = 60  # between two reads
+_MAX_BYTES = 256 * 1024 * 1024  # three times the drift metrics of 100,000 nodes
+_READ_BYTES = 1024 * 1024
 _RANGE_POINTS = 600
 _MIN_STEP_SECONDS = 0.1
 _TOKEN = re.compile("[!-~]+")
@@ -34,12 +34,12 @@ _URL = re.compile(r"https?://([\w.-]+|\[[\da-f:]+\])(:\d+)?(/[^?#\s]*)?", re.IGN
 
 @frozen(kw_only=True)
 class Prometheus:
-    """A server.
+    """A Prometheus API client.
 
     Attributes:
-        url: as a browser has it, with the path that a proxy may want.
-        token_file: a file with a bearer token.
-        time: seconds since the epoch at which to evaluate, None for now.
+        url: The base URL, including any proxy path.
+        token_file: A file that contains a bearer token.
+        time: The evaluation time in Unix seconds, or None for the current time.
     """
 
     url: str
@@ -54,12 +54,12 @@ class Prometheus:
         lookback: str = "7d",
         drift_tolerance: str | None = None,
     ) -> Iterator[NodeResult | NodeFailure]:
-        """Read what each node last told about its Memory Manager.
+        """Read the latest checkpoint metrics of each node.
 
         The arguments are those of `memqos.memory_manager.fleet.results.NodeQuery`.
 
         Raises:
-            HostIOError: there is no whole answer.
+            HostIOError: The request fails or the response is incomplete.
         """
         query = NodeQuery(
             matchers=matchers,
@@ -67,16 +67,16 @@ class Prometheus:
             lookback=lookback,
             drift_tolerance=drift_tolerance,
         )
-        answers = {what: self.evaluate(text) for what, text in query.expressions().items()}
-        if not answers["decision"] and not answers["silent"]:
+        samples = {name: self.evaluate(text) for name, text in query.expressions().items()}
+        if not samples["decision"] and not samples["silent"]:
             raise HostIOError(self.url, "no matching node exports checkpoint metrics")
-        return parse_metrics(query, answers)
+        return parse_metrics(query, samples)
 
     def evaluate(self, expression: str) -> list[Sample]:
-        """Evaluate an expression that gives an instant vector.
+        """Run an instant query and return its samples.
 
         Raises:
-            HostIOError: there is no whole answer.
+            HostIOError: The request fails or the response is incomplete.
         """
         parameters = {"query": expression}
         if self.time is not None:
@@ -134,13 +134,13 @@ class Prometheus:
                 raise HostIOError(
                     self.token_file, "invalid token; expected ASCII text without spaces"
                 )
-            # Not passed on to where a redirect leads.
+            # Never send the token to the target of a redirect.
             request.add_unredirected_header("Authorization", f"Bearer {token}")
         try:
             try:
-                with urlopen(request, timeout=_SILENT_SECONDS) as response:  # noqa: S310  # see above
+                with urlopen(request, timeout=_IDLE_SECONDS) as response:  # noqa: S310  # see above
                     data = self._read(response)
-            except HTTPError as error:  # Prometheus says what is wrong, a proxy does not
+            except HTTPError as error:  # only Prometheus itself sends a JSON error body
                 with error:
                     data = self._read(error)
                 if not data.startswith(b'{"status"'):
@@ -155,13 +155,15 @@ class Prometheus:
             raise HostIOError(self.url, "not a Prometheus API response") from None
 
     def _read(self, response: Any) -> bytes:
-        deadline = time.monotonic() + _SECONDS
+        deadline = time.monotonic() + _DEADLINE_SECONDS
         data = bytearray()
-        while part := response.read1(_STEP):
+        while part := response.read1(_READ_BYTES):
             data += part
             if len(data) > _MAX_BYTES:
                 text = f"the response is larger than {_MAX_BYTES} bytes; select fewer nodes"
                 raise HostIOError(self.url, text)
             if time.monotonic() > deadline:
-                raise HostIOError(self.url, f"the response timed out after {_SECONDS} seconds")
+                raise HostIOError(
+                    self.url, f"the response timed out after {_DEADLINE_SECONDS} seconds"
+                )
         return bytes(data)

@@ -1,7 +1,6 @@
-"""Reading the starts of many kubelets: snapshots and ``CheckpointValidation`` documents.
+"""Read many snapshots and ``CheckpointValidation`` documents in parallel.
 
-Everything streams: inputs are found one by one, read in chunks by a bounded number of workers,
-and given back in the order in which they were found.
+Inputs are streamed in chunks to a bounded pool of workers. Results keep the input order.
 """
 
 from __future__ import annotations
@@ -9,6 +8,7 @@ from __future__ import annotations
 import json
 import os
 import pickle
+import signal
 import stat
 import threading
 from collections import deque
@@ -33,15 +33,15 @@ from memqos.memory_manager.fleet.results import NodeOutcome, parse_validation, s
 
 Result = TypeVar("Result")
 
-_ROOT_FOLDERS = ("proc", "sys", "var")
+_ROOT_DIRECTORIES = ("proc", "sys", "var")
 _DOCUMENTS = (".json", ".jsonl")
-_BRACKETS = {b"{": b"}", b"[": b"]"}  # an array is none, and is refused as one
+_BRACKETS = {b"{": b"}", b"[": b"]"}  # an array is read as one invalid document
 
 _CHUNK = 16
-_CHUNK_BYTES = 1024 * 1024  # of documents; a larger one is a chunk of its own
-_PR_SET_PDEATHSIG = 1  # of linux/prctl.h
+_CHUNK_BYTES = 1024 * 1024  # limits the document text per chunk
+_PR_SET_PDEATHSIG = 1  # from linux/prctl.h
 _CHUNKS_IN_FLIGHT = 4  # per worker
-_HELD_BYTES = 4 * 1024 * 1024  # in memory; more goes to the disk
+_MAX_SPOOL_BYTES = 4 * 1024 * 1024  # larger spools move to disk
 
 
 class Snapshot(NamedTuple):
@@ -51,7 +51,7 @@ class Snapshot(NamedTuple):
 
 
 class ResultDocument(NamedTuple):
-    """One JSON document to read, where it is from, and the line at which it starts."""
+    """An unparsed JSON document, with its file name and first line number."""
 
     source: str
     line: int
@@ -63,11 +63,11 @@ Input = Union[Snapshot, ResultDocument, NodeFailure]
 
 @frozen(kw_only=True)
 class FleetOptions:
-    """How to decide.
+    """Options that apply to the validation of every snapshot.
 
     Attributes:
-        kubelet_version: NN of kubelet 1.NN; None to find it out for each node.
-        drift_tolerance: sets the option and its gate, for the question "what if".
+        kubelet_version: The minor version, such as 37 for 1.37. None detects it per node.
+        drift_tolerance: A ``memory-drift-tolerance`` to simulate.
     """
 
     kubelet_version: int | None = None
@@ -83,16 +83,16 @@ def available_cores() -> int:
 
 
 def find_inputs(name: str) -> Iterator[Input]:
-    """Find the inputs behind an argument, in a stable order.
+    """Yield the snapshots and documents at a path, sorted by name.
 
-    It is a snapshot, a directory of snapshots and documents, a file of documents, or ``-`` for
-    documents on standard input. What is not there, empty, or cannot be listed is a failure.
+    `name` is a snapshot, a JSON file, a directory of either, or ``-`` for standard input. A
+    missing, empty or unreadable path yields a `NodeFailure`.
     """
-    found = False
+    has_inputs = False
     for item in _inputs(name):
-        found = True
+        has_inputs = True
         yield item
-    if not found:
+    if not has_inputs:
         yield NodeFailure(name, f"{name}: contains no snapshots or results")
 
 
@@ -107,7 +107,7 @@ def _inputs(name: str) -> Iterator[Input]:
         if not stat.S_ISDIR(os.stat(name).st_mode):
             yield from _file(name)
             return
-        if any(os.path.lexists(os.path.join(name, folder)) for folder in _ROOT_FOLDERS):
+        if any(os.path.lexists(os.path.join(name, directory)) for directory in _ROOT_DIRECTORIES):
             yield Snapshot(name)
             return
         entries = sorted(os.listdir(name))
@@ -136,18 +136,20 @@ def _file(path: str) -> Iterator[Input]:
 
 
 def _documents(file: BinaryIO, source: str) -> Iterator[Input]:
-    """Cut a stream into documents: one a line, or indented between lines of brackets."""
+    """Split a stream of single-line or indented JSON documents."""
     number = start = 0
     parts: list[bytes] = []
     size = 0
     try:
         while line := file.readline(MAX_INPUT_BYTES + 1):
             number += 1
-            bare = line.removeprefix(b"\xef\xbb\xbf").rstrip() if number == 1 else line.rstrip()
-            if not parts and not bare:
+            stripped = (
+                line.removeprefix(b"\xef\xbb\xbf").rstrip() if number == 1 else line.rstrip()
+            )
+            if not parts and not stripped:
                 continue
             start = start if parts else number
-            parts.append(bare)
+            parts.append(stripped)
             size += len(line)
             if size > MAX_INPUT_BYTES:
                 yield NodeFailure(
@@ -158,15 +160,16 @@ def _documents(file: BinaryIO, source: str) -> Iterator[Input]:
                     ),
                 )
                 return
-            if bare == _BRACKETS.get(parts[0], bare):
+            if stripped == _BRACKETS.get(parts[0], stripped):
                 yield ResultDocument(source, start, b"\n".join(parts))
-                parts, size = [], 0
+                parts = []
+                size = 0
     except OSError as error:
         yield _failure(source, error)
         return
     if parts:
         yield ResultDocument(source, start, b"\n".join(parts))
-    elif not start:  # as a shell leaves it when ssh fails
+    elif not start:  # a failed "ssh ... > FILE" leaves an empty file
         yield NodeFailure(source, f"{source}: the file is empty: nothing was collected")
 
 
@@ -181,7 +184,7 @@ def _failure(name: str, error: OSError | ValueError) -> NodeFailure:
 
 
 def read_one(item: Input, options: FleetOptions) -> NodeOutcome:
-    """Read one input; whatever is wrong with it is a failure, not an exception."""
+    """Read and validate one input. Return any error as a `NodeFailure`."""
     if isinstance(item, NodeFailure):
         return item
     name = item.path if isinstance(item, Snapshot) else _document_name(item)
@@ -198,12 +201,12 @@ def read_one(item: Input, options: FleetOptions) -> NodeOutcome:
         return node_result(
             name, inputs.validation, kernel_release=read_kernel(host), boots=read_boots(host).boots
         )
-    except Exception as error:  # noqa: BLE001  # one snapshot is not to end the report on all
+    except Exception as error:  # noqa: BLE001  # one bad snapshot must not stop the others
         return NodeFailure(name, describe_failure(name, error))
 
 
 def describe_failure(name: str, error: Exception) -> str:
-    """Say why a node cannot be judged, be it an error of memqos itself."""
+    """Format the error for one node, labeling unexpected exceptions as internal errors."""
     if isinstance(error, MemqosError):
         return str(error)
     return f"{name}: internal error: {type(error).__name__}: {error}"
@@ -229,28 +232,26 @@ def _read_document(item: ResultDocument, name: str) -> NodeOutcome:
 # --- each node once ------------------------------------------------------------------------------
 
 
-class Known(Protocol):
-    """What was read of a node, which `boot_ids` tells from others; see `NodeResult`."""
+class HasBootIDs(Protocol):
+    """A result whose node is identified by its boot IDs."""
 
     @property
     def boot_ids(self) -> Sequence[str]:
-        """The ids of its boots, the newest last."""
+        """The node's boot IDs, oldest first."""
 
 
-Node = TypeVar("Node", bound=Known)
+Node = TypeVar("Node", bound=HasBootIDs)
 
 
 @define
 class LatestPerNode(Generic[Node]):
-    """The nodes of a fleet, each once: an older snapshot of a node is left out.
+    """An iterable that keeps only the latest snapshot of each node; see `select_latest`.
 
-    The newer one has the last boot of the older one in its record. Of two from the same boot, the
-    one given last counts. From the first snapshot on, all wait in a temporary file until the last
-    one is read.
+    Results are spooled to a temporary file, so that large fleets need little memory.
 
     Attributes:
-        nodes: as they are read.
-        left_out: how many were left out so far.
+        nodes: The results to filter.
+        left_out: The number of outdated snapshots skipped so far.
     """
 
     nodes: Iterable[Node]
@@ -259,7 +260,7 @@ class LatestPerNode(Generic[Node]):
     def __iter__(self) -> Iterator[Node]:
         count = 0
         last_boots: dict[int, str] = {}
-        with SpooledTemporaryFile(_HELD_BYTES) as spool:
+        with SpooledTemporaryFile(_MAX_SPOOL_BYTES) as spool:
             for node in self.nodes:
                 if node.boot_ids:
                     last_boots[count] = node.boot_ids[-1]
@@ -283,7 +284,7 @@ class LatestPerNode(Generic[Node]):
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """Say what was left out."""
+        """A warning about skipped snapshots, if there were any."""
         if not self.left_out:
             return ()
         return (f"skipped {counted(self.left_out, 'snapshot')} superseded by newer ones",)
@@ -295,7 +296,7 @@ class LatestPerNode(Generic[Node]):
 def read_fleet(
     inputs: Iterable[Input], options: FleetOptions, *, jobs: int
 ) -> Generator[NodeOutcome]:
-    """Decide the starts behind inputs with a number of workers, and yield the outcomes in order.
+    """Validate inputs in up to `jobs` processes, and yield the results in order.
 
     Raises:
         HostIOError: a worker was killed, or could not be started.
@@ -306,22 +307,21 @@ def read_fleet(
 def read_inputs(
     read: Callable[[Input], Result], inputs: Iterable[Input], *, jobs: int
 ) -> Generator[Result]:
-    """Read inputs with a number of workers, and yield what `read` gives, in order.
+    """Apply `read` to each input in up to `jobs` processes, and yield the results in order.
 
     Raises:
         HostIOError: a worker was killed, or could not be started.
     """
-    chunks = _cut(inputs)
+    chunks = _make_chunks(inputs)
     head = list(islice(chunks, jobs))
     chunks = chain(head, chunks)
     if len(head) < 2:
         yield from (read(item) for chunk in chunks for item in chunk)
         return
-    # A node alone takes less time than to load these.
-    import multiprocessing
-    import signal
-    from concurrent.futures import Future, ProcessPoolExecutor
-    from concurrent.futures.process import BrokenProcessPool
+    # These imports take longer than validating a single node.
+    import multiprocessing  # noqa: PLC0415, RUF100
+    from concurrent.futures import Future, ProcessPoolExecutor  # noqa: PLC0415, RUF100
+    from concurrent.futures.process import BrokenProcessPool  # noqa: PLC0415, RUF100
 
     # Forking is fastest, and safe as long as there is one thread.
     context = multiprocessing.get_context("fork" if threading.active_count() == 1 else "spawn")
@@ -331,7 +331,7 @@ def read_inputs(
     pending: deque[Future[list[Result]]] = deque()
     try:
         for chunk in chunks:
-            # A worker that starts here has Ctrl-C blocked from its first moment on.
+            # New workers inherit the mask, so Ctrl-C cannot interrupt their startup.
             mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
             try:
                 pending.append(pool.submit(_read_chunk, read, chunk))
@@ -349,7 +349,7 @@ def read_inputs(
         pool.shutdown(cancel_futures=True)
 
 
-def _cut(inputs: Iterable[Input]) -> Iterator[list[Input]]:
+def _make_chunks(inputs: Iterable[Input]) -> Iterator[list[Input]]:
     chunk: list[Input] = []
     size = 0
     for item in inputs:
@@ -357,7 +357,8 @@ def _cut(inputs: Iterable[Input]) -> Iterator[list[Input]]:
         size += len(item.text) if isinstance(item, ResultDocument) else 0
         if len(chunk) == _CHUNK or size > _CHUNK_BYTES:
             yield chunk
-            chunk, size = [], 0
+            chunk = []
+            size = 0
     if chunk:
         yield chunk
 
@@ -367,11 +368,10 @@ def _read_chunk(read: Callable[[Input], Result], chunk: list[Input]) -> list[Res
 
 
 def _start_worker(parent: int) -> None:
-    """Leave Ctrl-C to the parent, and end with it whatever ends it."""
-    import ctypes
-    import signal
+    """Make a worker ignore Ctrl-C and exit when its parent does."""
+    import ctypes  # noqa: PLC0415, RUF100 - slow, and only workers need it
 
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
-    if os.getppid() != parent:  # it ended before it was asked for
+    if os.getppid() != parent:  # the parent exited before prctl() took effect
         os._exit(1)

@@ -1,4 +1,4 @@
-"""Reading what a kubelet's start is decided on: a node, its kubelet's settings and checkpoint."""
+"""Read a node's checkpoint, kubelet configuration and NUMA topology for validation."""
 
 from __future__ import annotations
 
@@ -38,6 +38,7 @@ from memqos.adapters.node.memory import (
 from memqos.adapters.node.memory_loss import check_memory_loss
 from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import HostIOError, InputError
+from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager import (
     KernelImage,
@@ -66,19 +67,19 @@ _DISTRIBUTION_UNITS = (
 
 
 class NodeInputs(NamedTuple):
-    """A start, and where the parts of it come from.
+    """The inputs of checkpoint validation, and their sources.
 
     Attributes:
-        start: what to decide on; None when the checkpoint given is a log of kubelet.
-        log: that log.
-        image: the kernel image, None when it is not known.
-        checkpoint_path: as the user would type it.
-        checkpoint_file: the file to replace, None when it came from standard input.
-        node_checkpoint: the absolute path of the checkpoint on its node.
-        unit: the systemd unit of kubelet, None if unknown.
-        pod_names: ``namespace/name`` by pod UID, as far as known.
-        version_source: how the release of kubelet is known, in words.
-        warnings: what looked odd on the way.
+        validation: The data to validate, or None if a kubelet log was passed instead.
+        log: The kubelet log, if one was passed.
+        image: The kernel image, if known.
+        checkpoint_path: The path to display.
+        checkpoint_file: The file that a re-baseline replaces, or None if there is no such file.
+        node_checkpoint: The absolute path of the checkpoint on its node.
+        unit: kubelet's systemd unit, if known.
+        pod_names: The known ``namespace/name`` of each pod, by UID.
+        version_source: A description of how the kubelet version was determined.
+        warnings: Problems found while reading.
     """
 
     validation: ValidationInput | None
@@ -94,15 +95,15 @@ class NodeInputs(NamedTuple):
 
 
 def read_validation_input(root: Root = "/") -> ValidationInput:
-    """Read a node, or a saved snapshot of one, for `memqos.memory_manager.validate_checkpoint`.
+    """Read a live node or a snapshot for `memqos.validate_checkpoint`.
 
     Raises:
-        HostIOError: something cannot be read.
-        InputError: something cannot be understood.
+        HostIOError: A file cannot be read.
+        InputError: A file is invalid.
     """
-    start = read_node_inputs(open_host(root)).validation
-    assert start is not None  # noqa: S101  # only a file that was named can be a log
-    return start
+    validation = read_node_inputs(open_host(root)).validation
+    assert validation is not None  # noqa: S101  # only an explicit file can be a log
+    return validation
 
 
 def read_node_inputs(
@@ -117,39 +118,41 @@ def read_node_inputs(
     iomem: str | None = None,
     flags: Mapping[str, Any] | None = None,
 ) -> NodeInputs:
-    """Read every input, from the host or from the files given in its place.
+    """Read all validation inputs from a host, or from files that override the host's.
+
+    Any file name can be ``-`` for standard input.
 
     Args:
-        host: where the default paths are.
-        kubelet_version: NN of kubelet 1.NN; None to find it out.
-        drift_tolerance: sets the option and its gate, for the question "what if".
-        checkpoint: a file in place of kubelet's own; ``-`` is standard input, here and below.
-        first_start: that file may be missing.
-        kubelet_config: files in place of kubelet's own, see `read_kubelet_config`.
-        machine_info: cAdvisor's MachineInfo in place of ``/sys``.
-        iomem: a file in place of ``/proc/iomem``.
-        flags: the fields that kubelet's flags set, see `memqos.kubelet.flags.parse_flags`.
+        host: The node's root filesystem.
+        kubelet_version: The minor version, such as 37 for 1.37. None detects it.
+        drift_tolerance: A ``memory-drift-tolerance`` to simulate.
+        checkpoint: A checkpoint file or a kubelet log.
+        first_start: Whether `checkpoint` may be missing.
+        kubelet_config: Configuration files; see `read_kubelet_config`.
+        machine_info: A cAdvisor MachineInfo file to read instead of ``/sys``.
+        iomem: A file to read instead of ``/proc/iomem``.
+        flags: The fields that kubelet flags set; see `memqos.kubelet.flags.parse_flags`.
 
     Raises:
-        HostIOError: something cannot be read.
-        InputError: something cannot be understood.
+        HostIOError: A file cannot be read.
+        InputError: A file is invalid.
     """
     host.check()
     flags = flags or {}
     gates = flags.get("featureGates", {})
     if not kubelet_config and flags.keys() == {"featureGates"}:
         flags = {}  # gates alone do not describe a kubelet
-    described = bool(kubelet_config or flags)
+    has_config = bool(kubelet_config or flags)
     config = read_kubelet_config(kubelet_config, flags) if kubelet_config else None
     configured_dir = config.root_dir if config else None
     root_dir = find_root_dir(host, configured_dir) if checkpoint is None else DEFAULT_ROOT_DIR
     data, path, file = _read_checkpoint(
-        host, checkpoint, root_dir, directory_required=not described
+        host, checkpoint, root_dir, directory_required=not has_config
     )
     is_log = data is not None and checkpoint is not None and _is_log(data)
-    # A log, or a machine that is described, is hardly of the machine that memqos runs on.
-    elsewhere = host.root == "/" and (is_log or machine_info is not None)
-    image, image_warning = _read_image(host, iomem, elsewhere=elsewhere)
+    # A log or a MachineInfo file usually comes from a different machine.
+    is_remote = host.root == "/" and (is_log or machine_info is not None)
+    image, image_warning = _read_image(host, iomem, is_remote=is_remote)
     inputs = NodeInputs(
         validation=None,
         log=decode_log(data or b"", path) if is_log else None,
@@ -157,7 +160,7 @@ def read_node_inputs(
         checkpoint_path=path,
         checkpoint_file=file,
         node_checkpoint="/" + locate_checkpoint(read_recorded_root_dir(host) or root_dir),
-        unit=None if elsewhere else find_unit(host),
+        unit=None if is_remote else find_unit(host),
         pod_names=read_pod_names(host),
         version_source="",
         warnings=(image_warning,) if image_warning and (iomem or not is_log) else (),
@@ -166,54 +169,54 @@ def read_node_inputs(
         return inputs
     if len(data or b"") > MAX_INPUT_BYTES:
         raise HostIOError(path, f"larger than {MAX_INPUT_BYTES} bytes")
-    found, notes = _check_checkpoint(
+    content, notes = _check_checkpoint(
         data,
         path,
-        given=checkpoint is not None,
-        may_miss=first_start,
+        is_explicit=checkpoint is not None,
+        missing_ok=first_start,
         is_live=_is_live(host, checkpoint, root_dir),
     )
-    if found != data:  # it is only a part of the file
+    if content != data:  # rewriting would discard the surrounding text
         inputs = inputs._replace(checkpoint_file=None)
     config = config or read_kubelet_config(flags=flags, host=host)
     if config is not None and flags and not kubelet_config and find_node_config(host) is None:
         config = evolve(config, is_partial=True)  # the options cover only the Memory Manager
     is_node = checkpoint is not None or host.exists(root_dir.lstrip("/"))
     machine, machine_warnings = _find_machine(host, machine_info, config, is_node=is_node)
-    release, source = _release(host, kubelet_version)
-    start = ValidationInput(
+    minor_version, source = _resolve_version(host, kubelet_version)
+    validation = ValidationInput(
         machine=machine or placeholder_machine(config),
-        checkpoint=found,
+        checkpoint=content,
         kernel_image=image,
         config=config,
         feature_gates=gates,
-        minor_version=release,
+        minor_version=minor_version,
         drift_tolerance=drift_tolerance,
-        missing_inputs=_missing_inputs(host, config, release),
+        missing_inputs=_missing_inputs(host, config, minor_version),
         machine_known=machine is not None,
     )
     if machine_info is None:
-        start = _add_cpu_inputs(start, host, root_dir, checkpoint)
+        validation = _add_cpu_inputs(validation, host, root_dir, checkpoint)
     if machine is None:
         notes, inputs = (), inputs._replace(warnings=())
-    place = _check_local_machine(host, checkpoint, machine_info, start)
+    local_warnings = _check_local_machine(host, checkpoint, machine_info, validation)
     warnings = (
         *notes,
-        *place,
+        *local_warnings,
         *(config.notes if config else ()),
         *machine_warnings,
-        *start.warnings,
-        *check_memory_loss(None if elsewhere else host, file, start),
+        *validation.warnings,
+        *check_memory_loss(None if is_remote else host, file, validation),
     )
-    if start.settings.policy_name == "Static":  # or nothing depends on the kernel image
+    if validation.settings.policy_name == "Static":  # other policies ignore the kernel image
         warnings += inputs.warnings
-    return inputs._replace(validation=start, version_source=source, warnings=warnings)
+    return inputs._replace(validation=validation, version_source=source, warnings=warnings)
 
 
 def _missing_inputs(
     host: Host, config: KubeletConfig | None, kubelet_version: int | None
 ) -> tuple[MissingInput, ...]:
-    """List what a copy of a node lacks. collect.sh saves neither configuration nor version."""
+    """List the inputs that a copy of a node lacks, such as one made by collect.sh."""
     if host.root == "/" or (config is not None and read_recorded_root_dir(host) is None):
         return ()
     missing = []
@@ -225,7 +228,7 @@ def _missing_inputs(
 
 
 def _is_live(host: Host, checkpoint: str | None, root_dir: str) -> bool:
-    """Return whether a kubelet reads this very file. A copy has no pods directory next to it."""
+    """Return whether the file is kubelet's own. A copy has no pods directory next to it."""
     if checkpoint is None:
         return host.root == "/" or host.exists(f"{root_dir}/pods".lstrip("/"))
     return os.path.isdir(os.path.join(os.path.dirname(checkpoint), "pods"))
@@ -248,7 +251,7 @@ def _find_machine(
 
 
 def _add_cpu_inputs(
-    start: ValidationInput, host: Host, root_dir: str, checkpoint: str | None
+    validation: ValidationInput, host: Host, root_dir: str, checkpoint: str | None
 ) -> ValidationInput:
     """Add the online CPUs and the CPU Manager's state, which is next to the checkpoint."""
     if checkpoint is None:
@@ -256,9 +259,9 @@ def _add_cpu_inputs(
     elif os.path.basename(checkpoint) == os.path.basename(CHECKPOINT):
         data = read_cpu_checkpoint(Host(os.path.dirname(checkpoint) or "."), "")
     else:
-        return start
-    online_cpus = read_online_cpus(host, (node.id for node in start.machine.nodes))
-    return evolve(start, cpu_checkpoint=data, online_cpus=online_cpus)
+        return validation
+    online_cpus = read_online_cpus(host, (node.id for node in validation.machine.nodes))
+    return evolve(validation, cpu_checkpoint=data, online_cpus=online_cpus)
 
 
 def read_own_checkpoint(host: Host) -> bytes | None:
@@ -287,41 +290,43 @@ def read_pod_names(host: Host) -> Mapping[str, str]:
 
 
 def _is_log(data: bytes) -> bool:
-    from memqos.memory_manager.kubelet_log import is_kubelet_log  # few checkpoints are named
+    from memqos.memory_manager.kubelet_log import is_kubelet_log  # noqa: PLC0415, RUF100 - slow
 
     return is_kubelet_log(data)
 
 
 def _check_checkpoint(
-    data: bytes | None, path: str, *, given: bool, may_miss: bool, is_live: bool
+    data: bytes | None, path: str, *, is_explicit: bool, missing_ok: bool, is_live: bool
 ) -> tuple[bytes | None, tuple[str, ...]]:
-    """Refuse a file that is not there or was never a checkpoint; return it, and what to know.
+    """Return the checkpoint and any warnings. Reject a missing or unrelated file.
 
-    A file of kubelet's own name may hold anything, as kubelet reads it all the same.
+    A file named memory_manager_state is always accepted, because kubelet would read it.
     """
     name = os.path.basename(CHECKPOINT)
     if data is None:
-        # The advice to do without a checkpoint moves it aside like that.
-        if given and not may_miss and not os.path.lexists(f"{path}.old"):
+        # A .old file means that the user followed the advice to reset the checkpoint.
+        if is_explicit and not missing_ok and not os.path.lexists(f"{path}.old"):
             raise MissingInputError(MissingInput.EXISTING_CHECKPOINT, "no such file", source=path)
         return None, (f"{path}: no such file; assuming kubelet's first start",)
-    if given and os.path.basename(path) != name:
-        if data[257:262] == b"ustar":  # the mark of tar
+    if is_explicit and os.path.basename(path) != name:
+        if data[257:262] == b"ustar":  # the tar magic number
             raise MissingInputError(
                 MissingInput.MATCHING_MACHINE, "is a snapshot, not a checkpoint", source=path
             )
-        if (other := describe_other_file(data)) is not None:
-            if (whole := restore_checkpoint(data)) is not None:
+        if (problem := describe_other_file(data)) is not None:
+            if (extracted := restore_checkpoint(data)) is not None:
                 note = (
                     "extracted a checkpoint with a valid checksum and ignored the surrounding text"
                 )
-                return whole, (f"{path}: {note}",)
-            wanted = f"expected kubelet's {name} (or, for validate-checkpoint, a kubelet log)"
-            raise InputError(f"{other}; {wanted}", source=path)
+                return extracted, (f"{path}: {note}",)
+            expected = f"expected kubelet's {name} (or, for validate-checkpoint, a kubelet log)"
+            raise InputError(f"{problem}; {expected}", source=path)
     # kubectl debug and ssh print their own lines before the file that they copy.
     has_banner = not is_live and not data.lstrip().startswith(b"{") and b"\n{" in data
-    if has_banner and (whole := restore_checkpoint(data)) is not None:
-        return whole, (f"{path}: ignored the text before the checkpoint; its checksum is valid",)
+    if has_banner and (extracted := restore_checkpoint(data)) is not None:
+        return extracted, (
+            f"{path}: ignored the text before the checkpoint; its checksum is valid",
+        )
     return data, ()
 
 
@@ -351,31 +356,21 @@ def read_description(
     kubelet_config: Sequence[str] = (),
     machine_info: str | None = None,
 ) -> tuple[KubeletConfig | None, Machine, KernelImage | None]:
-    """Read what a kubelet is told and what it runs on, without its checkpoint.
+    """Read the kubelet configuration, NUMA topology and kernel image.
 
-    Args:
-        host: where the default paths are.
-        kubelet_config: as for `read_node_inputs`.
-        machine_info: cAdvisor's MachineInfo in place of ``/sys``.
-
-    Returns:
-        The configuration, None when none is found; the NUMA nodes; the kernel image, None when it
-        is not known.
-
-    Raises:
-        HostIOError: something cannot be read.
-        InputError: something cannot be understood.
+    The arguments and errors are the same as for `read_node_inputs`. The configuration and the
+    image are None if unavailable.
     """
     host.check()
     config = read_kubelet_config(kubelet_config, host=host)
     machine, _ = _read_machine(host, machine_info)
-    elsewhere = host.root == "/" and machine_info is not None
-    image, _ = _read_image(host, None, elsewhere=elsewhere)
+    is_remote = host.root == "/" and machine_info is not None
+    image, _ = _read_image(host, None, is_remote=is_remote)
     return config, machine, image
 
 
 def find_unit(host: Host) -> str | None:
-    """Find the unit that runs kubelet, or is enabled to; None without systemd."""
+    """Find the running or enabled systemd unit for kubelet. Return None without systemd."""
     if not host.exists("run/systemd/system"):
         return None
     processes = find_kubelet(host).verified
@@ -389,7 +384,7 @@ def find_unit(host: Host) -> str | None:
     return "kubelet"
 
 
-def _release(host: Host, requested: int | None) -> tuple[int | None, str]:
+def _resolve_version(host: Host, requested: int | None) -> tuple[int | None, str]:
     """Return kubelet's minor version, or None if it is unknown, and the source of that value."""
     if requested is not None:
         return requested, "specified"
@@ -399,7 +394,7 @@ def _release(host: Host, requested: int | None) -> tuple[int | None, str]:
 def _read_checkpoint(
     host: Host, name: str | None, root_dir: str, *, directory_required: bool
 ) -> tuple[bytes | None, str, str | None]:
-    """Return the bytes, the path as the user would type it, and the file to replace."""
+    """Return the checkpoint's contents, display path and writable path."""
     if name == "-":
         return read_input("-", limit=MAX_LOG_BYTES), "standard input", None
     if name is not None and os.path.isdir(name):
@@ -408,7 +403,7 @@ def _read_checkpoint(
         data = read_checkpoint(host, name, limit=MAX_LOG_BYTES)
         if data is None or os.path.basename(name) == os.path.basename(CHECKPOINT):
             return data, name, name
-        # A log that was packed, or a copy that went through Windows.
+        # The file may be compressed, or re-encoded by a Windows tool.
         copy = decode_input(data, name, limit=MAX_LOG_BYTES)
         return copy, name, name if copy == data else None
     location = locate_checkpoint(root_dir)
@@ -419,13 +414,12 @@ def _read_checkpoint(
 def _read_machine(host: Host, machine_info: str | None) -> tuple[Machine, tuple[str, ...]]:
     if machine_info is None:
         return read_machine(host)
-    from memqos.formats.documents import parse_documents
 
     data = read_input(machine_info)
     try:
         if (logged := find_logged_machine(data.decode("utf-8", "replace"))) is not None:
             return logged, ()
-        is_document = b"topology" in data or data.lstrip()[:1] in b"{["  # not as lscpu prints it
+        is_document = b"topology" in data or data.lstrip()[:1] in b"{["  # excludes lscpu output
         documents = parse_documents(data, machine_info) if is_document else ()
         return parse_machine_info(documents[0].data if documents else {}), ()
     except InputError as error:
@@ -433,10 +427,10 @@ def _read_machine(host: Host, machine_info: str | None) -> tuple[Machine, tuple[
 
 
 def _read_image(
-    host: Host, iomem: str | None, *, elsewhere: bool
+    host: Host, iomem: str | None, *, is_remote: bool
 ) -> tuple[KernelImage | None, str | None]:
-    """Return the kernel image, None when it is not known, and what is odd about it."""
-    if iomem is None and elsewhere:
+    """Return the kernel image and a warning about it. Either can be None."""
+    if iomem is None and is_remote:
         return None, ("the kernel image size is unknown without the node's /proc/iomem")
     if iomem is not None:
         image = read_image_file(iomem)

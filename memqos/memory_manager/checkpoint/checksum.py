@@ -16,10 +16,9 @@ from memqos.memory_manager.state import (
 )
 
 
-#: The type name in the dump, whatever the format.
+#: The Go type name that all formats hash.
 STRUCT_NAME = "MemoryManagerCheckpoint"
-#: What one 1.36-era revision wrote instead. Whether a release did is not known; newer kubelets
-#: refuse such a file.
+#: The name that 1.36 accepts without PodLevelResourceManagers. Newer kubelets reject it.
 STRUCT_NAME_V1 = "MemoryManagerCheckpointV1"
 
 K = TypeVar("K")
@@ -27,21 +26,21 @@ V = TypeVar("V")
 
 
 def fnv1a_32(data: bytes, value: int = 2166136261) -> int:
-    """Return the 32-bit FNV-1a hash; `value` is that of what stands before."""
+    """Return the 32-bit FNV-1a hash. Pass an earlier hash as `value` to continue it."""
     for byte in data:
         value = (value ^ byte) * 16777619 & 0xFFFFFFFF
     return value
 
 
 class Checksums(NamedTuple):
-    """What a content hashes to without its pod entries, and with them."""
+    """The checksum without pod entries (v1) and with them (v2)."""
 
     v1: int
     v2: int
 
 
 def content_checksums(content: CheckpointContent, struct_name: str = STRUCT_NAME) -> Checksums:
-    """Return the checksums of the formats v1 and v2, whose texts differ in their ends only."""
+    """Calculate the v1 and v2 checksums, hashing their common prefix only once."""
     text = dump(content, struct_name)
     common = fnv1a_32(text.common.encode())
     return Checksums(
@@ -55,7 +54,7 @@ def data_checksum(data: str) -> int:
 
 
 class Dump(NamedTuple):
-    """The text that is hashed: `common`, and then the end that the format has."""
+    """The text to hash: a common prefix and one suffix per format."""
 
     common: str
     v1_end: str
@@ -77,14 +76,13 @@ def dump(content: CheckpointContent, struct_name: str = STRUCT_NAME) -> Dump:
     return Dump("".join(writer.parts), end, f" PodEntries:(state.PodMemoryAssignments){pods}{end}")
 
 
-# Below the machine state no value is a pointer: what is in a map or slice shows no type, and each
-# field of a struct shows its own.
+# Assignments contain no pointers, so only their struct fields are printed with a type.
 
 
 def _map(values: Mapping[str, V] | None, write: Callable[[V], str]) -> str:
     if values is None:
         return "<nil>"
-    # By UTF-8 bytes, which is the order of code points.
+    # Go sorts by UTF-8 bytes, which matches Python's order of code points.
     return f"map[{' '.join([f'{key}:{write(values[key])}' for key in sorted(values)])}]"
 
 
@@ -109,11 +107,11 @@ def _integers(values: tuple[int, ...] | None) -> str:
 
 
 class _Writer:
-    """Writes go-spew's form of the machine state, and what stands before.
+    """A reproduction of go-spew's output for the policy name and machine state.
 
-    go-spew leaves out the type of map keys, map values and slice elements by setting a flag
-    before each. The next value of any kind clears it, except a nil pointer: after one, the next
-    value that would show its type loses it. `hide_type` is that flag.
+    go-spew sets a flag to omit the type of each map key, map value and slice element. Every value
+    except a nil pointer clears the flag, so the value after a nil pointer also loses its type.
+    `hide_type` models that flag.
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""Decoding the JSON of a checkpoint into records, as Go decodes it into structs."""
+"""Decode checkpoint JSON with the semantics of Go's ``encoding/json``."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _FIELDS = {name: name for name in _NAMES}
 
 
 class Decoded(NamedTuple):
-    """All fields that any format has; `errors` are by field, in the order of the file."""
+    """The fields of all checkpoint formats, and (field, type error) pairs in file order."""
 
     content: CheckpointContent
     checksum: int
@@ -41,19 +41,21 @@ class Decoded(NamedTuple):
     errors: tuple[tuple[str, str], ...]
 
     def type_error(self, fields: tuple[str, ...]) -> str | None:
-        """Return the first type error that a format with these fields runs into."""
+        """Return the first type error in the document root or in one of `fields`."""
         return next((text for field, text in self.errors if field in ("", *fields)), None)
 
 
 def decode(document: Value) -> Decoded:
-    """Decode the top level; absent maps are empty there, explicit nulls are nil."""
-    found: list[tuple[str, str]] = []
-    top = TypeErrors()
-    policy_name, checksum, has_checksum, data, data_sum = "", 0, False, "", 0
+    """Decode a checkpoint. An absent top-level map becomes empty, and null becomes None."""
+    type_errors: list[tuple[str, str]] = []
+    root_errors = TypeErrors()
+    policy_name = data = ""
+    checksum = data_sum = 0
+    has_checksum = False
     state: MachineState | None = {}
     entries: ContainerAssignments | None = {}
     pod_entries: PodAssignments | None = {}
-    for field, value in top.fields(document, _FIELDS, "$"):
+    for field, value in root_errors.fields(document, _FIELDS, "$"):
         errors = TypeErrors()
         if field == "policyname":
             policy_name = errors.string(value, policy_name, "$.policyName")
@@ -70,8 +72,10 @@ def decode(document: Value) -> Decoded:
             data = errors.string(value, data, "$.data")
         else:
             data_sum = errors.integer(value, data_sum, "$.dataChecksum", signed=False)
-        found += [(field, errors.first)] if errors.first else []
-    found += [("", top.first)] if top.first else []
+        if errors.first:
+            type_errors.append((field, errors.first))
+    if root_errors.first:
+        type_errors.append(("", root_errors.first))
     return Decoded(
         content=CheckpointContent(
             policy_name=policy_name, machine_state=state, entries=entries, pod_entries=pod_entries
@@ -80,7 +84,7 @@ def decode(document: Value) -> Decoded:
         has_checksum=has_checksum,
         data=data,
         data_checksum=data_sum,
-        errors=tuple(found),
+        errors=tuple(type_errors),
     )
 
 
@@ -93,7 +97,7 @@ def _machine_state(
     if not isinstance(value, Object):
         errors.add(value, "an object", path)
         return current
-    # A repeated field decodes into the map that is there: new keys join the old ones.
+    # Go merges a repeated field into the existing map.
     state = dict(current or {})
     for key, item in value:
         node_id = errors.int_key(key, path)
@@ -116,7 +120,8 @@ _POD_FIELDS = {"memoryblocks": "blocks"}
 
 
 def _node(errors: TypeErrors, value: Value, path: str) -> NUMANodeState:
-    count, cells = 0, None
+    count = 0
+    cells = None
     tables: TableMap | None = None
     for field, item in errors.fields(value, _NODE_FIELDS, path):
         if field == "count":
@@ -187,9 +192,9 @@ def _pod_entries(
     entries = dict(current or {})
     for pod, item in value:
         blocks: tuple[Block, ...] | None = None
-        place = f"{path}.{pod}"
-        for _, field_value in errors.fields(item, _POD_FIELDS, place):
-            blocks = _blocks(errors, field_value, blocks, f"{place}.memoryBlocks")
+        pod_path = f"{path}.{pod}"
+        for _, field_value in errors.fields(item, _POD_FIELDS, pod_path):
+            blocks = _blocks(errors, field_value, blocks, f"{pod_path}.memoryBlocks")
         entries[pod] = blocks
     return entries
 
@@ -200,9 +205,9 @@ T = TypeVar("T")
 def _elements(
     errors: TypeErrors, value: Value, current: tuple[T, ...] | None, empty: T, path: str
 ) -> Iterable[tuple[Value, T]] | None:
-    """Pair the items of an array with what each is decoded into.
+    """Pair each array item with the existing element that it overwrites.
 
-    Go decodes a repeated array field over the elements that are there already.
+    Go decodes a repeated array field on top of the earlier elements.
     """
     if value is None:
         return None
@@ -236,7 +241,9 @@ def _blocks(
 
 
 def _block(errors: TypeErrors, value: Value, block: Block, path: str) -> Block:
-    affinity, type_, size = block.numa_affinity, block.type, block.size
+    affinity = block.numa_affinity
+    type_ = block.type
+    size = block.size
     for field, item in errors.fields(value, _BLOCK_FIELDS, path):
         if field == "affinity":
             affinity = _integers(errors, item, affinity, f"{path}.numaAffinity")

@@ -1,4 +1,4 @@
-"""What a file is that was given as a checkpoint, and is none."""
+"""Detect files passed as a checkpoint by mistake."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from memqos.versions import (
 
 
 _FIELDS = {"policyname", "machinestate", "podentries"}
-# Other managers of kubelet have these, too.
+# These fields also occur in the checkpoints of other kubelet managers.
 _SHARED = {"entries", "data", "checksum", "datachecksum"}
 _KIND = re.compile(r'"kind"\s*:\s*"(\w+)"|^kind:\s*(\w+)', re.MULTILINE | re.ASCII)
-_BEGINNING = re.compile(r'\{\s*"(?:policyName"|data"\s*:\s*"\{)')
-_MOST_BEGINNINGS = 9
+_CHECKPOINT_START = re.compile(r'\{\s*"(?:policyName"|data"\s*:\s*"\{)')
+_MAX_CANDIDATES = 9
 _BLANK = "\ufeff \t\r\n"
-# What a terminal shows after the file, in the same line, as kubelet ends it without a new one.
-# What an older, longer file has left there ends with a brace.
+# A shell prompt after the file, which has no final newline. Remains of an older, longer
+# checkpoint end with a brace and do not match.
 _PROMPT = re.compile(r'\}\s*[^\s\0{}"][^{}"]*\Z')
-# The first key of an object, or as much of it as there is.
+# The first key of an object, which may be truncated.
 _FIRST_KEY = re.compile(r'\s*\{\s*(?:"([^"\\]*)(?="|\Z)|\Z)')
-_BINARY = {
+_MAGIC_NUMBERS = {
     b"\xfd7zXZ\0": "file is xz-compressed; decompress it first",
     b"\x28\xb5\x2f\xfd": "file is zstd-compressed; decompress it first",
     b"BZh": "file is bzip2-compressed; decompress it first",
@@ -37,37 +37,32 @@ _BINARY = {
 
 
 def restore_checkpoint(data: bytes) -> bytes | None:
-    """Take a checkpoint out of what a terminal or another tool made of it.
+    """Extract a checkpoint from terminal output or an escaped string.
 
     Returns:
-        One that is whole, as its checksum shows; None where there is none, or another beside it.
+        The checkpoint if there is exactly one and its checksum is valid, otherwise None.
     """
     text = strip_colors(data.decode("utf-8", "replace"))
-    found: set[bytes] = set()
-    for form in (
-        text,
-        re.sub(r"[\r\n]", "", text),  # a terminal breaks words
-        re.sub(r"\\(.)", r"\1", text),  # a text in JSON, as of a ConfigMap
-    ):
-        begins = islice(_BEGINNING.finditer(form), _MOST_BEGINNINGS)
-        parts = [_object(form, begin.start()) for begin in begins]
-        found = {
-            part if _is_whole(part) else b"" for part in parts if b"defaultCpuSet" not in part
-        }
-        if any(found):
-            break
-    return (found.pop() or None) if len(found) == 1 else None
+    unwrapped = re.sub(r"[\r\n]", "", text)
+    unescaped = re.sub(r"\\(.)", r"\1", text)  # a JSON string, as in a ConfigMap
+    for variant in (text, unwrapped, unescaped):
+        matches = islice(_CHECKPOINT_START.finditer(variant), _MAX_CANDIDATES)
+        objects = {_object(variant, match.start()) for match in matches}
+        candidates = [item for item in objects if b"defaultCpuSet" not in item]
+        if any(map(_has_valid_checksum, candidates)):
+            return candidates[0] if len(candidates) == 1 else None
+    return None
 
 
 def _object(text: str, start: int) -> bytes:
-    """Return the JSON object that begins there, nothing where it is broken."""
+    """Return the JSON object at offset `start`, or empty bytes if it is invalid."""
     try:
         return text[start : json.JSONDecoder().raw_decode(text, start)[1]].encode()
     except (ValueError, RecursionError):
         return b""
 
 
-def _is_whole(data: bytes) -> bool:
+def _has_valid_checksum(data: bytes) -> bool:
     loaded = load(data, minor_version=NEWEST_KUBELET)
     return isinstance(loaded, LoadedCheckpoint) and loaded.checksum_status == "valid"
 
@@ -81,23 +76,23 @@ def _is_json(text: str) -> bool:
 
 
 def describe_other_file(data: bytes) -> str | None:
-    """Say what a file is that kubelet's Memory Manager did not write.
+    """Explain why a file is not a Memory Manager checkpoint.
 
     Returns:
-        A few words; None for a checkpoint, however broken. One that a power failure filled with
-        zeros is one, too.
+        An error message, or None for a checkpoint. Damaged files count as checkpoints, including
+            one that a power failure filled with zeros.
     """
-    if start := next(filter(data.startswith, _BINARY), None):
-        return _BINARY[start]
+    if magic := next(filter(data.startswith, _MAGIC_NUMBERS), None):
+        return _MAGIC_NUMBERS[magic]
     text = strip_colors(data.decode("utf-8", "replace"))
-    if found := _KIND.search(text):
-        return f"file contains a {found[1] or found[2]}"
+    if kind := _KIND.search(text):
+        return f"file contains a {kind[1] or kind[2]}"
     if '"defaultCpuSet"' in text:
         return "file is the CPU Manager's checkpoint"
-    begin = _BEGINNING.search(text)
-    if begin and (
+    opening = _CHECKPOINT_START.search(text)
+    if opening and (
         b"\x1b[" in data
-        or text[: begin.start()].strip(_BLANK)
+        or text[: opening.start()].strip(_BLANK)
         or _PROMPT.search(text)
         or ("\n" in text.strip() and not _is_json(text))
     ):

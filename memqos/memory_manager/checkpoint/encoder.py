@@ -1,6 +1,6 @@
-"""The checkpoint file as kubelet's Go writes it, byte for byte.
+"""Encode a checkpoint exactly as kubelet does.
 
-Compact, struct fields in declaration order, map keys sorted as strings (node ids too).
+The JSON is compact. Struct fields are in declaration order, and map keys are sorted as strings.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ V = TypeVar("V")
 
 
 def encode_v1(content: CheckpointContent) -> str:
-    """Write format v1 with its checksum; pod entries are left out."""
+    """Encode format v1, which omits pod entries."""
     return f'{{{_v1_fields(content)},"checksum":{content_checksums(content).v1}}}'
 
 
 def encode_v2(content: CheckpointContent) -> str:
-    """Write format v2 with its checksum."""
+    """Encode format v2, which includes pod entries."""
     fields = _v1_fields(content) + _pod_entries(content.pod_entries)
     return f'{{{fields},"checksum":{content_checksums(content).v2}}}'
 
@@ -49,7 +49,7 @@ def encode_v3(content: CheckpointContent) -> str:
 def machine_state_document(
     state: MachineState | None,
 ) -> dict[str, dict[str, object] | None] | None:
-    """Return a machine state as plain data in the checkpoint's own form and key order."""
+    """Convert a machine state to plain data with the checkpoint's field names."""
     if state is None:
         return None
     return {str(node_id): _node_document(state[node_id]) for node_id in sorted(state)}

@@ -1,4 +1,4 @@
-"""Reading a checkpoint as a kubelet of a given release does: formats v1, v2, v3.
+"""Load checkpoint formats v1, v2 and v3 as a given kubelet version does.
 
 Source: kubelet ``pkg/kubelet/cm/memorymanager/state``; v3 came with kubernetes/kubernetes#139626.
 """
@@ -32,7 +32,7 @@ class Format(StrEnum):
 
 
 class ChecksumStatus(StrEnum):
-    """What became of the checksum; 1.36 and later take `ZERO` and `ABSENT` unchecked."""
+    """The result of checksum verification. Since 1.36, kubelet accepts `ZERO` and `ABSENT`."""
 
     VALID = "valid"
     INVALID = "invalid"
@@ -52,13 +52,13 @@ class LoadFailureKind(StrEnum):
 
 
 class LoadedCheckpoint(NamedTuple):
-    """A checkpoint that kubelet accepts.
+    """A checkpoint that kubelet loads successfully.
 
     Attributes:
-        format: the format that was accepted, not always the one the file looks like.
-        content: what it says; pod entries only where kubelet keeps them.
-        checksum_status: never `INVALID` here.
-        dropped_pod_entries: the file holds pod entries that this kubelet loses.
+        format: The format that kubelet read. Older versions read a v3 file as v1.
+        content: The decoded state, without any pod entries that kubelet drops.
+        checksum_status: Any status except `INVALID`.
+        dropped_pod_entries: Whether the file has pod entries that kubelet drops.
     """
 
     format: Format
@@ -68,26 +68,26 @@ class LoadedCheckpoint(NamedTuple):
 
     @property
     def policy_name(self) -> str:
-        """The policy that wrote it."""
+        """The Memory Manager policy that wrote the checkpoint."""
         return self.content.policy_name
 
     @property
     def assignments(self) -> int:
-        """Blocks assigned to containers and pods."""
+        """The number of memory blocks assigned to containers and pods."""
         return self.content.block_count
 
 
 class LoadFailure(NamedTuple):
-    """A checkpoint that kubelet refuses.
+    """A checkpoint that kubelet cannot load.
 
     Attributes:
-        kind: which step failed.
-        message: the cause in words, with the place where one is known.
-        format: the format whose check failed; None when the text could not be decoded.
-        checksum_status: `INVALID` when a checksum was compared, else None.
-        policy_name: as decoded, None if it was not.
-        hint: what else is known about the file, or None.
-        assignments: None, as nothing can be counted.
+        kind: The step that failed.
+        message: The error, with its location if known.
+        format: The format whose check failed, or None if decoding failed.
+        checksum_status: `INVALID` if a checksum was compared, otherwise None.
+        policy_name: The recorded policy, if it was decoded.
+        hint: The likely cause, if known.
+        assignments: Always None, for symmetry with `LoadedCheckpoint`.
     """
 
     kind: LoadFailureKind
@@ -108,11 +108,11 @@ _V3_DATA_FIELDS = ("policyname", "machinestate", "entries", "podentries")
 def load(
     data: bytes, *, minor_version: int, pod_level_gate: bool = False
 ) -> LoadedCheckpoint | LoadFailure:
-    """Load a checkpoint as kubelet 1.``release`` does.
+    """Load a checkpoint with the rules of one kubelet minor version.
 
-    1.37 and later try v3, then v2, then v1. 1.36 tries v2, then v1, with PodLevelResourceManagers
-    on, and v1 alone with it off. Earlier releases know v1 alone, and compare a stored checksum of
-    0 like any other.
+    1.37 and later try v3, v2 and v1 in turn. 1.36 tries v2 before v1 only if
+    PodLevelResourceManagers is enabled. Earlier versions support only v1, and verify the checksum
+    even if it is 0.
     """
     try:
         document = parse(data)
@@ -138,7 +138,7 @@ def load(
         v1_name_is_accepted=v2_is_gated and not pod_level_gate,
     )
     if v2_is_gated and pod_level_gate and isinstance(loaded, LoadedCheckpoint):
-        # 1.36 keeps what its attempt at v2 has read; 1.37 drops it.
+        # 1.36 keeps the pod entries from its failed v2 attempt; 1.37 drops them.
         kept = loaded.content._replace(pod_entries=decoded.content.pod_entries)
         return loaded._replace(content=kept, dropped_pod_entries=False)
     return loaded

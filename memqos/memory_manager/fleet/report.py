@@ -1,4 +1,4 @@
-"""The starts of many kubelets at once: how they were decided, and how far the nodes drifted."""
+"""Aggregate checkpoint verdicts and memory drift across many nodes."""
 
 from __future__ import annotations
 
@@ -18,41 +18,38 @@ from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 
 Item = TypeVar("Item")
 
-# How many failures a report names; it counts all.
-_FAILURES_KEPT = 20
+# A report counts all failures, but lists only this many.
+_MAX_LISTED_FAILURES = 20
 
 
 @frozen(kw_only=True)
 class DriftReport:
-    """What many outcomes come to.
+    """A summary of checkpoint validation across many nodes.
 
     Attributes:
-        verdicts: results per verdict.
-        unknown: results without a verdict, for each reason.
-        reasons: results per reason.
-        starting: results in which kubelet starts.
-        refused: results in which it does not.
-        failures: inputs that gave no result.
-        first_failures: the first of them by name.
-        order_dependent: results with another verdict in another order of the pods.
-        assumed: results with an assumed configuration.
-        drift_assumptions: the number of results that assume KEP-6232, by reason.
-        newest_kubelet: the highest minor version among the results, or 0.
-        histogram: bucket number to NUMA nodes whose absolute drift is in it. Bucket n starts at
-            n times `BUCKET_BYTES`, the last one at `OVERFLOW_BYTES`; nodes without any drift are
-            in none.
-        unchanged: NUMA nodes without any drift.
-        grace_used_bytes: how much of the grace was needed: by what the largest change within its
-            ``auto`` bound, of drifts and recorded reboots, exceeds the kernel image. None without
-            any.
-        histogram_over_bound: the part of `histogram` that drifted by more than its own ``auto``
-            bound.
-        bound_unknown: NUMA nodes whose ``auto`` bound is not known.
-        drift_range: the lowest and highest drift, signed; None without any NUMA node.
-        bound_range: the lowest and highest ``auto`` bound of a result; None without any.
-        reboots: that the nodes' records of boots have.
-        largest_move_bytes: by how much one of them changed a NUMA node; None without any.
-        attention: the results to look at, the most urgent first.
+        verdicts: The number of nodes by verdict.
+        unknown: The number of nodes without a verdict, by reason.
+        reasons: The number of nodes with a verdict, by reason.
+        starting: The number of nodes that pass the startup checks.
+        refused: The number of nodes on which kubelet refuses to start.
+        failures: The number of unreadable inputs.
+        first_failures: The first 20 unreadable inputs, sorted by name.
+        order_dependent: The number of nodes whose verdict depends on the pod order.
+        assumed: The number of nodes with an assumed configuration.
+        drift_assumptions: The number of verdicts that assume KEP-6232, by reason.
+        newest_kubelet: The highest kubelet minor version, or 0.
+        histogram: The number of drifted NUMA nodes by bucket. Bucket n starts at an absolute drift
+            of n times `BUCKET_BYTES`. The last bucket starts at `OVERFLOW_BYTES`.
+        histogram_over_bound: The same, for NUMA nodes that exceed their automatic tolerance.
+        unchanged: The number of NUMA nodes without drift.
+        grace_used_bytes: The largest part of the safety margin that a tolerated drift or a
+            recorded reboot used, or None without data.
+        bound_unknown: The number of NUMA nodes whose automatic tolerance is unknown.
+        drift_range: The lowest and highest signed drift in bytes, or None without data.
+        bound_range: The lowest and highest automatic tolerance in bytes, or None without data.
+        reboots: The number of recorded reboots.
+        largest_move_bytes: The largest change of a NUMA node in those reboots, if any.
+        attention: The nodes that need attention, most urgent first.
     """
 
     BUCKET_BYTES: ClassVar = 1024 * 1024
@@ -82,40 +79,40 @@ class DriftReport:
 
     @property
     def results(self) -> int:
-        """Inputs that gave a result, be it that the verdict is unknown."""
+        """The number of readable inputs, including those without a verdict."""
         return sum(self.verdicts.values()) + sum(self.unknown.values())
 
     @property
     def is_complete(self) -> bool:
-        """Whether every input gave a verdict."""
+        """Whether every input produced a verdict."""
         return not self.failures and not any(self.unknown.values())
 
     @property
     def numa_nodes(self) -> int:
-        """NUMA nodes whose drift is known."""
+        """The number of NUMA nodes whose drift is known."""
         return self.unchanged + sum(self.histogram.values())
 
     @property
     def over_bound(self) -> int:
-        """NUMA nodes that drifted by more than their own ``auto`` bound."""
+        """The number of NUMA nodes that exceed their automatic tolerance."""
         return sum(self.histogram_over_bound.values())
 
 
 def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> DriftReport:
-    """Summarise the starts of many nodes; their order does not matter.
+    """Summarize the results of many nodes in constant memory.
 
     Args:
-        outcomes: read once, and not kept but for `attention` results and some failures.
-        attention: how many results to name as worth a look.
+        outcomes: The results, in any order. They are iterated once.
+        attention: The maximum number of nodes to list in `DriftReport.attention`.
     """
     verdicts: Counter[Verdict] = Counter()
     unknown: Counter[UnknownReason] = Counter()
     reasons: Counter[Reason] = Counter()
     totals: Counter[str] = Counter()
-    failures: _First[NodeFailure] = _First(_FAILURES_KEPT, lambda failure: failure)
-    worth: _First[NodeResult] = _First(attention, _attention_key)
+    failures: _Smallest[NodeFailure] = _Smallest(_MAX_LISTED_FAILURES, lambda failure: failure)
+    most_urgent: _Smallest[NodeResult] = _Smallest(attention, _attention_key)
     drifts = _Drifts()
-    move: int | None = None
+    largest_move: int | None = None
     for outcome in outcomes:
         if isinstance(outcome, NodeFailure):
             totals["failures"] += 1
@@ -135,17 +132,17 @@ def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> Dri
         totals["kubelet"] = max(totals["kubelet"], outcome.kubelet_version or 0)
         totals["reboots"] += outcome.reboots
         if outcome.largest_move_bytes is not None:
-            move = max(move or 0, outcome.largest_move_bytes)
+            largest_move = max(largest_move or 0, outcome.largest_move_bytes)
         drifts.add(outcome)
         if outcome.needs_attention:
-            worth.add(outcome)
+            most_urgent.add(outcome)
     return DriftReport(
         verdicts=verdicts,
         unknown={reason: unknown[reason] for reason in UnknownReason},
         reasons=reasons,
         first_failures=failures.items(),
-        largest_move_bytes=move,
-        attention=worth.items(),
+        largest_move_bytes=largest_move,
+        attention=most_urgent.items(),
         starting=totals["starting"],
         refused=totals["refused"],
         failures=totals["failures"],
@@ -160,7 +157,7 @@ def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> Dri
 
 @define
 class _Drifts:
-    """What the drift of NUMA nodes adds up to; the fields are those of `DriftReport`."""
+    """An accumulator for the drift fields of `DriftReport`."""
 
     histogram: Counter[int] = field(factory=Counter)
     histogram_over_bound: Counter[int] = field(factory=Counter)
@@ -171,14 +168,14 @@ class _Drifts:
     bound_range: tuple[int, int] | None = None
 
     def add(self, result: NodeResult) -> None:
-        bound = result.auto_bound_bytes
-        if bound is not None:
-            self.bound_range = _widen(self.bound_range, bound)
+        tolerance = result.auto_bound_bytes
+        if tolerance is not None:
+            self.bound_range = _widen(self.bound_range, tolerance)
             changes = [abs(drift.drift_bytes) for drift in result.drifts]
             changes += filter(None, [result.largest_move_bytes])
             for change in changes:
-                if change <= bound:
-                    used = max(0, change - (bound - KernelImage.GRACE_BYTES))
+                if change <= tolerance:
+                    used = max(0, change - (tolerance - KernelImage.GRACE_BYTES))
                     self.grace_used_bytes = max(self.grace_used_bytes or 0, used)
         for drift in result.drifts:
             size = abs(drift.drift_bytes)
@@ -186,19 +183,19 @@ class _Drifts:
             bucket = min(size, DriftReport.OVERFLOW_BYTES) // DriftReport.BUCKET_BYTES
             if size:
                 self.histogram[bucket] += 1
-            if bound is not None and size > bound:
+            if tolerance is not None and size > tolerance:
                 self.histogram_over_bound[bucket] += 1
             self.unchanged += not size
-            self.bound_unknown += bound is None
+            self.bound_unknown += tolerance is None
 
 
-def _widen(known: tuple[int, int] | None, value: int) -> tuple[int, int]:
-    low, high = known or (value, value)
+def _widen(limits: tuple[int, int] | None, value: int) -> tuple[int, int]:
+    low, high = limits or (value, value)
     return min(low, value), max(high, value)
 
 
-class _First(Generic[Item]):
-    """The first few of many items by a key, without keeping the others."""
+class _Smallest(Generic[Item]):
+    """A collector that keeps only the `count` smallest items by key."""
 
     def __init__(self, count: int, key: Callable[[Item], Any]) -> None:
         self._count = count
@@ -215,12 +212,14 @@ class _First(Generic[Item]):
 
 
 def _attention_key(result: NodeResult) -> tuple[int, Fraction, str, str]:
-    """Order by what to look at first: refused, unknown, order-dependent, nearest to the bound.
+    """Sort failing nodes first, then unknown, then order-dependent, then all others.
 
-    Where a node's bound is unknown, the grace stands in: no bound can be smaller. Ties go by
-    name, then by whatever else differs.
+    Within each class, sort by the fraction of the tolerance used. An unknown tolerance counts as
+    its minimum, the safety margin.
     """
-    nearness = Fraction(result.worst_bytes, result.auto_bound_bytes or KernelImage.GRACE_BYTES)
+    tolerance_used = Fraction(
+        result.worst_bytes, result.auto_bound_bytes or KernelImage.GRACE_BYTES
+    )
     ranks = (result.is_refused, result.verdict is None, result.order_dependent, True)
     rank = ranks.index(True)
-    return (rank, -nearness, result.name, repr(result))
+    return (rank, -tolerance_used, result.name, repr(result))

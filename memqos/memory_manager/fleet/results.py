@@ -1,4 +1,4 @@
-"""The results of many nodes, put together again from the metrics that each of them wrote."""
+"""Build per-node results from validation inputs, JSON documents or Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -30,31 +30,31 @@ _GIB = 1024**3
 _UINT64 = 2**64 - 1
 _MAX_NODE_ID = 2**31 - 1
 
-Word = TypeVar("Word", Verdict, Reason)
+Code = TypeVar("Code", Verdict, Reason)
 
 
 @frozen(kw_only=True)
 class NodeResult:
-    """How the start of one kubelet was decided; `node_result` makes it.
+    """The validation result of one node in a fleet.
 
     Attributes:
-        name: the snapshot, document or node that it came from.
-        verdict: the answer, None when the answer depends on something that was not seen.
-        starts: whether kubelet starts, as far as memory decides it; None as above.
-        reason: its code; an `UnknownReason` without a verdict.
-        message: the answer in words, None where only metrics are known.
-        drifts: per NUMA node in both states.
-        tolerance_bytes: the bound in effect, None when kubelet stops before it knows one.
-        auto_bound_bytes: the bound that ``auto`` gives, None where it cannot be derived.
-        order_dependent: another order of the pods gives another verdict.
-        assumed: the configuration is not known, and was assumed.
-        drift_assumption: why the verdict follows KEP-6232, if that is known to be so.
-        kubelet_version: NN of kubelet 1.NN, None when it is not known.
-        kernel_release: as ``uname -r`` says it, None when it is not known.
-        reboots: how many the record of its boots has.
-        largest_move_bytes: by how much one of them changed a NUMA node; None without any.
-        boot_ids: what tells this node from others: the ids of these boots, the newest last; its
-            name where there is no record. Empty when nothing does.
+        name: The name of the node, snapshot or document.
+        verdict: The verdict, or None if required data is missing.
+        starts: Whether the startup checks pass, or None without a verdict.
+        reason: The reason code. It is an `UnknownReason` if there is no verdict.
+        message: The explanation, or None if the result comes from metrics.
+        drifts: The drift of each NUMA node.
+        tolerance_bytes: The effective tolerance, if known.
+        auto_bound_bytes: The automatic tolerance, if known.
+        order_dependent: Whether a different pod order changes the verdict.
+        assumed: Whether the kubelet configuration was assumed.
+        drift_assumption: Why the verdict follows KEP-6232, if it does.
+        kubelet_version: The minor version, such as 37 for 1.37, if known.
+        kernel_release: The output of ``uname -r``, if known.
+        reboots: The number of recorded reboots.
+        largest_move_bytes: The largest change of a NUMA node in those reboots, if any.
+        boot_ids: The boot IDs that identify the node, oldest first. A snapshot without a boot
+            history uses its name. Empty for documents and metrics.
     """
 
     name: str
@@ -81,56 +81,49 @@ class NodeResult:
 
     @property
     def worst_bytes(self) -> int:
-        """The largest absolute drift of its NUMA nodes."""
+        """The largest absolute drift of any NUMA node."""
         return max((abs(drift.drift_bytes) for drift in self.drifts), default=0)
 
     @property
     def needs_attention(self) -> bool:
-        """Whether there is anything to look at."""
+        """Whether the node has drifted or is not certain to start."""
         return not self.starts or self.order_dependent or self.worst_bytes > 0
 
     def anonymize(self, key: bytes) -> NodeResult:
-        """Take out what leads back to a node, and keep what a study of drift needs.
+        """Return a copy without identifying details.
 
-        The name becomes a code that nobody can repeat without the key. Messages, which can name
-        pods and paths, and the suffix of the kernel's release go, and totals are rounded to GiB.
+        The name becomes a keyed hash, and totals are rounded to GiB. The kernel release suffix is
+        removed, as is the message, which can contain pod names and paths.
 
         Args:
-            key: random and used for one report, so that a node has the same code all over it.
+            key: A random key, shared by all nodes of one report.
         """
         kernel = re.match(r"\d+(\.\d+){1,2}", self.kernel_release or "")
         return evolve(
             self,
-            name=_code_name(self.name, key),
+            name=_hash_name(self.name, key),
             boot_ids=(),
             message=self.message if isinstance(self.reason, UnknownReason) else None,
             kernel_release=kernel and kernel[0],
-            drifts=tuple(
-                evolve(
-                    drift,
-                    recorded_bytes=drift.recorded_bytes
-                    and round(drift.recorded_bytes / _GIB) * _GIB,
-                )
-                for drift in self.drifts
-            ),
+            drifts=tuple(map(_round_total, self.drifts)),
         )
 
 
 @frozen(order=True)
 class NodeFailure:
-    """An input that could not be read or understood."""
+    """The name and error message of an input that could not be read or parsed."""
 
     name: str
     message: str
 
     @property
     def boot_ids(self) -> tuple[str, ...]:
-        """Nothing: it is not known which node this is."""
+        """Always empty, because an unreadable input does not identify its node."""
         return ()
 
     def anonymize(self, key: bytes) -> NodeFailure:
-        """Take out what leads back to a node, as of a `NodeResult`."""
-        name = _code_name(self.name, key)
+        """Return a copy with a hashed name and a generic message."""
+        name = _hash_name(self.name, key)
         return NodeFailure(name, f"{name}: could not be read")
 
 
@@ -144,23 +137,31 @@ def node_result(
     kernel_release: str | None = None,
     boots: Sequence[Boot] = (),
 ) -> NodeResult:
-    """Decide a start, and keep of the decision what a report needs.
+    """Validate one node for `report_drift`. Uncollected data gives a result without a verdict.
 
     Args:
-        name: what to call the node.
-        inputs: what to decide on.
-        kernel_release: as ``uname -r`` says it.
-        boots: the record of its boots.
+        name: The node's name in the report.
+        inputs: The node to validate.
+        kernel_release: The output of ``uname -r``.
+        boots: The node's boot history, oldest first.
+
+    Raises:
+        InputError: The kubelet configuration is incomplete or cannot be parsed.
     """
     verdict: Verdict | None
     reason: Reason | UnknownReason
     try:
         decision = validate_checkpoint(inputs)
-        verdict, reason, message = decision.verdict, decision.reason, decision.message
+        verdict = decision.verdict
+        reason = decision.reason
+        message = decision.message
     except UnknownAnswerError as error:
-        decision = evaluate(inputs)  # for the drift, which is known
-        verdict, reason, message = None, error.reason, error.reason.message
-    image, tolerance = inputs.kernel_image, decision.tolerance
+        decision = evaluate(inputs)  # the drift is known even without a verdict
+        verdict = None
+        reason = error.reason
+        message = error.reason.message
+    image = inputs.kernel_image
+    tolerance = decision.tolerance
     return NodeResult(
         name=name,
         verdict=verdict,
@@ -186,9 +187,10 @@ def node_result(
 def what_if(
     inputs: ValidationInput, *, kernel_release: str | None = None, boots: Sequence[Boot] = ()
 ) -> Mapping[str, NodeResult]:
-    """Decide a start as it is given, ``configured``, and with drift tolerances ``off``, ``auto``.
+    """Run `node_result` with the tolerances ``configured``, ``off`` and ``auto``.
 
-    The arguments are those of `node_result`.
+    Returns:
+        The three results, keyed by those names.
     """
     options = {"configured": inputs.drift_tolerance, "off": "off", "auto": "auto"}
     return {
@@ -218,18 +220,24 @@ def select_latest(last_boots: Mapping[int, str], earlier_boots: Iterable[str]) -
     return set(positions.values())
 
 
-def _code_name(name: str, key: bytes) -> str:
-    from hashlib import blake2b  # loads OpenSSL, and few reports need it
+def _hash_name(name: str, key: bytes) -> str:
+    from hashlib import blake2b  # noqa: PLC0415 - loading OpenSSL is slow
 
     code = blake2b(name.encode("utf-8", "surrogateescape"), key=key, digest_size=8)
     return f"node-{code.hexdigest()}"
 
 
+def _round_total(drift: NodeDrift) -> NodeDrift:
+    if drift.recorded_bytes is None:
+        return drift
+    return evolve(drift, recorded_bytes=round(drift.recorded_bytes / _GIB) * _GIB)
+
+
 def parse_validation(document: object, name: str) -> NodeResult:
-    """Read a ``CheckpointValidation`` document; its own ``name``, if any, goes before `name`.
+    """Parse a ``CheckpointValidation`` document. Use `name` if it has no ``name`` field.
 
     Raises:
-        InputError: it is something else.
+        InputError: The document has a different kind or an invalid field.
     """
     data = mapping(document, "$")
     if data.get("kind") != "CheckpointValidation" or data.get("apiVersion") != "memqos/v1":
@@ -248,12 +256,12 @@ def parse_validation(document: object, name: str) -> NodeResult:
 
     drifts = mapping(data.get("driftPerNode"), "$.driftPerNode")
     image = count("kernelImageBytes")
-    verdict = _word(data, "verdict", Verdict)
+    verdict = _parse_code(data, "verdict", Verdict)
     return NodeResult(
         name=string(data.get("name", name), "$.name"),
         verdict=verdict,
         starts=boolean(data.get("kubeletStarts", verdict in STARTING), "$.kubeletStarts"),
-        reason=_word(data, "reason", Reason),
+        reason=_parse_code(data, "reason", Reason),
         message=string(data.get("message"), "$.message"),
         drifts=tuple(sorted(_drift(node, value) for node, value in drifts.items())),
         tolerance_bytes=count("toleranceBytes"),
@@ -265,14 +273,14 @@ def parse_validation(document: object, name: str) -> NodeResult:
 
 
 def _minor_version(version: object) -> int | None:
-    """Return NN of 1.NN; results of a log have no version."""
-    found = re.fullmatch(r"1\.(\d{1,3})", str(version))
-    if version is not None and found is None:
+    """Parse ``1.37`` into 37. Results from a kubelet log have no version."""
+    match = re.fullmatch(r"1\.(\d{1,3})", str(version))
+    if version is not None and match is None:
         raise InputError(f"{version!r} is not 1.NN", path="$.kubeletVersion")
-    return parse_int(found[1]) if found else None
+    return parse_int(match[1]) if match else None
 
 
-def _word(data: Mapping[str, object], key: str, kind: type[Word]) -> Word:
+def _parse_code(data: Mapping[str, object], key: str, kind: type[Code]) -> Code:
     text = string(data.get(key), f"$.{key}")
     try:
         return kind(text)
@@ -288,7 +296,7 @@ def _drift(node: str, value: object) -> NodeDrift:
 
 
 class Sample(NamedTuple):
-    """One element of an instant vector."""
+    """One sample of a Prometheus instant vector."""
 
     labels: Mapping[str, str]
     value: float
@@ -296,14 +304,13 @@ class Sample(NamedTuple):
 
 @frozen(kw_only=True)
 class NodeQuery:
-    """Which nodes to ask Prometheus for.
+    """A selection of nodes in Prometheus.
 
     Attributes:
-        matchers: of PromQL, such as ``cluster="eu"``; empty for all nodes.
-        node_labels: what tells one node from another.
-        lookback: how far back, such as ``7d``, a node counts that has been silent since.
-        drift_tolerance: ``auto`` or ``off`` for the question "what if", None for what is
-            configured.
+        matchers: PromQL label matchers, such as ``cluster="eu"``. Empty selects all nodes.
+        node_labels: The labels that identify a node.
+        lookback: How far back to search for nodes that stopped reporting, such as ``7d``.
+        drift_tolerance: ``auto`` or ``off`` to simulate that tolerance, or None.
     """
 
     matchers: str = ""
@@ -312,63 +319,64 @@ class NodeQuery:
     drift_tolerance: str | None = None
 
     def expressions(self) -> Mapping[str, str]:
-        """Return the expressions to evaluate, by what each of them tells."""
-        some, by = f"{{{self.matchers}}}", f"({', '.join(self.node_labels)})"
+        """Return the PromQL expressions to evaluate, by name."""
+        selector = f"{{{self.matchers}}}"
+        by = f"({', '.join(self.node_labels)})"
         option = self.drift_tolerance or "configured"
-        more = f", {self.matchers}" if self.matchers else ""
-        told = f"memqos_node_info{some}"
-        file = f'node_textfile_mtime_seconds{{file=~"(.*/)?memqos[.]prom"{more}}}'
+        extra = f", {self.matchers}" if self.matchers else ""
+        info = f"memqos_node_info{selector}"
+        mtime = f'node_textfile_mtime_seconds{{file=~"(.*/)?memqos[.]prom"{extra}}}'
         return {
-            "decision": f'memqos_checkpoint_decision{{drift_tolerance="{option}"{more}}}',
-            "info": told,
-            "drift": f"memqos_numa_node_memory_drift_bytes{some}",
-            "image": f"memqos_kernel_image_bytes{some}",
-            # kubelet exports this one, too.
-            "tolerance": f"kubelet_memory_manager_drift_tolerance_bytes{some} "
-            f"and on (job, instance) {told}",
-            # Still a target, and without metrics; or with a file from before its boot.
-            "reboots": f"memqos_recorded_reboots{some}",
-            "move": f"memqos_largest_reboot_move_bytes{some}",
-            "silent": f"group by {by} (last_over_time({told}[{self.lookback}])) "
-            f"and on {by} up{some} unless on {by} {told} "
-            f"or max by {by} ({file}) < max by {by} (node_boot_time_seconds{some})",
+            "decision": f'memqos_checkpoint_decision{{drift_tolerance="{option}"{extra}}}',
+            "info": info,
+            "drift": f"memqos_numa_node_memory_drift_bytes{selector}",
+            "image": f"memqos_kernel_image_bytes{selector}",
+            # The join excludes kubelet's own metric of the same name.
+            "tolerance": f"kubelet_memory_manager_drift_tolerance_bytes{selector} "
+            f"and on (job, instance) {info}",
+            "reboots": f"memqos_recorded_reboots{selector}",
+            "move": f"memqos_largest_reboot_move_bytes{selector}",
+            # Targets whose metrics have disappeared, or predate the last boot.
+            "silent": f"group by {by} (last_over_time({info}[{self.lookback}])) "
+            f"and on {by} up{selector} unless on {by} {info} "
+            f"or max by {by} ({mtime}) < max by {by} (node_boot_time_seconds{selector})",
         }
 
     def name(self, labels: Mapping[str, str]) -> str:
-        """Name the node of a series."""
+        """Return the node name for a series' labels."""
         return "/".join(labels.get(label, "") for label in self.node_labels)
 
 
 def parse_metrics(
     query: NodeQuery, answers: Mapping[str, Iterable[Sample]]
 ) -> Iterator[NodeOutcome]:
-    """Make a result of each node's metrics, in order of name.
+    """Yield one result per node, sorted by name.
 
     Args:
-        query: what was asked for.
-        answers: the samples that each of its expressions gave.
+        query: The query that selected the nodes.
+        answers: The samples for each name in `NodeQuery.expressions`.
     """
     nodes: dict[str, dict[str, list[Sample]]] = defaultdict(lambda: defaultdict(list))
-    for what, samples in answers.items():
+    for metric, samples in answers.items():
         for sample in samples:
-            nodes[query.name(sample.labels)][what].append(sample)
-    for name, told in sorted(nodes.items()):
+            nodes[query.name(sample.labels)][metric].append(sample)
+    for name, metrics in sorted(nodes.items()):
         reason = UnknownReason.SILENT
-        if told["silent"]:
+        if metrics["silent"]:
             yield NodeResult(
                 name=name, verdict=None, starts=None, reason=reason, message=reason.message
             )
-        elif not told["decision"]:
+        elif not metrics["decision"]:
             yield _failure(
                 name, "has no memqos_checkpoint_decision metric; upgrade memqos on the node"
             )
-        elif len(told["decision"]) > 1:
+        elif len(metrics["decision"]) > 1:
             yield _failure(
                 name, "several nodes have this name; add a node label that distinguishes them"
             )
         else:
             try:
-                yield _result(query.drift_tolerance, name, told)
+                yield _result(query.drift_tolerance, name, metrics)
             except (KeyError, OverflowError, ValueError) as error:
                 yield _failure(
                     name, f"its metrics are from a different version of memqos: {error}"
@@ -379,35 +387,35 @@ def _failure(name: str, message: str) -> NodeFailure:
     return NodeFailure(name, f"{name or 'a node without a name'}: {message}")
 
 
-def _result(option: str | None, name: str, told: Mapping[str, Sequence[Sample]]) -> NodeResult:
-    """Read what one node told.
+def _result(option: str | None, name: str, metrics: Mapping[str, Sequence[Sample]]) -> NodeResult:
+    """Build a result from one node's samples.
 
     Raises:
-        KeyError, OverflowError, ValueError: it is not what memqos writes.
+        KeyError, OverflowError, ValueError: The samples have unexpected labels or values.
     """
-    labels = told["decision"][0].labels
+    labels = metrics["decision"][0].labels
     unknown = labels["verdict"] == "unknown"
     reason = UnknownReason(labels["reason"]) if unknown else Reason(labels["reason"])
-    bounds = [int(value) + KernelImage.GRACE_BYTES for _, value in told["image"]]
+    bounds = [int(value) + KernelImage.GRACE_BYTES for _, value in metrics["image"]]
     bound = bounds[0] if bounds else None
     tolerances = {
-        None: next((int(value) for _, value in told["tolerance"]), None),
+        None: next((int(value) for _, value in metrics["tolerance"]), None),
         "auto": bound,
         "off": 0,
     }
-    info = told["info"][0].labels if told["info"] else {}
+    info = metrics["info"][0].labels if metrics["info"] else {}
     verdict = None if unknown else Verdict(labels["verdict"])
+    starts = verdict in STARTING and labels.get("starts") != "false"
     return NodeResult(
         name=name,
         verdict=verdict,
-        starts=None
-        if verdict is None
-        else verdict in STARTING and labels.get("starts") != "false",
+        starts=None if unknown else starts,
         reason=reason,
         message=reason.message if isinstance(reason, UnknownReason) else None,
         drifts=tuple(
             sorted(
-                NodeDrift(parse_int(own["numa_node"]), int(value)) for own, value in told["drift"]
+                NodeDrift(parse_int(series["numa_node"]), int(value))
+                for series, value in metrics["drift"]
             )
         ),
         tolerance_bytes=tolerances[option],
@@ -416,8 +424,8 @@ def _result(option: str | None, name: str, told: Mapping[str, Sequence[Sample]])
         assumed=info.get("configuration") == "assumed",
         kubelet_version=_applied_version(info.get("kubelet")),
         kernel_release=info.get("kernel"),
-        reboots=next((int(value) for _, value in told["reboots"]), 0),
-        largest_move_bytes=next((int(value) for _, value in told["move"]), None),
+        reboots=next((int(value) for _, value in metrics["reboots"]), 0),
+        largest_move_bytes=next((int(value) for _, value in metrics["move"]), None),
     )
 
 

@@ -1,7 +1,7 @@
-"""What the next reboot does to kubelet's start.
+"""Predict whether kubelet starts after the next reboot.
 
-The kernel image lies on one NUMA node and takes its memory. At each boot KASLR may put it on
-another one. So the memory of two nodes moves, and kubelet compares it with its checkpoint.
+The kernel image occupies memory on one NUMA node. At each boot, KASLR can load it on a different
+node, which changes the memory totals that kubelet compares with its checkpoint.
 """
 
 from __future__ import annotations
@@ -37,15 +37,14 @@ from memqos.memory_manager.validate import ValidationInput, evaluate, validate_c
 from memqos.results import AdviceType
 
 
-# A few pages come and go at any boot: 12 KiB were seen, and a page can have 64 KiB.
-_FEW_PAGES_BYTES = 64 * 1024
+# MemTotal varies by a few pages between boots. 12Ki was observed, and a page can be 64Ki.
+_JITTER_BYTES = 64 * 1024
 
 
 class RebootOutcome(StrEnum):
-    """What becomes of kubelet.
+    """Whether kubelet starts after a reboot, ordered from best to worst.
 
-    `UNCERTAIN`: it starts only if no page more or less is left than now, or than at the boot on
-    which the checkpoint was written.
+    `UNCERTAIN` means that the outcome depends on small variations that cannot be predicted.
     """
 
     STARTS = "starts"
@@ -54,7 +53,7 @@ class RebootOutcome(StrEnum):
 
 
 class MemoryForecast(NamedTuple):
-    """The MemTotal of one NUMA node, now and after the reboot, but for a few pages; bytes."""
+    """A NUMA node's current MemTotal and its predicted range after a reboot, in bytes."""
 
     numa_node: int
     now_bytes: int
@@ -64,17 +63,16 @@ class MemoryForecast(NamedTuple):
 
 @frozen(kw_only=True)
 class Placement:
-    """A reboot after which the kernel image lies on one NUMA node.
+    """The forecast for a boot that loads the kernel on a specific NUMA node.
 
     Attributes:
-        numa_node: that node.
-        chance: how likely the image lies there, from 0 to 1: its share of the memory, as KASLR
-            takes each place alike.
-        outcome: what becomes of kubelet.
-        memory: of each NUMA node.
-        reason: kubelet's, in the worst case.
-        misfits: the pinned containers and pods for which too little memory would be left.
-        advice: what to do before the reboot.
+        numa_node: The NUMA node that holds the kernel.
+        probability: The node's share of memory, from 0 to 1, because KASLR chooses uniformly.
+        outcome: Whether kubelet starts.
+        memory: The predicted memory of every NUMA node.
+        reason: The reason code in the worst case.
+        unsatisfiable: The assignments that would no longer fit.
+        advice: The recommended action before the reboot.
     """
 
     numa_node: int
@@ -101,8 +99,8 @@ def _forecast_placement(
     """
     recorded = memory_totals(inputs.stored_state)
     middle = {node.numa_node: (node.lowest_bytes + node.highest_bytes) // 2 for node in memory}
-    lowest = {node.numa_node: max(0, node.lowest_bytes - _FEW_PAGES_BYTES) for node in memory}
-    highest = {node.numa_node: node.highest_bytes + _FEW_PAGES_BYTES for node in memory}
+    lowest = {node.numa_node: max(0, node.lowest_bytes - _JITTER_BYTES) for node in memory}
+    highest = {node.numa_node: node.highest_bytes + _JITTER_BYTES for node in memory}
     closest = {
         node: min(max(recorded.get(node, 0), lowest[node]), highest[node]) for node in middle
     }
@@ -112,7 +110,7 @@ def _forecast_placement(
     machines = [_with_memory(inputs, sizes) for sizes in samples]
     results = [_evaluate_on(inputs, machine, tolerant=rebaselined) for machine in machines]
     starts = [_always_starts(result) if rebaselined else result.starts for result in results]
-    unsatisfiable = _misfits(inputs, _with_memory(inputs, lowest))
+    unsatisfiable = _find_unsatisfiable(inputs, _with_memory(inputs, lowest))
     if all(starts):
         outcome = RebootOutcome.STARTS
         worst = 0
@@ -125,8 +123,10 @@ def _forecast_placement(
         if Reason.RESERVED_MEMORY_MISMATCH in reasons and inputs.config is not None:
             advice = _fix_threshold(rebooted, inputs.config)
         else:
-            helps = not rebaselined and _rebaseline_helps(inputs, machines)
-            advice = _advise(rebooted, results[worst], unsatisfiable, helps=helps)
+            rebaseline_helps = not rebaselined and _rebaseline_helps(inputs, machines)
+            advice = _advise(
+                rebooted, results[worst], unsatisfiable, rebaseline_helps=rebaseline_helps
+            )
     return Placement(
         numa_node=numa_node,
         probability=probability,
@@ -156,21 +156,24 @@ def _evaluate_on(inputs: ValidationInput, machine: Machine, *, tolerant: bool) -
 
 
 def _settings(inputs: ValidationInput, machine: Machine) -> MemoryManagerConfig:
-    """Read the configuration again where its threshold is a share of the memory."""
-    is_share = inputs.config and (inputs.config.memory_available or "").endswith("%")
-    return evolve(inputs, machine=machine).settings if is_share else inputs.settings
+    """Return the settings on `machine`. A percentage threshold depends on its capacity."""
+    is_relative = inputs.config and (inputs.config.memory_available or "").endswith("%")
+    return evolve(inputs, machine=machine).settings if is_relative else inputs.settings
 
 
 def _with_memory(inputs: ValidationInput, sizes: dict[int, int]) -> Machine:
-    """Give the machine other sizes."""
+    """Return a copy of the machine with new NUMA node sizes."""
     machine = inputs.machine
     nodes = tuple(evolve(node, memory_bytes=sizes[node.id]) for node in machine.nodes)
     change = sum(sizes.values()) - sum(node.memory_bytes for node in machine.nodes)
     return Machine(nodes, machine.capacity_bytes + change)
 
 
-def _misfits(inputs: ValidationInput, machine: Machine) -> tuple[AssignmentFailure, ...]:
-    loaded, settings = inputs.loaded, _settings(inputs, machine)
+def _find_unsatisfiable(
+    inputs: ValidationInput, machine: Machine
+) -> tuple[AssignmentFailure, ...]:
+    loaded = inputs.loaded
+    settings = _settings(inputs, machine)
     if not isinstance(loaded, LoadedCheckpoint) or isinstance(
         settings.system_reserved, ConfigRejection
     ):
@@ -186,7 +189,7 @@ def _misfits(inputs: ValidationInput, machine: Machine) -> tuple[AssignmentFailu
 
 
 def _fix_threshold(inputs: ValidationInput, config: KubeletConfig) -> Remedy:
-    """Take an amount for a threshold that is a share of the memory: nothing else moves the sum."""
+    """Recommend replacing a percentage eviction threshold with an absolute one."""
     text = (
         f"evictionHard memory.available of {config.memory_available} changes with MemTotal"
         " at each boot, but reservedMemory must match it exactly; use an absolute "
@@ -200,10 +203,10 @@ def _advise(
     decision: ValidationResult,
     unsatisfiable: tuple[AssignmentFailure, ...],
     *,
-    helps: bool,
+    rebaseline_helps: bool,
 ) -> Remedy:
-    """Say what to do before the reboot."""
-    if helps:
+    """Choose the remedy to apply before the reboot."""
+    if rebaseline_helps:
         text = "re-baseline the checkpoint before each start of kubelet"
         return Remedy(action=Action.REBASELINE, explanation=text, at_every_boot=True)
     if unsatisfiable and inputs.missing_inputs:
@@ -223,11 +226,13 @@ def _advise(
 
 
 class ImageSource(StrEnum):
-    """How it is known what the kernel image occupies.
+    """The source of the estimate of the kernel's memory footprint.
 
-    `MEASURED`: by an earlier boot on which it lay elsewhere. `IOMEM`: ``/proc/iomem`` bounds it.
-    `GIVEN`: it is another kernel's, whose size was given. At least three quarters of that stay
-    occupied; of the kernels that were measured, it is 79 to 85 percent.
+    Attributes:
+        MEASURED: An earlier boot that loaded the same kernel on a different NUMA node.
+        IOMEM: The address ranges in ``/proc/iomem``.
+        GIVEN: The specified size of a new kernel. At least 75% of it is assumed to stay in memory;
+            measured kernels kept 79% to 85%.
     """
 
     MEASURED = "measured"
@@ -236,7 +241,7 @@ class ImageSource(StrEnum):
 
 
 class Span(NamedTuple):
-    """A size that lies between two bounds, both included; bytes."""
+    """An inclusive range of sizes in bytes."""
 
     lowest: int
     highest: int
@@ -244,26 +249,26 @@ class Span(NamedTuple):
 
 _NOTHING = Span(0, 0)
 
-# What can be the size of a kernel image; most have tens of MiB.
+# The plausible sizes of a kernel image. Most are tens of MiB.
 _IMAGE_SIZES = Span(1 << 20, 1 << 30)
 
-# Another kernel needs other memory beside its image, on each NUMA node: 1 MiB was seen.
+# A new kernel also changes the other early allocations on each NUMA node. 1Mi was observed.
 _OTHER_KERNEL_BYTES = 2 * 1024 * 1024
 
 
 @frozen(kw_only=True)
 class Forecast:
-    """What the next reboot does to kubelet's start.
+    """The predicted effect of the next reboot on kubelet startup.
 
     Attributes:
-        outcome: the worst of all landings.
-        decision: what kubelet would decide now, without a reboot.
-        image_node: the NUMA node on which the kernel image lies now; None when nothing depends on
-            it, it is not known, or the image lies on several.
-        image_bytes: what the image of the next kernel occupies; None when nothing depends on it.
-        image_source: how that is known; None as above.
-        landings: one for each NUMA node on which the image may lie; none when kubelet's start does
-            not depend on the memory of the NUMA nodes.
+        outcome: The worst outcome of any placement.
+        decision: The validation result without a reboot.
+        image_node: The NUMA node that holds the kernel now. None if it is unknown or irrelevant,
+            or if the kernel spans several nodes.
+        image_bytes: The memory footprint of the next kernel, or None if it is irrelevant.
+        image_source: The source of `image_bytes`.
+        placements: One forecast for each NUMA node that the kernel could be loaded on. Empty if
+            startup does not depend on NUMA memory.
     """
 
     outcome: RebootOutcome
@@ -275,7 +280,7 @@ class Forecast:
 
     @property
     def failure_probability(self) -> float:
-        """How likely kubelet does not start, from 0 to 1, but for what is uncertain."""
+        """The probability that kubelet fails, from 0 to 1, excluding uncertain placements."""
         if not self.placements:
             return float(self.outcome is RebootOutcome.STAYS_DOWN)
         down = (
@@ -287,7 +292,7 @@ class Forecast:
 
     @property
     def message(self) -> str:
-        """What becomes of kubelet, in a sentence."""
+        """A short summary of the forecast."""
         if not self.placements:
             return f"with or without a reboot, {self.decision.message}"
         assumption = self.decision.assumption
@@ -324,23 +329,21 @@ def forecast_reboot(
     next_image_bytes: int | None = None,
     rebaselined: bool = False,
 ) -> Forecast:
-    """Say for each NUMA node what happens if the kernel image lies on it after the next reboot.
+    """Predict kubelet startup for each NUMA node that the kernel could be loaded on.
 
     Args:
-        inputs: kubelet's start as it would be now.
-        boots: the record of the node's boots, of which the last is the present one.
-        next_image_bytes: the size of another kernel's image, which the reboot is to start. None
-            for the same kernel.
-        rebaselined: the checkpoint is re-baselined before each start of kubelet.
+        inputs: The node in its current state.
+        boots: The boot history, ending with the current boot.
+        next_image_bytes: The image size of the next kernel, or None if it is unchanged.
+        rebaselined: Whether the checkpoint is re-baselined before each kubelet start.
 
     Raises:
-        InputError: it is not known how large the kernel image is, and the answer depends on it; or
-            no kernel image has `next_image_bytes`.
+        InputError: A required input is unknown, or `next_image_bytes` is implausible.
 
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
     >>> machine = Machine((node,), capacity_bytes=8 << 30)
-    >>> start = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
-    >>> forecast_reboot(start, ()).outcome
+    >>> inputs = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
+    >>> forecast_reboot(inputs, ()).outcome
     <RebootOutcome.STAYS_DOWN: 'stays-down'>
     """
     if next_image_bytes is not None and not (
@@ -350,98 +353,108 @@ def forecast_reboot(
             f"{next_image_bytes} bytes is not a plausible kernel image size; expected 1Mi "
             "to 1Gi, such as 44Mi"
         )
-    boots = boots if _is_of(inputs.machine, boots) else ()
+    boots = boots if _matches_last_boot(inputs.machine, boots) else ()
     inputs = with_recorded_image(inputs, boots)
-    now = validate_checkpoint(inputs)
-    if now.starts and not inputs.machine_known and inputs.settings.policy_name == "Static":
+    current = validate_checkpoint(inputs)
+    if current.starts and not inputs.machine_known and inputs.settings.policy_name == "Static":
         raise InputError("the NUMA nodes are unknown; run memqos on the node, or on its snapshot")
-    if now.excess or now.other_failures or now.expected is None:  # the reboot changes nothing
-        outcome = RebootOutcome.STARTS if now.starts else RebootOutcome.STAYS_DOWN
-        return Forecast(outcome=outcome, decision=now)
+    if (
+        current.excess or current.other_failures or current.expected is None
+    ):  # the reboot changes nothing
+        outcome = RebootOutcome.STARTS if current.starts else RebootOutcome.STAYS_DOWN
+        return Forecast(outcome=outcome, decision=current)
     image_node = _image_node(inputs.machine, boots)
-    occupied, source = measure_image(boots), ImageSource.MEASURED
+    occupied = measure_image(boots)
+    source = ImageSource.MEASURED
     if occupied is None:
-        occupied, source = _image_bounds(inputs.kernel_image), ImageSource.IOMEM
-    coming, other = occupied, 0
+        occupied = _image_bounds(inputs.kernel_image)
+        source = ImageSource.IOMEM
+    next_size = occupied
+    margin = 0
     if next_image_bytes is not None:
-        other = _OTHER_KERNEL_BYTES
-        coming = Span(next_image_bytes * 3 // 4, next_image_bytes)
+        margin = _OTHER_KERNEL_BYTES
+        next_size = Span(next_image_bytes * 3 // 4, next_image_bytes)
         source = ImageSource.GIVEN
         inputs = evolve(inputs, kernel_image=_image(next_image_bytes))
-    places = {
+    weights = {
         node.id: node.memory_bytes + (occupied.highest if node.id == image_node else 0)
         for node in inputs.machine.nodes
         if node.id == image_node
-        or (node.memory_bytes > coming.highest and (image_node is None or boots[-1].image_moves))
+        or (
+            node.memory_bytes > next_size.highest and (image_node is None or boots[-1].image_moves)
+        )
     }
 
-    def after(node: NUMANode, place: int) -> MemoryForecast:
-        """Give a node back what the image has there, and take what the next one needs."""
+    def memory_after(node: NUMANode, target: int) -> MemoryForecast:
+        """Release the current kernel's memory, and subtract that of the next kernel."""
         now_bytes = node.memory_bytes
         gains = occupied if node.id == image_node else _NOTHING
-        if image_node is None:  # it may be any, or a part of it
+        if image_node is None:  # any NUMA node may hold some or all of the kernel
             gains = Span(0, occupied.highest)
-        loses = coming if node.id == place else _NOTHING
-        if not now_bytes or (gains is loses and not other):  # the same image takes the same
+        loses = next_size if node.id == target else _NOTHING
+        if not now_bytes or (gains is loses and not margin):  # nothing moves
             return MemoryForecast(node.id, now_bytes, now_bytes, now_bytes)
-        lowest = max(0, now_bytes + gains.lowest - loses.highest - other)
-        highest = now_bytes + gains.highest - loses.lowest + other
+        lowest = max(0, now_bytes + gains.lowest - loses.highest - margin)
+        highest = now_bytes + gains.highest - loses.lowest + margin
         return MemoryForecast(node.id, now_bytes, lowest, highest)
 
     placements = tuple(
         _forecast_placement(
             inputs,
-            place,
-            tuple(after(node, place) for node in inputs.machine.nodes),
-            probability=size / sum(places.values()),
+            target,
+            tuple(memory_after(node, target) for node in inputs.machine.nodes),
+            probability=size / sum(weights.values()),
             rebaselined=rebaselined,
         )
-        for place, size in places.items()
+        for target, size in weights.items()
     )
     return Forecast(
         outcome=max(
             (placement.outcome for placement in placements), key=list(RebootOutcome).index
         ),
-        decision=now,
+        decision=current,
         image_node=image_node,
-        image_bytes=coming,
+        image_bytes=next_size,
         image_source=source,
         placements=placements,
     )
 
 
 def measure_image(boots: Sequence[Boot]) -> Span | None:
-    """Measure what the last boot's kernel image occupies, by a boot on which it lay elsewhere.
+    """Measure the current kernel's memory footprint from the boot history.
 
-    None when the record has no such boot of the same kernel on the same machine.
+    Returns:
+        None unless an earlier boot loaded the same kernel on a different NUMA node.
     """
     if not boots:
         return None
     last = boots[-1]
-    here, parts, size = last.image_node, last.image_parts_bytes, last.image_bytes
-    if here is None or parts is None or size is None:
+    node = last.image_node
+    parts = last.image_parts_bytes
+    size = last.image_bytes
+    if node is None or parts is None or size is None:
         return None
-    for other in reversed(boots[:-1]):
-        if other.kernel != last.kernel or other.image_node in (None, here):
+    for earlier in reversed(boots[:-1]):
+        if earlier.kernel != last.kernel or earlier.image_node in (None, node):
             continue
-        if other.memory_bytes.keys() != last.memory_bytes.keys():
+        if earlier.memory_bytes.keys() != last.memory_bytes.keys():
             continue
-        moved = other.memory_bytes[here] - last.memory_bytes[here]
-        if parts <= moved <= size:  # else there is more that has changed
+        moved = earlier.memory_bytes[node] - last.memory_bytes[node]
+        if parts <= moved <= size:  # otherwise something else changed too
             return Span(moved, moved)
     return None
 
 
-def _is_of(machine: Machine, boots: Sequence[Boot]) -> bool:
-    """Tell whether the last boot is that of this machine."""
+def _matches_last_boot(machine: Machine, boots: Sequence[Boot]) -> bool:
+    """Return whether the last recorded boot has the machine's current NUMA node sizes."""
     memory = {node.id: node.memory_bytes for node in machine.nodes}
     return bool(boots) and boots[-1].memory_bytes == memory
 
 
 def with_recorded_image(inputs: ValidationInput, boots: Sequence[Boot]) -> ValidationInput:
-    """Take the kernel image from the record, where ``/proc/iomem`` could not be read."""
+    """Use the boot history's kernel image size if ``/proc/iomem`` was unreadable."""
     image = inputs.kernel_image
-    if (image and image.size_bytes) or not _is_of(inputs.machine, boots):
+    if (image and image.size_bytes) or not _matches_last_boot(inputs.machine, boots):
         return inputs
     if boots[-1].image_bytes is None:
         return inputs
@@ -455,7 +468,7 @@ def _image(size_bytes: int, parts_bytes: int | None = None) -> KernelImage:
 
 
 def _image_node(machine: Machine, boots: Sequence[Boot]) -> int | None:
-    """Return where the image lies; None when it is not known, or on several NUMA nodes."""
+    """Return the kernel's NUMA node, or None if it is unknown or the kernel spans several."""
     with_memory = [node.id for node in machine.nodes if node.memory_bytes]
     if len(with_memory) == 1:
         return with_memory[0]
@@ -463,7 +476,7 @@ def _image_node(machine: Machine, boots: Sequence[Boot]) -> int | None:
 
 
 def _image_bounds(image: KernelImage | None) -> Span:
-    """Bound what the image occupies: at least its named parts, at most all from start to end."""
+    """Return the kernel's footprint: between the sum of its segments and their span."""
     if image is None or image.size_bytes is None:
         raise InputError(
             "the size of the kernel image is not known: run memqos on the node as root, or take a "
@@ -480,17 +493,17 @@ def prepare_reboot(
     next_image_bytes: int | None = None,
     rebaselined: bool = False,
 ) -> tuple[Remedy, ...]:
-    """Name the steps after which kubelet starts, wherever the kernel image lies.
+    """List the remedies that let kubelet start wherever the kernel is loaded.
 
-    Each step is taken on paper, kubelet is restarted, and the reboot forecast again. The last step
-    is `Action.LOOK` where no more is known to help. The other arguments are those of the forecast.
+    Each remedy is simulated, and the forecast is repeated until it passes. The list ends with
+    `Action.LOOK` if no further fix is known. Pass the same arguments as to `forecast_reboot`.
 
     >>> from memqos.memory_manager import Machine, NUMANode
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
     >>> machine = Machine((node,), capacity_bytes=8 << 30)
-    >>> start = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
-    >>> forecast = forecast_reboot(start, ())
-    >>> [str(step.action) for step in prepare_reboot(forecast, start, ())]
+    >>> inputs = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
+    >>> forecast = forecast_reboot(inputs, ())
+    >>> [str(step.action) for step in prepare_reboot(forecast, inputs, ())]
     ['reset']
     """
     inputs = with_recorded_image(inputs, boots)
@@ -519,7 +532,7 @@ def prepare_reboot(
             forecast = forecast_reboot(
                 inputs, boots, next_image_bytes=next_image_bytes, rebaselined=rebaselined
             )
-        except InputError:  # the rest depends on what was not collected
+        except InputError:  # further steps depend on uncollected data
             break
     return tuple(steps)
 
@@ -529,14 +542,14 @@ def _kind(remedy: Remedy) -> tuple[object, ...]:
 
 
 def _next_step(inputs: ValidationInput, forecast: Forecast) -> Remedy:
-    """Return what helps a kubelet that is down already, or else at the worst landing."""
+    """Return the remedy for a current failure, or else for the worst placement."""
     if forecast.decision.other_failures:
         return advise_failure(inputs, forecast.decision.other_failures[0])
-    now = advise(inputs, forecast.decision)
-    if now.tolerance is not None:  # beyond what the boot-time unit accepts
-        return now
-    if not forecast.placements or now.action not in (Action.NOTHING, Action.REBASELINE):
-        return now
+    remedy = advise(inputs, forecast.decision)
+    if remedy.tolerance is not None:  # beyond what the boot-time unit accepts
+        return remedy
+    if not forecast.placements or remedy.action not in (Action.NOTHING, Action.REBASELINE):
+        return remedy
     return max(
         forecast.placements, key=lambda item: list(RebootOutcome).index(item.outcome)
     ).advice

@@ -1,6 +1,6 @@
-"""The record of a node's boots: where the kernel image lay, and what each NUMA node had left.
+"""Parse and update the history of kernel placement and NUMA memory across boots.
 
-It has one JSON object a line, one for each boot, the newest last.
+The history is a JSON Lines file with one boot per line, oldest first.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.state import UINT64
 
 
-#: The record keeps this many boots. One takes about 300 bytes.
+#: The number of boots to keep. Each takes about 300 bytes.
 MAX_BOOTS = 100
 
 _IMAGE_FIELDS = ("image_bytes", "image_parts_bytes", "image_node")
@@ -32,15 +32,14 @@ class Boot:
     """One boot of a node.
 
     Attributes:
-        boot_id: ``/proc/sys/kernel/random/boot_id``.
-        booted: when, in seconds since 1970; None when it is not known.
-        kernel: the kernel's release, as ``uname -r`` prints it.
-        image_bytes: from the start of the kernel image to its end; None when it is not known.
-        image_parts_bytes: the sum of its named parts; None when it is not known.
-        image_node: the NUMA node on which the whole image lies; None when it is not known, or the
-            image lies on several.
-        image_moves: False where ``nokaslr`` keeps the image in its place.
-        memory_bytes: NUMA node to its MemTotal.
+        boot_id: The contents of ``/proc/sys/kernel/random/boot_id``.
+        booted: The boot time in Unix seconds, if known.
+        kernel: The output of ``uname -r``.
+        image_bytes: The span of the kernel image, if known.
+        image_parts_bytes: The sum of the image's segments, if known.
+        image_node: The kernel's NUMA node. None if it is unknown or the kernel spans several.
+        image_moves: False if the kernel was booted with ``nokaslr``.
+        memory_bytes: MemTotal by NUMA node ID.
     """
 
     boot_id: str
@@ -54,11 +53,11 @@ class Boot:
 
 
 class BootRecord(NamedTuple):
-    """The record of a node's boots.
+    """A node's boot history.
 
     Attributes:
-        boots: the newest last.
-        warning: what is wrong with the record, None if nothing is.
+        boots: The boots, oldest first.
+        warning: A problem with the history file, if any.
     """
 
     boots: tuple[Boot, ...]
@@ -66,12 +65,10 @@ class BootRecord(NamedTuple):
 
 
 def parse_boots(text: str) -> BootRecord:
-    """Read the record of a node's boots. Fields that are not known here are left out.
-
-    So is a damaged line, as a power failure can leave one: the other boots still count.
-    """
+    """Parse a boot history. Ignore unknown fields, and skip damaged lines with a warning."""
     boots = []
-    damaged, warning = 0, None
+    damaged = 0
+    warning = None
     for number, line in enumerate(text.splitlines(), 1):
         try:
             boots.append(_boot(json.loads(line)))
@@ -88,14 +85,15 @@ def parse_boots(text: str) -> BootRecord:
 
 
 def encode_boots(boots: Iterable[Boot]) -> str:
-    """Write the record of a node's boots, as `parse_boots` reads it."""
+    """Encode a boot history as JSON Lines."""
     return "".join(json.dumps(_document(boot)) + "\n" for boot in boots)
 
 
 def add_boot(boots: Iterable[Boot], boot: Boot) -> tuple[Boot, ...]:
-    """Add a boot to a record, in place of an entry of the same boot; the oldest ones go.
+    """Append a boot, replacing any entry with the same ID, and keep the last `MAX_BOOTS`.
 
-    What that entry knows of the kernel image stays known: a second reading may be less privileged.
+    Kernel image fields that `boot` lacks are copied from the replaced entry, because a later run
+    may have fewer privileges.
     """
     others = []
     for other in boots:
@@ -108,7 +106,7 @@ def add_boot(boots: Iterable[Boot], boot: Boot) -> tuple[Boot, ...]:
 
 
 def largest_move(boots: Sequence[Boot]) -> int | None:
-    """Return by how many bytes a reboot changed a NUMA node at most; None without a reboot."""
+    """Return the largest change of a NUMA node between consecutive boots, in bytes, or None."""
     return max(
         (
             abs(size - before.memory_bytes[node])
@@ -121,15 +119,15 @@ def largest_move(boots: Sequence[Boot]) -> int | None:
 
 
 def find_image_node(image: KernelImage, zoneinfo: str, page_size: int) -> int | None:
-    """Find the NUMA node on which the kernel image lies.
+    """Find the NUMA node that holds the kernel image.
 
     Args:
-        image: the running kernel's.
-        zoneinfo: the text of ``/proc/zoneinfo``, which has the address range of each zone.
-        page_size: the kernel's page in bytes.
+        image: The running kernel's image.
+        zoneinfo: The contents of ``/proc/zoneinfo``, which lists each zone's address range.
+        page_size: The page size in bytes.
 
     Returns:
-        None when the image's place is not known, or is no single node.
+        The node ID, or None if the addresses are unknown or span several nodes.
     """
     if image.size_bytes is None:
         return None
@@ -141,10 +139,11 @@ def find_image_node(image: KernelImage, zoneinfo: str, page_size: int) -> int | 
         limits = _LIMITS.search(zone)
         if limits is None:  # an empty zone
             continue
-        spanned, first = parse_int(limits[1]) * page_size, parse_int(limits[2]) * page_size
-        common = min(end, first + spanned) - max(start, first)
-        if common > 0:
-            covered[parse_int(node)] = covered.get(parse_int(node), 0) + common
+        spanned = parse_int(limits[1]) * page_size
+        first = parse_int(limits[2]) * page_size
+        overlap = min(end, first + spanned) - max(start, first)
+        if overlap > 0:
+            covered[parse_int(node)] = covered.get(parse_int(node), 0) + overlap
     return next(iter(covered)) if len(covered) == 1 else None
 
 

@@ -1,4 +1,4 @@
-"""What to do after a decision: one next step that works, and what other settings would give."""
+"""Choose the remedy for a checkpoint validation result."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ from memqos.quantity import bytes_quantity, format_bytes, parse_quantity
 from memqos.results import AdviceType
 
 
-# A larger bound is none: it would hide a lost module. Kernel images have up to about 130 MiB.
-_LARGEST_BOUND_BYTES = 256 * 1024 * 1024
+# Kernel images reach about 130Mi. A much larger tolerance could hide failed memory.
+_MAX_TOLERANCE_BYTES = 256 * 1024 * 1024
 
-_BEFORE_THE_FILE = (
+_CONFIG_ERRORS = (
     Reason.UNKNOWN_POLICY,
     Reason.POLICY_UNAVAILABLE,
     Reason.NO_SYSTEM_RESERVED_MEMORY,
@@ -60,11 +60,14 @@ _UNREADABLE = (Reason.CHECKPOINT_CORRUPT, Reason.CHECKPOINT_INVALID_JSON)
 
 
 class Action(StrEnum):
-    """What to do next.
+    """The kind of remedy.
 
-    `REBASELINE`: give the checkpoint this boot's machine state. `CONFIGURE`: set fields of the
-    KubeletConfiguration. `RESET`: drain the node, and move the checkpoint aside, for kubelet
-    cannot use it. `LOOK`: read the explanation; nothing is known that would be safe to do.
+    Attributes:
+        NOTHING: No change is needed.
+        REBASELINE: Update the checkpoint to match the current boot.
+        CONFIGURE: Change the kubelet configuration.
+        RESET: Drain the node and move the checkpoint aside.
+        LOOK: Investigate, because no safe fix is known.
     """
 
     NOTHING = "nothing"
@@ -75,7 +78,7 @@ class Action(StrEnum):
 
 
 class WhatIf(NamedTuple):
-    """What another ``memory-drift-tolerance`` would give."""
+    """The verdict for an alternative ``memory-drift-tolerance``."""
 
     option: str
     verdict: Verdict
@@ -84,21 +87,21 @@ class WhatIf(NamedTuple):
 
 @frozen(kw_only=True)
 class Remedy:
-    """The cause of a result and the action that helps. `plan_steps` expands it for a node.
+    """The cause of a result and the recommended action. `plan_steps` expands it into steps.
 
     Attributes:
-        action: the step.
-        explanation: what has changed, as far as it is known, and why this step helps.
-        fields: for `CONFIGURE`, the fields of the KubeletConfiguration with their new values.
-        what_if: what ``off``, ``auto`` and the smallest sufficient quantity would give; a value
-            that cannot help, or that would turn the check off, is left out.
-        type: whether the action removes the cause.
-        side_effects: what else changes.
-        needs_drain: for `RESET`, whether pods may be pinned.
-        state_file: for `RESET`, the file's name if it is not the Memory Manager's.
-        tolerance: for `REBASELINE`, the tolerance to use if the automatic one is too small.
-        at_every_boot: for `REBASELINE`, whether the drift is still to come.
-        needs_recheck: whether running as root on the node would show more.
+        action: The kind of remedy.
+        explanation: The cause, as far as it is known.
+        fields: For `CONFIGURE`, the KubeletConfiguration fields and their new values.
+        what_if: The verdicts for ``off``, ``auto`` and the smallest sufficient tolerance. A
+            tolerance is omitted if it is unknown or unsafely large.
+        type: Whether the action is a fix or a workaround.
+        side_effects: Other consequences, one sentence each.
+        needs_drain: For `RESET`, whether pods may be pinned.
+        state_file: For `RESET`, the file's name if it is not the Memory Manager's.
+        tolerance: For `REBASELINE`, the tolerance to use if the automatic one is too small.
+        at_every_boot: For `REBASELINE`, whether the remedy concerns future boots.
+        needs_recheck: Whether running as root on the node would show more.
     """
 
     action: Action
@@ -115,18 +118,25 @@ class Remedy:
 
 
 def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
-    """Say what to do after the decision on a start.
+    """Recommend a remedy, preferring one that keeps the pods' memory assignments.
+
+    Args:
+        inputs: The node that was validated.
+        decision: The result of `validate_checkpoint` for those inputs.
+
+    Raises:
+        MissingInputError: The remedy depends on fields that the configuration omits.
 
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
     >>> machine = Machine((node,), capacity_bytes=8 << 30)
-    >>> start = ValidationInput(machine=machine, checkpoint=b'{"poli', kernel_image=None, config=None)
-    >>> advise(start, validate_checkpoint(start)).action
+    >>> inputs = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
+    >>> advise(inputs, validate_checkpoint(inputs)).action
     <Action.RESET: 'reset'>
     """
     require_type(inputs, ValidationInput, "inputs")
     require_type(decision, ValidationResult, "decision")
     require_complete_config(inputs)
-    remedy = _next(inputs, decision)
+    remedy = _choose_remedy(inputs, decision)
     if remedy.action is Action.NOTHING and decision.other_failures:
         remedy = advise_failure(inputs, decision.other_failures[0])
     elif remedy.fields:
@@ -147,7 +157,7 @@ def advise_failure(inputs: ValidationInput, failure: StartupFailure) -> Remedy:
     )
 
 
-def _next(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
+def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     reason = decision.reason
     if decision.order_dependent:
         remedy = _reset(
@@ -168,7 +178,7 @@ def _next(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
         elif decision.expected is not None and decision.tolerance and not decision.tolerance.bytes:
             text += " Before a reboot, run memqos forecast-reboot."
         return Remedy(action=Action.NOTHING, explanation=text)
-    if reason in _BEFORE_THE_FILE:
+    if reason in _CONFIG_ERRORS:
         return _configure(inputs, decision)
     if reason in _UNREADABLE:
         return _unreadable(inputs)
@@ -185,18 +195,18 @@ def _next(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
 
 
 def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
-    """Prefer a remedy that keeps the assignments of a checkpoint that kubelet rejects."""
+    """Choose a remedy for a state mismatch, keeping the assignments if possible."""
     cause = explain_drift(decision.drifts, inputs.kernel_image)
-    # A copy reads the checkpoint once more.
-    untold = inputs if inputs.drift_tolerance is None else evolve(inputs, drift_tolerance=None)
-    if rebaseline(untold).checkpoint is not None:
+    # Avoid a needless copy, which would parse the checkpoint again.
+    configured = inputs if inputs.drift_tolerance is None else evolve(inputs, drift_tolerance=None)
+    if rebaseline(configured).checkpoint is not None:
         return Remedy(action=Action.REBASELINE, explanation=cause)
     if is_crash_kernel_loss(decision.drifts, inputs.kernel_image):
         tolerance = str(bytes_quantity(abs(decision.largest_drift_bytes)))
         if rebaseline(evolve(inputs, drift_tolerance=tolerance)).checkpoint is not None:
             return Remedy(action=Action.REBASELINE, explanation=cause, tolerance=tolerance)
     auto = _with_tolerance(inputs, "auto")
-    has_gate = untold.settings.drift_tolerance_gate
+    has_gate = configured.settings.drift_tolerance_gate
     if inputs.config is not None and has_gate and auto.verdict in STARTING:
         options = {**inputs.config.memory_manager_policy_options, DRIFT_TOLERANCE: "auto"}
         return Remedy(
@@ -207,23 +217,26 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
                 "memoryManagerPolicyOptions": options,
             },
         )
-    return _changed(inputs, decision)
+    return _resolve_change(inputs, decision)
 
 
 def _with_tolerance(inputs: ValidationInput, option: str) -> ValidationResult:
     return evaluate(inputs, inputs.settings.with_tolerance(option))
 
 
-def _reset(inputs: ValidationInput, why: str) -> Remedy:
-    """Advise to do without the checkpoint: it was read, and kubelet cannot use it."""
+def _reset(inputs: ValidationInput, explanation: str) -> Remedy:
+    """Recommend a new checkpoint, or an investigation if the inputs were assumed."""
     if inputs.missing_inputs:
         caution = "Confirm kubelet's configuration and version before you change the node"
-        return Remedy(action=Action.LOOK, explanation=f"{why}. {caution}")
+        return Remedy(action=Action.LOOK, explanation=f"{explanation}. {caution}")
     loaded = inputs.loaded
     pinned = not isinstance(loaded, LoadedCheckpoint) or loaded.content.block_count
     effects = (UNPINNED,) if loses_pinning(inputs, inputs.settings.policy_name) else ()
     return Remedy(
-        action=Action.RESET, explanation=why, needs_drain=bool(pinned), side_effects=effects
+        action=Action.RESET,
+        explanation=explanation,
+        needs_drain=bool(pinned),
+        side_effects=effects,
     )
 
 
@@ -233,9 +246,8 @@ def _configure(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     policy = fields.get("memoryManagerPolicy")
     threshold = (inputs.config and inputs.config.memory_available) or ""
     if not inputs.machine_known and threshold.endswith("%"):
-        return Remedy(
-            action=Action.CONFIGURE, explanation=explanation
-        )  # amounts need the capacity
+        # Corrected amounts cannot be calculated without the capacity.
+        return Remedy(action=Action.CONFIGURE, explanation=explanation)
     if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and inputs.config is not None:
         explanation = explain_reservation(inputs.config, inputs.machine)
     elif decision.reason is Reason.UNKNOWN_POLICY and policy:
@@ -267,89 +279,95 @@ def _unreadable(inputs: ValidationInput) -> Remedy:
         )
     hint = inputs.loaded.hint if isinstance(inputs.loaded, LoadFailure) else None
     if re.search(rb'"nodes"\s*:\s*\[', data):
-        hint = "kubelet 1.21 or 1.22 wrote this file, and later versions renamed its nodes field to cells"
-    why = hint or "the checkpoint is damaged"
+        hint = (
+            "kubelet 1.21 or 1.22 wrote this file, and later versions renamed its nodes field"
+            " to cells"
+        )
+    explanation = hint or "the checkpoint is damaged"
     return _reset(
         inputs,
         (
-            f"{why}. If the file is a copy, compare it with the original on the node first. "
-            "Restore an earlier version if you have one"
+            f"{explanation}. If the file is a copy, compare it with the original on the "
+            "node first. Restore an earlier version if you have one"
         ),
     )
 
 
-def _changed(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
-    """Name what has changed; find a configuration that fits the checkpoint, if there is one."""
+def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
+    """Choose a remedy for a change that a re-baseline cannot repair."""
     cause = decision.cause
     if not isinstance(cause, Difference):
         return _reset(inputs, _lost_assignment(cause))
     if cause.reason is Reason.SYSTEM_RESERVED_DIFFERS:
-        why = "reservedMemory has changed since the checkpoint was written"
+        explanation = "reservedMemory has changed since the checkpoint was written"
         if fields := repair_config(inputs):
-            why += "; restore the recorded values"
-            return Remedy(action=Action.CONFIGURE, explanation=why, fields=fields)
-        return _reset(inputs, why)
+            explanation += "; restore the recorded values"
+            return Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
+        return _reset(inputs, explanation)
     if cause.reason in _ASSIGNMENTS and not any(drift.drift_bytes for drift in decision.drifts):
         return _assignments_differ(inputs)
-    worst = decision.largest_drift_bytes
-    too_large = explain_large_drift(worst, inputs.kernel_image)
+    drift_bytes = decision.largest_drift_bytes
+    too_large = explain_large_drift(drift_bytes, inputs.kernel_image)
     if is_crash_kernel_loss(decision.drifts, inputs.kernel_image):
         too_large = explain_drift(decision.drifts, inputs.kernel_image)
-    bound = inputs.kernel_image.tolerance_bytes if inputs.kernel_image else None
+    auto_bytes = inputs.kernel_image.tolerance_bytes if inputs.kernel_image else None
     is_broken = cause.reason is Reason.MEMORY_TABLE_INCONSISTENT
-    if cause.resource == MEMORY and bound is None and not is_broken and not too_large:
+    if cause.resource == MEMORY and auto_bytes is None and not is_broken and not too_large:
         return Remedy(
             action=Action.LOOK,
             explanation="the cause of the drift is not known without the kernel image's "
             "addresses in /proc/iomem",
             needs_recheck=True,
         )
-    return _reset(inputs, _known_difference(cause, too_large))
+    return _reset(inputs, _describe_difference(cause, too_large))
 
 
 def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> str | None:
-    """Say that a NUMA node changed by more than a moved kernel image explains; None if not."""
-    bound = image.tolerance_bytes if image else None
-    largest = _LARGEST_BOUND_BYTES if bound is None else bound
-    if abs(drift_bytes) <= largest:
+    """Return a warning if a drift is too large to be caused by KASLR, otherwise None."""
+    auto_bytes = image.tolerance_bytes if image else None
+    limit_bytes = _MAX_TOLERANCE_BYTES if auto_bytes is None else auto_bytes
+    if abs(drift_bytes) <= limit_bytes:
         return None
     return (
         f"{format_change(drift_bytes)} is more than a moved kernel image explains "
-        f"({format_bytes(largest)}): check whether memory was added, removed or has failed"
+        f"({format_bytes(limit_bytes)}): check whether memory was added, removed or has failed"
     )
 
 
 def _lost_assignment(cause: object) -> str:
-    """Say what a pod holds that this machine has not."""
+    """Describe an assignment that the machine can no longer satisfy."""
     if not isinstance(cause, AssignmentFailure):
         return "the checkpoint has memory assignments but no machine state"
     holder = f"container {cause.container} of pod {cause.pod}" if cause.container else cause.pod
     if cause.missing_bytes is not None:
-        short = format_bytes(cause.missing_bytes)
-        return f"{holder} holds {short} more of {cause.resource} than its NUMA nodes have left"
+        shortfall = format_bytes(cause.missing_bytes)
+        return f"{holder} holds {shortfall} more of {cause.resource} than its NUMA nodes have left"
     if cause.resource is None:
         return f"{holder} holds memory on NUMA node {cause.node}, which this machine does not have"
     return f"{holder} holds {cause.resource} on NUMA node {cause.node}, which has none"
 
 
 def _assignments_differ(inputs: ValidationInput) -> Remedy:
-    """What pods hold depends on whether they are assigned memory as a whole."""
-    on = inputs.settings.pod_level_gate
-    why = "the assignments of the pods do not add up to the recorded machine state"
+    """Recommend toggling PodLevelResourceManagers if that makes the assignments match."""
+    enabled = inputs.settings.pod_level_gate
+    explanation = "the assignments of the pods do not add up to the recorded machine state"
     if inputs.content.pod_entries:
-        why += (
-            f"; {POD_LEVEL_GATE} is {'on' if on else 'off'}, so the podEntries "
-            f"{'replace the entries of their containers' if on else 'are ignored'}"
+        explanation += (
+            f"; {POD_LEVEL_GATE} is {'enabled' if enabled else 'off'}, so the podEntries "
+            f"{'replace the entries of their containers' if enabled else 'are ignored'}"
         )
-    gates = {**inputs.gates, POD_LEVEL_GATE: not on}
-    other = evolve(inputs, feature_gates=gates)
-    if evaluate(other).memory_checks_pass:
-        return Remedy(action=Action.CONFIGURE, explanation=why, fields={"featureGates": gates})
-    return _reset(inputs, why)
+    gates = {**inputs.gates, POD_LEVEL_GATE: not enabled}
+    toggled = evolve(inputs, feature_gates=gates)
+    if evaluate(toggled).memory_checks_pass:
+        return Remedy(
+            action=Action.CONFIGURE, explanation=explanation, fields={"featureGates": gates}
+        )
+    return _reset(inputs, explanation)
 
 
-def _known_difference(cause: Difference, too_large: str | None) -> str:
-    old, new = cause.recorded, cause.expected
+def _describe_difference(cause: Difference, too_large: str | None) -> str:
+    old = cause.recorded
+    new = cause.expected
     if cause.reason in (Reason.NODE_SET_DIFFERS, Reason.RESOURCE_SET_DIFFERS):
         kind = "NUMA node " if cause.reason is Reason.NODE_SET_DIFFERS else ""
         before, now = (item if isinstance(item, list) else [item] for item in (old, new))
@@ -357,14 +375,14 @@ def _known_difference(cause: Difference, too_large: str | None) -> str:
         changes += [f"{kind}{item} is gone" for item in before if item not in (*now, None)]
         return f"{', '.join(changes)} since the checkpoint was written"
     if cause.resource is not None and is_hugepages(cause.resource):
-        back = ""
+        undo_hint = ""
         if isinstance(old, int) and cause.field == "total":
             size = parse_quantity(cause.resource.removeprefix("hugepages-")).value
-            place = f"node{cause.node}/hugepages/hugepages-{size // 1024}kB/nr_hugepages"
-            back = f"; to keep the checkpoint, write {old // size} to {place} instead"
+            path = f"node{cause.node}/hugepages/hugepages-{size // 1024}kB/nr_hugepages"
+            undo_hint = f"; to keep the checkpoint, write {old // size} to {path} instead"
         return (
             f"the number of {cause.resource} on NUMA node {cause.node} has changed since kubelet "
-            f"wrote the checkpoint{back}"
+            f"wrote the checkpoint{undo_hint}"
         )
     if cause.reason is Reason.KUBELET_WOULD_PANIC:
         return f"the checkpoint has a missing entry for NUMA node {cause.node}"
@@ -387,7 +405,7 @@ def _try_tolerances(inputs: ValidationInput) -> tuple[WhatIf, ...]:
     if image is not None and image.status is not ImageStatus.HIDDEN and not image.is_incomplete:
         results["auto"] = _with_tolerance(inputs, "auto")
     drift_bytes = abs(results["off"].largest_drift_bytes)
-    if 0 < drift_bytes <= _LARGEST_BOUND_BYTES:
+    if 0 < drift_bytes <= _MAX_TOLERANCE_BYTES:
         tolerant = _with_tolerance(inputs, str(drift_bytes))
         if tolerant.verdict in STARTING:
             results[str(drift_bytes)] = tolerant

@@ -1,4 +1,4 @@
-"""The fields of a KubeletConfiguration that keep kubelet from starting, with values that fit."""
+"""Calculate corrections for a kubelet configuration that prevents startup."""
 
 from __future__ import annotations
 
@@ -18,7 +18,6 @@ from memqos.kubelet.config import (
 )
 from memqos.kubelet.reservations import reserved_hugepages, without_reservation
 from memqos.kubelet.validation import validate_config
-from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
 from memqos.memory_manager.config import (
     DRIFT_TOLERANCE,
     GATE,
@@ -36,8 +35,8 @@ from memqos.quantity import bytes_quantity
 from memqos.versions import Feature, kubelet_has
 
 
-# What kubelet itself sets aside by default.
-_SMALLEST_RESERVATION = "100Mi"
+# The same as kubelet's default hard eviction threshold.
+_DEFAULT_RESERVATION = "100Mi"
 
 UNPINNED = "The memory of Guaranteed pods is no longer pinned to NUMA nodes."
 _ALLOCATABLE_CHANGES = "The node's allocatable resources change."
@@ -50,14 +49,14 @@ _SIDE_EFFECTS = {
 
 
 def loses_pinning(inputs: ValidationInput, policy: str) -> bool:
-    """Return whether a Memory Manager policy ends the pinning that the checkpoint records."""
+    """Return whether switching to `policy` disables NUMA pinning."""
     return inputs.content.policy_name == "Static" and policy != "Static"
 
 
 def describe_side_effects(
     inputs: ValidationInput, fields: Mapping[str, object]
 ) -> tuple[str, ...]:
-    """Describe what else changes when fields are set, including a failure that then appears."""
+    """Describe the side effects of setting `fields`, including any remaining failure."""
     if inputs.config is None:
         return ()
     effects = [_SIDE_EFFECTS[name] for name in fields if name in _SIDE_EFFECTS]
@@ -77,7 +76,7 @@ def describe_side_effects(
 
 
 def repair_config(inputs: ValidationInput) -> dict[str, object]:
-    """Return the fields to set, by name; none when no values were found that kubelet takes."""
+    """Return the corrected fields by name, or an empty dict if no valid correction is found."""
     config = inputs.config
     if config is None:
         return {}
@@ -92,13 +91,20 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
     for error in validate_config(fixed, inputs.minor_version, kep_6232=has_kep):
         corrections.update(error.fields)
     fixed = fixed.with_fields(corrections)
-    for repair in (_policy, _options, _reservations, _hugepages, _reserved_memory):
+    for repair in (
+        _fix_policy,
+        _fix_options,
+        _fix_reservations,
+        _fix_hugepages,
+        _fix_reserved_memory,
+    ):
         fixed = repair(inputs, fixed)
-    again = evolve(inputs, config=fixed, feature_gates={}, drift_tolerance=None)
-    cause = evaluate(again).cause
+    corrected = evolve(inputs, config=fixed, feature_gates={}, drift_tolerance=None)
+    cause = evaluate(corrected).cause
     if isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH:
         return {}
-    before, after = _fields(config), _fields(fixed)
+    before = _fields(config)
+    after = _fields(fixed)
     return corrections | {name: value for name, value in after.items() if value != before[name]}
 
 
@@ -117,19 +123,18 @@ def _fields(config: KubeletConfig) -> dict[str, object]:
     }
 
 
-def _policy(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    """Spell the policy as kubelet does, or take that of the checkpoint."""
+def _fix_policy(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
+    """Correct the policy's capitalization, or fall back to the checkpoint's policy."""
     names = {"static": "Static", "none": "None"}
-    loaded = inputs.loaded
-    recorded = loaded.content.policy_name if isinstance(loaded, LoadedCheckpoint) else ""
-    name = names.get(config.memory_manager_policy.lower()) or names.get(recorded.lower(), "None")
-    return evolve(config, memory_manager_policy=name)
+    recorded = names.get(inputs.content.policy_name.lower(), "None")
+    policy = names.get(config.memory_manager_policy.lower(), recorded)
+    return evolve(config, memory_manager_policy=policy)
 
 
-def _options(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    given = config.memory_manager_policy_options
-    near = nearest(DRIFT_TOLERANCE, given)  # it may be misspelt
-    value = given[near] if near else None
+def _fix_options(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
+    configured = config.memory_manager_policy_options
+    key = nearest(DRIFT_TOLERANCE, configured)  # the key may be misspelled
+    value = configured[key] if key else None
     if inputs.configured_assumption is None:
         return config
     # Never enable the gate: it would stop every released kubelet.
@@ -143,7 +148,7 @@ def _options(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
 
 
 def _nearest_tolerance(value: str) -> str:
-    """Spell a tolerance as kubelet reads it: ``off`` for zero, ``auto`` for what means nothing."""
+    """Correct an invalid tolerance. Zero becomes ``off``, and unknown text becomes ``auto``."""
     text = value.strip().lower()
     size = re.fullmatch(r"(\d+)\s*([kmgt])i?b?", text)
     if size and parse_int(size[1]):
@@ -151,7 +156,7 @@ def _nearest_tolerance(value: str) -> str:
     return "off" if text == "off" or not text.strip("+-.0kmgtib ") else "auto"
 
 
-def _reservations(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
+def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
     """Fit the reservations to the machine, and reserve some memory if Static has none."""
     hugepages = reserved_hugepages(config)
     for resource, capacity in (inputs.machine.hugepages_bytes or {}).items():
@@ -168,12 +173,12 @@ def _reservations(inputs: ValidationInput, config: KubeletConfig) -> KubeletConf
     reserves_memory = MEMORY in node_reservation(config, inputs.machine)
     if config.memory_manager_policy == "Static" and not reserves_memory:
         config = evolve(
-            config, system_reserved={**config.system_reserved, MEMORY: _SMALLEST_RESERVATION}
+            config, system_reserved={**config.system_reserved, MEMORY: _DEFAULT_RESERVATION}
         )
     return config
 
 
-def _hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
+def _fix_hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
     """Reserve the hugepages that the checkpoint records, because kubelet rejects it otherwise."""
     is_static = config.memory_manager_policy == "Static"
     if not is_static or not kubelet_has(inputs.minor_version, Feature.RESERVED_HUGEPAGES):
@@ -239,52 +244,57 @@ def _place_hugepages(
     return shares
 
 
-def _reserved_memory(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    """Make the sum of ``reservedMemory`` that of Node Allocatable.
+def _fix_reserved_memory(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
+    """Adjust ``reservedMemory`` to the sum that Node Allocatable requires.
 
-    The amounts of the checkpoint are best, for then the machine states are equal as well. Else the
-    amounts stay as they are, but for one NUMA node, which takes the difference.
+    Prefer the recorded amounts, which keep the checkpoint valid. Otherwise, apply the entire
+    difference to one NUMA node.
     """
     if config.memory_manager_policy != "Static" or not inputs.machine.nodes:
-        read = settings_from_config(
+        settings = settings_from_config(
             config, inputs.machine, minor_version=inputs.minor_version, kep_6232=True
         )
-        return config if read.config_rejection is None else evolve(config, reserved_memory=())
+        return config if settings.config_rejection is None else evolve(config, reserved_memory=())
     nodes = [node.id for node in inputs.machine.nodes]
-    wanted = node_reservation(config, inputs.machine)[MEMORY].value
-    given = dict.fromkeys(nodes, 0)
+    required = node_reservation(config, inputs.machine)[MEMORY].value
+    shares = dict.fromkeys(nodes, 0)
     for item in config.reserved_memory:
-        if item.numa_node in given and MEMORY in item.limits:
-            given[item.numa_node] += max(0, item.limits[MEMORY].value)
+        if item.numa_node in shares and MEMORY in item.limits:
+            shares[item.numa_node] += max(0, item.limits[MEMORY].value)
     threshold = config.memory_available or ""
-    if config.has_relative_threshold:  # it moves with MemTotal, at each boot
-        share = eviction_threshold_bytes(threshold, inputs.machine.capacity_bytes)
-        difference = sum(given.values()) - wanted
-        if abs(difference) <= wanted // 100 and share + difference > 0:
-            share, wanted = share + difference, wanted + difference
-        eviction = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(bytes_quantity(share))}
+    if config.has_relative_threshold:  # a percentage changes with MemTotal at each boot
+        absolute = eviction_threshold_bytes(threshold, inputs.machine.capacity_bytes)
+        difference = sum(shares.values()) - required
+        if abs(difference) <= required // 100 and absolute + difference > 0:
+            absolute = absolute + difference
+            required = required + difference
+        eviction = {
+            **(config.eviction_hard or {}),
+            MEMORY_AVAILABLE: str(bytes_quantity(absolute)),
+        }
         config = evolve(config, eviction_hard=eviction)
     recorded = {
         node: amounts.get(MEMORY, 0)
         for node, amounts in recorded_reservations(inputs.loaded).items()
     }
-    if recorded.keys() == given.keys() and sum(recorded.values()) == wanted:
-        given = recorded
-    difference = wanted - sum(given.values())
+    if recorded.keys() == shares.keys() and sum(recorded.values()) == required:
+        shares = recorded
+    difference = required - sum(shares.values())
     if difference:
-        taker = next((node for node in nodes if given[node] + difference > 0), None)
-        if taker is None:
-            given = dict.fromkeys(nodes, 0)
-            taker, difference = nodes[0], wanted
-        given[taker] += difference
+        adjusted_node = next((node for node in nodes if shares[node] + difference > 0), None)
+        if adjusted_node is None:
+            shares = dict.fromkeys(nodes, 0)
+            adjusted_node = nodes[0]
+            difference = required
+        shares[adjusted_node] += difference
     reserved = build_reserved_memory(
-        config, inputs.machine, given, recorded_reservations(inputs.loaded)
+        config, inputs.machine, shares, recorded_reservations(inputs.loaded)
     )
     return evolve(config, reserved_memory=reserved)
 
 
 def explain_reservation(config: KubeletConfig, machine: Machine) -> str:
-    """Say what ``reservedMemory`` must add up to, part by part."""
+    """Describe the required sum of ``reservedMemory`` and its components."""
     threshold = config.memory_available
     parts = _parts(
         ("systemReserved", config.system_reserved), ("kubeReserved", config.kube_reserved)
@@ -292,8 +302,8 @@ def explain_reservation(config: KubeletConfig, machine: Machine) -> str:
     if threshold is not None:
         amount = bytes_quantity(eviction_threshold_bytes(threshold, machine.capacity_bytes))
         name = "evictionHard memory.available"
-        given = config.eviction_hard is not None and MEMORY_AVAILABLE in config.eviction_hard
-        parts.append(f"{amount} {name}{'' if given else ' (kubelet default)'}")
+        is_explicit = config.eviction_hard is not None and MEMORY_AVAILABLE in config.eviction_hard
+        parts.append(f"{amount} {name}{'' if is_explicit else ' (kubelet default)'}")
     total = node_reservation(config, machine).get(MEMORY, 0)
     text = f"reservedMemory must add up to {total}: {' + '.join(parts) or 'nothing is reserved'}"
     if config.has_relative_threshold:

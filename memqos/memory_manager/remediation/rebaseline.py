@@ -1,7 +1,7 @@
-"""Re-baselining a checkpoint: the file that a tolerant kubelet would write, for any kubelet.
+"""Update a checkpoint's machine state to match the current boot.
 
-The machine state is the re-derived one, assignments are untouched, and the format stays what it
-was, so a kubelet that compares exactly starts with it.
+The assignments and the file format are preserved, so a kubelet without a drift tolerance starts
+with the new file.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _ENCODERS = {Format.V1: encode_v1, Format.V2: encode_v2, Format.V3: encode_v3}
 
 
 class Change(NamedTuple):
-    """One value of the machine state that changes; `path` is its JSON path in the checkpoint."""
+    """A changed value in the machine state, identified by its JSON path."""
 
     path: str
     recorded: object
@@ -48,13 +48,13 @@ class Change(NamedTuple):
 
 @frozen
 class RebaselineResult:
-    """What to write.
+    """The result of `rebaseline`.
 
     Attributes:
-        decision: kubelet's, with the tolerance that the re-baseline was judged with.
-        checkpoint: the whole file as kubelet would write it, None when nothing is to be written.
-        changes: what differs from the recorded machine state.
-        refusal: why nothing can be written; None as well when there is nothing to do.
+        decision: The validation result under the tolerance that the re-baseline used.
+        checkpoint: The new file contents, or None if nothing should be written.
+        changes: The values that differ from the old checkpoint.
+        refusal: Why a re-baseline is unsafe. None if it succeeded or was not needed.
     """
 
     decision: ValidationResult
@@ -64,16 +64,22 @@ class RebaselineResult:
 
 
 def rebaseline(inputs: ValidationInput) -> RebaselineResult:
-    """Give the checkpoint the machine state of this boot.
+    """Build a checkpoint that matches the current boot and keeps all assignments.
 
-    Where kubelet has no tolerance in effect, the drift is judged as ``memory-drift-tolerance:
-    auto`` would (KEP-6232). A file is made only when a kubelet without any tolerance is certain
-    to start with it.
+    Args:
+        inputs: The node. If it has no drift tolerance, the automatic one of KEP-6232 applies.
+
+    Returns:
+        The new checkpoint if it passes an exact comparison in every pod order, otherwise the
+            reason for declining. No file is written.
+
+    Raises:
+        MissingInputError: The result depends on fields that the configuration omits.
     """
     require_type(inputs, ValidationInput, "inputs")
     require_complete_config(inputs)
     settings = inputs.settings
-    # Here `drift_tolerance` is the bound of the re-baseline, not a what-if.
+    # Here `drift_tolerance` limits the re-baseline; it does not simulate KEP-6232.
     decision = evolve(evaluate(inputs), assumption=inputs.configured_assumption)
     is_exact = decision.tolerance is not None and not decision.tolerance.bytes
     if decision.verdict not in STARTING and is_exact:
@@ -82,39 +88,44 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
     if decision.verdict is Verdict.EXACT:
         return RebaselineResult(decision=decision)
 
-    def refuse(why: str) -> RebaselineResult:
-        return RebaselineResult(decision=decision, refusal=why)
+    def refuse(message: str) -> RebaselineResult:
+        return RebaselineResult(decision=decision, refusal=message)
 
-    loaded, state = inputs.loaded, decision.state_after
+    loaded = inputs.loaded
+    state = decision.state_after
     if (
         decision.verdict is not Verdict.TOLERATED
         or state is None
         or not isinstance(loaded, LoadedCheckpoint)
     ):
-        why = f"the verdict is {decision.verdict} ({decision.reason})"
+        message = f"the verdict is {decision.verdict} ({decision.reason})"
         if decision.tolerance and decision.tolerance.source is ToleranceSource.UNDERIVABLE:
-            why += ", and the size of the kernel image, which may explain the drift, is not known"
-        return refuse(why)
-    whole = _as_in_file(inputs, loaded)
-    if whole is None:
+            message += (
+                ", and the size of the kernel image, which may explain the drift, is not known"
+            )
+        return refuse(message)
+    original = _load_original_format(inputs, loaded)
+    if original is None:
         return refuse("this is a v3 file whose data contradicts the copy that older kubelets read")
     exact = settings._replace(policy_options={})
     content = loaded.content._replace(machine_state=state)
-    check = check_memory_manager(
+    verification = check_memory_manager(
         exact, inputs.machine, loaded._replace(content=content), inputs.kernel_image
     )
-    if check.reason is not Reason.EQUAL or check.order_dependent:
+    if verification.reason is not Reason.EQUAL or verification.order_dependent:
         return refuse(
             "pinned pods use overlapping NUMA groups, and kubelet applies them in random "
             "order, so no checkpoint guarantees a start"
         )
-    text = _ENCODERS[whole.format](whole.content._replace(machine_state=state)).encode()
+    text = _ENCODERS[original.format](original.content._replace(machine_state=state)).encode()
     changes = _changes(loaded.content.machine_state or {}, state)
     return RebaselineResult(decision=decision, checkpoint=text, changes=changes)
 
 
-def _as_in_file(inputs: ValidationInput, checkpoint: LoadedCheckpoint) -> LoadedCheckpoint | None:
-    """Return the checkpoint in the file's own format, which an older kubelet may not know.
+def _load_original_format(
+    inputs: ValidationInput, checkpoint: LoadedCheckpoint
+) -> LoadedCheckpoint | None:
+    """Load the checkpoint in its original format. Return None for an inconsistent v3 file.
 
     1.36 and earlier read a v3 file through its v1 copy.
     """
@@ -132,7 +143,8 @@ def _as_in_file(inputs: ValidationInput, checkpoint: LoadedCheckpoint) -> Loaded
 
 
 def _changes(stored: MachineState, now: MachineState) -> tuple[Change, ...]:
-    before, after = machine_state_document(stored), machine_state_document(now)
+    before = machine_state_document(stored)
+    after = machine_state_document(now)
     return tuple(_differences("$.machineState", before, after))
 
 

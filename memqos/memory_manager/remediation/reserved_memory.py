@@ -1,4 +1,4 @@
-"""A ``reservedMemory`` that kubelet takes, now and after each reboot."""
+"""Calculate a ``reservedMemory`` that stays valid across reboots."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from memqos.errors import InputError
 from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, eviction_threshold_bytes
 from memqos.kubelet.merge import DEFAULT_EVICTION_HARD
 from memqos.memory_manager.checkpoint.loader import LoadFailure
-from memqos.memory_manager.config import excess_reservation, node_reservation, reservation_refusal
+from memqos.memory_manager.config import check_reservations, excess_reservation, node_reservation
 from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved, default_state
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.advice import Action, Remedy
@@ -28,19 +28,19 @@ from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET
 
 
-# Room for a kernel image whose size is not known: few are larger.
-_USUAL_IMAGE_BYTES = 128 * 1024 * 1024
+# The headroom for a kernel image of unknown size. Few kernels are larger.
+_DEFAULT_IMAGE_BYTES = 128 * 1024 * 1024
 _MIB = 1024 * 1024
 
 
 class NodeShare(NamedTuple):
-    """One NUMA node; bytes.
+    """The memory budget of one NUMA node.
 
     Attributes:
-        numa_node: its number.
-        memory_bytes: its MemTotal without hugepages.
-        reserved_bytes: its part of the reservation.
-        pods_bytes: what is left for pods after any reboot, with the kernel image on this node.
+        numa_node: The NUMA node ID.
+        memory_bytes: MemTotal, excluding hugepages.
+        reserved_bytes: The node's share of the reservation.
+        pods_bytes: The memory left for pods if the kernel is loaded on this node.
     """
 
     numa_node: int
@@ -51,17 +51,17 @@ class NodeShare(NamedTuple):
 
 @frozen(kw_only=True)
 class Reservation:
-    """What to reserve.
+    """A proposed or current memory reservation.
 
     Attributes:
-        nodes: with their shares, which add up to what Node Allocatable sets aside.
-        image_bytes: the room that each of them keeps for the kernel image.
-        fields: what to set in the KubeletConfiguration.
-        config: the configuration with these fields.
-        explanation: what adds up, part by part.
-        refusal: why this cannot be reserved, else None.
-        state: the Memory Manager's state. With a new reservation, no pod is assigned.
-        skipped: the checks that lacked an input.
+        nodes: The memory budget of each NUMA node.
+        image_bytes: The headroom that each NUMA node keeps for the kernel image.
+        fields: The KubeletConfiguration fields to set.
+        config: The configuration with those fields applied.
+        explanation: The components of the reserved total.
+        refusal: Why the reservation is impossible, or None.
+        state: The Memory Manager's state. A new reservation has no assignments.
+        skipped: The checks that lacked an input.
     """
 
     nodes: tuple[NodeShare, ...]
@@ -74,11 +74,11 @@ class Reservation:
     skipped: tuple[SkippedCheck, ...] = ()
 
     def changes(self, config: KubeletConfig) -> bool:
-        """Tell whether a NUMA node had another share with this configuration."""
+        """Return whether any NUMA node's reservation differs from that in `config`."""
         return configured_reservations(config) != configured_reservations(self.config)
 
     def rollout(self, current: KubeletConfig | None) -> Remedy | None:
-        """Return how to apply this to a node whose checkpoint it invalidates, else None."""
+        """Return the reset that is needed if this reservation invalidates the checkpoint."""
         if current is None or current.memory_manager_policy != "Static" or self.refusal:
             return None
         if not self.fields or not current.reserved_memory or not self.changes(current):
@@ -99,36 +99,34 @@ def reserve_memory(
     numa_nodes: Collection[int] = (),
     minor_version: int = DEFAULT_KUBELET,
 ) -> Reservation:
-    """Share out among the NUMA nodes what Node Allocatable sets aside.
+    """Distribute the Node Allocatable reservation evenly across the NUMA nodes.
 
-    Each node gets the same, as far as it has that much, so that all machines of a node group can
-    have the same configuration. A threshold that is a share of MemTotal becomes an amount: the
-    share would move at each boot, and the sum must match to the byte.
+    Even shares let all machines of a node group use one configuration. A percentage eviction
+    threshold becomes an absolute one, because the sum must match exactly after every boot.
 
     Args:
-        config: with ``systemReserved``, ``kubeReserved`` and ``evictionHard``.
-        machine: its NUMA nodes.
-        reservations: amounts to set in these fields; all others stay.
-        image_bytes: the size of the kernel image, for which each node keeps room; None when it is
-            not known, for 128 MiB.
-        numa_nodes: reserve on these nodes only; none for all that have CPUs.
-        minor_version: kubelet's minor version, which decides whether hugepages can be reserved.
+        config: The source of ``systemReserved``, ``kubeReserved`` and ``evictionHard``.
+        machine: The NUMA topology.
+        reservations: Overrides for those fields, such as ``{"kubeReserved": {"memory": "1Gi"}}``.
+        image_bytes: The headroom for the kernel image on each NUMA node. Defaults to 128Mi.
+        numa_nodes: The NUMA nodes to reserve on. Defaults to all nodes with CPUs.
+        minor_version: The kubelet version, which determines whether hugepages can be reserved.
 
     Raises:
-        InputError: an amount is no quantity, or there is no such NUMA node.
+        InputError: An amount is not a valid quantity, or a NUMA node does not exist.
 
     >>> from memqos.kubelet.config import KubeletConfig
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
     >>> reserve_memory(KubeletConfig(), Machine((node,), 8 << 30)).fields["reservedMemory"]
     [{'numaNode': 0, 'limits': {'memory': '100Mi'}}]
     """
-    known = [node.id for node in machine.nodes]
+    node_ids = [node.id for node in machine.nodes]
     for numa_node in numa_nodes:
-        if numa_node not in known:
+        if numa_node not in node_ids:
             raise InputError(
-                f"there is no NUMA node {numa_node}, only {', '.join(map(str, known))}"
+                f"there is no NUMA node {numa_node}, only {', '.join(map(str, node_ids))}"
             )
-    image_bytes = _USUAL_IMAGE_BYTES if image_bytes is None else image_bytes
+    image_bytes = _DEFAULT_IMAGE_BYTES if image_bytes is None else image_bytes
     fields = _changed_fields(config, reservations)
     config = evolve(
         config,
@@ -145,11 +143,13 @@ def reserve_memory(
             config = evolve(config, eviction_hard=eviction)
             fields["evictionHard"] = eviction
     reservation = node_reservation(config, machine).get(MEMORY)
-    wanted = reservation.value if reservation else 0
+    required = reservation.value if reservation else 0
     available = {node.id: _regular_memory(node) for node in machine.nodes}
-    chosen = numa_nodes or [node.id for node in machine.nodes if node.has_cpus] or known
-    room = {node: max(0, size - image_bytes) for node, size in available.items() if node in chosen}
-    shares = _share_out(wanted, room)
+    chosen = numa_nodes or [node.id for node in machine.nodes if node.has_cpus] or node_ids
+    headroom = {
+        node: max(0, size - image_bytes) for node, size in available.items() if node in chosen
+    }
+    shares = _distribute(required, headroom)
     fields["reservedMemory"] = [
         {
             "numaNode": entry.numa_node,
@@ -158,17 +158,17 @@ def reserve_memory(
         for entry in build_reserved_memory(config, machine, shares, {})
     ]
     refusal = None
-    invalid = reservation_refusal(config, minor_version)
+    invalid = check_reservations(config, minor_version)
     if invalid is not None:
         refusal = invalid.message
-    elif not wanted:
+    elif not required:
         refusal = "nothing is reserved, but the Static policy needs some memory for the system"
     elif reservation and not reservation.is_integer:
         refusal = f"{reservation} is not a whole number of bytes, which reservedMemory requires"
-    elif sum(shares.values()) < wanted:
+    elif sum(shares.values()) < required:
         refusal = (
-            f"{format_bytes(wanted)} must be reserved, but the NUMA nodes have "
-            f"{format_bytes(sum(room.values()))} excluding the kernel image and hugepages"
+            f"{format_bytes(required)} must be reserved, but the NUMA nodes have "
+            f"{format_bytes(sum(headroom.values()))} excluding the kernel image and hugepages"
         )
     else:
         refusal = excess_reservation(config, machine)
@@ -208,7 +208,7 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
         return None
     # A kubelet that is still running keeps using a state that its next start would reject.
     state = result.state_after or inputs.content.machine_state
-    image_bytes = (inputs.kernel_image and inputs.kernel_image.size_bytes) or _USUAL_IMAGE_BYTES
+    image_bytes = (inputs.kernel_image and inputs.kernel_image.size_bytes) or _DEFAULT_IMAGE_BYTES
     reserved = inputs.settings.system_reserved
     skipped = []
     if inputs.config is None:
@@ -246,12 +246,12 @@ def _node_shares(
 
 
 def _changed_fields(
-    config: KubeletConfig, given: Mapping[str, Mapping[str, str]]
+    config: KubeletConfig, overrides: Mapping[str, Mapping[str, str]]
 ) -> dict[str, Any]:
-    """Return the fields that change, as a whole.
+    """Merge overrides into the reservation fields, and return the affected fields.
 
-    Where evictionHard is missing, kubelet has defaults for each signal. It has none where one
-    signal is given, so they are written out.
+    Setting one eviction signal disables kubelet's defaults for the others, so the defaults are
+    included explicitly.
     """
     eviction = config.eviction_hard
     fields = {
@@ -259,22 +259,29 @@ def _changed_fields(
         "kubeReserved": config.kube_reserved,
         "evictionHard": DEFAULT_EVICTION_HARD if eviction is None else eviction,
     }
-    return {name: {**fields[name], **amounts} for name, amounts in given.items()}
+    return {name: {**fields[name], **amounts} for name, amounts in overrides.items()}
 
 
-def _share_out(wanted: int, room: Mapping[int, int]) -> dict[int, int]:
-    """Give each node the same number of MiB, or all that it has; the first takes what is over."""
+def _distribute(required: int, headroom: Mapping[int, int]) -> dict[int, int]:
+    """Split bytes into equal MiB shares, limited by each NUMA node's headroom.
+
+    The first node with enough headroom also gets the remainder.
+    """
     shares: dict[int, int] = {}
-    rest = dict(room)
-    left = wanted
-    while rest:
-        even = left // len(rest) // _MIB * _MIB
-        small = {node: size for node, size in rest.items() if size < even}
+    open_nodes = dict(headroom)
+    unassigned = required
+    while open_nodes:
+        even = unassigned // len(open_nodes) // _MIB * _MIB
+        small = {node: size for node, size in open_nodes.items() if size < even}
         if not small:
-            over = left - even * len(rest)
-            taker = next((node for node, size in rest.items() if size >= even + over), None)
-            return shares | {node: even + (over if node == taker else 0) for node in rest}
+            remainder = unassigned - even * len(open_nodes)
+            recipient = next(
+                (node for node, size in open_nodes.items() if size >= even + remainder), None
+            )
+            return shares | {
+                node: even + (remainder if node == recipient else 0) for node in open_nodes
+            }
         shares |= small
-        left -= sum(small.values())
-        rest = {node: size for node, size in rest.items() if node not in small}
+        unassigned -= sum(small.values())
+        open_nodes = {node: size for node, size in open_nodes.items() if node not in small}
     return shares

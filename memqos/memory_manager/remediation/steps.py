@@ -24,7 +24,7 @@ _ENABLE_UNIT = Step("For future boots, enable memqos-rebaseline.service (example
 
 @frozen(kw_only=True)
 class NodeAccess:
-    """How commands reach a node's kubelet.
+    """The paths and privileges needed to build commands for a node.
 
     Attributes:
         checkpoint: the path of ``memory_manager_state``.
@@ -80,7 +80,7 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
 
 
 def main_command(remedy: Remedy, node: NodeAccess) -> Command | None:
-    """Return the command at the center of a remedy, without the steps around it."""
+    """Return a remedy's main command, without the drain and restart steps."""
     if remedy.action is Action.RESET:
         path = node.checkpoint
         if remedy.state_file:

@@ -445,7 +445,9 @@ def test_a_message_of_another_manager(text: str) -> None:
 
 def test_the_node_is_named() -> None:
     """The next step is to be done there, and hardly where the log is read."""
-    assert "Apply the fix on w7" in explain_log(start(0, (8 << 30) + 4096), None).advice.explanation
+    assert (
+        "Apply the fix on w7" in explain_log(start(0, (8 << 30) + 4096), None).advice.explanation
+    )
     advice = explain_log(
         'Mar 11 08:14:07 w7 kubelet[9120]: err="[memorymanager] configured policy "None" differs '
         'from state checkpoint policy "Static""',
