@@ -34,9 +34,9 @@ ROOT = Path(__file__).parents[2]
 STATE = "var/lib/kubelet/memory_manager_state"
 EXAMPLES = sorted(path.parents[3] for path in ROOT.glob(f"examples/**/{STATE}"))
 CASES = [
-    pytest.param(case.parent, step["run"][1:], step.get("stdin"), id=case.parent.name)
+    pytest.param(case.parent, step["run"][1:], step.get("stdin"), id=f"{case.parent.name}-{index}")
     for case in sorted(ROOT.glob("tests/data/reports/*/*/case.json"))
-    for step in json.loads(case.read_bytes())["steps"]
+    for index, step in enumerate(json.loads(case.read_bytes())["steps"])
     if step["run"][0] == "validate-checkpoint"
 ]
 

@@ -9,7 +9,7 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import (
-    _judged_for,
+    _check_local_machine,
     find_unit,
     read_node_inputs,
     read_validation_input,
@@ -186,11 +186,14 @@ def test_a_checkpoint_from_elsewhere(tmp_path: Path) -> None:
     here, elsewhere = Host("/"), Host(str(tmp_path))
     same = read_validation_input(str(DRIFTED))
 
-    assert "with this machine" in _judged_for(here, "state.json", None, same)[0]
-    assert _judged_for(here, None, None, same) == ()
-    assert _judged_for(here, "/var/lib/kubelet/memory_manager_state.backup", None, same) == ()
-    assert _judged_for(here, "state.json", "machine.json", same) == ()
-    assert _judged_for(elsewhere, "state.json", None, same) == ()
+    assert "with this machine" in _check_local_machine(here, "state.json", None, same)[0]
+    assert _check_local_machine(here, None, None, same) == ()
+    assert (
+        _check_local_machine(here, "/var/lib/kubelet/memory_manager_state.backup", None, same)
+        == ()
+    )
+    assert _check_local_machine(here, "state.json", "machine.json", same) == ()
+    assert _check_local_machine(elsewhere, "state.json", None, same) == ()
 
 
 def test_mismatch_on_a_machine_without_kubelet_raises(fs: FakeFilesystem) -> None:
@@ -202,7 +205,7 @@ def test_mismatch_on_a_machine_without_kubelet_raises(fs: FakeFilesystem) -> Non
 
     for start in (drifted, evolve(healthy, machine=one_node)):
         with pytest.raises(InputError, match="where no kubelet has run"):
-            _judged_for(Host("/"), "state.json", None, start)
+            _check_local_machine(Host("/"), "state.json", None, start)
 
 
 def test_checkpoint_next_to_pods_is_compared_with_this_machine(fs: FakeFilesystem) -> None:
@@ -211,7 +214,7 @@ def test_checkpoint_next_to_pods_is_compared_with_this_machine(fs: FakeFilesyste
     fs.create_dir("/data/pods")
     drifted = evolve(read_validation_input(str(DRIFTED)), drift_tolerance="off")
 
-    assert _judged_for(Host("/"), "/data/state.json", None, drifted)
+    assert _check_local_machine(Host("/"), "/data/state.json", None, drifted)
 
 
 def test_a_root_in_place_of_a_checkpoint(tmp_path: Path) -> None:

@@ -1,9 +1,11 @@
-"""The exact comparison, and the tolerant one."""
+"""Tests for the exact and the tolerant comparison of NUMA memory."""
 
 from typing import Any
 
 import pytest
 
+from memqos import compare_drift
+from memqos.errors import InputError
 from memqos.memory_manager.drift import Difference, compare_exactly, compare_within
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.state import MachineState, MemoryTable, NUMANodeState
@@ -26,10 +28,10 @@ def change(node: int, resource: str, **fields: int) -> MachineState:
     }
 
 
-def place(found: Difference | None) -> tuple[Any, ...]:
-    """Return what a difference is about."""
-    assert found is not None
-    return found.reason, found.node, found.resource, found.field
+def locate(difference: Difference | None) -> tuple[Any, ...]:
+    """Return the reason, NUMA node, resource and field of a difference."""
+    assert difference is not None
+    return difference.reason, difference.node, difference.resource, difference.field
 
 
 ONE = NODE._replace(cells=(1,))
@@ -57,15 +59,14 @@ NODES = [
 
 
 @pytest.mark.parametrize(("changed", "reason", "node"), NODES)
-def test_structure_is_exact_with_any_bound(
+def test_structural_change_is_rejected_with_any_tolerance(
     changed: MachineState, reason: Reason, node: int | None
 ) -> None:
-    """Nodes, counts, cells and resource names must be equal whatever the bound."""
     kept = ALONE if reason is not Reason.NODE_SET_DIFFERS else {}
     stored: MachineState = {**kept, **changed}
-    for found in (compare_exactly(stored, ALONE), compare_within(stored, ALONE, 2**63)):
-        assert found is not None
-        assert (found.reason, found.node) == (reason, node)
+    for difference in (compare_exactly(stored, ALONE), compare_within(stored, ALONE, 2**63)):
+        assert difference is not None
+        assert (difference.reason, difference.node) == (reason, node)
 
 
 TWO = ["hugepages-2Mi", "memory"]
@@ -93,15 +94,15 @@ TWO = ["hugepages-2Mi", "memory"]
         ),
     ],
 )
-def test_what_is_told_of_a_structure(changed: MachineState, expected: dict[str, Any]) -> None:
-    """Both values, as they are in the checkpoint and as this machine gives them."""
-    found = compare_exactly({**ALONE, **changed}, ALONE)
-    assert found is not None
-    assert found == Difference(reason=found.reason, **expected)
+def test_structural_difference_includes_both_values(
+    changed: MachineState, expected: dict[str, Any]
+) -> None:
+    difference = compare_exactly({**ALONE, **changed}, ALONE)
+    assert difference is not None
+    assert difference == Difference(reason=difference.reason, **expected)
 
 
-def test_cells_compare_as_sorted_lists() -> None:
-    """The order of cells does not matter, and nil is empty."""
+def test_cells_compare_unordered_and_nil_equals_empty() -> None:
     assert compare_exactly(STATE | {1: NODE._replace(cells=(1, 0))}, STATE) is None
     alone = {0: NODE._replace(cells=None)}
     assert compare_exactly(alone, {0: NODE._replace(cells=())}) is None
@@ -119,24 +120,23 @@ def test_cells_compare_as_sorted_lists() -> None:
         ({"free": 749, "reserved": 51}, Reason.GROUP_FREE_DIFFERS, "free"),
     ],
 )
-def test_exact_tables(fields: dict[str, int], reason: Reason, field: str) -> None:
-    """Total, then systemReserved, allocatable, group free, group reserved."""
-    found = compare_exactly(change(0, "memory", **fields), STATE)
+def test_exact_comparison_checks_fields_in_kubelet_order(
+    fields: dict[str, int], reason: Reason, field: str
+) -> None:
+    difference = compare_exactly(change(0, "memory", **fields), STATE)
 
-    assert place(found) == (reason, 0, "memory", field)
+    assert locate(difference) == (reason, 0, "memory", field)
 
 
-def test_nodes_ascend_and_hugepages_come_before_memory() -> None:
-    """The first difference is that of the lowest node, then of the first resource by name."""
+def test_first_difference_is_ordered_by_node_then_resource() -> None:
     first = change(0, "memory", total=1)
     both = {0: first[0], 1: change(1, "hugepages-2Mi", total=1)[1]}
-    assert place(compare_exactly(both, STATE))[1:3] == (0, "memory")
+    assert locate(compare_exactly(both, STATE))[1:3] == (0, "memory")
     second = {0: NODE, 1: both[1]}
-    assert place(compare_exactly(second, STATE))[1:3] == (1, "hugepages-2Mi")
+    assert locate(compare_exactly(second, STATE))[1:3] == (1, "hugepages-2Mi")
 
 
-def test_group_sums_are_over_the_stored_cells() -> None:
-    """Both sums are taken over the cells of the stored node, modulo 2^64."""
+def test_group_sums_wrap_at_64_bits() -> None:
     single = {0: NODE._replace(cells=(0,)), 1: NODE._replace(cells=(1,))}
     wrapped = {
         node: NUMANodeState(0, {"memory": MemoryTable(0, 0, 0, 0, free)}, (0, 1))
@@ -151,30 +151,27 @@ def test_group_sums_are_over_the_stored_cells() -> None:
     assert compare_exactly(wrapped, plain) is None
 
 
-def test_a_group_without_a_common_resource_panics() -> None:
-    """Kubelet follows a nil pointer when a node of the group lacks the resource."""
+def test_group_without_a_common_resource_panics() -> None:
     bare = NODE._replace(memory_map={"memory": MEMORY})
     state = {0: NODE, 1: bare}
 
-    assert place(compare_exactly(state, state))[:3] == (
+    assert locate(compare_exactly(state, state))[:3] == (
         Reason.KUBELET_WOULD_PANIC,
         0,
         "hugepages-2Mi",
     )
-    assert place(compare_within(state, state, 9))[0] is Reason.KUBELET_WOULD_PANIC
+    assert locate(compare_within(state, state, 9))[0] is Reason.KUBELET_WOULD_PANIC
 
 
-def test_a_group_that_lost_a_resource_panics() -> None:
-    """Even if this machine has it everywhere: the sum over the recorded states comes first."""
+def test_recorded_group_missing_a_resource_panics() -> None:
     stored = {0: NODE, 1: NODE._replace(memory_map={"memory": MEMORY})}
-    assert place(compare_exactly(stored, STATE))[:2] == (Reason.KUBELET_WOULD_PANIC, 0)
+    assert locate(compare_exactly(stored, STATE))[:2] == (Reason.KUBELET_WOULD_PANIC, 0)
 
 
-def test_cells_of_a_node_that_is_not_there_panic() -> None:
-    """The same where the group names a node without a state."""
+def test_group_with_an_unknown_node_panics() -> None:
     state = {0: NODE._replace(cells=(0, 5))}
 
-    assert place(compare_exactly(state, state))[0] is Reason.KUBELET_WOULD_PANIC
+    assert locate(compare_exactly(state, state))[0] is Reason.KUBELET_WOULD_PANIC
 
 
 SYSTEM = Reason.SYSTEM_RESERVED_DIFFERS
@@ -183,25 +180,28 @@ TABLE = Reason.MEMORY_TABLE_INCONSISTENT
 
 
 def drifted(node: int, by: int) -> MachineState:
-    """Return STATE as it was before a node gained so much memory."""
+    """Return STATE as it was before a NUMA node gained `by` bytes."""
     return change(node, "memory", total=1000 - by, allocatable=800 - by, free=750 - by)
 
 
-@pytest.mark.parametrize(("by", "is_inside"), [(10, True), (-10, True), (11, False), (-11, False)])
-def test_bound_of_memory(by: int, is_inside: bool) -> None:
-    """The total may differ by the bound, either way and inclusive; the rest follows it."""
-    found = compare_within(drifted(1, by), STATE, 10)
+@pytest.mark.parametrize(
+    ("by", "is_tolerated"), [(10, True), (-10, True), (11, False), (-11, False)]
+)
+def test_memory_may_drift_up_to_the_tolerance_in_both_directions(
+    by: int, is_tolerated: bool
+) -> None:
+    difference = compare_within(drifted(1, by), STATE, 10)
 
-    if is_inside:
-        assert found is None
+    if is_tolerated:
+        assert difference is None
     else:
-        assert place(found) == (Reason.DRIFT_EXCEEDS_BOUND, 1, "memory", "total")
-        assert found is not None
-        assert (found.recorded, found.expected) == (1000 - by, 1000)
+        assert locate(difference) == (Reason.DRIFT_EXCEEDS_BOUND, 1, "memory", "total")
+        assert difference is not None
+        assert (difference.recorded, difference.expected) == (1000 - by, 1000)
 
 
 @pytest.mark.parametrize(
-    ("resource", "fields", "reason", "told"),
+    ("resource", "fields", "reason", "values"),
     [
         ("memory", {"system_reserved": 101}, SYSTEM, ("systemReserved", 101, 100)),
         ("hugepages-2Mi", {"system_reserved": 1}, SYSTEM, ("systemReserved", 1, 0)),
@@ -212,7 +212,7 @@ def test_bound_of_memory(by: int, is_inside: bool) -> None:
             Reason.HUGEPAGES_DIFFER,
             ("allocatable", 99, 100),
         ),
-        # Of both nodes: 21 and 20, 51 and 50.
+        # Group sums: 21 + 20, and 51 + 50.
         ("hugepages-2Mi", {"reserved": 21, "free": 79}, GROUP, ("reserved", 41, 40)),
         ("memory", {"reserved": 51, "free": 749}, GROUP, ("reserved", 101, 100)),
         (
@@ -226,11 +226,10 @@ def test_bound_of_memory(by: int, is_inside: bool) -> None:
         ("memory", {"reserved": 801, "free": -1}, TABLE, ("reserved", 801, 800)),
     ],
 )
-def test_what_no_bound_allows(
-    resource: str, fields: dict[str, int], reason: Reason, told: tuple[str, int, int]
+def test_tolerance_does_not_cover_reservations_hugepages_or_assignments(
+    resource: str, fields: dict[str, int], reason: Reason, values: tuple[str, int, int]
 ) -> None:
-    """Reservations, hugepages and what a group holds stay exact; both values are told."""
-    field, recorded, expected = told
+    field, recorded, expected = values
 
     assert compare_within(change(0, resource, **fields), STATE, 2**62) == Difference(
         reason=reason,
@@ -240,3 +239,49 @@ def test_what_no_bound_allows(
         recorded=recorded,
         expected=expected,
     )
+
+
+@pytest.mark.parametrize(
+    ("drift", "tolerance", "within"),
+    [
+        (10, 10, True),
+        (-10, 10, True),
+        (11, 10, False),
+        (-11, 10, False),
+        (0, None, True),
+        (1, None, False),
+    ],
+)
+def test_compare_drift_applies_an_inclusive_tolerance_per_node(
+    drift: int, tolerance: int | None, within: bool
+) -> None:
+    result = compare_drift(
+        {0: 50, 1: 50}, {0: 50 + drift, 1: 50 - drift}, tolerance_bytes=tolerance
+    )
+    assert result.drift_bytes == {0: drift, 1: -drift}
+    assert result.within_tolerance is within
+
+
+def test_compare_drift_never_tolerates_added_or_removed_nodes() -> None:
+    added = compare_drift({0: 5}, {0: 5, 1: 0}, tolerance_bytes=10)
+    removed = compare_drift({0: 5, 1: 0}, {0: 5}, tolerance_bytes=10)
+    assert (added.within_tolerance, added.added_nodes) == (False, (1,))
+    assert (removed.within_tolerance, removed.removed_nodes) == (False, (1,))
+
+
+@pytest.mark.parametrize(
+    ("recorded", "tolerance", "error", "message"),
+    [
+        ([1], 0, TypeError, "recorded is of type list"),
+        ({"0": 1}, 0, TypeError, "NUMA node ID in recorded"),
+        ({0: "8Gi"}, 0, TypeError, r"recorded\[0\] is of type str"),
+        ({0: 1}, True, TypeError, "tolerance_bytes is of type bool"),
+        ({0: 2**64}, 0, InputError, r"recorded\[0\] must be between"),
+        ({0: 1}, -1, InputError, "tolerance_bytes must be between"),
+    ],
+)
+def test_compare_drift_names_an_invalid_argument(
+    recorded: Any, tolerance: int, error: type[Exception], message: str
+) -> None:
+    with pytest.raises(error, match=message):
+        compare_drift(recorded, {0: 1}, tolerance_bytes=tolerance)

@@ -1,4 +1,4 @@
-"""Answers from kubelet's own log."""
+"""Tests for diagnosing a failed start from kubelet's log."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from memqos.memory_manager.kubelet_log import is_kubelet_log
 
 DATA = Path(__file__).parents[2] / "data/reports/drift"
 HEAD = "E0311 08:14:07.551647    9120 policy_static.go:718] "
-# 0x2bfffff + 1 = 44 MiB, and 64 MiB of grace
+# A 44Mi image, which gives a tolerance of 108Mi.
 IMAGE = parse_iomem("1000000-3bfffff : Kernel code")
 TOTAL = (
     '"Memory states for the NUMA node and resource are different" node=1 resource="memory" '
@@ -35,7 +35,7 @@ MISMATCH = (
 
 
 def wrapped(message: str) -> dict[str, str]:
-    """Give a line of kubelet as people have it."""
+    """Return a log message in each supported log format."""
     entry = {"__REALTIME_TIMESTAMP": "1", "_COMM": "kubelet", "MESSAGE": HEAD + message}
     octets = entry | {"MESSAGE": list((HEAD + message).encode())}
     return {
@@ -50,8 +50,7 @@ def wrapped(message: str) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("form", wrapped(""))
-def test_forms(form: str) -> None:
-    """The same line gives the same answer in every form, among others."""
+def test_every_log_format_gives_the_same_diagnosis(form: str) -> None:
     text = f"Started kubelet.service\n{wrapped(TOTAL)[form]}\nkubelet.service: Failed\n"
 
     assert is_kubelet_log(text.encode())
@@ -63,8 +62,7 @@ def test_forms(form: str) -> None:
     assert [astuple(drift) for drift in decision.drifts] == [(1, -4096, 8589934592)]
 
 
-def test_tables_without_a_field() -> None:
-    """The lines of kubelet 1.28 to 1.31 have tables as JSON, and name no field."""
+def test_drift_is_parsed_from_the_json_tables_of_kubelet_1_28() -> None:
     line = TOTAL.replace(
         'field="TotalMemSize" TotalMemSize1=8589934592 TotalMemSize2=8589930496 ', ""
     )
@@ -77,8 +75,9 @@ def test_tables_without_a_field() -> None:
 @pytest.mark.parametrize(
     ("now", "action"), [(2073051136, Action.REBASELINE), (2075144192, Action.LOOK)]
 )
-def test_a_total_without_its_node(now: int, action: Action) -> None:
-    """So kubelet 1.37 logs it; a change by whole hugepages is not taken for a moved image."""
+def test_drift_without_a_resource_is_rebaselined_unless_hugepage_aligned(
+    now: int, action: Action
+) -> None:
     text = (
         f'{HEAD}"Memory states for the NUMA node and resource are different" field="TotalMemSize" '
         f"TotalMemSize1=2073047040 TotalMemSize2={now}"
@@ -86,8 +85,7 @@ def test_a_total_without_its_node(now: int, action: Action) -> None:
     assert explain_log(text).advice.action is action
 
 
-def test_numbers_of_nodes() -> None:
-    """A log says how many there are, not which."""
+def test_node_set_mismatch_reports_node_counts() -> None:
     decision = explain_log(
         f'{HEAD}"Node states are different" lengthNode1=1 lengthNode2=4'
     ).decision
@@ -95,8 +93,7 @@ def test_numbers_of_nodes() -> None:
     assert decision.message.endswith("the checkpoint has 1 NUMA node, this machine has 4")
 
 
-def test_json_logging() -> None:
-    """With --logging-format=json the values are fields, behind what other programs add."""
+def test_json_logging_is_parsed_behind_any_prefix() -> None:
     line = {
         "ts": 1.5,
         "msg": "Memory states for the NUMA node and resource are different",
@@ -116,8 +113,7 @@ def test_json_logging() -> None:
 
 
 @pytest.mark.parametrize("line", (DATA / "log-lines.txt").read_text().splitlines())
-def test_messages(line: str) -> None:
-    """Each thing that kubelet 1.21 to 1.38 says has its reason, a sentence and no risk."""
+def test_each_known_error_maps_to_its_reason_and_never_advises_a_reset(line: str) -> None:
     reason, _, message = line.partition("\t")
     answer = explain_log(HEAD + message, None)
 
@@ -135,8 +131,9 @@ def test_messages(line: str) -> None:
         ((8 << 30) - (109 << 20), Action.LOOK, "more than a moved kernel image explains"),
     ],
 )
-def test_kernel_image(now: int, action: Action, words: str) -> None:
-    """A re-baseline tolerates 64 MiB more than the image can explain."""
+def test_advice_depends_on_drift_relative_to_the_kernel_image(
+    now: int, action: Action, words: str
+) -> None:
     line = TOTAL.replace("8589930496", str(now)).replace("8589934592", str((8 << 30) - 1024))
 
     advice = explain_log(HEAD + line, IMAGE).advice
@@ -145,8 +142,8 @@ def test_kernel_image(now: int, action: Action, words: str) -> None:
     assert words in advice.explanation
 
 
-def start(node: int, now: int, *, host: str = "w7", recorded: int = 8 << 30) -> str:
-    """Give a start that failed over one NUMA node, as journalctl prints it."""
+def failed_start(node: int, now: int, *, host: str = "w7", recorded: int = 8 << 30) -> str:
+    """Build the journalctl line of a start that failed because one NUMA node drifted."""
     return (
         f"Mar 11 08:14:07 {host} kubelet[9120]: {HEAD}"
         '"Memory states for the NUMA node and resource are different" '
@@ -155,9 +152,8 @@ def start(node: int, now: int, *, host: str = "w7", recorded: int = 8 << 30) -> 
     )
 
 
-def test_a_lost_module_is_no_kernel_image() -> None:
-    """Without the size of the image, too: no kernel has gigabytes; the largest drift counts."""
-    lines = start(0, 4 << 30) + start(1, (8 << 30) + 4096)
+def test_loss_of_gigabytes_is_not_attributed_to_kaslr() -> None:
+    lines = failed_start(0, 4 << 30) + failed_start(1, (8 << 30) + 4096)
 
     advice = explain_log(lines, None).advice
 
@@ -165,28 +161,31 @@ def test_a_lost_module_is_no_kernel_image() -> None:
     assert "-4Gi is more than a moved kernel image explains" in advice.explanation
 
 
-def test_the_last_start_counts() -> None:
-    """What was mended since is no answer, and what an earlier boot had is no drift of this one."""
-    well = f'Mar 11 09:00:00 w7 kubelet[9121]: {HEAD}"Starting Kubelet Plugin Manager"\n'
+def test_errors_before_a_successful_start_or_reboot_are_ignored() -> None:
+    started = f'Mar 11 09:00:00 w7 kubelet[9121]: {HEAD}"Starting Kubelet Plugin Manager"\n'
     with pytest.raises(InputError, match="the last start succeeded"):
-        explain_log(start(0, 4 << 30) + well, None)
+        explain_log(failed_start(0, 4 << 30) + started, None)
 
     boot = "-- Boot 0b0c0d0e00004000800000000000000a --\n"
-    decision = explain_log(start(0, 4 << 30) + boot + start(1, (8 << 30) + 4096), None).decision
+    decision = explain_log(
+        failed_start(0, 4 << 30) + boot + failed_start(1, (8 << 30) + 4096), None
+    ).decision
     assert [astuple(drift) for drift in decision.drifts] == [(1, 4096, 8 << 30)]
 
 
-def test_newest_first() -> None:
-    """So prints journalctl -r; what is mended by now is no answer there either."""
-    lines = [f'{HEAD}"Starting Kubelet Plugin Manager"\n', start(0, 4 << 30), start(1, 8 << 30)]
+def test_reversed_log_is_read_in_chronological_order() -> None:
+    lines = [
+        f'{HEAD}"Starting Kubelet Plugin Manager"\n',
+        failed_start(0, 4 << 30),
+        failed_start(1, 8 << 30),
+    ]
     lines = [line.replace("08:14", f"08:{20 - number}") for number, line in enumerate(lines)]
     with pytest.raises(InputError, match="the last start succeeded"):
         explain_log("".join(lines), None)
 
 
-def test_several_nodes() -> None:
-    """Their lines are not mixed into one answer, whatever the format."""
-    lines = start(0, 4 << 30) + start(1, 8 << 30, host="w8")
+def test_log_from_several_nodes_is_rejected() -> None:
+    lines = failed_start(0, 4 << 30) + failed_start(1, 8 << 30, host="w8")
     entries = [{"_HOSTNAME": host, "MESSAGE": TOTAL} for host in ("w7", "w8")]
     talos = (f"{host}: {json.dumps({'msg': TOTAL})}" for host in ("w7", "w8"))
     for text in (lines, "\n".join(map(json.dumps, entries)), "\n".join(talos)):
@@ -198,9 +197,10 @@ def test_several_nodes() -> None:
     "program",
     ["kubenswrapper[9]", "hyperkube[9]", "kubelet", "k3s[9]", "microk8s.daemon-kubelite[9]"],
 )
-def test_the_names_of_kubelet(program: str) -> None:
-    """A must-gather has one log for all masters, in which kubelet has OpenShift's name."""
-    lines = (start(0, 8 << 30) + start(1, 9 << 30, host="w8")).replace("kubelet[9120]", program)
+def test_hosts_are_detected_under_each_kubelet_program_name(program: str) -> None:
+    lines = (failed_start(0, 8 << 30) + failed_start(1, 9 << 30, host="w8")).replace(
+        "kubelet[9120]", program
+    )
     with pytest.raises(InputError, match=r"2 kubelets \(w7, w8\)"):
         explain_log(lines, None)
 
@@ -209,9 +209,8 @@ def test_the_names_of_kubelet(program: str) -> None:
     ("old", "new"),
     [("TotalMemSize2", "\x1b[0;1;31mTotalMemSize2"), ('"', "\N{LEFT DOUBLE QUOTATION MARK}")],
 )
-def test_copied_from_a_terminal_or_a_chat(old: str, new: str) -> None:
-    """Colours and printed quotation marks change nothing."""
-    text = start(1, (8 << 30) + 4096)
+def test_colors_and_typographic_quotes_are_ignored(old: str, new: str) -> None:
+    text = failed_start(1, (8 << 30) + 4096)
     assert explain_log(text.replace(old, new), None) == explain_log(text, None)
 
 
@@ -225,17 +224,15 @@ def test_copied_from_a_terminal_or_a_chat(old: str, new: str) -> None:
     ],
     ids=["terminal", "mail", "table", "web page"],
 )
-def test_changed_on_the_way(change: Callable[[str], str]) -> None:
-    """A line that was wrapped, or has other quotes, is no line that was cut."""
-    for line in (start(0, (8 << 30) + 4096).strip(), f"{HEAD}{MISMATCH}"):
+def test_wrapped_or_escaped_lines_give_the_same_diagnosis(change: Callable[[str], str]) -> None:
+    for line in (failed_start(0, (8 << 30) + 4096).strip(), f"{HEAD}{MISMATCH}"):
         plain, changed = explain_log(line), explain_log(f"{change(line)}\n")
 
         assert changed.decision == plain.decision
         assert changed.advice == plain.advice
 
 
-def test_two_cut_messages_without_their_lines() -> None:
-    """The sizes of one NUMA node are not taken for those of another."""
+def test_truncated_message_is_not_joined_with_another_table() -> None:
     cut = TOTAL.replace("node=1", "node=0").partition(" field")[0]
 
     drifts = explain_log(f"{TOTAL}\n{cut}").decision.drifts
@@ -243,14 +240,12 @@ def test_two_cut_messages_without_their_lines() -> None:
     assert [drift.numa_node for drift in drifts] == [1]
 
 
-def test_a_cut_number() -> None:
-    """MemTotal has whole KiB; what is left of a number is no size."""
-    advice = explain_log(start(0, 85899), None).advice
+def test_total_that_is_not_a_multiple_of_kib_is_reported_as_truncated() -> None:
+    advice = explain_log(failed_start(0, 85899), None).advice
     assert "the log line is truncated" in advice.explanation
 
 
-def test_cut_lines() -> None:
-    """Systemctl status leaves out the words that matter, which is not to say nothing."""
+def test_ellipsized_line_suggests_no_pager() -> None:
     line = f'{HEAD}"Failed to start ContainerManager" err="start memory manager error: [memo\u2026'
     with pytest.raises(InputError, match="--no-pager"):
         explain_log(line, None)
@@ -268,8 +263,7 @@ def test_cut_lines() -> None:
     ],
     ids=["two fields", "bytes", "deep", "braces", "beginnings", "long"],
 )
-def test_hostile_lines(line: str) -> None:
-    """They end in an answer or an input error; a pattern that tries each part would take hours."""
+def test_hostile_line_never_hangs_or_advises_a_change(line: str) -> None:
     try:
         answer = explain_log(f"{HEAD}\n{line}", None)
     except InputError:
@@ -277,8 +271,7 @@ def test_hostile_lines(line: str) -> None:
     assert answer.advice.action is Action.LOOK
 
 
-def test_nothing_to_say() -> None:
-    """A log about something else is no answer."""
+def test_log_without_a_specific_error_raises() -> None:
     with pytest.raises(InputError, match="contains no Memory Manager error"):
         explain_log(HEAD + '"Started kubelet"', None)
     with pytest.raises(InputError, match="without details"):
@@ -308,12 +301,11 @@ def test_nothing_to_say() -> None:
         ("failed to run Kubelet: [cpumanager] no reserved CPU", "no reserved CPU"),
     ],
 )
-def test_another_error(line: str, words: str) -> None:
-    """Kubelet's last words are quoted: they are what to look for, whatever was well before."""
-    well = f'{HEAD}"Starting Kubelet Plugin Manager"\n'
+def test_unrelated_fatal_error_is_quoted(line: str, words: str) -> None:
+    started = f'{HEAD}"Starting Kubelet Plugin Manager"\n'
     rejected = f'{HEAD}"Allocate error" err="[memorymanager] no node has it"\n'
     with pytest.raises(InputError, match=f"unrelated error: .*{words}$"):
-        explain_log(f"{well}{rejected}{HEAD}{line}\nkubelet.service: Failed\n", None)
+        explain_log(f"{started}{rejected}{HEAD}{line}\nkubelet.service: Failed\n", None)
 
 
 @pytest.mark.parametrize(
@@ -324,21 +316,18 @@ def test_another_error(line: str, words: str) -> None:
         "Message:  Pod was rejected: Allocate failed due to [memorymanager] no node has it, which",
     ],
 )
-def test_a_pod_that_is_rejected(line: str) -> None:
-    """The Memory Manager has an error then, too, but of a kubelet that runs."""
+def test_pod_admission_error_is_not_a_startup_failure(line: str) -> None:
     assert is_kubelet_log(line.encode())
     with pytest.raises(InputError, match="rejects a pod: no node has it; run memqos reserve"):
         explain_log(line, None)
 
 
-def test_a_reservation_that_is_missing() -> None:
-    """Nothing has changed then; the fields to set depend on the machine."""
+def test_missing_reservation_advises_checking_on_the_node() -> None:
     text = "[memorymanager] you should specify the system reserved memory"
     assert "to get a valid reservedMemory" in explain_log(text, None).advice.explanation
 
 
-def test_an_error_of_another_program() -> None:
-    """A journal has kube-proxy's last words, too, in the same form."""
+def test_errors_of_other_programs_are_ignored() -> None:
     lines = (
         f'{time} w7 {program}[9]: {HEAD}"command failed" err="{program} has no file"'
         for time, program in (("Mar 11 08:14:07", "kubelet"), ("Mar 11 08:14:08", "kube-proxy"))
@@ -347,8 +336,7 @@ def test_an_error_of_another_program() -> None:
         explain_log("\n".join(lines), None)
 
 
-def test_the_last_line_names_no_manager() -> None:
-    """The CPU Manager knows static and none; others write these policies otherwise."""
+def test_unknown_policy_is_attributed_by_its_name() -> None:
     line = '"command failed" err="failed to run Kubelet: unknown policy: \\"{}\\""'
     answer = explain_log(HEAD + line.format("static"), None)
     assert answer.advice.fields == {"memoryManagerPolicy": "Static"}
@@ -356,8 +344,7 @@ def test_the_last_line_names_no_manager() -> None:
         explain_log(HEAD + line.format("single"), None)
 
 
-def test_no_configuration_yet() -> None:
-    """Before kubeadm has run there is no field to correct."""
+def test_missing_configuration_file_points_to_kubeadm() -> None:
     line = (
         '"command failed" err="failed to load kubelet config file, path: /k, error: failed '
         'to read kubelet config file \\"/k\\", error: open /k: no such file or directory"'
@@ -365,14 +352,12 @@ def test_no_configuration_yet() -> None:
     assert "kubeadm join writes it" in explain_log(HEAD + line, None).advice.explanation
 
 
-def test_a_checkpoint_is_no_log() -> None:
-    """A checkpoint may hold any names."""
+def test_checkpoint_containing_log_phrases_is_not_a_log() -> None:
     text = '{"policyName":"Static","machineState":{},"entries":{"[memorymanager]":{}}}'
     assert not is_kubelet_log(text.encode())
 
 
-def test_the_sum_that_reserved_memory_must_have() -> None:
-    """The refusal alone gives the value to set; hugepages can only go."""
+def test_reservation_mismatch_advises_the_logged_sum() -> None:
     text = (
         '29867 container_manager_linux.go:358] "Failed to initialize memory manager" err="the '
         'total amount \\"0\\" of type \\"memory\\" is not equal to the value \\"993Mi\\" '
@@ -394,8 +379,7 @@ def test_the_sum_that_reserved_memory_must_have() -> None:
         'Resource "memory" has a reservation of {{9000 0}} but capacity of {{8000 0}}. Expected',
     ],
 )
-def test_a_message_alone(text: str) -> None:
-    """People copy the error without its line."""
+def test_error_without_a_log_header_is_recognized(text: str) -> None:
     assert is_kubelet_log(text.encode())
     assert explain_log(text, None).decision.message.endswith(('"static"', "of 8000"))
 
@@ -408,8 +392,7 @@ def test_a_message_alone(text: str) -> None:
         if "[memorymanager] " in line
     ],
 )
-def test_a_message_without_the_name_of_the_manager(line: str) -> None:
-    """People copy what looks like the message, as the documentation quotes it."""
+def test_error_without_the_manager_prefix_is_recognized(line: str) -> None:
     reason, _, text = line.partition("\t")
     bare = text.rpartition("[memorymanager] ")[2]
     assert is_kubelet_log(bare.encode())
@@ -423,8 +406,7 @@ def test_a_message_without_the_name_of_the_manager(line: str) -> None:
         "Invalid state, please drain node and remove policy state file",
     ],
 )
-def test_a_message_that_does_not_say_where(text: str) -> None:
-    """It is the best known of all, and asks for another line."""
+def test_generic_mismatch_asks_for_the_preceding_lines(text: str) -> None:
     assert is_kubelet_log(text.encode())
     with pytest.raises(InputError, match="without details"):
         explain_log(text, None)
@@ -437,16 +419,15 @@ def test_a_message_that_does_not_say_where(text: str) -> None:
         '"Failed to initialize topology manager" err="unknown policy: "static""',
     ],
 )
-def test_a_message_of_another_manager(text: str) -> None:
-    """Others use the same words."""
+def test_similar_errors_of_other_managers_are_ignored(text: str) -> None:
     with pytest.raises(InputError, match="contains no Memory Manager error"):
         explain_log(text, None)
 
 
-def test_the_node_is_named() -> None:
-    """The next step is to be done there, and hardly where the log is read."""
+def test_advice_names_the_logged_node() -> None:
     assert (
-        "Apply the fix on w7" in explain_log(start(0, (8 << 30) + 4096), None).advice.explanation
+        "Apply the fix on w7"
+        in explain_log(failed_start(0, (8 << 30) + 4096), None).advice.explanation
     )
     advice = explain_log(
         'Mar 11 08:14:07 w7 kubelet[9120]: err="[memorymanager] configured policy "None" differs '
@@ -457,8 +438,7 @@ def test_the_node_is_named() -> None:
     assert "validate-checkpoint on w7" in advice.explanation
 
 
-def test_another_file() -> None:
-    """Kubelet may stop over the checkpoint of another manager."""
+def test_error_about_another_checkpoint_names_that_file() -> None:
     text = (
         "panic: could not restore state from checkpoint: bad, please drain this node "
         'and delete pod allocation checkpoint file "/var/lib/kubelet/pod_status_manager_state" '

@@ -1,4 +1,4 @@
-"""kubelet's start as a whole."""
+"""Tests for the Memory Manager's startup checks."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from attrs import astuple
 
+from memqos import ValidationInput, validate_checkpoint
 from memqos.memory_manager.checkpoint.encoder import encode_v3, machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.config import (
@@ -66,10 +67,10 @@ def node(
     return NUMANodeState(count, {"memory": table}, cells)
 
 
-IDLE: MachineState = {0: node(0, (0,)), 1: node(1, (1,))}
+DEFAULT_STATE: MachineState = {0: node(0, (0,)), 1: node(1, (1,))}
 
 
-def start(
+def validate(
     loaded: LoadedCheckpoint | LoadFailure | None,
     *,
     tolerance: str | None = None,
@@ -86,48 +87,46 @@ def start(
 
 
 @pytest.mark.parametrize("case", named("validate"))
-def test_vectors(case: Case) -> None:
-    """Each case decides as kubelet does, in every field that is expected of it."""
+def test_result_matches_the_vector(case: Case) -> None:
     expected = case["expect"]
 
-    decision = check_memory_manager(
+    result = check_memory_manager(
         of.settings(case), of.machine(case), of.checkpoint(case), of.image(case)
     )
 
-    assert (str(decision.verdict), str(decision.reason)) == (
+    assert (str(result.verdict), str(result.reason)) == (
         expected["verdict"],
         expected["reason_kind"],
     )
-    assert {str(drift.numa_node): drift.drift_bytes for drift in decision.drifts} == expected[
+    assert {str(drift.numa_node): drift.drift_bytes for drift in result.drifts} == expected[
         "drift_per_node"
     ]
-    assert decision.file_rewritten == expected["file_rewritten"]
-    assert decision.starts == (expected["verdict"] in ("exact", "tolerated"))
+    assert result.file_rewritten == expected["file_rewritten"]
+    assert result.starts == (expected["verdict"] in ("exact", "tolerated"))
     if "tolerance_bytes" in expected:
-        assert decision.tolerance is not None
-        assert decision.tolerance.bytes == expected["tolerance_bytes"]
+        assert result.tolerance is not None
+        assert result.tolerance.bytes == expected["tolerance_bytes"]
     if "where" in expected:
-        assert decision.where == expected["where"]
+        assert result.where == expected["where"]
     if "state_after" in expected:
-        assert machine_state_document(decision.state_after) == expected["state_after"]
+        assert machine_state_document(result.state_after) == expected["state_after"]
     if "metrics" in expected:
-        assert decision.tolerance is not None
+        assert result.tolerance is not None
         assert {
-            "kubelet_memory_manager_drift_tolerance_bytes": decision.tolerance.bytes,
+            "kubelet_memory_manager_drift_tolerance_bytes": result.tolerance.bytes,
             "kubelet_memory_manager_drift_bytes": {
-                str(number): value for number, value in decision.drift_metric.items()
+                str(number): value for number, value in result.drift_metric.items()
             },
         } == expected["metrics"]
     if "error_text" in expected:
-        assert expected["error_text"] in decision.message
-    other = decision.other_order
+        assert expected["error_text"] in result.message
+    other = result.other_order
     assert (other is not None) == expected.get("order_dependent", False)
     if other is not None:
         assert {"verdict": str(other[0]), "reason_kind": str(other[1])} == expected["other_order"]
 
 
-def test_vector_fields_are_all_looked_at() -> None:
-    """No expected field goes unchecked; the two left out speak of the file and of old code."""
+def test_vectors_have_no_unchecked_fields() -> None:
     fields = {field for case in vectors("validate") for field in case["expect"]}
 
     assert fields - {"format", "stored_pr_code"} == {
@@ -167,7 +166,7 @@ def loaded_file(name: str) -> LoadedCheckpoint | LoadFailure | None:
     return None if text is None else load(text.encode(), minor_version=38)
 
 
-REFUSAL = ConfigRejection(Reason.RESERVED_MEMORY_MISMATCH, "sums differ")
+REJECTION = ConfigRejection(Reason.RESERVED_MEMORY_MISMATCH, "sums differ")
 
 
 @pytest.mark.parametrize(
@@ -202,10 +201,15 @@ REFUSAL = ConfigRejection(Reason.RESERVED_MEMORY_MISMATCH, "sums differ")
             "option_unsupported_for_policy",
         ),
         # The order at start: policy, reserved memory, options and gate, file.
-        ("not json", {"policy_name": "x", "system_reserved": REFUSAL}, "error", "unknown_policy"),
         (
             "not json",
-            {"system_reserved": REFUSAL, "policy_options": {"x": "y"}},
+            {"policy_name": "x", "system_reserved": REJECTION},
+            "error",
+            "unknown_policy",
+        ),
+        (
+            "not json",
+            {"system_reserved": REJECTION, "policy_options": {"x": "y"}},
             "error",
             "reserved_memory_mismatch",
         ),
@@ -224,20 +228,19 @@ REFUSAL = ConfigRejection(Reason.RESERVED_MEMORY_MISMATCH, "sums differ")
         ),
         (
             "none",
-            {"policy_name": "None", "system_reserved": REFUSAL},
+            {"policy_name": "None", "system_reserved": REJECTION},
             "exact",
             "policy_none_not_validated",
         ),
     ],
 )
-def test_what_is_looked_at_first(
+def test_checks_run_in_kubelet_order(
     name: str, changes: dict[str, Any], verdict: str, reason: str
 ) -> None:
-    """Policy, reservations, options, file and its policy are checked in kubelet's order."""
-    decision = start(loaded_file(name), **changes)
+    result = validate(loaded_file(name), **changes)
 
-    assert (str(decision.verdict), str(decision.reason)) == (verdict, reason)
-    assert decision.message
+    assert (str(result.verdict), str(result.reason)) == (verdict, reason)
+    assert result.message
 
 
 @pytest.mark.parametrize(
@@ -262,7 +265,7 @@ def test_what_is_looked_at_first(
                 '"None"'
             ),
         ),
-        ("none", {"system_reserved": REFUSAL}, "sums differ"),
+        ("none", {"system_reserved": REJECTION}, "sums differ"),
         (
             "none",
             {"policy_options": {DRIFT_TOLERANCE: "off"}},
@@ -272,67 +275,59 @@ def test_what_is_looked_at_first(
         ("not json", {}, "the checkpoint is not valid JSON for kubelet"),
     ],
 )
-def test_what_stops_kubelet_is_told(name: str, changes: dict[str, Any], text: str) -> None:
-    """The message has kubelet's own words, or what is wrong with the file."""
-    message = start(loaded_file(name), **changes).message
+def test_failure_message_includes_the_error(name: str, changes: dict[str, Any], text: str) -> None:
+    message = validate(loaded_file(name), **changes).message
 
     assert message.startswith(f"kubelet refuses to start: {text}")
 
 
-def test_a_table_that_is_null_is_located() -> None:
-    """The node and the resource at which kubelet follows a nil pointer."""
-    assert start(loaded_file("null table")).where == {"node": 0, "resource": "memory"}
+def test_null_table_reports_its_node_and_resource() -> None:
+    assert validate(loaded_file("null table")).where == {"node": 0, "resource": "memory"}
 
 
-def test_policy_none_initialises_without_a_file() -> None:
-    """Without a file policy None writes an empty state; with one it keeps what is there."""
-    fresh = start(None, policy_name="None")
-    kept = start(checkpoint(IDLE, policy="None"), policy_name="None")
+def test_policy_none_writes_a_checkpoint_only_if_it_is_missing() -> None:
+    fresh = validate(None, policy_name="None")
+    kept = validate(checkpoint(DEFAULT_STATE, policy="None"), policy_name="None")
 
     assert (fresh.file_rewritten, fresh.state_after) == (True, {})
-    assert (kept.file_rewritten, kept.state_after) == (False, IDLE)
+    assert (kept.file_rewritten, kept.state_after) == (False, DEFAULT_STATE)
     assert kept.drift_metric == {}
 
 
 @pytest.mark.parametrize("name", ["none", "other policy", "not json"])
-def test_policy_none_tolerates_nothing(name: str) -> None:
-    """The bound in effect is 0, whatever becomes of the file."""
-    decision = start(loaded_file(name), policy_name="None")
+def test_policy_none_has_zero_tolerance(name: str) -> None:
+    result = validate(loaded_file(name), policy_name="None")
 
-    assert decision.tolerance == Tolerance(0, ToleranceSource.UNSET)
-
-
-def test_what_an_exact_start_leaves() -> None:
-    """The state that was recorded, which no order of the pods changes."""
-    decision = start(checkpoint(IDLE))
-
-    assert (decision.state_after, decision.expected) == (IDLE, IDLE)
-    assert decision.order_dependent is False
+    assert result.tolerance == Tolerance(0, ToleranceSource.UNSET)
 
 
-def test_what_a_refused_start_compared() -> None:
-    """The drift has the size that it is from, and the state is there that kubelet expected."""
+def test_exact_match_keeps_the_recorded_state() -> None:
+    result = validate(checkpoint(DEFAULT_STATE))
+
+    assert (result.state_after, result.expected) == (DEFAULT_STATE, DEFAULT_STATE)
+    assert result.order_dependent is False
+
+
+def test_rejection_includes_drift_and_expected_state() -> None:
     recorded = 8 * GI - 4096
-    decision = start(checkpoint({0: node(0, (0,), total=recorded), 1: IDLE[1]}))
+    result = validate(checkpoint({0: node(0, (0,), total=recorded), 1: DEFAULT_STATE[1]}))
 
-    assert decision.reason is Reason.TOTAL_DIFFERS
-    assert [astuple(drift) for drift in decision.drifts] == [(0, 4096, recorded), (1, 0, 8 * GI)]
-    assert decision.expected == IDLE
+    assert result.reason is Reason.TOTAL_DIFFERS
+    assert [astuple(drift) for drift in result.drifts] == [(0, 4096, recorded), (1, 0, 8 * GI)]
+    assert result.expected == DEFAULT_STATE
 
 
 def test_first_start_reports_no_drift() -> None:
-    """A start without a state initialises it, and the drift is 0."""
-    decision = start(None, tolerance="auto")
+    result = validate(None, tolerance="auto")
 
-    assert decision.state_after == default_state(MACHINE, RESERVED)
-    assert decision.file_rewritten
-    assert (decision.drifts, decision.drift_metric) == ((), {0: 0, 1: 0})
-    assert decision.tolerance is not None
-    assert decision.tolerance.bytes == 0x2C00000 + 64 * 2**20
+    assert result.state_after == default_state(MACHINE, RESERVED)
+    assert result.file_rewritten
+    assert (result.drifts, result.drift_metric) == ((), {0: 0, 1: 0})
+    assert result.tolerance is not None
+    assert result.tolerance.bytes == 0x2C00000 + 64 * 2**20
 
 
-def test_errors_stand_before_the_comparison() -> None:
-    """An assignment that no longer fits fails inside the bound, even by one byte."""
+def test_assignment_short_by_one_byte_fails_despite_tolerance() -> None:
     size = 7 * GI
     loaded = checkpoint(
         {0: node(0, (0,), size, 1), 1: node(1, (1,))},
@@ -340,57 +335,53 @@ def test_errors_stand_before_the_comparison() -> None:
     )
     shrunk = Machine((NUMANode(0, 8 * GI - 1, ()), NUMANode(1, 8 * GI, ())), 0)
 
-    assert start(loaded).reason is Reason.EQUAL
-    decision = start(loaded, machine=shrunk, tolerance="1Gi")
-    assert decision.reason is Reason.ASSIGNMENT_DOES_NOT_FIT
-    assert {drift.numa_node: drift.drift_bytes for drift in decision.drifts} == {0: -1, 1: 0}
-    assert "1 bytes short" in decision.message
-    assert decision.expected == {0: node(0, (0,), size - 1, 1, 8 * GI - 1), 1: node(1, (1,))}
-    assert start(loaded, machine=shrunk, tolerance="1").reason is Reason.ASSIGNMENT_DOES_NOT_FIT
+    assert validate(loaded).reason is Reason.EQUAL
+    result = validate(loaded, machine=shrunk, tolerance="1Gi")
+    assert result.reason is Reason.ASSIGNMENT_DOES_NOT_FIT
+    assert {drift.numa_node: drift.drift_bytes for drift in result.drifts} == {0: -1, 1: 0}
+    assert "1 bytes short" in result.message
+    assert result.expected == {0: node(0, (0,), size - 1, 1, 8 * GI - 1), 1: node(1, (1,))}
+    assert validate(loaded, machine=shrunk, tolerance="1").reason is Reason.ASSIGNMENT_DOES_NOT_FIT
 
 
-def test_an_assignment_to_a_node_that_is_gone() -> None:
-    """Nothing can be re-derived, so what is expected is the idle machine."""
+def test_assignment_to_a_removed_node_is_rejected() -> None:
     pods = {"p": {"c": (Block((2,), "memory", GI),)}}
 
-    decision = start(checkpoint(IDLE, pods))
+    result = validate(checkpoint(DEFAULT_STATE, pods))
 
-    assert decision.reason is Reason.ASSIGNMENT_NUMA_MISSING
-    assert decision.expected == IDLE
+    assert result.reason is Reason.ASSIGNMENT_NUMA_MISSING
+    assert result.expected == DEFAULT_STATE
 
 
 def pod_level() -> LoadedCheckpoint:
-    """Make a state in which a pod holds one block as a whole, and its containers two."""
+    """Build a checkpoint with one pod-level block and two container blocks for the same pod."""
     blocks = {"p": {"a": (Block((0,), "memory", GI),), "b": (Block((0,), "memory", GI),)}}
     pods = {"p": (Block((0,), "memory", 3 * GI),), "q": (Block((1,), "memory", GI),)}
     return checkpoint({0: node(0, (0,), 3 * GI, 1), 1: node(1, (1,))}, blocks, pods)
 
 
-def test_pod_entries_with_the_gate() -> None:
-    """With the gate the pod's blocks are applied, its containers' are not, other pods' never."""
-    assert start(pod_level(), pod_level_gate=True).reason is Reason.EQUAL
+def test_pod_entries_replace_container_entries_with_the_gate() -> None:
+    assert validate(pod_level(), pod_level_gate=True).reason is Reason.EQUAL
 
 
-def test_pod_entries_without_the_gate() -> None:
-    """Without the gate the container blocks are applied, so the count differs."""
-    decision = start(pod_level())
+def test_pod_entries_are_ignored_without_the_gate() -> None:
+    result = validate(pod_level())
 
-    assert decision.reason is Reason.ASSIGNMENT_COUNT_DIFFERS
-    assert decision.where == {"node": 0}
+    assert result.reason is Reason.ASSIGNMENT_COUNT_DIFFERS
+    assert result.where == {"node": 0}
 
 
-def test_pod_level_block_that_does_not_fit() -> None:
-    """It counts with a tolerance alone, and has no container name in the message."""
-    loaded = checkpoint(IDLE, {"p": {"c": ()}}, {"p": (Block((0,), "memory", 8 * GI),)})
+def test_oversized_pod_block_is_reported_without_a_container() -> None:
+    loaded = checkpoint(DEFAULT_STATE, {"p": {"c": ()}}, {"p": (Block((0,), "memory", 8 * GI),)})
 
-    decision = start(loaded, pod_level_gate=True, tolerance="1Gi")
+    result = validate(loaded, pod_level_gate=True, tolerance="1Gi")
 
-    assert "(pod: p) the memory assignment does not fit" in decision.message
-    assert decision.where == {"pod": "p", "container": "", "resource": "memory"}
+    assert "(pod: p) the memory assignment does not fit" in result.message
+    assert result.where == {"pod": "p", "container": "", "resource": "memory"}
 
 
 def split() -> LoadedCheckpoint:
-    """Make a state whose group is split otherwise than it is re-derived."""
+    """Build a checkpoint whose split within a NUMA group differs from the calculated one."""
     pods = {"p": {"c": (Block((0, 1), "memory", 8 * GI),)}}
     return checkpoint({0: node(0, (0, 1), GI, 1), 1: node(1, (0, 1), 7 * GI, 1)}, pods)
 
@@ -398,38 +389,47 @@ def split() -> LoadedCheckpoint:
 @pytest.mark.parametrize(
     ("minor", "reason"), [(38, "equal"), (32, "equal"), (31, "group_free_differs")]
 )
-def test_split_of_a_group_by_release(minor: int, reason: str) -> None:
-    """A re-split group passes since 1.32, and failed field by field before."""
-    assert str(start(split(), minor_version=minor).reason) == reason
+def test_different_split_within_a_group_passes_since_1_32(minor: int, reason: str) -> None:
+    assert str(validate(split(), minor_version=minor).reason) == reason
 
 
-def test_rebaselined_state() -> None:
-    """A tolerated start writes the expected state, with its cells sorted, and then is exact."""
+def test_tolerated_start_writes_a_state_that_matches_exactly() -> None:
     pods = {"p": {"c": (Block((1, 0), "memory", 8 * GI),)}}
     loaded = checkpoint({0: node(0, (1, 0), GI, 1), 1: node(1, (1, 0), 7 * GI, 1)}, pods)
     machine = Machine((NUMANode(0, 8 * GI + 4096, ()), NUMANode(1, 8 * GI - 4096, ())), 16 * GI)
 
-    decision = start(loaded, machine=machine, tolerance="4Ki")
+    result = validate(loaded, machine=machine, tolerance="4Ki")
 
-    assert decision.verdict is Verdict.TOLERATED
-    assert decision.state_after == {
+    assert result.verdict is Verdict.TOLERATED
+    assert result.state_after == {
         0: node(0, (0, 1), GI + 4096, 1, 8 * GI + 4096),
         1: node(1, (0, 1), 7 * GI - 4096, 1, 8 * GI - 4096),
     }
-    assert decision.drift_metric == {0: 4096, 1: 4096}
-    again = start(checkpoint(decision.state_after, pods), machine=machine)
+    assert result.drift_metric == {0: 4096, 1: 4096}
+    again = validate(checkpoint(result.state_after, pods), machine=machine)
     assert (again.reason, again.file_rewritten) == (Reason.EQUAL, False)
     assert again.drift_metric == {0: 0, 1: 0}
 
 
-def test_joint_groups_of_many_pods_may_depend_on_the_order() -> None:
-    """Six pods have more orders than are tried; that none of those differs proves nothing."""
+@pytest.mark.parametrize(
+    "config",
+    [
+        {"kind": "KubeletConfiguration", "memoryManagerPolicy": "static"},
+        "kind: KubeletConfiguration\nmemoryManagerPolicy: static\n",
+    ],
+)
+def test_configuration_is_accepted_as_mapping_or_text(config: dict[str, str] | str) -> None:
+    inputs = ValidationInput(machine=MACHINE, checkpoint=None, kernel_image=None, config=config)
+    assert validate_checkpoint(inputs).reason is Reason.UNKNOWN_POLICY
+
+
+def test_sampled_pod_orders_mark_the_result_order_dependent() -> None:
     entries = {
         str(number): {"c": (Block((0,) if number % 2 else (0, 1), "memory", 1),)}
         for number in range(6)
     }
 
-    decision = start(checkpoint(IDLE, entries))
+    result = validate(checkpoint(DEFAULT_STATE, entries))
 
-    assert decision.verdict is Verdict.REJECTED
-    assert (decision.order_dependent, decision.other_order) == (True, None)
+    assert result.verdict is Verdict.REJECTED
+    assert (result.order_dependent, result.other_order) == (True, None)

@@ -1,4 +1,4 @@
-"""The dump and its hash."""
+"""Tests for the checkpoint checksum."""
 
 import pytest
 
@@ -17,9 +17,8 @@ from tests.support.vectors import Case, checksum_bytes, named
 
 
 @pytest.mark.parametrize("case", [p for p in named("checksum") if "dump" in p.values[0]])
-def test_vectors(case: Case) -> None:
-    """Every file's dump and checksum are those of kubelet's own Go code."""
-    # Without a stored checksum a file loads as v1 or v2 whatever it holds.
+def test_dump_and_checksum_match_kubelet(case: Case) -> None:
+
     content = decoded_content(case)
 
     text, checksums = dump(content), content_checksums(content)
@@ -35,15 +34,14 @@ def test_vectors(case: Case) -> None:
 
 
 def decoded_content(case: Case) -> CheckpointContent:
-    """Decode the file of a case, whatever its checksum."""
+    """Decode a vector's checkpoint without verifying its checksum."""
     decoded = decode(parse(checksum_bytes(case)))
     assert decoded.type_error(("policyname", "machinestate", "entries", "podentries")) is None
     return decoded.content
 
 
 @pytest.mark.parametrize("case", [p for p in named("checksum") if p.values[0]["format"] == "v3"])
-def test_v3_vectors(case: Case) -> None:
-    """`dataChecksum` hashes the decoded string; the compatibility copy carries v1's checksum."""
+def test_v3_data_and_compatibility_checksums_match_kubelet(case: Case) -> None:
     if case["checksum"] is None:
         assert not isinstance(load(checksum_bytes(case), minor_version=38), LoadedCheckpoint)
         return

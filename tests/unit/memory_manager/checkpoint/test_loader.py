@@ -1,4 +1,4 @@
-"""Which files a kubelet loads, and what it reads in them."""
+"""Tests for loading and decoding checkpoints."""
 
 import json
 from typing import Any
@@ -21,7 +21,7 @@ from tests.support.vectors import Case, checksum_bytes, fnv1a, named
 
 MINORS = {"1.37+": (37, 38, 99), "1.36": (36,), "<=1.35": (21, 35)}
 
-IDLE = CheckpointContent(
+WITHOUT_PODS = CheckpointContent(
     policy_name="Static",
     machine_state={0: NUMANodeState(0, {"memory": MemoryTable(10, 2, 8, 0, 8)}, (0,))},
     entries={},
@@ -29,21 +29,21 @@ IDLE = CheckpointContent(
 )
 WITH_POD = CheckpointContent(
     policy_name="Static",
-    machine_state=IDLE.machine_state,
+    machine_state=WITHOUT_PODS.machine_state,
     entries={"p": {"c": (Block((0,), "memory", 1),)}},
     pod_entries={"p": (Block((0,), "memory", 1),)},
 )
 
 
 def accepted(text: str, minor: int = 38) -> LoadedCheckpoint:
-    """Load a text that is expected to load."""
+    """Load a checkpoint and assert that it is accepted."""
     result = load(text.encode(), minor_version=minor, pod_level_gate=True)
     assert isinstance(result, LoadedCheckpoint), result
     return result
 
 
-def refused(text: str | bytes, minor: int = 38) -> LoadFailure:
-    """Load a text that is expected to be refused."""
+def rejected(text: str | bytes, minor: int = 38) -> LoadFailure:
+    """Load a checkpoint and assert that it is rejected."""
     data = text.encode() if isinstance(text, str) else text
     result = load(data, minor_version=minor)
     assert isinstance(result, LoadFailure), result
@@ -56,27 +56,23 @@ def v3(data: str, **more: Any) -> str:
     return json.dumps({"data": data, "dataChecksum": checksum} | more)
 
 
-@pytest.mark.parametrize("release", MINORS)
+@pytest.mark.parametrize("version", MINORS)
 @pytest.mark.parametrize("case", named("checksum"))
-def test_vectors(case: Case, release: str) -> None:
-    """Each release loads or refuses each file, in the format and for the reason expected.
-
-    The vectors are about a 1.36 with PodLevelResourceManagers on.
-    """
-    expected = case["loaders"][release]
-    for minor in MINORS[release]:
+def test_each_version_loads_the_vector_as_kubelet_does(case: Case, version: str) -> None:
+    expected = case["loaders"][version]
+    for minor in MINORS[version]:
         result = load(checksum_bytes(case), minor_version=minor, pod_level_gate=True)
         if isinstance(result, LoadedCheckpoint):
-            found: tuple[object, ...] = (
+            actual: tuple[object, ...] = (
                 True,
                 str(result.format),
                 result.content.policy_name,
                 None,
             )
         else:
-            found = (False, None, None, str(result.kind))
+            actual = (False, None, None, str(result.kind))
 
-        assert found == (
+        assert actual == (
             expected["ok"],
             expected["format"],
             expected["policy_name"],
@@ -91,28 +87,26 @@ def test_pod_entries_are_kept_by_v2_and_v3_only() -> None:
     assert not accepted(encode_v3(WITH_POD), 36).content.pod_entries
 
 
-def test_the_checksum_of_each_format_is_valid() -> None:
-    """A file that kubelet wrote says so."""
+def test_encoded_checkpoint_has_a_valid_checksum() -> None:
     for encode in (encode_v1, encode_v2, encode_v3):
         assert accepted(encode(WITH_POD)).checksum_status is ChecksumStatus.VALID
 
 
-def test_1_36_without_the_gate() -> None:
-    """It refuses v2, and takes v1 under either name of the type. Asked of 1.36.3 by judge/."""
-    checksum = content_checksums(IDLE, STRUCT_NAME_V1).v1
-    named_v1 = json.dumps(json.loads(encode_v1(IDLE)) | {"checksum": checksum})
-    assert isinstance(load(encode_v2(IDLE).encode(), minor_version=36), LoadFailure)
+def test_1_36_without_the_gate_rejects_v2_and_accepts_the_v1_type_name() -> None:
+    """Verified against kubelet 1.36.3."""
+    checksum = content_checksums(WITHOUT_PODS, STRUCT_NAME_V1).v1
+    named_v1 = json.dumps(json.loads(encode_v1(WITHOUT_PODS)) | {"checksum": checksum})
+    assert isinstance(load(encode_v2(WITHOUT_PODS).encode(), minor_version=36), LoadFailure)
     assert isinstance(load(named_v1.encode(), minor_version=36), LoadedCheckpoint)
-    refused_by = load(named_v1.encode(), minor_version=36, pod_level_gate=True)
-    assert isinstance(refused_by, LoadFailure)
+    with_gate = load(named_v1.encode(), minor_version=36, pod_level_gate=True)
+    assert isinstance(with_gate, LoadFailure)
 
 
-def test_dropped_pod_entries_are_reported() -> None:
-    """A file that loads as v1 although it has pod entries says so; 1.36 keeps them by chance."""
+def test_v1_fallback_drops_pod_entries_in_1_37_but_not_1_36() -> None:
     document = json.loads(encode_v2(WITH_POD))
     document["checksum"] = 0
 
-    dropped, kept = (accepted(json.dumps(document), release) for release in (37, 36))
+    dropped, kept = (accepted(json.dumps(document), version) for version in (37, 36))
 
     assert (dropped.format, dropped.dropped_pod_entries) == (Format.V1, True)
     assert dropped.content.pod_entries == {}
@@ -127,25 +121,25 @@ def test_dropped_pod_entries_are_reported() -> None:
         ({"checksum": None}, ChecksumStatus.ABSENT),
     ],
 )
-def test_zero_checksum(change: dict[str, Any], status: ChecksumStatus) -> None:
-    """From 1.36 on a checksum of 0 or none passes unchecked; before, it is compared."""
-    text = json.dumps(json.loads(encode_v1(IDLE)) | change)
+def test_zero_or_missing_checksum_is_accepted_since_1_36(
+    change: dict[str, Any], status: ChecksumStatus
+) -> None:
+    text = json.dumps(json.loads(encode_v1(WITHOUT_PODS)) | change)
 
     assert accepted(text, 36).checksum_status is status
     assert accepted(text, 37).checksum_status is status
-    assert refused(text, 35).kind is LoadFailureKind.CORRUPTED
+    assert rejected(text, 35).kind is LoadFailureKind.CORRUPTED
 
 
-def test_checksum_hashed_under_the_v1_name_is_explained() -> None:
-    """The file of a 1.36-era revision stays corrupt, with a hint."""
+def test_checksum_with_the_v1_type_name_is_rejected_with_a_hint() -> None:
     text = (
         '{"policyName":"static","machineState":{},"entries":{},"checksum":%d}'  # v1-entries-empty
     )
 
-    hint = refused(text % 366612212).hint or ""
+    hint = rejected(text % 366612212).hint or ""
     assert hint.startswith("the checksum comes from a 1.36 kubelet")
     assert hint.endswith("other kubelets reject it")
-    assert refused(text % 366612213).hint is None
+    assert rejected(text % 366612213).hint is None
 
 
 @pytest.mark.parametrize(
@@ -173,7 +167,7 @@ def test_checksum_hashed_under_the_v1_name_is_explained() -> None:
         (b'{"entries":{"p":{"c":{}}}}', LoadFailureKind.JSON_TYPE),
         (b'{"entries":{"p":{"c":[7]}}}', LoadFailureKind.JSON_TYPE),
         (b'{"entries":{"p":{"c":[{"numaAffinity":{}}]}}}', LoadFailureKind.JSON_TYPE),
-        # v3: a type error does not stop Go, so `data` was seen and there is no way back.
+        # Go keeps decoding after a type error, so it sees `data` and does not fall back to v1.
         (b'{"policyName":7,"data":"x"}', LoadFailureKind.V3_BAD_OUTER),
         (b'{"dataChecksum":7,"machineState":[]}', LoadFailureKind.V3_BAD_OUTER),
         (b'{"data":7,"dataChecksum":7}', LoadFailureKind.V3_BAD_OUTER),
@@ -187,9 +181,10 @@ def test_checksum_hashed_under_the_v1_name_is_explained() -> None:
         (v3('{"podEntries":[]}').encode(), LoadFailureKind.V3_BAD_DATA),
     ],
 )
-def test_refused(text: bytes, kind: LoadFailureKind) -> None:
-    """What no vector has: each fails with its own kind, and a message of one line."""
-    failure = refused(text)
+def test_invalid_checkpoint_reports_its_failure_kind_on_one_line(
+    text: bytes, kind: LoadFailureKind
+) -> None:
+    failure = rejected(text)
 
     assert failure.kind is kind
     assert failure.message
@@ -201,7 +196,7 @@ TABLE = '{"machineState":{"0":{"memoryMap":{"memory":{%s}}}}}'
 
 
 @pytest.mark.parametrize(
-    ("text", "place", "found", "expected"),
+    ("text", "path", "actual", "expected"),
     [
         ('{"machineState":[]}', "$.machineState", "an array", "an object"),
         (
@@ -232,43 +227,40 @@ TABLE = '{"machineState":{"0":{"memoryMap":{"memory":{%s}}}}}'
         ),
     ],
 )
-def test_a_wrong_type_is_located(text: str, place: str, found: str, expected: str) -> None:
-    """The message has the JSON path, what is there, and what kubelet expects."""
-    message = refused(text).message
-    assert message.startswith(f"{place}: expected ")
-    assert message.endswith(f", got {found}")
+def test_type_error_reports_path_and_both_types(
+    text: str, path: str, actual: str, expected: str
+) -> None:
+    message = rejected(text).message
+    assert message.startswith(f"{path}: expected ")
+    assert message.endswith(f", got {actual}")
     assert expected in message
 
 
-def test_what_is_told_of_a_corrupt_file() -> None:
-    """Its format, the policy that it names, and both checksums."""
-    for text, format_ in ((encode_v1(IDLE), Format.V1), (encode_v2(WITH_POD), Format.V2)):
+def test_corruption_reports_format_policy_and_checksums() -> None:
+    for text, format_ in ((encode_v1(WITHOUT_PODS), Format.V1), (encode_v2(WITH_POD), Format.V2)):
         document = json.loads(text)
-        found = refused(json.dumps(document | {"checksum": 1}))
-        assert found.message.startswith("the checksum is 1, the content hashes to ")
-        assert (found.format, found.policy_name) == (format_, "Static")
-        assert found.checksum_status is ChecksumStatus.INVALID
-    found = refused(json.dumps({"data": "{}", "dataChecksum": 1}))
-    assert found.message == f"dataChecksum is 1, the data hashes to {fnv1a(b'(string){}')}"
-    assert (found.format, found.checksum_status) == (Format.V3, ChecksumStatus.INVALID)
+        failure = rejected(json.dumps(document | {"checksum": 1}))
+        assert failure.message.startswith("the checksum is 1, the content hashes to ")
+        assert (failure.format, failure.policy_name) == (format_, "Static")
+        assert failure.checksum_status is ChecksumStatus.INVALID
+    failure = rejected(json.dumps({"data": "{}", "dataChecksum": 1}))
+    assert failure.message == f"dataChecksum is 1, the data hashes to {fnv1a(b'(string){}')}"
+    assert (failure.format, failure.checksum_status) == (Format.V3, ChecksumStatus.INVALID)
 
 
-def test_a_syntax_error_is_located() -> None:
-    """As kubelet says it, with the line."""
-    assert refused('{"checksum":1,\n').message == "line 2: unexpected end of JSON input"
+def test_syntax_error_reports_its_line() -> None:
+    assert rejected('{"checksum":1,\n').message == "line 2: unexpected end of JSON input"
 
 
 @pytest.mark.parametrize("text", ["{}", "null", " null\n", '{"checksum":null}'])
-def test_nothing_is_a_v1_file(text: str) -> None:
-    """`{}` and `null` decode as v1 with an empty policy name, from 1.36 on."""
+def test_empty_document_loads_as_v1_since_1_36(text: str) -> None:
     result = accepted(text)
 
     assert (result.format, result.content.policy_name) == (Format.V1, "")
-    assert refused(text, 35).kind is LoadFailureKind.CORRUPTED
+    assert rejected(text, 35).kind is LoadFailureKind.CORRUPTED
 
 
-def test_v3_data_is_hashed_as_it_stands() -> None:
-    """White space, key order and unknown keys in `data` count; only the outer escapes do not."""
+def test_v3_data_is_hashed_without_normalization() -> None:
     data = ' {"machineState" : {}, "policyName":"\\u0053tatic", "extra": [1.5]}\n'
 
     assert accepted(v3(data)).content.policy_name == "Static"
@@ -283,7 +275,7 @@ def test_v2_with_empty_memory_blocks_does_not_pass_its_own_check() -> None:
         policy_name="Static", machine_state={}, entries={}, pod_entries={"p": ()}
     )
 
-    assert refused(encode_v2(content)).kind is LoadFailureKind.CORRUPTED
+    assert rejected(encode_v2(content)).kind is LoadFailureKind.CORRUPTED
 
 
 @pytest.mark.parametrize(
@@ -331,7 +323,6 @@ def test_v2_with_empty_memory_blocks_does_not_pass_its_own_check() -> None:
 def test_machine_state_decodes_as_in_go(
     text: str, expected: dict[int, NUMANodeState | None] | None
 ) -> None:
-    """Keys fold, repeated fields merge or decode over what is there, repeated map keys replace."""
     assert accepted(text).content.machine_state == expected
 
 
@@ -358,12 +349,10 @@ def test_machine_state_decodes_as_in_go(
     ],
 )
 def test_entries_decode_as_in_go(text: str, expected: object) -> None:
-    """Absent entries are empty, null is nil; map keys are exact."""
     assert accepted(text).content.entries == expected
 
 
-def test_repeated_memory_blocks_decode_over_the_elements() -> None:
-    """A repeated array field keeps what the later text leaves out."""
+def test_repeated_array_keeps_fields_that_the_later_one_omits() -> None:
     data = (
         '{"podEntries":{"p":{"memoryBlocks":[{"type":"memory","size":5},{}],'
         '"memoryBlocks":[{"size":7}]},"q":{},"r":null}}'
@@ -376,8 +365,7 @@ def test_repeated_memory_blocks_decode_over_the_elements() -> None:
     }
 
 
-def test_block_count() -> None:
-    """Blocks of containers and of pods are counted, whatever is nil."""
+def test_block_count_includes_pod_blocks_and_skips_nil() -> None:
     content = CheckpointContent(
         entries={"p": {"c": (Block(), Block()), "d": None}, "q": None},
         pod_entries={"p": (Block(),), "q": None},

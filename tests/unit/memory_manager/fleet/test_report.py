@@ -1,4 +1,4 @@
-"""The summary of many starts."""
+"""Tests for the fleet drift report."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ BOUND = 108 * MIB
 
 
 def result(name: str, *drifts: int, **changes: Any) -> NodeResult:
-    """Make a tolerated result whose NUMA nodes 0, 1, … drifted so."""
-    made = NodeResult(
+    """Build a tolerated result with one drift per NUMA node."""
+    tolerated = NodeResult(
         name=name,
         verdict=Verdict.TOLERATED,
         starts=True,
@@ -31,17 +31,17 @@ def result(name: str, *drifts: int, **changes: Any) -> NodeResult:
         tolerance_bytes=BOUND,
         auto_bound_bytes=BOUND,
     )
-    return evolve(made, **changes)
+    return evolve(tolerated, **changes)
 
 
-def refused(name: str, *drifts: int, **changes: Any) -> NodeResult:
+def rejected(name: str, *drifts: int, **changes: Any) -> NodeResult:
     """Make a rejected result."""
     reason = Reason.DRIFT_EXCEEDS_BOUND
     return result(name, *drifts, verdict=Verdict.REJECTED, starts=False, reason=reason, **changes)
 
 
 def names(summary: DriftReport) -> list[str]:
-    """List the results that a summary names."""
+    """Return the names of the nodes that need attention."""
     return [named.name for named in summary.attention]
 
 
@@ -59,8 +59,7 @@ def names(summary: DriftReport) -> list[str]:
         (-(1 << 40), 1024),
     ],
 )
-def test_buckets(drift: int, bucket: int) -> None:
-    """A bucket is one MiB, of the absolute drift; from 1 GiB on there is one bucket."""
+def test_histogram_uses_1mi_buckets_up_to_1gi(drift: int, bucket: int) -> None:
     assert report_drift([result("a", drift)], attention=0).histogram == {bucket: 1}
 
 
@@ -68,15 +67,15 @@ def test_buckets(drift: int, bucket: int) -> None:
     ("drift", "grace_used", "over_bound"),
     [(-44 * MIB, 0, 0), (44 * MIB + 1, 1, 0), (BOUND, GRACE, 0), (-BOUND - 1, None, 1)],
 )
-def test_limits(drift: int, grace_used: int | None, over_bound: int) -> None:
-    """Beyond the 44 MiB of the image the grace is needed; equality with the bound is inside."""
+def test_drift_beyond_the_image_size_uses_the_safety_margin(
+    drift: int, grace_used: int | None, over_bound: int
+) -> None:
     summary = report_drift([result("a", drift)], attention=0)
 
     assert (summary.grace_used_bytes, summary.over_bound) == (grace_used, over_bound)
 
 
-def test_recorded_reboots_tell_of_the_grace() -> None:
-    """A node that was re-baselined has no drift, and still a record of what it went through."""
+def test_recorded_reboots_count_toward_the_safety_margin() -> None:
     nodes = [
         result("a", 0, largest_move_bytes=50 * MIB),
         result("b", 0, largest_move_bytes=1 << 40),
@@ -85,8 +84,7 @@ def test_recorded_reboots_tell_of_the_grace() -> None:
     assert report_drift(nodes, attention=0).grace_used_bytes == 6 * MIB
 
 
-def test_attention() -> None:
-    """Refused comes first, then order-dependent, then nearness to the bound, then the name."""
+def test_nodes_are_ranked_by_verdict_then_tolerance_used() -> None:
     summary = report_drift(
         [
             result("near", 54 * MIB),
@@ -96,8 +94,8 @@ def test_attention() -> None:
             result("wide", 54 * MIB, auto_bound_bytes=540 * MIB),  # a tenth of its bound
             result("random", 0, order_dependent=True),
             result("quiet", 0),
-            refused("far", 216 * MIB),
-            refused("hugepages", 0),
+            rejected("far", 216 * MIB),
+            rejected("hugepages", 0),
         ],
         attention=20,
     )
@@ -114,8 +112,7 @@ def test_attention() -> None:
     ]
 
 
-def test_attention_without_a_bound() -> None:
-    """Where no bound is known the grace stands in: 48 of 64 MiB is nearer than 75 of 108."""
+def test_unknown_tolerance_is_ranked_as_64mi() -> None:
     unknown = result("unknown", 48 * MIB, auto_bound_bytes=None)
 
     assert names(report_drift([result("known", 75 * MIB), unknown], attention=1)) == ["unknown"]
@@ -125,7 +122,7 @@ def test_attention_without_a_bound() -> None:
 
 
 def document(**changes: Any) -> dict[str, Any]:
-    """Write a CheckpointValidation document, as far as it is read."""
+    """Build a minimal CheckpointValidation document."""
     return {
         "apiVersion": "memqos/v1",
         "kind": "CheckpointValidation",
@@ -141,7 +138,7 @@ def document(**changes: Any) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize(
-    ("wrong", "place"),
+    ("wrong", "path"),
     [
         (None, "$: "),
         ([], "$: "),
@@ -166,9 +163,8 @@ def document(**changes: Any) -> dict[str, Any]:
         (document(assumptions="no"), "$.assumptions"),
     ],
 )
-def test_parse_validation_refuses(wrong: object, place: str) -> None:
-    """What is no result of memqos is refused, with the place."""
+def test_invalid_document_is_rejected_with_its_path(wrong: object, path: str) -> None:
     with pytest.raises(InputError) as caught:
         parse_validation(wrong, "n")
 
-    assert place in str(caught.value)
+    assert path in str(caught.value)

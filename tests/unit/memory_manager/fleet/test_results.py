@@ -1,4 +1,4 @@
-"""Results from metrics that are not what memqos writes; the others are in test_prometheus.py."""
+"""Tests for parsing incomplete or invalid node metrics."""
 
 from __future__ import annotations
 
@@ -11,27 +11,25 @@ from memqos.memory_manager.fleet.results import NodeQuery, Sample, parse_metrics
 DECISION = {"verdict": "exact", "reason": "equal", "order_dependent": "false", "instance": "n"}
 
 
-def only(**answers: list[Sample]) -> NodeResult | NodeFailure:
-    """Make the result of the only node."""
-    found = dict.fromkeys(NodeQuery().expressions(), ()) | answers
-    (outcome,) = parse_metrics(NodeQuery(), found)
+def parse_node(**answers: list[Sample]) -> NodeResult | NodeFailure:
+    """Parse the samples of a single node."""
+    samples = dict.fromkeys(NodeQuery().expressions(), ()) | answers
+    (outcome,) = parse_metrics(NodeQuery(), samples)
     return outcome
 
 
-def test_unknown_stays_unknown() -> None:
-    """What a node does not tell is None, and not 0."""
-    made = only(decision=[Sample(DECISION, 1)])
+def test_missing_metrics_become_none() -> None:
+    result = parse_node(decision=[Sample(DECISION, 1)])
 
-    assert isinstance(made, NodeResult)
-    assert (made.tolerance_bytes, made.auto_bound_bytes, made.kubelet_version) == (None,) * 3
+    assert isinstance(result, NodeResult)
+    assert (result.tolerance_bytes, result.auto_bound_bytes, result.kubelet_version) == (None,) * 3
 
 
-def test_kubelet_ends_after_its_memory_manager() -> None:
-    """An exact checkpoint does not mean that kubelet starts."""
-    made = only(decision=[Sample(DECISION | {"starts": "false"}, 1)])
+def test_starts_label_overrides_an_exact_verdict() -> None:
+    result = parse_node(decision=[Sample(DECISION | {"starts": "false"}, 1)])
 
-    assert isinstance(made, NodeResult)
-    assert made.is_refused
+    assert isinstance(result, NodeResult)
+    assert result.is_refused
 
 
 @pytest.mark.parametrize(
@@ -52,9 +50,10 @@ def test_kubelet_ends_after_its_memory_manager() -> None:
         )
     ],
 )
-def test_what_is_not_of_memqos(answers: dict[str, list[Sample]], words: str) -> None:
-    """One node's odd metrics are one failure, with the node's name."""
-    failure = only(**answers)
+def test_invalid_metrics_give_a_failure_that_names_the_node(
+    answers: dict[str, list[Sample]], words: str
+) -> None:
+    failure = parse_node(**answers)
 
     assert isinstance(failure, NodeFailure)
     assert failure.message.startswith("n: ")

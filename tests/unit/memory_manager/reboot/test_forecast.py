@@ -57,13 +57,13 @@ def table(total: int, used: int) -> dict[str, int]:
     }
 
 
-def start(boot: Boot = BOOT, *, pinned: int = 0, **changes: Any) -> ValidationInput:
-    """Return the start of a kubelet that wrote its checkpoint on a boot.
+def make_inputs(boot: Boot = BOOT, *, pinned: int = 0, **changes: Any) -> ValidationInput:
+    """Build the inputs of a node whose checkpoint was written during `boot`.
 
     Args:
-        boot: that boot.
-        pinned: bytes of a pod on NUMA node 1.
-        changes: attributes of the start.
+        boot: The boot that determines the NUMA node sizes.
+        pinned: The bytes assigned to a pod on NUMA node 1.
+        changes: Overrides for `ValidationInput` fields.
     """
     state = {
         str(node): {
@@ -81,25 +81,24 @@ def start(boot: Boot = BOOT, *, pinned: int = 0, **changes: Any) -> ValidationIn
         "checksum": 0,
     }
     nodes = tuple(NUMANode(node, size, ()) for node, size in boot.memory_bytes.items())
-    made = ValidationInput(
+    inputs = ValidationInput(
         machine=Machine(nodes, sum(boot.memory_bytes.values())),
         checkpoint=json.dumps(document).encode(),
         kernel_image=IMAGE,
         config=None,
     )
-    return evolve(made, **changes)
+    return evolve(inputs, **changes)
 
 
-def landing(forecast: Forecast, node: int) -> Placement:
-    """Return the landing on a node."""
+def placement(forecast: Forecast, node: int) -> Placement:
+    """Return the forecast for the kernel being loaded on `node`."""
     return next(item for item in forecast.placements if item.numa_node == node)
 
 
-def test_a_moved_image_is_bounded_by_its_parts_and_its_span() -> None:
-    """Node 0 gains 30 to 40 MiB, node 1 loses as much, and kubelet 1.37 stays down."""
-    forecast = forecast_reboot(start(), [BOOT])
+def test_moved_kernel_shifts_between_its_segment_sum_and_span() -> None:
+    forecast = forecast_reboot(make_inputs(), [BOOT])
 
-    moved = landing(forecast, 1)
+    moved = placement(forecast, 1)
     change = [
         (node.lowest_bytes - node.now_bytes, node.highest_bytes - node.now_bytes)
         for node in moved.memory
@@ -109,21 +108,19 @@ def test_a_moved_image_is_bounded_by_its_parts_and_its_span() -> None:
     assert forecast.outcome is RebootOutcome.STAYS_DOWN
 
 
-def test_the_chance_of_a_landing_is_the_share_of_the_memory() -> None:
-    """Of 12 GiB, 4 are on node 0, with the 40 MiB of the image, and 8 on node 1."""
+def test_placement_probability_is_the_share_of_memory() -> None:
     boot = evolve(BOOT, memory_bytes={0: 4 * GIB - 40 * MIB, 1: 8 * GIB})
 
-    forecast = forecast_reboot(start(boot), [boot])
+    forecast = forecast_reboot(make_inputs(boot), [boot])
 
     assert [round(item.probability, 3) for item in forecast.placements] == [0.333, 0.667]
     assert round(forecast.failure_probability, 3) == 0.667
 
 
-def test_an_earlier_boot_tells_to_the_byte_what_moves() -> None:
-    """The image lay elsewhere then, and node 0 had 35 MiB more."""
-    forecast = forecast_reboot(start(), [EARLIER, BOOT])
+def test_earlier_boot_gives_the_exact_kernel_footprint() -> None:
+    forecast = forecast_reboot(make_inputs(), [EARLIER, BOOT])
 
-    after = {node.numa_node: node.lowest_bytes for node in landing(forecast, 1).memory}
+    after = {node.numa_node: node.lowest_bytes for node in placement(forecast, 1).memory}
     assert after == EARLIER.memory_bytes
     assert (forecast.image_source, forecast.image_bytes) == ("measured", (35 * MIB, 35 * MIB))
 
@@ -138,14 +135,12 @@ def test_an_earlier_boot_tells_to_the_byte_what_moves() -> None:
     ],
     ids=["kernel", "place", "nodes", "memory"],
 )
-def test_an_earlier_boot_that_shows_no_move_is_not_used(other: Boot) -> None:
-    """Another kernel, the same place or other memory says nothing about this image."""
-    assert forecast_reboot(start(), [other, BOOT]).image_source == "iomem"
+def test_incomparable_earlier_boot_is_ignored(other: Boot) -> None:
+    assert forecast_reboot(make_inputs(), [other, BOOT]).image_source == "iomem"
 
 
-def test_an_image_that_stays_leaves_an_exact_comparison_uncertain() -> None:
-    """One page is enough for kubelet 1.37 to refuse."""
-    stays = landing(forecast_reboot(start(), [BOOT]), 0)
+def test_unmoved_kernel_is_uncertain_without_a_tolerance() -> None:
+    stays = placement(forecast_reboot(make_inputs(), [BOOT]), 0)
 
     assert stays.outcome is RebootOutcome.UNCERTAIN
     assert all(node.lowest_bytes == node.highest_bytes == node.now_bytes for node in stays.memory)
@@ -156,51 +151,48 @@ def test_an_image_that_stays_leaves_an_exact_comparison_uncertain() -> None:
     [{"rebaselined": True}, {"drift_tolerance": "auto"}],
     ids=["re-baselined", "tolerated"],
 )
-def test_a_tolerance_or_a_rebaseline_makes_it_certain(settings: dict[str, Any]) -> None:
-    """Either lets kubelet start wherever the image lies."""
+def test_tolerance_or_rebaseline_passes_every_placement(settings: dict[str, Any]) -> None:
     changes = {name: value for name, value in settings.items() if name != "rebaselined"}
 
     forecast = forecast_reboot(
-        start(**changes), [BOOT], rebaselined=settings.get("rebaselined", False)
+        make_inputs(**changes), [BOOT], rebaselined=settings.get("rebaselined", False)
     )
 
     assert [item.outcome for item in forecast.placements] == [RebootOutcome.STARTS] * 2
 
 
-def test_a_pod_that_fills_its_node_no_longer_fits() -> None:
-    """The pod takes all but 10 MiB of node 1; the image needs 35 MiB there."""
-    full = start(pinned=3 * GIB - 10 * MIB)
+def test_pod_that_fills_its_node_fails_when_the_kernel_moves_there() -> None:
+    full = make_inputs(pinned=3 * GIB - 10 * MIB)
 
     forecast = forecast_reboot(full, [EARLIER, BOOT], rebaselined=True)
 
-    moved = landing(forecast, 1)
+    moved = placement(forecast, 1)
     assert moved.outcome is RebootOutcome.STAYS_DOWN
-    assert [(misfit.pod, misfit.container) for misfit in moved.unsatisfiable] == [
+    assert [(failure.pod, failure.container) for failure in moved.unsatisfiable] == [
         ("uid-1", "main")
     ]
     missing = moved.unsatisfiable[0].missing_bytes or 0
     assert 25 * MIB <= missing <= 25 * MIB + 64 * 1024
     assert "drain" in moved.advice.explanation
-    assert landing(forecast, 0).outcome is RebootOutcome.STARTS
+    assert placement(forecast, 0).outcome is RebootOutcome.STARTS
 
 
 def test_forecast_from_assumed_configuration_advises_no_drain() -> None:
-    full = start(pinned=3 * GIB - 10 * MIB, missing_inputs=(MissingInput.KUBELET_CONFIG,))
+    full = make_inputs(pinned=3 * GIB - 10 * MIB, missing_inputs=(MissingInput.KUBELET_CONFIG,))
 
     forecast = forecast_reboot(full, [EARLIER, BOOT], rebaselined=True)
 
-    assert landing(forecast, 1).advice.action == "look"
+    assert placement(forecast, 1).advice.action == "look"
 
 
-def test_a_reboot_can_bring_a_kubelet_back() -> None:
-    """The checkpoint is from a boot with the image on node 1, to which it may return."""
-    now = evolve(start(EARLIER), machine=start().machine)
+def test_failing_kubelet_may_recover_if_the_kernel_moves_back() -> None:
+    now = evolve(make_inputs(EARLIER), machine=make_inputs().machine)
 
     forecast = forecast_reboot(now, [EARLIER, BOOT])
 
     assert not forecast.decision.starts
-    assert landing(forecast, 0).outcome is RebootOutcome.STAYS_DOWN
-    assert landing(forecast, 1).outcome is RebootOutcome.UNCERTAIN
+    assert placement(forecast, 0).outcome is RebootOutcome.STAYS_DOWN
+    assert placement(forecast, 1).outcome is RebootOutcome.UNCERTAIN
 
 
 @pytest.mark.parametrize(
@@ -210,41 +202,38 @@ def test_a_reboot_can_bring_a_kubelet_back() -> None:
         (40 * MIB, (-7, 7), RebootOutcome.UNCERTAIN),
     ],
 )
-def test_another_kernel_moves_memory_even_where_it_stays(
+def test_new_kernel_changes_memory_on_the_same_node(
     size: int, change: tuple[int, int], outcome: RebootOutcome
 ) -> None:
-    """The old one gives back 35 MiB, the new one takes 45 to 60, or 30 to 40; and 2 for others."""
-    forecast = forecast_reboot(start(), [EARLIER, BOOT], next_image_bytes=size)
+    """The old kernel frees 35Mi. The new one uses 75% to 100% of its size, within 2Mi."""
+    forecast = forecast_reboot(make_inputs(), [EARLIER, BOOT], next_image_bytes=size)
 
-    stays = landing(forecast, 0)
+    stays = placement(forecast, 0)
     node = stays.memory[0]
     assert (node.lowest_bytes - node.now_bytes) // MIB == change[0]
     assert (node.highest_bytes - node.now_bytes) // MIB == change[1]
     assert stays.outcome is outcome
 
 
-def test_nokaslr_keeps_the_image_in_its_place() -> None:
-    """There is one landing: where the image lies."""
-    forecast = forecast_reboot(start(), [evolve(BOOT, image_moves=False)])
+def test_nokaslr_gives_a_single_placement() -> None:
+    forecast = forecast_reboot(make_inputs(), [evolve(BOOT, image_moves=False)])
 
     assert [item.numa_node for item in forecast.placements] == [0]
 
 
-def test_a_node_too_small_for_the_image_is_no_landing() -> None:
-    """The memory of a device, or none at all, takes no kernel."""
+def test_node_smaller_than_the_kernel_is_not_a_placement() -> None:
     sizes = {0: 4 * GIB, 1: 32 * MIB, 2: 0}
     boot = evolve(BOOT, memory_bytes=sizes)
 
-    forecast = forecast_reboot(start(boot, checkpoint=None), [boot])
+    forecast = forecast_reboot(make_inputs(boot, checkpoint=None), [boot])
 
     assert [item.numa_node for item in forecast.placements] == [0]
 
 
-def test_without_a_memory_policy_a_reboot_changes_nothing() -> None:
-    """Policy None compares nothing, and no record is needed."""
+def test_policy_none_is_unaffected_by_a_reboot() -> None:
     config = parse_kubelet_config({"memoryManagerPolicy": "None"})
 
-    forecast = forecast_reboot(start(checkpoint=None, config=config), [])
+    forecast = forecast_reboot(make_inputs(checkpoint=None, config=config), [])
 
     assert (forecast.outcome, forecast.placements) == (RebootOutcome.STARTS, ())
 
@@ -252,42 +241,37 @@ def test_without_a_memory_policy_a_reboot_changes_nothing() -> None:
 @pytest.mark.parametrize(
     "boots", [[], [evolve(BOOT, image_node=None)], [EARLIER]], ids=["none", "hidden", "stale"]
 )
-def test_an_unknown_place_of_the_image_leaves_it_open(boots: list[Boot]) -> None:
-    """It may lie on either node, or across both: an exact comparison may fail anywhere."""
-    exact = forecast_reboot(start(), boots)
-    tolerant = forecast_reboot(start(drift_tolerance="auto"), boots)
+def test_unknown_kernel_node_is_uncertain_without_a_tolerance(boots: list[Boot]) -> None:
+    exact = forecast_reboot(make_inputs(), boots)
+    tolerant = forecast_reboot(make_inputs(drift_tolerance="auto"), boots)
 
     assert [item.outcome for item in exact.placements] == [RebootOutcome.UNCERTAIN] * 2
     assert "current NUMA node is unknown" in exact.message
-    assert landing(exact, 1).memory[1][2:] == (4 * GIB - 40 * MIB, 4 * GIB + 10 * MIB)
+    assert placement(exact, 1).memory[1][2:] == (4 * GIB - 40 * MIB, 4 * GIB + 10 * MIB)
     assert tolerant.outcome is RebootOutcome.STARTS
 
 
-def test_an_image_of_unknown_size_is_no_answer() -> None:
-    """What was not seen is not guessed; the error says how to see it."""
+def test_unknown_kernel_size_raises() -> None:
     with pytest.raises(InputError, match="size of the kernel image is not known: run memqos"):
-        forecast_reboot(start(kernel_image=None), [])
+        forecast_reboot(make_inputs(kernel_image=None), [])
 
 
-def test_the_record_stands_in_for_a_hidden_image() -> None:
-    """Without CAP_SYS_ADMIN /proc/iomem has zeros; the bound of "auto" comes from the record."""
+def test_boot_history_supplies_a_hidden_kernel_size() -> None:
     hidden = parse_iomem("0-0 : Kernel code\n")
 
-    forecast = forecast_reboot(start(kernel_image=hidden, drift_tolerance="auto"), [BOOT])
+    forecast = forecast_reboot(make_inputs(kernel_image=hidden, drift_tolerance="auto"), [BOOT])
 
     assert forecast.outcome is RebootOutcome.STARTS
 
 
-def test_one_numa_node_needs_no_record() -> None:
-    """The image can only lie there."""
+def test_single_numa_node_needs_no_boot_history() -> None:
     boot = evolve(BOOT, memory_bytes={0: 4 * GIB})
 
-    assert forecast_reboot(start(boot), []).image_node == 0
+    assert forecast_reboot(make_inputs(boot), []).image_node == 0
 
 
 @pytest.mark.parametrize("tolerance", [None, "auto"])
-def test_an_image_that_stays_changes_no_verdict(tolerance: str | None) -> None:
-    """For each start of the vectors: what starts now may start again, and nothing else may."""
+def test_unmoved_kernel_never_reverses_the_verdict(tolerance: str | None) -> None:
     seen = set()
     for case in of.vectors("validate"):
         text = of.file_text(case)

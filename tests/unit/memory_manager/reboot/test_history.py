@@ -1,4 +1,4 @@
-"""memqos.memory_manager.reboot.history: what is read, what is refused, where the image lies."""
+"""Tests for the boot history and for locating the kernel image."""
 
 import pytest
 from attrs import evolve
@@ -26,7 +26,7 @@ BOOT = Boot(
 )
 LINE = encode_boots([BOOT]).strip()
 
-# As Linux 6.12 prints it, with the counters cut: node 0 from 4 KiB, node 1 from 1 GiB.
+# Abridged from Linux 6.12. Node 0 starts at 4Ki, and node 1 at 1Gi.
 ZONEINFO = """\
 Node 0, zone      DMA
   pages free     3840
@@ -44,8 +44,7 @@ Node 1, zone    DMA32
 """
 
 
-def test_a_record_is_read_as_it_was_written() -> None:
-    """Nothing is lost, and what is not known stays unknown."""
+def test_history_round_trips() -> None:
     boots = (
         BOOT,
         evolve(BOOT, boot_id="b", booted=None, image_bytes=None, image_parts_bytes=None),
@@ -55,8 +54,7 @@ def test_a_record_is_read_as_it_was_written() -> None:
     assert parse_boots(encode_boots(boots)) == (boots, None)
 
 
-def test_fields_of_later_releases_are_left_out() -> None:
-    """An older memqos reads the record of a newer one."""
+def test_unknown_fields_are_ignored() -> None:
     assert parse_boots(LINE.replace("{", '{"new": [1], ', 1)) == ((BOOT,), None)
 
 
@@ -72,8 +70,7 @@ def test_fields_of_later_releases_are_left_out() -> None:
         (LINE.replace('"a"', "1"), "$.bootID: expected a string, got the number 1"),
     ],
 )
-def test_a_damaged_line_is_left_out(line: str, message: str) -> None:
-    """A power failure leaves one; the boots around it count, and the warning names it."""
+def test_damaged_line_is_skipped_with_a_warning(line: str, message: str) -> None:
     last = evolve(BOOT, boot_id="b")
 
     boots, warning = parse_boots(f"{LINE}\n{line}\n{encode_boots([last])}")
@@ -82,16 +79,14 @@ def test_a_damaged_line_is_left_out(line: str, message: str) -> None:
     assert (warning or "").startswith(f"line 2 is damaged and was skipped: {message}")
 
 
-def test_many_damaged_lines_are_one_warning() -> None:
-    """A file of anything else is no flood of messages."""
+def test_many_damaged_lines_give_one_warning() -> None:
     assert parse_boots("x\n" * 1000) == (
         (),
         "line 1 is damaged and was skipped: not JSON (and 999 more)",
     )
 
 
-def test_a_record_is_bounded_and_has_each_boot_once() -> None:
-    """The oldest boots go; a boot that is recorded again replaces its entry."""
+def test_add_boot_drops_the_oldest_and_replaces_duplicates() -> None:
     boots: tuple[Boot, ...] = ()
     for number in range(MAX_BOOTS + 5):
         boots = add_boot(boots, evolve(BOOT, boot_id=str(number)))
@@ -101,8 +96,7 @@ def test_a_record_is_bounded_and_has_each_boot_once() -> None:
     assert (again[:-1], again[-1].image_node) == (boots[:-1], 0)
 
 
-def test_a_less_privileged_reading_loses_nothing() -> None:
-    """Without CAP_SYS_ADMIN the image is hidden; it lies where it lay when it was recorded."""
+def test_unprivileged_update_keeps_the_recorded_kernel_image() -> None:
     hidden = evolve(BOOT, image_bytes=None, image_parts_bytes=None, image_node=None)
 
     assert add_boot([BOOT], hidden) == (BOOT,)
@@ -119,18 +113,22 @@ def test_a_less_privileged_reading_loses_nothing() -> None:
         ("00000000-00000000", None),  # hidden
     ],
 )
-def test_the_image_lies_where_a_zone_has_all_of_it(addresses: str, node: int | None) -> None:
-    """The address range of the image is looked up in those of the zones."""
+def test_kernel_node_is_found_only_if_one_node_contains_the_image(
+    addresses: str, node: int | None
+) -> None:
     image = parse_iomem(f"  {addresses} : Kernel code\n")
 
     assert find_image_node(image, ZONEINFO, 4096) == node
 
 
-def test_the_parts_of_an_image_count_its_read_only_data() -> None:
-    """Kubelet leaves "Kernel rodata" out, but it occupies memory as the others do."""
+def test_kernel_footprint_includes_read_only_data() -> None:
     text = "".join(
-        f"  {place} : Kernel {name}\n"
-        for place, name in (("1000-1fff", "code"), ("2000-2fff", "rodata"), ("8000-8fff", "bss"))
+        f"  {addresses} : Kernel {name}\n"
+        for addresses, name in (
+            ("1000-1fff", "code"),
+            ("2000-2fff", "rodata"),
+            ("8000-8fff", "bss"),
+        )
     )
 
     image = parse_iomem(text)

@@ -1,4 +1,4 @@
-"""Advice for configurations that nobody thought of."""
+"""Tests of the advice for randomly generated configurations."""
 
 from random import Random
 from typing import Any
@@ -15,9 +15,9 @@ AMOUNTS = ("1Gi", "0", "-1Mi", "5%", "101%", "x", "", "100Mi", "1e3", "0.5", "99
 IMAGE = parse_iomem("1000000-3bfffff : Kernel code")
 
 
-def random_config(chance: Random) -> dict[str, Any]:
-    """Make a KubeletConfiguration with some right and some wrong words."""
-    pick = chance.choice
+def random_config(rng: Random) -> dict[str, Any]:
+    """Generate a KubeletConfiguration with a mix of valid and invalid values."""
+    pick = rng.choice
     fields = {
         "memoryManagerPolicy": pick(("Static", "Static", "static", "None", "BestEffort", "x")),
         "memoryManagerPolicyOptions": {
@@ -31,29 +31,28 @@ def random_config(chance: Random) -> dict[str, Any]:
             {"numaNode": pick((0, 1, 7)), "limits": {pick(("memory", "cpu")): "1Gi"}}
         ],
     }
-    return {name: value for name, value in fields.items() if chance.random() < 0.6}
+    return {name: value for name, value in fields.items() if rng.random() < 0.6}
 
 
-def test_the_advised_configuration_is_taken() -> None:
-    """Kubelet refuses no configuration that has the advised fields, and most get some."""
-    chance = Random(1)
+def test_advised_configuration_needs_no_further_correction() -> None:
+    rng = Random(1)
     advised = 0
     for _ in range(1000):
-        case, document = chance.choice(of.vectors("validate")), random_config(chance)
-        start = ValidationInput(
+        case, document = rng.choice(of.vectors("validate")), random_config(rng)
+        inputs = ValidationInput(
             machine=of.machine(case),
             checkpoint=(of.file_text(case) or "").encode(),
             kernel_image=IMAGE,
             config=parse_kubelet_config(document),
-            minor_version=chance.choice((36, 37, 38)),
+            minor_version=rng.choice((36, 37, 38)),
         )
-        advice = advise(start, validate_checkpoint(start))
+        advice = advise(inputs, validate_checkpoint(inputs))
         if advice.action is not Action.CONFIGURE:
             continue
         advised += 1
-        fixed = evolve(start, config=parse_kubelet_config({**document, **advice.fields}))
+        fixed = evolve(inputs, config=parse_kubelet_config({**document, **advice.fields}))
         try:
             assert advise(fixed, validate_checkpoint(fixed)).action is not Action.CONFIGURE
         except InputError:
-            continue  # the next thing is an input that is not known
+            continue  # the next check needs a missing input
     assert advised > 300
