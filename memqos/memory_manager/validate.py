@@ -610,6 +610,5 @@ def _require_kernel_image(inputs: ValidationInput, result: ValidationResult) -> 
         "memory-drift-tolerance is auto and a NUMA node has drifted, so the verdict depends on "
         "the kernel image size, which is unknown"
     )
-    if image is not None:
-        message += f": {image.warning}"
+    message += f": {image.warning}" if image else " without /proc/iomem"
     raise UnknownAnswerError(UnknownReason.KERNEL_IMAGE, MissingInput.IOMEM, message)

@@ -90,7 +90,7 @@ CALLS: list[Callable[[], object]] = [
     lambda: memory_manager.explain_log(BYTES, None),
     lambda: evolve(INPUTS, machine=TEXT),
     lambda: evolve(INPUTS, checkpoint=TEXT),
-    lambda: evolve(INPUTS, config=TEXT),
+    lambda: evolve(INPUTS, config=BYTES),
     lambda: evolve(INPUTS, minor_version=TEXT),
     lambda: kubelet.parse_kubelet(BYTES),
     lambda: memory_qos.plan_cgroups(BYTES),

@@ -28,7 +28,7 @@ def test_hugepages_that_were_not_seen(tmp_path: Path) -> None:
     reserved = memqos("reserve-memory", *options)
 
     assert (judged.code, judged.out) == (3, "")
-    assert "the hugepages of this machine are not known" in judged.err
+    assert "hugepages are unknown" in judged.err
     assert "the machine's hugepages are unknown" in reserved.err
 
 
@@ -58,7 +58,7 @@ def test_a_checkpoint_from_a_terminal(change: Callable[[str], str], tmp_path: Pa
     written = memqos("rebaseline-checkpoint", copy, *options, "--write")
 
     assert (judged.code, judged.out.split()[-1]) == (0, "exact")
-    assert "whole, as its checksum shows; the rest is left out" in judged.err
+    assert "valid checksum and ignored the surrounding text" in judged.err
     assert (written.code, "a copy with other text" in written.err) == (2, True)
 
 
@@ -99,7 +99,7 @@ def test_other_descriptions_of_a_machine(text: str, tmp_path: Path) -> None:
     answer = memqos("validate-checkpoint", STATE, "--machine-info", file)
 
     assert (answer.code, answer.err.count("\n")) == (3, 1)
-    assert "so run memqos snapshot there, and use --root" in answer.err
+    assert "pass a snapshot with --root" in answer.err
 
 
 def test_an_archive_of_a_folder(tmp_path: Path) -> None:
@@ -153,7 +153,7 @@ def test_a_copy_without_the_files_of_kubelet(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("start", "words"),
-    [(b"\xfd7zXZ\0\0\4", "packed with xz"), (b"LPKSHHRH\0", "journalctl --file FILE -u kubelet")],
+    [(b"\xfd7zXZ\0\0\4", "xz-compressed"), (b"LPKSHHRH\0", "journalctl --file FILE -u kubelet")],
 )
 def test_a_file_that_is_no_text(start: bytes, words: str, tmp_path: Path) -> None:
     """What makes text of it is named, and not its first bytes."""
@@ -184,5 +184,5 @@ def test_the_machine_in_the_log_of_kubelet(tmp_path: Path) -> None:
     cut = memqos("validate-checkpoint", STATE, "--machine-info", tmp_path / "cut")
 
     assert (judged.code, judged.out.split()[-1]) == (0, "exact")
-    assert (refused.code, "the logs of 2 machines" in refused.err) == (3, True)
-    assert (cut.code, "is cut" in cut.err) == (3, True)
+    assert (refused.code, "logs from 2 machines" in refused.err) == (3, True)
+    assert (cut.code, "is truncated" in cut.err) == (3, True)

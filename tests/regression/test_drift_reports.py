@@ -34,7 +34,7 @@ def test_eviction_threshold_in_percent() -> None:
     )
 
     assert code == 1
-    assert "5% is a share of MemTotal, which moves at each boot, and no drift tolerance" in words
+    assert "5% depends on MemTotal, which changes at each boot regardless of any drift" in words
     # 6296096408 of reservedMemory less 2829Mi of kubeReserved
     assert 'evictionHard: {"memory.available": "3329674904"' in words
 
@@ -100,7 +100,7 @@ def test_the_last_line_of_a_log(tmp_path: Path) -> None:
     answer = memqos("validate-checkpoint", log)
 
     assert (answer.code, answer.out) == (3, "")
-    assert answer.err.startswith(f"memqos: {log}: a kubelet log that says ")
+    assert answer.err.startswith(f"memqos: {log}: the kubelet log reports ")
     assert "run memqos validate-checkpoint on the node" in answer.err
 
 
@@ -109,19 +109,19 @@ def test_the_last_line_of_a_log(tmp_path: Path) -> None:
     [
         ("", "empty"),
         ("\n", "empty"),
-        ("# Notes", "text in another format"),
-        ("# Notes", "; validate-checkpoint also reads its log"),
-        ("policyName: Static", "text in another format"),
-        ('{"a": 1}', "an object with a;"),
-        ("{}", "text in another format"),
-        ('{"a": ', "an object that begins with 'a'"),
-        ("[1]", "text in another format"),
+        ("# Notes", "not a JSON object"),
+        ("# Notes", "for validate-checkpoint, a kubelet log"),
+        ("policyName: Static", "not a JSON object"),
+        ('{"a": 1}', "JSON object with a;"),
+        ("{}", "not a JSON object"),
+        ('{"a": ', "unexpected first JSON key 'a'"),
+        ("[1]", "not a JSON object"),
         ("kind: Pod", "a Pod;"),
-        ('# cat state\n{"policyName":"Static"}', "with other text"),
-        ('{"policyName":"Static"}\n#', "with other text"),
-        ('{"data":"{\\"policy\nName\\":\\"Static\\"}"}', "with other text or line breaks"),
-        ('\x1b[1;39m{\x1b[0m"policyName": 1}', "with other text"),
-        (CPU_STATE, "the state of the CPU Manager"),
+        ('# cat state\n{"policyName":"Static"}', "contains extra text"),
+        ('{"policyName":"Static"}\n#', "contains extra text"),
+        ('{"data":"{\\"policy\nName\\":\\"Static\\"}"}', "contains extra text or line breaks"),
+        ('\x1b[1;39m{\x1b[0m"policyName": 1}', "contains extra text"),
+        (CPU_STATE, "the CPU Manager's checkpoint"),
     ],
 )
 def test_a_file_of_another_kind(text: str, words: str, tmp_path: Path) -> None:
@@ -156,7 +156,7 @@ def test_a_checkpoint_that_is_not_there(tmp_path: Path) -> None:
     first = memqos("validate-checkpoint", tmp_path / "x", "--first-start", "--root", DRIFTED)
 
     assert (missing.code, missing.out, "--first-start" in missing.err) == (3, "", True)
-    assert (first.code, "fresh machine state" in first.out) == (0, True)
+    assert (first.code, "new machine state" in first.out) == (0, True)
 
 
 def test_the_state_of_another_manager(tmp_path: Path) -> None:
@@ -211,7 +211,9 @@ def test_a_part_of_a_configuration(part: str, unspecified_fields: str, tmp_path:
     answer = memqos(*PINNED, "--kubelet-config", tmp_path / "part")
 
     assert (answer.code, answer.out) == (3, "")
-    assert f"does not say {unspecified_fields}, and reservedMemory does not add up" in answer.err
+    assert (
+        f"does not specify {unspecified_fields}, and reservedMemory does not add up" in answer.err
+    )
 
 
 @pytest.mark.parametrize(
@@ -238,7 +240,7 @@ def test_options_are_a_part_of_a_configuration() -> None:
     answer = memqos(*PINNED, "--system-reserved", "memory=1Gi")
 
     assert (answer.code, answer.out) == (3, "")
-    assert "does not say the policy" in answer.err
+    assert "does not specify memoryManagerPolicy" in answer.err
 
 
 def test_a_first_start_by_a_part_of_a_configuration(tmp_path: Path) -> None:
@@ -250,7 +252,7 @@ def test_a_first_start_by_a_part_of_a_configuration(tmp_path: Path) -> None:
     answer = memqos("validate-checkpoint", "--first-start", "--kubelet-config", flags, *options)
 
     assert (answer.code, answer.out) == (3, "")
-    assert "does not say the policy" in answer.err
+    assert "does not specify memoryManagerPolicy" in answer.err
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

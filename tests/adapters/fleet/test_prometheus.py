@@ -96,7 +96,9 @@ def test_what_is_no_token(text: str, tmp_path: Path) -> None:
     with pytest.raises(HostIOError) as caught:
         server.evaluate("up")
 
-    assert str(caught.value) == f"{tmp_path}/token: no token: expected one word of ASCII"
+    assert (
+        str(caught.value) == f"{tmp_path}/token: invalid token; expected ASCII text without spaces"
+    )
 
 
 FAILURE = b'{"status":"error","errorType":"bad_data","error":"1:3: parse error"}'

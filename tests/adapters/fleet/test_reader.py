@@ -212,7 +212,7 @@ def test_names_of_documents(source: str, line: int, name: str) -> None:
         (b"\xff", "r.jsonl: line 3: not JSON: "),
         (b"[" * 100_000, "r.jsonl: line 3: not JSON: "),
         (b"[1]", "r.jsonl: line 3: $: expected an object, got an array"),
-        (b"{}", "r.jsonl: line 3: $: not a CheckpointValidation of memqos/v1"),
+        (b"{}", "r.jsonl: line 3: $: not a CheckpointValidation document"),
     ],
 )
 def test_broken_documents(text: bytes, message: str) -> None:

@@ -92,7 +92,7 @@ def test_flags_without_the_policy(tmp_path: Path) -> None:
     command = ("validate-checkpoint", STATE, "--machine-info", MACHINE, "--kubelet-config", flags)
     answer = memqos(*command)
     assert (answer.code, answer.out) == (3, "")
-    assert "does not say the policy" in answer.err
+    assert "does not specify memoryManagerPolicy" in answer.err
     assert memqos(*command, "--memory-manager-policy", "None").code == 1
 
 

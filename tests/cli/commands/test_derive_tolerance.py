@@ -80,11 +80,11 @@ def test_missing(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("lines", "words", "is_exact"),
     [
-        (3, "parts of the kernel are missing", False),  # code
-        (4, "parts of the kernel are missing", False),  # and rodata
-        (5, "parts of the kernel are missing", False),  # and data, where x86 has bss as well
+        (3, "truncated within the kernel image", False),  # code
+        (4, "truncated within the kernel image", False),  # and rodata
+        (5, "truncated within the kernel image", False),  # and data, where x86 has bss as well
         (2, "no entry for the kernel image", True),
-        (0, "an empty one", False),
+        (0, "the input is empty", False),
     ],
 )
 def test_a_cut_copy(lines: int, words: str, is_exact: bool, tmp_path: Path) -> None:
@@ -109,4 +109,4 @@ def test_copies_of_two_machines(tmp_path: Path) -> None:
     (tmp_path / "iomem").write_text(one.format("2a") + one.format("5a"))
     answer = memqos("derive-tolerance", "--iomem", tmp_path / "iomem")
     assert (answer.code, answer.out) == (3, "")
-    assert "/proc/iomem of 2 machines; give that of one" in answer.err
+    assert "/proc/iomem from 2 machines; expected one" in answer.err

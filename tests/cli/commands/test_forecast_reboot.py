@@ -233,7 +233,7 @@ def test_a_fleet_gives_each_warning_once(root: Path, tmp_path: Path) -> None:
         (("--root", "/nowhere"), 3, "/nowhere: No such file or directory"),
         (("--root", EXAMPLE, EXAMPLE), 2, "--root and SNAPSHOT cannot be used together"),
         (("--kernel-image-size", "0"), 2, "0 is not the size of a kernel image"),
-        (("--root", EXAMPLE, "--kernel-image-size", "44"), 3, "no kernel image has 44 bytes"),
+        (("--root", EXAMPLE, "--kernel-image-size", "44"), 3, "44 bytes is not a plausible"),
         (("--kernel-image-size", "44MB"), 2, "44MB"),
     ],
 )

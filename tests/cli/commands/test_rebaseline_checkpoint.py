@@ -126,7 +126,7 @@ def test_not_known(command: str, root: Path) -> None:
     (root / "proc/iomem").write_text("00000000-00000000 : Kernel code\n")
     answer = memqos(command, "--root", root, "--drift-tolerance", "auto")
     assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
-    assert "which is not known: " in answer.err
+    assert "which is unknown: " in answer.err
 
 
 def test_an_archive_is_changed_elsewhere(root: Path, tmp_path: Path) -> None:

@@ -247,7 +247,7 @@ def test_a_node_counts_once(tmp_path: Path) -> None:
         assert [Path(node["name"]).name for node in answer.json["nodes"]] == [
             *("a-new.tar", "corrupt", "lost-dimm", "drifted"),
         ]
-        assert "left out, as newer ones of the same nodes are given: 2\n" in answer.err
+        assert "skipped 2 snapshots superseded by newer ones\n" in answer.err
 
 
 # --- what was not seen ---------------------------------------------------------------------------

@@ -87,7 +87,7 @@ def test_a_machine_that_is_too_small_is_refused() -> None:
     answer = memqos("reserve-memory", "--root", EXAMPLE, "--system-reserved", "memory=20Gi")
 
     assert answer.code == 1
-    assert answer.out.startswith(f"{REJECTED}20.20 GiB must be reserved")
+    assert answer.out.startswith(f"{REJECTED}20.2Gi must be reserved")
 
 
 def test_what_the_options_set_is_printed() -> None:

@@ -226,13 +226,13 @@ def test_names_that_do_not_tell_nodes_apart(url: str) -> None:
     both = ask(url, 'instance=~"n00[01]"', "--node-label", "cluster", "--node-label", "instance")
 
     assert (answer.code, answer.err.count("\n")) == (3, 1)
-    assert "--node-label" in answer.err
+    assert "add a node label" in answer.err
     assert (both.code, "even/n000" in both.out) == (0, True)
 
 
 @pytest.mark.parametrize(
     ("selector", "words"),
-    [("cluster=", "bad_data: "), ('cluster="none"', "no such node has metrics of memqos")],
+    [("cluster=", "bad_data: "), ('cluster="none"', "no matching node exports")],
 )
 def test_no_answer(selector: str, words: str, url: str) -> None:
     """What Prometheus refuses or does not have is said in one line."""

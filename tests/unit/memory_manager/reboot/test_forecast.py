@@ -173,7 +173,7 @@ def test_pod_that_fills_its_node_fails_when_the_kernel_moves_there() -> None:
     ]
     missing = moved.unsatisfiable[0].missing_bytes or 0
     assert 25 * MIB <= missing <= 25 * MIB + 64 * 1024
-    assert "drain" in moved.advice.explanation
+    assert "Drain" in moved.advice.explanation
     assert placement(forecast, 0).outcome is RebootOutcome.STARTS
 
 
