@@ -12,7 +12,7 @@ from typing import Final
 from attrs import frozen
 
 from memqos._util import StrEnum
-from memqos.errors import InputError
+from memqos.errors import HostIOError, InputError
 
 
 __all__ = [
@@ -23,6 +23,7 @@ __all__ = [
     "AdviceType",
     "Command",
     "Edit",
+    "MissingFileError",
     "MissingInput",
     "MissingInputError",
     "SkippedCheck",
@@ -129,11 +130,14 @@ class MissingInput(StrEnum):
 
     CAPTURE_TIME = "capture-time"
     CEL_ENGINE = "cel-engine"
+    CGROUP_ROOT = "cgroup-root"
     CHECKPOINT = "checkpoint"
     CPU_CHECKPOINT = "cpu-checkpoint"
     CPU_TOPOLOGY = "cpu-topology"
     COMPLETE_KUBELET_CONFIG = "complete-kubelet-config"
     EXISTING_CHECKPOINT = "existing-checkpoint"
+    HIGHER_SAMPLE_LIMIT = "higher-sample-limit"
+    HIGHER_SIZE_LIMIT = "higher-size-limit"
     IOMEM = "iomem"
     MATCHING_MACHINE = "matching-machine"
     KERNEL_REPORT = "kernel-report"
@@ -169,6 +173,20 @@ class MissingInputError(InputError):
         path: str | None = None,
     ) -> None:
         super().__init__(message, source=source, path=path)
+        self.needs = needs
+
+
+class MissingFileError(HostIOError):
+    """A node lacks the expected files, and another input can replace them.
+
+    Attributes:
+        needs: The input to supply.
+    """
+
+    def __init__(
+        self, needs: MissingInput, path: str, message: str, errno: int | None = None
+    ) -> None:
+        super().__init__(path, message, errno)
         self.needs = needs
 
 

@@ -22,7 +22,7 @@ def test_readers_accept_str_and_path(tmp_path: Path) -> None:
     (tmp_path / "recording").write_text("")
 
     for kind in (str, Path):
-        assert read_validation_input(kind(root)).minor_version == 38
+        assert len(read_validation_input(kind(root)).machine.nodes) == 2
         assert read_boots(kind(root)).boots == ()
         assert read_kubelet_config(kind(config)) == read_kubelet_config([kind(config)])
         assert list(read_recording(kind(tmp_path / "recording"))) == []

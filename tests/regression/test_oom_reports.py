@@ -178,7 +178,7 @@ def test_directory_that_is_not_cgroup_v2_exits_3(
 def test_cgroup_tree_passed_as_root_names_the_correct_option(command: str, tmp_path: Path) -> None:
     (tmp_path / "kubepods.slice").mkdir()
     answer = memqos(command, "--root", tmp_path)
-    message = "a cgroup tree, not a node's root; give it as --cgroup-root"
+    message = "is a cgroup tree, not a node's root. Pass the directory with --cgroup-root."
     assert (answer.code, answer.err) == (3, f"memqos: {tmp_path}: {message}\n")
 
 

@@ -17,6 +17,7 @@ from memqos.results import (
     AdviceType,
     Command,
     Edit,
+    MissingFileError,
     MissingInput,
     MissingInputError,
     SkippedCheck,
@@ -29,6 +30,7 @@ from memqos_cli.output.terminal import color, escape, fill
 HINTS: Final = {
     MissingInput.CAPTURE_TIME: "Needs two snapshots of the node, taken at different times.",
     MissingInput.CEL_ENGINE: "Needs cel-python: use the wheel, the binary or the image.",
+    MissingInput.CGROUP_ROOT: "Pass the directory with --cgroup-root.",
     MissingInput.CHECKPOINT: "Pass the node's memory_manager_state file.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass the file that kubelet reads with "
     "--kubelet-config, or the missing flags, such as --memory-manager-policy.",
@@ -36,6 +38,8 @@ HINTS: Final = {
     MissingInput.MATCHING_MACHINE: "Pass the checkpoint's node with --root or --machine-info.",
     MissingInput.CPU_CHECKPOINT: "Needs the node's cpu_manager_state file.",
     MissingInput.CPU_TOPOLOGY: "Needs the node's /sys/devices/system/cpu/online.",
+    MissingInput.HIGHER_SAMPLE_LIMIT: "Increase --max-samples.",
+    MissingInput.HIGHER_SIZE_LIMIT: "Increase --max-size.",
     MissingInput.IOMEM: "Run as root, or pass the node's /proc/iomem with --iomem.",
     MissingInput.KERNEL_REPORT: "Pass the unfiltered kernel log. The kernel omits some reports "
     "when kills are frequent, and the task table if vm.oom_dump_tasks is 0.",
@@ -135,7 +139,7 @@ def skipped_fields(
 
 def error_text(error: MemqosError) -> str:
     """Format an error. If an input is missing, name the option that supplies it."""
-    if isinstance(error, MissingInputError):
+    if isinstance(error, (MissingFileError, MissingInputError)):
         return f"{error}. {HINTS[error.needs]}"
     return str(error)
 

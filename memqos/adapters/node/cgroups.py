@@ -24,6 +24,7 @@ from memqos.cgroup import (
     meminfo_bytes,
 )
 from memqos.errors import HostIOError
+from memqos.results import MissingFileError, MissingInput
 
 
 if TYPE_CHECKING:
@@ -293,10 +294,10 @@ def read_cgroups(
 def _reject_bare_tree(host: Host) -> None:
     """Raise HostIOError if a copy of /sys/fs/cgroup was passed as a node's root."""
     if any(host.exists(name) for name in ("cgroup.controllers", "kubepods.slice", "kubepods")):
-        what = "unpack it and " if host.is_archive else ""
-        raise HostIOError(
-            host.root, f"a cgroup tree, not a node's root; {what}give it as --cgroup-root"
-        )
+        message = "is a cgroup tree, not a node's root"
+        if host.is_archive:
+            message += "; unpack it first"
+        raise MissingFileError(MissingInput.CGROUP_ROOT, host.root, message)
 
 
 def _mount_point(host: Host) -> str:

@@ -13,6 +13,7 @@ from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.flags import FLAGS, list_flags, split_flags
 from memqos.kubelet.systemd import Unit, parse_unit, split_flag_file
+from memqos.results import MissingInput, MissingInputError
 
 
 #: The values of each flag, by its name without the dashes.
@@ -54,8 +55,8 @@ def read_process_flags(host: Host) -> Flags:
     settings = [{name: flags.get(name) for name in _CONFIG_FLAGS} for flags in flag_sets]
     if any(other != settings[0] for other in settings):
         pids = ", ".join(str(process.pid) for process in processes)
-        raise InputError(
-            f"kubelet processes {pids} have different configurations; pass --kubelet-config"
+        raise MissingInputError(
+            MissingInput.KUBELET_CONFIG, f"kubelet processes {pids} have different configurations"
         )
     return flag_sets[0]
 
@@ -158,9 +159,9 @@ def find_root_dir(host: Host, configured: str | None = None) -> str:
     flag_sets = [_split_argv(process.argv) for process in find_kubelet(host).verified]
     directories = {_resolve_root_dir(host, flags) for flags in flag_sets or [{}]}
     if len(directories) > 1:
-        raise InputError(
-            "kubelet processes have different values of --root-dir; "
-            "pass the checkpoint's path and --kubelet-config"
+        raise MissingInputError(
+            MissingInput.KUBELET_CONFIG,
+            "kubelet processes have different values of --root-dir; pass the checkpoint's path",
         )
     return directories.pop()
 

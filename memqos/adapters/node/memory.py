@@ -19,6 +19,7 @@ from memqos.memory_manager import (
 )
 from memqos.memory_manager.iomem import strip_line_prefixes
 from memqos.memory_manager.machine import parse_mem_total, parse_numa_node
+from memqos.results import MissingFileError, MissingInput
 
 
 CHECKPOINT = "var/lib/kubelet/memory_manager_state"
@@ -140,8 +141,8 @@ def read_machine(host: Host) -> tuple[Machine, tuple[str, ...]]:
     except HostIOError as error:
         if error.errno not in _GONE:
             raise
-        raise HostIOError(
-            host.display(_NODES), "no such directory; give --machine-info instead", error.errno
+        raise MissingFileError(
+            MissingInput.MATCHING_MACHINE, host.display(_NODES), "no such directory", error.errno
         ) from None
     nodes = []
     warnings: list[str] = []
@@ -153,7 +154,9 @@ def read_machine(host: Host) -> tuple[Machine, tuple[str, ...]]:
         if node is not None:
             nodes.append(node)
     if not nodes:
-        raise HostIOError(host.display(_NODES), "has no NUMA nodes; give --machine-info instead")
+        raise MissingFileError(
+            MissingInput.MATCHING_MACHINE, host.display(_NODES), "has no NUMA nodes"
+        )
     nodes.sort(key=lambda node: node.id)
     return Machine(tuple(nodes), _read_capacity(host, nodes)), tuple(warnings)
 

@@ -157,7 +157,7 @@ def _add_iomem(recorder: _Recorder, snapshot: Snapshot, iomem: bytes | None) -> 
         snapshot.needed.append(str(error))
         return
     if image.is_inconclusive:
-        location = recorder.display(IOMEM) if iomem is None else "--iomem"
+        location = recorder.display(IOMEM) if iomem is None else "the supplied iomem file"
         snapshot.needed.append(f"{location}: {image.warning}")
 
 

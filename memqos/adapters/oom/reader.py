@@ -36,6 +36,7 @@ from memqos.oom.candidates import ATTRIBUTES, parse_preferences
 from memqos.oom.layout import MAX_DEPTH, CgroupSelector, Tree, expand_selectors, is_kubepods
 from memqos.oom.recording import Sample, parse_sample
 from memqos.oom.victim import Preference
+from memqos.results import MissingInput, MissingInputError
 
 
 _MAX_FILE_BYTES = 64 * 1024
@@ -291,16 +292,16 @@ def _stream_samples(
             line_number += 1
             size += len(line)
             problem = None
+            needs = MissingInput.HIGHER_SIZE_LIMIT
             if len(line) > max_line_bytes:
-                problem = f"longer than {max_line_bytes} bytes; --max-size raises that"
+                problem = f"line is longer than {max_line_bytes} bytes"
             elif size > limits.size:
-                problem = (
-                    f"the recording has more than {limits.size} bytes; --max-size raises that"
-                )
+                problem = f"recording is larger than {limits.size} bytes"
             elif line_number > limits.samples:  # blank lines also cost time
-                problem = f"more than {limits.samples} samples; --max-samples raises that"
+                problem = f"more than {limits.samples} samples"
+                needs = MissingInput.HIGHER_SAMPLE_LIMIT
             if problem is not None:
-                raise InputError(problem, source=name, line=line_number)
+                raise MissingInputError(needs, problem).locate(source=name, line=line_number)
             if line.isspace():
                 continue
             samples += 1

@@ -13,6 +13,7 @@ from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.memory import read_checkpoint, read_image, read_machine
 from memqos.errors import HostIOError, InputError
 from memqos.memory_manager.machine import Hugepages, NUMANode
+from memqos.results import MissingFileError, MissingInput
 from tests.support.boots import Boot, boots, configs
 
 
@@ -148,11 +149,13 @@ def test_meminfo_without_memtotal_raises(root: Path) -> None:
 
 
 def test_machine_without_numa_nodes_raises(root: Path) -> None:
-    with pytest.raises(HostIOError, match="--machine-info"):
+    with pytest.raises(MissingFileError) as raised:
         read_machine(Host(root))
+    assert raised.value.needs is MissingInput.MATCHING_MACHINE
     (root / NODES).mkdir(parents=True)
-    with pytest.raises(HostIOError, match="--machine-info"):
+    with pytest.raises(MissingFileError) as raised:
         read_machine(Host(root))
+    assert raised.value.needs is MissingInput.MATCHING_MACHINE
 
 
 def test_missing_checkpoint_is_none_only_if_its_directory_exists(root: Path) -> None:

@@ -457,7 +457,8 @@ def test_invalid_iomem_copy_is_named_in_the_error(content: bytes, tmp_path: Path
 
     answer = memqos("snapshot", "--root", root, "--iomem", tmp_path / "copy", tmp_path / "n")
 
-    assert (answer.code, answer.err[:17]) == (3, "memqos: --iomem: ")
+    assert answer.code == 3
+    assert answer.err.startswith("memqos: the supplied iomem file: ")
     assert not (tmp_path / "n").exists()
 
 
