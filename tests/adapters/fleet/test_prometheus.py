@@ -1,4 +1,4 @@
-"""Asking a Prometheus: its answers, and what stands in its place."""
+"""Tests for the Prometheus query client."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ Reply = tuple[int, dict[str, str], bytes]
 
 @contextmanager
 def serving(reply: Reply) -> Iterator[tuple[str, list[tuple[str, dict[str, str], bytes]]]]:
-    """Serve one reply to all, and keep the requests: path, headers, body."""
+    """Serve a fixed reply; yield the URL and the received (path, headers, body) requests."""
     requests: list[tuple[str, dict[str, str], bytes]] = []
 
     class Handler(BaseHTTPRequestHandler):
@@ -43,7 +43,7 @@ def serving(reply: Reply) -> Iterator[tuple[str, list[tuple[str, dict[str, str],
         do_GET = do_POST  # noqa: N815  # the library's name
 
         def log_message(self, *_arguments: object) -> None:
-            """Say nothing."""
+            """Suppress the access log."""
 
     with HTTPServer(("127.0.0.1", 0), Handler) as server:
         thread = threading.Thread(target=server.serve_forever)
@@ -55,17 +55,16 @@ def serving(reply: Reply) -> Iterator[tuple[str, list[tuple[str, dict[str, str],
             thread.join()
 
 
-def answer(**more: object) -> bytes:
-    """Write an instant vector of one sample."""
+def vector_response(**more: object) -> bytes:
+    """Encode a query response with one sample."""
     result = [{"metric": {"instance": "n1"}, "value": [1767614400, "1.5"]}]
     data = {"status": "success", "data": {"resultType": "vector", "result": result}}
     return json.dumps(data | more).encode()
 
 
-def test_a_question(tmp_path: Path) -> None:
-    """Expression and time go into a form, the token into a header, and a path stays in front."""
+def test_query_sends_expression_time_and_token(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("hunter2\n")
-    with serving((200, {}, answer())) as (url, requests):
+    with serving((200, {}, vector_response())) as (url, requests):
         server = Prometheus(url=f"{url}/prefix/", token_file=str(tmp_path / "token"), time=7.5)
 
         assert server.evaluate('up{a="b"}') == [Sample({"instance": "n1"}, 1.5)]
@@ -75,11 +74,10 @@ def test_a_question(tmp_path: Path) -> None:
     assert parse_qs(body.decode()) == {"query": ['up{a="b"}'], "time": ["7.5"]}
 
 
-def test_a_token_stays_with_its_server(tmp_path: Path) -> None:
-    """A redirect does not take the token along."""
+def test_redirect_does_not_forward_the_token(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("hunter2")
     with (
-        serving((200, {}, answer())) as (other, requests),
+        serving((200, {}, vector_response())) as (other, requests),
         serving((302, {"Location": f"{other}/x"}, b"")) as (url, _),
     ):
         Prometheus(url=url, token_file=str(tmp_path / "token")).evaluate("up")
@@ -88,8 +86,7 @@ def test_a_token_stays_with_its_server(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "hunter2\nhunter3", "Bearer hunter2", "hunter\u00e9"])
-def test_what_is_no_token(text: str, tmp_path: Path) -> None:
-    """A wrong file is refused, and no error tells what is in it."""
+def test_invalid_token_raises_without_echoing_it(text: str, tmp_path: Path) -> None:
     (tmp_path / "token").write_text(text)
     server = Prometheus(url="http://127.0.0.1:1", token_file=str(tmp_path / "token"))
 
@@ -111,15 +108,19 @@ FAILURE = b'{"status":"error","errorType":"bad_data","error":"1:3: parse error"}
         ((502, {}, b"<html>"), "HTTP status 502 Bad Gateway"),
         ((401, {}, b""), "HTTP status 401 Unauthorized"),
         ((200, {}, b"<html>"), "not a Prometheus API response"),
-        ((200, {}, answer()[:40]), "not a Prometheus API response"),
+        ((200, {}, vector_response()[:40]), "not a Prometheus API response"),
         ((200, {}, b"[]"), "not a Prometheus API response"),
-        ((200, {}, answer(data={"result": 7})), "not a Prometheus API response"),
-        ((200, {}, answer(warnings=["store 2 is down"])), "incomplete response: store 2 is down"),
-        ((200, {}, answer() + b" " * 5000), "larger than 4000 bytes"),
+        ((200, {}, vector_response(data={"result": 7})), "not a Prometheus API response"),
+        (
+            (200, {}, vector_response(warnings=["store 2 is down"])),
+            "incomplete response: store 2 is down",
+        ),
+        ((200, {}, vector_response() + b" " * 5000), "larger than 4000 bytes"),
     ],
 )
-def test_no_whole_answer(reply: Reply, words: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whatever answers in its place, or only in part, ends in one line with the URL."""
+def test_invalid_or_partial_response_raises_with_the_url(
+    reply: Reply, words: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(prometheus, "_MAX_BYTES", 4000)
     with serving(reply) as (url, _), pytest.raises(HostIOError) as caught:
         Prometheus(url=url).evaluate("up")
@@ -140,8 +141,7 @@ def test_no_whole_answer(reply: Reply, words: str, monkeypatch: pytest.MonkeyPat
         ("http://localhost/graph?g0.expr=up", "invalid Prometheus URL"),
     ],
 )
-def test_nobody_to_ask(url: str, words: str) -> None:
-    """A wrong URL, or a server that is not there, is one line."""
+def test_invalid_or_unreachable_url_raises(url: str, words: str) -> None:
     with pytest.raises(HostIOError) as caught:
         Prometheus(url=url).evaluate("up")
 

@@ -43,32 +43,30 @@ RESULT = {
 LINE = json.dumps(RESULT)
 
 
-def found(name: str | Path) -> list[Input]:
-    """Find the inputs behind a name."""
+def list_inputs(name: str | Path) -> list[Input]:
+    """Return the inputs at a path."""
     return list(find_inputs(str(name)))
 
 
 # --- finding -------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("folder", ["proc", "sys", "var"])
-def test_snapshot_directory(folder: str, tmp_path: Path) -> None:
-    """A directory with any folder of a root is one snapshot."""
-    (tmp_path / folder).mkdir()
+@pytest.mark.parametrize("directory", ["proc", "sys", "var"])
+def test_directory_with_proc_sys_or_var_is_one_snapshot(directory: str, tmp_path: Path) -> None:
+    (tmp_path / directory).mkdir()
     (tmp_path / "other").mkdir()
 
-    assert found(tmp_path) == [Snapshot(str(tmp_path))]
+    assert list_inputs(tmp_path) == [Snapshot(str(tmp_path))]
 
 
-def test_directory_of_snapshots(tmp_path: Path) -> None:
-    """In other directories, each directory, archive and document is an input, in order of name."""
+def test_other_directory_yields_its_entries_by_name(tmp_path: Path) -> None:
     for name in ("b", ".hidden"):
         (tmp_path / name).mkdir()
     for name in ("c.tar", "a.tar.gz", "d.tgz", "e.Tar.XZ", "README", ".x.tar"):
         (tmp_path / name).touch()
     (tmp_path / "e.json").write_text(LINE)
 
-    assert found(tmp_path) == [
+    assert list_inputs(tmp_path) == [
         *(
             Snapshot(str(tmp_path / name))
             for name in ("a.tar.gz", "b", "c.tar", "d.tgz", "e.Tar.XZ")
@@ -77,58 +75,54 @@ def test_directory_of_snapshots(tmp_path: Path) -> None:
     ]
 
 
-def test_missing(tmp_path: Path) -> None:
-    """What is not there is a failure with the system's words."""
+def test_missing_path_is_a_node_failure(tmp_path: Path) -> None:
     for name in ("no", "no.json"):
         path = str(tmp_path / name)
-        assert found(path) == [NodeFailure(path, f"{path}: No such file or directory")]
-    (failure,) = found("a\0b")
+        assert list_inputs(path) == [NodeFailure(path, f"{path}: No such file or directory")]
+    (failure,) = list_inputs("a\0b")
     assert isinstance(failure, NodeFailure)
     assert "null" in failure.message
 
 
-def test_unlistable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A directory that may not be listed is a failure."""
-
+def test_unlistable_directory_is_a_node_failure(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def refuse(_path: str) -> list[str]:
         raise PermissionError(13, "Permission denied")
 
     monkeypatch.setattr(os, "listdir", refuse)
 
-    assert found(tmp_path) == [NodeFailure(str(tmp_path), f"{tmp_path}: Permission denied")]
+    assert list_inputs(tmp_path) == [NodeFailure(str(tmp_path), f"{tmp_path}: Permission denied")]
 
 
-def test_broken_link_in_a_directory(tmp_path: Path) -> None:
-    """A document that is a broken link is one failure among the others."""
+def test_unreadable_entry_does_not_hide_the_others(tmp_path: Path) -> None:
     (tmp_path / "a.json").symlink_to("nowhere")
     (tmp_path / "b.json").write_text(LINE)
     os.mkfifo(tmp_path / "c.json")
 
-    kinds = [type(item) for item in found(tmp_path)]
+    kinds = [type(item) for item in list_inputs(tmp_path)]
 
     assert kinds == [NodeFailure, ResultDocument, NodeFailure]
 
 
 @pytest.mark.parametrize("name", ["a.json", "a.jsonl"])
-def test_empty_results_in_a_directory(name: str, tmp_path: Path) -> None:
-    """The node behind them did not answer: it must not be missing from the report in silence."""
+def test_empty_result_file_is_a_node_failure(name: str, tmp_path: Path) -> None:
     (tmp_path / name).touch()
 
-    (found,) = find_inputs(str(tmp_path))
+    (failure,) = find_inputs(str(tmp_path))
 
-    assert found == NodeFailure(
+    assert failure == NodeFailure(
         f"{tmp_path}/{name}", f"{tmp_path}/{name}: the file is empty: nothing was collected"
     )
 
 
-def test_lines(tmp_path: Path) -> None:
-    """Each line is a document, blank ones aside; an indented document ends at its brace."""
+def test_file_may_mix_json_lines_and_indented_documents(tmp_path: Path) -> None:
     pretty = json.dumps(RESULT, indent=2)
     path = tmp_path / "r.jsonl"
     path.write_text(f"\ufeff{LINE}\r\n\n{pretty}\n{LINE}\n{{\n", encoding="utf-8")
 
     lines = len(pretty.splitlines())
-    assert found(path) == [
+    assert list_inputs(path) == [
         ResultDocument(str(path), 1, LINE.encode()),
         ResultDocument(str(path), 3, pretty.encode()),
         ResultDocument(str(path), 3 + lines, LINE.encode()),
@@ -136,54 +130,49 @@ def test_lines(tmp_path: Path) -> None:
     ]
 
 
-def test_array(tmp_path: Path) -> None:
-    """An indented array, as `jq -s` makes it, is one document, not a failure for each line."""
+def test_indented_array_is_one_document(tmp_path: Path) -> None:
     text = json.dumps([RESULT, RESULT], indent=2)
     path = tmp_path / "r.json"
     path.write_text(text + "\n")
 
-    assert found(path) == [ResultDocument(str(path), 1, text.encode())]
+    assert list_inputs(path) == [ResultDocument(str(path), 1, text.encode())]
 
 
 @pytest.mark.parametrize("text", ["x" * 101, "{\n" + " \n" * 60])
-def test_endless_document(text: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A document without an end is a failure, not a full memory."""
+def test_oversized_document_is_a_node_failure(
+    text: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(fleet, "MAX_INPUT_BYTES", 100)
     path = tmp_path / "r.jsonl"
     path.write_text(text)
 
-    (failure,) = found(path)
+    (failure,) = list_inputs(path)
 
     assert isinstance(failure, NodeFailure)
     assert failure.message.startswith(f"{path}: line 1: larger than 100 bytes")
 
 
-def test_standard_input(monkeypatch: pytest.MonkeyPatch) -> None:
-    """`-` is documents on standard input; a closed one is a failure."""
+def test_dash_reads_documents_from_stdin(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(LINE.encode())))
-    assert found("-") == [ResultDocument("-", 1, LINE.encode())]
+    assert list_inputs("-") == [ResultDocument("-", 1, LINE.encode())]
     monkeypatch.setattr(sys, "stdin", None)
-    assert found("-") == [NodeFailure("-", "standard input: is closed")]
+    assert list_inputs("-") == [NodeFailure("-", "standard input: is closed")]
 
 
-def test_failing_stream(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An error while reading ends the stream with a failure."""
-
+def test_read_error_ends_the_stream_with_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
     class Broken(io.BytesIO):
         def readline(self, _size: int | None = -1) -> bytes:
             raise OSError(5, "Input/output error")
 
     monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(Broken()))
 
-    assert found("-") == [NodeFailure("-", "-: Input/output error")]
+    assert list_inputs("-") == [NodeFailure("-", "-: Input/output error")]
 
 
 # --- reading -------------------------------------------------------------------------------------
 
 
-def test_a_bug_is_one_failure(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A crash over one snapshot does not end the report."""
-
+def test_internal_error_fails_only_that_node(monkeypatch: pytest.MonkeyPatch) -> None:
     def crash(*_args: object, **_options: object) -> None:
         raise ZeroDivisionError("what")
 
@@ -198,8 +187,7 @@ def test_a_bug_is_one_failure(monkeypatch: pytest.MonkeyPatch) -> None:
     ("source", "line", "name"),
     [("r.jsonl", 1, "r.jsonl:1"), ("n.json", 1, "n.json"), ("n.json", 2, "n.json:2")],
 )
-def test_names_of_documents(source: str, line: int, name: str) -> None:
-    """A document is named by file and line, and by the file alone if that holds just it."""
+def test_document_is_named_by_file_and_line(source: str, line: int, name: str) -> None:
     outcome = read_one(ResultDocument(source, line, LINE.encode()), OPTIONS)
 
     assert outcome.name == name
@@ -215,8 +203,7 @@ def test_names_of_documents(source: str, line: int, name: str) -> None:
         (b"{}", "r.jsonl: line 3: $: not a CheckpointValidation document"),
     ],
 )
-def test_broken_documents(text: bytes, message: str) -> None:
-    """A broken document is a failure that names file and line."""
+def test_malformed_document_failure_names_file_and_line(text: bytes, message: str) -> None:
     outcome = read_one(ResultDocument("r.jsonl", 3, text), OPTIONS)
 
     assert isinstance(outcome, NodeFailure)
@@ -227,14 +214,13 @@ def test_broken_documents(text: bytes, message: str) -> None:
 
 
 def documents(count: int) -> list[Input]:
-    """Make some documents with names in order."""
+    """Create sequentially numbered result documents."""
     return [ResultDocument("r.jsonl", number, LINE.encode()) for number in range(count)]
 
 
 @pytest.mark.parametrize("jobs", [1, 2, 3])
 @pytest.mark.parametrize("count", [0, 1, 16, 17, 300])
-def test_order(count: int, jobs: int) -> None:
-    """Outcomes come in the order of the inputs, whoever read them."""
+def test_parallel_results_keep_the_input_order(count: int, jobs: int) -> None:
     outcomes = read_fleet(documents(count), OPTIONS, jobs=jobs)
 
     assert [outcome.name for outcome in outcomes] == [
@@ -242,8 +228,7 @@ def test_order(count: int, jobs: int) -> None:
     ]
 
 
-def test_bounded_in_flight() -> None:
-    """However many inputs there are, few are taken ahead of what was given back."""
+def test_read_ahead_is_bounded() -> None:
     taken = 0
 
     def endless() -> Iterator[Input]:
@@ -259,9 +244,7 @@ def test_bounded_in_flight() -> None:
     outcomes.close()
 
 
-def test_workers_that_cannot_be_started(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where no process can be made, the message says so."""
-
+def test_fork_failure_raises_and_leaves_no_workers(monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_args: object) -> None:
         raise BlockingIOError(11, "Resource temporarily unavailable")
 
@@ -271,8 +254,7 @@ def test_workers_that_cannot_be_started(monkeypatch: pytest.MonkeyPatch) -> None
     assert multiprocessing.active_children() == []
 
 
-def test_early_end_leaves_no_worker() -> None:
-    """Closing the iterator ends the workers and their thread."""
+def test_closing_the_iterator_stops_the_workers() -> None:
     before = threading.active_count()
     outcomes = read_fleet(documents(2000), OPTIONS, jobs=2)
     next(outcomes)
@@ -282,8 +264,7 @@ def test_early_end_leaves_no_worker() -> None:
     assert threading.active_count() == before
 
 
-def test_a_killed_worker_is_an_error() -> None:
-    """A worker that the kernel kills is no answer, and nothing hangs."""
+def test_killed_worker_raises_instead_of_hanging() -> None:
     outcomes = read_fleet(documents(2000), OPTIONS, jobs=2)
     next(outcomes)
     for worker in multiprocessing.active_children():
@@ -293,16 +274,15 @@ def test_a_killed_worker_is_an_error() -> None:
         list(outcomes)
 
 
-def test_cores() -> None:
-    """There is at least one core, and no more than the machine has."""
+def test_available_cores_is_between_one_and_the_cpu_count() -> None:
     assert 1 <= available_cores() <= (os.cpu_count() or 1)
 
 
 # --- each node once ------------------------------------------------------------------------------
 
 
-def told(name: str, *boot_ids: str) -> NodeResult:
-    """Make the result of a node with these boots."""
+def node_result(name: str, *boot_ids: str) -> NodeResult:
+    """Create a node's result with the given boot IDs."""
     return NodeResult(
         name=name,
         verdict=Verdict.EXACT,
@@ -327,22 +307,22 @@ def told(name: str, *boot_ids: str) -> NodeResult:
         ),
     ],
 )
-def test_the_newest_snapshot_of_a_node_counts(boots: dict[str, str], kept: list[str]) -> None:
-    """It has the last boot of the older ones in its record, wherever it is given."""
-    nodes = LatestPerNode([told(name, *ids) for name, ids in boots.items()])
+def test_only_the_newest_snapshot_of_each_node_is_kept(
+    boots: dict[str, str], kept: list[str]
+) -> None:
+    nodes = LatestPerNode([node_result(name, *ids) for name, ids in boots.items()])
 
     assert [node.name for node in nodes] == kept
     assert nodes.left_out == len(boots) - len(kept)
 
 
-def test_results_without_boots_do_not_wait() -> None:
-    """What is not a snapshot is passed on before the next one is there."""
+def test_results_without_boot_ids_are_streamed() -> None:
     taken = []
 
     def endless() -> Iterator[NodeResult]:
         while True:
             taken.append(1)
-            yield told("n")
+            yield node_result("n")
 
     assert next(iter(LatestPerNode(endless()))).name == "n"
     assert len(taken) == 1

@@ -1,6 +1,7 @@
 """Tests for reading and writing untrusted files."""
 
 import errno
+import gzip
 import io
 import os
 import stat
@@ -199,3 +200,14 @@ def test_decode_log_rejects_too_many_lines(monkeypatch: pytest.MonkeyPatch) -> N
     assert files.decode_log(b"a\nb\xff\n", "k.log") == "a\nb\ufffd\n"
     with pytest.raises(HostIOError, match="log has more than 2 lines"):
         files.decode_log(b"a\n\n\n", "k.log")
+
+
+def test_gzip_and_utf16_input_is_decoded_within_the_limit(tmp_path: Path) -> None:
+    file = tmp_path / "f"
+    file.write_bytes(gzip.compress(b"kind"))
+    assert read_input(str(file)) == b"kind"
+    file.write_text("kind", encoding="utf-16")
+    assert read_input(str(file)) == b"kind"
+    file.write_bytes(gzip.compress(bytes(1000)))
+    with pytest.raises(HostIOError, match="after decompression"):
+        read_input(str(file), limit=999)

@@ -13,6 +13,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.cgroups import (
     cgroup_of,
+    read_cgroups,
     read_log_names,
     read_meminfo,
     read_mglru,
@@ -285,3 +286,10 @@ def test_meminfo_field_is_bytes_or_none() -> None:
 @pytest.mark.usefixtures("fs")
 def test_missing_log_directories_yield_no_names() -> None:
     assert read_log_names(Host()) == ([], [])
+
+
+def test_tree_with_files_emptied_by_tar_is_rejected(tmp_path: Path) -> None:
+    (tmp_path / "kubepods").mkdir()
+    (tmp_path / "kubepods" / "memory.min").touch()
+    with pytest.raises(HostIOError, match="tar cannot copy cgroup files"):
+        read_cgroups(root=str(tmp_path))

@@ -446,7 +446,7 @@ def test_unreadable_process_blocks_the_write(fs: FakeFilesystem) -> None:
 def test_pod_named_kubelet_does_not_block_the_write(
     uid: int, checkpoint: Path, tmp_path: Path
 ) -> None:
-    """Neither does a process that exits while /proc is read."""
+    """A process that exits while /proc is read does not block the write either."""
     checkpoint.with_name("pods").mkdir()
     add_process(tmp_path, 1, "systemd")
     add_process(tmp_path, 7, "kubelet", uid=uid, cgroup=POD_CGROUP)

@@ -1,20 +1,18 @@
-"""Files as nodes, shells and other systems hold them."""
+"""Tests for discovering and merging kubelet's configuration."""
 
 import gzip
 import json
-import subprocess
 from pathlib import Path
 
 import pytest
 from pyfakefs.fake_filesystem import FakeFilesystem
 
-from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.cgroups import read_cgroups
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.errors import HostIOError
+from memqos.kubelet.config import KubeletConfig
 from tests.support.processes import add_process
-from tests.support.program import PROGRAM, memqos
+from tests.support.program import memqos
 
 
 REPORTS = Path(__file__).parents[2] / "data" / "reports"
@@ -22,20 +20,7 @@ STATE = REPORTS / "drift" / "overcommitted-state.json"
 MACHINE = REPORTS / "drift" / "overcommitted-machine.json"
 
 
-def test_packed_and_wide_text(tmp_path: Path) -> None:
-    """Gzip is unpacked, UTF-16 becomes UTF-8; neither without a bound."""
-    file = tmp_path / "f"
-    file.write_bytes(gzip.compress(b"kind"))
-    assert read_input(str(file)) == b"kind"
-    file.write_text("kind", encoding="utf-16")
-    assert read_input(str(file)) == b"kind"
-    file.write_bytes(gzip.compress(bytes(1000)))
-    with pytest.raises(HostIOError, match="after decompression"):
-        read_input(str(file), limit=999)
-
-
-def test_packed_and_wide_manifests() -> None:
-    """Manifests are read as they are streamed, and no less forgivingly."""
+def test_gzip_and_utf16_manifests_give_the_same_plan() -> None:
     text = "kind: Pod\nmetadata: {name: a} # ä\nspec: {containers: [{name: c}]}\n"
     plans = [
         memqos("plan-cgroups", "-f", "-", stdin=data)
@@ -66,27 +51,19 @@ def test_packed_and_wide_manifests() -> None:
         ),
     ],
 )
-def test_k3s_and_its_drop_ins(files: dict[str, str], policy: str, tmp_path: Path) -> None:
-    """The last list counts, and `kubelet-arg+` adds to it."""
-    folder = tmp_path / "etc" / "rancher" / "k3s"
-    (folder / "config.yaml.d").mkdir(parents=True)
+def test_k3s_drop_in_replaces_arguments_unless_it_appends(
+    files: dict[str, str], policy: str, tmp_path: Path
+) -> None:
+    directory = tmp_path / "etc" / "rancher" / "k3s"
+    (directory / "config.yaml.d").mkdir(parents=True)
     for name, text in files.items():
-        (folder / name).write_text(text)
+        (directory / name).write_text(text)
     config = read_kubelet_config(host=Host(str(tmp_path)))
     assert config is not None
     assert config.memory_manager_policy == policy
 
 
-def test_a_tree_that_tar_copied(tmp_path: Path) -> None:
-    """Files of a cgroup say that they are empty, so tar keeps nothing of them."""
-    (tmp_path / "kubepods").mkdir()
-    (tmp_path / "kubepods" / "memory.min").touch()
-    with pytest.raises(HostIOError, match="tar cannot copy cgroup files"):
-        read_cgroups(root=str(tmp_path))
-
-
-def test_flags_without_the_policy(tmp_path: Path) -> None:
-    """They are no reason to give up a checkpoint of the policy Static."""
+def test_flags_without_a_policy_give_no_verdict(tmp_path: Path) -> None:
     flags = tmp_path / "kubeadm-flags.env"
     flags.write_text('KUBELET_KUBEADM_ARGS="--node-ip=192.0.2.1"\n')
     command = ("validate-checkpoint", STATE, "--machine-info", MACHINE, "--kubelet-config", flags)
@@ -96,8 +73,7 @@ def test_flags_without_the_policy(tmp_path: Path) -> None:
     assert memqos(*command, "--memory-manager-policy", "None").code == 1
 
 
-def test_pods_beside_what_controls_them(tmp_path: Path) -> None:
-    """As `kubectl get all` prints them; the pods count where they run."""
+def test_plan_counts_the_pods_on_the_node_instead_of_their_controller(tmp_path: Path) -> None:
     container = {"name": "c", "resources": {"limits": {"memory": "1Gi"}}}
     spec = {"containers": [container]}
 
@@ -121,18 +97,6 @@ def test_pods_beside_what_controls_them(tmp_path: Path) -> None:
     assert pods == ["pod:Pod/default/db-0"]
 
 
-def test_a_snapshot_through_a_pipe() -> None:
-    """`memqos snapshot - | memqos … --root -`, as over ssh."""
-    node = Path(__file__).parents[3] / "examples" / "kep-6232"
-    packed = subprocess.run(
-        [PROGRAM, "snapshot", "-", "--root", node], capture_output=True, check=False
-    ).stdout
-    command = ("validate-checkpoint", "-o", "json", "--root")
-    piped, direct = memqos(*command, "-", stdin=packed), memqos(*command, node)
-    assert (piped.code, piped.json["driftPerNode"]) == (0, direct.json["driftPerNode"])
-    assert memqos(*command, "-", stdin=b"no archive").code in (2, 3)
-
-
 def test_nested_drop_ins_are_merged_in_walk_order(fs: FakeFilesystem) -> None:
     add_process(Path("/"), 7, "kubelet", "--config-dir=/etc/conf.d")
     header = "kind: KubeletConfiguration\n"
@@ -154,3 +118,166 @@ def test_k3s_config_is_read_from_the_path_in_its_unit(fs: FakeFilesystem) -> Non
     config = read_kubelet_config(host=Host())
     assert config is not None
     assert config.memory_manager_policy == "Static"
+
+
+FILE = "kind: KubeletConfiguration\nmemoryManagerPolicy: Static\nkubeReserved: {memory: 1Gi}\n"
+
+
+DROP_IN = (
+    "[Service]\nEnvironment='KUBELET_CONFIG_ARGS=--config=/etc/own.yaml --config-dir=/etc/own.d'\n"
+    "EnvironmentFile=-/etc/default/kubelet\nEnvironmentFile=-/etc/missing\nExecStart=\n"
+    "ExecStart=/usr/bin/kubelet $KUBELET_CONFIG_ARGS --system-reserved=memory=${RESERVED} "
+    "$KUBELET_EXTRA_ARGS\n"
+)
+
+
+def read_config(fs: FakeFilesystem, files: dict[str, str]) -> KubeletConfig:
+    """Read the configuration of a node with these files."""
+    if "proc/7/cmdline" in files:
+        add_process(Path("/"), 7, *files["proc/7/cmdline"].split("\0"))
+    for name, text in files.items():
+        if name != "proc/7/cmdline":
+            fs.create_file(f"/{name}", contents=text)
+    config = read_kubelet_config(host=Host())
+    assert config is not None
+    return config
+
+
+@pytest.mark.parametrize("location", ["proc/7/cmdline", "etc/systemd/system/k3s-agent.service"])
+def test_discovery_prefers_k3s_arguments_to_its_config_file(
+    location: str, fs: FakeFilesystem
+) -> None:
+    command = "/bin/k3s agent --kubelet-arg=memory-manager-policy=Static"
+    is_unit = location.endswith(".service")
+    text = f"[Service]\nExecStart={command}\n" if is_unit else command.replace(" ", "\0")
+    file = "kubelet-arg: [kube-reserved=memory=1]"
+
+    config = read_config(fs, {location: text, "etc/rancher/k3s/config.yaml": file})
+
+    assert (config.memory_manager_policy, dict(config.kube_reserved)) == ("Static", {})
+
+
+def test_discovery_applies_k0s_unit_arguments_over_the_file(fs: FakeFilesystem) -> None:
+    unit = "[Service]\nExecStart=/bin/k0s worker --kubelet-extra-args=--kube-reserved=memory=4Gi\n"
+    files = {"var/lib/k0s/kubelet-config.yaml": FILE, "etc/systemd/system/k0sworker.service": unit}
+
+    config = read_config(fs, files)
+
+    assert (config.memory_manager_policy, config.kube_reserved["memory"]) == ("Static", "4Gi")
+
+
+def test_discovery_uses_the_unit_of_a_stopped_kubelet(fs: FakeFilesystem) -> None:
+    config = read_config(
+        fs,
+        {
+            "etc/own.yaml": FILE,
+            "etc/own.d/10.conf": "kind: KubeletConfiguration\nkubeReserved: {memory: 2Gi}\n",
+            "etc/own.d/20.yaml": "kind: KubeletConfiguration\nkubeReserved: {memory: 3Gi}\n",
+            "usr/lib/systemd/system/kubelet.service": "[Service]\nExecStart=/usr/bin/kubelet\n",
+            "etc/systemd/system/kubelet.service.d/10-kubeadm.conf": DROP_IN,
+            "etc/default/kubelet": "# own\nRESERVED=4Gi\n"
+            'KUBELET_EXTRA_ARGS="--reserved-memory=0:memory=5Gi --v=2"\n',
+        },
+    )
+
+    assert (config.memory_manager_policy, dict(config.kube_reserved)) == (
+        "Static",
+        {"memory": "2Gi"},
+    )
+    assert dict(config.system_reserved) == {"memory": "4Gi"}
+    assert [str(item.limits["memory"]) for item in config.reserved_memory] == ["5Gi"]
+
+
+def test_discovery_ignores_commented_unit_lines(fs: FakeFilesystem) -> None:
+    config = read_config(
+        fs,
+        {
+            "etc/systemd/system/k3s.service": "[Service]\n"
+            "# ExecStart=/bin/k3s server --kubelet-arg=memory-manager-policy=None\n"
+            "ExecStart=/bin/k3s server\n",
+            "etc/rancher/k3s/config.yaml": "kubelet-arg: [kube-reserved=memory=2Gi]\n",
+        },
+    )
+
+    assert dict(config.kube_reserved) == {"memory": "2Gi"}
+
+
+def test_discovery_raises_if_the_config_flag_names_a_missing_file(fs: FakeFilesystem) -> None:
+    with pytest.raises(HostIOError, match=r"etc/own\.yaml"):
+        read_config(fs, {"proc/7/cmdline": "/usr/bin/kubelet\0--config=/etc/own.yaml\0"})
+
+
+def test_referenced_file_is_not_reported_missing_when_passed(tmp_path: Path) -> None:
+    (tmp_path / "kubelet.env").write_text("ARGS='--config=/etc/kubelet.yaml --v=2'\n")
+    (tmp_path / "kubelet.yaml").write_text(FILE)
+
+    alone = read_kubelet_config(tmp_path / "kubelet.env")
+    both = read_kubelet_config([tmp_path / "kubelet.env", tmp_path / "kubelet.yaml"])
+
+    assert alone is not None
+    assert both is not None
+    assert [len(alone.notes), len(both.notes)] == [1, 0]
+
+
+def test_discovery_merges_rke2_file_drop_ins_and_arguments(fs: FakeFilesystem) -> None:
+    config = read_config(
+        fs,
+        {
+            "etc/rancher/rke2/config.yaml": "kubelet-arg:\n- config=/etc/own.yaml\n"
+            "- system-reserved=memory=3Gi\n",
+            "etc/own.yaml": FILE,
+            "var/lib/rancher/rke2/agent/etc/kubelet.conf.d/00-rke2-defaults.conf": "kind: "
+            "KubeletConfiguration\nevictionHard: {nodefs.available: 5%}\n",
+            "var/lib/rancher/rke2/agent/etc/kubelet.conf.d/10-own.conf": "kind: "
+            "KubeletConfiguration\nkubeReserved: {memory: 2Gi}\n",
+        },
+    )
+
+    assert config.memory_manager_policy == "Static"
+    assert dict(config.kube_reserved) == {"memory": "2Gi"}
+    assert dict(config.system_reserved) == {"memory": "3Gi"}
+    assert config.unspecified_fields == ()
+
+
+def test_discovery_reads_k3s_drop_ins_without_a_config_file(fs: FakeFilesystem) -> None:
+    directory = "var/lib/rancher/k3s/agent/etc/kubelet.conf.d"
+    drop_in = f"{FILE}evictionHard: {{nodefs.available: 5%}}\n"
+
+    config = read_config(fs, {f"{directory}/00-k3s-defaults.conf": drop_in})
+
+    assert (config.memory_manager_policy, config.memory_available) == ("Static", None)
+
+
+#: The units and environment files of each distribution.
+DISTRIBUTIONS = {
+    "OpenShift": {
+        "etc/node-sizing.env": "SYSTEM_RESERVED_MEMORY=4Gi\nSYSTEM_RESERVED_CPU=500m\n",
+        "etc/systemd/system/kubelet.service": "[Service]\nEnvironmentFile=/etc/node-sizing.env\n"
+        "ExecStart=/usr/local/bin/kubenswrapper \\\n  /usr/bin/kubelet --config=/etc/own.yaml \\\n"
+        "  --system-reserved=cpu=${SYSTEM_RESERVED_CPU},memory=${SYSTEM_RESERVED_MEMORY} --v=2\n",
+    },
+    "EKS": {
+        "etc/eks/kubelet/environment": 'NODEADM_KUBELET_ARGS="--config=/etc/own.yaml '
+        '--config-dir=/etc/own.d"\n',
+        "etc/own.d/40-nodeadm.conf": "kind: KubeletConfiguration\nsystemReserved: {memory: 4Gi}\n",
+        "etc/systemd/system/kubelet.service": "[Service]\n"
+        "EnvironmentFile=/etc/eks/kubelet/environment\n"
+        "ExecStart=/usr/bin/kubelet $NODEADM_KUBELET_ARGS\n",
+    },
+    "AKS": {
+        "etc/default/kubelet": "KUBELET_FLAGS=--system-reserved=memory=4Gi --cloud-provider=x \n",
+        "etc/systemd/system/kubelet.service": "[Service]\nEnvironmentFile=/etc/default/kubelet\n"
+        'ExecStartPre=/bin/bash -c "if [ $(mount | grep x) ]; then exit; fi"\n'
+        "ExecStart=/usr/local/bin/kubelet --enable-server $KUBELET_CONFIG_FILE_FLAGS "
+        "$KUBELET_FLAGS\n",
+        "etc/systemd/system/kubelet.service.d/10-componentconfig.conf": "[Service]\n"
+        'Environment="KUBELET_CONFIG_FILE_FLAGS=--config /etc/own.yaml"\n',
+    },
+}
+
+
+@pytest.mark.parametrize("name", DISTRIBUTIONS)
+def test_discovery_finds_distribution_specific_overrides(name: str, fs: FakeFilesystem) -> None:
+    config = read_config(fs, {"etc/own.yaml": FILE, **DISTRIBUTIONS[name]})
+
+    assert (config.memory_manager_policy, config.system_reserved["memory"]) == ("Static", "4Gi")

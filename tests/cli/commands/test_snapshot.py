@@ -8,6 +8,7 @@ import json
 import os
 import shutil
 import signal
+import subprocess
 import tarfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -17,7 +18,7 @@ from typing import Any
 import pytest
 
 from tests.support.cgroups import MOUNTS, make_cgroup_host, write_tree
-from tests.support.program import Answer, memqos, run_program
+from tests.support.program import PROGRAM, Answer, memqos, run_program
 
 
 DRIFTED = Path(__file__).parents[3] / "examples" / "kep-6232"
@@ -502,3 +503,14 @@ def test_unknown_suffix_is_reported_as_a_directory(tmp_path: Path) -> None:
     answer = memqos("snapshot", "--root", "examples/kep-6232", target)
     assert answer.out.startswith("OK: Saved ")
     assert answer.out.endswith(f" {target}/\n")
+
+
+def test_piped_snapshot_gives_the_same_drift() -> None:
+    node = Path(__file__).parents[3] / "examples" / "kep-6232"
+    archive = subprocess.run(
+        [PROGRAM, "snapshot", "-", "--root", node], capture_output=True, check=False
+    ).stdout
+    command = ("validate-checkpoint", "-o", "json", "--root")
+    piped, direct = memqos(*command, "-", stdin=archive), memqos(*command, node)
+    assert (piped.code, piped.json["driftPerNode"]) == (0, direct.json["driftPerNode"])
+    assert memqos(*command, "-", stdin=b"no archive").code in (2, 3)
