@@ -368,7 +368,7 @@ def _open_decompressed(path: str, stack: ExitStack) -> _Readable:
     if magic.startswith(GZIP_MAGIC):
         return stack.enter_context(gzip.GzipFile(fileobj=file))
     if magic.startswith(b"BZh"):
-        import bz2  # optional in a Python build
+        import bz2  # noqa: PLC0415  # optional in a Python build
 
         return stack.enter_context(bz2.BZ2File(file))
     if magic.startswith(b"\xfd7zXZ\0"):
@@ -379,7 +379,7 @@ def _open_decompressed(path: str, stack: ExitStack) -> _Readable:
 @contextmanager
 def _xz(file: BinaryIO) -> Iterator[_Readable]:
     """Decompress an xz file; raise EOFError if it is corrupt."""
-    import lzma  # optional in a Python build
+    import lzma  # noqa: PLC0415  # optional in a Python build
 
     try:
         with lzma.LZMAFile(file) as stream:

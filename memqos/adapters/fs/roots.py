@@ -50,8 +50,8 @@ def open_host(root: Root) -> Host:
 
 def _open_file_root(name: str) -> Host:
     """Read an archive, or the listing of a cgroup tree."""
-    from memqos.adapters.fs.archive import Archive, Listing  # slow to import
-    from memqos.cgroup import table_to_listing  # slow to import
+    from memqos.adapters.fs.archive import Archive, Listing  # noqa: PLC0415  # slow to import
+    from memqos.cgroup import table_to_listing  # noqa: PLC0415  # slow to import
 
     with open_file(name) as file:
         head = file.read(1 << 16)
@@ -67,7 +67,7 @@ def _open_file_root(name: str) -> Host:
 
 
 def _read_stdin() -> Host:
-    from tempfile import TemporaryFile  # slow to import
+    from tempfile import TemporaryFile  # noqa: PLC0415  # slow to import
 
     with TemporaryFile() as file:
         file.write(read_input("-", limit=_MAX_STREAM_BYTES))

@@ -432,7 +432,7 @@ def _list_or_empty(host: Host, directory: str) -> list[str]:
 
 def read_facts(host: Host) -> NodeFacts:
     """Read a node's memory capacity, page size and versions. Unknown fields are None."""
-    from memqos.manifests import NodeFacts  # slow, and the watcher needs none
+    from memqos.manifests import NodeFacts  # noqa: PLC0415  # slow to import
 
     kubelet = read_kubelet_version(host)
     return NodeFacts(

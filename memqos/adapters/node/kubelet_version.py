@@ -37,7 +37,7 @@ def read_kubelet_version(host: Host) -> tuple[int, str] | None:
 
 def query_version(program: str) -> int | None:
     """Run ``program --version``; return the minor version, or None on failure."""
-    import subprocess  # slow to import, and only needed on a live node
+    import subprocess  # noqa: PLC0415  # slow to import
 
     try:
         result = subprocess.run(  # noqa: S603  # the node's own kubelet, which root runs anyway
