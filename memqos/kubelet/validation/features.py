@@ -75,8 +75,8 @@ def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterat
     if factor is None:
         return
     if not 0 < factor <= 1:
-        # The value may be meant as a percentage.
-        usable = factor / 100 if 1 < factor <= 100 else ALPHA_FACTOR
+        # The value may be meant as a percentage, but 1.5 must not become 0.015.
+        usable = factor / 100 if 50 <= factor <= 100 else ALPHA_FACTOR
         yield reject(
             "factor-range",
             f"{INVALID}memoryThrottlingFactor {number_text(factor)} must be greater than 0 and "

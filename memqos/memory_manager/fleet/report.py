@@ -14,6 +14,7 @@ from memqos.memory_manager.config import DriftAssumption
 from memqos.memory_manager.fleet.results import NodeFailure, NodeOutcome, NodeResult
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
+from memqos.results import SkippedCheck
 
 
 Item = TypeVar("Item")
@@ -36,6 +37,7 @@ class DriftReport:
         first_failures: The first 20 unreadable inputs, sorted by name.
         order_dependent: The number of nodes whose verdict depends on the pod order.
         assumed: The number of nodes with an assumed configuration.
+        skipped: The number of nodes on which each check was skipped.
         drift_assumptions: The number of verdicts that assume KEP-6232, by reason.
         newest_kubelet: The highest kubelet minor version, or 0.
         histogram: The number of drifted NUMA nodes by bucket. Bucket n starts at an absolute drift
@@ -64,6 +66,7 @@ class DriftReport:
     first_failures: tuple[NodeFailure, ...] = ()
     order_dependent: int = 0
     assumed: int = 0
+    skipped: Mapping[SkippedCheck, int] = field(factory=dict)
     drift_assumptions: Mapping[DriftAssumption, int] = field(factory=dict)
     newest_kubelet: int = 0
     histogram: Mapping[int, int] = field(factory=dict)
@@ -108,6 +111,7 @@ def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> Dri
     verdicts: Counter[Verdict] = Counter()
     unknown: Counter[UnknownReason] = Counter()
     reasons: Counter[Reason] = Counter()
+    skipped: Counter[SkippedCheck] = Counter()
     totals: Counter[str] = Counter()
     failures: _Smallest[NodeFailure] = _Smallest(_MAX_LISTED_FAILURES, lambda failure: failure)
     most_urgent: _Smallest[NodeResult] = _Smallest(attention, _attention_key)
@@ -127,6 +131,7 @@ def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> Dri
         totals["refused"] += outcome.is_refused
         totals["order_dependent"] += outcome.order_dependent
         totals["assumed"] += outcome.assumed
+        skipped.update(outcome.skipped)
         if outcome.drift_assumption is not None:
             totals[outcome.drift_assumption] += 1
         totals["kubelet"] = max(totals["kubelet"], outcome.kubelet_version or 0)
@@ -148,6 +153,7 @@ def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> Dri
         failures=totals["failures"],
         order_dependent=totals["order_dependent"],
         assumed=totals["assumed"],
+        skipped=dict(skipped),
         drift_assumptions={reason: totals[reason] for reason in DriftAssumption if totals[reason]},
         newest_kubelet=totals["kubelet"],
         reboots=totals["reboots"],

@@ -23,6 +23,7 @@ from memqos.memory_manager.validate import (
     evaluate,
     validate_checkpoint,
 )
+from memqos.results import SkippedCheck
 from memqos.versions import DEFAULT_KUBELET
 
 
@@ -48,6 +49,7 @@ class NodeResult:
         auto_bound_bytes: The automatic tolerance, if known.
         order_dependent: Whether a different pod order changes the verdict.
         assumed: Whether the kubelet configuration was assumed.
+        skipped: The checks that lacked an input. Empty for documents and metrics.
         drift_assumption: Why the verdict follows KEP-6232, if it does.
         kubelet_version: The minor version, such as 37 for 1.37, if known.
         kernel_release: The output of ``uname -r``, if known.
@@ -67,6 +69,7 @@ class NodeResult:
     auto_bound_bytes: int | None = None
     order_dependent: bool = False
     assumed: bool = False
+    skipped: tuple[SkippedCheck, ...] = ()
     drift_assumption: DriftAssumption | None = None
     kubelet_version: int | None = None
     kernel_release: str | None = None
@@ -175,6 +178,7 @@ def node_result(
         auto_bound_bytes=image.tolerance_bytes if image else None,
         order_dependent=decision.other_order is not None,
         assumed=bool(inputs.assumptions),
+        skipped=decision.skipped,
         drift_assumption=decision.assumption,
         kubelet_version=inputs.minor_version,
         kernel_release=kernel_release,

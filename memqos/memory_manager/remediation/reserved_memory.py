@@ -103,6 +103,7 @@ def reserve_memory(
 
     Even shares let all machines of a node group use one configuration. A percentage eviction
     threshold becomes an absolute one, because the sum must match exactly after every boot.
+    A configured split that is already valid is kept, because changing it requires a drain.
 
     Args:
         config: The source of ``systemReserved``, ``kubeReserved`` and ``evictionHard``.
@@ -149,7 +150,8 @@ def reserve_memory(
     headroom = {
         node: max(0, size - image_bytes) for node, size in available.items() if node in chosen
     }
-    shares = _distribute(required, headroom)
+    current = {} if numa_nodes else _valid_shares(config, required, headroom)
+    shares = current or _distribute(required, headroom)
     fields["reservedMemory"] = [
         {
             "numaNode": entry.numa_node,
@@ -192,8 +194,8 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
     """Return the reservation and assignments in effect, with no field to change.
 
     Returns:
-        None if kubelet rejects the configuration, or if there is neither a checkpoint nor a
-        configuration with the Static policy.
+        None if there is neither a usable checkpoint nor a valid configuration with the Static
+        policy.
 
     Raises:
         InputError: kubelet cannot load the checkpoint, so the assignments are unknown.
@@ -204,7 +206,9 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
         raise InputError("the checkpoint is unreadable; run memqos validate-checkpoint")
     is_static = inputs.config is not None and inputs.config.memory_manager_policy == "Static"
     is_invalid = isinstance(cause, ConfigRejection) and cause.reason is not Reason.POLICY_MISMATCH
-    if is_invalid or result.excess or (inputs.checkpoint is None and not is_static):
+    if (is_invalid or result.excess) and not inputs.content.machine_state:
+        return None
+    if inputs.checkpoint is None and not is_static:
         return None
     # A kubelet that is still running keeps using a state that its next start would reject.
     state = result.state_after or inputs.content.machine_state
@@ -260,6 +264,19 @@ def _changed_fields(
         "evictionHard": DEFAULT_EVICTION_HARD if eviction is None else eviction,
     }
     return {name: {**fields[name], **amounts} for name, amounts in overrides.items()}
+
+
+def _valid_shares(
+    config: KubeletConfig, required: int, headroom: Mapping[int, int]
+) -> dict[int, int]:
+    """Return the configured bytes per NUMA node, or nothing if they do not fit or add up."""
+    shares = {
+        entry.numa_node: entry.limits[MEMORY].value
+        for entry in config.reserved_memory
+        if MEMORY in entry.limits
+    }
+    fits = all(0 < size <= headroom.get(node, 0) for node, size in shares.items())
+    return shares if fits and sum(shares.values()) == required else {}
 
 
 def _distribute(required: int, headroom: Mapping[int, int]) -> dict[int, int]:

@@ -245,6 +245,34 @@ def test_pod_size_uses_the_checkpoint_and_changes_nothing(
     assert "CPUs and devices are not modeled." in pod["assumptions"]
 
 
+@pytest.mark.parametrize(
+    "fields", [{"featureGates": {"NoSuchGate": True}}, {"systemReserved": {"memory": "2Gi"}}]
+)
+def test_pod_size_uses_the_checkpoint_even_if_the_configuration_is_invalid(
+    fields: dict[str, Any], tmp_path: Path
+) -> None:
+    root = copy_node("admission", tmp_path, **fields)
+    answer = memqos("reserve-memory", "--root", root, "--pod-size", "17Gi", "-o", "json")
+    assert (answer.code, len(answer.json["pod"]["blockedBy"]), answer.json["next"]) == (1, 1, None)
+    assert "validate-checkpoint" in answer.err
+
+
+def test_valid_uneven_reservation_is_kept_without_a_drain() -> None:
+    result = memqos("reserve-memory", "--root", CASES / "admission/node", "-o", "json").json
+    assert [node["reservedBytes"] for node in result["numaNodes"]] == [1124 << 20, 0]
+    assert result["next"] is None
+
+
+@pytest.mark.parametrize(("factor", "advised"), [(1.5, 0.9), (9, 0.9), (80, 0.8)])
+def test_throttling_factor_is_read_as_a_percentage_only_if_plausible(
+    factor: float, advised: float, tmp_path: Path
+) -> None:
+    root = copy_node("admission", tmp_path, memoryThrottlingFactor=factor)
+    assert validate(root).json["next"]["kubeletConfiguration"] == {
+        "memoryThrottlingFactor": advised
+    }
+
+
 def test_wide_output_names_the_holder_if_its_log_directory_exists(tmp_path: Path) -> None:
     root, uid = copy_node("who-holds", tmp_path), "50c1f58b-e7f5-447e-8f53-d64c094783c2"
     command = ("validate-checkpoint", "--root", root, "-o", "wide")

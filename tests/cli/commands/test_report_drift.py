@@ -587,3 +587,10 @@ def test_only_a_plot_loads_the_library() -> None:
     )
 
     assert done.stdout.endswith("\nFalse\n")
+
+
+def test_skipped_checks_are_listed_in_text_and_json() -> None:
+    (skipped,) = memqos(COMMAND, NODES, "-o", "json").json["skippedChecks"]
+
+    assert skipped["check"] == "cpu-manager-state"
+    assert "Skipped on 3 nodes: cpu-manager-state." in memqos(COMMAND, NODES).out

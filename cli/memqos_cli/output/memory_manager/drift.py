@@ -18,12 +18,14 @@ from memqos.memory_manager import (
     Verdict,
 )
 from memqos.quantity import format_bytes
+from memqos.results import MissingInput
 from memqos.versions import kubelet_warning
 from memqos_cli.output.memory_manager.formatting import (
     format_change,
     sentence,
     verdict_message,
 )
+from memqos_cli.output.results import HINTS, skipped_fields
 from memqos_cli.output.screen import labeled, paragraph, sections, verdict_line
 from memqos_cli.output.terminal import is_verbose, printable, table
 
@@ -44,6 +46,11 @@ _COLUMNS = (
 
 _HISTOGRAM_EDGES_MIB = (0, 1, 16, 32, 48, 64, 96, 128, 192, 256, 512, 1024)
 _MAX_BAR_WIDTH = 40
+_HINTS = HINTS | {
+    MissingInput.CHECKPOINT: "Needs the node's memory_manager_state file.",
+    MissingInput.IOMEM: "Take the snapshot as root.",
+    MissingInput.KUBELET_CONFIG: "Needs the node's kubelet configuration.",
+}
 # The start of a spreadsheet formula. The exception, "-:1", names a line of standard input.
 _FORMULA = re.compile(r"[=+@]|-(?!:\d+\Z)")
 
@@ -100,6 +107,7 @@ def report_fields(report: DriftReport, nodes: Iterable[NodeResult]) -> dict[str,
         "unknown": report.unknown,
         "orderDependent": report.order_dependent,
         "assumedConfiguration": report.assumed,
+        "skippedChecks": skipped_fields(report.skipped, _HINTS),
         "verdicts": {str(verdict): report.verdicts.get(verdict, 0) for verdict in Verdict},
         "reasons": {str(reason): count for reason, count in _reasons_by_count(report)},
         "autoBoundBytes": {"min": bounds[0], "max": bounds[1]},
@@ -327,7 +335,12 @@ def _failures(report: DriftReport) -> str:
 def _summary(report: DriftReport) -> str:
     lines = [f"Unknown for {text}" for text in _unknown_nodes(report)]
     lines += map(sentence, report_assumptions(report))
-    lines.append("For a node's fix and skipped checks, run memqos validate-checkpoint on it.")
+    lines += [
+        f"Skipped on {counted(count, 'node')}: {item.check}. {_HINTS[item.needs]}"
+        for item, count in report.skipped.items()
+    ]
+    if report.refused:
+        lines.append("To see the fix for a node, run memqos validate-checkpoint on it.")
     counts = ", ".join(f"{report.verdicts.get(verdict, 0):,} {verdict}" for verdict in Verdict)
     lines.append(f"{counted(report.results, 'node')}: {counts}")
     return "".join(paragraph(line, hanging=2) for line in lines)

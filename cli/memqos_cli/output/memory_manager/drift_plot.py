@@ -75,7 +75,7 @@ def _list_failing_nodes(axes: Axes, report: DriftReport) -> None:
         lines.append(f"{name} ({format_change(drift.drift_bytes)})" if drift else name)
     if more := report.refused - len(failing):
         lines.append(f"and {more:,} more")
-    axes.text(0.6, -0.17, "\n".join(lines), transform=axes.transAxes, va="top", parse_math=False)
+    axes.text(0.6, -0.22, "\n".join(lines), transform=axes.transAxes, va="top", parse_math=False)
 
 
 def _subtitle(report: DriftReport) -> str:
@@ -176,7 +176,7 @@ def _draw_bars(axes: Axes, report: DriftReport, limit: int, step: int) -> float:
         labels[-1] = f"≥ {limit}"
     axes.set_xticks(ticks, labels)
     if report.numa_nodes:
-        axes.legend(loc="upper left", bbox_to_anchor=(0, -0.13), ncols=1)
+        axes.legend(loc="upper left", bbox_to_anchor=(0, -0.18), ncols=1)
     else:
         axes.text(0.02, 0.5, "No drift data", transform=axes.transAxes)
     return top
