@@ -1,4 +1,4 @@
-"""Copies of a node's files and logs, with what tools and terminals make of them."""
+"""Node files that were altered by a terminal, an archiver or a support tool."""
 
 import json
 import tarfile
@@ -16,19 +16,18 @@ STATE = STORIES / "state.json"
 MACHINE = STORIES / "machine.json"
 
 
-def test_hugepages_that_were_not_seen(tmp_path: Path) -> None:
-    """The machineinfo.json in OpenShift's must-gather has null where the node has hugepages."""
+def test_null_hugepages_from_must_gather_are_unknown(tmp_path: Path) -> None:
     machine = json.loads(MACHINE.read_text())
     for node in machine["topology"]:
         node["hugepages"] = None
     (tmp_path / "machineinfo.json").write_text(json.dumps(machine))
     options = ("--machine-info", tmp_path / "machineinfo.json")
 
-    judged = memqos("validate-checkpoint", STATE, *options)
+    validated = memqos("validate-checkpoint", STATE, *options)
     reserved = memqos("reserve-memory", *options)
 
-    assert (judged.code, judged.out) == (3, "")
-    assert "hugepages are unknown" in judged.err
+    assert (validated.code, validated.out) == (3, "")
+    assert "hugepages are unknown" in validated.err
     assert "the machine's hugepages are unknown" in reserved.err
 
 
@@ -48,22 +47,22 @@ def test_hugepages_that_were_not_seen(tmp_path: Path) -> None:
     ],
     ids=["commands", "prompt", "oc debug", "kubectl", "tail", "wrapped", "coloured", "ConfigMap"],
 )
-def test_a_checkpoint_from_a_terminal(change: Callable[[str], str], tmp_path: Path) -> None:
-    """Its checksum shows that nothing is missing; such a copy is never written back."""
+def test_pasted_checkpoint_is_validated_but_never_written(
+    change: Callable[[str], str], tmp_path: Path
+) -> None:
     options = ("--machine-info", MACHINE)
     copy = tmp_path / "state"
     copy.write_text(change(STATE.read_text()))
 
-    judged = memqos("validate-checkpoint", copy, *options)
+    validated = memqos("validate-checkpoint", copy, *options)
     written = memqos("rebaseline-checkpoint", copy, *options, "--write")
 
-    assert (judged.code, judged.out.split()[-1]) == (0, "exact")
-    assert "valid checksum and ignored the surrounding text" in judged.err
+    assert (validated.code, validated.out.split()[-1]) == (0, "exact")
+    assert "valid checksum and ignored the surrounding text" in validated.err
     assert (written.code, "a copy with other text" in written.err) == (2, True)
 
 
-def test_two_checkpoints(tmp_path: Path) -> None:
-    """One that is whole is no answer for the other, such as a backup for the file in its place."""
+def test_file_with_two_checkpoints_exits_3(tmp_path: Path) -> None:
     text = STATE.read_text()
     (tmp_path / "state").write_text(f"{text}\n{text.replace('Static', 'Statics')}")
 
@@ -72,12 +71,11 @@ def test_two_checkpoints(tmp_path: Path) -> None:
     assert (answer.code, "copy the file itself" in answer.err) == (3, True)
 
 
-@pytest.mark.parametrize("before", ["> > ", "/proc/iomem:", "w7: ", "  12  "])
-def test_iomem_with_something_before_each_line(before: str, tmp_path: Path) -> None:
-    """As in a mail, or as grep, pdsh and less print it."""
+@pytest.mark.parametrize("prefix", ["> > ", "/proc/iomem:", "w7: ", "  12  "])
+def test_iomem_line_prefixes_are_ignored(prefix: str, tmp_path: Path) -> None:
     lines = ("00100000-17ffcfff : System RAM", "  01000000-02ffffff : Kernel code")
     file = tmp_path / "iomem"
-    file.write_text("".join(f"{before}{line}\n" for line in lines))
+    file.write_text("".join(f"{prefix}{line}\n" for line in lines))
 
     answer = memqos("derive-tolerance", "--iomem", file, "-o", "json")
 
@@ -91,8 +89,7 @@ def test_iomem_with_something_before_each_line(before: str, tmp_path: Path) -> N
     ["available: 2 nodes (0-1)\nnode distances:\nnode   0   1 \n", "404 page not found\n"],
     ids=["numactl", "kubelet"],
 )
-def test_other_descriptions_of_a_machine(text: str, tmp_path: Path) -> None:
-    """They lack the bytes or the hugepages, and lead to what has them."""
+def test_unsupported_machine_info_suggests_a_snapshot(text: str, tmp_path: Path) -> None:
     file = tmp_path / "machine"
     file.write_text(text)
 
@@ -102,8 +99,7 @@ def test_other_descriptions_of_a_machine(text: str, tmp_path: Path) -> None:
     assert "pass a snapshot with --root" in answer.err
 
 
-def test_an_archive_of_a_folder(tmp_path: Path) -> None:
-    """All files of a sosreport are in a folder named after the node; hard links stay links."""
+def test_sosreport_with_a_top_directory_and_hard_links_is_read(tmp_path: Path) -> None:
     node = ROOT / "examples" / "kep-6232"
     with tarfile.open(tmp_path / "sos.tar.xz", "w:xz") as tar:
         tar.add(node, "sosreport-w7")
@@ -112,17 +108,16 @@ def test_an_archive_of_a_folder(tmp_path: Path) -> None:
         tar.add(node / "proc" / "iomem", link.linkname)
         tar.addfile(link)
 
-    packed = memqos("validate-checkpoint", "--root", tmp_path / "sos.tar.xz")
+    archived = memqos("validate-checkpoint", "--root", tmp_path / "sos.tar.xz")
 
     assert (
-        packed.out.splitlines()[:8]
+        archived.out.splitlines()[:8]
         == (memqos("validate-checkpoint", "--root", node).out.splitlines()[:8])
     )
     assert memqos("derive-tolerance", "--root", tmp_path / "sos.tar.xz").code == 0
 
 
-def test_an_archive_of_proc_alone(tmp_path: Path) -> None:
-    """It has a folder sys, as a root has, and is none."""
+def test_proc_in_an_archive_is_not_mistaken_for_the_root(tmp_path: Path) -> None:
     node = ROOT / "examples" / "kep-6232"
     with tarfile.open(tmp_path / "proc.tar", "w") as tar:
         tar.add(node / "proc", "proc")
@@ -131,8 +126,7 @@ def test_an_archive_of_proc_alone(tmp_path: Path) -> None:
     assert memqos("derive-tolerance", "--root", tmp_path / "proc.tar").code == 0
 
 
-def test_an_archive_without_a_configuration(tmp_path: Path) -> None:
-    """The fields are for the file on the node: there is none in the archive to change."""
+def test_fix_for_an_archive_names_the_file_on_the_node(tmp_path: Path) -> None:
     with tarfile.open(tmp_path / "sysinfo.tgz", "w:gz") as tar:
         tar.add(ROOT / "examples" / "kep-6232" / "sys", "sys")
 
@@ -141,8 +135,7 @@ def test_an_archive_without_a_configuration(tmp_path: Path) -> None:
     assert "Set in /var/lib/kubelet/config.yaml:\n" in answer.out
 
 
-def test_a_copy_without_the_files_of_kubelet(tmp_path: Path) -> None:
-    """A sosreport or a must-gather has the machine alone; the refusal names what has it all."""
+def test_root_without_kubelet_files_suggests_a_snapshot(tmp_path: Path) -> None:
     (tmp_path / "sys" / "devices").mkdir(parents=True)
 
     answer = memqos("validate-checkpoint", "--root", tmp_path)
@@ -152,20 +145,20 @@ def test_a_copy_without_the_files_of_kubelet(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("start", "words"),
+    ("start", "message"),
     [(b"\xfd7zXZ\0\0\4", "xz-compressed"), (b"LPKSHHRH\0", "journalctl --file FILE -u kubelet")],
 )
-def test_a_file_that_is_no_text(start: bytes, words: str, tmp_path: Path) -> None:
-    """What makes text of it is named, and not its first bytes."""
+def test_binary_file_exits_3_and_names_its_format(
+    start: bytes, message: str, tmp_path: Path
+) -> None:
     (tmp_path / "x").write_bytes(start + bytes(99))
 
     answer = memqos("validate-checkpoint", tmp_path / "x", "--machine-info", MACHINE)
 
-    assert (answer.code, words in answer.err) == (3, True)
+    assert (answer.code, message in answer.err) == (3, True)
 
 
-def test_the_machine_in_the_log_of_kubelet(tmp_path: Path) -> None:
-    """With -v=1 it is there at each start; the last counts, and those of two machines do not."""
+def test_machine_info_comes_from_the_last_start_in_a_log(tmp_path: Path) -> None:
     nodes = " ".join(
         f"{{Id:{number} Memory:68719476736 HugePages:[{{PageSize:1048576 NumPages:0}}] "
         "Cores:[{Id:0 Threads:[0 20] Caches:[]}] Caches:[]}"
@@ -178,11 +171,11 @@ def test_the_machine_in_the_log_of_kubelet(tmp_path: Path) -> None:
     (tmp_path / "log").write_text(line.replace("6871", "6872") + line)
     (tmp_path / "logs").write_text(line.replace("ID:a1", "ID:a2") + line)
 
-    judged = memqos("validate-checkpoint", STATE, "--machine-info", tmp_path / "log")
+    validated = memqos("validate-checkpoint", STATE, "--machine-info", tmp_path / "log")
     refused = memqos("validate-checkpoint", STATE, "--machine-info", tmp_path / "logs")
     (tmp_path / "cut").write_text(line[: line.index("{Id:1")])
-    cut = memqos("validate-checkpoint", STATE, "--machine-info", tmp_path / "cut")
+    truncated = memqos("validate-checkpoint", STATE, "--machine-info", tmp_path / "cut")
 
-    assert (judged.code, judged.out.split()[-1]) == (0, "exact")
+    assert (validated.code, validated.out.split()[-1]) == (0, "exact")
     assert (refused.code, "logs from 2 machines" in refused.err) == (3, True)
-    assert (cut.code, "is truncated" in cut.err) == (3, True)
+    assert (truncated.code, "is truncated" in truncated.err) == (3, True)

@@ -1,4 +1,4 @@
-"""Inputs after public reports, and what the person who had them needs to know."""
+"""Memory Manager inputs modeled on public bug reports."""
 
 import gzip
 import shlex
@@ -14,48 +14,45 @@ DRIFTED = ROOT / "examples/kep-6232"
 DATA = ROOT / "tests/data/reports/drift"
 
 
-def ask(name: str, *options: str) -> tuple[int, str]:
-    """Validate a report's checkpoint on its machine; return the exit status and all words."""
-    state, machine = (DATA / f"{name}-{what}.json" for what in ("state", "machine"))
+def validate(name: str, *options: str) -> tuple[int, str]:
+    """Validate a report's checkpoint, and return the exit code and the unwrapped output."""
+    state, machine = (DATA / f"{name}-{detail}.json" for detail in ("state", "machine"))
     answer = memqos("validate-checkpoint", state, "--machine-info", machine, *options)
     return answer.code, " ".join((answer.out + answer.err).split())
 
 
 @pytest.mark.parametrize("release", ["1.31", "1.34", "1.36", "1.37", "1.38"])
-def test_overcommitted(release: str) -> None:
-    """What is left of a request that does not fit is dropped, and the states are equal."""
-    assert ask("overcommitted", "--kubelet-version", release)[0] == 0
+def test_overcommitted_checkpoint_is_accepted(release: str) -> None:
+    assert validate("overcommitted", "--kubelet-version", release)[0] == 0
 
 
-def test_eviction_threshold_in_percent() -> None:
-    """A percentage moves with MemTotal; the absolute value that fits is named."""
-    code, words = ask(
+def test_percentage_threshold_is_replaced_by_an_absolute_value() -> None:
+    code, message = validate(
         "eviction-percent", "--kubelet-config", str(DATA / "eviction-percent-kubelet.json")
     )
 
     assert code == 1
-    assert "5% depends on MemTotal, which changes at each boot regardless of any drift" in words
+    assert "5% depends on MemTotal, which changes at each boot regardless of any drift" in message
     # 6296096408 of reservedMemory less 2829Mi of kubeReserved
-    assert 'evictionHard: {"memory.available": "3329674904"' in words
+    assert 'evictionHard: {"memory.available": "3329674904"' in message
 
 
 @pytest.mark.parametrize(
-    ("gate", "what"), [("true", "replace the entries of their containers"), ("false", "ignored")]
+    ("gate", "detail"), [("true", "replace the entries of their containers"), ("false", "ignored")]
 )
-def test_a_pod_counted_twice(gate: str, what: str) -> None:
-    """kubernetes/kubernetes#140906: it is the assignments, and not memory, that differ."""
-    code, words = ask("pod-level-twice", f"--feature-gates=PodLevelResourceManagers={gate}")
+def test_pod_counted_twice_is_reported_as_an_assignment_mismatch(gate: str, detail: str) -> None:
+    """See kubernetes/kubernetes#140906."""
+    code, message = validate("pod-level-twice", f"--feature-gates=PodLevelResourceManagers={gate}")
 
     assert code == 1
-    assert "The assignments of the pods do not add up to the recorded machine state" in words
-    assert what in words
+    assert "The assignments of the pods do not add up to the recorded machine state" in message
+    assert detail in message
 
 
 @pytest.mark.parametrize(
     ("name", "node", "drift"), [("journal.txt", "1", 43696128), ("journal.json", "1", 39137280)]
 )
-def test_journal(name: str, node: str, drift: int) -> None:
-    """Kubelet's own line is an answer, whatever machine memqos runs on."""
+def test_drift_is_read_from_the_journal(name: str, node: str, drift: int) -> None:
     answer = memqos("validate-checkpoint", DATA / name, "-o", "json")
 
     assert (answer.code, answer.json["reason"]) == (1, "total_differs")
@@ -65,8 +62,7 @@ def test_journal(name: str, node: str, drift: int) -> None:
     assert (refused.code, refused.out) == (3, "")
 
 
-def test_a_packed_log(tmp_path: Path) -> None:
-    """Logs are kept packed, and are read like that."""
+def test_gzipped_log_is_read(tmp_path: Path) -> None:
     log = tmp_path / "kubelet.log.gz"
     log.write_bytes(gzip.compress((DATA / "journal.txt").read_bytes()))
 
@@ -75,8 +71,7 @@ def test_a_packed_log(tmp_path: Path) -> None:
     assert memqos("validate-checkpoint", log).code == 3
 
 
-def test_a_long_log(tmp_path: Path) -> None:
-    """A node that restarts kubelet for days has a log of more than any checkpoint."""
+def test_log_above_20_mb_is_read(tmp_path: Path) -> None:
     log = tmp_path / "kubelet.log"
     line = b'I0311 08:14:07.551647    9120 kubelet.go:2412] "SyncLoop ADD" source="api" pods=[]\n'
     log.write_bytes(line * 250_000 + (DATA / "journal.txt").read_bytes())
@@ -88,8 +83,7 @@ def test_a_long_log(tmp_path: Path) -> None:
 CPU_STATE = '{"policyName":"static","defaultCpuSet":"0-3","checksum":1}'
 
 
-def test_the_last_line_of_a_log(tmp_path: Path) -> None:
-    """People paste the last line, which does not say what differs: the answer is on the node."""
+def test_log_without_the_difference_exits_3(tmp_path: Path) -> None:
     log = tmp_path / "kubelet.log"
     log.write_text(
         'E1217 03:01:12.114 2113 kubelet.go:1542] "Failed to start ContainerManager" err="start '
@@ -105,7 +99,7 @@ def test_the_last_line_of_a_log(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    ("text", "message"),
     [
         ("", "empty"),
         ("\n", "empty"),
@@ -124,8 +118,9 @@ def test_the_last_line_of_a_log(tmp_path: Path) -> None:
         (CPU_STATE, "the CPU Manager's checkpoint"),
     ],
 )
-def test_a_file_of_another_kind(text: str, words: str, tmp_path: Path) -> None:
-    """What kubelet did not write is named, unless it stands in the place of the checkpoint."""
+def test_unrelated_file_exits_3_unless_named_like_a_checkpoint(
+    text: str, message: str, tmp_path: Path
+) -> None:
     (tmp_path / "x").write_text(text)
     (tmp_path / "memory_manager_state").write_text(text)
 
@@ -135,7 +130,7 @@ def test_a_file_of_another_kind(text: str, words: str, tmp_path: Path) -> None:
     )
 
     assert (answer.code, answer.out) == (3, "")
-    assert words in answer.err
+    assert message in answer.err
     assert (in_place.code, in_place.json["verdict"]) == (1, "error")
 
 
@@ -143,15 +138,13 @@ def test_a_file_of_another_kind(text: str, words: str, tmp_path: Path) -> None:
     "data",
     [b"{", b'{"poli', b'{"policyName":"Static","mach', b"\0" * 99, b'{"MachineState": 1, "a": 2}'],
 )
-def test_a_broken_checkpoint(data: bytes, tmp_path: Path) -> None:
-    """What is left of a checkpoint is judged as kubelet would, whatever its name."""
+def test_damaged_checkpoint_exits_1_under_any_name(data: bytes, tmp_path: Path) -> None:
     (tmp_path / "x").write_bytes(data)
 
     assert memqos("validate-checkpoint", tmp_path / "x", "--root", DRIFTED).code == 1
 
 
-def test_a_checkpoint_that_is_not_there(tmp_path: Path) -> None:
-    """A name that leads nowhere is a slip, unless it is said that there is none yet."""
+def test_missing_checkpoint_requires_first_start(tmp_path: Path) -> None:
     missing = memqos("validate-checkpoint", tmp_path / "x", "--root", DRIFTED)
     first = memqos("validate-checkpoint", tmp_path / "x", "--first-start", "--root", DRIFTED)
 
@@ -159,8 +152,7 @@ def test_a_checkpoint_that_is_not_there(tmp_path: Path) -> None:
     assert (first.code, "new machine state" in first.out) == (0, True)
 
 
-def test_the_state_of_another_manager(tmp_path: Path) -> None:
-    """Where it stands in the place of the checkpoint, nothing is to be moved because of it."""
+def test_cpu_state_in_place_of_the_checkpoint_is_not_moved(tmp_path: Path) -> None:
     state = tmp_path / "memory_manager_state"
     state.write_text(CPU_STATE)
 
@@ -169,8 +161,7 @@ def test_the_state_of_another_manager(tmp_path: Path) -> None:
     assert (answer.code, "CPU Manager" in answer.out, "mv " in answer.out) == (1, True, False)
 
 
-def test_a_tolerance_that_is_too_small() -> None:
-    """A question about a small tolerance leads to the re-baseline, not to a drain."""
+def test_insufficient_what_if_tolerance_suggests_a_rebaseline() -> None:
     answer = memqos(
         "validate-checkpoint", "--root", DRIFTED, "--drift-tolerance", "1Mi", "-o", "json"
     )
@@ -181,7 +172,7 @@ def test_a_tolerance_that_is_too_small() -> None:
 
 
 STORY = ROOT / "tests/data/reports/stories"
-#: OpenShift gives systemReserved as a flag, which stands elsewhere.
+#: OpenShift passes systemReserved as a flag, so it is missing here.
 OPENSHIFT = """
 kind: KubeletConfig
 spec:
@@ -190,7 +181,7 @@ spec:
     kubeReserved: {memory: 924Mi}
     reservedMemory: [{numaNode: 0, limits: {memory: 2Gi}}]
 """
-#: kubelet starts on it with the whole configuration of the story
+#: A checkpoint that is valid with the complete configuration.
 PINNED = ("validate-checkpoint", STORY / "state.json", "--machine-info", STORY / "machine.json")
 
 
@@ -204,8 +195,9 @@ PINNED = ("validate-checkpoint", STORY / "state.json", "--machine-info", STORY /
         (OPENSHIFT, "systemReserved"),
     ],
 )
-def test_a_part_of_a_configuration(part: str, unspecified_fields: str, tmp_path: Path) -> None:
-    """What kubelet may be told elsewhere is not taken for nothing: there is no verdict on it."""
+def test_partial_configuration_exits_3_and_lists_missing_fields(
+    part: str, unspecified_fields: str, tmp_path: Path
+) -> None:
     (tmp_path / "part").write_text(part)
 
     answer = memqos(*PINNED, "--kubelet-config", tmp_path / "part")
@@ -225,8 +217,7 @@ def test_a_part_of_a_configuration(part: str, unspecified_fields: str, tmp_path:
         '{"data":"{\\"allocatedPodRes',
     ],
 )
-def test_checkpoints_of_other_managers(text: str, tmp_path: Path) -> None:
-    """Kubelet keeps them in the same folder, with a checksum; they are not broken ones."""
+def test_checkpoint_of_another_manager_exits_3(text: str, tmp_path: Path) -> None:
     (tmp_path / "state").write_text(text)
 
     answer = memqos(*PINNED[:1], tmp_path / "state", *PINNED[2:])
@@ -235,16 +226,14 @@ def test_checkpoints_of_other_managers(text: str, tmp_path: Path) -> None:
     assert "expected kubelet's memory_manager_state" in answer.err
 
 
-def test_options_are_a_part_of_a_configuration() -> None:
-    """Without a file, what one reserves says nothing of kubelet's policy."""
+def test_reservation_option_alone_does_not_imply_a_policy() -> None:
     answer = memqos(*PINNED, "--system-reserved", "memory=1Gi")
 
     assert (answer.code, answer.out) == (3, "")
     assert "does not specify memoryManagerPolicy" in answer.err
 
 
-def test_a_first_start_by_a_part_of_a_configuration(tmp_path: Path) -> None:
-    """The file that a flag names may set a policy, so it is not judged as the policy None."""
+def test_first_start_with_an_unread_config_file_exits_3(tmp_path: Path) -> None:
     flags = tmp_path / "flags"
     flags.write_text("/usr/bin/kubelet --config=/etc/k.yaml --system-reserved=memory=1Gi")
     options = ("--root", tmp_path, "--machine-info", DATA / "overcommitted-machine.json")
@@ -256,8 +245,7 @@ def test_a_first_start_by_a_part_of_a_configuration(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_copied_through_windows(encoding: str, tmp_path: Path) -> None:
-    """A copy is judged by what it says; kubelet writes no byte order mark."""
+def test_byte_order_mark_is_ignored_only_in_a_renamed_copy(encoding: str, tmp_path: Path) -> None:
     options = ("--machine-info", DATA / "overcommitted-machine.json")
     state, copy = DATA / "overcommitted-state.json", tmp_path / "state.json"
     copy.write_bytes(f"{state.read_text()}\r\n".encode(encoding))

@@ -13,8 +13,7 @@ COMMAND = "derive-tolerance"
 
 
 @pytest.mark.parametrize("case", named("iomem"))
-def test_vectors(case: Case) -> None:
-    """Size, bound and status as worked out; exit status 1 where nothing can be derived."""
+def test_vector_has_the_expected_size_and_status(case: Case) -> None:
     answer = memqos(COMMAND, "--iomem", "-", "-o", "json", stdin=case["iomem"].encode())
 
     document = answer.json
@@ -29,8 +28,7 @@ def test_vectors(case: Case) -> None:
         assert text.out.startswith("FAIL: ")
 
 
-def test_unprivileged() -> None:
-    """Of hidden addresses no bound is known, nor what kubelet would do; root sees them."""
+def test_hidden_addresses_exit_1_and_suggest_root() -> None:
     iomem = FOLDER / "2node-6.12-cloud/01/proc-iomem-as-nobody"
     answer = memqos(COMMAND, "--iomem", iomem, "-o", "json")
 
@@ -41,8 +39,7 @@ def test_unprivileged() -> None:
     assert "exactly" not in text
 
 
-def test_implausible() -> None:
-    """A span above 1 GiB is used as kubelet does, with a note."""
+def test_image_above_1_gib_is_used_with_a_warning() -> None:
     text = b"1000-1fff : Kernel code\n80000000-80000fff : Kernel bss\n"
 
     answer = memqos(COMMAND, "--iomem", "-", "-o", "json", stdin=text)
@@ -51,16 +48,14 @@ def test_implausible() -> None:
     assert "not a plausible kernel image" in answer.err
 
 
-def test_bytes_that_are_no_text() -> None:
-    """Bytes that are not UTF-8 make a line that does not count."""
+def test_line_with_invalid_utf8_is_ignored() -> None:
     text = b"\xff1-2 : Kernel code\n"
     answer = memqos(COMMAND, "--iomem", "-", "-o", "json", stdin=b"1-2 : System RAM\n" + text)
 
     assert answer.json["status"] == "absent"
 
 
-def test_another_file() -> None:
-    """An empty copy is the kernel's peculiarity, anything else is the wrong file."""
+def test_unrelated_file_exits_3_but_empty_copy_exits_1() -> None:
     answer = memqos(COMMAND, "--iomem", "-", stdin=b"node 0 size: 128651 MB\n")
 
     assert answer.code == 3
@@ -68,8 +63,7 @@ def test_another_file() -> None:
     assert memqos(COMMAND, "--iomem", "-", stdin=b"\0" * 4096).code == 1
 
 
-def test_missing(tmp_path: Path) -> None:
-    """Without the file there is no answer, and without the root neither."""
+def test_missing_iomem_or_root_exits_3(tmp_path: Path) -> None:
     for root in (tmp_path, tmp_path / "no"):
         answer = memqos(COMMAND, "--root", root)
         assert (answer.code, answer.out) == (3, "")
@@ -78,7 +72,7 @@ def test_missing(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("lines", "words", "is_exact"),
+    ("lines", "message", "is_exact"),
     [
         (3, "truncated within the kernel image", False),  # code
         (4, "truncated within the kernel image", False),  # and rodata
@@ -87,8 +81,9 @@ def test_missing(tmp_path: Path) -> None:
         (0, "the input is empty", False),
     ],
 )
-def test_a_cut_copy(lines: int, words: str, is_exact: bool, tmp_path: Path) -> None:
-    """A part of the kernel image gives no bound: it would be too small."""
+def test_truncated_iomem_gives_no_tolerance(
+    lines: int, message: str, is_exact: bool, tmp_path: Path
+) -> None:
     text = (
         "00001000-0009ffff : System RAM\n00100000-3fffffff : System RAM\n"
         "  01000000-025fffff : Kernel code\n  02600000-037fffff : Kernel rodata\n"
@@ -99,14 +94,13 @@ def test_a_cut_copy(lines: int, words: str, is_exact: bool, tmp_path: Path) -> N
     answer = memqos(COMMAND, "--iomem", tmp_path / "iomem", "-o", "json")
 
     assert (answer.code, answer.json["toleranceBytes"]) == (1, None)
-    assert words in answer.err
+    assert message in answer.err
     assert ("exactly" in memqos(COMMAND, "--iomem", tmp_path / "iomem").out) == is_exact
 
 
-def test_copies_of_two_machines(tmp_path: Path) -> None:
-    """From the first kernel to the last lie hundreds of MiB, which is no bound for a drift."""
-    one = "00100000-bfffffff : System RAM\n  {0}000000-{0}ffffff : Kernel code\n"
-    (tmp_path / "iomem").write_text(one.format("2a") + one.format("5a"))
+def test_iomem_from_two_machines_exits_3(tmp_path: Path) -> None:
+    template = "00100000-bfffffff : System RAM\n  {0}000000-{0}ffffff : Kernel code\n"
+    (tmp_path / "iomem").write_text(template.format("2a") + template.format("5a"))
     answer = memqos("derive-tolerance", "--iomem", tmp_path / "iomem")
     assert (answer.code, answer.out) == (3, "")
     assert "/proc/iomem from 2 machines; expected one" in answer.err

@@ -17,12 +17,12 @@ from tests.support.program import memqos
 
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
-    """Make the root of a running node that tolerates a drift."""
+    """Create the root of a running node whose kubelet tolerates drift."""
     return running_node(tmp_path / "node")
 
 
 def compare_exactly(root: Path) -> None:
-    """Take the drift tolerance from kubelet's configuration, and write the checkpoint anew."""
+    """Remove the drift tolerance from the configuration, and re-baseline the checkpoint."""
     path = root / "var/lib/kubelet/config.yaml"
     lines = path.read_text().splitlines(keepends=True)
     options = ("featureGates:", "  MemoryM", "memoryManagerPolicyOptions:", "  memory-drift")
@@ -31,8 +31,7 @@ def compare_exactly(root: Path) -> None:
     assert done.code == 0, done.err
 
 
-def test_a_tolerant_kubelet_starts_after_any_reboot(root: Path) -> None:
-    """Exit status 0 lets a reboot controller go on."""
+def test_kubelet_with_drift_tolerance_passes(root: Path) -> None:
     answer = memqos("forecast-reboot", "--root", root)
 
     assert (answer.code, answer.err) == (0, "")
@@ -41,8 +40,7 @@ def test_a_tolerant_kubelet_starts_after_any_reboot(root: Path) -> None:
     )
 
 
-def test_an_exact_kubelet_holds_the_reboot_back(root: Path) -> None:
-    """The text says which landing is the bad one and what helps; --rebaselined tries it."""
+def test_kubelet_without_tolerance_fails_unless_rebaselined(root: Path) -> None:
     compare_exactly(root)
 
     answer = memqos("forecast-reboot", "--root", root)
@@ -56,8 +54,9 @@ def test_an_exact_kubelet_holds_the_reboot_back(root: Path) -> None:
 @pytest.mark.parametrize(
     "name", ["kubelet.service.wants/memqos-rebaseline.service", "kubelet.service.d/own.conf"]
 )
-def test_an_enabled_rebaseline_is_found(root: Path, tmp_path: Path, name: str) -> None:
-    """On the node and in its snapshot; --not-rebaselined asks what would be without it."""
+def test_enabled_rebaseline_is_detected_on_node_and_in_snapshot(
+    root: Path, tmp_path: Path, name: str
+) -> None:
     compare_exactly(root)
     path = root / "etc/systemd/system" / name
     path.parent.mkdir(parents=True)
@@ -65,17 +64,16 @@ def test_an_enabled_rebaseline_is_found(root: Path, tmp_path: Path, name: str) -
     path.write_text(f"{text}Environment=PASSWORD=hunter2\n")
     assert memqos("snapshot", tmp_path / "saved", "--root", root).code == 0
 
-    for place in (root, tmp_path / "saved"):
-        answer = memqos("forecast-reboot", "--root", place)
+    for source in (root, tmp_path / "saved"):
+        answer = memqos("forecast-reboot", "--root", source)
         assert answer.code == 0
         assert "The checkpoint is re-baselined before each start of kubelet" in answer.out
-        assert memqos("forecast-reboot", "--root", place, "--not-rebaselined").code == 1
+        assert memqos("forecast-reboot", "--root", source, "--not-rebaselined").code == 1
     files = (file for file in (tmp_path / "saved").rglob("*") if file.is_file())
     assert not any(b"hunter2" in file.read_bytes() for file in files)
 
 
-def test_a_drop_in_without_the_command_is_none(root: Path) -> None:
-    """The example has a line for metrics, too, and says when to drop which."""
+def test_drop_in_without_the_rebaseline_command_is_ignored(root: Path) -> None:
     compare_exactly(root)
     path = root / "etc/systemd/system/kubelet.service.d/10-memqos.conf"
     path.parent.mkdir(parents=True)
@@ -88,10 +86,9 @@ def test_a_drop_in_without_the_command_is_none(root: Path) -> None:
 @pytest.mark.parametrize(
     "unit", ["etc/systemd/system/k3s", "usr/local/lib/systemd/system/rke2-agent"]
 )
-def test_a_rebaseline_counts_only_before_the_unit_that_runs_kubelet(
+def test_rebaseline_must_be_wanted_by_the_unit_that_runs_kubelet(
     root: Path, tmp_path: Path, unit: str
 ) -> None:
-    """k3s and RKE2 have no kubelet.service, so what that one wants never runs."""
     compare_exactly(root)
     (root / unit).parent.mkdir(parents=True, exist_ok=True)
     (root / f"{unit}.service").write_text("[Service]\nExecStart=/usr/local/bin/k3s server\n")
@@ -106,8 +103,7 @@ def test_a_rebaseline_counts_only_before_the_unit_that_runs_kubelet(
         assert memqos("forecast-reboot", "--root", saved).code == code
 
 
-def test_json_has_every_node_for_every_landing(root: Path) -> None:
-    """The document follows its schema; what the image occupies is bounded by /proc/iomem."""
+def test_json_has_memory_ranges_for_each_placement(root: Path) -> None:
     answer = memqos("forecast-reboot", "--root", root, "-o", "json")
 
     (node,) = answer.json["nodes"]
@@ -117,7 +113,7 @@ def test_json_has_every_node_for_every_landing(root: Path) -> None:
         "highestBytes": 46137344,
         "source": "iomem",
     }
-    assert [landing["numaNode"] for landing in node["landings"]] == [0, 1]
+    assert [placement["numaNode"] for placement in node["landings"]] == [0, 1]
     assert node["landings"][1]["memory"][0] == {
         "numaNode": 0,
         "nowBytes": 993060 * 1024,
@@ -126,8 +122,7 @@ def test_json_has_every_node_for_every_landing(root: Path) -> None:
     }
 
 
-def test_pods_without_room_are_called_by_name(root: Path) -> None:
-    """The names come from kubelet's log directories, or from a PodList."""
+def test_pods_that_no_longer_fit_are_named(root: Path) -> None:
     state = json.loads((root / "var/lib/kubelet/memory_manager_state").read_text())
     uid = next(iter(state["entries"]))
     (root / f"var/log/pods/shop_db-0_{uid}").mkdir(parents=True)
@@ -155,23 +150,22 @@ def test_pods_without_room_are_called_by_name(root: Path) -> None:
     assert "  shop/db-1 " in listed.out
 
 
-def test_a_fleet_is_one_line_a_node(root: Path, tmp_path: Path) -> None:
-    """Those that may stay down come first, then what could not be read."""
-    folder = tmp_path / "fleet"
-    folder.mkdir()
-    assert memqos("snapshot", folder / "a.tar", "--root", root).code == 0
+def test_fleet_has_one_row_per_node_worst_first(root: Path, tmp_path: Path) -> None:
+    directory = tmp_path / "fleet"
+    directory.mkdir()
+    assert memqos("snapshot", directory / "a.tar", "--root", root).code == 0
     compare_exactly(root)
     (root / "proc/sys/kernel/random/boot_id").write_text("of another node\n")
-    assert memqos("snapshot", folder / "b.tar", "--root", root).code == 0
-    shutil.copytree(EXAMPLE, folder / "c")
-    (folder / "c/proc/iomem").unlink()
+    assert memqos("snapshot", directory / "b.tar", "--root", root).code == 0
+    shutil.copytree(EXAMPLE, directory / "c")
+    (directory / "c/proc/iomem").unlink()
 
-    answer = memqos("forecast-reboot", folder)
+    answer = memqos("forecast-reboot", directory)
 
     lines = answer.out.splitlines()
     assert answer.code == 1
     assert lines[0] == "FAIL: kubelet may not start after a reboot on 1 of 3 nodes."
-    rows = [re.split(" {3,}", line) for line in lines if line.startswith(str(folder))]
+    rows = [re.split(" {3,}", line) for line in lines if line.startswith(str(directory))]
     assert [(Path(name).name, status, fix) for name, status, _, fix in rows] == [
         ("b.tar", "may fail", "1"),
         ("c", "unknown", "-"),
@@ -182,18 +176,18 @@ def test_a_fleet_is_one_line_a_node(root: Path, tmp_path: Path) -> None:
     assert "/proc/iomem" in answer.out.partition("Unknown:")[2]
     assert "Skipped on 2 nodes: cpu-manager-state." in answer.out
     assert lines[-1] == "With the same kernel, expect about 1 node to fail."
-    upgrade = memqos("forecast-reboot", folder, "--kernel-image-size", "60Mi")
+    upgrade = memqos("forecast-reboot", directory, "--kernel-image-size", "60Mi")
     assert "With the new kernel, expect at least 1 node to fail." in upgrade.out
 
 
-def test_the_image_of_another_kernel() -> None:
-    """One size is given, and the range is explained."""
+def test_kernel_image_size_is_shown_as_a_range() -> None:
     answer = memqos("forecast-reboot", "--root", EXAMPLE, "--kernel-image-size", "44Mi")
     assert "33Mi to 44Mi (75% to 100% of --kernel-image-size)" in answer.out
 
 
-def test_a_bug_is_one_failure(root: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A crash over one node does not end the report on the others."""
+def test_internal_error_on_one_node_does_not_stop_the_others(
+    root: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     shutil.copytree(root, tmp_path / "odd")
     monkeypatch.setattr(forecasts, "available_cores", lambda: 1)
     forecast = forecasts.forecast_node
@@ -206,13 +200,12 @@ def test_a_bug_is_one_failure(root: Path, tmp_path: Path, monkeypatch: pytest.Mo
     monkeypatch.setattr(forecasts, "forecast_node", crash)
     answer = memqos("forecast-reboot", root, tmp_path / "odd", "-o", "json")
 
-    told = {Path(node["name"]).name: node["message"] for node in answer.json["nodes"]}
-    assert told["node"].startswith("the startup checks pass")
-    assert "internal error: ZeroDivisionError: what" in told["odd"]
+    messages = {Path(node["name"]).name: node["message"] for node in answer.json["nodes"]}
+    assert messages["node"].startswith("the startup checks pass")
+    assert "internal error: ZeroDivisionError: what" in messages["odd"]
 
 
-def test_a_fleet_gives_each_warning_once(root: Path, tmp_path: Path) -> None:
-    """With the first node, and how many there are besides."""
+def test_fleet_prints_each_warning_once(root: Path, tmp_path: Path) -> None:
     for number in range(3):
         copy = shutil.copytree(root, tmp_path / f"fleet/n{number}")
         (copy / "var/lib/kubelet/memory_manager_state").unlink()
@@ -237,8 +230,9 @@ def test_a_fleet_gives_each_warning_once(root: Path, tmp_path: Path) -> None:
         (("--kernel-image-size", "44MB"), 2, "44MB"),
     ],
 )
-def test_wrong_input_is_one_line(arguments: tuple[str, ...], code: int, message: str) -> None:
-    """No traceback and nothing on standard output."""
+def test_invalid_input_prints_one_error_line(
+    arguments: tuple[str, ...], code: int, message: str
+) -> None:
     answer = memqos("forecast-reboot", *arguments)
 
     assert (answer.code, answer.out) == (code, "")
@@ -246,8 +240,7 @@ def test_wrong_input_is_one_line(arguments: tuple[str, ...], code: int, message:
     assert answer.err.count("\n") == 1
 
 
-def test_record_boot_says_what_it_wrote(root: Path) -> None:
-    """The file is below the root that was given."""
+def test_record_boot_writes_under_the_root_and_prints_the_path(root: Path) -> None:
     answer = memqos("record-boot", "--root", root)
 
     assert (answer.code, answer.err) == (0, "")
@@ -257,16 +250,14 @@ def test_record_boot_says_what_it_wrote(root: Path) -> None:
     assert (root / BOOTS).read_text().count("\n") == 1
 
 
-def test_a_healthy_node_is_told_to_ask_before_a_reboot(root: Path) -> None:
-    """An exact match says nothing of the next boot; a tolerance does."""
+def test_validation_suggests_a_forecast_only_without_tolerance(root: Path) -> None:
     hint = "forecast-reboot.\n"
     assert hint not in memqos("validate-checkpoint", "--root", root).out
     compare_exactly(root)
     assert hint in memqos("validate-checkpoint", "--root", root).out
 
 
-def test_a_damaged_record_is_a_warning(root: Path) -> None:
-    """No command stops at it, and record-boot mends it."""
+def test_damaged_boot_history_warns_until_record_boot_repairs_it(root: Path) -> None:
     assert memqos("record-boot", "--root", root).code == 0
     with (root / BOOTS).open("a") as file:
         file.write('{"bootID": "4f95')
@@ -279,8 +270,7 @@ def test_a_damaged_record_is_a_warning(root: Path) -> None:
 
 
 @pytest.mark.parametrize("command", ["record-boot", "watch-oom"])
-def test_a_snapshot_is_no_running_node(command: str, tmp_path: Path) -> None:
-    """What writes to a node, or watches it, refuses an archive as wrong usage."""
+def test_command_for_a_live_node_rejects_an_archive(command: str, tmp_path: Path) -> None:
     archive = tmp_path / "node.tar"
     archive.touch()
 
@@ -289,10 +279,9 @@ def test_a_snapshot_is_no_running_node(command: str, tmp_path: Path) -> None:
         assert (answer.code, "expected the root of a running node" in answer.err) == (2, True)
 
 
-def test_a_tolerance_that_the_kubelet_does_not_have(root: Path) -> None:
-    """The answer to "what if" is not taken for that of the node."""
-    ask = ("forecast-reboot", "--root", root, "--drift-tolerance", "auto", "--kubelet-version")
+def test_tolerance_option_is_labeled_as_a_what_if(root: Path) -> None:
+    command = ("forecast-reboot", "--root", root, "--drift-tolerance", "auto", "--kubelet-version")
 
     for version in ("1.37", "1.38", "1.39"):
-        (node,) = memqos(*ask, version, "-o", "json").json["nodes"]
+        (node,) = memqos(*command, version, "-o", "json").json["nodes"]
         assert "what-if assumes a kubelet with KEP-6232" in node["message"]

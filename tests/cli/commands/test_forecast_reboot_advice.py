@@ -1,4 +1,4 @@
-"""What forecast-reboot says to do is done, and the reboot forecast again."""
+"""Apply the fixes that forecast-reboot suggests, and check that the forecast then passes."""
 
 import json
 import shutil
@@ -25,10 +25,10 @@ def configure(root: Path, fields: dict[str, Any]) -> None:
 
 
 def restart(root: Path, release: str, pod_bytes: int = 0) -> None:
-    """Write the checkpoint of a kubelet that has started without one; a pod is on NUMA node 1."""
+    """Write a fresh checkpoint, optionally with one pod on NUMA node 1."""
     (root / STATE).unlink(missing_ok=True)
-    asked = ("--root", root, "--kubelet-version", release, "--first-start", "-o", "json")
-    state = memqos("validate-checkpoint", *asked).json["stateAfter"]
+    arguments = ("--root", root, "--kubelet-version", release, "--first-start", "-o", "json")
+    state = memqos("validate-checkpoint", *arguments).json["stateAfter"]
     block = {"numaAffinity": [1], "type": "memory", "size": pod_bytes}
     if pod_bytes:
         state["1"]["numberOfAssignments"] = 1
@@ -44,22 +44,22 @@ def restart(root: Path, release: str, pod_bytes: int = 0) -> None:
 
 
 def exact(root: Path) -> None:
-    """Leave the node as it is: it compares exactly."""
+    """Keep the default configuration, which has no drift tolerance."""
 
 
 def small_tolerance(root: Path) -> None:
-    """Tolerate less than the kernel image."""
+    """Set a tolerance that is smaller than the kernel image."""
     options = {"memory-drift-tolerance": "10Mi"}
     configure(root, {"memoryManagerPolicyOptions": options, "featureGates": {GATE: True}})
 
 
 def gate_off(root: Path) -> None:
-    """Have the gate, and switch it off."""
+    """Set the KEP-6232 feature gate to false."""
     configure(root, {"featureGates": {GATE: False}})
 
 
-def share(root: Path) -> None:
-    """Evict at a share of the memory, and reserve to the byte what that is today."""
+def percent_threshold(root: Path) -> None:
+    """Set a percentage eviction threshold, and a reservedMemory that matches it on this boot."""
     reserved = [(0, 157286400), (1, 155800987)]  # 5 % of 2018988 KiB, and 200 MiB
     configure(
         root,
@@ -74,12 +74,12 @@ def share(root: Path) -> None:
 
 
 def full(root: Path) -> None:
-    """Let a pod have all that NUMA node 1 has for pods."""
+    """Assign all allocatable memory of NUMA node 1 to a pod."""
     restart(root, "1.37", 826155008)
 
 
 def tolerant_and_full(root: Path) -> None:
-    """The same with a tolerance, which makes no room; kubelets up to 1.38 refuse its gate."""
+    """Enable the automatic tolerance, and fill NUMA node 1 with a pod."""
     options = {"memory-drift-tolerance": "auto"}
     configure(root, {"memoryManagerPolicyOptions": options, "featureGates": {GATE: True}})
     restart(root, "1.39", 826155008)
@@ -99,31 +99,41 @@ def shrunk(root: Path) -> None:
     path.write_text(text)
 
 
-def greedy(root: Path) -> None:
-    """Set aside more than there is."""
+def over_reserved(root: Path) -> None:
+    """Reserve more memory than the node has."""
     reserved = [{"numaNode": node, "limits": {"memory": "2Gi"}} for node in (0, 1)]
     configure(root, {"systemReserved": {"memory": "3896Mi"}, "reservedMemory": reserved})
 
 
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
-    """Copy a healthy node that compares exactly."""
+    """Copy a healthy node that has no drift tolerance."""
     return shutil.copytree(EXAMPLE, tmp_path / "node")
 
 
 @pytest.mark.parametrize("release", ["1.36", "1.38", "1.39"])
 @pytest.mark.parametrize(
     "prepare",
-    [exact, gate_off, small_tolerance, share, full, tolerant_and_full, corrupt, shrunk, greedy],
+    [
+        exact,
+        gate_off,
+        small_tolerance,
+        percent_threshold,
+        full,
+        tolerant_and_full,
+        corrupt,
+        shrunk,
+        over_reserved,
+    ],
 )
-def test_the_steps_let_kubelet_start(
+def test_forecast_passes_after_the_suggested_fixes(
     root: Path, prepare: Callable[[Path], None], release: str
 ) -> None:
-    """1.39 stands for a version that may have KEP-6232."""
+    """Version 1.39 represents a kubelet that may have KEP-6232."""
     prepare(root)
-    asked = ("forecast-reboot", "--root", root, "--kubelet-version", release)
+    arguments = ("forecast-reboot", "--root", root, "--kubelet-version", release)
 
-    answer = memqos(*asked, "-o", "json")
+    answer = memqos(*arguments, "-o", "json")
     (node,) = answer.json["nodes"]
     assert (answer.code, node["outcome"]) == (1, "stays-down")
 
@@ -138,14 +148,13 @@ def test_the_steps_let_kubelet_start(
             assert step["action"] == "reset", step
             restart(root, release)
 
-    again = memqos(*asked)
+    again = memqos(*arguments)
     assert again.code == 0, again.out
     assert again.out.startswith("OK: the startup checks pass after a reboot.")
 
 
-def test_no_landing_makes_room(root: Path) -> None:
-    """More is reserved than there is, also where the image lies as when the file was written."""
-    greedy(root)
+def test_reservation_above_capacity_fails_for_every_placement(root: Path) -> None:
+    over_reserved(root)
     shutil.rmtree(root / "var/lib/memqos")  # /proc/iomem alone bounds what the image takes
     paths = [root / f"sys/devices/system/node/node{node}/meminfo" for node in (0, 1)]
     texts = [path.read_text() for path in paths]
@@ -157,16 +166,17 @@ def test_no_landing_makes_room(root: Path) -> None:
 
     (node,) = memqos("forecast-reboot", "--root", root, "-o", "json").json["nodes"]
 
-    assert [landing["outcome"] for landing in node["landings"]] == ["stays-down"] * 2
+    assert [placement["outcome"] for placement in node["landings"]] == ["stays-down"] * 2
 
 
-def test_pods_as_small_as_reserve_memory_says_fit(root: Path) -> None:
-    """It leaves out what the kernel image may take there."""
-    room = memqos("reserve-memory", "--root", root, "-o", "json").json["numaNodes"][1]["podsBytes"]
-    ask = ("forecast-reboot", "--root", root, "--rebaselined")
+def test_pod_within_the_safe_size_fits_after_any_reboot(root: Path) -> None:
+    safe_bytes = memqos("reserve-memory", "--root", root, "-o", "json").json["numaNodes"][1][
+        "podsBytes"
+    ]
+    command = ("forecast-reboot", "--root", root, "--rebaselined")
 
-    restart(root, "1.37", room)
-    assert memqos(*ask).code == 0
+    restart(root, "1.37", safe_bytes)
+    assert memqos(*command).code == 0
 
-    restart(root, "1.37", room + (16 << 20))  # the image needs 7 MiB less than it spans
-    assert memqos(*ask).code == 1
+    restart(root, "1.37", safe_bytes + (16 << 20))  # the image needs 7 MiB less than it spans
+    assert memqos(*command).code == 1

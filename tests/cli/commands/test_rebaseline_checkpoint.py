@@ -42,8 +42,8 @@ def decoded(case: Case) -> dict[str, Any]:
     return json.loads(document["data"]) if "data" in document else document
 
 
-def inputs(case: Case, folder: Path, *, tolerance: bool) -> list[str]:
-    """Write what a case describes as files, and return the options that name them."""
+def inputs(case: Case, directory: Path, *, tolerance: bool) -> list[str]:
+    """Write a vector's input files, and return the options that read them."""
     config = kubelet_config(case)
     if not tolerance:
         config["featureGates"] = dict(case["gates"]) | {GATE: False}
@@ -54,7 +54,7 @@ def inputs(case: Case, folder: Path, *, tolerance: bool) -> list[str]:
         ("--machine-info", json.dumps(machine_info(case))),
         ("--iomem", case.get("iomem") or ""),
     ):
-        path = folder / option.strip("-")
+        path = directory / option.strip("-")
         path.write_text(text, encoding="utf-8")
         options += [option, str(path)]
     return options
@@ -62,8 +62,9 @@ def inputs(case: Case, folder: Path, *, tolerance: bool) -> list[str]:
 
 @pytest.mark.parametrize("format_", ["v1", "v2", "v3"])
 @pytest.mark.parametrize("case", tolerated(), ids=lambda case: str(case["name"]))
-def test_every_tolerated_vector_as_a_file(case: Case, format_: str, tmp_path: Path) -> None:
-    """The file is, byte for byte, what kubelet writes of state_after."""
+def test_tolerated_vector_is_rewritten_to_the_expected_bytes(
+    case: Case, format_: str, tmp_path: Path
+) -> None:
     encode = {"v1": encode_v1, "v2": encode_v2, "v3": encode_v3}[format_]
     document = decoded(case)
     before, after = (
@@ -88,8 +89,7 @@ def test_every_tolerated_vector_as_a_file(case: Case, format_: str, tmp_path: Pa
     assert path.read_text(encoding="utf-8") == after
 
 
-def test_dry_by_default(root: Path) -> None:
-    """Without --write the diff is printed, and no byte changes."""
+def test_dry_run_lists_the_changes_and_writes_nothing(root: Path) -> None:
     before = (root / STATE).read_bytes()
     answer = memqos("rebaseline-checkpoint", "--root", root, "-o", "wide")
     assert answer.code == 0
@@ -105,32 +105,31 @@ def test_dry_by_default(root: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("options", "says"),
+    ("options", "message"),
     [
         (["--drift-tolerance", "36Mi"], "The verdict is rejected (drift_exceeds_bound)"),
         (["--memory-manager-policy", "None"], "The verdict is error"),
     ],
 )
-def test_refuses_without_tolerance(root: Path, options: list[str], says: str) -> None:
-    """A verdict other than tolerated is refused with 1, and nothing is written."""
+def test_checkpoint_that_is_not_tolerated_is_left_unchanged(
+    root: Path, options: list[str], message: str
+) -> None:
     before = (root / STATE).read_bytes()
     answer = memqos("rebaseline-checkpoint", "--root", root, "--write", "--force", *options)
     assert answer.code == 1
-    assert says in answer.out
+    assert message in answer.out
     assert (root / STATE).read_bytes() == before
 
 
 @pytest.mark.parametrize("command", ["validate-checkpoint", "rebaseline-checkpoint"])
-def test_not_known(command: str, root: Path) -> None:
-    """Without the addresses of the kernel image there is no answer, as for validate-checkpoint."""
+def test_auto_tolerance_without_kernel_addresses_exits_3(command: str, root: Path) -> None:
     (root / "proc/iomem").write_text("00000000-00000000 : Kernel code\n")
     answer = memqos(command, "--root", root, "--drift-tolerance", "auto")
     assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
     assert "which is unknown: " in answer.err
 
 
-def test_an_archive_is_changed_elsewhere(root: Path, tmp_path: Path) -> None:
-    """Nothing in an archive can be replaced; both runs say what to do instead."""
+def test_archive_cannot_be_written(root: Path, tmp_path: Path) -> None:
     archive = shutil.make_archive(str(tmp_path / "node"), "tar", root)
     for options, code in (([], 0), (["--write"], 2)):
         answer = memqos("rebaseline-checkpoint", "--root", archive, *options)
@@ -138,8 +137,7 @@ def test_an_archive_is_changed_elsewhere(root: Path, tmp_path: Path) -> None:
         assert "on the node, or on the unpacked files" in answer.out + answer.err
 
 
-def test_refuses_beside_a_running_kubelet(root: Path) -> None:
-    """A kubelet in the host's process list is named, --force goes on."""
+def test_running_kubelet_blocks_the_write_unless_forced(root: Path) -> None:
     (root / "proc" / "4711").mkdir()
     (root / "proc" / "4711" / "comm").write_text("kubelet\n", encoding="utf-8")
     (root / "proc" / "4711" / "cmdline").write_text("kubelet\0", encoding="utf-8")
@@ -149,8 +147,7 @@ def test_refuses_beside_a_running_kubelet(root: Path) -> None:
     assert memqos("rebaseline-checkpoint", "--root", root, "--write", "--force").code == 0
 
 
-def test_writes_when_processes_show_no_kubelet(root: Path) -> None:
-    """With a process list that has no kubelet, --write needs no --force."""
+def test_write_needs_no_force_when_kubelet_is_stopped(root: Path) -> None:
     (root / "proc" / "1").mkdir()
     (root / "proc" / "1" / "comm").write_text("systemd\n", encoding="utf-8")
     (root / "proc" / "1" / "cmdline").write_text("/sbin/init\0", encoding="utf-8")
@@ -158,8 +155,7 @@ def test_writes_when_processes_show_no_kubelet(root: Path) -> None:
     assert (answer.code, answer.out.split()[1]) == (0, "re-baselined")
 
 
-def test_removes_what_a_killed_run_left(root: Path) -> None:
-    """A temporary file of an earlier run is gone after the next, even when there is no work."""
+def test_temporary_file_of_a_killed_run_is_removed(root: Path) -> None:
     stray = root / "var/lib/kubelet/.memory_manager_state.memqos"
     stray.write_text("half", encoding="utf-8")
     memqos("rebaseline-checkpoint", "--root", root, "--write", "--force")
@@ -169,8 +165,9 @@ def test_removes_what_a_killed_run_left(root: Path) -> None:
     assert not stray.exists()
 
 
-def test_no_work_needs_no_right_to_write(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An exact checkpoint is 0 on a read-only file system too, even with something left there."""
+def test_matching_checkpoint_exits_0_on_a_read_only_file_system(
+    root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     command = ["rebaseline-checkpoint", "--root", str(root), "--write", "--force"]
     assert memqos(*command).code == 0
 
@@ -191,8 +188,7 @@ def test_no_work_needs_no_right_to_write(root: Path, monkeypatch: pytest.MonkeyP
     assert "Read-only file system" in answer.err
 
 
-def test_kubelet_does_not_start_with_an_exact_checkpoint(root: Path) -> None:
-    """More is reserved than the node has: there is nothing to write, and that does not help."""
+def test_excess_reservation_is_reported_when_there_is_nothing_to_write(root: Path) -> None:
     config = "kind: KubeletConfiguration\nsystemReserved: {memory: 64Gi}\n"
     (root / "var/lib/kubelet/config.yaml").write_text(config)
     (root / STATE).write_text('{"policyName":"None","machineState":{},"checksum":0}')
@@ -204,8 +200,7 @@ def test_kubelet_does_not_start_with_an_exact_checkpoint(root: Path) -> None:
     assert "error[reservation-exceeds-capacity]" in answer.out
 
 
-def test_json_says_why_it_was_not_written(root: Path) -> None:
-    """A refusal that has no field is a line on standard error."""
+def test_refusal_goes_to_stderr_with_json_output(root: Path) -> None:
     (root / "var/lib/kubelet/pods").mkdir()
     answer = memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json")
     assert (answer.code, answer.json["written"], answer.json["verdict"]) == (1, False, "tolerated")
@@ -213,24 +208,21 @@ def test_json_says_why_it_was_not_written(root: Path) -> None:
     assert "cannot see whether a kubelet is running" in answer.err
 
 
-def test_the_message_names_the_directory_of_backups(root: Path) -> None:
-    """One line, on what is missing and not on the checkpoint."""
+def test_missing_backup_directory_is_named(root: Path) -> None:
     options = ["--write", "--force", "--backup-dir", str(root / "nowhere")]
     answer = memqos("rebaseline-checkpoint", "--root", root, *options)
     assert (answer.code, answer.out) == (3, "")
     assert answer.err == f"memqos: {root}/nowhere: No such file or directory\n"
 
 
-def test_usage(root: Path) -> None:
-    """Standard input cannot be replaced, and two backup options cannot be used together."""
+def test_conflicting_options_exit_2(root: Path) -> None:
     for options in (["-", "--write"], ["--no-backup", "--backup-dir", "x"]):
         answer = memqos("rebaseline-checkpoint", "--root", root, *options)
         assert answer.code == 2
         assert answer.err.count("\n") == 1
 
 
-def test_v3_file_on_an_older_kubelet(root: Path) -> None:
-    """1.36 reads the copy of a v3 file; the re-baselined file is v3 again, for both releases."""
+def test_v3_file_stays_readable_for_old_and_new_kubelets(root: Path) -> None:
     config = (root / "var/lib/kubelet/config.yaml").read_text(encoding="utf-8")
     config = config.replace("featureGates:\n  MemoryManagerDriftTolerance: true\n", "")
     (root / "var/lib/kubelet/config.yaml").write_text(config, encoding="utf-8")
@@ -246,8 +238,7 @@ def test_v3_file_on_an_older_kubelet(root: Path) -> None:
     assert check.out.endswith("exact\n")
 
 
-def test_v3_file_whose_copy_contradicts(root: Path) -> None:
-    """Where an older kubelet reads something else than the data, nothing is written."""
+def test_v3_file_with_contradictory_legacy_fields_is_refused(root: Path) -> None:
     document = json.loads((root / STATE).read_bytes())
     loaded = load((root / STATE).read_bytes(), minor_version=38)
     assert isinstance(loaded, LoadedCheckpoint)
@@ -267,16 +258,15 @@ def test_v3_file_whose_copy_contradicts(root: Path) -> None:
     assert "contradicts" in answer.out or "The verdict is" in answer.out
 
 
-def test_an_answer_that_is_lost(root: Path) -> None:
-    """Where the answer cannot be written, the user still learns that the file was."""
+def test_write_is_reported_on_stderr_when_stdout_fails(root: Path) -> None:
     before = (root / STATE).read_bytes()
     with Path("/dev/full").open("wb") as full:
-        done = run_program(
+        process = run_program(
             *("rebaseline-checkpoint", "--root", root, "--write", "--force"),
             stdout=full,
             stderr=subprocess.PIPE,
             capture_output=False,
         )
-    assert done.returncode == 3
+    assert process.returncode == 3
     assert (root / STATE).read_bytes() != before
-    assert f"{root / STATE} is re-baselined" in done.stderr
+    assert f"{root / STATE} is re-baselined" in process.stderr

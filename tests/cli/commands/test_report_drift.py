@@ -36,7 +36,7 @@ def problems(stderr: str) -> str:
 
 
 def results(count: int, **changes: Any) -> str:
-    """Write result lines of nodes that start."""
+    """Return JSON Lines results for `count` nodes with tolerated drift."""
     document = {
         "apiVersion": "memqos/v1",
         "kind": "CheckpointValidation",
@@ -49,29 +49,24 @@ def results(count: int, **changes: Any) -> str:
     return "".join(json.dumps(document | {"name": f"n{n:05}"}) + "\n" for n in range(count))
 
 
-def fleet(folder: Path, count: int) -> Path:
+def fleet(directory: Path, count: int) -> Path:
     """Copy the drifted node many times."""
     for number in range(count):
-        shutil.copytree(NODES / "drifted", folder / f"n{number:03}")
-    return folder
-
-
-# --- the report ----------------------------------------------------------------------------------
+        shutil.copytree(NODES / "drifted", directory / f"n{number:03}")
+    return directory
 
 
 @pytest.mark.parametrize(
     ("option", "value"), [("--selector", 'pool="db"'), ("--at", "2026-12-17T03:00:00Z")]
 )
-def test_options_of_prometheus_alone(option: str, value: str) -> None:
-    """What only Prometheus can choose is refused for snapshots, not passed over."""
+def test_prometheus_option_without_prometheus_is_a_usage_error(option: str, value: str) -> None:
     answer = memqos(COMMAND, NODES, option, value)
 
     assert (answer.code, answer.out) == (2, "")
     assert f"{option} needs --prometheus" in answer.err
 
 
-def test_json() -> None:
-    """The examples, figure by figure."""
+def test_json_has_counts_drift_and_histogram() -> None:
     answer = memqos(COMMAND, NODES, "-o", "json")
     report = answer.json
 
@@ -108,8 +103,7 @@ def test_json() -> None:
     ]
 
 
-def test_same_as_validate_checkpoint() -> None:
-    """Each node's verdict is that of validate-checkpoint on the same root."""
+def test_node_results_match_validate_checkpoint() -> None:
     report = memqos(COMMAND, NODES, "-o", "json").json
 
     for node in report["nodes"]:
@@ -121,8 +115,7 @@ def test_same_as_validate_checkpoint() -> None:
 
 
 @pytest.mark.parametrize("output", ["json", "yaml"])
-def test_document_without_nodes(output: str, tmp_path: Path) -> None:
-    """A report on unreadable inputs alone is a whole document too."""
+def test_report_without_readable_inputs_matches_the_schema(output: str, tmp_path: Path) -> None:
     answer = memqos(COMMAND, tmp_path / "no", "-o", output)
     report = yaml.safe_load(answer.out)
 
@@ -132,8 +125,7 @@ def test_document_without_nodes(output: str, tmp_path: Path) -> None:
     assert report["failures"][0]["name"] == str(tmp_path / "no")
 
 
-def test_text() -> None:
-    """Text names verdicts, distribution, limits, and the nodes to look at."""
+def test_text_lists_the_worst_node_first_and_hides_the_histogram() -> None:
     answer = memqos(COMMAND, NODES)
 
     assert answer.code == 1
@@ -148,8 +140,7 @@ def test_text() -> None:
     assert "32Mi to 48Mi 3 #" in " ".join(memqos(COMMAND, NODES, "-o", "wide").out.split())
 
 
-def test_text_of_odd_results() -> None:
-    """Unknown bounds, a range of bounds, and order-dependent results are said."""
+def test_text_reports_unknown_tolerances_pod_order_and_assumptions() -> None:
     lines = (
         results(1, kernelImageBytes=None)
         + results(1, orderDependent=True, kernelImageBytes=64 << 20)
@@ -166,8 +157,7 @@ def test_text_of_odd_results() -> None:
     assert "1 of 3 nodes: no kubelet configuration" in answer.out
 
 
-def test_csv(tmp_path: Path) -> None:
-    """One row per snapshot and NUMA node, in the order given; unknown is empty."""
+def test_csv_has_one_row_per_numa_node_in_input_order(tmp_path: Path) -> None:
     (tmp_path / "r.jsonl").write_text(results(1))
     answer = memqos(
         COMMAND, NODES / "lost-dimm", tmp_path / "no", NODES / "corrupt", tmp_path / "r.jsonl",
@@ -208,8 +198,7 @@ def test_csv(tmp_path: Path) -> None:
         ('"a", b\r\n', r'"a", b\r\n'),
     ],
 )
-def test_csv_for_spreadsheets(name: str, cell: str) -> None:
-    """No name is a formula to a spreadsheet or steers a terminal, and each stays one field."""
+def test_csv_escapes_formulas_and_control_characters(name: str, cell: str) -> None:
     document = json.loads(results(1)) | {"name": name}
     answer = memqos(COMMAND, "-", "-o", "csv", stdin=json.dumps(document).encode())
 
@@ -220,8 +209,7 @@ def test_csv_for_spreadsheets(name: str, cell: str) -> None:
 
 
 @pytest.mark.parametrize("output", ["text", "json", "yaml", "csv"])
-def test_odd_names(output: str, tmp_path: Path) -> None:
-    """A file name that is no UTF-8 is shown as well as it can be."""
+def test_file_name_with_invalid_utf8_is_printed(output: str, tmp_path: Path) -> None:
     shutil.copytree(NODES / "drifted", tmp_path / os.fsdecode(b"\xff"))
 
     answer = memqos(COMMAND, tmp_path, "-o", output)
@@ -230,8 +218,7 @@ def test_odd_names(output: str, tmp_path: Path) -> None:
     assert f"{tmp_path}/" in answer.out
 
 
-def test_a_node_counts_once(tmp_path: Path) -> None:
-    """Two snapshots of one node are one node, and so is a path that is given twice."""
+def test_node_with_two_snapshots_counts_once(tmp_path: Path) -> None:
     root = running_node(tmp_path / "node")
     (tmp_path / "fleet").mkdir()
     for boot, name in (("first", "b-old.tar"), ("second", "a-new.tar")):
@@ -239,10 +226,10 @@ def test_a_node_counts_once(tmp_path: Path) -> None:
         assert memqos("record-boot", "--root", root).code == 0
         done = memqos("snapshot", tmp_path / "fleet" / name, "--root", root, "--no-cgroups")
         assert done.code == 0
-    places = [tmp_path / "fleet", NODES, NODES / "drifted"]
+    paths = [tmp_path / "fleet", NODES, NODES / "drifted"]
 
     for command in (COMMAND, "forecast-reboot"):
-        answer = memqos(command, *places, "-o", "json")
+        answer = memqos(command, *paths, "-o", "json")
 
         assert [Path(node["name"]).name for node in answer.json["nodes"]] == [
             *("a-new.tar", "corrupt", "lost-dimm", "drifted"),
@@ -250,23 +237,20 @@ def test_a_node_counts_once(tmp_path: Path) -> None:
         assert "skipped 2 snapshots superseded by newer ones\n" in answer.err
 
 
-# --- what was not seen ---------------------------------------------------------------------------
-
 ZEROED = "00000000-00000000 : System RAM\n  00000000-00000000 : Kernel code\n"
 
 
-def without_image(folder: Path, iomem: str | None) -> Path:
-    """Copy the node that drifted within its bound, with another /proc/iomem or none."""
-    shutil.copytree(NODES / "drifted", folder)
-    (folder / "proc/iomem").unlink()
+def without_image(directory: Path, iomem: str | None) -> Path:
+    """Copy the drifted node, and replace or remove its /proc/iomem."""
+    shutil.copytree(NODES / "drifted", directory)
+    (directory / "proc/iomem").unlink()
     if iomem is not None:
-        (folder / "proc/iomem").write_text(iomem)
-    return folder
+        (directory / "proc/iomem").write_text(iomem)
+    return directory
 
 
 @pytest.mark.parametrize("iomem", [None, "", ZEROED], ids=["missing", "empty", "zeroed"])
-def test_a_kernel_image_that_was_not_seen(iomem: str | None, tmp_path: Path) -> None:
-    """A node that is tolerated is not called rejected for want of addresses: it is unknown."""
+def test_verdict_is_unknown_without_kernel_addresses(iomem: str | None, tmp_path: Path) -> None:
     node = without_image(tmp_path / "node", iomem)
 
     answer = memqos(COMMAND, node, "-o", "json")
@@ -278,33 +262,27 @@ def test_a_kernel_image_that_was_not_seen(iomem: str | None, tmp_path: Path) -> 
     assert report["unknown"]["kernel_image_not_collected"] == 1
     (only,) = report["nodes"]
     assert (only["verdict"], only["kubeletStarts"], only["toleranceBytes"]) == (None, None, None)
-    assert only["driftPerNode"] == {"0": -DRIFTED, "1": DRIFTED}  # which is known
+    assert only["driftPerNode"] == {"0": -DRIFTED, "1": DRIFTED}
     assert (
         "Unknown for 1 of 1 node: collected without /proc/iomem (not root?)"
         in memqos(COMMAND, node).out
     )
 
 
-def test_an_answer_that_needs_no_kernel_image(tmp_path: Path) -> None:
-    """With exact comparison the image does not matter, and the refusal is certain."""
+def test_exact_comparison_needs_no_kernel_addresses(tmp_path: Path) -> None:
     node = without_image(tmp_path / "node", ZEROED)
 
     assert memqos(COMMAND, node, "--drift-tolerance", "off").code == 1
 
 
-def test_refused_counts_before_unknown(tmp_path: Path) -> None:
-    """Where one kubelet is known to refuse, the exit status says so."""
+def test_failing_node_exits_1_even_if_another_is_unknown(tmp_path: Path) -> None:
     without_image(tmp_path / "node", ZEROED)
 
     assert memqos(COMMAND, tmp_path, NODES / "lost-dimm").code == 1
 
 
-# --- a report to share ---------------------------------------------------------------------------
-
-
 @pytest.mark.parametrize("output", ["text", "json", "csv"])
-def test_anonymous(output: str, tmp_path: Path) -> None:
-    """No name, path, pod or total is left; the figures are."""
+def test_anonymous_report_has_drift_but_no_identifiers(output: str, tmp_path: Path) -> None:
     fleet(tmp_path / "secret-fleet", 3)
     shutil.copytree(NODES / "corrupt", tmp_path / "secret-fleet/n100")
     for node in (tmp_path / "secret-fleet").iterdir():
@@ -322,18 +300,14 @@ def test_anonymous(output: str, tmp_path: Path) -> None:
         report = answer.json
         names = [node["name"] for node in report["nodes"]]
         assert names == sorted(set(names))
-        assert {node["name"] for node in report["attention"]} == set(names)  # stable within it
+        assert {node["name"] for node in report["attention"]} == set(names)
         assert {node["kernelRelease"] for node in report["nodes"]} == {"6.12.30"}
         assert report["drift"]["maxBytes"] == DRIFTED
         again = memqos(COMMAND, tmp_path / "secret-fleet", "--anonymous", "-o", "json").json
         assert not {node["name"] for node in again["nodes"]} & set(names)
 
 
-# --- inputs and options --------------------------------------------------------------------------
-
-
-def test_own_results() -> None:
-    """What validate-checkpoint prints is a result, indented or on one line."""
+def test_saved_results_are_accepted_indented_or_compact() -> None:
     pretty = memqos("validate-checkpoint", "--root", NODES / "drifted", "-o", "json").out
     line = json.dumps(json.loads(pretty)) + "\n"
 
@@ -355,15 +329,15 @@ def test_own_results() -> None:
         (["--kubelet-version", "1.37"], "error"),  # it does not know the gate
     ],
 )
-def test_what_if(options: list[str], verdict: str) -> None:
-    """Tolerance and release are those asked for."""
+def test_tolerance_and_version_options_change_the_verdict(
+    options: list[str], verdict: str
+) -> None:
     report = memqos(COMMAND, NODES / "drifted", "-o", "json", *options).json
 
     assert report["verdicts"][verdict] == 1
 
 
-def test_what_if_of_results() -> None:
-    """Results are decided already, which a tolerance cannot change; that is said."""
+def test_tolerance_option_warns_for_saved_results() -> None:
     answer = memqos(COMMAND, "-", "--drift-tolerance", "off", stdin=results(1).encode())
 
     assert answer.code == 0
@@ -371,8 +345,7 @@ def test_what_if_of_results() -> None:
 
 
 @pytest.mark.parametrize(("limit", "expected"), [("0", 0), ("2", 2), ("5", 3)])
-def test_attention(limit: str, expected: int) -> None:
-    """No more nodes are named than asked for."""
+def test_attention_limits_the_listed_nodes(limit: str, expected: int) -> None:
     answer = memqos(COMMAND, NODES, "-o", "json", "--attention", limit)
 
     assert len(answer.json["attention"]) == expected
@@ -391,8 +364,9 @@ def test_attention(limit: str, expected: int) -> None:
     ],
 )
 @pytest.mark.parametrize("output", ["text", "json", "csv"])
-def test_exit_status(names: list[str], code: int, output: str) -> None:
-    """A refusal is 1, else an unreadable input is 3, else it is 0."""
+def test_exit_code_prefers_failure_over_unreadable_input(
+    names: list[str], code: int, output: str
+) -> None:
     answer = memqos(COMMAND, *(NODES / name for name in names), "-o", output)
 
     assert answer.code == code
@@ -400,8 +374,7 @@ def test_exit_status(names: list[str], code: int, output: str) -> None:
     assert answer.out.count("Unreadable inputs") == (output == "text" and "no" in names)
 
 
-def test_failures_are_named_up_to_twenty() -> None:
-    """Standard error is one line; the report names twenty failures and counts the rest."""
+def test_at_most_twenty_unreadable_inputs_are_listed() -> None:
     answer = memqos(COMMAND, "-", stdin=b"{}\n" * 23)
 
     assert (answer.code, answer.err.count("\n")) == (3, 1)
@@ -411,8 +384,7 @@ def test_failures_are_named_up_to_twenty() -> None:
     assert "  and 3 more\n" in answer.out
 
 
-def test_no_answer_is_one_line(tmp_path: Path) -> None:
-    """With exit status 3, notes on the rest do not hide what could not be read."""
+def test_exit_3_prints_one_error_line_and_keeps_assumptions(tmp_path: Path) -> None:
     lines = results(1, assumptions=["none found"]) + "{}\n"
     answer = memqos(COMMAND, tmp_path, "-", "--drift-tolerance", "off", stdin=lines.encode())
 
@@ -435,16 +407,14 @@ def test_no_answer_is_one_line(tmp_path: Path) -> None:
         [NODES, "--plot", "svg"],
     ],
 )
-def test_wrong_usage(arguments: list[str | Path]) -> None:
-    """Wrong usage is 2, with one line and nothing on stdout."""
+def test_usage_error_exits_2_with_one_line(arguments: list[str | Path]) -> None:
     answer = memqos(COMMAND, *arguments)
 
     assert (answer.code, answer.out, answer.err.count("\n")) == (2, "", 1)
 
 
 @pytest.mark.parametrize("output", ["text", "json", "csv"])
-def test_no_snapshots(output: str, tmp_path: Path) -> None:
-    """A directory without snapshots is no fleet without a problem, alone or beside others."""
+def test_directory_without_snapshots_exits_3(output: str, tmp_path: Path) -> None:
     for more in ([], [NODES / "drifted"]):
         answer = memqos(COMMAND, tmp_path, *more, "-o", output)
 
@@ -452,12 +422,8 @@ def test_no_snapshots(output: str, tmp_path: Path) -> None:
         assert answer.err == f"memqos: {tmp_path}: contains no snapshots or results\n"
 
 
-# --- many ----------------------------------------------------------------------------------------
-
-
 @pytest.mark.parametrize("output", ["text", "json", "yaml", "csv"])
-def test_jobs_do_not_matter(output: str, tmp_path: Path) -> None:
-    """One process and three workers print the same bytes."""
+def test_output_is_independent_of_the_number_of_jobs(output: str, tmp_path: Path) -> None:
     fleet(tmp_path, 40)
     shutil.copytree(NODES / "lost-dimm", tmp_path / "n020x")
     (tmp_path / "n030x.tar").write_bytes(b"broken")
@@ -472,8 +438,7 @@ def test_jobs_do_not_matter(output: str, tmp_path: Path) -> None:
     )
 
 
-def test_closed_pipe(tmp_path: Path) -> None:
-    """`| head` ends quietly, workers and all."""
+def test_closed_pipe_exits_141_silently(tmp_path: Path) -> None:
     (tmp_path / "r.jsonl").write_text(results(20_000))
     with subprocess.Popen(
         [PROGRAM, COMMAND, tmp_path / "r.jsonl", "-o", "csv", "--jobs", "2"],
@@ -488,14 +453,14 @@ def test_closed_pipe(tmp_path: Path) -> None:
 
 
 @contextmanager
-def at_work(folder: Path, jobs: str) -> Iterator[subprocess.Popen[bytes]]:
-    """Run a report that has written a line, and waits for more results."""
+def running_report(directory: Path, jobs: str) -> Iterator[subprocess.Popen[bytes]]:
+    """Start a report, and yield it once it has printed a line and is waiting for input."""
     with subprocess.Popen(
         [PROGRAM, COMMAND, "-", "-o", "csv", "--jobs", jobs],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
-        cwd=folder,
+        cwd=directory,
         start_new_session=True,
     ) as process:
         assert process.stdin
@@ -508,9 +473,8 @@ def at_work(folder: Path, jobs: str) -> Iterator[subprocess.Popen[bytes]]:
 
 @pytest.mark.parametrize("group", [True, False])
 @pytest.mark.parametrize("jobs", ["1", "2"])
-def test_interrupt(jobs: str, group: bool, tmp_path: Path) -> None:
-    """Ctrl-C ends at once with 130 and no traceback, whether or not workers get it as well."""
-    with at_work(tmp_path, jobs) as process:
+def test_interrupt_exits_130_and_stops_the_workers(jobs: str, group: bool, tmp_path: Path) -> None:
+    with running_report(tmp_path, jobs) as process:
         (os.killpg if group else os.kill)(process.pid, signal.SIGINT)
         _, err = process.communicate(timeout=60)
 
@@ -519,9 +483,8 @@ def test_interrupt(jobs: str, group: bool, tmp_path: Path) -> None:
         os.killpg(process.pid, 0)
 
 
-def test_workers_die_with_their_parent(tmp_path: Path) -> None:
-    """Workers of a killed report do not stay behind."""
-    with at_work(tmp_path, "2") as process:
+def test_workers_exit_when_the_parent_is_killed(tmp_path: Path) -> None:
+    with running_report(tmp_path, "2") as process:
         process.kill()
         process.wait()
         deadline = time.monotonic() + 120
@@ -534,20 +497,18 @@ def test_workers_die_with_their_parent(tmp_path: Path) -> None:
     pytest.fail("workers are still there")
 
 
-# --- the picture ---------------------------------------------------------------------------------
-
-
 @pytest.mark.parametrize("output", ["text", "json", "csv"])
 @pytest.mark.parametrize("ending", ["svg", "html"])
-def test_plot(ending: str, output: str, tmp_path: Path) -> None:
-    """The picture comes beside the output, and says the same."""
+def test_plot_names_failing_nodes_and_leaves_the_output_unchanged(
+    ending: str, output: str, tmp_path: Path
+) -> None:
     file = tmp_path / f"drift.{ending}"
     answer = memqos(COMMAND, NODES, "-o", output, "--plot", file)
-    picture = file.read_text("utf-8")
+    plot = file.read_text("utf-8")
 
     assert answer.out == memqos(COMMAND, NODES, "-o", output).out
     assert (answer.code, problems(answer.err)) == (1, "")
-    for words in (
+    for label in (
         "Memory drift of 4 NUMA nodes in 3 snapshots",
         "0 exact, 1 tolerated, 1 rejected, 1 error",
         "safety margin 64 MiB",
@@ -555,18 +516,18 @@ def test_plot(ending: str, output: str, tmp_path: Path) -> None:
         "exceeds auto tolerance: 1",
         "lost-dimm (-521.7Mi)",
     ):
-        assert words in picture.replace("&#x27;", "'")
+        assert label in plot.replace("&#x27;", "'")
 
 
-def test_plot_that_cannot_be_written(tmp_path: Path) -> None:
-    """A place that cannot be written to is no answer, with one line."""
+def test_unwritable_plot_exits_3(tmp_path: Path) -> None:
     answer = memqos(COMMAND, NODES, "--plot", tmp_path / "no" / "drift.svg")
 
     assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
 
 
-def test_plot_without_the_library(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without matplotlib one line says what to install, before any work is done."""
+def test_plot_without_matplotlib_is_a_usage_error(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("memqos_cli.output.plot.find_spec", lambda _name: None)
 
     answer = memqos(COMMAND, tmp_path / "no", "--plot", tmp_path / "drift.svg")
@@ -575,8 +536,7 @@ def test_plot_without_the_library(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     assert "pip install matplotlib" in answer.err
 
 
-def test_only_a_plot_loads_the_library() -> None:
-    """Without --plot, matplotlib is not imported."""
+def test_matplotlib_is_not_imported_without_plot() -> None:
     program = (
         "import sys; from memqos_cli.run import run; "
         f"run(['report-drift', {str(NODES)!r}, '--jobs', '1']); "

@@ -13,15 +13,14 @@ REJECTED = "FAIL: kubelet would reject this reservation.\n  "
 MACHINE = Path(__file__).parents[2] / "data/reports/stories/machine.json"
 
 
-def test_the_lines_can_be_put_into_the_configuration() -> None:
-    """The text names the file, and the lines are YAML; the parts that add up follow."""
+def test_text_names_the_file_and_prints_valid_yaml() -> None:
     answer = memqos("reserve-memory", "--root", EXAMPLE)
 
     verdict, _, explanation, edit = answer.out.split("\n\n")
-    place, _, lines = edit.partition(":\n")
+    heading, _, lines = edit.partition(":\n")
     assert (answer.code, answer.err) == (0, "")
     assert verdict == "OK: reserve a total of 300Mi on 2 NUMA nodes."
-    assert place.split() == f"Set in {EXAMPLE}/var/lib/kubelet/config.yaml".split()
+    assert heading.split() == f"Set in {EXAMPLE}/var/lib/kubelet/config.yaml".split()
     assert yaml.safe_load(lines) == {
         "reservedMemory": [
             {"numaNode": 0, "limits": {"memory": "150Mi"}},
@@ -31,8 +30,7 @@ def test_the_lines_can_be_put_into_the_configuration() -> None:
     assert explanation.startswith("reservedMemory must add up to 300Mi: 100Mi systemReserved")
 
 
-def test_flags_are_answered_with_flags(tmp_path: Path) -> None:
-    """A kubelet that is configured by flags gets its own spelling."""
+def test_kubelet_configured_by_flags_gets_a_flag(tmp_path: Path) -> None:
     flags = tmp_path / "kubeadm-flags.env"
     flags.write_text(
         'KUBELET_KUBEADM_ARGS="--memory-manager-policy=Static --kube-reserved=memory=1Gi"'
@@ -46,8 +44,7 @@ def test_flags_are_answered_with_flags(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("size", "code", "nodes"), [("20Gi", 0, [0]), ("100Gi", 0, [0, 1]), ("200Gi", 1, [])]
 )
-def test_a_described_machine_needs_no_node(size: str, code: int, nodes: list[int]) -> None:
-    """Two NUMA nodes of 64 GiB; the exit status says whether a pod of the size fits."""
+def test_pod_size_works_with_machine_info_alone(size: str, code: int, nodes: list[int]) -> None:
     answer = memqos(
         "reserve-memory",
         "--machine-info",
@@ -74,24 +71,23 @@ def test_a_described_machine_needs_no_node(size: str, code: int, nodes: list[int
         (("--machine-info", "/nowhere"), 3, "/nowhere: No such file or directory"),
     ],
 )
-def test_wrong_input_is_one_line(arguments: tuple[str, ...], code: int, message: str) -> None:
-    """No traceback and nothing on standard output."""
+def test_invalid_input_prints_one_error_line(
+    arguments: tuple[str, ...], code: int, message: str
+) -> None:
     answer = memqos("reserve-memory", "--root", EXAMPLE, *arguments)
 
     assert (answer.code, answer.out, answer.err.count("\n")) == (code, "", 1)
     assert message in answer.err
 
 
-def test_a_machine_that_is_too_small_is_refused() -> None:
-    """Exit status 1, and the figures."""
+def test_reservation_above_capacity_exits_1() -> None:
     answer = memqos("reserve-memory", "--root", EXAMPLE, "--system-reserved", "memory=20Gi")
 
     assert answer.code == 1
     assert answer.out.startswith(f"{REJECTED}20.2Gi must be reserved")
 
 
-def test_what_the_options_set_is_printed() -> None:
-    """The sum holds only with them, so kubelet starts with the printed lines on the file's own."""
+def test_output_includes_the_fields_set_by_options() -> None:
     answer = memqos(
         *("reserve-memory", "--root", EXAMPLE, "-o", "json"),
         *("--system-reserved", "memory=200Mi", "--eviction-hard", "memory.available=50Mi"),
@@ -108,21 +104,19 @@ def test_what_the_options_set_is_printed() -> None:
     }
 
 
-def test_a_part_of_a_byte() -> None:
-    """Kubelet takes whole bytes, and compares the sum exactly."""
+def test_fractional_byte_exits_1() -> None:
     answer = memqos("reserve-memory", "--root", EXAMPLE, "--system-reserved", "memory=0.1")
     assert answer.code == 1
     assert "is not a whole number of bytes" in answer.out
 
 
-def test_what_the_options_do_not_set_stays(tmp_path: Path) -> None:
-    """The lines replace whole fields, so they have the other resources and signals as well."""
+def test_output_preserves_other_resources_and_eviction_signals(tmp_path: Path) -> None:
     config = tmp_path / "kubelet.yaml"
     config.write_text("kind: KubeletConfiguration\nkubeReserved: {cpu: 100m, memory: 1Gi}\n")
     answer = memqos(
         *("reserve-memory", "--machine-info", MACHINE, "--kubelet-config", config, "-o", "json"),
         *("--kube-reserved", "memory=2Gi", "--eviction-hard", "memory.available=200Mi"),
-        *("--kube-reserved", "pid=100"),  # kubelet adds up what is repeated, too
+        *("--kube-reserved", "pid=100"),  # kubelet merges repeated flags
     )
 
     fields = answer.json["kubeletConfiguration"]
@@ -144,21 +138,19 @@ def test_what_the_options_do_not_set_stays(tmp_path: Path) -> None:
         ("memory=1Gi,hugepages-1Gi=1Gi", 'cannot reserve "hugepages-1Gi" resource'),
     ],
 )
-def test_what_kubelet_cannot_reserve(amount: str, message: str) -> None:
-    """It is refused in kubelet's words; no lines are given that kubelet would not take."""
+def test_invalid_reservation_exits_1_with_the_kubelet_message(amount: str, message: str) -> None:
     answer = memqos("reserve-memory", "--machine-info", MACHINE, "--system-reserved", amount)
 
     assert answer.code == 1
     assert answer.out.startswith(f"{REJECTED}{message}")
 
 
-def test_a_change_needs_a_new_checkpoint(tmp_path: Path) -> None:
-    """The shares are compared with the checkpoint; without the policy it has none."""
-    more = ("--system-reserved", "memory=200Mi")
-    changed = memqos("reserve-memory", "--root", EXAMPLE, *more)
+def test_changed_reservation_drains_before_moving_the_checkpoint(tmp_path: Path) -> None:
+    options = ("--system-reserved", "memory=200Mi")
+    changed = memqos("reserve-memory", "--root", EXAMPLE, *options)
     unused = tmp_path / "kubelet.yaml"
     unused.write_text("kind: KubeletConfiguration\nmemoryManagerPolicy: None\n")
-    other = memqos("reserve-memory", "--root", EXAMPLE, "--kubelet-config", unused, *more)
+    other = memqos("reserve-memory", "--root", EXAMPLE, "--kubelet-config", unused, *options)
 
     assert changed.out.index("kubectl drain") < changed.out.index(" mv /var/lib/kubelet/memory_")
     assert other.err.startswith("memqos: memoryManagerPolicy is None: ")

@@ -31,7 +31,7 @@ TOLERANCE_METRIC = "kubelet_memory_manager_drift_tolerance_bytes"
 DRIFT_METRIC = "kubelet_memory_manager_drift_bytes"
 NOBODY = 65534
 RESERVED = 64 << 20
-# 64 MiB is all reserved: the threshold and nothing else.
+# The eviction threshold is the only reservation.
 FLAGS = (
     "--memory-manager-policy=Static",
     f"--reserved-memory=0:memory={RESERVED}",
@@ -40,7 +40,7 @@ FLAGS = (
 
 
 def samples(text: str) -> dict[str, dict[tuple[str, ...], float]]:
-    """Parse the text exposition: metric name to label values to value."""
+    """Parse Prometheus text into ``{metric: {label values: value}}``."""
     return {
         family.name: {tuple(s.labels.values()): s.value for s in family.samples}
         for family in text_string_to_metric_families(text)
@@ -50,11 +50,8 @@ def samples(text: str) -> dict[str, dict[tuple[str, ...], float]]:
 KIND = "kind: KubeletConfiguration\n"
 
 
-# --- the vectors, through real configurations ----------------------------------------------------
-
-
 def kubelet_config(case: Case) -> dict[str, Any]:
-    """Write a case's settings as a KubeletConfiguration."""
+    """Convert a vector's settings to a KubeletConfiguration."""
     memory = of.node_reservation(case).get("memory", 0)
     return {
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
@@ -72,7 +69,7 @@ def kubelet_config(case: Case) -> dict[str, Any]:
 
 
 def machine_info(case: Case) -> dict[str, Any]:
-    """Write a case's machine as cAdvisor's MachineInfo."""
+    """Convert a vector's machine to cAdvisor's MachineInfo."""
     return {
         "topology": [
             {
@@ -92,38 +89,38 @@ class QuotingDumper(yaml.SafeDumper):
     """Quotes every string: PyYAML would leave `1e4` bare, which is a number to Kubernetes."""
 
     def represent_str(self, data: str) -> yaml.ScalarNode:
-        """Write a string."""
+        """Represent a string in double quotes."""
         return self.represent_scalar("tag:yaml.org,2002:str", data, style='"')
 
 
 QuotingDumper.add_representer(str, QuotingDumper.represent_str)
 
 
-def inputs(case: Case, folder: Path) -> list[str | Path]:
-    """Write the files of a case; a checkpoint or iomem that is missing is not there."""
-    (folder / "machine.json").write_text(json.dumps(machine_info(case)))
-    (folder / "kubelet.json").write_text(json.dumps(kubelet_config(case)))
-    (folder / "kubelet.yaml").write_text(yaml.dump(kubelet_config(case), Dumper=QuotingDumper))
+def inputs(case: Case, directory: Path) -> list[str | Path]:
+    """Write a vector's input files, and return the command line that reads them."""
+    (directory / "machine.json").write_text(json.dumps(machine_info(case)))
+    (directory / "kubelet.json").write_text(json.dumps(kubelet_config(case)))
+    (directory / "kubelet.yaml").write_text(yaml.dump(kubelet_config(case), Dumper=QuotingDumper))
     text = of.file_text(case)
-    state = folder / "memory_manager_state"
+    state = directory / "memory_manager_state"
     if text is not None:
         state.write_bytes(text.encode())
     arguments: list[str | Path] = [
         state,
         *(["--first-start"] if text is None else []),
         "--root",
-        folder,
+        directory,
         "--machine-info",
-        folder / "machine.json",
+        directory / "machine.json",
     ]
     if case.get("iomem") is not None:
-        (folder / "iomem").write_bytes(case["iomem"].encode())
-        arguments += ["--iomem", folder / "iomem"]
+        (directory / "iomem").write_bytes(case["iomem"].encode())
+        arguments += ["--iomem", directory / "iomem"]
     return [COMMAND, *arguments]
 
 
 def check(answer: Answer, case: Case) -> dict[str, Any]:
-    """Hold a JSON answer against the expectation of its case."""
+    """Assert that the JSON output matches the vector, and return it."""
     expected = case["expect"]
     document: dict[str, Any] = answer.json
     reachable = all(name == "memory" for _, limits in of.reservations(case) for name in limits)
@@ -137,7 +134,7 @@ def check(answer: Answer, case: Case) -> dict[str, Any]:
         expected["verdict"],
         expected["reason_kind"],
     )
-    # kubelet checks right after its Memory Manager that the node has what is reserved.
+    # After the Memory Manager starts, kubelet checks the reservation against the capacity.
     fits = of.node_reservation(case).get("memory", 0) <= of.machine(case).capacity_bytes
     starts = expected["verdict"] in ("exact", "tolerated") and fits
     assert document["kubeletStarts"] == starts
@@ -161,14 +158,13 @@ def check(answer: Answer, case: Case) -> dict[str, Any]:
     return document
 
 
-# A kernel always has an iomem: where there is none, the copy is at fault, and not the machine.
-UNSEEN = ("iomem/file-missing", "iomem/file-empty")
-SEEN = [param for param in named("validate") if param.id not in UNSEEN]
+# Every kernel has /proc/iomem, so these vectors describe an incomplete copy.
+MISSING_IOMEM = ("iomem/file-missing", "iomem/file-empty")
+SEEN = [param for param in named("validate") if param.id not in MISSING_IOMEM]
 
 
-@pytest.mark.parametrize("name", UNSEEN)
-def test_a_kernel_image_that_was_not_copied(name: str, tmp_path: Path) -> None:
-    """Where the answer depends on it there is none, and the way to get one is said."""
+@pytest.mark.parametrize("name", MISSING_IOMEM)
+def test_missing_iomem_exits_3_if_the_verdict_depends_on_it(name: str, tmp_path: Path) -> None:
     (case,) = (case for case in of.vectors("validate") if case["name"] == name)
 
     answer = memqos(*inputs(case, tmp_path), "--kubelet-config", tmp_path / "kubelet.json")
@@ -177,28 +173,26 @@ def test_a_kernel_image_that_was_not_copied(name: str, tmp_path: Path) -> None:
     assert "/proc/iomem" in answer.err
 
 
-def test_metrics_say_that_it_is_not_known(tmp_path: Path) -> None:
-    """Without the addresses of the kernel image, what is not known is told, and nothing else."""
+def test_textfile_reports_unknown_when_iomem_is_hidden(tmp_path: Path) -> None:
     (tmp_path / "iomem").write_text("00000000-00000000 : Kernel code\n")
     root, file = Path(__file__).parents[3] / "examples/kep-6232", tmp_path / "memqos.prom"
 
     answer = memqos(COMMAND, "--root", root, "--iomem", tmp_path / "iomem", "--textfile", file)
 
     assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
-    told = samples(file.read_text())
-    assert "memqos_kubelet_starts" not in told
-    assert set(told["memqos_checkpoint_decision"]) == {
+    metrics = samples(file.read_text())
+    assert "memqos_kubelet_starts" not in metrics
+    assert set(metrics["memqos_checkpoint_decision"]) == {
         ("configured", "false", "kernel_image_not_collected", "unknown", "unknown"),
         ("off", "false", "total_differs", "false", "rejected"),
         ("auto", "false", "kernel_image_not_collected", "unknown", "unknown"),
     }
-    assert told["memqos_numa_node_memory_drift_bytes"] == {("0",): -38559744, ("1",): 38559744}
+    assert metrics["memqos_numa_node_memory_drift_bytes"] == {("0",): -38559744, ("1",): 38559744}
 
 
 @pytest.mark.usefixtures("as_root")
 @pytest.mark.parametrize("case", SEEN)
-def test_vectors(case: Case, tmp_path: Path) -> None:
-    """Each case decides alike from YAML and JSON configuration, in every output format."""
+def test_vector_has_the_expected_result_in_every_format(case: Case, tmp_path: Path) -> None:
     arguments = inputs(case, tmp_path)
     from_json = [*arguments, "--kubelet-config", tmp_path / "kubelet.json"]
     from_yaml = [*arguments, "--kubelet-config", tmp_path / "kubelet.yaml"]
@@ -224,8 +218,7 @@ def test_vectors(case: Case, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("case", SEEN)
-def test_vectors_with_flags(case: Case, tmp_path: Path) -> None:
-    """Each case that kubelet's flags can express decides as with a configuration file."""
+def test_vector_has_the_expected_result_with_kubelet_flags(case: Case, tmp_path: Path) -> None:
     options = of.policy_options(case)
     value = options.pop("memory-drift-tolerance", None)
     gates = of.gates(case)
@@ -245,19 +238,16 @@ def test_vectors_with_flags(case: Case, tmp_path: Path) -> None:
     check(memqos(*arguments, "-o", "json"), case)
 
 
-# --- captured boots ------------------------------------------------------------------------------
-
-
-def boot_checkpoint(boot: Boot, folder: Path) -> Path:
-    """Write the checkpoint that an idle kubelet has on a boot."""
-    path = folder / f"{boot.name.replace('/', '-')}.state"
+def boot_checkpoint(boot: Boot, directory: Path) -> Path:
+    """Write the checkpoint that a kubelet without pods would have on this boot."""
+    path = directory / f"{boot.name.replace('/', '-')}.state"
     if not path.exists():
         path.write_text(encode_v3(of.content(boot.document({0: RESERVED}))))
     return path
 
 
 def expected_verdict(old: Boot, new: Boot, bound: int) -> str:
-    """Decide between two boots of an idle node, from the figures alone."""
+    """Calculate the verdict for a reboot from `old` to `new`, independently of memqos."""
     before, after = (
         {
             (node, name): table
@@ -282,11 +272,11 @@ def expected_verdict(old: Boot, new: Boot, bound: int) -> str:
     return "tolerated" if bound else "rejected"
 
 
-def verdict(old: Boot, new: Boot, tolerance: str, folder: Path) -> str:
-    """Let memqos decide between two boots."""
+def verdict(old: Boot, new: Boot, tolerance: str, directory: Path) -> str:
+    """Return memqos' verdict for a reboot from `old` to `new`."""
     answer = memqos(
         COMMAND,
-        boot_checkpoint(old, folder),
+        boot_checkpoint(old, directory),
         "--root",
         new.root,
         *FLAGS,
@@ -298,13 +288,14 @@ def verdict(old: Boot, new: Boot, tolerance: str, folder: Path) -> str:
     assert answer.code == (0 if document["kubeletStarts"] else 1)
     for node, drift in document["driftPerNode"].items():
         assert drift == new.memory[int(node)] - old.memory[int(node)]
-    found: str = document["verdict"]
-    return found
+    outcome: str = document["verdict"]
+    return outcome
 
 
 @pytest.mark.parametrize("config", configs())
-def test_boots_of_one_machine(config: str, tmp_path: Path) -> None:
-    """Between any two boots of a machine the verdict is what their MemTotals and image ask for."""
+def test_verdict_for_two_boots_of_a_machine_matches_the_reference(
+    config: str, tmp_path: Path
+) -> None:
     pairs = [(old, new) for old, new in permutations(boots(config), 2) if old.sizes == new.sizes]
     # The first boot alone has its hugepage directories captured, where no pages are in use.
     assert len(pairs) >= (len(boots(config)) - 1) * (len(boots(config)) - 2)
@@ -314,8 +305,7 @@ def test_boots_of_one_machine(config: str, tmp_path: Path) -> None:
         assert verdict(old, new, "off", tmp_path) == expected_verdict(old, new, 0)
 
 
-def test_the_smallest_sufficient_bound(tmp_path: Path) -> None:
-    """A bound of the drift itself is enough, one byte less is not."""
+def test_tolerance_equal_to_the_drift_is_just_enough(tmp_path: Path) -> None:
     new, old = boots("2node-6.12-cloud")[1:3]
     worst = max(abs(new.memory[node] - old.memory[node]) for node in (0, 1))
     assert worst == 38559744
@@ -324,11 +314,10 @@ def test_the_smallest_sufficient_bound(tmp_path: Path) -> None:
     assert verdict(old, new, str(worst - 1), tmp_path) == "rejected"
 
 
-def test_boots_of_different_machines(tmp_path: Path) -> None:
-    """Across machines and kernels the same rule decides, mostly for a refusal."""
-    firsts = [boots(config)[0] for config in configs()]
+def test_verdict_for_different_machines_matches_the_reference(tmp_path: Path) -> None:
+    first_boots = [boots(config)[0] for config in configs()]
     seen = set()
-    for old, new in permutations(firsts, 2):
+    for old, new in permutations(first_boots, 2):
         assert new.bound is not None
         expected = expected_verdict(old, new, new.bound)
         assert verdict(old, new, "auto", tmp_path) == expected, (old.name, new.name)
@@ -337,18 +326,15 @@ def test_boots_of_different_machines(tmp_path: Path) -> None:
     assert {"tolerated", "rejected"} <= seen
 
 
-# --- inputs that are not what they should be -----------------------------------------------------
-
-
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
-    """Make a host whose machine is a captured boot, with an empty kubelet directory."""
-    place = tmp_path / "host"
-    (place / "var/lib/kubelet").mkdir(parents=True)
+    """Create a host root from a captured boot, with an empty kubelet directory."""
+    location = tmp_path / "host"
+    (location / "var/lib/kubelet").mkdir(parents=True)
     boot = boots("2node-6.12-cloud")[0].root
     for name in ("proc", "sys"):
-        shutil.copytree(boot / name, place / name)
-    return place
+        shutil.copytree(boot / name, location / name)
+    return location
 
 
 def state(root: Path) -> Path:
@@ -372,53 +358,51 @@ GOOD = json.dumps({"policyName": "Static", "machineState": {"0": {"cells": [0]}}
         pytest.param(b"{}", "policy_mismatch", id="no-policy"),
     ],
 )
-def test_what_kubelet_cannot_load_is_an_answer(data: bytes, reason: str, root: Path) -> None:
-    """A checkpoint that kubelet could not load gives a verdict and exit status 1."""
+def test_unloadable_checkpoint_exits_1_with_a_reason(data: bytes, reason: str, root: Path) -> None:
     state(root).write_bytes(data)
 
-    done = run_program(COMMAND, "--root", root, *FLAGS, "-o", "json", preexec_fn=limit_memory)
+    process = run_program(COMMAND, "--root", root, *FLAGS, "-o", "json", preexec_fn=limit_memory)
 
-    assert done.returncode == 1
-    document = json.loads(done.stdout)
+    assert process.returncode == 1
+    document = json.loads(process.stdout)
     validator(document["kind"]).validate(document)
     assert (document["verdict"], document["reason"]) == ("error", reason)
-    assert "Traceback" not in done.stderr
+    assert "Traceback" not in process.stderr
 
 
-def test_deep_nesting(root: Path) -> None:
-    """What is nested too deeply to be read has no answer, and ends no process."""
+def test_deeply_nested_json_exits_3(root: Path) -> None:
     state(root).write_bytes(b'{"entries":' + b"[" * 1_000_000)
 
-    done = run_program(COMMAND, "--root", root, *FLAGS, preexec_fn=limit_memory)
+    process = run_program(COMMAND, "--root", root, *FLAGS, preexec_fn=limit_memory)
 
-    assert done.returncode == 3
-    assert done.stderr == "memqos: the JSON is nested too deeply\n"
+    assert process.returncode == 3
+    assert process.stderr == "memqos: the JSON is nested too deeply\n"
 
 
 def limit_memory() -> None:
-    """Allow a process 512 MiB."""
+    """Limit this process to 512 MiB of address space."""
     resource.setrlimit(resource.RLIMIT_AS, (512 << 20, 512 << 20))
 
 
 def make_sparse(path: Path) -> None:
-    """Make a file of 100 MB without content."""
+    """Create a sparse file of 100 MB."""
     with path.open("wb") as file:
         file.truncate(100_000_000)
 
 
 def make_socket(path: Path) -> None:
-    """Make a socket; its name may be too long for one, so it is made beside."""
-    here = Path.cwd()
+    """Create a Unix socket. A relative name avoids the limit on path length."""
+    cwd = Path.cwd()
     os.chdir(path.parent)
     try:
-        with socket.socket(socket.AF_UNIX) as one:
-            one.bind(path.name)
+        with socket.socket(socket.AF_UNIX) as server:
+            server.bind(path.name)
     finally:
-        os.chdir(here)
+        os.chdir(cwd)
 
 
 @pytest.mark.parametrize(
-    ("make", "words"),
+    ("create", "message"),
     [
         pytest.param(lambda path: path.mkdir(), "directory", id="directory"),
         pytest.param(os.mkfifo, "regular file", id="fifo"),
@@ -428,39 +412,39 @@ def make_socket(path: Path) -> None:
     ],
 )
 @pytest.mark.parametrize("option", ["", "--machine-info=", "--iomem=", "--kubelet-config="])
-def test_unreadable_inputs(
-    option: str, make: Callable[[Path], None], words: str, root: Path, tmp_path: Path
+def test_unreadable_input_exits_3_and_names_the_file(
+    option: str, create: Callable[[Path], None], message: str, root: Path, tmp_path: Path
 ) -> None:
-    """What cannot be read gives no answer: 3, and one line that names the file."""
     bad = tmp_path / "bad"
-    make(bad)
+    create(bad)
 
-    done = run_program(COMMAND, "--root", root, *FLAGS, f"{option}{bad}", preexec_fn=limit_memory)
+    process = run_program(
+        COMMAND, "--root", root, *FLAGS, f"{option}{bad}", preexec_fn=limit_memory
+    )
 
-    assert no_answer(done.returncode, done.stdout, done.stderr, str(bad))
-    assert words in done.stderr
+    assert is_unknown(process.returncode, process.stdout, process.stderr, str(bad))
+    assert message in process.stderr
 
 
-def no_answer(code: int, out: str, err: str, place: str) -> bool:
-    """Hold a run against the contract of exit status 3."""
+def is_unknown(code: int, out: str, err: str, location: str) -> bool:
+    """Assert exit code 3, no output, and one error line that contains `location`."""
     assert code == 3, err
     assert out == ""
     assert err.count("\n") == 1, err
-    assert place in err
+    assert location in err
     assert "Traceback" not in err
     return True
 
 
 @pytest.mark.parametrize("option", ["--machine-info=", "--iomem=", "--kubelet-config=", ""])
-def test_missing_inputs(option: str, root: Path, tmp_path: Path) -> None:
-    """A file given on the command line must be there, and a checkpoint's directory too."""
+def test_missing_input_exits_3(option: str, root: Path, tmp_path: Path) -> None:
     answer = memqos(COMMAND, "--root", root, *FLAGS, f"{option}{tmp_path}/no/such")
 
-    assert no_answer(answer.code, answer.out, answer.err, f"{tmp_path}/no")
+    assert is_unknown(answer.code, answer.out, answer.err, f"{tmp_path}/no")
 
 
 @pytest.mark.parametrize(
-    ("option", "text", "place"),
+    ("option", "text", "location"),
     [
         ("--machine-info", "{}", "$.topology"),
         ("--machine-info", "", "$.topology"),
@@ -483,33 +467,35 @@ def test_missing_inputs(option: str, root: Path, tmp_path: Path) -> None:
         ),
     ],
 )
-def test_malformed_inputs(option: str, text: str, place: str, root: Path, tmp_path: Path) -> None:
-    """What cannot be understood gives no answer, and a line with the file and the place."""
+def test_malformed_input_exits_3_with_its_location(
+    option: str, text: str, location: str, root: Path, tmp_path: Path
+) -> None:
     bad = tmp_path / "bad"
     bad.write_text(text)
 
     answer = memqos(COMMAND, "--root", root, option, bad)
 
-    assert no_answer(answer.code, answer.out, answer.err, str(bad))
-    assert place in answer.err
+    assert is_unknown(answer.code, answer.out, answer.err, str(bad))
+    assert location in answer.err
 
 
-@pytest.mark.parametrize("place", ["", "--machine-info=", "--iomem=", "--kubelet-config="])
-def test_unreadable_for_others(place: str, root: Path, tmp_path: Path) -> None:
-    """Without permission there is no answer, and the line names the file."""
+@pytest.mark.parametrize("location", ["", "--machine-info=", "--iomem=", "--kubelet-config="])
+def test_permission_error_exits_3_and_names_the_file(
+    location: str, root: Path, tmp_path: Path
+) -> None:
     secret = tmp_path / "secret"
     secret.write_text(GOOD)
     secret.chmod(0)
 
-    answer = as_nobody(tmp_path, COMMAND, "--root", root.name, *FLAGS, f"{place}{secret.name}")
+    answer = as_nobody(tmp_path, COMMAND, "--root", root.name, *FLAGS, f"{location}{secret.name}")
 
-    assert no_answer(answer.code, answer.out, answer.err, secret.name)
+    assert is_unknown(answer.code, answer.out, answer.err, secret.name)
     assert "ermission denied" in answer.err
 
 
 AS_NOBODY = f"""
 import os, sys
-# The interpreter's own files may be closed to others, so all is imported first.
+# The interpreter's own files may be unreadable for this user, so import everything first.
 import gettext, json.decoder, memqos_cli.main, memqos_cli.commands.validate_checkpoint, yaml
 from memqos_cli.__main__ import main
 if os.getuid() == 0:
@@ -521,9 +507,9 @@ main()
 
 
 def as_nobody(shared: Path, *arguments: str) -> Answer:
-    """Run memqos as another user in `shared`; folders above it may be closed to that user."""
+    """Run memqos as the user nobody, in the directory `shared`."""
     shared.chmod(0o755)
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-P", "-c", AS_NOBODY, *arguments],
         cwd=shared,
         capture_output=True,
@@ -531,14 +517,10 @@ def as_nobody(shared: Path, *arguments: str) -> Answer:
         check=False,
         timeout=60,
     )
-    return Answer(done.returncode, done.stdout, done.stderr)
+    return Answer(process.returncode, process.stdout, process.stderr)
 
 
-# --- defaults, releases, notes -------------------------------------------------------------------
-
-
-def test_default_paths(root: Path) -> None:
-    """Everything is found under the root: state, configuration, nodes and iomem."""
+def test_all_inputs_are_found_under_the_root(root: Path) -> None:
     boot = boots("2node-6.12-cloud")[0]
     state(root).write_text(encode_v3(of.content(boot.document({0: RESERVED}))))
     (root / "var/lib/kubelet/config.yaml").write_text(
@@ -566,8 +548,7 @@ def test_default_paths(root: Path) -> None:
     )
 
 
-def test_without_configuration(root: Path) -> None:
-    """Without a configuration the checkpoint's own settings are assumed, and that is said."""
+def test_missing_configuration_is_assumed_from_the_checkpoint(root: Path) -> None:
     boot = boots("2node-6.12-cloud")[1]
     for number in (0, 1):
         shutil.rmtree(root / f"sys/devices/system/node/node{number}/hugepages")
@@ -580,8 +561,7 @@ def test_without_configuration(root: Path) -> None:
     assert answer.json["assumptions"]
 
 
-def test_flags_override_the_file(root: Path) -> None:
-    """Kubelet's flags win over its configuration file."""
+def test_flags_override_the_configuration_file(root: Path) -> None:
     (root / "var/lib/kubelet/config.yaml").write_text(f"{KIND}memoryManagerPolicy: BestEffort\n")
 
     answer = memqos(COMMAND, "--root", root, *FLAGS, "-o", "json")
@@ -590,8 +570,7 @@ def test_flags_override_the_file(root: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", ["checkpoint", "--machine-info", "--iomem", "--kubelet-config"])
-def test_standard_input(kind: str, root: Path) -> None:
-    """`-` is standard input for each input, and for one only."""
+def test_any_single_input_can_be_stdin(kind: str, root: Path) -> None:
     boot = boots("2node-6.12-cloud")[0]
     text = {
         "checkpoint": encode_v3(of.content(boot.document({0: RESERVED}))),
@@ -599,9 +578,9 @@ def test_standard_input(kind: str, root: Path) -> None:
         "--iomem": "0-0 : Kernel code",
         "--kubelet-config": f"{KIND}memoryManagerPolicy: None",
     }[kind]
-    given = ["-"] if kind == "checkpoint" else [kind, "-"]
+    arguments = ["-"] if kind == "checkpoint" else [kind, "-"]
 
-    answer = memqos(COMMAND, *given, "--root", root, *FLAGS, "-o", "json", stdin=text.encode())
+    answer = memqos(COMMAND, *arguments, "--root", root, *FLAGS, "-o", "json", stdin=text.encode())
 
     assert answer.json["reason"] == ("equal" if kind == "checkpoint" else "initialized")
     twice = memqos(COMMAND, "-", "--iomem", "-", "--root", root)
@@ -612,8 +591,7 @@ def test_standard_input(kind: str, root: Path) -> None:
     ("version", "verdict"),
     [("1.38", "exact"), ("v1.37.2+k3s1", "exact"), ("1.36", "exact"), ("1.35", "error")],
 )
-def test_releases(version: str, verdict: str, root: Path) -> None:
-    """A checksum of 0 is refused up to 1.35."""
+def test_zero_checksum_is_rejected_up_to_1_35(version: str, verdict: str, root: Path) -> None:
     boot = boots("2node-6.12-cloud")[0]
     state(root).write_text(json.dumps(boot.document({0: RESERVED}) | {"checksum": 0}))
 
@@ -623,8 +601,9 @@ def test_releases(version: str, verdict: str, root: Path) -> None:
 
 
 @pytest.mark.parametrize("tolerance", [[], ["--drift-tolerance", "auto"]])
-def test_textfile(tolerance: list[str], root: Path) -> None:
-    """--textfile holds what -o prometheus prints, all may read it, and nothing is left beside."""
+def test_textfile_equals_prometheus_output_and_is_world_readable(
+    tolerance: list[str], root: Path
+) -> None:
     target = root / "out/memqos.prom"
     target.parent.mkdir()
 
@@ -638,17 +617,15 @@ def test_textfile(tolerance: list[str], root: Path) -> None:
     assert 'drift_tolerance="configured"' in answer.out
 
 
-def test_textfile_that_cannot_be_written(root: Path) -> None:
-    """A textfile that cannot be written gives no answer."""
+def test_unwritable_textfile_exits_3(root: Path) -> None:
     target = root / "no/such/memqos.prom"
 
     answer = memqos(COMMAND, "--root", root, *FLAGS, "--textfile", target)
 
-    assert no_answer(answer.code, answer.out, answer.err, str(target))
+    assert is_unknown(answer.code, answer.out, answer.err, str(target))
 
 
-def test_names_cannot_steer_a_terminal(root: Path) -> None:
-    """Control characters of a checkpoint are escaped in text and kept in documents."""
+def test_control_characters_in_a_checkpoint_are_escaped(root: Path) -> None:
     state(root).write_text(of.v3_text({"policyName": "\x1b[2J\n\u202e", "machineState": {}}))
 
     text = memqos(COMMAND, "--root", root, *FLAGS)

@@ -1,4 +1,4 @@
-"""report-drift on a real Prometheus that knows 1,000 nodes, against the same nodes' snapshots."""
+"""Run report-drift, the rules and the dashboard against a real Prometheus with 1,000 nodes."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ COPIES = 100
 
 
 def moved(kib: int) -> Callable[[Path], None]:
-    """Let the kernel image have moved by so much from node 1 to node 0."""
+    """Return a function that simulates a kernel image of `kib` moving from NUMA node 1 to 0."""
 
     def change(root: Path) -> None:
         for node, recorded in ((0, 1055453184), (1, 1011990528)):
@@ -41,12 +41,12 @@ def moved(kib: int) -> Callable[[Path], None]:
 
 
 def no_addresses(root: Path) -> None:
-    """Let the node be collected by somebody without the right to see the kernel image."""
+    """Hide the kernel addresses, as /proc/iomem does for unprivileged users."""
     (root / "proc/iomem").write_text("00000000-00000000 : Kernel code\n")
 
 
 def older_kubelet(root: Path) -> None:
-    """Compare exactly, as every released kubelet does."""
+    """Remove the drift tolerance, which no released kubelet supports."""
     path = root / "var/lib/kubelet/config.yaml"
     text = re.sub(
         r"(?m)^(featureGates|memoryManagerPolicyOptions):\n(  .*\n)+", "", path.read_text()
@@ -55,7 +55,7 @@ def older_kubelet(root: Path) -> None:
 
 
 def recorded_boots(root: Path) -> None:
-    """Keep a record of three boots, of which the last one moved 4096 bytes; drift by nothing."""
+    """Remove the drift, and record three boots. The last one moved 4096 bytes."""
     moved(0)(root)
     (root / "var/lib/memqos").mkdir(parents=True, exist_ok=True)
     boots = [
@@ -69,7 +69,7 @@ def recorded_boots(root: Path) -> None:
 
 
 def no_config(root: Path) -> None:
-    """Leave policy and reservations to be assumed."""
+    """Remove the kubelet configuration."""
     (root / "var/lib/kubelet/config.yaml").unlink()
 
 
@@ -88,47 +88,47 @@ KINDS: tuple[tuple[str, Callable[[Path], object]], ...] = (
 
 
 @pytest.fixture(scope="module")
-def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def fleet_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Save 1,000 nodes: a hundred of each kind."""
-    folder = tmp_path_factory.mktemp("fleet") / "nodes"
+    fleet_dir = tmp_path_factory.mktemp("fleet") / "nodes"
     for kind, (source, change) in enumerate(KINDS):
-        first = folder / f"n{kind}00"
+        first = fleet_dir / f"n{kind}00"
         shutil.copytree(NODES / source, first)
         (first / "proc/sys/kernel").mkdir(parents=True)
         (first / "proc/sys/kernel/osrelease").write_text("6.12.117-cloud\n")
         change(first)
         for copy in range(1, COPIES):
-            node = folder / f"n{kind}{copy:02}"
+            node = fleet_dir / f"n{kind}{copy:02}"
             if change is recorded_boots:  # which tell one node from another
                 shutil.copytree(first, node)
                 recorded_boots(node)
             else:
                 node.symlink_to(first)
-    return folder
+    return fleet_dir
 
 
-def textfiles(folder: Path) -> Iterator[tuple[str, str]]:
-    """Let each node write its metrics; copies write the same."""
+def textfiles(fleet_dir: Path) -> Iterator[tuple[str, str]]:
+    """Yield the name and metrics of each node."""
     for kind in range(len(KINDS)):
-        file = folder.with_name("memqos.prom")
-        memqos("validate-checkpoint", "--root", folder / f"n{kind}00", "--textfile", file)
+        file = fleet_dir.with_name("memqos.prom")
+        memqos("validate-checkpoint", "--root", fleet_dir / f"n{kind}00", "--textfile", file)
         for copy in range(COPIES):
             yield f"n{kind}{copy:02}", file.read_text()
 
 
 def counters() -> Iterator[str]:
-    """Let pods of one node be throttled, stale protection be found, and the OOM handler kill."""
+    """Yield samples for throttling, stale protection and OOM kills on one node."""
     for time, count in zip(SCRAPES, (0, 60, 60), strict=True):
-        told = f"""
+        exposition = f"""
 memqos_pod_memory_events_total{{event="high"}} {count}
 memqos_cgroup_findings{{code="stale-protection-effective",severity="warning"}} 3
 memqos_oom_actions_total{{outcome="killed"}} {count // 60}
 """
-        yield from labelled(told.strip(), {"instance": "n000", "job": "node"}, [time])
+        yield from labelled(exposition.strip(), {"instance": "n000", "job": "node"}, [time])
 
 
 def silent_nodes(text: str) -> Iterator[str]:
-    """Make nodes that have stopped reporting, by what is left of them."""
+    """Yield samples for nodes that have stopped reporting."""
     before, now = [NOON - 7200], SCRAPES
     boot, file = "node_boot_time_seconds", 'node_textfile_mtime_seconds{file="/t/memqos.prom"}'
 
@@ -137,47 +137,46 @@ def silent_nodes(text: str) -> Iterator[str]:
 
     yield from labelled(text + "up 1\n", target("pod-is-down"), before)
     yield from labelled("up 0\n", target("pod-is-down"), now)
-    told = f"{text}up 1\n{boot} {NOON - 600}\n{file} {NOON - 900}\n"
-    yield from labelled(told, target("file-is-older-than-boot"), now)
-    told = f"{text}up 1\n{boot} {NOON - 900}\n{file} {NOON - 600}\n"
-    yield from labelled(told, target("well"), now)
+    exposition = f"{text}up 1\n{boot} {NOON - 600}\n{file} {NOON - 900}\n"
+    yield from labelled(exposition, target("file-is-older-than-boot"), now)
+    exposition = f"{text}up 1\n{boot} {NOON - 900}\n{file} {NOON - 600}\n"
+    yield from labelled(exposition, target("well"), now)
     yield from labelled(text + "up 1\n", target("taken-away"), before)
 
 
 @pytest.fixture(scope="module")
-def url(folder: Path) -> Iterator[str]:
-    """Run a Prometheus that has scraped them, in two clusters, and a few more in a third."""
+def url(fleet_dir: Path) -> Iterator[str]:
+    """Start a Prometheus that has the fleet's samples, and yield its URL."""
     lines: list[str] = []
-    for name, text in textfiles(folder):
+    for name, text in textfiles(fleet_dir):
         cluster = "odd" if int(name[1:]) % 2 else "even"
         labels = {"instance": name, "job": "node", "cluster": cluster}
-        told = f"{text}up 1\nnode_boot_time_seconds {NOON - 86400}\n"
-        told += f'node_textfile_mtime_seconds{{file="memqos.prom"}} {NOON - 60}\n'
-        lines += labelled(told, labels, SCRAPES)
+        exposition = f"{text}up 1\nnode_boot_time_seconds {NOON - 86400}\n"
+        exposition += f'node_textfile_mtime_seconds{{file="memqos.prom"}} {NOON - 60}\n'
+        lines += labelled(exposition, labels, SCRAPES)
         if name == "n000":
             lines += silent_nodes(text)
     lines += counters()
-    data = folder.with_name("data")
+    data = fleet_dir.with_name("data")
     fill(data, lines)
     with prometheus(data) as url:
         yield url
 
 
-def ask(url: str, selector: str, *options: str) -> Answer:
-    """Report on what a Prometheus knew at noon."""
+def run_report(url: str, selector: str, *options: str) -> Answer:
+    """Run report-drift against the Prometheus data as of noon."""
     more = ["--selector", selector, *options]
     return memqos("report-drift", "--prometheus", url, "--at", AT, *more)
 
 
 @pytest.mark.parametrize("what_if", [[], ["--drift-tolerance=auto"], ["--drift-tolerance=off"]])
-def test_the_same_report(
-    what_if: list[str], url: str, folder: Path, monkeypatch: pytest.MonkeyPatch
+def test_metrics_and_snapshots_give_the_same_report(
+    what_if: list[str], url: str, fleet_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Metrics and snapshots of 1,000 nodes give one report, but for the messages."""
-    monkeypatch.chdir(folder)
-    names = sorted(path.name for path in folder.iterdir())
+    monkeypatch.chdir(fleet_dir)
+    names = sorted(path.name for path in fleet_dir.iterdir())
 
-    scraped = ask(url, 'cluster=~"odd|even"', "-o", "json", *what_if)
+    scraped = run_report(url, 'cluster=~"odd|even"', "-o", "json", *what_if)
     saved = memqos("report-drift", *names, "-o", "json", *what_if)
 
     reports = [scraped.json, saved.json]
@@ -190,9 +189,8 @@ def test_the_same_report(
     assert (reports[0]["snapshots"], reports[0]["unreadable"]) == (1000, 0)
 
 
-def test_figures(url: str) -> None:
-    """The report counts what was put there, a hundred of each kind."""
-    report = ask(url, 'cluster=~"odd|even"', "-o", "json").json
+def test_report_counts_each_kind_of_node(url: str) -> None:
+    report = run_report(url, 'cluster=~"odd|even"', "-o", "json").json
 
     assert report["verdicts"] == {"exact": 100, "tolerated": 300, "rejected": 400, "error": 100}
     assert report["unknown"]["kernel_image_not_collected"] == 100
@@ -200,14 +198,12 @@ def test_figures(url: str) -> None:
     assert report["reboots"] == {"recorded": 200, "largestMoveBytes": 4096}
 
 
-def test_selector(url: str) -> None:
-    """Labels choose the nodes."""
-    assert ask(url, '{cluster="odd"}', "-o", "json").json["snapshots"] == 500
+def test_selector_filters_nodes_by_label(url: str) -> None:
+    assert run_report(url, '{cluster="odd"}', "-o", "json").json["snapshots"] == 500
 
 
-def test_nodes_that_have_stopped_reporting(url: str) -> None:
-    """A node that is silent since its reboot is missed; one that is no target any more is not."""
-    answer = ask(url, 'cluster="silent"', "-o", "json")
+def test_silent_nodes_are_reported_unless_their_target_was_removed(url: str) -> None:
+    answer = run_report(url, 'cluster="silent"', "-o", "json")
 
     found = {node["name"]: node["reason"] for node in answer.json["nodes"]}
     assert found == {
@@ -217,14 +213,15 @@ def test_nodes_that_have_stopped_reporting(url: str) -> None:
     }
     assert (answer.code, answer.json["unknown"]["silent"]) == (3, 2)
     assert "has stopped reporting (down since its reboot?)" in answer.err
-    recent = ask(url, 'cluster="silent"', "--range", "1h", "-o", "json")
+    recent = run_report(url, 'cluster="silent"', "--range", "1h", "-o", "json")
     assert recent.json["unknown"]["silent"] == 1
 
 
-def test_names_that_do_not_tell_nodes_apart(url: str) -> None:
-    """Nodes with one name are no node: the option that helps is said."""
-    answer = ask(url, 'instance=~"n00[01]"', "--node-label", "job")
-    both = ask(url, 'instance=~"n00[01]"', "--node-label", "cluster", "--node-label", "instance")
+def test_ambiguous_node_label_is_an_error(url: str) -> None:
+    answer = run_report(url, 'instance=~"n00[01]"', "--node-label", "job")
+    both = run_report(
+        url, 'instance=~"n00[01]"', "--node-label", "cluster", "--node-label", "instance"
+    )
 
     assert (answer.code, answer.err.count("\n")) == (3, 1)
     assert "add a node label" in answer.err
@@ -232,28 +229,27 @@ def test_names_that_do_not_tell_nodes_apart(url: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("selector", "words"),
+    ("selector", "message"),
     [("cluster=", "bad_data: "), ('cluster="none"', "no matching node exports")],
 )
-def test_no_answer(selector: str, words: str, url: str) -> None:
-    """What Prometheus refuses or does not have is said in one line."""
-    answer = ask(url, selector)
+def test_invalid_or_empty_query_prints_one_error_line(
+    selector: str, message: str, url: str
+) -> None:
+    answer = run_report(url, selector)
 
     assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
-    assert words in answer.err
+    assert message in answer.err
 
-
-# --- the rules and the dashboard -----------------------------------------------------------------
 
 KUBERNETES = Path(__file__).parents[3] / "examples" / "kubernetes"
 DASHBOARD = json.loads((KUBERNETES / "dashboard.json").read_text(encoding="utf-8"))
 
 
 @pytest.fixture(scope="module")
-def recorded(url: str, folder: Path) -> Iterator[Prometheus]:
-    """Run another Prometheus on the same samples, and on what the rules for the fleet record."""
-    data = folder.with_name("recorded")
-    for block in folder.with_name("data").glob("*/meta.json"):
+def recorded(url: str, fleet_dir: Path) -> Iterator[Prometheus]:
+    """Start a second Prometheus that also has the output of the recording rules."""
+    data = fleet_dir.with_name("recorded")
+    for block in fleet_dir.with_name("data").glob("*/meta.json"):
         shutil.copytree(block.parent, data / block.parent.name)
     record(url, KUBERNETES / "prometheus-fleet-rules.yaml", NOON, data)
     with prometheus(data) as other:
@@ -261,8 +257,7 @@ def recorded(url: str, folder: Path) -> Iterator[Prometheus]:
 
 
 @pytest.mark.parametrize("panel", DASHBOARD["panels"], ids=lambda panel: str(panel["title"]))
-def test_each_panel_has_something_to_show(panel: Any, recorded: Prometheus) -> None:
-    """Prometheus takes each query of the dashboard, and has an answer."""
+def test_each_dashboard_query_returns_data(panel: Any, recorded: Prometheus) -> None:
     for target in panel["targets"]:
         assert recorded.evaluate(target["expr"]) != []
 
@@ -279,15 +274,15 @@ def test_each_panel_has_something_to_show(panel: Any, recorded: Prometheus) -> N
         ("sum(fleet:memqos_cgroup_findings:sum)", 3),
     ],
 )
-def test_what_the_rules_record(expression: str, value: float, recorded: Prometheus) -> None:
-    """The rules add up what the nodes told."""
+def test_recording_rules_aggregate_the_node_metrics(
+    expression: str, value: float, recorded: Prometheus
+) -> None:
     (sample,) = recorded.evaluate(expression)
 
     assert sample.value == pytest.approx(value)
 
 
-def test_the_dashboard_is_what_its_script_makes() -> None:
-    """Grafana's own library takes the panels, and the file is up to date."""
+def test_dashboard_matches_its_generator() -> None:
     pytest.importorskip("grafana_foundation_sdk", reason="no grafana-foundation-sdk here")
     done = subprocess.run(
         [sys.executable, KUBERNETES / "dashboard.py"],

@@ -1,7 +1,4 @@
-"""What `next` says is done, again and again, until kubelet starts: for every reason to refuse.
-
-docs/kubelet-does-not-start.md has the table of reasons and steps.
-"""
+"""Apply the suggested fixes for every failure reason until the startup checks pass."""
 
 import json
 import os
@@ -32,7 +29,7 @@ STEPS = {
 
 
 def follow(step: dict[str, Any], config: Path) -> None:
-    """Do what a next step says, as a person would."""
+    """Apply a fix from the JSON output, skipping its kubectl commands."""
     if step["kubeletConfiguration"] is not None:
         document = json.loads(config.read_text()) | step["kubeletConfiguration"]
         config.write_text(json.dumps(document))
@@ -48,7 +45,7 @@ def follow(step: dict[str, Any], config: Path) -> None:
 
 
 def walk(command: list[str | Path], config: Path) -> list[str]:
-    """Follow the next steps until kubelet starts; return the reasons on the way."""
+    """Apply fixes until the checks pass, and return the reason for each failure."""
     reasons: list[str] = []
     step: dict[str, Any] = {}
     for _ in range(5):
@@ -65,7 +62,7 @@ def walk(command: list[str | Path], config: Path) -> list[str]:
         step = document["next"]
         assert step["action"] in STEPS[document["reason"]], document
         if step["action"] == "look":
-            # Nothing would be safe to do: a file of another kind, or an image that is not known.
+            # There is no safe fix for an unrelated file or an unknown kernel image.
             assert document["reason"].startswith("checkpoint_") or not document["kernelImageBytes"]
             return reasons
         follow(step, config)
@@ -78,8 +75,7 @@ REFUSED = [
 
 
 @pytest.mark.parametrize("case", REFUSED)
-def test_vectors(case: Case, tmp_path: Path) -> None:
-    """A few steps lead from each refusal to a start."""
+def test_fixes_resolve_each_failing_vector(case: Case, tmp_path: Path) -> None:
     assert walk(inputs(case, tmp_path), tmp_path / "kubelet.json")
 
 
@@ -96,13 +92,13 @@ TABLE = {"total": 8 * GIB, "systemReserved": GIB, "allocatable": 7 * GIB, "free"
 
 
 def state(**changes: Any) -> dict[str, Any]:
-    """Make the content of a checkpoint of one node of 8 GiB."""
+    """Return checkpoint content for one NUMA node with 8 GiB."""
     node = {"memoryMap": {"memory": TABLE}, "cells": [0]}
     return {"policyName": "Static", "machineState": {"0": node}} | changes
 
 
 def pinned(node: int) -> dict[str, Any]:
-    """Make the entries of one pod."""
+    """Return checkpoint entries for one pod that is pinned to `node`."""
     return {"p": {"c": [{"numaAffinity": [node], "type": "memory", "size": 4096}]}}
 
 
@@ -128,8 +124,7 @@ OTHERS: list[tuple[str, dict[str, Any], dict[str, Any]]] = [
 ]
 
 
-def test_every_reason() -> None:
-    """Each reason to refuse stands on the page, and a walk begins with it."""
+def test_every_failure_reason_is_documented_and_tested() -> None:
     walked = {param.values[0]["expect"]["reason_kind"] for param in REFUSED}
     walked |= {reason for reason, _, _ in OTHERS}
     starts = {"equal", "initialized", "policy_none_not_validated", "drift_within_bound"}
@@ -138,10 +133,9 @@ def test_every_reason() -> None:
 
 
 @pytest.mark.parametrize(("reason", "config", "content"), OTHERS)
-def test_other_reasons(
+def test_fixes_resolve_failures_that_no_vector_covers(
     reason: str, config: dict[str, Any], content: dict[str, Any], tmp_path: Path
 ) -> None:
-    """What no vector has: a configuration that kubelet refuses, and a state that breaks it."""
     (tmp_path / "kubelet.json").write_text(json.dumps(CONFIG | config))
     (tmp_path / "state").write_text(v3_text(content))
     machine = {"topology": [{"node_id": 0, "memory": 8 * GIB}]}
@@ -153,15 +147,16 @@ def test_other_reasons(
 
 
 @pytest.mark.parametrize(
-    ("config", "meant"),
+    ("config", "corrected"),
     [
         ({"featureGates": {"MemoryQOS": True}}, {"featureGates": {"MemoryQoS": True}}),
         ({"systemReserved": {"memroy": "924Mi"}}, {"systemReserved": {"memory": "924Mi"}}),
         ({"memoryManagerPolicy": "static"}, {"memoryManagerPolicy": "Static"}),
     ],
 )
-def test_what_was_meant(config: dict[str, Any], meant: dict[str, Any], tmp_path: Path) -> None:
-    """A word that is spelt wrongly is corrected, and nothing else changes."""
+def test_fix_corrects_only_the_misspelled_word(
+    config: dict[str, Any], corrected: dict[str, Any], tmp_path: Path
+) -> None:
     (tmp_path / "kubelet.json").write_text(json.dumps(CONFIG | config))
     machine = {"topology": [{"node_id": 0, "memory": 8 * GIB}]}
     (tmp_path / "machine.json").write_text(json.dumps(machine))
@@ -171,11 +166,10 @@ def test_what_was_meant(config: dict[str, Any], meant: dict[str, Any], tmp_path:
     options += ["--machine-info", tmp_path / "machine.json"]
     answer = memqos("validate-checkpoint", tmp_path / "state", *options)
 
-    assert answer.json["next"]["kubeletConfiguration"] == meant
+    assert answer.json["next"]["kubeletConfiguration"] == corrected
 
 
-def test_more_is_set_aside_than_there_is(tmp_path: Path) -> None:
-    """The Memory Manager starts, and kubelet ends right after it, until the fields are set."""
+def test_fix_resolves_a_reservation_above_capacity(tmp_path: Path) -> None:
     config = tmp_path / "kubelet.json"
     reserved = [{"numaNode": 0, "limits": {"memory": "900Gi"}}]
     fields = {"systemReserved": {"memory": "921500Mi"}, "reservedMemory": reserved}
@@ -200,8 +194,7 @@ def test_more_is_set_aside_than_there_is(tmp_path: Path) -> None:
     assert (repaired.code, repaired.json["next"]["action"]) == (0, "nothing")
 
 
-def test_drift_where_more_is_set_aside_than_there_is(tmp_path: Path) -> None:
-    """Both are mended at once; the checkpoint is not to blame."""
+def test_one_fix_covers_both_drift_and_excess_reservation(tmp_path: Path) -> None:
     (case,) = (
         case
         for case in vectors("validate")
@@ -221,8 +214,7 @@ def test_drift_where_more_is_set_aside_than_there_is(tmp_path: Path) -> None:
     assert set(step["kubeletConfiguration"]) > {"memoryManagerPolicyOptions", "systemReserved"}
 
 
-def test_flags_of_a_distribution(tmp_path: Path) -> None:
-    """Where the file has kubelet's flags, the line to change is a flag as well."""
+def test_fix_for_kubelet_arg_is_printed_as_a_flag(tmp_path: Path) -> None:
     config = tmp_path / "config.yaml"
     config.write_text(
         "kubelet-arg:\n- memory-manager-policy=Static\n- kube-reserved=cpu=1,memory=2Gi\n"
@@ -237,8 +229,7 @@ def test_flags_of_a_distribution(tmp_path: Path) -> None:
     assert f" {config}:\n         reserved-memory=0:memory=2Gi\n" in answer.out
 
 
-def test_a_misspelt_amount_is_kept(tmp_path: Path) -> None:
-    """What was to be reserved stays reserved, in kubelet's form."""
+def test_fix_for_a_misspelled_unit_keeps_the_amount(tmp_path: Path) -> None:
     config = tmp_path / "config.yaml"
     config.write_text(
         "kind: KubeletConfiguration\nmemoryManagerPolicy: Static\nkubeReserved: {memory: 2GB}\n"
@@ -255,47 +246,47 @@ def test_a_misspelt_amount_is_kept(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("head", "place"),
+    ("prefix", "target"),
     [
         ("Jan 24 08:07:28 n kubelet[7]: ", "/var/lib/kubelet/config.yaml:"),
         ("Jan 24 08:07:28 n rke2[7]: E0124 ", "kubelet-arg of /etc/rancher/rke2/config.yaml:"),
         ('level=fatal msg="kubelet exited: ', "kubelet-arg of /etc/rancher/k3s/config.yaml:"),
     ],
 )
-def test_where_to_change_it_after_a_log(head: str, place: str, tmp_path: Path) -> None:
-    """The log shows whose kubelet it is; k3s and RKE2 have no file of kubelet."""
+def test_fix_for_a_log_names_the_config_file_of_the_distribution(
+    prefix: str, target: str, tmp_path: Path
+) -> None:
     error = (
         'the total amount \\"1Gi\\" of type \\"memory\\" is not equal to the value \\"1124Mi\\" '
         "determined by Node Allocatable feature"
     )
-    (tmp_path / "log").write_text(f"{head}{error}\n")
+    (tmp_path / "log").write_text(f"{prefix}{error}\n")
     step = memqos("validate-checkpoint", tmp_path / "log").out
-    assert f"1. Set in {place}\n" in step
+    assert f"1. Set in {target}\n" in step
 
 
 @pytest.mark.parametrize("is_root", [True, False])
-@pytest.mark.parametrize("is_found", [True, False])
-def test_the_program_is_found(
-    is_found: bool, is_root: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("is_on_path", [True, False])
+def test_command_uses_the_full_path_if_memqos_is_not_on_path(
+    is_on_path: bool, is_root: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Who runs it by its path is told that; sudo has a PATH without virtual environments."""
     program = tmp_path / "bin" / "memqos"
     program.parent.mkdir()
     program.touch(0o755)
     monkeypatch.setattr(sys, "argv", [str(program)])
     monkeypatch.setattr(os, "geteuid", lambda: 0 if is_root else 1000)
     monkeypatch.setattr(os, "access", lambda _path, mode: mode != os.W_OK)
-    found, other = str(program.parent), str(tmp_path)
-    monkeypatch.setenv("PATH", found if is_root and is_found else other)
-    monkeypatch.setattr(next_step, "_SYSTEM_PATH", found if is_found else other)
+    bin_directory, other = str(program.parent), str(tmp_path)
+    monkeypatch.setenv("PATH", bin_directory if is_root and is_on_path else other)
+    monkeypatch.setattr(next_step, "_SYSTEM_PATH", bin_directory if is_on_path else other)
 
     options = ["--root", str(DRIFTED), "--drift-tolerance", "off", "-o", "json"]
     command = memqos("validate-checkpoint", *options).json["next"]["command"]
     sudo = "" if is_root else "sudo "
-    called = "memqos" if is_found else shlex.quote(str(program))
+    executable = "memqos" if is_on_path else shlex.quote(str(program))
     assert (
         command
-        == f"{sudo}{called} rebaseline-checkpoint --root {shlex.quote(str(DRIFTED))} --write"
+        == f"{sudo}{executable} rebaseline-checkpoint --root {shlex.quote(str(DRIFTED))} --write"
     )
 
 
@@ -307,31 +298,31 @@ LOG = (
 
 
 @pytest.mark.parametrize("is_root", [True, False])
-@pytest.mark.parametrize("given", ["log", "archive", "hidden"])
-def test_for_another_node(
-    given: str, is_root: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("source", ["log", "archive", "hidden"])
+def test_command_for_a_remote_node_has_no_local_paths(
+    source: str, is_root: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """There kubelet's directory belongs to root, and nothing has the paths of this machine."""
     monkeypatch.setattr(os, "geteuid", lambda: 0 if is_root else 1000)
     monkeypatch.setattr(os, "access", lambda _path, mode: mode != os.W_OK)
     monkeypatch.setattr(sys, "argv", [str(tmp_path / "bin" / "memqos")])
     monkeypatch.setenv("PATH", str(tmp_path))
     (tmp_path / "log").write_text(LOG)
     node = Path(shutil.copytree(DRIFTED, tmp_path / "node"))
-    if given == "hidden":
+    if source == "hidden":
         (node / "proc/iomem").write_text("00000000-00000000 : Kernel code\n")
     archive = shutil.make_archive(str(tmp_path / "node"), "tar", node)
-    options = [tmp_path / "log"] if given == "log" else ["--root", archive]
+    options = [tmp_path / "log"] if source == "log" else ["--root", archive]
 
     answer = memqos("validate-checkpoint", *options, "--drift-tolerance", "off", "-o", "json")
 
-    step = "validate-checkpoint" if given == "hidden" else "rebaseline-checkpoint --write"
+    step = "validate-checkpoint" if source == "hidden" else "rebaseline-checkpoint --write"
     expected = f"memqos {step}" if is_root else f"sudo memqos {step}"
     assert answer.json["next"]["command"] == expected
 
 
-def test_hidden_addresses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Who is not root does not see the kernel image, and is told to ask as root."""
+def test_hidden_kernel_addresses_suggest_sudo(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     root = tmp_path / "node"
     shutil.copytree(DRIFTED, root)
     (root / "proc/iomem").write_text("00000000-00000000 : Kernel code\n")
@@ -343,8 +334,7 @@ def test_hidden_addresses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> No
     assert document["next"]["command"] == f"sudo memqos validate-checkpoint --root {root}"
 
 
-def test_a_flag_is_changed_where_it_stands(tmp_path: Path) -> None:
-    """Flags of kubelet count more than its file, where the field would change nothing."""
+def test_fix_edits_the_flag_that_overrides_the_file(tmp_path: Path) -> None:
     root = tmp_path / "node"
     shutil.copytree(DRIFTED, root)
     process = root / "proc/7"
@@ -360,12 +350,11 @@ def test_a_flag_is_changed_where_it_stands(tmp_path: Path) -> None:
     assert step in answer.out
 
 
-def test_of_an_archive_the_node_is_changed(tmp_path: Path) -> None:
-    """Nothing in an archive can be replaced, so the next command is for the node itself."""
+def test_command_for_an_archive_targets_the_node(tmp_path: Path) -> None:
     node = Path("examples/nodes/drifted")
     archive = shutil.make_archive(str(tmp_path / "node"), "tar", node)
 
-    ask = ("validate-checkpoint", "--drift-tolerance", "off", "--root")
+    command = ("validate-checkpoint", "--drift-tolerance", "off", "--root")
 
-    assert "memqos rebaseline-checkpoint --write" in memqos(*ask, archive).out
-    assert f"rebaseline-checkpoint --root {node} --write" in memqos(*ask, node).out
+    assert "memqos rebaseline-checkpoint --write" in memqos(*command, archive).out
+    assert f"rebaseline-checkpoint --root {node} --write" in memqos(*command, node).out

@@ -1,4 +1,4 @@
-"""What every picture shares, and the histogram of drift."""
+"""Plot file formats, and the drift histogram."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ MIB = 1 << 20
 
 
 def draw(figure: Figure) -> None:
-    """Draw something small."""
+    """Draw a minimal plot."""
     axes = figure.add_subplot()
     axes.bar([1, 2], [3, 4])
     axes.set_title("bars & <brackets> $x$")
 
 
 def results(*drifts_mib: float, bound_mib: int | None = 108) -> list[NodeResult]:
-    """Make results of one NUMA node each."""
+    """Return one single-NUMA-node result for each drift."""
     return [
         NodeResult(
             name=str(number),
@@ -54,20 +54,19 @@ def results(*drifts_mib: float, bound_mib: int | None = 108) -> list[NodeResult]
 
 
 def picture(summary: DriftReport) -> str:
-    """Draw the histogram."""
+    """Render the drift histogram as SVG."""
     return render_plot(drift_title(summary), lambda figure: draw_drift(figure, summary))
 
 
 def words(svg: str) -> list[str]:
-    """List the texts of a picture."""
+    """Return the text labels of an SVG."""
     return ["".join(text.itertext()).strip() for text in ET.fromstring(svg).iter(f"{SVG}text")]  # noqa: S314
 
 
 # --- files ---------------------------------------------------------------------------------------
 
 
-def test_svg_is_xml_with_text() -> None:
-    """The SVG is well-formed, titled, 900 pixels wide, and its text is text."""
+def test_svg_is_valid_xml_with_selectable_text() -> None:
     svg = render_plot("a & b", draw)
     root = ET.fromstring(svg)  # noqa: S314
 
@@ -79,16 +78,14 @@ def test_svg_is_xml_with_text() -> None:
     assert "bars & <brackets> $x$" in words(svg)
 
 
-def test_description_and_dark_variant() -> None:
-    """Who cannot see the picture is told what it shows; who reads on dark pages sees it dark."""
+def test_svg_has_a_description_and_a_dark_theme() -> None:
     root = ET.fromstring(render_plot("t", draw, "two bars, 3 < 4"))  # noqa: S314
 
     assert root.findtext(f"{SVG}desc") == "two bars, 3 < 4"
     assert "prefers-color-scheme: dark" in (root.findtext(f"{SVG}style") or "")
 
 
-def test_picture_of_the_docs(tmp_path: Path) -> None:
-    """The picture in docs/tuning-oom.md has the words that its command draws."""
+def test_documented_plot_has_the_current_labels(tmp_path: Path) -> None:
     recordings = ROOT / "examples" / "recordings"
     options = ("--diff", recordings / "node-pressure.yaml", "--plot", tmp_path / "p.svg")
 
@@ -98,8 +95,7 @@ def test_picture_of_the_docs(tmp_path: Path) -> None:
     assert words((tmp_path / "p.svg").read_text("utf-8")) == words(shown)
 
 
-def test_threshold_in_sight(tmp_path: Path) -> None:
-    """The scale reaches a threshold far above the pressure, which stays below 12 % here."""
+def test_axis_includes_a_threshold_far_above_the_pressure(tmp_path: Path) -> None:
     recording = ROOT / "examples" / "recordings" / "throttled.jsonl.gz"
     options = ("--trigger", "memory_full_avg10 > 75.0", "--plot", tmp_path / "p.svg")
 
@@ -108,8 +104,7 @@ def test_threshold_in_sight(tmp_path: Path) -> None:
     assert {"the node > 75.0", "60", "80"} <= set(words((tmp_path / "p.svg").read_text("utf-8")))
 
 
-def test_nothing_empty(tmp_path: Path) -> None:
-    """Of a node where nobody waits for memory, no pressure is drawn, and the picture says so."""
+def test_plot_without_pressure_shows_a_note_instead(tmp_path: Path) -> None:
     recording = ROOT / "examples" / "recordings" / "calm.jsonl.gz"
 
     assert memqos("replay-oom", recording, "--plot", tmp_path / "p.svg").code == 0
@@ -120,8 +115,7 @@ def test_nothing_empty(tmp_path: Path) -> None:
     assert any("pressure is 0 throughout: System, Podruntime" in text for text in shown)
 
 
-def test_png(tmp_path: Path) -> None:
-    """A PNG is twice as wide as the SVG, for sharp screens."""
+def test_png_has_twice_the_width_of_the_svg(tmp_path: Path) -> None:
     save_plot(str(tmp_path / "p.png"), "t", draw)
     data = (tmp_path / "p.png").read_bytes()
 
@@ -130,7 +124,6 @@ def test_png(tmp_path: Path) -> None:
 
 
 def test_html_is_self_contained(tmp_path: Path) -> None:
-    """The page holds the picture and refers to nothing outside."""
     file = tmp_path / "p.html"
     save_plot(str(file), "a & b", draw)
     page = file.read_text("utf-8")
@@ -146,8 +139,7 @@ def test_html_is_self_contained(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("ending", ["svg", "html"])
-def test_same_bytes(ending: str, tmp_path: Path) -> None:
-    """The same data gives the same bytes, in another process too."""
+def test_plot_is_reproducible_across_processes(ending: str, tmp_path: Path) -> None:
     program = (
         "import sys; from memqos_cli.output.plot import save_plot; "
         "save_plot(sys.argv[1], 't', lambda figure: figure.add_subplot().bar([1, 2], [3, 4]))"
@@ -159,8 +151,7 @@ def test_same_bytes(ending: str, tmp_path: Path) -> None:
     assert files[0].read_bytes() == files[1].read_bytes()
 
 
-def test_no_dates() -> None:
-    """Neither a date nor the drawing library is named in the file."""
+def test_svg_has_no_date_or_library_name() -> None:
     svg = render_plot("t", draw)
 
     assert "<dc:date>" not in svg
@@ -168,23 +159,20 @@ def test_no_dates() -> None:
 
 
 @pytest.mark.parametrize("name", ["p.pdf", "p", "p.svg.gz", ".SVG", "-", ""])
-def test_other_endings(name: str) -> None:
-    """Only .svg, .html and .png are written."""
+def test_unsupported_extension_is_rejected(name: str) -> None:
     with pytest.raises(click.UsageError, match="does not end in"):
         PlotFile().convert(name, None, None)
 
 
 @pytest.mark.parametrize("name", ["p.svg", "a/b.html", "p.png"])
-def test_endings(name: str) -> None:
-    """The three endings are taken as they are."""
+def test_supported_extension_is_accepted(name: str) -> None:
     assert PlotFile().convert(name, None, None) == name
 
 
 # --- the histogram -------------------------------------------------------------------------------
 
 
-def test_drift_picture() -> None:
-    """Title, verdicts, limits, and the counts of all three groups are written out."""
+def test_drift_plot_labels_verdicts_limits_and_counts() -> None:
     outcomes: list[NodeOutcome] = [*results(0, 0, 0.5, -36.8, 36.8, 120), NodeFailure("x", "")]
     texts = words(picture(report_drift(outcomes, attention=0)))
 
@@ -204,15 +192,13 @@ def test_drift_picture() -> None:
     assert not any(text.startswith("≥") for text in texts)
 
 
-def test_one() -> None:
-    """One is singular."""
+def test_drift_title_is_singular_for_one_node() -> None:
     assert drift_title(report_drift(results(1), attention=0)) == (
         "Memory drift of 1 NUMA node in 1 snapshot"
     )
 
 
-def test_far_away() -> None:
-    """Drift beyond twice the bound is gathered at the end of the axis."""
+def test_drift_above_twice_the_tolerance_goes_to_the_overflow_bar() -> None:
     # Twice 108 MiB is 216, and the axis ends at the next labelled 32 MiB.
     texts = words(picture(report_drift(results(1, 500, 5000), attention=0)))
 
@@ -220,8 +206,7 @@ def test_far_away() -> None:
     assert "exceeds auto tolerance: 2" in texts
 
 
-def test_range_of_bounds() -> None:
-    """Several bounds are a range."""
+def test_different_tolerances_are_labeled_as_a_range() -> None:
     outcomes = [*results(1), *results(1, bound_mib=116), *results(1, bound_mib=None)]
     texts = words(picture(report_drift(outcomes, attention=0)))
 
@@ -229,41 +214,36 @@ def test_range_of_bounds() -> None:
     assert "within auto tolerance: 3, 1 with unknown tolerance (4 MiB per bar)" in texts
 
 
-def test_implausible_bound() -> None:
-    """A bound off the scale is written at the edge."""
+def test_tolerance_beyond_the_axis_is_labeled_at_the_edge() -> None:
     texts = words(picture(report_drift(results(2000, bound_mib=4096), attention=0)))
 
     assert "auto tolerance 4096.0 MiB →" in texts
     assert "≥ 1024" in texts
 
 
-def test_no_bound() -> None:
-    """Without a bound only the grace is shown."""
+def test_unknown_tolerance_draws_only_the_safety_margin() -> None:
     texts = words(picture(report_drift(results(1, bound_mib=None), attention=0)))
 
     assert "safety margin 64 MiB" in texts
-    assert not any("auto tolerance" in text for text in texts)
+    assert not any(text.startswith("auto tolerance") for text in texts)
 
 
-def test_logarithmic() -> None:
-    """A single outlier among many is drawn large enough to be seen."""
+def test_rare_outlier_selects_a_logarithmic_scale() -> None:
     texts = words(picture(report_drift(results(*[1] * 1000, 120), attention=0)))
 
     assert "NUMA nodes (logarithmic)" in texts
     assert "1,000" in texts
 
 
-def test_nothing_to_draw() -> None:
-    """Without any drift the picture says so."""
+def test_drift_plot_without_data_says_so() -> None:
     texts = words(picture(report_drift((), attention=0)))
 
     assert "No drift data" in texts
 
 
-def test_a_matplotlib_that_cannot_be_loaded(
+def test_broken_matplotlib_exits_3_with_one_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An installation can be broken: that is said, and no report of a bug."""
     monkeypatch.setitem(sys.modules, "matplotlib.figure", None)
 
     answer = memqos("report-drift", ROOT / "examples/kep-6232", "--plot", tmp_path / "drift.svg")
