@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import click
-from attrs import frozen
 
 
-@frozen
-class HiddenPods:
+class HiddenPods(NamedTuple):
     """A set of pods, identified both by ``Pod/namespace/name`` and by UID."""
 
     names: frozenset[str] = frozenset()

@@ -8,9 +8,7 @@ Importing prometheus-client is slow, so it happens on first use.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING
-
-from attrs import frozen
+from typing import TYPE_CHECKING, NamedTuple
 
 from memqos_cli.output.terminal import escape
 
@@ -51,8 +49,7 @@ def _add_samples(metric: Metric, name: str, samples: Samples) -> Metric:
     return metric
 
 
-@frozen
-class _StaticCollector:
+class _StaticCollector(NamedTuple):
     metrics: list[Metric]
 
     def collect(self) -> list[Metric]:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import errno
 import fcntl
-import hashlib
 import os
 import re
 import stat
@@ -229,6 +228,8 @@ def _key(path: str) -> str:
 
 
 def _digest(data: bytes) -> str:
+    import hashlib  # noqa: PLC0415 - loads OpenSSL, which listing backups does not need
+
     return hashlib.sha256(data).hexdigest()[:_DIGEST_LENGTH]
 
 

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from memqos.memory_manager import Admission, Allocation, Holding
 from memqos.quantity import format_bytes
 from memqos_cli.output import document
 from memqos_cli.output.screen import paragraph, sections, verdict_line
 from memqos_cli.output.terminal import table
+
+
+if TYPE_CHECKING:
+    from memqos.memory_manager import Admission, Allocation, Holding
 
 
 def allocation_fields(allocation: Allocation) -> dict[str, Any]:

@@ -7,11 +7,11 @@ from typing import Any
 
 from attrs import evolve
 
+from memqos import memory_manager
 from memqos._util import counted
 from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.memory_manager import (
     Action,
-    Allocation,
     NodeDrift,
     Reason,
     Remedy,
@@ -19,7 +19,6 @@ from memqos.memory_manager import (
     ValidationResult,
     Verdict,
     advise_failure,
-    summarize_allocation,
 )
 from memqos.quantity import format_bytes
 from memqos_cli.output import document
@@ -80,10 +79,11 @@ def validation_fields(
     }
 
 
-def _allocation(inputs: NodeInputs) -> Allocation:
+def _allocation(inputs: NodeInputs) -> memory_manager.Allocation:
+    # The package loads these names on first use, and the default output does not need them.
     if inputs.validation is None:
-        return Allocation()
-    return summarize_allocation(inputs.validation.content, inputs.pod_names)
+        return memory_manager.Allocation()
+    return memory_manager.summarize_allocation(inputs.validation.content, inputs.pod_names)
 
 
 def _other_remedies(
@@ -111,12 +111,12 @@ def validation_text(
     inputs: NodeInputs, result: ValidationResult, remedy: Remedy, *, wide: bool = False
 ) -> str:
     """Format a result. `wide` adds exact bytes, assignments, free memory and file details."""
-    allocation = _allocation(inputs) if wide else Allocation()
+    allocation = _allocation(inputs) if wide else None
     tolerance_bytes = result.tolerance.bytes if result.tolerance else None
     return sections(
         verdict_line(result.starts, _headline(result)) + assumption_text(result.assumption),
         drift_table(result.drifts, tolerance_bytes, wide=wide),
-        allocation_text(allocation) if allocation.nodes else "",
+        allocation_text(allocation) if allocation and allocation.nodes else "",
         findings_text(inputs, result, remedy),
         _details(inputs, result, remedy) if wide or is_verbose() else "",
         skipped_text(result.skipped),
