@@ -105,6 +105,20 @@ def require_type(value: object, expected: type[object], name: str) -> None:
         raise TypeError(f"{name} is of type {actual}; expected {expected.__name__}")
 
 
+def require_optional(value: object, expected: type[object], name: str) -> None:
+    """Raise TypeError unless the argument called `name` is None or has the expected type."""
+    if value is not None:
+        require_type(value, expected, name)
+
+
+def require_unsigned(value: object, name: str) -> None:
+    """Raise TypeError unless an argument is an integer, and InputError unless it fits a uint64."""
+    if isinstance(value, bool) or not isinstance(value, int):
+        raise TypeError(f"{name} is of type {type(value).__name__}; expected int")
+    if not 0 <= value < 2**64:
+        raise InputError(f"{name} must be between 0 and 2^64-1")
+
+
 class HostIOError(MemqosError):
     """A file cannot be read or written. Only adapters raise this error.
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from attrs import asdict, evolve, frozen
 
 from memqos._util import parse_int
-from memqos.errors import InputError
+from memqos.errors import InputError, require_optional, require_unsigned
 from memqos.formats import fields
 from memqos.manifests.names import parse_name
 
@@ -42,6 +42,13 @@ class NodeFacts:
     system: str | None = None
     page_size: int = 4096
     cgroup_version: int = 2
+
+    def __attrs_post_init__(self) -> None:
+        for name in ("name", "kernel", "kubelet_version", "runtime", "system"):
+            require_optional(getattr(self, name), str, name)
+        for name in ("capacity_bytes", "hugepage_bytes", "swap_bytes"):
+            if (size := getattr(self, name)) is not None:
+                require_unsigned(size, name)
 
     @property
     def minor_version(self) -> int | None:

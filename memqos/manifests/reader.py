@@ -136,7 +136,10 @@ class ManifestReader:
         if isinstance(text, str):
             documents = parse_documents(text.encode("utf-8", "replace"), "text", hint=FORMAT_HINT)
         else:
-            objects: Iterable[Any] = [text] if isinstance(text, (Mapping, bytes)) else text
+            is_single = isinstance(text, (Mapping, bytes)) or not isinstance(text, Iterable)
+            objects: list[Any] = [text] if is_single else list(text)
+            if any(isinstance(item, str) for item in objects):
+                raise TypeError("a list of manifests must hold mappings; join texts with ---")
             documents = [
                 wrap_mapping(item)._replace(number=number)
                 for number, item in enumerate(objects, 1)

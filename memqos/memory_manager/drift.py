@@ -12,7 +12,7 @@ from typing import NamedTuple, Optional
 
 from attrs import frozen
 
-from memqos.errors import InputError, require_type
+from memqos.errors import require_type, require_unsigned
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.state import (
     UINT64,
@@ -79,12 +79,12 @@ def compare_drift(
     (True, {0: -4096})
     """
     tolerance = 0 if tolerance_bytes is None else tolerance_bytes
-    _require_unsigned(tolerance, "tolerance_bytes")
+    require_unsigned(tolerance, "tolerance_bytes")
     for name, sizes in (("recorded", recorded), ("current", current)):
         require_type(sizes, Mapping, name)
         for node_id, size in sizes.items():
-            _require_unsigned(node_id, f"a NUMA node ID in {name}")
-            _require_unsigned(size, f"{name}[{node_id}]")
+            require_unsigned(node_id, f"a NUMA node ID in {name}")
+            require_unsigned(size, f"{name}[{node_id}]")
     common_nodes = sorted(recorded.keys() & current.keys())
     drifts = {node_id: current[node_id] - recorded[node_id] for node_id in common_nodes}
     return DriftResult(
@@ -93,13 +93,6 @@ def compare_drift(
         added_nodes=tuple(sorted(current.keys() - recorded.keys())),
         removed_nodes=tuple(sorted(recorded.keys() - current.keys())),
     )
-
-
-def _require_unsigned(value: object, name: str) -> None:
-    if isinstance(value, bool) or not isinstance(value, int):
-        raise TypeError(f"{name} is of type {type(value).__name__}; expected int")
-    if not 0 <= value <= UINT64:
-        raise InputError(f"{name} must be between 0 and 2^64-1")
 
 
 class Difference(NamedTuple):

@@ -12,9 +12,8 @@ from functools import cached_property
 from typing import Any
 
 from attrs import evolve, field, frozen
-from attrs.validators import instance_of, optional
 
-from memqos.errors import require_type
+from memqos.errors import require_optional, require_type, require_unsigned
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import resolve_gates
 from memqos.kubelet.loader import parse_kubelet
@@ -87,6 +86,8 @@ class UnknownAnswerError(MissingInputError):
 def _parse_config(config: KubeletConfig | Mapping[str, Any] | str | None) -> KubeletConfig | None:
     if config is None or isinstance(config, KubeletConfig):
         return config
+    if not isinstance(config, str):
+        require_type(config, Mapping, "config")
     return parse_kubelet(config)
 
 
@@ -110,17 +111,30 @@ class ValidationInput:
             there are any, `advise` never recommends removing the checkpoint.
     """
 
-    machine: Machine = field(validator=instance_of(Machine))
-    checkpoint: bytes | None = field(validator=optional(instance_of(bytes)))
-    kernel_image: KernelImage | None = field(validator=optional(instance_of(KernelImage)))
+    machine: Machine
+    checkpoint: bytes | None
+    kernel_image: KernelImage | None
     config: KubeletConfig | None = field(converter=_parse_config)
     feature_gates: Mapping[str, bool] = field(factory=dict)
-    _minor_version: int | None = field(default=None, validator=optional(instance_of(int)))
+    _minor_version: int | None = None
     drift_tolerance: str | None = None
     cpu_checkpoint: bytes | None = None
     online_cpus: frozenset[int] | None = None
     machine_known: bool = True
     missing_inputs: tuple[MissingInput, ...] = ()
+
+    def __attrs_post_init__(self) -> None:
+        require_type(self.machine, Machine, "machine")
+        require_optional(self.checkpoint, bytes, "checkpoint")
+        require_optional(self.kernel_image, KernelImage, "kernel_image")
+        require_optional(self.drift_tolerance, str, "drift_tolerance")
+        require_optional(self.cpu_checkpoint, bytes, "cpu_checkpoint")
+        require_optional(self.online_cpus, frozenset, "online_cpus")
+        require_unsigned(self.minor_version, "minor_version")
+        require_type(self.feature_gates, Mapping, "feature_gates")
+        for name, enabled in self.feature_gates.items():
+            require_type(name, str, "a key of feature_gates")
+            require_type(enabled, bool, f"feature_gates[{name!r}]")
 
     @property
     def minor_version(self) -> int:

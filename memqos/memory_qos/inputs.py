@@ -10,7 +10,7 @@ from attrs import evolve
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.loader import parse_kubelet
-from memqos.manifests import ManifestReader, NodeFacts, replicate
+from memqos.manifests import ManifestReader, Manifests, NodeFacts, replicate
 from memqos.manifests.node import select_nodes
 from memqos.manifests.pod import Pod
 
@@ -61,6 +61,8 @@ def pods_to_audit(pods: PodsInput) -> tuple[Pod, ...]:
 
 
 def _parse(pods: object, *, replicas: bool) -> tuple[Pod, ...] | ManifestReader:
+    if isinstance(pods, Manifests):
+        raise TypeError("pods is of type Manifests; pass its pods attribute, or the original text")
     if isinstance(pods, bytes) or not isinstance(pods, Iterable):
         raise TypeError(f"pods is of type {type(pods).__name__}; expected pods, text or mappings")
     if not isinstance(pods, (str, Mapping)):

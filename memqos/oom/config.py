@@ -113,6 +113,13 @@ class OOMConfig:
     default_fields: tuple[str, ...] = ()
     reset_fields: tuple[str, ...] = ()
 
+    def __attrs_post_init__(self) -> None:
+        if not all(isinstance(item, CompiledExpression) for item in (self.trigger, self.ranking)):
+            raise TypeError(
+                "trigger and ranking must be compiled expressions; "
+                "call memqos.oom.parse_config(trigger=..., ranking=...)"
+            )
+
     @property
     def kills_zero_scores(self) -> bool:
         """Whether a cgroup that scores 0 or less can be the victim."""

@@ -12,7 +12,6 @@ from operator import attrgetter
 from typing import Any
 
 from attrs import Attribute, evolve, field, frozen
-from attrs.validators import instance_of
 
 from memqos._util import StrEnum
 from memqos.cel import EvaluationError
@@ -76,13 +75,17 @@ class Candidate:
         InputError: the class is unknown, or a size is out of range.
     """
 
-    path: str = field(validator=instance_of(str))
+    path: str
     oom_class: OOMClass = field(converter=_to_oom_class)
     memory_current: int | None = field(default=None, validator=_validate_bytes)
     memory_peak: int | None = field(default=None, validator=_validate_bytes)
     memory_max: int | None = field(default=None, validator=_validate_bytes)
     memory_swap_current: int | None = field(default=None, validator=_validate_bytes)
-    preference: Preference = field(default=Preference.PLAIN, validator=instance_of(Preference))
+    preference: Preference = Preference.PLAIN
+
+    def __attrs_post_init__(self) -> None:
+        require_type(self.path, str, "path")
+        require_type(self.preference, Preference, "preference")
 
 
 class Eligibility(StrEnum):
@@ -173,6 +176,7 @@ def select_victim(
         TypeError: an argument has the wrong type.
         InputError: the configuration is invalid or unsupported; see `parse_config`.
     """
+    require_type(candidates, Iterable, "candidates")
     if config is None or isinstance(config, (str, Mapping)):
         config = parse_config(config)
     require_type(config, OOMConfig, "config")

@@ -9,7 +9,7 @@ from attrs import evolve, frozen
 
 from memqos._util import counted
 from memqos.cgroup import DEFAULT_PAGE_SIZE, MAX, CgroupTree, is_below, parse_pressure
-from memqos.errors import InputError, require_type
+from memqos.errors import InputError, require_optional, require_type
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
@@ -157,6 +157,7 @@ def audit_cgroups(
         ['min-equals-max']
     """
     require_type(tree, CgroupTree, "tree")
+    require_optional(before, CgroupTree, "before")
     if node is None:
         node = NodeFacts(page_size=tree.page_size or DEFAULT_PAGE_SIZE, swap_bytes=tree.swap_bytes)
     require_type(node, NodeFacts, "node")

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from memqos.errors import InputError, require_type
+from memqos.errors import InputError, require_optional
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.calculator import plan_files
@@ -60,8 +60,9 @@ def plan_cgroups(
         '268435456'
     """
     kubelet = as_config(kubelet)
-    if node is not None:
-        require_type(node, NodeFacts, "node")
+    require_optional(node, NodeFacts, "node")
+    if driver not in (None, *Driver):
+        raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
     requested_version = known_minor_version(kubelet_version)
     active, node, notes = pods_to_plan(pods, node, requested_version, replicas=colocated)
     if node.system == "windows":
