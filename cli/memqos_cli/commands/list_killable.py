@@ -8,7 +8,7 @@ from memqos.adapters.manifests import read_manifests
 from memqos.adapters.source_map import SourceMap
 from memqos.errors import InputError
 from memqos.manifests import ManifestReader
-from memqos.oom import find_killable
+from memqos.oom import find_killable, lint_variables
 from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import (
     debug_option,
@@ -82,6 +82,8 @@ def command(
         write(document.render("KillablePods", killable_fields(pods, nodes), output))
         for pod in violations:
             note(f"{pod.pod} matches --protect and could be killed: {pod.reason}")
+    for warning in lint_variables(config):
+        note(f"warning: {warning.message}. {warning.fix}")
     if config.trigger.constant is False:
         note("the trigger never fires, so no pod can be killed")
     for text in reader.notes(has_totals=False):

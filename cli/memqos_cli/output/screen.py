@@ -58,8 +58,17 @@ def finding_block(
     tag = f"{severity}[{code}]"
     prefix = f"{location}: " if location else ""
     heading = paragraph(f"{prefix}{tag} {subject}", hanging=4)
-    heading = heading.replace(tag, color(tag, _COLORS[severity], bold=True), 1)
-    return heading + paragraph(message, indent=2)
+    return _color_tag(heading, tag, severity) + paragraph(message, indent=2)
+
+
+def finding_line(severity: str, code: str, message: str, indent: int = 0) -> str:
+    """Format ``severity[code] message`` as one paragraph."""
+    tag = f"{severity}[{code}]"
+    return _color_tag(paragraph(f"{tag} {message}", indent, hanging=2), tag, severity)
+
+
+def _color_tag(text: str, tag: str, severity: str) -> str:
+    return text.replace(tag, color(tag, _COLORS[severity], bold=True), 1)
 
 
 def summary_line(scope: str, severities: Iterable[str], *, hidden: int = 0) -> str:

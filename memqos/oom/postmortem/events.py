@@ -137,6 +137,7 @@ class OOMEvent:
         limit_bytes: that cgroup's limit.
         cgroup_stats: that cgroup's statistics in bytes, by cgroup v2 ``memory.stat`` key.
         node_pages: the Mem-Info counters in pages, including ``RAM`` and ``reserved``.
+        slab_caches: the size of each unreclaimable slab cache in bytes, by name.
         hugepages_bytes: the size of the node's hugepage pools.
         free_hugepages_bytes: the unused part of those pools.
         page_size: the node's page size in bytes.
@@ -164,6 +165,7 @@ class OOMEvent:
     limit_bytes: int | None = None
     cgroup_stats: Mapping[str, int] = field(factory=dict)
     node_pages: Mapping[str, int] = field(factory=dict)
+    slab_caches: Mapping[str, int] = field(factory=dict)
     hugepages_bytes: int = 0
     free_hugepages_bytes: int = 0
     page_size: int | None = None

@@ -54,6 +54,11 @@ class Diagnosis:
     notes: tuple[str, ...] = ()
     skipped: tuple[SkippedCheck, ...] = ()
 
+    @property
+    def severity(self) -> str:
+        """The severity: ``error`` for a proven cause, otherwise ``warning``."""
+        return "error" if self.certain else "warning"
+
 
 @frozen(kw_only=True)
 class Incident:

@@ -46,8 +46,11 @@ _HUGEPAGES = re.compile(
     rf"Node [0-9]+ hugepages_total={_NUMBER} hugepages_free={_NUMBER} \S+ "
     rf"hugepages_size={_NUMBER}kB"
 )
+_SLAB_CACHE = re.compile(rf"([\w.-]{{1,64}})(?:\(\S{{1,200}}\))? +[0-9]+KB +{_NUMBER}KB$")
 _TASK_HEADER = re.compile(r"\[ *pid *\]( +uid +tgid +total_vm +rss .{0,200}oom_score_adj) name")
 _TASK_ROW = re.compile(rf"\[ *{_NUMBER}\]( +[0-9].*)")
+# A row whose header is missing. Its third number, the tgid, repeats the PID.
+_HEADLESS_TASK_ROW = re.compile(r"\[ *([0-9]+)\]( +[0-9]+ +\1(?: +-?[0-9]+){5,8}) +\S")
 _SUMMARY = re.compile(
     r"oom-kill:(?:constraint=CONSTRAINT_(NONE|CPUSET|MEMORY_POLICY|MEMCG)\b|,cpuset=)"
 )
@@ -64,6 +67,7 @@ _NO_VICTIM = re.compile(r"(?:Kernel panic - not syncing: )?Out of memory and no 
 
 # These are searched within a message that one of the above has identified.
 _V1_STAT = re.compile(rf"\b(rss|cache|shmem|dirty|writeback):{_NUMBER}KB")
+_V1_ANON_LIST = re.compile(rf"\b(?:in)?active_anon:{_NUMBER}KB")
 _V2_STAT_NAMES = {
     "rss": "anon",
     "cache": "file",
@@ -102,6 +106,7 @@ class _Report:
     processes: dict[int, KilledProcess] = field(factory=dict)
     cgroup_stats: dict[str, int] = field(factory=dict)
     node_pages: dict[str, int] = field(factory=dict)
+    slab_caches: dict[str, int] = field(factory=dict)
     tasks: list[Task] = field(factory=list)
     task_columns: int = 0
 
@@ -128,6 +133,7 @@ class KernelLogParser:
             (_NODE_TOTAL, self._on_node_total),
             (_FREE_LIST, self._on_free_list),
             (_HUGEPAGES, self._on_hugepages),
+            (_SLAB_CACHE, self._on_slab_cache),
             (_TASK_HEADER, self._on_task_header),
             (_SUMMARY, self._on_summary),
             (_LEGACY_SUMMARY, self._on_legacy_summary),
@@ -160,6 +166,7 @@ class KernelLogParser:
                     processes=tuple(report.processes.values()),
                     cgroup_stats=report.cgroup_stats,
                     node_pages=report.node_pages,
+                    slab_caches=report.slab_caches,
                     tasks=tuple(report.tasks),
                 )
 
@@ -216,9 +223,8 @@ class KernelLogParser:
         # Old kernels print one line per cgroup, starting with the one that reached its limit.
         cgroup = report.event.limited_cgroup or match[1]
         report.event = evolve(report.event, limited_cgroup=cgroup, by_limit=True)
-        for v1_name, size in _V1_STAT.findall(match[2]):
-            name = _V2_STAT_NAMES.get(v1_name, v1_name)
-            report.cgroup_stats[name] = report.cgroup_stats.get(name, 0) + _kilobytes(size)
+        for name, size in _parse_v1_stats(match[2]).items():
+            report.cgroup_stats[name] = report.cgroup_stats.get(name, 0) + size
         if first_stat := _STAT.match(match[2].strip()):
             self._on_stat(first_stat)
 
@@ -250,12 +256,20 @@ class KernelLogParser:
             free_hugepages_bytes=report.event.free_hugepages_bytes + parse_int(match[2]) * size,
         )
 
+    def _on_slab_cache(self, match: Match[str]) -> None:
+        # Before Linux 5.9, each cgroup has its own copy of a cache.
+        caches = self._open_report().slab_caches
+        caches[match[1]] = caches.get(match[1], 0) + _kilobytes(match[2])
+
     def _on_task_header(self, match: Match[str]) -> None:
         self._open_report().task_columns = len(match[1].split())
 
     def _on_task(self, match: Match[str]) -> None:
         # The columns between rss and oom_score_adj depend on the kernel version.
         report = self._current
+        if not report.task_columns and (row := _HEADLESS_TASK_ROW.match(match.string)):
+            report = self._open_report()
+            report.task_columns = len(row[2].split())
         *cells, name = match[2].split(maxsplit=report.task_columns)
         if cells and len(cells) == report.task_columns and all(map(_INTEGER.fullmatch, cells)):
             _uid, _tgid, virtual_pages, rss_pages, *_, score_adj = map(parse_int, cells)
@@ -332,6 +346,19 @@ class KernelLogParser:
 
     def _on_no_victim(self, _match: Match[str]) -> None:
         self._advance(_Stage.FINISHED, KillOutcome.NO_VICTIM)
+
+
+def _parse_v1_stats(text: str) -> dict[str, int]:
+    """Parse one line of cgroup v1 statistics into bytes by cgroup v2 key."""
+    stats = {
+        _V2_STAT_NAMES.get(name, name): _kilobytes(size) for name, size in _V1_STAT.findall(text)
+    }
+    # Old kernels have no shmem counter. shmem is the page cache on the anonymous LRU lists.
+    anon_lists = sum(map(_kilobytes, _V1_ANON_LIST.findall(text)))
+    shmem = min(anon_lists - stats.get("anon", 0), stats.get("file", 0))
+    if shmem > 0:
+        stats.setdefault("shmem", shmem)
+    return stats
 
 
 def _apply_summary(event: OOMEvent, constraint: str, text: str) -> OOMEvent:

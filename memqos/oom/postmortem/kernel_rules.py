@@ -117,7 +117,11 @@ def _kernel_memory(incident: Incident) -> Diagnosis | None:
     size = incident.memory.size_of(*_KERNEL_MEMORY)
     largest, advice = _KERNEL_MEMORY[max(_KERNEL_MEMORY, key=incident.memory.size_of)]
     holder = f"Kernel memory, mainly {largest},"
-    return _by_share(incident, DiagnosisCode.KERNEL_MEMORY, size, holder, advice)
+    detail = ""
+    if caches := incident.event.slab_caches:
+        name, cache_bytes = max(caches.items(), key=lambda cache: cache[1])
+        detail = f"The largest slab cache in the log is {name} ({format_bytes(cache_bytes)})."
+    return _by_share(incident, DiagnosisCode.KERNEL_MEMORY, size, holder, advice, detail)
 
 
 def _tmpfs(incident: Incident) -> Diagnosis | None:
@@ -206,10 +210,28 @@ def _victim_filled_node(incident: Incident) -> Diagnosis | None:
     )
 
 
+def _largest_without_victim(incident: Incident) -> Diagnosis | None:
+    """Match if one process filled the node, but the kernel panicked or the report ends early."""
+    if incident.event.victim or not incident.is_shared or not incident.memory.consumers:
+        return None
+    largest = incident.memory.consumers[0]
+    size = _private_bytes(incident, largest)
+    advice = remedies.limit_other_process(largest.name)
+    return _by_share(incident, DiagnosisCode.PROCESS_MEMORY, size, _describe(largest), advice)
+
+
+def _lacks_tasks(incident: Incident) -> bool:
+    """Return whether the task table is missing, or so short that it could omit the cause."""
+    memory = incident.memory
+    listed_bytes = sum(consumer.rss_bytes for consumer in memory.consumers)
+    unlisted_bytes = memory.size_of(MemoryKind.ANON) - listed_bytes
+    return not memory.consumers or memory.share(unlisted_bytes) > POSSIBLE_SHARE
+
+
 def _overcommitted(incident: Incident) -> Diagnosis | None:
     """Match if processes filled the node together, and none stands out."""
     memory = incident.memory
-    if not incident.is_shared or not memory.consumers or incident.event.victim is None:
+    if not incident.is_shared or _lacks_tasks(incident) or incident.event.victim is None:
         return None
     if _bystander(incident) or _victim_filled_node(incident):
         return None
@@ -283,6 +305,7 @@ CAUSE_RULES = (
     _bystander_by_next_kill,
     _own_limit,
     _victim_filled_node,
+    _largest_without_victim,
     _unaccounted,
     _overcommitted,
 )
@@ -296,7 +319,7 @@ def missing_statistics(incident: Incident) -> tuple[SkippedCheck, ...]:
     if MemoryKind.UNEXPLAINED not in incident.memory.breakdown:
         checks.append("memory-breakdown")
     is_truncated = incident.event.outcome is KillOutcome.UNKNOWN
-    if is_truncated or (incident.is_shared and not incident.memory.consumers):
+    if is_truncated or (incident.is_shared and _lacks_tasks(incident)):
         checks.append("largest-processes")
     return tuple(SkippedCheck(check, MissingInput.KERNEL_REPORT) for check in checks)
 
@@ -311,6 +334,8 @@ def explain_victim_choice(incident: Incident) -> str | None:
     if victim is None:
         return None
     own = _victim_consumer(incident, victim)
+    if _overcommitted(incident) and own == memory.consumers[0]:
+        return None
     is_small = memory.total_bytes is not None and memory.share(own.rss_bytes) <= POSSIBLE_SHARE
     is_minor = incident.is_shared and is_small and incident.event.numa_nodes is None
     if not (is_minor or _bystander(incident) or _bystander_by_next_kill(incident)):

@@ -37,11 +37,11 @@ class LogLine:
 KLOG_HEADER = re.compile(r"[IWEF](?P<when>[0-9]{4} [0-9:.]{8,15}) +[0-9]+ [\w.-]+\.go:[0-9]+\] ")
 
 _CLOCK = r"[0-9]{2}:[0-9]{2}:[0-9]{2}(?:[.,][0-9]{1,9})?"
-_ISO_TIME = rf"[0-9]{{4}}-[0-9]{{2}}-[0-9]{{2}}[T ]{_CLOCK}(?:Z|[+-][0-9:]{{2,5}})?"
+_ISO_TIME = rf"[0-9]{{4}}[-/][0-9]{{2}}[-/][0-9]{{2}}[T ]{_CLOCK}(?:Z|[+-][0-9:]{{2,5}})?"
 _SYSLOG_TIME = rf"\w[\w.]{{1,5}} +[0-9]{{1,2}} {_CLOCK}"
 _DMESG_TIME = (
     r"[0-9]{1,12}\.[0-9]{1,9}"
-    r"|[\w. ]{3,20} [0-9:]{8} [0-9]{4}"  # dmesg -T
+    r"|[\w. ]{3,20} [0-9:]{8} (?:[A-Z]{3,5} )?[0-9]{4}"  # dmesg -T
     r"|[A-Z][a-z]{2} ?[0-9]+ [0-9:]{5}|\+[0-9.]+"  # dmesg -H
     rf"|{_ISO_TIME}"  # talosctl dmesg
 )
@@ -51,8 +51,9 @@ _FACILITY = r"(?:(?P<facility>[a-z]{3,8}) *: *[a-z]{3,7} *: )?"
 
 # Quotation marks of mail, the file name and line number of grep, or a console's login prompt.
 _DECORATION = re.compile(
-    r"[\s>|│]*(?:[\w./-]{0,255}(?:log|messages|dmesg|txt)[\w.-]{0,20}:(?! ))?"
-    r"(?:[0-9]{1,9}: ?(?=[A-Z[]))?(?:\S{1,253} login: )?(?:<[0-9]+>)?"
+    r"[\s>|│]*(?:[\w./-]{0,255}(?:log|messages|dmesg|txt)[\w.-]{0,20}"
+    r"(?::(?! )|-(?=\[|[A-Z][a-z]{2} )))?"
+    r"(?:[0-9]{1,9}[:-] ?(?=[A-Z[]))?(?:\S{1,253} login: )?(?:<[0-9]+>)?"
 )
 # The opening bracket is optional because it is often lost when a log is copied.
 _DMESG_PREFIX = re.compile(
@@ -63,7 +64,7 @@ _JOURNAL_PREFIX = re.compile(rf"(?:(?P<node>{_HOST}): )??{_FACILITY}(?P<when>{_J
 _KMSG_PREFIX = re.compile(r"([0-9]{1,9}),[0-9]{1,20},([0-9]{1,14})([0-9]{6}),[^;]{1,99};")
 _FIRST_USERSPACE_PRIORITY = 8
 _PROGRAM = re.compile(
-    r"(?:(?P<node>[\w.-]{1,253}) )?"
+    r"(?:(?P<node>[\w.-]{1,253}) )?(?:kern\.[a-z]{3,7} )?"  # BusyBox adds the priority.
     r"(?P<program>kernel|kubelet|earlyoom|nohang|[^\s:[\]]{1,64}\[[0-9]+\]): ?"
 )
 # The only multi-line messages in an OOM report. rsyslog and /dev/kmsg escape their newlines.

@@ -98,6 +98,11 @@ class UserspaceLogParser:
         header = KLOG_HEADER.match(line.text)
         if header or line.program.startswith("kubelet"):
             event = self._parse_kubelet(line.text[header.end() :] if header else line.text)
+        elif line.program.endswith("]"):
+            # Talos has no journal, and a program that embeds kubelet writes klog headers.
+            event = self._parse_handler(line.text)
+            if event is not None and event.killer is Killer.TALOS:
+                return False
         else:
             event = self._parse_handler(line.text) or self._parse_kubelet(line.text)
         if event is not None:

@@ -37,6 +37,27 @@ def test_json_lists_each_kill_of_a_real_log() -> None:
     assert (first["group"], second["group"]) == (True, False)
 
 
+@pytest.mark.parametrize(
+    ("lines", "severity", "code"),
+    [
+        (cgroup_report(), "error", "process-memory"),
+        (cgroup_report()[-1:], "warning", "undetermined"),
+    ],
+)
+def test_severity_shows_whether_the_cause_is_proven(
+    tmp_path: Path, lines: list[str], severity: str, code: str
+) -> None:
+    log = tmp_path / "dmesg"
+    log.write_text(log_text(lines))
+
+    result = memqos("explain-oom", log)
+    (kill,) = memqos("explain-oom", log, "-o", "json").json["kills"]
+
+    assert (result.code, result.out[:3]) == (0, "OK:")
+    assert f"{severity}[{code}]" in result.out
+    assert kill["diagnoses"][0]["severity"] == severity
+
+
 def test_json_separates_events_without_a_victim() -> None:
     result = memqos("explain-oom", REAL_LOGS / "nothing-killable.log", "-o", "json")
 
@@ -111,7 +132,7 @@ def test_kills_with_three_different_causes_fit_on_one_screen() -> None:
 
     assert len(lines) <= 24
     for code in ("process-memory", "tmpfs", "hugepages"):
-        assert any(line.startswith(f"[{code}] ") for line in lines)
+        assert any(line.startswith(f"error[{code}] ") for line in lines)
 
 
 def test_repeated_node_ooms_show_the_memory_breakdown() -> None:
@@ -143,7 +164,7 @@ def test_talos_kill_states_how_the_handler_works() -> None:
 def test_log_without_kills_exits_1() -> None:
     result = memqos("explain-oom", "-", stdin=b"[    0.000000] Linux version 6.12\n")
 
-    assert (result.code, result.out) == (1, "UNKNOWN: Found no OOM kill in the log.\n")
+    assert (result.code, result.out) == (1, "FAIL: Found no OOM kill in the log.\n")
 
 
 def test_kubectl_describe_output_exits_3() -> None:

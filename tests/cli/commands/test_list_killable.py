@@ -75,6 +75,19 @@ def test_failing_ranking_makes_eligibility_unknown(manifests: Path, tmp_path: Pa
     assert (pod["eligible"], pod["order"]) == (None, None)
 
 
+def test_failing_ranking_without_protect_is_ok(manifests: Path, tmp_path: Path) -> None:
+    config = config_file(tmp_path, cgroupRankingExpression="double(memory_max.value())")
+    answer = memqos("list-killable", "-f", manifests, "--config", config)
+    assert (answer.code, answer.out[:3]) == (0, "OK:")
+    assert "The ranking fails for 1 pod." in unwrap(answer.out)
+
+
+def test_namespace_in_path_gets_a_warning(manifests: Path, tmp_path: Path) -> None:
+    config = config_file(tmp_path, cgroupRankingExpression='path.contains("prod") ? 0.0 : 1.0')
+    answer = memqos("list-killable", "-f", manifests, "--config", config)
+    assert "contains the pod UID" in unwrap(answer.err)
+
+
 def test_malformed_or_unmatched_protect_pattern_is_reported(manifests: Path) -> None:
     assert memqos("list-killable", "-f", manifests, "--protect", "prod").code == 2
     misspelled = memqos("list-killable", "-f", manifests, "--protect", "kube-sytem/*")

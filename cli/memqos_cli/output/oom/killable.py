@@ -68,7 +68,7 @@ def _verdict(pods: Sequence[KillablePod], nodes: Mapping[str, str], violations: 
         total += f" on {counted(len(set(nodes.values())), 'node')}"
     text = f"{sum(pod.eligible is True for pod in pods)} of {total} can be killed."
     if unknown := sum(pod.eligible is None for pod in pods):
-        return verdict_line(None, f"{text} The ranking fails for {counted(unknown, 'pod')}.")
+        text += f" The ranking fails for {counted(unknown, 'pod')}."
     return verdict_line(True, text)
 
 

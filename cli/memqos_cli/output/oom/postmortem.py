@@ -31,8 +31,8 @@ from memqos_cli.output.results import (
     skipped_fields,
     skipped_text,
 )
-from memqos_cli.output.screen import paragraph, sections, verdict_line
-from memqos_cli.output.terminal import color, table
+from memqos_cli.output.screen import finding_line, paragraph, sections, verdict_line
+from memqos_cli.output.terminal import table
 
 
 _HINTS = HINTS | {MissingInput.PODS: "Pass the output of kubectl get pods -A -o json with -f."}
@@ -57,7 +57,7 @@ def render(report: OOMReport, output: str) -> str:
     if output not in ("text", "wide"):
         return document.render("OOMKills", _report_fields(report), output)
     if not report.events:
-        return verdict_line(None, "Found no OOM kill in the log.")
+        return verdict_line(False, "Found no OOM kill in the log.")
     if output == "wide":
         details = list(map(_event_text, report.events))
     elif len(report.groups) > 1 and len(report.events) >= _STORM_EVENTS:
@@ -81,7 +81,7 @@ def _verdict(report: OOMReport) -> str:
     events = ", ".join(parts)
     if all(group.example.diagnoses[0].certain for group in report.groups):
         return verdict_line(True, f"Found the cause of {events}.")
-    return verdict_line(None, f"Found {events}, but the log does not prove every cause.")
+    return verdict_line(True, f"Found {events}, but the log does not prove every cause.")
 
 
 def _group_table(groups: Sequence[KillGroup]) -> str:
@@ -118,20 +118,19 @@ def _short_time(when: str) -> str:
 
 def _storm_texts(groups: Sequence[KillGroup]) -> Iterator[str]:
     """Describe each cause once, with the evidence for its most affected workloads."""
-    causes: dict[tuple[DiagnosisCode, Advice], dict[str, list[str]]] = {}
+    causes: dict[tuple[DiagnosisCode, Advice], dict[tuple[str, str], list[str]]] = {}
     for group in groups:
         example = group.example
         for diagnosis in example.diagnoses:
             evidence = causes.setdefault((diagnosis.code, _generic_advice(example, diagnosis)), {})
             text = diagnosis.evidence + (" (Possible cause.)" if _is_possible(diagnosis) else "")
-            evidence.setdefault(text, []).append(example.workload)
+            evidence.setdefault((diagnosis.severity, text), []).append(example.workload)
     for (code, advice), evidence in causes.items():
-        tag = f"[{code}]"
-        for text, workloads in list(evidence.items())[:_LISTED_NAMES]:
+        for (severity, text), workloads in list(evidence.items())[:_LISTED_NAMES]:
             names = ", ".join(workloads[:_LISTED_NAMES])
             if len(workloads) > _LISTED_NAMES:
                 names += f" and {len(workloads) - _LISTED_NAMES} more"
-            yield _paragraph(f"{tag} {names}: {text}", 0).replace(tag, color(tag, "red"), 1)
+            yield finding_line(severity, code, f"{names}: {text}")
         yield advice_text(advice if len(causes) == 1 else evolve(advice, steps=()), 2)
     node_ooms = [group.example for group in groups if group.example.cause is KillCause.NODE]
     if node_ooms and len(causes) < _LISTED_NAMES:  # More causes already fill the screen.
@@ -205,9 +204,8 @@ def _event_text(item: KillExplanation) -> str:
 
 
 def _evidence_text(diagnosis: Diagnosis) -> str:
-    label = "Possible cause" if _is_possible(diagnosis) else "Cause"
-    tag = f"[{diagnosis.code}]"
-    return _paragraph(f"{label} {tag}: {diagnosis.evidence}").replace(tag, color(tag, "red"), 1)
+    label = "Possible cause: " if _is_possible(diagnosis) else ""
+    return finding_line(diagnosis.severity, diagnosis.code, label + diagnosis.evidence, indent=2)
 
 
 def _memory_text(item: KillExplanation, *, is_wide: bool) -> str:
@@ -295,7 +293,7 @@ def _event_fields(item: KillExplanation) -> dict[str, Any]:
         "message": item.message,
         "diagnoses": [
             {
-                **document.pick(diagnosis, "code certain evidence"),
+                **document.pick(diagnosis, "code severity certain evidence"),
                 "advice": advice_fields(diagnosis.advice),
             }
             for diagnosis in item.diagnoses

@@ -142,7 +142,7 @@ def replay_text(replays: Sequence[Replay], *, talos: str, is_wide: bool) -> str:
         f"{', '.join(sources[name]) or 'none'} ({name})" for name in ("System", "Podruntime")
     ]
     return sections(
-        verdict_line(None if has_errors else True, f"{verdict}."),
+        verdict_line(True, f"{verdict}."),
         *(
             title + _replay_section(replay, is_wide=is_wide)
             for title, replay in zip(titles, replays)
@@ -232,11 +232,11 @@ def action_fields(action: ActionRecord, verdicts: Sequence[Cycle]) -> dict[str, 
 def actions_text(actions: Sequence[ActionRecord], results: Sequence[Sequence[Cycle]]) -> str:
     """Format logged actions with the clauses and variables of each configuration's trigger."""
     fired = sum(cycles[0].outcome is CycleOutcome.FIRE for cycles in results)
-    has_errors = any(cycle.error for cycles in results for cycle in cycles)
+    failures = sum(any(cycle.error for cycle in cycles) for cycles in results)
     verdict = f"The trigger would fire for {fired} of {counted(len(actions), 'logged action')}."
-    return sections(
-        verdict_line(None if has_errors else True, verdict), *map(_action_text, actions, results)
-    )
+    if failures:
+        verdict += f" Evaluation failed for {counted(failures, 'action')}."
+    return sections(verdict_line(True, verdict), *map(_action_text, actions, results))
 
 
 def _action_text(action: ActionRecord, cycles: Sequence[Cycle]) -> str:

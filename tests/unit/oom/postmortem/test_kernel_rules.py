@@ -4,6 +4,7 @@ import pytest
 
 from memqos.oom import explain_oom
 from tests.support.oom_logs import (
+    CONTAINER,
     HEADER,
     ID,
     PROVOKED_CAUSES,
@@ -14,10 +15,12 @@ from tests.support.oom_logs import (
     group_line,
     killed_line,
     node_report,
+    talos_kill_line,
 )
 
 
 GROUP_KILL = [group_line(), killed_line(6, "tini", 1)]
+LEAK = node_report(5, [("leaker", 7000)])
 # Each report, its diagnoses ("?" marks a possible one), and a word from the advice of the last.
 CASES = {
     "own-limit": (cgroup_report(), "process-memory", "limits.memory"),
@@ -33,6 +36,25 @@ CASES = {
         "requests.memory",
     ),
     "host-process": (node_report(5, [("leaker", 7000)]), "bystander", "leaker"),
+    "table-without-header": (LEAK[5:], "bystander?", "leaker"),
+    "table-without-the-leak": ([*LEAK[:6], "...", *LEAK[7:]], "undetermined?", "kernel log"),
+    "panic-on-oom": (
+        [*LEAK[:-2], "Kernel panic - not syncing: Out of memory: system-wide panic_on_oom"],
+        "process-memory?",
+        "leaker",
+    ),
+    "tmpfs-on-linux-3.10": (
+        [
+            *cgroup_report()[:3],
+            (
+                f"Memory cgroup stats for {CONTAINER}: cache:520000KB rss:4000KB rss_huge:0KB "
+                "mapped_file:0KB swap:0KB inactive_anon:519000KB active_anon:5000KB"
+            ),
+            killed_line(mib=3),
+        ],
+        "tmpfs",
+        "emptyDir",
+    ),
     "many-small-workers": (node_report(200, [("php", 70)] * 100), "bystander", "php"),
     "larger-kill-follows": (
         [node_report()[-1], killed_line(9, "leaker", 7000, by_limit=False)],
@@ -113,6 +135,50 @@ def test_diagnosis_follows_the_evidence(name: str) -> None:
 
     assert [item.code + ("" if item.certain else "?") for item in diagnoses] == expected.split()
     assert advice in diagnoses[-1].advice.explanation
+
+
+@pytest.mark.parametrize(
+    "prefix",
+    [
+        "[Wed Mar  4 10:00:00 UTC 2026] ",
+        "Mar  4 10:00:00 n1 kern.warn kernel: [ 1.2] ",
+        "123-[ 1.2] ",
+        "/var/log/kern.log-Mar  4 10:00:00 n1 kernel: ",
+        "2026/03/04 10:00:00 ",
+    ],
+)
+def test_line_prefix_does_not_change_the_cause(prefix: str) -> None:
+    (kill,) = explain(*LEAK, prefix=prefix)
+
+    assert certain_causes(kill) == ["bystander"]
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        killed_line(),
+        talos_kill_line(),
+        '"Eviction manager: pod is evicted successfully" pod="a/b"',
+    ],
+)
+def test_message_of_another_program_is_not_a_kill(message: str) -> None:
+    assert explain(message, prefix="Mar 04 10:00:00 n1 app[12]: ") == ()
+
+
+def test_slab_leak_names_the_largest_cache() -> None:
+    report = node_report(slab_unreclaimable=7500)
+    caches = ["Unreclaimable slab info:", "TCP   90KB   99KB", "kmalloc-2k  7340000KB  7340032KB"]
+
+    (kill,) = explain(*report[:4], *caches, *report[4:])
+
+    assert "kmalloc-2k (7Gi)" in kill.diagnoses[0].evidence
+
+
+def test_largest_process_of_an_overcommitted_node_is_not_a_bystander() -> None:
+    (kill,) = explain(*node_report(2200, [(f"p{n}", 1100) for n in range(5)]))
+
+    assert certain_causes(kill) == ["overcommitted"]
+    assert "bystander" not in kill.message
 
 
 def test_kill_an_hour_later_is_not_blamed() -> None:
