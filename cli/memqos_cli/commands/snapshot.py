@@ -78,7 +78,7 @@ def command(
         if output == "text":
             slash = "/" if Path(target).is_dir() else ""  # show that "node.zip" is a directory
             files = counted(len(snapshot.files), "file")
-            write(verdict_line(True, f"Saved {files} to {printable(target)}{slash}"))
+            write(verdict_line(True, f"saved {files} to {printable(target)}{slash}"))
         else:
             fields = {
                 "path": target,

@@ -164,7 +164,7 @@ def test_talos_kill_states_how_the_handler_works() -> None:
 def test_log_without_kills_exits_1() -> None:
     result = memqos("explain-oom", "-", stdin=b"[    0.000000] Linux version 6.12\n")
 
-    assert (result.code, result.out) == (1, "FAIL: Found no OOM kill in the log.\n")
+    assert (result.code, result.out) == (1, "FAIL: found no OOM kill in the log.\n")
 
 
 def test_kubectl_describe_output_exits_3() -> None:

@@ -53,7 +53,7 @@ def test_json_lists_the_victim_and_every_candidate(tree: Path) -> None:
 def test_highest_score_wins_without_class_order(tree: Path) -> None:
     answer = memqos("select-victim", "--cgroup-root", tree, "--no-strict-class-order")
     assert answer.code == 0
-    assert answer.out.startswith("OK: The victim would be pod2.")
+    assert answer.out.startswith("OK: the victim would be pod2.")
 
 
 def test_pod_list_names_the_victim_and_wide_shows_bytes(tree: Path) -> None:

@@ -501,7 +501,7 @@ def test_invalid_archive_on_stdin_names_stdin_in_the_error() -> None:
 def test_unknown_suffix_is_reported_as_a_directory(tmp_path: Path) -> None:
     target = tmp_path / "node.zip"
     answer = memqos("snapshot", "--root", "examples/kep-6232", target)
-    assert answer.out.startswith("OK: Saved ")
+    assert answer.out.startswith("OK: saved ")
     assert answer.out.endswith(f" {target}/\n")
 
 

@@ -32,7 +32,7 @@ from tests.support.program import PROGRAM, memqos, run_program
 
 
 VICTIM = "kubepods/besteffort/pod1234abcd-0a01"
-FIRED = "FAIL: The OOM trigger fired in 2 of 2 cycles. Dry run: nothing was killed.\n"
+FIRED = "FAIL: the OOM trigger fired in 2 of 2 cycles. Dry run: nothing was killed.\n"
 
 
 @pytest.fixture
@@ -907,11 +907,11 @@ def test_watcher_collects_garbage_promptly(mount: Path, monkeypatch: pytest.Monk
 @pytest.mark.parametrize(
     ("trigger", "code", "verdict"),
     [
-        (STALLED, 0, "OK: The OOM trigger did not fire in 2 cycles.\n"),
+        (STALLED, 0, "OK: the OOM trigger did not fire in 2 cycles.\n"),
         (
             "1 / int(memory_full_avg10) > 0",
             3,
-            "UNKNOWN: The OOM trigger could not be evaluated.\n",
+            "UNKNOWN: the OOM trigger could not be evaluated.\n",
         ),
     ],
 )

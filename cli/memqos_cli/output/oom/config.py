@@ -63,7 +63,7 @@ def valid_config_text(
         for warning in warnings
     ]
     return sections(
-        verdict_line(passed, f"The OOMConfig is valid{qualifier}."),
+        verdict_line(passed, f"the OOMConfig is valid{qualifier}."),
         *findings,
         notes_text(config.notes) + summary_line(talos, ["warning"] * len(warnings)),
     )
@@ -74,10 +74,10 @@ def problems_text(
 ) -> str:
     """Format the problems of an invalid or unsupported configuration."""
     if isinstance(error, ConfigError):
-        verdict = verdict_line(False, "The OOMConfig is invalid. Talos will reject it.")
+        verdict = verdict_line(False, "the OOMConfig is invalid. Talos will reject it.")
         code = ProblemCode.INVALID
     else:
-        verdict = verdict_line(None, "An expression uses CEL that memqos does not support.")
+        verdict = verdict_line(None, "an expression uses CEL that memqos does not support.")
         code = ProblemCode.UNSUPPORTED
     findings = []
     for problem in error.problems:

@@ -57,7 +57,7 @@ def render(report: OOMReport, output: str) -> str:
     if output not in ("text", "wide"):
         return document.render("OOMKills", _report_fields(report), output)
     if not report.events:
-        return verdict_line(False, "Found no OOM kill in the log.")
+        return verdict_line(False, "found no OOM kill in the log.")
     if output == "wide":
         details = list(map(_event_text, report.events))
     elif len(report.groups) > 1 and len(report.events) >= _STORM_EVENTS:
@@ -80,8 +80,8 @@ def _verdict(report: OOMReport) -> str:
     parts = [counted(count, noun) + suffix for count, noun, suffix in counts if count]
     events = ", ".join(parts)
     if all(group.example.diagnoses[0].certain for group in report.groups):
-        return verdict_line(True, f"Found the cause of {events}.")
-    return verdict_line(True, f"Found {events}, but the log does not prove every cause.")
+        return verdict_line(True, f"found the cause of {events}.")
+    return verdict_line(True, f"found {events}, but the log does not prove every cause.")
 
 
 def _group_table(groups: Sequence[KillGroup]) -> str:

@@ -129,7 +129,7 @@ def _metrics(values: Mapping[str, Any]) -> dict[str, Any]:
 def replay_text(replays: Sequence[Replay], *, talos: str, is_wide: bool) -> str:
     """Format one replay, or the current and the proposed configuration's replays."""
     counts = [counted(len(replay.summary.fires), "time") for replay in replays]
-    verdict = f"The trigger would fire {counts[0]}"
+    verdict = f"the trigger would fire {counts[0]}"
     titles = [""]
     if len(replays) > 1:
         verdict += f" (current) and {counts[1]} (proposed)"
@@ -233,7 +233,7 @@ def actions_text(actions: Sequence[ActionRecord], results: Sequence[Sequence[Cyc
     """Format logged actions with the clauses and variables of each configuration's trigger."""
     fired = sum(cycles[0].outcome is CycleOutcome.FIRE for cycles in results)
     failures = sum(any(cycle.error for cycle in cycles) for cycles in results)
-    verdict = f"The trigger would fire for {fired} of {counted(len(actions), 'logged action')}."
+    verdict = f"the trigger would fire for {fired} of {counted(len(actions), 'logged action')}."
     if failures:
         verdict += f" Evaluation failed for {counted(failures, 'action')}."
     return sections(verdict_line(True, verdict), *map(_action_text, actions, results))

@@ -84,10 +84,10 @@ def selection_text(
     notes = [*(f"the ranking expression failed: {error}" for error in errors), *selection.warnings]
     eligible = sum(item.eligible for item in selection.scored)
     summary = f"{talos}, {counted(len(selection.scored), 'candidate')}, {eligible} eligible"
-    verdict = "No victim. No cgroup is eligible."
+    verdict = "no victim. No cgroup is eligible."
     reason = ""
     if victim := selection.victim:
-        verdict = f"The victim would be {cgroup_label(victim.path, pod_names, full_uid=True)}."
+        verdict = f"the victim would be {cgroup_label(victim.path, pod_names, full_uid=True)}."
         reason = paragraph(_reason(selection, strict=strict))
     return sections(
         verdict_line(True, verdict),

@@ -148,13 +148,13 @@ class WatchOutputs:
         """Print the verdict for a run of `cycles` cycles, and return the exit code."""
         if fired := self.counters.cycles[CycleOutcome.FIRE]:
             suffix = "" if kill else " Dry run: nothing was killed."
-            text = f"The OOM trigger fired in {fired} of {cycles} cycles.{suffix}"
+            text = f"the OOM trigger fired in {fired} of {cycles} cycles.{suffix}"
             self._print(verdict_line(False, text))
             return FAIL
         if self.counters.cycles[CycleOutcome.NO_FIRE] < cycles or "cycle" in self._problems:
-            self._print(verdict_line(None, "The OOM trigger could not be evaluated."))
+            self._print(verdict_line(None, "the OOM trigger could not be evaluated."))
             return UNKNOWN
-        self._print(verdict_line(True, f"The OOM trigger did not fire in {cycles} cycles."))
+        self._print(verdict_line(True, f"the OOM trigger did not fire in {cycles} cycles."))
         return OK
 
     def _print(self, text: str) -> None:
