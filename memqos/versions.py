@@ -28,7 +28,7 @@ class Feature(Enum):
     CHECKPOINT_V3 = "checkpoints embed their data as a string with its own checksum"
     MEMORY_QOS_BETA = "memoryThrottlingFactor has no default, and stale values are reset"
     POD_LIMIT_DEFAULTS = "pod-level limits default to the sum of the container limits"
-    INIT_LIMITS_REQUIRED = "a pod cgroup is limited only if every init container is"
+    INIT_LIMITS_REQUIRED = "a pod cgroup has a limit only if all init containers do"
     HARD_AND_SOFT = "the reservation policies Hard and Soft exist"
     DRA_MEMORY = "status.extraNodeAllocatableResources adds to requests and limits"
     WORKLOAD_SWAP = "limits.swap and swapBehavior WorkloadControlledSwap exist"

@@ -85,7 +85,7 @@ class Field:
     def documents(self) -> list[Field]:
         """Parse a string that holds YAML or JSON documents."""
         if self.is_embedded:
-            raise InputError("an embedded document embeds another one", path=self.path)
+            raise InputError("nested embedded documents are not supported", path=self.path)
         data = fields.string(self.value, self.path).encode("utf-8", "replace")
         try:
             documents = parse_documents(data, "")

@@ -57,7 +57,7 @@ def _trigger_names() -> Iterator[tuple[str, Variable]]:
         is_swap = "swap" in name
         yield f"qos_{name}", Variable(_BY_CLASS, unit, description, is_swap)
         yield f"d_qos_{name}", Variable(_BY_CLASS, f"{unit}/s", "rate of change", is_swap)
-    yield "time_since_trigger", Variable(DURATION, "", "time since it fired")
+    yield "time_since_trigger", Variable(DURATION, "", "time since last trigger")
     yield "swap_total", Variable(UINT, "bytes", "total swap", is_swap=True)
     yield "swap_free", Variable(UINT, "bytes", "free swap", is_swap=True)
 

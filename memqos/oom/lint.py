@@ -72,10 +72,10 @@ _FIXES = {
     LintCode.NO_COOL_DOWN: 'Add && time_since_trigger > duration("5s").',
     LintCode.SHORT_COOL_DOWN: "Wait at least 2s between triggers, preferably 5s.",
     LintCode.NO_GROWTH_TERM: "Require a rising d_* variable, or wait 10s between triggers.",
-    LintCode.ROOT_PRESSURE: "Test the qos_* variables of the System and Podruntime classes.",
+    LintCode.ROOT_PRESSURE: "Trigger on the qos_* variables of the System and Podruntime classes.",
     LintCode.TRUE_ON_ZERO: "Reverse the comparison, or require a total above 0.",
     LintCode.NEVER_FIRES: "Check the thresholds, and write class names without quotes.",
-    LintCode.TRIGGER_CONSTANT: "Test a pressure variable, unless you want to disable the handler.",
+    LintCode.TRIGGER_CONSTANT: "Use a pressure variable, unless you want to disable the handler.",
     LintCode.TRIGGER_FAILS: "Guard each division and map lookup with a condition.",
     LintCode.RANKING_CONSTANT: "Rank pods by class and memory_current.",
     LintCode.RANKING_FAILS: "Use .orValue(0u) for optional values, and handle all five classes.",
@@ -87,7 +87,7 @@ _FIXES = {
     LintCode.INTERVAL_EXTREME: "Set sampleInterval to 500ms.",
     LintCode.PATCH_RESETS: "Repeat the expression in the patch.",
     LintCode.DERIVATIVE_ALWAYS_ZERO: "Use a pressure derivative such as d_qos_memory_full_total.",
-    LintCode.PATH_HAS_NO_NAMES: "Test class or memory_max instead.",
+    LintCode.PATH_HAS_NO_NAMES: "Use class or memory_max instead.",
     LintCode.KILLS_AT_RANDOM: 'To disable the handler, also set triggerExpression to "false".',
 }
 

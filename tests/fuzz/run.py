@@ -144,7 +144,7 @@ def fuzz_deep(targets: Sequence[Target], *, seconds: float, inputs: int, number:
     try:
         import atheris  # optional
     except ImportError:
-        print("no atheris here, so no fuzzing by coverage")
+        print("atheris is not installed; skipping coverage-guided fuzzing")
         return
     corpus = scratch() / "corpus"
     corpus.mkdir()
@@ -176,7 +176,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawTextHelpFormatter
     )
-    parser.add_argument("targets", nargs="*", metavar="TARGET", help="all unless given")
+    parser.add_argument("targets", nargs="*", metavar="TARGET", help="default: all")
     parser.add_argument("--seconds", type=float, default=float("inf"))
     parser.add_argument("--inputs", type=int, default=sys.maxsize)
     parser.add_argument("--seed", type=int, default=0)

@@ -287,7 +287,7 @@ def _site(image: Image) -> dict[str, bytes]:
         for name in _PACKAGES:
             spec = importlib.util.find_spec(name)
             if spec is None or spec.origin is None:
-                raise GuestError(f"no package {name} to take into the guest")
+                raise GuestError(f"package {name} is not installed")
             source = Path(spec.origin).parent
             shutil.copytree(source, work / name, ignore=shutil.ignore_patterns("__pycache__"))
         install_cel(work, "3.11")  # native code: it must match the guest's Python

@@ -35,7 +35,7 @@ def vectors(name: str) -> tuple[Case, ...]:
 
 
 def named(name: str) -> list[Any]:
-    """Return the cases of one file as pytest parameters, by their names."""
+    """Return the cases of one file as named pytest parameters."""
     return [pytest.param(case, id=case["name"]) for case in vectors(name)]
 
 

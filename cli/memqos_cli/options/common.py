@@ -270,7 +270,7 @@ def require_one_stdin(*names: str | None) -> None:
     """
     host = click.get_current_context().params.get("host")
     if [*names, host and host.root].count("-") > 1:
-        raise click.UsageError("only one input can be '-', standard input")
+        raise click.UsageError("only one input can be '-' (standard input)")
 
 
 textfile_option = click.option(

@@ -59,7 +59,7 @@ _RESERVATIONS = (
     click.option(
         "--eviction-hard",
         **_flag(
-            "Same as the kubelet flag; '=' is read as '<'.  [default: memory.available<100Mi]",
+            "Same as the kubelet flag; '=' is treated as '<'.  [default: memory.available<100Mi]",
             metavar="memory.available<QUANTITY|PERCENT",
             repeatable=True,
         ),

@@ -159,7 +159,7 @@ def _get_node(kubectl: Kubectl, arguments: PluginArguments) -> Any:
 
 
 def _get_configz(kubectl: Kubectl, node: NodeFacts) -> object:
-    """Return kubelet's running configuration, or None; the command then states its fallback."""
+    """Return kubelet's running configuration, or None if it is unavailable."""
     url = f"/api/v1/nodes/{node.name}/proxy/configz"
     try:
         response = kubectl.read("get", "--raw", url, timeout=_CONFIGZ_TIMEOUT_SECONDS)

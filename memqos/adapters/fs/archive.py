@@ -63,7 +63,7 @@ _MISSING = _Unreadable("is not there")
 
 
 class TooLargeError(Exception):
-    """An archive exceeds a size limit, which the message names."""
+    """An archive exceeds a size limit."""
 
 
 class ArchiveLimits:
@@ -111,7 +111,7 @@ class _ForwardReader:
         if offset < self._end:
             self._rewound = self._end - offset
             if self._rewound > len(self._last_block):
-                raise ValueError("the archive leads backwards")
+                raise ValueError("a header points to an earlier offset")
         else:
             self._rewound = 0
             while self._end < offset and self._read(min(_CHUNK_BYTES, offset - self._end)):
@@ -130,16 +130,16 @@ class _ForwardReader:
             return self._read(size)
         self._header_bytes += size
         if self._header_bytes > _MAX_HEADER:
-            raise TooLargeError("a file with endless headers")
+            raise TooLargeError("a file has oversized headers")
         data = self._read(size)
         self._header_lines += data.count(b"\n")
         if self._header_lines > _MAX_HEADER_LINES or _LONG_NUMBER.search(data):
-            raise TooLargeError("a file with endless headers")
+            raise TooLargeError("a file has oversized headers")
         return data
 
     def _read(self, size: int) -> bytes:
         if size < 0:
-            raise ValueError("a negative size")
+            raise ValueError("a file has a negative size")
         if size > MAX_INPUT_BYTES or self._end + size > _MAX_BYTES:
             raise TooLargeError(_TOO_LONG)
         replayed = (
@@ -178,7 +178,7 @@ class Archive(Host):
                     self._check_end(tar, file)
             self._link_top_directory()
         except TooLargeError as error:
-            advice = "unpack it, and give the directory"
+            advice = "extract it and pass the directory"
             raise HostIOError(self.root, f"too large for a snapshot: {error}; {advice}") from None
         except ImportError as error:
             raise HostIOError(
@@ -195,9 +195,9 @@ class Archive(Host):
         while (member := tar.next()) is not None:
             tar.members.clear()  # type: ignore[attr-defined]  # tarfile caches every member
             if len(tar.pax_headers) > _MAX_HEADER_LINES:  # each member gets a copy
-                raise TooLargeError("endless headers")
+                raise TooLargeError("oversized headers")
             if member.size < 0:
-                raise ValueError("a negative size")
+                raise ValueError("a file has a negative size")
             with file.content():
                 self._add(_normalize(member.name), _entry(tar, member))
 

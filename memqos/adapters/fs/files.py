@@ -277,4 +277,4 @@ def _check_own(path: str, status: os.stat_result) -> None:
     if status.st_uid != os.geteuid():
         raise HostIOError(path, f"belongs to another user, with UID {status.st_uid}")
     if status.st_nlink > 1:
-        raise HostIOError(path, "has another name, which may be that of another file")
+        raise HostIOError(path, "has multiple hard links; pass a different path")

@@ -108,7 +108,7 @@ def replace_checkpoint(
                     raise
                 _rename(temporary, name, dir_fd)
             rollback.pop_all()
-        with _wrap_errors(path, "was replaced, but it may not last through a power failure: "):
+        with _wrap_errors(path, "was replaced, but the change may not survive a power failure: "):
             os.fsync(dir_fd)
         if backup is not None and _is_same_directory(parent_directory(backup), directory):
             _prune_backups(path, keep=os.path.basename(backup))
@@ -282,7 +282,7 @@ def _locked(directory: str, path: str) -> Iterator[int]:
         except HostIOError as error:
             if error.errno != errno.EWOULDBLOCK:
                 raise
-            raise StateFileError(path, "another memqos is re-baselining it") from None
+            raise StateFileError(path, "another memqos process is re-baselining it") from None
         yield descriptor
 
 

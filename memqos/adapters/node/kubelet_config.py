@@ -82,7 +82,7 @@ def read_kubelet_config(
         source, config = find_node_config(host) or ("", None)
     if not flags:
         return None if config is None else config.parse(source, validate)
-    note = "no kubelet configuration found: defaults are assumed for what the options do not set"
+    note = "no kubelet configuration found: defaults are assumed for unset fields"
     # Flags that include the policy are taken as the complete configuration.
     is_partial = "memoryManagerPolicy" not in flags
     base = config or ConfigFragment(notes=(note,), is_partial=is_partial)

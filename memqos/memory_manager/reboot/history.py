@@ -170,7 +170,9 @@ def _boot(document: object) -> Boot:
 
     memory = fields.mapping(document.get("memoryBytes"), "$.memoryBytes")
     if not memory:
-        raise InputError("no NUMA node; expected its memory in bytes", path="$.memoryBytes")
+        raise InputError(
+            "no NUMA nodes; expected the memory of each in bytes", path="$.memoryBytes"
+        )
     for node in memory:
         if not re.fullmatch("[0-9]{1,9}", node):
             raise InputError(f"{node!r} is not a NUMA node", path="$.memoryBytes")

@@ -69,7 +69,7 @@ def describe_side_effects(
     decision = evaluate(fixed)
     if not decision.memory_checks_pass:
         effects.append(
-            f"kubelet then still fails, with {decision.reason}. Run this check again for the "
+            f"kubelet will still fail, with {decision.reason}. Run this check again for the "
             "next step."
         )
     return tuple(dict.fromkeys(effects))

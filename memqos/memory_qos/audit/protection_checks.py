@@ -77,11 +77,11 @@ def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
             "only stale; otherwise kubelet has failed to protect the parent."
         )
     if role == KUBEPODS and file == "memory.low" and not node.plan.config.is_beta:
-        cause = "kubelet does so from 1.37 on (kubernetes/kubernetes#140267)."
+        cause = "kubelet 1.37 and later protect it (kubernetes/kubernetes#140267)."
     elif role in (KUBEPODS, BURSTABLE):
-        cause = "kubelet should do so every minute, so check its log."
+        cause = "kubelet should update it every minute, so check the kubelet log."
     elif role.startswith("pod:"):
-        cause = "kubelet does so when the pod is recreated."
+        cause = "kubelet updates it when the pod is recreated."
     else:
         cause = "kubelet does not manage it."
     steps = (write_file(target, size) for target, size in _required_writes(path, file, node))

@@ -210,7 +210,7 @@ def test_negative_or_huge_member_size_is_rejected(
 def test_long_chain_of_extended_headers_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "x.tar"
     path.write_bytes(header("x", b"0", b"x") * 5000 + bytes(1024))
-    with pytest.raises(HostIOError, match="endless headers"):
+    with pytest.raises(HostIOError, match="oversized headers"):
         Archive(str(path))
 
 
@@ -241,7 +241,7 @@ def test_oversized_header_is_rejected(kind: str, tmp_path: Path) -> None:
     """Parsing such a header takes tarfile quadratic time."""
     path = tmp_path / "x.tar"
     path.write_bytes(HEADERS[kind] + header("x", b"0") + bytes(1024))
-    with pytest.raises(HostIOError, match=r"too large for a snapshot: .*endless headers"):
+    with pytest.raises(HostIOError, match=r"too large for a snapshot: .*oversized headers"):
         Archive(str(path))
 
 
@@ -254,7 +254,7 @@ def test_archive_with_too_many_members_is_rejected(
         make_tar(tmp_path / "x.tar", *((f"a/{name}", b"") for name in "bcdef"))
     assert str(caught.value) == (
         f"{tmp_path}/x.tar: too large for a snapshot: more than 5 files and directories; "
-        "unpack it, and give the directory"
+        "extract it and pass the directory"
     )
 
 
@@ -444,7 +444,7 @@ def test_save_keeps_unrelated_files_and_those_of_a_concurrent_run(tmp_path: Path
     descriptor = os.open(tmp_path, os.O_RDONLY)
     fcntl.flock(descriptor, fcntl.LOCK_EX)
     try:
-        with pytest.raises(HostIOError, match="another memqos is writing it"):
+        with pytest.raises(HostIOError, match="another memqos process is writing it"):
             save_snapshot(snapshot, str(tmp_path))
     finally:
         os.close(descriptor)

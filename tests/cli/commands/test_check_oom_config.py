@@ -26,7 +26,7 @@ from tests.support.program import memqos
 def test_two_inputs_from_stdin_are_a_usage_error(arguments: tuple[str | Path, ...]) -> None:
     answer = memqos(*arguments, stdin=b"kubepods/memory.max:max\n")
     assert (answer.code, answer.out) == (2, "")
-    assert "only one input can be '-', standard input" in answer.err
+    assert "only one input can be '-' (standard input)" in answer.err
 
 
 def test_list_shows_each_variable_with_type_and_unit() -> None:

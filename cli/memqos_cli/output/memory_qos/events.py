@@ -187,7 +187,7 @@ def _prometheus(deltas: Mapping[str, EventDelta]) -> str:
             ),
             gauge(
                 "memqos_cgroup_stall_full_seconds_delta",
-                "Time in which all tasks stalled for memory in the last interval.",
+                "Time that all tasks spent stalled on memory in the last interval.",
                 stalls,
             ),
         ]

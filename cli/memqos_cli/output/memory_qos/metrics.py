@@ -29,7 +29,7 @@ def audit_metrics(audit: Audit, tree: CgroupTree) -> str:
         ),
         counter(
             "memqos_pod_memory_events_total",
-            "Events of memory.events in all pods: high is a throttled allocation.",
+            "memory.events counters of all pods. The high event counts throttling.",
             [({"event": event}, count) for event, count in pod_events(tree).items()],
         ),
         counter(
@@ -39,7 +39,7 @@ def audit_metrics(audit: Audit, tree: CgroupTree) -> str:
         ),
         counter(
             "memqos_pod_memory_stall_seconds_total",
-            "Time in which a task of such a pod was waiting for memory.",
+            "Time that any task in a throttled pod spent stalled on memory.",
             [
                 ({"uid": pod.uid}, pod.stall_us / 1e6)
                 for pod in throttled
