@@ -70,7 +70,7 @@ def nearest(word: str, words: Iterable[str], cutoff: float = 0.6) -> str | None:
         words: The valid words.
         cutoff: The minimum similarity, from 0 to 1.
     """
-    from difflib import get_close_matches  # noqa: PLC0415, RUF100 - only errors need it
+    from difflib import get_close_matches  # noqa: PLC0415 - only errors need it
 
     return next(iter(get_close_matches(word, list(words), 1, cutoff)), None)
 

@@ -231,7 +231,7 @@ def _json_locator(text: str, first_line: int) -> Callable[[str], int | None]:
     def yaml_locator() -> Callable[[str], int | None]:
         if "\n" not in text:
             return lambda _path: 1
-        from memqos.formats.goyaml import decode_stream  # noqa: PLC0415, RUF100 - slow to import
+        from memqos.formats.goyaml import decode_stream  # noqa: PLC0415 - slow to import
 
         try:
             return next(decode_stream(text)).locate
@@ -246,7 +246,7 @@ def _json_locator(text: str, first_line: int) -> Callable[[str], int | None]:
 
 
 def _parse_yaml(text: _TextStream, raw_keys: Container[str], hint: str) -> Iterator[Document]:
-    from memqos.formats.goyaml import decode_stream  # noqa: PLC0415, RUF100 - slow to import
+    from memqos.formats.goyaml import decode_stream  # noqa: PLC0415 - slow to import
 
     try:
         for number, document in enumerate(decode_stream(text, raw_keys), start=1):

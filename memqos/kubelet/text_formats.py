@@ -200,7 +200,7 @@ def _parse_flag_log(text: str) -> ConfigFragment:
 
 def _parse_bottlerocket(text: str) -> ConfigFragment:
     try:
-        import tomllib  # noqa: PLC0415, RUF100 - new in Python 3.11  # novm
+        import tomllib  # noqa: PLC0415 - new in Python 3.11  # novm
     except ImportError:
         raise InputError("reading Bottlerocket settings requires Python 3.11 or newer") from None
     try:

@@ -85,7 +85,7 @@ def test_appending_rejects_a_hard_link_or_another_owner(
     path = tmp_path / name
     path.touch()
     (tmp_path / "second").hardlink_to(path)
-    with pytest.raises(HostIOError, match="has another name"):
+    with pytest.raises(HostIOError, match="has multiple hard links"):
         WRITERS[name](str(path))
     (tmp_path / "second").unlink()
     with monkeypatch.context() as patch:

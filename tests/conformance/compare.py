@@ -46,7 +46,7 @@ from tests.support.conformance import kubelet_answer, memqos_answer
 
 _RECORDS = Path(__file__).parents[2] / "tests" / "data" / "conformance"
 _RECORDED = 60  # random cases of each kind
-_MOST_SHOWN = 5
+_MAX_SHOWN = 5
 _RANDOM: dict[str, Callable[[Random, int], Question]] = {
     "start": random_start,
     "cgroups": random_cgroups,
@@ -148,7 +148,7 @@ def compare(minor: int, seed: int, count: int) -> int:
             agreed[area] += 1
             continue
         different[area] += 1
-        if different[area] <= _MOST_SHOWN:
+        if different[area] <= _MAX_SHOWN:
             small = shrink(question, oracle, minor)
             print(f"kubelet {release} and memqos differ on {name}:")
             print(f"  question {json.dumps(small)}")
@@ -182,7 +182,7 @@ def check_advice(minor: int, seed: int, count: int) -> int:
             seen.add(text)
             if error := oracle.ask(without_pods).get("error"):
                 rejected += 1
-                if rejected <= _MOST_SHOWN:
+                if rejected <= _MAX_SHOWN:
                     print(f"kubelet 1.{minor} rejects advice: {error}\n  question {text}")
     oracle.process.kill()
     print(f"kubelet 1.{minor}, advice: {len(seen) - rejected} of {len(seen)} results accepted")

@@ -103,8 +103,8 @@ def test_forecast_from_archive_honors_64k_pages(tmp_path: Path) -> None:
     target.write_bytes(collect(root, "--no-cgroups").stdout)
 
     for place in (root, target):
-        (found,) = memqos("forecast-reboot", "--root", place, "-o", "json").json["nodes"]
-        assert found["kernelImage"]["numaNode"] == 0
+        (forecast,) = memqos("forecast-reboot", "--root", place, "-o", "json").json["nodes"]
+        assert forecast["kernelImage"]["numaNode"] == 0
 
 
 @pytest.mark.tools
@@ -125,8 +125,8 @@ def test_archive_contains_no_secrets(node: Path) -> None:
 
 def test_script_copies_every_cgroup_file_that_memqos_reads() -> None:
     script = (EXAMPLES / "collect.sh").read_text()
-    found = re.findall(r"^(\w+)='([^']*)'$", script, re.MULTILINE)
-    lists = {name: words.split() for name, words in found}
+    assignments = re.findall(r"^(\w+)='([^']*)'$", script, re.MULTILINE)
+    lists = {name: words.split() for name, words in assignments}
     assert set(lists["CGROUP_FILES"]) == TREE_FILES
 
 

@@ -41,7 +41,7 @@ from tests.support.program import memqos
 
 ROOT = Path(__file__).parents[2]
 CASES = ROOT / "tests/data/reports/cases"
-LONGEST_SEED = 32 * 1024
+MAX_SEED_BYTES = 32 * 1024
 
 
 class Target(NamedTuple):
@@ -129,7 +129,7 @@ def files(*patterns: str) -> Callable[[], Iterable[bytes]]:
         for pattern in patterns:
             for path in sorted(ROOT.glob(pattern)):
                 if path.is_file():
-                    yield path.read_bytes()[:LONGEST_SEED]
+                    yield path.read_bytes()[:MAX_SEED_BYTES]
 
     return read
 

@@ -79,7 +79,7 @@ def available_cores() -> int:
     return len(os.sched_getaffinity(0))
 
 
-# --- finding -------------------------------------------------------------------------------------
+# Input discovery
 
 
 def find_inputs(name: str) -> Iterator[Input]:
@@ -180,7 +180,7 @@ def _failure(name: str, error: OSError | ValueError) -> NodeFailure:
     return NodeFailure(name, f"{name}: {error}")
 
 
-# --- reading -------------------------------------------------------------------------------------
+# Reading
 
 
 def read_one(item: Input, options: FleetOptions) -> NodeOutcome:
@@ -229,7 +229,7 @@ def _read_document(item: ResultDocument, name: str) -> NodeOutcome:
         raise error.locate(source=item.source, line=item.line) from None
 
 
-# --- each node once ------------------------------------------------------------------------------
+# Deduplication
 
 
 class HasBootIDs(Protocol):
@@ -290,7 +290,7 @@ class LatestPerNode(Generic[Node]):
         return (f"skipped {counted(self.left_out, 'snapshot')} superseded by newer ones",)
 
 
-# --- in parallel ---------------------------------------------------------------------------------
+# Parallel reading
 
 
 def read_fleet(
@@ -319,9 +319,9 @@ def read_inputs(
         yield from (read(item) for chunk in chunks for item in chunk)
         return
     # These imports take longer than validating a single node.
-    import multiprocessing  # noqa: PLC0415, RUF100
-    from concurrent.futures import Future, ProcessPoolExecutor  # noqa: PLC0415, RUF100
-    from concurrent.futures.process import BrokenProcessPool  # noqa: PLC0415, RUF100
+    import multiprocessing  # noqa: PLC0415
+    from concurrent.futures import Future, ProcessPoolExecutor  # noqa: PLC0415
+    from concurrent.futures.process import BrokenProcessPool  # noqa: PLC0415
 
     # Forking is fastest, and safe as long as there is one thread.
     context = multiprocessing.get_context("fork" if threading.active_count() == 1 else "spawn")
@@ -369,7 +369,7 @@ def _read_chunk(read: Callable[[Input], Result], chunk: list[Input]) -> list[Res
 
 def _start_worker(parent: int) -> None:
     """Make a worker ignore Ctrl-C and exit when its parent does."""
-    import ctypes  # noqa: PLC0415, RUF100 - slow, and only workers need it
+    import ctypes  # noqa: PLC0415 - slow, and only workers need it
 
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)

@@ -59,7 +59,7 @@ class _Unreadable(NamedTuple):
 
 # A file, a link, or None for a directory.
 _Entry = Union[bytes, _Link, _Unreadable, None]
-_MISSING = _Unreadable("is not there")
+_MISSING = _Unreadable("does not exist")
 
 
 class TooLargeError(Exception):

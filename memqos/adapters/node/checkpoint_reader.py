@@ -290,7 +290,7 @@ def read_pod_names(host: Host) -> Mapping[str, str]:
 
 
 def _is_log(data: bytes) -> bool:
-    from memqos.memory_manager.kubelet_log import is_kubelet_log  # noqa: PLC0415, RUF100 - slow
+    from memqos.memory_manager.kubelet_log import is_kubelet_log  # noqa: PLC0415 - slow
 
     return is_kubelet_log(data)
 

@@ -48,7 +48,7 @@ def list_inputs(name: str | Path) -> list[Input]:
     return list(find_inputs(str(name)))
 
 
-# --- finding -------------------------------------------------------------------------------------
+# Input discovery
 
 
 @pytest.mark.parametrize("directory", ["proc", "sys", "var"])
@@ -169,7 +169,7 @@ def test_read_error_ends_the_stream_with_a_failure(monkeypatch: pytest.MonkeyPat
     assert list_inputs("-") == [NodeFailure("-", "-: Input/output error")]
 
 
-# --- reading -------------------------------------------------------------------------------------
+# Reading
 
 
 def test_internal_error_fails_only_that_node(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -210,7 +210,7 @@ def test_malformed_document_failure_names_file_and_line(text: bytes, message: st
     assert outcome.message.startswith(message)
 
 
-# --- in parallel ---------------------------------------------------------------------------------
+# Parallel reading
 
 
 def documents(count: int) -> list[Input]:
@@ -278,7 +278,7 @@ def test_available_cores_is_between_one_and_the_cpu_count() -> None:
     assert 1 <= available_cores() <= (os.cpu_count() or 1)
 
 
-# --- each node once ------------------------------------------------------------------------------
+# Deduplication
 
 
 def node_result(name: str, *boot_ids: str) -> NodeResult:

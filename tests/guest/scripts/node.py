@@ -18,7 +18,7 @@ SERVICE_MIB = 24
 # left, the kernel stops detecting refaults and reports no memory pressure.
 LEFT_MIB = 16
 SLOW_MIB = 96
-LONGEST = 60
+TIMEOUT_SECONDS = 60
 # oom_score_adj values for the kernel OOM killer, which should never run in these tests.
 SERVICE_ADJ, POD_ADJ, HOG_ADJ = -999, 0, 1000
 # A configuration that triggers without memory stalls.
@@ -74,7 +74,7 @@ NODES: Mapping[str, Node] = {
 }
 
 
-def wait_for(condition: Callable[[], object], seconds: float = LONGEST) -> bool:
+def wait_for(condition: Callable[[], object], seconds: float = TIMEOUT_SECONDS) -> bool:
     """Wait for a condition and return whether it was met before the timeout."""
     end = time.monotonic() + seconds
     while not condition():
