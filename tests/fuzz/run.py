@@ -142,7 +142,7 @@ def fuzz(targets: Sequence[Target], *, seconds: float, inputs: int, number: int)
 def fuzz_deep(targets: Sequence[Target], *, seconds: float, inputs: int, number: int) -> None:
     """Run coverage-guided fuzzing with atheris. The first byte selects the target."""
     try:
-        import atheris  # optional  # noqa: PLC0415  # optional dependency
+        import atheris  # noqa: PLC0415  # optional dependency
     except ImportError:
         print("atheris is not installed; skipping coverage-guided fuzzing")
         return

@@ -30,7 +30,7 @@ _TALOS_NOTES = (
     "Reading oomactions needs the os:admin role, and the records are lost on reboot.",
     "The default ranking of the current Talos release is assumed.",
 )
-_LIMIT_SIDE_EFFECT = "The kernel OOM-kills a container that exceeds its limit."
+_LIMIT_SIDE_EFFECT = "The kernel's OOM killer still kills a container that exceeds its limit."
 _NODE_ADDRESS = re.compile(r"\w[\w.:-]*", re.ASCII)
 _BEST_EFFORT = "The pod is BestEffort, the class that Talos kills first."
 _NOT_ELIGIBLE = (
