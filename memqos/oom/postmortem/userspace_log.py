@@ -41,6 +41,8 @@ _EARLYOOM_KILL = re.compile(
 _NOHANG_CHOICE = re.compile(r"\s*PID: ([0-9]{1,10}), [Nn]ame: (.{0,99}?), badness: ")
 _NOHANG_KILL = re.compile(r"\s*Send(?:ing)? SIG(?:TERM|KILL) to the victim")
 
+# A container that logs to the journal can imitate a klog header, but not these identifiers.
+_RUNS_KUBELET = re.compile(r"kubelet|kubelite|kubenswrapper|hyperkube|k3s|rke2|k0s|microshift")
 _RECLAIMING = re.compile(
     r'"?[Ee]viction manager: [\w ()]{1,40} to reclaim(?:" resourceName="| )([\w-]+)'
 )
@@ -96,7 +98,8 @@ class UserspaceLogParser:
     def feed(self, line: LogLine, position: int) -> bool:
         """Process the line at `position` in the log, and return whether it is a new event."""
         header = KLOG_HEADER.match(line.text)
-        if header or line.program.startswith("kubelet"):
+        is_other_program = line.program.endswith("]") and not _RUNS_KUBELET.search(line.program)
+        if (header and not is_other_program) or line.program.startswith("kubelet"):
             event = self._parse_kubelet(line.text[header.end() :] if header else line.text)
         elif line.program.endswith("]"):
             # Talos has no journal, and a program that embeds kubelet writes klog headers.

@@ -159,6 +159,10 @@ def test_line_prefix_does_not_change_the_cause(prefix: str) -> None:
         killed_line(),
         talos_kill_line(),
         '"Eviction manager: pod is evicted successfully" pod="a/b"',
+        (
+            "I0304 10:00:00.000001 1 eviction_manager.go:1] "
+            '"Eviction manager: pod is evicted successfully" pod="a/b"'
+        ),
     ],
 )
 def test_message_of_another_program_is_not_a_kill(message: str) -> None:
