@@ -14,6 +14,9 @@ PIP := $(BIN)/python -m pip --disable-pip-version-check -qq
 # Make builds reproducible.
 export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
 
+# The tests start Python many times, and compiling would dominate each start.
+unexport PYTHONDONTWRITEBYTECODE
+
 .DEFAULT_GOAL := help
 .PHONY: docs help demo test test-tools test-cluster test-guest conformance coverage fuzz mutants lint format bench
 .PHONY: screens zipapp binary release clean

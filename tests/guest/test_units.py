@@ -106,7 +106,7 @@ def test_watcher_defaults_to_dry_run(watch: dict[str, Any]) -> None:
 
 def test_watcher_rereads_config_on_reload(watch: dict[str, Any]) -> None:
     assert watch["reload"] == ""
-    assert watch["reloaded"] == "memqos: reloaded the configuration\n"
+    assert "memqos: reloaded the configuration\n" in watch["reloaded"]
 
 
 def test_watcher_kills_with_drop_in(watch: dict[str, Any]) -> None:

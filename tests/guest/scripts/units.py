@@ -134,7 +134,7 @@ def watch() -> dict[str, Any]:
     answer["worked"] = state(WATCH)
     before = LOG.read_text()
     answer["reload"] = systemctl("reload", WATCH)
-    wait_for(lambda: LOG.read_text() != before)
+    wait_for(lambda: "reloaded" in LOG.read_text())
     answer["reloaded"] = LOG.read_text().removeprefix(before)
     install(f"{WATCH}.d/10-kill.conf")
     answer["restart"] = systemctl("restart", WATCH)
