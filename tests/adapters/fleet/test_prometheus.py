@@ -30,7 +30,7 @@ def serving(reply: Reply) -> Iterator[tuple[str, list[tuple[str, dict[str, str],
     requests: list[tuple[str, dict[str, str], bytes]] = []
 
     class Handler(BaseHTTPRequestHandler):
-        def do_POST(self) -> None:  # the library's name
+        def do_POST(self) -> None:  # name required by http.server
             body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
             requests.append((self.path, dict(self.headers), body))
             status, headers, text = reply

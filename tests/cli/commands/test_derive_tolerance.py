@@ -1,4 +1,4 @@
-"""memqos derive-tolerance."""
+"""Tests for memqos derive-tolerance."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""memqos record-boot and forecast-reboot."""
+"""Tests for memqos record-boot and forecast-reboot."""
 
 import json
 import re

@@ -155,7 +155,7 @@ def test_forecast_passes_after_the_suggested_fixes(
 
 def test_reservation_above_capacity_fails_for_every_placement(root: Path) -> None:
     over_reserved(root)
-    shutil.rmtree(root / "var/lib/memqos")  # /proc/iomem alone bounds what the image takes
+    shutil.rmtree(root / "var/lib/memqos")  # estimate the image size from /proc/iomem only
     paths = [root / f"sys/devices/system/node/node{node}/meminfo" for node in (0, 1)]
     texts = [path.read_text() for path in paths]
     paths[0].write_text(texts[0].replace("993060 kB", "1029924 kB"))

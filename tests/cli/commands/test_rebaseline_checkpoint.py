@@ -1,4 +1,4 @@
-"""memqos rebaseline-checkpoint, as a user runs it."""
+"""Tests for memqos rebaseline-checkpoint."""
 
 import errno
 import json

@@ -1,4 +1,4 @@
-"""memqos report-drift."""
+"""Tests for memqos report-drift."""
 
 from __future__ import annotations
 
@@ -326,7 +326,7 @@ def test_saved_results_are_accepted_indented_or_compact() -> None:
         (["--drift-tolerance", "off"], "rejected"),
         (["--drift-tolerance", "30Mi"], "rejected"),
         (["--drift-tolerance", "40Mi"], "tolerated"),
-        (["--kubelet-version", "1.37"], "error"),  # it does not know the gate
+        (["--kubelet-version", "1.37"], "error"),  # 1.37 rejects the gate
     ],
 )
 def test_tolerance_and_version_options_change_the_verdict(

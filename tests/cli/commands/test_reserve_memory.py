@@ -1,4 +1,4 @@
-"""memqos reserve-memory."""
+"""Tests for memqos reserve-memory."""
 
 from pathlib import Path
 

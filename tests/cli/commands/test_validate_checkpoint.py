@@ -1,4 +1,4 @@
-"""memqos validate-checkpoint."""
+"""Tests for memqos validate-checkpoint."""
 
 from __future__ import annotations
 
@@ -297,7 +297,7 @@ def test_verdict_for_two_boots_of_a_machine_matches_the_reference(
     config: str, tmp_path: Path
 ) -> None:
     pairs = [(old, new) for old, new in permutations(boots(config), 2) if old.sizes == new.sizes]
-    # The first boot alone has its hugepage directories captured, where no pages are in use.
+    # Hugepage directories were captured only for the first boot, when no pages were in use.
     assert len(pairs) >= (len(boots(config)) - 1) * (len(boots(config)) - 2)
     for old, new in pairs:
         assert new.bound is not None

@@ -99,7 +99,7 @@ def fleet_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
         change(first)
         for copy in range(1, COPIES):
             node = fleet_dir / f"n{kind}{copy:02}"
-            if change is recorded_boots:  # which tell one node from another
+            if change is recorded_boots:  # boot records identify the node
                 shutil.copytree(first, node)
                 recorded_boots(node)
             else:

@@ -51,7 +51,7 @@ def walk(command: list[str | Path], config: Path) -> list[str]:
     for _ in range(5):
         answer = memqos(*command, "--kubelet-config", config, "-o", "json")
         if answer.code == 3:
-            assert "/proc/iomem" in answer.err  # it was not copied, and is asked for
+            assert "/proc/iomem" in answer.err  # the error asks for the missing file
             return reasons
         document = answer.json
         if document["kubeletStarts"]:

@@ -132,11 +132,15 @@ def drift_table(drifts: Sequence[NodeDrift], tolerance_bytes: int | None, *, wid
             return "-"
         return str(value) if wide else format_bytes(value)
 
+    def total(value: int | None) -> str:
+        # Rounding to Gi would hide a typical drift of tens of Mi.
+        return size(value) if wide or value is None else f"{value / 2**20:.1f}Mi"
+
     rows = [
         (
             str(drift.numa_node),
-            size(drift.recorded_bytes),
-            size(drift.current_bytes),
+            total(drift.recorded_bytes),
+            total(drift.current_bytes),
             format_change(drift.drift_bytes, exact=wide),
             "none" if tolerance_bytes == 0 else size(tolerance_bytes),
         )
