@@ -215,7 +215,7 @@ def test_fleet_prints_each_warning_once(root: Path, tmp_path: Path) -> None:
 
     assert answer.err == (
         f"memqos: {tmp_path}/fleet/n0 and 2 more: var/lib/kubelet/memory_manager_state: no such "
-        "file, so this is judged as kubelet's first start\n"
+        "file; assuming kubelet's first start\n"
     )
 
 
