@@ -62,7 +62,8 @@ def prometheus(data: Path) -> Iterator[str]:
             log.append(line)
             match = _ADDRESS.search(line)
             address = match[1] if match else address
-            if _READY in line:
+            # Prometheus logs its address and its readiness in either order.
+            if address and any(_READY in entry for entry in log):
                 break
         assert address, "".join(log)
         try:
