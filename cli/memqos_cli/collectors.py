@@ -87,7 +87,7 @@ class _Collection:
 
 @define
 class MetricsCache:
-    """Holds the latest output of each collector, and never serves it after a failure.
+    """Caches the latest output of each collector, and discards it if the collector fails.
 
     Attributes:
         collectors: by name, in the order in which they run.

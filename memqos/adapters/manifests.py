@@ -83,7 +83,7 @@ def _read_directory(directory: str, reader: ManifestReader) -> None:
 
 
 def _read_discovered_file(path: str, reader: ManifestReader) -> None:
-    """Read a file in a directory. Skip other formats, but never a broken manifest."""
+    """Read a file from a directory scan. Skip non-manifests, but reject invalid manifests."""
     with _open_stream(path) as stream:
         content = _read_all(stream)
     has_manifests = False

@@ -304,7 +304,7 @@ class Checker:
 
 
 def _is_supported(name: str, args: list[Type]) -> bool:
-    """Confine dyn to arithmetic on numbers; elsewhere celpy and cel-go disagree about it."""
+    """Allow dyn only in numeric arithmetic, where celpy and cel-go agree."""
     if name == "_?_:_" and args[0] == BOOL:
         args = args[1:]
     if DYN in args:

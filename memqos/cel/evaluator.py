@@ -1,4 +1,4 @@
-"""Correct the differences between celpy and cel-go that custom functions cannot reach."""
+"""Override celpy's evaluator where custom functions cannot reproduce cel-go's behavior."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ class TalosEvaluator(Evaluator):
         return CELEvalError(value.args[0]) if isinstance(value, CELEvalError) else value
 
     def conditionaland(self, tree: Node) -> Any:
-        """Short-circuit: on an idle node, a trigger ends at its first clause."""
+        """Short-circuit the evaluation, so that an idle node evaluates only the first clause."""
         left = self.visit(tree.children[0])
         return FUNCTIONS["_&&_"](left, self.visit(tree.children[1])) if left else left
 
     def mapinits(self, tree: Node) -> Any:
-        """Fail if any entry fails, and let the last of two equal keys win."""
+        """Build a map. Propagate entry errors, and keep the last value of a duplicate key."""
         items: Any = self.exprlist(tree)
         if isinstance(items, CELEvalError):
             return items

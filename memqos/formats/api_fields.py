@@ -94,7 +94,7 @@ def has_known_field(type_name: str, body: Mapping[str, object]) -> bool:
 
 
 def require_known(type_name: str, body: Mapping[str, object], path: str = "$") -> None:
-    """Raise InputError if an object has fields, but none of them belongs to a type."""
+    """Raise InputError if a non-empty object has no field of the expected type."""
     names = [field for field in body if field not in ("apiVersion", "kind")]
     if names and not has_known_field(type_name, body):
         example = f"; found {names[0]!r}" if is_field_name(names[0]) else ""

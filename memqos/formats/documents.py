@@ -122,7 +122,7 @@ class _TextStream:
         self._lookahead = ""
 
     def read(self, _size: int) -> str:
-        """Return the next chunk of text. PyYAML accepts more than it asked for."""
+        """Return the next chunk of text. PyYAML allows it to exceed the requested size."""
         text = self._lookahead or self._decode_chunk()
         self._lookahead = ""
         self.helm_sources.feed(text)

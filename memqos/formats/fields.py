@@ -41,12 +41,12 @@ def require_literal(value: object, path: str | None = None, *, hint: str = "") -
 
 
 def is_field_name(key: object) -> bool:
-    """Return whether a key is safe to show. In a script, YAML takes whole commands for keys."""
+    """Return whether a key is safe to print. A script parsed as YAML has commands as keys."""
     return isinstance(key, str) and re.fullmatch(r"[\w.+/$-]{1,64}", key) is not None
 
 
 def redact(value: str) -> str:
-    """Hide a value unless it is short or one word. YAML folds misindented lines into values."""
+    """Redact long multi-word values, which can contain secrets from misindented lines."""
     is_safe = len(value) <= 8 or re.fullmatch(r"[\w.,+%-]{1,40}", value)
     return value if is_safe else "***"
 

@@ -97,7 +97,7 @@ class YAMLDocument:
             raise InputError(f"the document has more than {_MAX_EVENTS} elements") from None
 
     def locate(self, path: str) -> int:
-        """Return the line of a JSON path, or of its nearest ancestor that is written out."""
+        """Return the line of a JSON path, falling back to its nearest ancestor in the source."""
         value = self.data
         line = self.line
         for key in _split_path(path):

@@ -219,7 +219,7 @@ def _embedded_configs(*texts: Field) -> list[ConfigFragment]:
 
 
 def _unknown_field_notes(type_name: str, field: Field) -> list[str]:
-    """Report unknown fields around a configuration, since a typo hides everything below it."""
+    """Report unknown fields in the enclosing objects, where a typo would hide the settings."""
     require_known(type_name, fields.mapping(field.value, field.path), field.path)
     return [str(error) for error in unknown_fields(type_name, field.value, field.path)]
 

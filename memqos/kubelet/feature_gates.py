@@ -76,7 +76,7 @@ def _gate_error(name: str, minor_version: int, *, value: bool) -> str | None:
 
 
 def _may_exist(name: str, minor_version: int) -> bool:
-    """Return whether a version could have a gate that is missing from the nearest table."""
+    """Return whether an unlisted gate could exist in this kubelet version."""
     if name == DRIFT_TOLERANCE_GATE:
         return may_have_kep_6232(minor_version)
     if minor_version > _NEWEST:

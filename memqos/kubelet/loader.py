@@ -210,6 +210,6 @@ def _describe(documents: Sequence[Document]) -> str:
     if kind == "PerformanceProfile":
         return "a PerformanceProfile; pass the generated kubeletconfig/performance-NAME"
     if kind == KIND:
-        return "plain text between the documents"
+        return "unexpected plain text between the documents"
     hint = f" (did you mean {KIND}?)" if nearest(str(kind), [KIND], 0.8) else ""
     return f"kind {kind!r}{hint}"

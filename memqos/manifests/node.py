@@ -108,7 +108,7 @@ def parse_node(document: object, path: str = "$") -> NodeFacts:
 def select_nodes(
     nodes: Sequence[NodeFacts], *, name: str | None = None, pod_node: str | None = None
 ) -> list[NodeFacts]:
-    """Return the nodes called `name`. Without a name, prefer `pod_node`, which runs the pods.
+    """Return the nodes called `name`. Without a name, prefer the node named `pod_node`.
 
     Raises:
         InputError: There are nodes, but none is called `name`.
@@ -120,7 +120,7 @@ def select_nodes(
 
 
 def merge_node_facts(base: NodeFacts, *overrides: NodeFacts) -> NodeFacts:
-    """Apply each override in order. Fields that have their default value override nothing.
+    """Apply each override in order, skipping fields that have their default value.
 
     Raises:
         InputError: The node runs Windows.

@@ -35,7 +35,7 @@ def owner_name(metadata: Mapping[str, object]) -> str | None:
 
 
 def workload_name(pod: str, owner: str | None = None) -> str:
-    """Return the ``namespace/name`` that the replicas and successors of a pod share.
+    """Return a ``namespace/name`` that is stable across a pod's replicas and replacements.
 
     Args:
         pod: the pod's ``namespace/name``.

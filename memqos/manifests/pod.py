@@ -47,7 +47,7 @@ Hugepages = tuple[tuple[str, int], ...]
 
 
 class DRAMemory(NamedTuple):
-    """Memory that comes with a pod's devices, in 10^-9 bytes."""
+    """Memory allocated through a pod's DRA devices, in 10^-9 bytes."""
 
     request: int = 0
     limit: int = 0
@@ -189,7 +189,7 @@ def pod_request(pod: Pod, *, pod_level: bool = True, dra: bool = False) -> int:
 
 
 def pod_limit(pod: Pod, *, pod_level: bool = True, dra: bool = False) -> int:
-    """Return the effective memory limit like `pod_request`. It applies if `limits_declared`."""
+    """Return the effective memory limit in 10^-9 bytes. Valid only if `limits_declared`."""
     total = largest_phase(pod.containers, requests=False) + (pod.dra.limit if dra else 0)
     if pod_level and pod.limits is not None and pod.limits.memory is not None:
         total = pod.limits.memory

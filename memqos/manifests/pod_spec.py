@@ -428,7 +428,7 @@ def _amount(body: Mapping[str, object], name: str, path: str) -> int | None:
 
 @lru_cache(maxsize=4096)
 def _cached_nanos(text: str) -> int | None:
-    """Return a quantity in 10^-9 units, or None if it is invalid. Manifests repeat quantities."""
+    """Parse a quantity to 10^-9 units, with caching. Return None if it is invalid."""
     try:
         return fields.quantity(text, "").nanos
     except InputError:

@@ -1,4 +1,4 @@
-"""Requests and limits by resource name, the form in which the API server's rules are written."""
+"""Represent requests and limits as maps by resource name, as the API server does."""
 
 from __future__ import annotations
 

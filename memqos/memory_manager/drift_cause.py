@@ -1,4 +1,4 @@
-"""Name the cause of a memory drift, if the measured sizes support one."""
+"""Identify the cause of a memory drift from the measured sizes."""
 
 from __future__ import annotations
 

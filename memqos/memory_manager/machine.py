@@ -136,8 +136,8 @@ def parse_machine_info(document: object) -> Machine:
         raise MissingInputError(
             MissingInput.NUMA_TOPOLOGY,
             (
-                "expected cAdvisor's MachineInfo (GET /api/v1.3/machine), which kubelet does "
-                "not serve; use memqos snapshot instead"
+                "expected cAdvisor's MachineInfo (GET /api/v1.3/machine). kubelet does not "
+                "serve it; use memqos snapshot instead"
             ),
             path="$.topology",
         )

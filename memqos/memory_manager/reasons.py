@@ -78,7 +78,7 @@ class UnknownReason(StrEnum):
         """A short description for reports."""
         return {
             UnknownReason.KERNEL_IMAGE: "collected without /proc/iomem (not root?)",
-            UnknownReason.HUGEPAGES: "collected without all of /sys/devices/system/node",
+            UnknownReason.HUGEPAGES: "incomplete copy of /sys/devices/system/node",
             UnknownReason.SILENT: "has stopped reporting (down since its reboot?)",
         }[self]
 

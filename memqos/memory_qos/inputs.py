@@ -77,5 +77,7 @@ def _parse(pods: object, *, replicas: bool) -> tuple[Pod, ...] | ManifestReader:
 def _only_node(reader: ManifestReader) -> NodeFacts:
     nodes = select_nodes(reader.nodes, pod_node=reader.pod_node)
     if len(nodes) > 1:
-        raise InputError(f"the manifests contain {len(nodes)} nodes; pass one as node")
+        raise InputError(
+            f"the manifests contain {len(nodes)} nodes; select one with the node argument"
+        )
     return nodes[0] if nodes else NodeFacts()

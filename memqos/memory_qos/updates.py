@@ -24,7 +24,7 @@ class When(StrEnum):
 
 
 def update_event(kind: str, file: str, *, is_written: bool, minor_version: int) -> When:
-    """Return the first event that gives a file the value of a changed configuration.
+    """Return the event that applies a configuration change to a cgroup file.
 
     Args:
         kind: ``container``, ``pod``, or the role of a node-level cgroup.

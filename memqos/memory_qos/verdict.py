@@ -18,7 +18,7 @@ def failing_findings(
     *,
     rollback: bool = False,
 ) -> tuple[Finding, ...]:
-    """Return the findings that fail a check. One that prevents kubelet from starting always does.
+    """Return the findings that fail a check. Startup errors always fail it.
 
     Args:
         findings: The findings that are not suppressed.

@@ -158,7 +158,7 @@ def find_configs(source: str | bytes | Iterable[object]) -> list[Mapping[str, An
 
 
 def field_lines(source: bytes) -> dict[str, int]:
-    """Return the 1-based line of each key that starts exactly one line. For display only."""
+    """Map each unique key to its 1-based line number. For display only."""
     lines: dict[str, list[int]] = {}
     for number, line in enumerate(source.split(b"\n"), start=1):
         if key := re.match(rb'\s*"?(\w+)"?:', line):

@@ -1,4 +1,4 @@
-"""Talos' default expressions, and the rules that `memqos.versions` implies for one version.
+"""The default OOM expressions and handler behavior of each Talos version.
 
 Source: the Talos source code at each release tag.
 """

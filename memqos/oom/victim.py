@@ -224,7 +224,7 @@ def score_candidate(candidate: Candidate, config: OOMConfig) -> ScoredCandidate:
 def _keep_first_group(
     scored: tuple[ScoredCandidate, ...], attribute: str, reason: Eligibility
 ) -> tuple[ScoredCandidate, ...]:
-    """Keep the eligible candidates with the lowest attribute value; give the others `reason`."""
+    """Keep the eligible candidates with the lowest value, and mark the others with `reason`."""
     group_of = attrgetter(f"candidate.{attribute}")
     eligible = [item for item in scored if item.eligibility is Eligibility.ELIGIBLE]
     first_group = min(map(group_of, eligible), default=None)

@@ -1,4 +1,4 @@
-"""Unsupported input is rejected, errors keep secrets, and presentation never changes a result."""
+"""Tests that unsupported input is rejected, secrets stay hidden, and formatting is irrelevant."""
 
 import json
 from pathlib import Path

@@ -61,7 +61,7 @@ LIMITS_BY_NAMESPACE = {
 
 
 def random_resources(random: Random, amounts: dict[str, list[str]], *, equal: bool) -> Object:
-    """Draw requests and limits; `equal` aims at the Guaranteed class."""
+    """Generate requests and limits. `equal` makes the Guaranteed class likely."""
     resources: Object = {side: {} for side in SIDES}
     for name, values in amounts.items():
         low, high = sorted(random.choices(values, k=2), key=values.index)
@@ -130,7 +130,7 @@ def server_result(control_plane: ControlPlane, pod: Object) -> Object | str:
 
 
 def memqos_result(objects: list[Object]) -> Object | str:
-    """Return the same as `server_result`, according to memqos."""
+    """Return memqos' prediction in the format of `server_result`."""
     reader = ManifestReader()
     try:
         reader.add(wrap_mapping({"kind": "List", "items": objects}), source="test")

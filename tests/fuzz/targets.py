@@ -99,7 +99,7 @@ def evaluate(source: str) -> None:
 
 
 def evaluate_generated(data: bytes) -> None:
-    """Compile and evaluate the expression that the input seeds."""
+    """Generate an expression with the input as a seed, then compile and evaluate it."""
     outcome(random_case(Random(data)))
 
 

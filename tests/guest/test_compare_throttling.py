@@ -1,4 +1,4 @@
-"""measure-events --diff on a real kernel, from a live run, a snapshot and collect.sh."""
+"""Test measure-events --diff on a real kernel, with a live run, a snapshot and collect.sh."""
 
 from pathlib import Path
 

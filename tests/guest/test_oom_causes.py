@@ -1,4 +1,4 @@
-"""explain-oom names the causes that are provoked on a real kernel."""
+"""Trigger OOM kills on a real kernel, and check that explain-oom finds their causes."""
 
 from collections.abc import Mapping
 from pathlib import Path

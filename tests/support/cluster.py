@@ -51,7 +51,7 @@ def create_pod(plane: ControlPlane, pod: dict[str, Any]) -> Any:
 
 
 def bind_shipped_roles(plane: ControlPlane) -> None:
-    """Give the user viewer one of the shipped roles, and node-reader both."""
+    """Bind one example role to the user `viewer`, and both to the user `node-reader`."""
     plane.kubectl("apply", "-f", ROOT / "examples/kubernetes/rbac")
     plane.kubectl(
         *("create", "clusterrolebinding", "memqos-viewer", "--clusterrole=memqos-viewer"),

@@ -55,7 +55,7 @@ class ComparisonOptions:
     bearer_token_file: str | None
 
     def read_baseline(self) -> Baseline | None:
-        """Read and query the earlier window, so that mistakes show before a long measurement."""
+        """Read and query the earlier window, to report errors before a long measurement starts."""
         if self.query and not (self.diff and self.prometheus):
             raise click.UsageError("--query needs --diff and --prometheus")
         if self.diff is None:

@@ -50,7 +50,7 @@ class CLIDefaults:
 def apply_settings(
     context: click.Context, name: str, command: click.Command, arguments: Sequence[str]
 ) -> None:
-    """Set option defaults from the environment and the file, and name those that take effect."""
+    """Apply and report option defaults from the environment and the settings file."""
     file_options = read_settings().options
     # The plugin reads the real node, which settings meant for CI must not override.
     is_plugin = context.find_object(HiddenPods) is not None

@@ -24,7 +24,7 @@ from memqos_cli.plugin.arguments import CONNECTION_OPTIONS, SELECTORS, PluginArg
 
 @frozen(kw_only=True)
 class CommandInputs:
-    """The option through which a command takes each input; None if it does not take it."""
+    """The option name for each input of a command; None if the input is unsupported."""
 
     pods: str | None = None
     node: str | None = None

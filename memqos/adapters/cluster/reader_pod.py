@@ -81,7 +81,7 @@ def reader_pod(
     snapshot_options: Sequence[str],
     warn: Callable[[str], None],
 ) -> Iterator[ReaderPod]:
-    """Create a reader pod in kubectl's namespace, and delete it however the block ends.
+    """Create a reader pod in kubectl's namespace, and always delete it on exit.
 
     Args:
         kubectl: the user's kubectl.
@@ -134,7 +134,7 @@ def remove_pod(snapshot: bytes, uid: str) -> bytes:
 
 
 def _require_permissions(kubectl: Kubectl) -> None:
-    """Check first, so that we never create a pod that we cannot use or delete."""
+    """Check for the permissions to use and delete a reader pod before creating one."""
     missing = []
     for verb, subresource in _PERMISSIONS:
         result = kubectl.run("auth", "can-i", verb, "pods", f"--subresource={subresource}")
@@ -149,7 +149,7 @@ def _require_permissions(kubectl: Kubectl) -> None:
 
 
 def _run_to_completion(kubectl: Kubectl, arguments: Sequence[str], stdin: bytes = b"") -> bytes:
-    """Defer Ctrl-C during a call, so that a deletion never overtakes a creation or is aborted."""
+    """Defer Ctrl-C during a call, so that pod creation and deletion run to completion."""
     signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
     previous = signal.pthread_sigmask(signal.SIG_BLOCK, signals)
     try:
@@ -159,7 +159,7 @@ def _run_to_completion(kubectl: Kubectl, arguments: Sequence[str], stdin: bytes 
 
 
 def _start_failure(status: Any) -> str | None:
-    """Return why a pod will not run, or None if it still may."""
+    """Return the reason that a pod cannot run, or None if it can still start."""
     states = [container.get("state", {}) for container in status.get("containerStatuses", ())]
     causes = [state.get("waiting") or state.get("terminated") for state in states]
     if status.get("phase") == "Failed" and "reason" in status:

@@ -84,7 +84,7 @@ class ArchiveLimits:
 
     @staticmethod
     def check_offset(offset: int) -> None:
-        """Raise TooLargeError if the archive cannot end at this byte offset."""
+        """Raise TooLargeError if an archive of this length would exceed the size limit."""
         if offset > _MAX_BYTES - 2 * _CHUNK_BYTES:  # allow for padding and chunked reads
             raise TooLargeError(_TOO_LONG)
 

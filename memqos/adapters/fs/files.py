@@ -39,7 +39,7 @@ def read_input(name: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
 
 
 def is_plain(head: bytes) -> bool:
-    """Return whether a file's first two bytes indicate neither gzip nor UTF-16."""
+    """Return whether a file is plain text rather than gzip or UTF-16, from its first two bytes."""
     return not head.startswith((GZIP_MAGIC, *_UTF16))
 
 
@@ -250,7 +250,7 @@ def open_own(path: str, flags: int) -> int:
 
 @contextmanager
 def _open_parent(path: str) -> Iterator[tuple[int, str]]:
-    """Yield a descriptor of a file's directory, which a rename cannot redirect, and its name."""
+    """Yield a descriptor of the parent directory and the file name, to avoid rename races."""
     directory, name = os.path.split(path)
     try:
         dir_fd = os.open(directory or ".", os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)

@@ -237,7 +237,7 @@ def _is_live(host: Host, checkpoint: str | None, root_dir: str) -> bool:
 def _find_machine(
     host: Host, machine_info: str | None, config: KubeletConfig | None, *, is_node: bool
 ) -> tuple[Machine | None, tuple[str, ...]]:
-    """Read the NUMA nodes and any warnings; None if the configuration is checked without them."""
+    """Return the NUMA nodes and any warnings. The nodes are None in a config-only check."""
     if config is None or machine_info is not None:
         return _read_machine(host, machine_info)
     if host.root == "/" and not is_node:  # the NUMA nodes of a CI runner are irrelevant

@@ -222,7 +222,7 @@ def _temporary_name(name: str, key: str = "") -> str:
 
 
 def _key(path: str) -> str:
-    """Identify a checkpoint among those that share a backup directory, even across nodes."""
+    """Return an ID that distinguishes this checkpoint's backups in a shared directory."""
     location = f"{os.uname().nodename}\0{os.path.realpath(path)}"
     return _digest(os.fsencode(location))
 

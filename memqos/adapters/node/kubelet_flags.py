@@ -207,7 +207,7 @@ def _resolve_root_dir(host: Host, process_flags: Flags) -> str:
 
 
 def _split_argv(argv: Sequence[str]) -> Flags:
-    """Return the flags that are meant for kubelet: k3s, for example, has its own --config."""
+    """Return only kubelet's flags, excluding those of a wrapper such as k3s."""
     flags = split_flags("".join(f"{word}\0" for word in argv))
     if posixpath.basename(argv[0]).startswith(("k3s", "kubelite", "microshift")):
         return {name: values for name, values in flags.items() if name == "kubelet-arg"}

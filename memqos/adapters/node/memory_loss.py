@@ -24,8 +24,8 @@ def check_memory_loss(
     """Return a warning if memory losses have added up over several boots.
 
     Args:
-        host: The node that has the boot record, or None if only files from it are available.
-        checkpoint_file: The checkpoint, whose backups show earlier boots even without a record.
+        host: The node to read the boot record from, or None to skip the record.
+        checkpoint_file: The checkpoint's path. Its backups provide the sizes of earlier boots.
         start: The current checkpoint and machine.
     """
     boots = read_boots(host).boots if host else ()

@@ -245,7 +245,7 @@ def _add_tree(host: Host, snapshot: Snapshot) -> None:
     problems: list[str] = []
 
     def mark_unreadable(path: str, error: HostIOError) -> None:
-        """Save a directory instead, so that reading the path fails as it did on the node."""
+        """Mark a file as unreadable by saving a directory in its place."""
         problems.append(str(error))
         is_file = path.rpartition("/")[2] in TREE_FILES
         paths = [path] if is_file else [f"{path.rstrip('/')}/{name}" for name in TREE_FILES]

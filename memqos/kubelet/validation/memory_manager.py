@@ -130,7 +130,7 @@ def _is_memory(resource: str) -> bool:
 
 
 def _whole_reservations(config: KubeletConfig) -> dict[str, object]:
-    """Round up amounts such as 1.1Gi, which no whole number of bytes can match."""
+    """Round fractional byte amounts, such as 1.1Gi, up to whole bytes."""
     fields: dict[str, object] = {}
     for name, amounts in (
         ("systemReserved", config.system_reserved),

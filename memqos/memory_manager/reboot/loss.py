@@ -1,4 +1,4 @@
-"""Detect memory losses that are tolerated one boot at a time but add up."""
+"""Detect cumulative memory loss that stays within the tolerance on each boot."""
 
 from __future__ import annotations
 

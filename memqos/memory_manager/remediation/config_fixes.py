@@ -157,7 +157,7 @@ def _nearest_tolerance(value: str) -> str:
 
 
 def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    """Fit the reservations to the machine, and reserve some memory if Static has none."""
+    """Fit the reservations to the machine, and add the minimum that the Static policy needs."""
     hugepages = reserved_hugepages(config)
     for resource, capacity in (inputs.machine.hugepages_bytes or {}).items():
         if hugepages.get(resource, 0) > capacity:
@@ -228,7 +228,7 @@ def configured_reservations(config: KubeletConfig) -> SystemReserved:
 def _place_hugepages(
     resource: str, total: int, machine: Machine, *preferred: SystemReserved
 ) -> dict[int, int]:
-    """Return the first preferred placement that adds up, or else fill the nodes in order."""
+    """Return the first placement with the required total, or else fill the nodes in order."""
     for reserved in preferred:
         shares = {node.id: reserved.get(node.id, {}).get(resource, 0) for node in machine.nodes}
         if sum(shares.values()) == total:

@@ -78,7 +78,7 @@ class Reservation:
         return configured_reservations(config) != configured_reservations(self.config)
 
     def rollout(self, current: KubeletConfig | None) -> Remedy | None:
-        """Return the reset that is needed if this reservation invalidates the checkpoint."""
+        """Return a checkpoint reset if the new reservation requires one."""
         if current is None or current.memory_manager_policy != "Static" or self.refusal:
             return None
         if not self.fields or not current.reserved_memory or not self.changes(current):
@@ -191,7 +191,7 @@ def reserve_memory(
 
 
 def keep_reservation(inputs: ValidationInput) -> Reservation | None:
-    """Return the reservation and assignments in effect, with no field to change.
+    """Describe the current reservation and assignments without proposing a change.
 
     Returns:
         None if there is neither a usable checkpoint nor a valid configuration with the Static
@@ -269,7 +269,7 @@ def _changed_fields(
 def _valid_shares(
     config: KubeletConfig, required: int, headroom: Mapping[int, int]
 ) -> dict[int, int]:
-    """Return the configured bytes per NUMA node, or nothing if they do not fit or add up."""
+    """Return the configured bytes per NUMA node, if they are valid for this machine."""
     shares = {
         entry.numa_node: entry.limits[MEMORY].value
         for entry in config.reserved_memory

@@ -255,7 +255,7 @@ def _stop_throttling(cgroup: _Cgroup) -> Advice:
 
 
 def _raise_limit(cgroup: _Cgroup) -> Advice:
-    """Raise the limit that was reached by a quarter, along with the limit of its pod."""
+    """Advise raising the reached limit by 25%, along with the pod's limit."""
     is_own_limit = cgroup.count("max") or cgroup.count("oom")
     path = cgroup.path if is_own_limit else cgroup.oom_ancestor or cgroup.path
     limit = cgroup.limits.get(path)

@@ -42,7 +42,7 @@ class Window:
         return self.end - self.start
 
     def percent(self, stall_us: int) -> float | None:
-        """Return a stall as a percentage of the window, or None if it cannot fit into it."""
+        """Return a stall as a percentage of the window, or None if it exceeds the window."""
         stall_seconds = stall_us / 1e6
         if stall_seconds > self.seconds + _CAPTURE_SKEW_SECONDS:
             return None
@@ -50,7 +50,7 @@ class Window:
 
 
 def measurement_window(before: CgroupTree, after: CgroupTree) -> Window | None:
-    """Return the time between two readings, or None unless they have different capture times.
+    """Return the window between two readings; None if their times are equal or unknown.
 
     Raises:
         InputError: `before` was captured later than `after`.

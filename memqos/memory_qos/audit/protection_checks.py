@@ -89,7 +89,7 @@ def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
 
 
 def _required_writes(path: str, file: str, node: AuditedNode) -> Iterator[tuple[str, int]]:
-    """Yield the files and sizes to write, from a cgroup up to its last underprotected ancestor."""
+    """Yield the writes that protect a cgroup and its underprotected ancestors."""
     needed = node.claims[path, file]
     yield node.file(path, file), needed
     while (cgroup := node.by_path.get(path)) and cgroup.parent in node.by_path:
@@ -132,7 +132,7 @@ def _check_high(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
 
 
 def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
-    """Check whether reclaim at a limit finds all memory protected, including page cache.
+    """Check whether memory.min prevents reclaiming page cache when a limit is reached.
 
     A cgroup's own memory.min does not apply at its own limit; its children's does. Without known
     children, equal values are assumed to have that effect.

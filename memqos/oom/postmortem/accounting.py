@@ -1,4 +1,4 @@
-"""Add up where the memory was at the time of an OOM event."""
+"""Break down memory usage at the time of an OOM event."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class MemoryAccount:
         return sum(self.breakdown.get(kind, 0) for kind in kinds)
 
     def share(self, size_bytes: int) -> float:
-        """Return a size as a fraction of the total or, without one, of all logged memory."""
+        """Return a size as a fraction of the total, which defaults to all logged memory."""
         process_bytes = sum(consumer.rss_bytes for consumer in self.consumers)
         total = self.total_bytes or max(sum(self.breakdown.values()), process_bytes)
         return min(size_bytes / total, 1.0) if total else 0.0

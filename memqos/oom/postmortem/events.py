@@ -37,7 +37,7 @@ class KillOutcome(StrEnum):
 
 
 class KillCause(StrEnum):
-    """What triggered an event. A diagnosis adds what used the memory.
+    """The condition that triggered an OOM event.
 
     Attributes:
         CONTAINER_LIMIT: a container reached its own limit.

@@ -179,7 +179,7 @@ class KernelLogParser:
         return self._current
 
     def _open_report(self) -> _Report:
-        """Return the report that statistics belong to: they always precede the victim."""
+        """Return the report to add statistics to. The kernel logs them before the victim."""
         has_victim = self._current.stage in (_Stage.VICTIM_CHOSEN, _Stage.FINISHED)
         return self._start() if has_victim else self._current
 

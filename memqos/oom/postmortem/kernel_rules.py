@@ -325,7 +325,7 @@ def missing_statistics(incident: Incident) -> tuple[SkippedCheck, ...]:
 
 
 def explain_victim_choice(incident: Incident) -> str | None:
-    """Say why the kernel chose a victim that did not cause the shortage; None for other victims.
+    """Explain why the kernel chose a bystander, or return None if the victim was not one.
 
     The kernel kills the process with the highest RSS plus oom_score_adj thousandths of the total
     memory (oom_badness in mm/oom_kill.c).

@@ -30,7 +30,7 @@ class LogLine:
 
     @property
     def may_be_kernel(self) -> bool:
-        """Whether the line is not attributed to a userspace program."""
+        """Whether the line could have come from the kernel."""
         return self.program in ("", "kernel")
 
 

@@ -99,7 +99,7 @@ def _is_newest_first(lines: Sequence[LogLine]) -> bool:
 
 
 def _require_conclusive(text: str, lines: Sequence[LogLine]) -> None:
-    """Raise InputError unless the absence of events means that nothing was killed."""
+    """Raise InputError if a log without recognized events could still describe a kill."""
     if _KILL_NOTICE.search(text):
         raise InputError(f"the input reports an OOM kill but not its cause; {_USE_KERNEL_LOG}")
     if _EXIT_137.search(text) and not any(line.program == "kernel" for line in lines):

@@ -40,7 +40,7 @@ _NOT_ELIGIBLE = (
 
 
 def diagnose_userspace_kill(incident: Incident) -> Diagnosis:
-    """Return the diagnosis of an event in which the kernel took no part."""
+    """Diagnose an eviction or a kill by a userspace OOM handler."""
     event = incident.event
     if event.eviction is not None:
         return _eviction(incident, event.eviction)

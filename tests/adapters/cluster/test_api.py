@@ -1,4 +1,4 @@
-"""The API client, on responses that a healthy API server does not give."""
+"""Tests for the API client's handling of malformed responses."""
 
 import io
 from http.client import HTTPConnection

@@ -491,7 +491,7 @@ def test_failed_write_removes_only_its_own_redundant_backup(
 
 
 def test_write_keeps_the_ten_newest_backups(checkpoint: Path) -> None:
-    """The new backup survives a clock that is behind, and the operator's copies stay."""
+    """Pruning keeps manual copies, and keeps the new backup even if the clock is behind."""
     earlier = [Path(f"{checkpoint}.backup-{number:012x}") for number in range(12)]
     manual = Path(f"{checkpoint}.backup-manual")
     for timestamp, path in enumerate([manual, *earlier], 2**32):

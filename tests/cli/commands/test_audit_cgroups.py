@@ -321,7 +321,7 @@ def test_earlier_snapshot_adds_throttling_findings(tmp_path: Path) -> None:
 
 
 def rolled_back(changes: Mapping[str, Mapping[str, object]] | None = None) -> Tree:
-    """Return the idle node after kubelet 1.37 started with the gate off: ancestors at 0."""
+    """Return the idle tree with its ancestors reset to 0, as by kubelet 1.37 with the gate off."""
     zero = {"memory.min": 0, "memory.low": 0}
     reset = {"/kubepods.slice": zero, "/kubepods.slice/kubepods-burstable.slice": zero}
     return changed(captured("idle-systemd", "t0"), reset if changes is None else changes)

@@ -1,4 +1,4 @@
-"""measure-events between timed captures: stall percentages, --diff and --query."""
+"""Tests for measure-events on timed captures: stall percentages, --diff and --query."""
 
 import json
 import shutil

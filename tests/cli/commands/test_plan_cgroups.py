@@ -275,7 +275,7 @@ REACHED = {
 
 
 def is_config_change(parameter: Any) -> bool:
-    """Return whether --diff can express a vector: it takes no runtime and resizes no pod."""
+    """Return whether --diff supports a vector, which must not specify a runtime or a resize."""
     inputs = parameter.values[0]["input"]
     resizes = any(event.startswith("resize ") for event in inputs["events"])
     return "runtime" not in inputs and not resizes

@@ -110,7 +110,7 @@ def _scale(report: DriftReport) -> tuple[int, int]:
 
 
 def _margin(limit: int) -> float:
-    """Return the gap in MiB that sets off the "none" and overflow bars."""
+    """Return the gap in MiB between the histogram and the "none" and overflow bars."""
     return limit / 25
 
 

@@ -47,7 +47,7 @@ class CheckpointCommand(GroupedCommand):
 
 
 def node_access(inputs: NodeInputs) -> NodeAccess:
-    """Describe how the current user reaches the node that the inputs came from."""
+    """Return the paths and privileges that suggested commands must use."""
     path = inputs.checkpoint_file
     if inputs.log is not None or path is None:  # the commands are for another machine
         return NodeAccess(checkpoint=inputs.node_checkpoint, unit=inputs.unit)

@@ -150,7 +150,7 @@ def _proposal_table(status: ClusterStatus, *, wide: bool) -> str:
 
 
 def _unchecked_nodes(status: ClusterStatus) -> Iterator[str]:
-    """Explain UNKNOWN and SKIPPED nodes, once for reasons that differ only in name or address."""
+    """Explain UNKNOWN and SKIPPED nodes, grouping those that have the same reason."""
     groups = defaultdict(list)
     for node in status.nodes:
         if node.reason:

@@ -100,7 +100,7 @@ class FindingsView:
         )
 
     def _distinct(self) -> Sequence[Finding]:
-        """Return one finding per problem, and the duplicates whose code --fail-on names.
+        """Return one finding per problem, plus any duplicates that match a --fail-on code.
 
         With -v, every cgroup below an unprotected ancestor is listed.
         """

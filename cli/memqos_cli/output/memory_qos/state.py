@@ -14,7 +14,7 @@ def version_text(config: MemoryQOSConfig, *, assumed: bool) -> str:
 
 
 def version_warnings(config: MemoryQOSConfig) -> list[str]:
-    """Return the warnings that depend on the kubelet version, and ask for it if it is unknown."""
+    """Return version-dependent warnings, with a hint if the kubelet version is unknown."""
     hint = ". Pass --kubelet-version to check your version" if config.version_assumed else ""
     return [warning + hint for warning in config.warnings]
 

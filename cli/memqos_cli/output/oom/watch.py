@@ -186,7 +186,7 @@ class WatchOutputs:
                 write_atomically(self.textfile, self.counters.render().encode(), sync=False)
 
     def warn_once(self, topic: str, problem: str | None) -> None:
-        """Log a problem unless it repeats the topic's last one. None clears the topic."""
+        """Log a problem, suppressing repeats within a topic. None resets the topic."""
         if problem is None:
             self._problems.pop(topic, None)
         elif self._problems.get(topic) != problem:

@@ -46,7 +46,7 @@ EARLIER = evolve(
 
 
 def table(total: int, used: int) -> dict[str, int]:
-    """Return kubelet's table of `memory` on a node of which 1 GiB is reserved."""
+    """Return the memory table of a NUMA node with 1 GiB reserved."""
     available = total - GIB
     return {
         "total": total,

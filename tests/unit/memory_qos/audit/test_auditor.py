@@ -1,4 +1,4 @@
-"""Audit rules that the vectors in tests/cli/commands/test_audit_cgroups.py do not cover."""
+"""Tests for audit rules that the vectors in test_audit_cgroups.py do not cover."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
