@@ -23,8 +23,6 @@ from tests.support.program import PROGRAM, memqos
 from tests.support.screens import PAGES, ROOT, check_screens, code_blocks
 
 
-#: Replaces the time in the name of a checkpoint backup.
-BACKUP_TIME = "20261225T090000Z"
 #: Options that the pages mention, but that belong to other programs or to the plugin.
 OTHER_OPTIONS = {
     *("--root-dir", "--no-pager", "--collector", "--version"),
@@ -57,7 +55,7 @@ def run_command(command: str) -> str | None:
         exit_code = run(arguments)
     output = terminal.buffer.getvalue().decode()
     assert exit_code in (0, 1), f"{command}\n{output}"
-    return re.sub(r"\d{8}T\d{6}Z", BACKUP_TIME, output)
+    return output
 
 
 @pytest.mark.parametrize(
