@@ -50,6 +50,7 @@ add_module_names = False
 maximum_signature_line_length = 80
 python_use_unqualified_type_names = True
 toc_object_entries_show_parents = "hide"
+napoleon_numpy_docstring = False
 napoleon_use_ivar = True
 
 
