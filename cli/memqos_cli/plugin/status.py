@@ -39,7 +39,7 @@ _ACTIVE_PODS: Final = "status.phase!=Succeeded,status.phase!=Failed"
 @click.option("--node", metavar="NAME", help="Select one node by name.")
 @click.option("-l", "--selector", default="", help="Select nodes by label, such as pool=batch.")
 @click.option("--field-selector", default="", help="Select nodes by field, such as metadata.name.")
-@file_option("--diff", help="Preview merging this KubeletConfiguration into each node's.")
+@file_option("--diff", help="Preview this KubeletConfiguration patch on every node.")
 @click.option("--diff-version", type=KubeletVersion(), help="Preview this kubelet version.")
 @fail_on_option(PLAN_CODES)
 @click.option("--no-ignores", is_flag=True, help="Disregard memqos/ignore annotations.")

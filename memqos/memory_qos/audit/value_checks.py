@@ -161,7 +161,7 @@ def _recreate(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
 
 
 def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNode) -> Finding:
-    """Report a value in a file that should have the kernel's default."""
+    """Report a stale value in a file that kubelet does not set."""
     reset = write_file(node.file(cgroup.path, file), KERNEL_DEFAULTS[file])
     size = actual if actual == "max" else format_bytes(cgroup.sizes[file])
     finding = partial(

@@ -67,7 +67,7 @@ class Incident:
     Attributes:
         event: what the log states.
         cause: what triggered the event.
-        memory: where the memory was.
+        memory: the breakdown of memory usage.
         pod: the victim's ``namespace/name``, its UID if the name is unknown, None outside pods.
         container: the victim's container name, or its short ID if the name is unknown.
         manifest: the victim's pod, if the caller supplied it.

@@ -51,7 +51,7 @@ class KillExplanation:
         pod: the pod's ``namespace/name``, its UID if the name is unknown, None outside pods.
         container: the container's name, its short ID if the name is unknown, or None.
         message: what happened, in complete sentences.
-        memory: where the memory was.
+        memory: the breakdown of memory usage.
         diagnoses: why it happened and what to do, starting with the main cause; never empty.
     """
 
