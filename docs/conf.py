@@ -57,7 +57,7 @@ napoleon_use_ivar = True
 def write_commands(directory: Path) -> None:
     """Write a page with the help of each command, and an index by group."""
     directory.mkdir(parents=True)
-    context = click.Context(cli, info_name="memqos")
+    context = click.Context(cli, info_name="memqos", **cli.context_settings)
     index = []
     for group, summaries in COMMAND_GROUPS.items():
         index += ["", f"## {group}", ""]

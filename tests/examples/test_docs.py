@@ -95,7 +95,7 @@ def test_shell_examples_use_valid_options_and_make_targets(page: Path) -> None:
 
 
 def test_options_named_in_prose_exist() -> None:
-    context = click.Context(cli)
+    context = click.Context(cli, **cli.context_settings)
     options = set(OTHER_OPTIONS)
     for name in cli.list_commands(context):
         command = cli.get_command(context, name)

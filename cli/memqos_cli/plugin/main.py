@@ -114,7 +114,7 @@ def _run_status(arguments: PluginArguments, options: list[str]) -> int:
 def _check_syntax(name: str, options: list[str]) -> None:
     """Reject invalid options before any request is made or a privileged pod is started."""
     if command := cli.get_command(click.Context(cli), name):
-        context = click.Context(command, info_name=f"{_NAME} {name}")
+        context = click.Context(command, info_name=f"{_NAME} {name}", **cli.context_settings)
         values, _, params = command.make_parser(context).parse_args(list(options))
         for param in params:
             if conflicts := {"--root", "--cgroup-root", "--node-file"}.intersection(param.opts):
