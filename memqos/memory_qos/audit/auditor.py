@@ -26,6 +26,7 @@ from memqos.memory_qos.audit.expected import (
 from memqos.memory_qos.audit.node_checks import cgroup_v1, environment_findings
 from memqos.memory_qos.audit.protection_checks import protection_findings
 from memqos.memory_qos.audit.value_checks import value_findings
+from memqos.memory_qos.audit.version_match import count_mismatches, matches_better, other_versions
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
 from memqos.memory_qos.duplicates import mark_duplicates
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
@@ -76,7 +77,7 @@ class Audit:
         skipped: The checks that lacked their input.
         all_skipped: Whether the tree had nothing to check.
         has_config: Whether the kubelet configuration was provided.
-        version_assumed: Whether the kubelet version is the default instead of the node's.
+        version_assumed: Whether the kubelet version is an assumption instead of the node's.
     """
 
     config: MemoryQOSConfig
@@ -134,7 +135,9 @@ def audit_cgroups(
             and swap capacity.
         pods: A pod list from the API server, as text, mappings or parsed pods. Pods of other
             nodes are skipped.
-        kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37.
+        kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37. If
+            another supported version explains values that are errors in 1.37, that version is
+            assumed instead, with a note and a skipped check. A `rollback` audit never does this.
         before: An earlier reading of the tree, to report throttling and OOM kills since then.
         rollback: Report only the values that remain after Memory QoS is turned off. Without a
             configuration, the feature gate is assumed to be off.
@@ -166,15 +169,19 @@ def audit_cgroups(
         kubelet = _GATE_OFF if rollback else KubeletConfig()
     minor_version = known_minor_version(kubelet_version, node)
     config = resolve_config(as_config(kubelet), minor_version=minor_version)
-    audit_tree = partial(
+    audit_with = partial(
         _audit,
-        config=config,
         node=node,
         pods=None if pods is None else pods_to_audit(pods),
         before=before,
         has_config=has_config,
         rollback=rollback,
     )
+
+    def audit_tree(reading: CgroupTree) -> Audit:
+        audit = audit_with(reading, config)
+        return audit if rollback else _match_version(audit, partial(audit_with, reading))
+
     audit = audit_tree(tree.ordered())
     findings = audit.findings
     ineffective = _ineffective(audit)
@@ -192,6 +199,24 @@ def audit_cgroups(
         has_config=has_config,
         version_assumed=config.version_assumed,
     )
+
+
+def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit]) -> Audit:
+    """Replace an audit whose errors may only be due to assuming the wrong kubelet version."""
+    others = map(audit_with, other_versions(assumed.config, assumed.findings))
+    better = [audit for audit in others if matches_better(audit.findings, assumed.findings)]
+    if not better:
+        return assumed
+    fewest = min(count_mismatches(audit.findings) for audit in better)
+    matches = [audit for audit in better if count_mismatches(audit.findings) == fewest]
+    versions = " or ".join(f"1.{audit.config.minor_version}" for audit in matches)
+    note = (
+        f"the kubelet version is unknown; values that would be errors in "
+        f"1.{assumed.config.minor_version} match {versions} and are not reported"
+    )
+    skipped = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
+    audit = matches[0]
+    return evolve(audit, notes=(note, *audit.notes), skipped=(skipped, *audit.skipped))
 
 
 def _ineffective(audit: Audit) -> set[tuple[str | None, str | None]]:

@@ -320,3 +320,61 @@ def test_ineffective_protection_must_appear_in_both_readings() -> None:
     assert (
         summarize(audit_cgroups(effective, reread=trees())) == []
     )  # A healthy tree is read once.
+
+
+ON = KubeletConfig(feature_gates={"MemoryQoS": True})
+
+
+def burstable_tree(file: str, **pod_files: int) -> CgroupTree:
+    """Build a tree in which one file protects a Burstable pod at every level."""
+    unset = {"current": MIB, "min": 0, "low": 0, "high": "max", "max": "max"}
+    protected = {**unset, file: MIB}
+    return tree(
+        {
+            "/kubepods": protected,
+            "/kubepods/besteffort": unset,
+            "/kubepods/burstable": protected,
+            "/kubepods/burstable/podb": {**protected, **pod_files},
+            f"/kubepods/burstable/podb/{ID}": {**protected, "swap.max": 0},
+        }
+    )
+
+
+@pytest.mark.parametrize("pods", [None, [pod("b", MIB)]])
+def test_values_of_another_version_are_skipped_if_the_version_is_unknown(pods: Any) -> None:
+    audit = audit_cgroups(burstable_tree("min"), ON, pods=pods)
+
+    assert summarize(audit) == []
+    assert audit.version_assumed
+    assert "match 1.34 or 1.35" in audit.notes[0]
+    assert audit.skipped[0].needs == "kubelet-version"
+
+
+def test_version_that_ignores_the_policy_can_match() -> None:
+    config = evolve(ON, memory_reservation_policy="TieredReservation")
+
+    assert summarize(audit_cgroups(burstable_tree("min"), config, pods=[pod("b", MIB)])) == []
+
+
+def test_value_that_is_wrong_in_every_version_is_reported() -> None:
+    audit = audit_cgroups(burstable_tree("min", max=9 * MIB), ON, pods=[pod("b", MIB)])
+
+    assert [item.file for item in audit.findings] == ["memory.max"]
+
+
+@pytest.mark.parametrize(
+    ("file", "config", "options"),
+    [
+        ("min", ON, {"kubelet_version": "1.37"}),
+        ("min", ON, {"rollback": True}),
+        ("min", OFF, {}),
+        ("min", KubeletConfig(), {}),
+        ("low", ON, {}),
+    ],
+)
+def test_stale_protection_is_reported_unless_another_version_can_explain_it(
+    file: str, config: KubeletConfig, options: Any
+) -> None:
+    audit = audit_cgroups(burstable_tree(file), config, **options)
+
+    assert ("stale-protection-effective", "error", "/kubepods") in summarize(audit)
