@@ -48,14 +48,22 @@ def read_manifests(
         HostIOError: A file cannot be read, or a directory has no manifests.
         InputError: A document is invalid.
     """
+    for _ in read_incrementally(names, reader, directories=directories):
+        pass
+
+
+def read_incrementally(
+    names: Iterable[str], reader: ManifestReader, *, directories: bool = True
+) -> Iterator[None]:
+    """Do the work of `read_manifests`, and yield after each document to report progress."""
     for name in names:
         if directories and name != "-" and os.path.isdir(name):
-            _read_directory(name, reader)
+            yield from _read_directory(name, reader)
         else:
-            _read_named_file(name, reader)
+            yield from _read_named_file(name, reader)
 
 
-def _read_named_file(name: str, reader: ManifestReader) -> None:
+def _read_named_file(name: str, reader: ManifestReader) -> Iterator[None]:
     if os.path.basename(name) in KUSTOMIZATIONS:
         raise InputError(
             "a kustomization is not a manifest; pass the output of 'kustomize build'", source=name
@@ -65,11 +73,12 @@ def _read_named_file(name: str, reader: ManifestReader) -> None:
         for document in iterate_documents(stream, name, hint=FORMAT_HINT):
             is_empty = False
             reader.add(document, source=name)
+            yield
     if is_empty:
         raise InputError("empty; expected Kubernetes objects", source=name)
 
 
-def _read_directory(directory: str, reader: ManifestReader) -> None:
+def _read_directory(directory: str, reader: ManifestReader) -> Iterator[None]:
     paths = list(files_below(directory, ("",)))
     if not any(path.endswith(_EXTENSIONS) for path in paths):
         raise HostIOError(directory, f"no manifest files ({', '.join(_EXTENSIONS)})")
@@ -77,12 +86,12 @@ def _read_directory(directory: str, reader: ManifestReader) -> None:
         if os.path.basename(path) in KUSTOMIZATIONS:
             reader.kustomizations.append(path)
         elif path.endswith(_EXTENSIONS):
-            _read_discovered_file(path, reader)
+            yield from _read_discovered_file(path, reader)
         elif "/." not in path.removeprefix(directory.rstrip("/")):  # do not count files in .git
             reader.skipped_files.append(path)
 
 
-def _read_discovered_file(path: str, reader: ManifestReader) -> None:
+def _read_discovered_file(path: str, reader: ManifestReader) -> Iterator[None]:
     """Read a file from a directory scan. Skip non-manifests, but reject invalid manifests."""
     with _open_stream(path) as stream:
         content = _read_all(stream)
@@ -94,6 +103,7 @@ def _read_discovered_file(path: str, reader: ManifestReader) -> None:
                 reader.add(document, source=path)
             else:
                 reader.skipped_documents.append(path)
+            yield
     except InputError:
         if reader.strict or has_manifests or resembles_manifest(content):
             raise

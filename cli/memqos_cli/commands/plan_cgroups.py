@@ -10,7 +10,7 @@ from time import time as now
 import click
 from attrs import evolve
 
-from memqos.adapters.manifests import read_manifests
+from memqos.adapters.manifests import read_incrementally
 from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.adapters.source_map import SourceMap
 from memqos.errors import InputError
@@ -48,7 +48,7 @@ from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.memory_qos import plan as plan_report
 from memqos_cli.output.memory_qos.plan import CI_FORMATS
 from memqos_cli.output.memory_qos.state import version_warnings
-from memqos_cli.output.terminal import note, write
+from memqos_cli.output.terminal import note, progress, write
 
 
 _SCREEN_FORMATS = ("text", "wide", "tree")
@@ -162,7 +162,8 @@ def command(
     reader = ManifestReader(
         replicas=replicas, strict=strict, validate=validate, lines=has_locations
     )
-    read_manifests(filenames, reader)
+    for _ in progress(read_incrementally(filenames, reader), "Reading manifests"):
+        pass
     facts = node.resolve(reader.nodes, pod_node=reader.pod_node)
     workloads = {workload.pod.path: workload for workload in reader.workloads(facts)}
     facts = evolve(facts, name=facts.name or reader.pod_node, cgroup_version=cgroup_version)
@@ -198,7 +199,10 @@ def command(
     if output in CI_FORMATS:
         from memqos_cli.output.memory_qos import ci  # noqa: PLC0415 - slow to import
 
-        write(ci.render(plan, sources, output, (start_time, now())))
+        distinct = tuple(
+            item for item in plan.findings if not item.duplicate_of or item.code in fail_on
+        )
+        write(ci.render(evolve(plan, findings=distinct), sources, output, (start_time, now())))
         notes += [*plan_report.context_lines(plan), *_source_notes(sources)]
     else:
         write(plan_report.render(plan, sources if has_locations else None, output, fail_on))

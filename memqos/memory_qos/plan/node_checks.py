@@ -24,6 +24,7 @@ from memqos.memory_qos.advice import (
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver, kubepods_path
+from memqos.memory_qos.plan.pod_checks import fits_node
 from memqos.memory_qos.plan.swap_checks import stall_findings, unused_swap_findings
 from memqos.quantity import format_bytes
 from memqos.results import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step
@@ -173,7 +174,9 @@ def node_findings(
             disable_throttling("Disable throttling, if that was the intent.", plan.config),
         )
     if plan.config.protects:
-        yield from _check_total(plan, _requests_on_one_node(plan, pods, colocated=colocated))
+        # A pod that is too large by itself has its own finding.
+        fitting = [pod for pod in pods if fits_node(plan, pod)]
+        yield from _check_total(plan, _requests_on_one_node(plan, fitting, colocated=colocated))
         yield from _check_protection(plan)
 
 

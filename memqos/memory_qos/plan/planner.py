@@ -11,6 +11,7 @@ from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.calculator import plan_files
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
+from memqos.memory_qos.duplicates import mark_duplicates
 from memqos.memory_qos.findings import Finding
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
 from memqos.memory_qos.model import Plan, PlannedCgroup
@@ -73,9 +74,10 @@ def plan_cgroups(
     plan = evolve(plan, version_assumed=config.version_assumed, notes=(*kubelet.notes, *notes))
     if not plan.kubelet_starts:
         return plan
+    findings = (*node_findings(plan, active, colocated=colocated), *_check_pods(plan, active))
     return evolve(
         plan,
-        findings=(*node_findings(plan, active, colocated=colocated), *_check_pods(plan, active)),
+        findings=mark_duplicates(findings),
         skipped=tuple(_skipped_checks(plan, active, colocated=colocated)),
     )
 

@@ -52,10 +52,19 @@ def lower_requests(pod: Pod) -> Advice:
     return scale_requests(pod, "Set the memory request below the limit.", _ADVISED_RATIO)
 
 
-def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
-    request = to_bytes(
+def fits_node(plan: Plan, pod: Pod) -> bool:
+    """Return whether a pod fits on the empty node. Every pod fits if the capacity is unknown."""
+    return plan.allocatable.status is None or _request(plan, pod) <= plan.allocatable.status
+
+
+def _request(plan: Plan, pod: Pod) -> int:
+    return to_bytes(
         pod_request(pod, pod_level=plan.config.pod_level_resources, dra=plan.config.dra_memory)
     )
+
+
+def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
+    request = _request(plan, pod)
     schedulable = plan.allocatable.status
     if schedulable is None or request <= schedulable:
         return
@@ -74,6 +83,16 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
         pod=pod.path,
         advice=advice,
     )
+    absolute = plan.allocatable.absolute
+    if plan.config.protects and plan.node.cgroup_version == 2 and absolute is not None:
+        yield Finding(
+            code=FindingCode.PROTECTION_EXCEEDS_ALLOCATABLE,
+            severity=Severity.ERROR if request > absolute else Severity.WARNING,
+            message=f"The pod would protect {format_bytes(request)}, but only "
+            f"{format_bytes(schedulable)} is allocatable.",
+            pod=pod.path,
+            advice=advice,
+        )
 
 
 def _check_empty_resources(pod: Pod) -> Iterator[Finding]:

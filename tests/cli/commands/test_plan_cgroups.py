@@ -1081,3 +1081,18 @@ def test_missing_file_exits_3_with_its_name(option: str, tmp_path: Path) -> None
 
     assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
     assert str(tmp_path / "missing") in answer.err
+
+
+@pytest.mark.parametrize("output", ["text", "github"])
+def test_oversized_pod_is_reported_once(tmp_path: Path, output: str) -> None:
+    config, pods = tmp_path / "kubelet.json", tmp_path / "pods.yaml"
+    config.write_text(json.dumps(TIERED))
+    pods.write_bytes(stream(pod(**memory("17Gi", "34Gi"))))
+
+    answer = memqos(
+        *("plan-cgroups", str(pods), "--kubelet-config", str(config)),
+        *("--capacity", "16Gi", "-o", output),
+    )
+
+    assert answer.code == 1
+    assert answer.out.count("17Gi, but only") == 1

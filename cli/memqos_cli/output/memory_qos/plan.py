@@ -61,6 +61,7 @@ def _fields(plan: Plan) -> dict[str, Any]:
         "warnings": [
             {
                 **document.pick(finding, "code severity message pod container"),
+                "duplicateOf": finding.duplicate_of,
                 "next": advice_fields(finding.advice),
             }
             for finding in plan.findings
