@@ -186,7 +186,8 @@ def parse_flat(text: str) -> Mapping[str, int]:
     return values
 
 
-class PressureLine(NamedTuple):
+@frozen
+class PressureLine:
     """One line of a PSI file: average stall percentages, and the total in microseconds."""
 
     avg10: float
@@ -195,7 +196,8 @@ class PressureLine(NamedTuple):
     total_us: int
 
 
-class Pressure(NamedTuple):
+@frozen
+class Pressure:
     """The content of ``memory.pressure``. A line that the kernel omits is None."""
 
     some: PressureLine | None

@@ -7,7 +7,6 @@ Source: the packages component-helpers/resource and kubectl/pkg/util/qos.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import NamedTuple
 
 from attrs import frozen
 
@@ -33,7 +32,8 @@ class ContainerRole(StrEnum):
     EPHEMERAL = "ephemeral"
 
 
-class Resources(NamedTuple):
+@frozen
+class Resources:
     """CPU and memory amounts in 10^-9 units. None means unset, which differs from 0."""
 
     cpu: int | None = None
@@ -46,7 +46,8 @@ NO_RESOURCES = Resources()
 Hugepages = tuple[tuple[str, int], ...]
 
 
-class DRAMemory(NamedTuple):
+@frozen
+class DRAMemory:
     """Memory allocated through a pod's DRA devices, in 10^-9 bytes."""
 
     request: int = 0
@@ -56,7 +57,8 @@ class DRAMemory(NamedTuple):
 NO_DRA_MEMORY = DRAMemory()
 
 
-class Container(NamedTuple):
+@frozen
+class Container:
     """The resources of one container. `swap_limit_bytes` is its ``limits.swap``."""
 
     name: str

@@ -116,7 +116,7 @@ def _apply_status(pod: Pod, status: Mapping[str, object], path: str) -> Pod:
     containers = pod.containers
     if dra:
         containers = tuple(
-            container._replace(dra=dra.get(container.name, NO_DRA_MEMORY))
+            evolve(container, dra=dra.get(container.name, NO_DRA_MEMORY))
             for container in containers
         )
     qos = status.get("qosClass")
@@ -152,7 +152,7 @@ def _apply_resize(
                 # The runtime reports the cgroup's limit, which includes the memory of devices.
                 limits = _subtract_memory(limits, dra[name].limit)
             if name in containers:
-                containers[name] = containers[name]._replace(requests=requests, limits=limits)
+                containers[name] = evolve(containers[name], requests=requests, limits=limits)
     if pod.requests is not None and status.get("resources"):
         requests, limits = _status_resources(status["resources"], f"{path}.resources")
         # Unlike the spec, the status includes the overhead (getEffectiveAllocatedResources).
@@ -168,7 +168,7 @@ def _apply_resize(
 def _subtract_memory(resources: Resources, amount: int) -> Resources:
     if resources.memory is None or resources.memory <= amount:
         return resources
-    return resources._replace(memory=resources.memory - amount)
+    return evolve(resources, memory=resources.memory - amount)
 
 
 def _container_statuses(

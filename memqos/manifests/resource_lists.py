@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.manifests.pod import (
     NO_RESOURCES,
@@ -67,7 +67,7 @@ def _peaks(containers: Sequence[Container], lists: Sequence[ResourceList]) -> Re
     for name in sorted({name for amounts in lists for name in amounts}):
         # Every resource is aggregated like memory.
         as_memory = (
-            container._replace(requests=Resources(memory=amounts.get(name)))
+            evolve(container, requests=Resources(memory=amounts.get(name)))
             for container, amounts in zip(containers, lists)
         )
         peaks[name] = largest_phase(as_memory, requests=True)

@@ -11,6 +11,8 @@ from itertools import chain, permutations, product
 from math import factorial, prod
 from typing import NamedTuple
 
+from attrs import evolve, frozen
+
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.state import (
     Block,
@@ -39,7 +41,8 @@ class Assignment(NamedTuple):
         return f"[memorymanager] (pod: {self.pod}, container: {self.container})"
 
 
-class AssignmentFailure(NamedTuple):
+@frozen
+class AssignmentFailure:
     """An assignment that the machine can no longer satisfy.
 
     Attributes:
@@ -188,8 +191,8 @@ def _with_usage(node: NUMANodeState, usage: _Usage) -> NUMANodeState:
     tables = dict(node.memory_map or {})
     for resource, size in usage.sizes.items():
         if table := tables[resource]:
-            tables[resource] = table._replace(
-                reserved=table.reserved + size, free=table.free - size
+            tables[resource] = evolve(
+                table, reserved=table.reserved + size, free=table.free - size
             )
     return NUMANodeState(node.number_of_assignments + len(usage.groups), tables, usage.groups[-1])
 

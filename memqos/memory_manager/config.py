@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
+
+from attrs import evolve, frozen
 
 from memqos._util import StrEnum
 from memqos.errors import InputError, QuantityError
@@ -74,7 +75,8 @@ def configured_assumption(
     )
 
 
-class MemoryManagerConfig(NamedTuple):
+@frozen
+class MemoryManagerConfig:
     """The resolved configuration of the Memory Manager.
 
     Attributes:
@@ -97,7 +99,7 @@ class MemoryManagerConfig(NamedTuple):
 
     def with_tolerance(self, option: str) -> MemoryManagerConfig:
         """Return a copy with ``memory-drift-tolerance`` set and its feature gate enabled."""
-        return self._replace(policy_options={DRIFT_TOLERANCE: option}, drift_tolerance_gate=True)
+        return evolve(self, policy_options={DRIFT_TOLERANCE: option}, drift_tolerance_gate=True)
 
 
 def settings_from_config(
@@ -297,7 +299,8 @@ class ToleranceSource(StrEnum):
     UNDERIVABLE = "underivable"
 
 
-class Tolerance(NamedTuple):
+@frozen
+class Tolerance:
     """The effective drift tolerance.
 
     Attributes:

@@ -8,9 +8,9 @@ random order, so it may log a different mismatch first.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import NamedTuple, Optional
+from typing import Optional
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.errors import require_type, require_unsigned
 from memqos.memory_manager.reasons import Reason
@@ -95,7 +95,8 @@ def compare_drift(
     )
 
 
-class Difference(NamedTuple):
+@frozen
+class Difference:
     """A mismatch between the recorded and the expected machine state.
 
     Attributes:
@@ -211,7 +212,7 @@ def _first_difference(states: States, check: Check) -> Difference | None:
             node_id, node, other, check
         )
         if difference is not None:
-            return difference._replace(node=node_id)
+            return evolve(difference, node=node_id)
     return None
 
 
@@ -223,7 +224,7 @@ def _compare_resources(
         if recorded is None or current is None:
             return Difference(Reason.RESOURCE_SET_DIFFERS, resource=resource, recorded=resource)
         if difference := check(node_id, node.cells or (), resource, (recorded, current)):
-            return difference._replace(resource=resource)
+            return evolve(difference, resource=resource)
     return None
 
 

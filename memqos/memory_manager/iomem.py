@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import ClassVar, NamedTuple
+from typing import ClassVar
 
 from attrs import frozen
 
@@ -37,7 +37,8 @@ class ImageStatus(StrEnum):
     ABSENT = "absent"
 
 
-class Segment(NamedTuple):
+@frozen
+class Segment:
     """One address range of the kernel image. Both ends are inclusive."""
 
     name: str

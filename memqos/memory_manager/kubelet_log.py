@@ -409,7 +409,7 @@ def _drift_without_node(cause: Difference | ConfigRejection) -> int | None:
     """
     if not isinstance(cause, Difference) or (cause.node, cause.resource) != (None, None):
         return None
-    drift = _drift(cause._replace(node=0))
+    drift = _drift(evolve(cause, node=0))
     return drift.drift_bytes if drift and drift.drift_bytes % _MIN_HUGEPAGE_BYTES else None
 
 

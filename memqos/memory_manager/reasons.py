@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from attrs import frozen
 
 from memqos._util import StrEnum
 
@@ -83,7 +83,8 @@ class UnknownReason(StrEnum):
         }[self]
 
 
-class ConfigRejection(NamedTuple):
+@frozen
+class ConfigRejection:
     """A configuration error that stops kubelet, with its reason code and message."""
 
     reason: Reason

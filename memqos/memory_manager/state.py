@@ -7,7 +7,9 @@ tuples because a checkpoint contains hundreds of them, and tuples are cheap to c
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple, Optional
+from typing import Optional
+
+from attrs import frozen
 
 
 MEMORY = "memory"
@@ -16,7 +18,8 @@ MEMORY = "memory"
 UINT64 = 2**64 - 1
 
 
-class MemoryTable(NamedTuple):
+@frozen
+class MemoryTable:
     """The accounting of one resource on one NUMA node, in bytes."""
 
     total: int = 0
@@ -26,7 +29,8 @@ class MemoryTable(NamedTuple):
     free: int = 0
 
 
-class NUMANodeState(NamedTuple):
+@frozen
+class NUMANodeState:
     """The recorded state of one NUMA node.
 
     Attributes:
@@ -40,7 +44,8 @@ class NUMANodeState(NamedTuple):
     cells: tuple[int, ...] | None = None
 
 
-class Block(NamedTuple):
+@frozen
+class Block:
     """Memory pinned for one container: `size` bytes of `type` on the nodes of `numa_affinity`."""
 
     numa_affinity: tuple[int, ...] | None = None
@@ -55,7 +60,8 @@ PodAssignments = Mapping[str, Optional[tuple[Block, ...]]]
 ContainerAssignments = Mapping[str, Optional[Mapping[str, Optional[tuple[Block, ...]]]]]
 
 
-class CheckpointContent(NamedTuple):
+@frozen
+class CheckpointContent:
     """The decoded contents of a checkpoint, without its format and checksum."""
 
     policy_name: str = ""

@@ -306,7 +306,7 @@ def evaluate(
     settings = settings or inputs.settings
     machine = machine or inputs.machine
     if _sum_needs_machine(inputs, settings):
-        settings = settings._replace(system_reserved={})
+        settings = evolve(settings, system_reserved={})
     result = check_memory_manager(settings, machine, inputs.loaded, inputs.kernel_image)
     other_checks = (
         check_numa_limit(inputs.config, len(machine.nodes), inputs.minor_version),
@@ -516,7 +516,7 @@ def _compare_for_pod_order(
 
 def _sort_cells(state: MachineState) -> MachineState:
     return {
-        node_id: node and node._replace(cells=tuple(sorted(node.cells or ())))
+        node_id: node and evolve(node, cells=tuple(sorted(node.cells or ())))
         for node_id, node in state.items()
     }
 

@@ -6,9 +6,8 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
-from typing import NamedTuple
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos._util import nearest
 from memqos.cgroup import parent_of
@@ -33,7 +32,8 @@ _STRAY = re.compile(r"[^:]+\.slice:[^:]+:([0-9a-f]{12,64})")
 _CLASSES = {"burstable": QOSClass.BURSTABLE, "besteffort": QOSClass.BEST_EFFORT}
 
 
-class Identity(NamedTuple):
+@frozen
+class Identity:
     """The position of a cgroup in kubelet's hierarchy.
 
     Attributes:
@@ -91,7 +91,7 @@ def _identify(path: str, parent: Identity) -> Identity:
     if parent.uid is not None:
         match = _CONTAINER.fullmatch(name)
         if parent.container_id is not None or match is None:
-            return parent._replace(role="")
+            return evolve(parent, role="")
         role = f"container:{parent.uid}/{match[1]}"
         return Identity(role, parent.uid, match[1], parent.qos)
     base = parent.role.removeprefix(PARTITION)

@@ -6,9 +6,8 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from enum import IntEnum
 from functools import lru_cache
-from typing import NamedTuple
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.errors import InputError
 from memqos.oom.notices import Notice
@@ -37,7 +36,8 @@ class OOMClass(IntEnum):
 Members = tuple[tuple[str, OOMClass], ...]
 
 
-class CgroupSelector(NamedTuple):
+@frozen
+class CgroupSelector:
     """Selects a cgroup, or its children, as members of a class.
 
     Attributes:
@@ -153,7 +153,7 @@ def detect_layout(
             CgroupSelector(burstable, OOMClass.BURSTABLE, each=True),
             guaranteed,
             *(
-                selector._replace(each=True, unless=None)
+                evolve(selector, each=True, unless=None)
                 for selector in reversed(services)
                 if not _is_unit(selector.path) and selector.path != "init"
             ),
@@ -257,8 +257,8 @@ def _is_unit(path: str) -> bool:
 def _apply_summing(selector: CgroupSelector, summed: bool | None) -> CgroupSelector:
     """Apply the `summed` argument of `detect_layout` to a selector."""
     if summed is True and not _is_unit(selector.path) and selector.path != "init":
-        return selector._replace(each=True, unless=None)
-    return selector._replace(each=False) if summed is False and selector.unless else selector
+        return evolve(selector, each=True, unless=None)
+    return evolve(selector, each=False) if summed is False and selector.unless else selector
 
 
 def children(directories: Collection[str]) -> Mapping[str, list[str]]:

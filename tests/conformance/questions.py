@@ -15,6 +15,8 @@ from memqos.quantity import parse_quantity
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
+from attrs import evolve, fields_dict
+
 from memqos.memory_manager.assignments import Applied, apply_assignments, assignments
 from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v3
 from memqos.memory_manager.config import GATE
@@ -196,23 +198,23 @@ def random_start(rng: Random, minor: int) -> Question:
 
 def _changed(state: MachineState, rng: Random) -> MachineState:
     """Change at most one value of a machine state."""
-    field = rng.choice((None, None, *MemoryTable._fields, "cells", "count"))
+    field = rng.choice((None, None, *fields_dict(MemoryTable), "cells", "count"))
     if field is None:
         return state
     number = rng.choice(sorted(state))
     node = state[number]
     assert node is not None
     if field == "cells":
-        changed = node._replace(cells=tuple(reversed(node.cells or ())) * rng.choice((1, 2)))
+        changed = evolve(node, cells=tuple(reversed(node.cells or ())) * rng.choice((1, 2)))
     elif field == "count":
-        changed = node._replace(number_of_assignments=node.number_of_assignments + 1)
+        changed = evolve(node, number_of_assignments=node.number_of_assignments + 1)
     else:
         tables = dict(node.memory_map or {})
         name = rng.choice(sorted(tables))
         table = tables[name]
         assert table is not None
-        tables[name] = table._replace(**{field: getattr(table, field) + 4096})
-        changed = node._replace(memory_map=tables)
+        tables[name] = evolve(table, **{field: getattr(table, field) + 4096})
+        changed = evolve(node, memory_map=tables)
     return {**state, number: changed}
 
 

@@ -95,10 +95,10 @@ def _blocks(blocks: tuple[Block, ...] | None) -> str:
 
 
 def _block(block: Block) -> str:
-    nodes, name, size = block
     return (
-        f"{{NUMAAffinity:([]int){_integers(nodes)} Type:(v1.ResourceName){name} "
-        f"Size:(uint64){size}}}"
+        f"{{NUMAAffinity:([]int){_integers(block.numa_affinity)} "
+        f"Type:(v1.ResourceName){block.type} "
+        f"Size:(uint64){block.size}}}"
     )
 
 

@@ -5,7 +5,7 @@ Source: kubelet ``pkg/kubelet/cm/memorymanager/state``; v3 came with kubernetes/
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from attrs import evolve, frozen
 
 from memqos._util import StrEnum
 from memqos.errors import JSONSyntaxError
@@ -51,7 +51,8 @@ class LoadFailureKind(StrEnum):
     V3_BAD_OUTER = "v3_bad_outer"
 
 
-class LoadedCheckpoint(NamedTuple):
+@frozen
+class LoadedCheckpoint:
     """A checkpoint that kubelet loads successfully.
 
     Attributes:
@@ -77,7 +78,8 @@ class LoadedCheckpoint(NamedTuple):
         return self.content.block_count
 
 
-class LoadFailure(NamedTuple):
+@frozen
+class LoadFailure:
     """A checkpoint that kubelet cannot load.
 
     Attributes:
@@ -139,8 +141,8 @@ def load(
     )
     if v2_is_gated and pod_level_gate and isinstance(loaded, LoadedCheckpoint):
         # 1.36 keeps the pod entries from its failed v2 attempt; 1.37 drops them.
-        kept = loaded.content._replace(pod_entries=decoded.content.pod_entries)
-        return loaded._replace(content=kept, dropped_pod_entries=False)
+        kept = evolve(loaded.content, pod_entries=decoded.content.pod_entries)
+        return evolve(loaded, content=kept, dropped_pod_entries=False)
     return loaded
 
 
@@ -185,7 +187,7 @@ def _load_v1(
     def has_v1_name() -> bool:
         return decoded.checksum == content_checksums(decoded.content, STRUCT_NAME_V1).v1
 
-    content = decoded.content._replace(pod_entries={})
+    content = evolve(decoded.content, pod_entries={})
     if decoded.checksum == computed or (v1_name_is_accepted and has_v1_name()):
         status = ChecksumStatus.VALID
     elif decoded.checksum == 0 and zero_is_accepted:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import NamedTuple, TypeVar, Union
+from typing import TypeVar, Union
 
 from attrs import evolve, frozen
 
@@ -299,7 +299,8 @@ def _drift(node: str, value: object) -> NodeDrift:
     return NodeDrift(parse_int(node), integer(value, path, low=-_UINT64, high=_UINT64))
 
 
-class Sample(NamedTuple):
+@frozen
+class Sample:
     """One sample of a Prometheus instant vector."""
 
     labels: Mapping[str, str]
@@ -400,10 +401,10 @@ def _result(option: str | None, name: str, metrics: Mapping[str, Sequence[Sample
     labels = metrics["decision"][0].labels
     unknown = labels["verdict"] == "unknown"
     reason = UnknownReason(labels["reason"]) if unknown else Reason(labels["reason"])
-    bounds = [int(value) + KernelImage.GRACE_BYTES for _, value in metrics["image"]]
+    bounds = [int(sample.value) + KernelImage.GRACE_BYTES for sample in metrics["image"]]
     bound = bounds[0] if bounds else None
     tolerances = {
-        None: next((int(value) for _, value in metrics["tolerance"]), None),
+        None: next((int(sample.value) for sample in metrics["tolerance"]), None),
         "auto": bound,
         "off": 0,
     }
@@ -418,8 +419,8 @@ def _result(option: str | None, name: str, metrics: Mapping[str, Sequence[Sample
         message=reason.message if isinstance(reason, UnknownReason) else None,
         drifts=tuple(
             sorted(
-                NodeDrift(parse_int(series["numa_node"]), int(value))
-                for series, value in metrics["drift"]
+                NodeDrift(parse_int(sample.labels["numa_node"]), int(sample.value))
+                for sample in metrics["drift"]
             )
         ),
         tolerance_bytes=tolerances[option],
@@ -428,8 +429,8 @@ def _result(option: str | None, name: str, metrics: Mapping[str, Sequence[Sample
         assumed=info.get("configuration") == "assumed",
         kubelet_version=_applied_version(info.get("kubelet")),
         kernel_release=info.get("kernel"),
-        reboots=next((int(value) for _, value in metrics["reboots"]), 0),
-        largest_move_bytes=next((int(value) for _, value in metrics["move"]), None),
+        reboots=next((int(sample.value) for sample in metrics["reboots"]), 0),
+        largest_move_bytes=next((int(sample.value) for sample in metrics["move"]), None),
     )
 
 

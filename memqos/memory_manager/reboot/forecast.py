@@ -7,7 +7,6 @@ node, which changes the memory totals that kubelet compares with its checkpoint.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
 from attrs import evolve, frozen
 
@@ -52,7 +51,8 @@ class RebootOutcome(StrEnum):
     STAYS_DOWN = "stays-down"
 
 
-class MemoryForecast(NamedTuple):
+@frozen
+class MemoryForecast:
     """A NUMA node's current MemTotal and its predicted range after a reboot, in bytes."""
 
     numa_node: int
@@ -240,7 +240,8 @@ class ImageSource(StrEnum):
     GIVEN = "given"
 
 
-class Span(NamedTuple):
+@frozen
+class Span:
     """An inclusive range of sizes in bytes."""
 
     lowest: int

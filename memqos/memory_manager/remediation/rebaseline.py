@@ -6,8 +6,6 @@ with the new file.
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from attrs import evolve, frozen
 
 from memqos.errors import require_type
@@ -38,7 +36,8 @@ from memqos.versions import (
 _ENCODERS = {Format.V1: encode_v1, Format.V2: encode_v2, Format.V3: encode_v3}
 
 
-class Change(NamedTuple):
+@frozen
+class Change:
     """A changed value in the machine state, identified by its JSON path."""
 
     path: str
@@ -107,17 +106,17 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
     original = _load_original_format(inputs, loaded)
     if original is None:
         return refuse("this is a v3 file whose data contradicts the copy that older kubelets read")
-    exact = settings._replace(policy_options={})
-    content = loaded.content._replace(machine_state=state)
+    exact = evolve(settings, policy_options={})
+    content = evolve(loaded.content, machine_state=state)
     verification = check_memory_manager(
-        exact, inputs.machine, loaded._replace(content=content), inputs.kernel_image
+        exact, inputs.machine, evolve(loaded, content=content), inputs.kernel_image
     )
     if verification.reason is not Reason.EQUAL or verification.order_dependent:
         return refuse(
             "pinned pods use overlapping NUMA groups, and kubelet applies them in random "
             "order, so no checkpoint guarantees a start"
         )
-    text = _ENCODERS[original.format](original.content._replace(machine_state=state)).encode()
+    text = _ENCODERS[original.format](evolve(original.content, machine_state=state)).encode()
     changes = _changes(loaded.content.machine_state or {}, state)
     return RebaselineResult(decision=decision, checkpoint=text, changes=changes)
 
@@ -138,7 +137,7 @@ def _load_original_format(
         return checkpoint
     if not isinstance(newest, LoadedCheckpoint):
         return checkpoint if newest.format is not Format.V3 else None
-    copy = newest.content._replace(pod_entries=checkpoint.content.pod_entries)
+    copy = evolve(newest.content, pod_entries=checkpoint.content.pod_entries)
     return newest if copy == checkpoint.content else None
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from types import MappingProxyType
-from typing import Any, NamedTuple
+from typing import Any
 
 from attrs import evolve, frozen
 
@@ -33,7 +33,8 @@ _DEFAULT_IMAGE_BYTES = 128 * 1024 * 1024
 _MIB = 1024 * 1024
 
 
-class NodeShare(NamedTuple):
+@frozen
+class NodeShare:
     """The memory budget of one NUMA node.
 
     Attributes:
@@ -228,7 +229,7 @@ def keep_reservation(inputs: ValidationInput) -> Reservation | None:
         config=inputs.config or KubeletConfig(),
         explanation="the current reservation is kept",
         refusal=None,
-        state=inputs.content._replace(machine_state=state),
+        state=evolve(inputs.content, machine_state=state),
         skipped=tuple(skipped),
     )
 

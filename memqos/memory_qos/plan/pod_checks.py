@@ -98,7 +98,7 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
 def _check_empty_resources(pod: Pod) -> Iterator[Finding]:
     if not pod.has_empty_resources or pod.status_qos is not QOSClass.BEST_EFFORT:
         return
-    if any(any(container.requests) for container in pod.containers):
+    if any(container.requests.cpu or container.requests.memory for container in pod.containers):
         removal = Step(
             description="Remove the field.", edit=Edit(target=pod.path, fields={"resources": None})
         )

@@ -47,10 +47,11 @@ def apply_edit(pod: Pod, edit: Edit) -> Pod:
         quantity = edit.fields.get(memory_field(container, section))
         if quantity is None:
             return resources
-        return resources._replace(memory=parse_quantity(str(quantity)).nanos)
+        return evolve(resources, memory=parse_quantity(str(quantity)).nanos)
 
     containers = tuple(
-        item._replace(
+        evolve(
+            item,
             requests=edited(item.requests, item.name, "requests"),
             limits=edited(item.limits, item.name, "limits"),
         )

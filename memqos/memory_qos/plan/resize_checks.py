@@ -89,7 +89,8 @@ def _revert(pod: Pod) -> Advice:
 
 def _resource_fields(requests: Resources, limits: Resources) -> dict[str, dict[str, str]]:
     fields: dict[str, dict[str, str]] = {}
-    for name, (cpu, memory) in (("requests", requests), ("limits", limits)):
+    for name, resources in (("requests", requests), ("limits", limits)):
+        cpu, memory = resources.cpu, resources.memory
         if cpu is not None:
             fields.setdefault(name, {})["cpu"] = str(Quantity(cpu, QuantityFormat.DECIMAL))
         if memory is not None:

@@ -46,7 +46,7 @@ def guaranteed_losses(kubelet: KubeletConfig) -> Iterator[str]:
 
 
 def _anonymous(pod: Pod) -> Pod:
-    containers = tuple(container._replace(name="") for container in pod.containers)
+    containers = tuple(evolve(container, name="") for container in pod.containers)
     return evolve(pod, namespace="", name="", uid=None, containers=containers, container_ids=())
 
 

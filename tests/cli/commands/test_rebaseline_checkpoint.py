@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from attrs import evolve
 
 from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v2, encode_v3
 from memqos.memory_manager.checkpoint.loader import Format, LoadedCheckpoint, load
@@ -242,7 +243,7 @@ def test_v3_file_with_contradictory_legacy_fields_is_refused(root: Path) -> None
     document = json.loads((root / STATE).read_bytes())
     loaded = load((root / STATE).read_bytes(), minor_version=38)
     assert isinstance(loaded, LoadedCheckpoint)
-    other = json.loads(encode_v1(loaded.content._replace(entries={})))
+    other = json.loads(encode_v1(evolve(loaded.content, entries={})))
     for node in other["machineState"].values():
         node["numberOfAssignments"] = 0
     v1 = load(json.dumps({**other, "checksum": 0}).encode(), minor_version=36)

@@ -3,6 +3,7 @@
 from typing import Any
 
 import pytest
+from attrs import evolve
 
 from memqos import compare_drift
 from memqos.errors import InputError
@@ -24,7 +25,7 @@ def change(node: int, resource: str, **fields: int) -> MachineState:
     table = old.memory_map[resource]
     assert table
     return STATE | {
-        node: old._replace(memory_map={**old.memory_map, resource: table._replace(**fields)})
+        node: evolve(old, memory_map={**old.memory_map, resource: evolve(table, **fields)})
     }
 
 
@@ -34,23 +35,23 @@ def locate(difference: Difference | None) -> tuple[Any, ...]:
     return difference.reason, difference.node, difference.resource, difference.field
 
 
-ONE = NODE._replace(cells=(1,))
-ALONE: dict[int, NUMANodeState] = {0: NODE._replace(cells=(0,)), 1: ONE}
+ONE = evolve(NODE, cells=(1,))
+ALONE: dict[int, NUMANodeState] = {0: evolve(NODE, cells=(0,)), 1: ONE}
 
 NODES = [
     ({}, Reason.NODE_SET_DIFFERS, None),
     ({1: ONE}, Reason.NODE_SET_DIFFERS, None),
     ({1: ONE, 2: NODE}, Reason.NODE_SET_DIFFERS, None),
     ({0: None}, Reason.NODE_SET_DIFFERS, None),
-    ({1: ONE._replace(number_of_assignments=-3)}, Reason.ASSIGNMENT_COUNT_DIFFERS, 1),
-    ({1: ONE._replace(cells=(0, 1))}, Reason.CELLS_DIFFER, 1),
-    ({1: ONE._replace(cells=(1, 1))}, Reason.CELLS_DIFFER, 1),
-    ({1: ONE._replace(cells=())}, Reason.CELLS_DIFFER, 1),
-    ({1: ONE._replace(cells=None)}, Reason.CELLS_DIFFER, 1),
-    ({1: ONE._replace(memory_map={"memory": MEMORY})}, Reason.RESOURCE_SET_DIFFERS, 1),
-    ({1: ONE._replace(memory_map=None)}, Reason.RESOURCE_SET_DIFFERS, 1),
+    ({1: evolve(ONE, number_of_assignments=-3)}, Reason.ASSIGNMENT_COUNT_DIFFERS, 1),
+    ({1: evolve(ONE, cells=(0, 1))}, Reason.CELLS_DIFFER, 1),
+    ({1: evolve(ONE, cells=(1, 1))}, Reason.CELLS_DIFFER, 1),
+    ({1: evolve(ONE, cells=())}, Reason.CELLS_DIFFER, 1),
+    ({1: evolve(ONE, cells=None)}, Reason.CELLS_DIFFER, 1),
+    ({1: evolve(ONE, memory_map={"memory": MEMORY})}, Reason.RESOURCE_SET_DIFFERS, 1),
+    ({1: evolve(ONE, memory_map=None)}, Reason.RESOURCE_SET_DIFFERS, 1),
     (
-        {1: ONE._replace(memory_map={"memory": MEMORY, "hugepages-1Gi": PAGES})},
+        {1: evolve(ONE, memory_map={"memory": MEMORY, "hugepages-1Gi": PAGES})},
         Reason.RESOURCE_SET_DIFFERS,
         1,
     ),
@@ -77,19 +78,19 @@ TWO = ["hugepages-2Mi", "memory"]
     [
         ({2: ONE}, {"recorded": [0, 1, 2], "expected": [0, 1]}),
         (
-            {1: ONE._replace(number_of_assignments=-3)},
+            {1: evolve(ONE, number_of_assignments=-3)},
             {"node": 1, "field": "numberOfAssignments", "recorded": -3, "expected": 3},
         ),
         (
-            {1: ONE._replace(cells=(1, 0))},
+            {1: evolve(ONE, cells=(1, 0))},
             {"node": 1, "field": "cells", "recorded": [0, 1], "expected": [1]},
         ),
         (
-            {1: ONE._replace(memory_map={"memory": MEMORY})},
+            {1: evolve(ONE, memory_map={"memory": MEMORY})},
             {"node": 1, "recorded": ["memory"], "expected": TWO},
         ),
         (
-            {1: ONE._replace(memory_map={"memory": MEMORY, "hugepages-1Gi": PAGES})},
+            {1: evolve(ONE, memory_map={"memory": MEMORY, "hugepages-1Gi": PAGES})},
             {"node": 1, "resource": "hugepages-1Gi", "recorded": "hugepages-1Gi"},
         ),
     ],
@@ -103,9 +104,9 @@ def test_structural_difference_includes_both_values(
 
 
 def test_cells_compare_unordered_and_nil_equals_empty() -> None:
-    assert compare_exactly(STATE | {1: NODE._replace(cells=(1, 0))}, STATE) is None
-    alone = {0: NODE._replace(cells=None)}
-    assert compare_exactly(alone, {0: NODE._replace(cells=())}) is None
+    assert compare_exactly(STATE | {1: evolve(NODE, cells=(1, 0))}, STATE) is None
+    alone = {0: evolve(NODE, cells=None)}
+    assert compare_exactly(alone, {0: evolve(NODE, cells=())}) is None
 
 
 @pytest.mark.parametrize(
@@ -137,7 +138,7 @@ def test_first_difference_is_ordered_by_node_then_resource() -> None:
 
 
 def test_group_sums_wrap_at_64_bits() -> None:
-    single = {0: NODE._replace(cells=(0,)), 1: NODE._replace(cells=(1,))}
+    single = {0: evolve(NODE, cells=(0,)), 1: evolve(NODE, cells=(1,))}
     wrapped = {
         node: NUMANodeState(0, {"memory": MemoryTable(0, 0, 0, 0, free)}, (0, 1))
         for node, free in ((0, 2**64 - 1), (1, 3))
@@ -152,7 +153,7 @@ def test_group_sums_wrap_at_64_bits() -> None:
 
 
 def test_group_without_a_common_resource_panics() -> None:
-    bare = NODE._replace(memory_map={"memory": MEMORY})
+    bare = evolve(NODE, memory_map={"memory": MEMORY})
     state = {0: NODE, 1: bare}
 
     assert locate(compare_exactly(state, state))[:3] == (
@@ -164,12 +165,12 @@ def test_group_without_a_common_resource_panics() -> None:
 
 
 def test_recorded_group_missing_a_resource_panics() -> None:
-    stored = {0: NODE, 1: NODE._replace(memory_map={"memory": MEMORY})}
+    stored = {0: NODE, 1: evolve(NODE, memory_map={"memory": MEMORY})}
     assert locate(compare_exactly(stored, STATE))[:2] == (Reason.KUBELET_WOULD_PANIC, 0)
 
 
 def test_group_with_an_unknown_node_panics() -> None:
-    state = {0: NODE._replace(cells=(0, 5))}
+    state = {0: evolve(NODE, cells=(0, 5))}
 
     assert locate(compare_exactly(state, state))[0] is Reason.KUBELET_WOULD_PANIC
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from attrs import astuple
+from attrs import astuple, evolve
 
 from memqos import ValidationInput, validate_checkpoint
 from memqos.memory_manager.checkpoint.encoder import encode_v3, machine_state_document
@@ -78,10 +78,10 @@ def validate(
     **changes: Any,
 ) -> ValidationResult:
     """Validate on two nodes of 8 GiB."""
-    settings = SETTINGS._replace(**changes)
+    settings = evolve(SETTINGS, **changes)
     if tolerance is not None:
-        settings = settings._replace(
-            policy_options={DRIFT_TOLERANCE: tolerance}, drift_tolerance_gate=True
+        settings = evolve(
+            settings, policy_options={DRIFT_TOLERANCE: tolerance}, drift_tolerance_gate=True
         )
     return check_memory_manager(settings, machine, loaded, IMAGE)
 

@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 import pytest
-from attrs import evolve
+from attrs import astuple, evolve
 
 from memqos.errors import InputError
 from memqos.kubelet.config import parse_kubelet_config
@@ -20,6 +20,7 @@ from memqos.memory_manager import (
     forecast_reboot,
     parse_iomem,
 )
+from memqos.memory_manager.reboot.forecast import Span
 from memqos.results import MissingInput
 from tests.support import vectors as of
 
@@ -122,7 +123,7 @@ def test_earlier_boot_gives_the_exact_kernel_footprint() -> None:
 
     after = {node.numa_node: node.lowest_bytes for node in placement(forecast, 1).memory}
     assert after == EARLIER.memory_bytes
-    assert (forecast.image_source, forecast.image_bytes) == ("measured", (35 * MIB, 35 * MIB))
+    assert (forecast.image_source, forecast.image_bytes) == ("measured", Span(35 * MIB, 35 * MIB))
 
 
 @pytest.mark.parametrize(
@@ -247,7 +248,7 @@ def test_unknown_kernel_node_is_uncertain_without_a_tolerance(boots: list[Boot])
 
     assert [item.outcome for item in exact.placements] == [RebootOutcome.UNCERTAIN] * 2
     assert "current NUMA node is unknown" in exact.message
-    assert placement(exact, 1).memory[1][2:] == (4 * GIB - 40 * MIB, 4 * GIB + 10 * MIB)
+    assert astuple(placement(exact, 1).memory[1])[2:] == (4 * GIB - 40 * MIB, 4 * GIB + 10 * MIB)
     assert tolerant.outcome is RebootOutcome.STARTS
 
 
