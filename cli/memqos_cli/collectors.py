@@ -16,6 +16,7 @@ from memqos.adapters.node.memory import read_kernel
 from memqos.errors import InputError, MemqosError
 from memqos.manifests import parse_node
 from memqos.memory_manager import validate_checkpoint, what_if
+from memqos.memory_manager.validate import NothingCheckedError
 from memqos.memory_qos import audit_cgroups
 from memqos_cli.options.kubelet import read_node
 from memqos_cli.output.memory_manager.metrics import validation_metrics
@@ -55,11 +56,14 @@ class NodeCollectors:
         results = what_if(inputs.validation, kernel_release=read_kernel(host), boots=boots)
         # An unknown verdict is a result too: report-drift counts such nodes.
         is_known = results["configured"].verdict is not None
-        decision = validate_checkpoint(inputs.validation) if is_known else None
-        has_input = inputs.validation.has_input or self.options["first_start"]
-        if decision and decision.starts and not has_input:
+        if not is_known:
+            return validation_metrics(inputs, None, results)
+        first_start = self.options["first_start"]
+        try:
+            decision = validate_checkpoint(inputs.validation, first_start=first_start)
+        except NothingCheckedError:
             message = "found neither a checkpoint nor a kubelet configuration; check --root"
-            raise InputError(message, source=inputs.checkpoint_path)
+            raise InputError(message, source=inputs.checkpoint_path) from None
         return validation_metrics(inputs, decision, results)
 
     def audit(self) -> str:

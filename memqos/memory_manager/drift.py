@@ -12,7 +12,7 @@ from typing import Optional
 
 from attrs import evolve, frozen
 
-from memqos.errors import require_type, require_unsigned
+from memqos.errors import InputError, require_type, require_unsigned
 from memqos.memory_manager.reasons import Reason
 from memqos.memory_manager.state import (
     UINT64,
@@ -72,7 +72,7 @@ def compare_drift(
 
     Raises:
         TypeError: An argument has the wrong type.
-        InputError: A number is outside the range of an unsigned 64-bit integer.
+        InputError: Both mappings are empty, or a number is not an unsigned 64-bit integer.
 
     >>> result = compare_drift({0: 8 << 30}, {0: (8 << 30) - 4096}, tolerance_bytes=1 << 20)
     >>> result.within_tolerance, result.drift_bytes
@@ -85,6 +85,8 @@ def compare_drift(
         for node_id, size in sizes.items():
             require_unsigned(node_id, f"a NUMA node ID in {name}")
             require_unsigned(size, f"{name}[{node_id}]")
+    if not recorded and not current:
+        raise InputError("recorded and current are both empty; pass at least one NUMA node")
     common_nodes = sorted(recorded.keys() & current.keys())
     drifts = {node_id: current[node_id] - recorded[node_id] for node_id in common_nodes}
     return DriftResult(

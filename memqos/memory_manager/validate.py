@@ -83,6 +83,10 @@ class UnknownAnswerError(MissingInputError):
         self.reason = reason
 
 
+class NothingCheckedError(MissingInputError):
+    """There is neither a checkpoint nor a kubelet configuration to validate."""
+
+
 def _parse_config(config: KubeletConfig | Mapping[str, Any] | str | None) -> KubeletConfig | None:
     if config is None or isinstance(config, KubeletConfig):
         return config
@@ -260,19 +264,21 @@ class ValidationInput:
         return evolve(self, checkpoint=encode_v1(content).encode())
 
 
-def validate_checkpoint(inputs: ValidationInput) -> ValidationResult:
+def validate_checkpoint(inputs: ValidationInput, *, first_start: bool = False) -> ValidationResult:
     """Validate a Memory Manager checkpoint as kubelet does at startup.
 
     Source: ``validateState`` in kubelet's ``policy_static.go``, and KEP-6232 for the tolerance.
 
     Args:
         inputs: The checkpoint, NUMA nodes, kubelet configuration and version.
+        first_start: Whether to accept a node with neither a checkpoint nor a configuration.
 
     Returns:
         The verdict, its reason and any skipped checks. A rejection is a result, not an error.
 
     Raises:
-        MissingInputError: The verdict depends on unknown configuration fields or node data.
+        MissingInputError: The verdict depends on unknown configuration fields or node data,
+            or there is nothing to validate.
         InputError: The configured CPU reservation cannot be parsed.
 
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
@@ -284,6 +290,11 @@ def validate_checkpoint(inputs: ValidationInput) -> ValidationResult:
     require_type(inputs, ValidationInput, "inputs")
     require_complete_config(inputs)
     result = evaluate(inputs)
+    if result.starts and not inputs.has_input and not first_start:
+        raise NothingCheckedError(
+            MissingInput.CHECKPOINT,
+            "there is no checkpoint and no kubelet configuration; pass at least one of them",
+        )
     if result.expected is not None and result.verdict not in STARTING:
         _require_hugepages(inputs, result)
         _require_kernel_image(inputs, result)

@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -119,3 +120,17 @@ def test_partial_configuration_gets_no_verdict_from_library_or_cli() -> None:
         rebaseline(inputs)
     with pytest.raises(MissingInputError):
         forecast_reboot(inputs, ())
+
+
+def test_node_without_checkpoint_or_configuration_needs_first_start(tmp_path: Path) -> None:
+    node = tmp_path / "node"
+    ignore = shutil.ignore_patterns("memory_manager_state", "config.yaml")
+    shutil.copytree(ROOT / "examples/kep-6232", node, ignore=ignore)
+    inputs = read_validation_input(node)
+
+    assert memqos("validate-checkpoint", "--root", node).code == 3
+    with pytest.raises(MissingInputError, match="no checkpoint and no kubelet configuration"):
+        validate_checkpoint(inputs)
+    result = validate_checkpoint(inputs, first_start=True)
+    assert result.starts
+    assert_cli_agrees(["--root", str(node), "--first-start"], result, advise(inputs, result))

@@ -58,3 +58,9 @@ def test_wrong_type_raises_type_error(
 def test_value_out_of_range_raises_input_error(function: Any, name: str, value: object) -> None:
     with pytest.raises(InputError, match=f"^{name} must"):
         function(**{name: value})
+
+
+def test_compare_drift_without_numa_nodes_raises_input_error() -> None:
+    with pytest.raises(InputError, match="both empty; pass at least one NUMA node"):
+        memqos.compare_drift({}, {})
+    assert memqos.compare_drift({}, {0: 4096}).added_nodes == (0,)

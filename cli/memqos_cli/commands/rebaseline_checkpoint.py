@@ -105,7 +105,7 @@ def command(
             "--write cannot change an archive, or a copy with other text in it; run this on the "
             "node, or on the unpacked files"
         )
-    validate_checkpoint(validation)  # raises if a required input is missing
+    validate_checkpoint(validation, first_start=True)  # raises if a required input is missing
     update = rebaseline(validation)
     outcome = WriteResult(refusal=update.refusal)
     try:

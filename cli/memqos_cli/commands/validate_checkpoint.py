@@ -14,6 +14,7 @@ from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import InputError
 from memqos.memory_manager import Remedy, ValidationResult, advise, validate_checkpoint
+from memqos.memory_manager.validate import NothingCheckedError
 from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import output_option
 from memqos_cli.options.kubelet import checkpoint_options, note_missing_inputs, read_node
@@ -60,12 +61,12 @@ def command(output: str, textfile: str | None, **options: Any) -> None:
         # Publish "unknown" now, because validation is about to raise the reason.
         write_atomically(textfile, validation_metrics(inputs, None, scenarios).encode())
 
-    result, remedy = _validate(inputs)
-    has_input = inputs.validation is None or inputs.validation.has_input
-    if result.starts and not has_input and not options["first_start"]:
+    try:
+        result, remedy = _validate(inputs, first_start=options["first_start"])
+    except NothingCheckedError:
         if textfile is not None:
             write_atomically(textfile, b"")  # do not leave an earlier verdict
-        raise InputError(_NOTHING_CHECKED, source=inputs.checkpoint_path)
+        raise InputError(_NOTHING_CHECKED, source=inputs.checkpoint_path) from None
 
     if textfile is not None:
         write_atomically(textfile, validation_metrics(inputs, result, scenarios).encode())
@@ -83,9 +84,9 @@ def command(output: str, textfile: str | None, **options: Any) -> None:
     click.get_current_context().exit(OK if result.starts else FAIL)
 
 
-def _validate(inputs: NodeInputs) -> tuple[ValidationResult, Remedy]:
+def _validate(inputs: NodeInputs, *, first_start: bool) -> tuple[ValidationResult, Remedy]:
     if inputs.validation is not None:
-        result = validate_checkpoint(inputs.validation)
+        result = validate_checkpoint(inputs.validation, first_start=first_start)
         return result, advise(inputs.validation, result)
     try:
         # The package loads the log parser on first use.

@@ -154,7 +154,7 @@ def node_result(
     verdict: Verdict | None
     reason: Reason | UnknownReason
     try:
-        decision = validate_checkpoint(inputs)
+        decision = validate_checkpoint(inputs, first_start=True)
         verdict = decision.verdict
         reason = decision.reason
         message = decision.message
