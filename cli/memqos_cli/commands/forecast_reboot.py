@@ -37,6 +37,7 @@ from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.memory_manager.forecast import (
     fleet_text,
     fleet_warnings,
+    forecast_error,
     forecast_fields,
     node_text,
 )
@@ -107,7 +108,7 @@ def command(
     if not reports:
         raise InputError(f"no snapshots found in {', '.join(snapshots)}")
     if len(reports) == 1 and reports[0].error is not None:
-        raise InputError(reports[0].error)
+        raise InputError(forecast_error(reports[0]))
     if filenames:
         names = name_cgroups((), read_pods(*filenames)).pods
         reports = [evolve(report, pods=names) for report in reports]

@@ -11,7 +11,7 @@ from attrs import evolve
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.boot_history import read_boots
-from memqos.adapters.node.checkpoint_reader import NodeInputs
+from memqos.adapters.node.checkpoint_reader import WARNING_NEEDS, NodeInputs
 from memqos.adapters.node.checkpoint_writer import (
     KubeletRunningError,
     StateFileError,
@@ -42,6 +42,7 @@ from memqos_cli.output.memory_manager.rebaseline import (
     rebaseline_fields,
     rebaseline_text,
 )
+from memqos_cli.output.results import append_hint
 from memqos_cli.output.terminal import note, write
 
 
@@ -121,7 +122,7 @@ def command(
             )
     _report(inputs, update, advise(validation, update.decision), outcome, output)
     for warning in (*validation.assumptions, *inputs.warnings, *update.decision.warnings):
-        note(warning)
+        note(append_hint(warning, WARNING_NEEDS.get(warning)))
     note_missing_inputs(inputs)
     click.get_current_context().exit(FAIL if outcome.refusal else OK)
 

@@ -10,7 +10,7 @@ import click
 from memqos import memory_manager
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.checkpoint_reader import NodeInputs
+from memqos.adapters.node.checkpoint_reader import WARNING_NEEDS, NodeInputs
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import InputError
 from memqos.memory_manager import Remedy, ValidationResult, advise, validate_checkpoint
@@ -25,6 +25,7 @@ from memqos_cli.output.memory_manager.checkpoint import (
 )
 from memqos_cli.output.memory_manager.metrics import validation_metrics
 from memqos_cli.output.memory_manager.next_step import CheckpointCommand
+from memqos_cli.output.results import append_hint
 from memqos_cli.output.terminal import note, write
 
 
@@ -79,7 +80,7 @@ def command(output: str, textfile: str | None, **options: Any) -> None:
         write(document.render("CheckpointValidation", fields, output))
     assumptions = inputs.validation.assumptions if inputs.validation else ()
     for text in (*assumptions, *inputs.warnings, *result.warnings):
-        note(text)
+        note(append_hint(text, WARNING_NEEDS.get(text)))
     note_missing_inputs(inputs)
     click.get_current_context().exit(OK if result.starts else FAIL)
 

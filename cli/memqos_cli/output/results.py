@@ -46,9 +46,11 @@ HINTS: Final = {
     MissingInput.KUBELET_CONFIG: "Pass --kubelet-config.",
     MissingInput.KUBELET_VERSION: "Pass --kubelet-version.",
     MissingInput.NODE_CAPACITY: "Pass --capacity or --node-file.",
+    MissingInput.NODE_LABEL: "Pass the labels with --node-label.",
     MissingInput.NUMA_TOPOLOGY: "Run on the node, or pass a snapshot with --root.",
     MissingInput.PODS: "Pass the pods with -f.",
     MissingInput.PRESSURE: "Needs memory.pressure; boot the kernel with psi=1.",
+    MissingInput.REMOTE_IOMEM: "Pass a copy with --iomem.",
     MissingInput.QUERIES: "Latency was not measured. Pass --prometheus and --query.",
     MissingInput.POD_PLACEMENT: "Pass --replicas to place all pods on one node.",
     MissingInput.POD_CGROUPS: "Needs the node's kubepods cgroup, which is not in this tree.",
@@ -140,8 +142,13 @@ def skipped_fields(
 def error_text(error: MemqosError) -> str:
     """Format an error. If an input is missing, name the option that supplies it."""
     if isinstance(error, (MissingFileError, MissingInputError)):
-        return f"{error}. {HINTS[error.needs]}"
+        return append_hint(str(error), error.needs)
     return str(error)
+
+
+def append_hint(message: str, needs: MissingInput | None) -> str:
+    """Append the option that supplies the missing input, if there is one."""
+    return message if needs is None else f"{message}. {HINTS[needs]}"
 
 
 def _paragraph(text: str, indent: int, hanging: int = 2) -> str:

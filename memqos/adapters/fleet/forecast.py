@@ -29,6 +29,7 @@ from memqos.memory_manager import (
     forecast_reboot,
     prepare_reboot,
 )
+from memqos.results import MissingInput, MissingInputError
 
 
 @frozen(kw_only=True)
@@ -60,6 +61,7 @@ class NodeForecast:
         steps: The remedies to apply before the reboot.
         access: The paths and unit that those remedies act on.
         error: Why there is no forecast.
+        needs: The input that would resolve the error, if known.
         kubelet_version: The minor version whose rules were applied.
         rebaselined: Whether the checkpoint is re-baselined at boot.
         pods: The known ``namespace/name`` of each pod, by UID.
@@ -72,6 +74,7 @@ class NodeForecast:
     steps: tuple[Remedy, ...] = ()
     access: NodeAccess = field(factory=NodeAccess)
     error: str | None = None
+    needs: MissingInput | None = None
     kubelet_version: int | None = None
     rebaselined: bool = False
     pods: Mapping[str, str] = field(factory=dict)
@@ -99,6 +102,8 @@ def _forecast_input(item: Input, options: ForecastOptions) -> NodeForecast:
         )
     try:
         return forecast_node(item.path, open_host(item.path), options)
+    except MissingInputError as error:
+        return NodeForecast(name=item.path, error=str(error), needs=error.needs)
     except Exception as error:  # noqa: BLE001  # one bad snapshot must not stop the others
         return NodeForecast(name=item.path, error=describe_failure(item.path, error))
 

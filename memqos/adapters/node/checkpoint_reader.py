@@ -64,6 +64,13 @@ _DISTRIBUTION_UNITS = (
     "microshift",
     "snap.microk8s.daemon-kubelite",
 )
+_LOCAL_MACHINE = "the checkpoint is compared with this machine"
+_NO_IOMEM = "the kernel image size is unknown without the node's /proc/iomem"
+#: The input that resolves a warning in `NodeInputs.warnings`.
+WARNING_NEEDS = {
+    _LOCAL_MACHINE: MissingInput.MATCHING_MACHINE,
+    _NO_IOMEM: MissingInput.REMOTE_IOMEM,
+}
 
 
 class NodeInputs(NamedTuple):
@@ -347,7 +354,7 @@ def _check_local_machine(
             require_matching_machine(inputs)
         except InputError as error:
             raise error.locate(source=checkpoint) from None
-    return ("the checkpoint is compared with this machine",)
+    return (_LOCAL_MACHINE,)
 
 
 def read_description(
@@ -431,7 +438,7 @@ def _read_image(
 ) -> tuple[KernelImage | None, str | None]:
     """Return the kernel image and a warning about it. Either can be None."""
     if iomem is None and is_remote:
-        return None, ("the kernel image size is unknown without the node's /proc/iomem")
+        return None, _NO_IOMEM
     if iomem is not None:
         image = read_image_file(iomem)
     else:

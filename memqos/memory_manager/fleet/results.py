@@ -23,7 +23,7 @@ from memqos.memory_manager.validate import (
     evaluate,
     validate_checkpoint,
 )
-from memqos.results import SkippedCheck
+from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET
 
 
@@ -114,10 +114,14 @@ class NodeResult:
 
 @frozen(order=True)
 class NodeFailure:
-    """The name and error message of an input that could not be read or parsed."""
+    """The name and error message of an input that could not be read or parsed.
+
+    `needs` is the input that would resolve the error, if known.
+    """
 
     name: str
     message: str
+    needs: MissingInput | None = None
 
     @property
     def boot_ids(self) -> tuple[str, ...]:
@@ -377,7 +381,9 @@ def parse_metrics(
             )
         elif len(metrics["decision"]) > 1:
             yield _failure(
-                name, "several nodes have this name; add a node label that distinguishes them"
+                name,
+                "several nodes have this name; add a node label that distinguishes them",
+                MissingInput.NODE_LABEL,
             )
         else:
             try:
@@ -388,8 +394,8 @@ def parse_metrics(
                 )
 
 
-def _failure(name: str, message: str) -> NodeFailure:
-    return NodeFailure(name, f"{name or 'a node without a name'}: {message}")
+def _failure(name: str, message: str, needs: MissingInput | None = None) -> NodeFailure:
+    return NodeFailure(name, f"{name or 'a node without a name'}: {message}", needs)
 
 
 def _result(option: str | None, name: str, metrics: Mapping[str, Sequence[Sample]]) -> NodeResult:

@@ -225,6 +225,7 @@ def test_ambiguous_node_label_is_an_error(url: str) -> None:
 
     assert (answer.code, answer.err.count("\n")) == (3, 1)
     assert "add a node label" in answer.err
+    assert "--node-label" in answer.err
     assert (both.code, "even/n000" in both.out) == (0, True)
 
 

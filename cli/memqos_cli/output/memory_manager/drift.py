@@ -25,7 +25,7 @@ from memqos_cli.output.memory_manager.formatting import (
     sentence,
     verdict_message,
 )
-from memqos_cli.output.results import HINTS, skipped_fields
+from memqos_cli.output.results import HINTS, append_hint, skipped_fields
 from memqos_cli.output.screen import labeled, paragraph, sections, verdict_line
 from memqos_cli.output.terminal import is_verbose, printable, table
 
@@ -186,7 +186,8 @@ def report_problems(report: DriftReport) -> list[str]:
     if report.failures:
         more = report.failures - 1
         suffix = f" (and {more} more that could not be read)" if more else ""
-        problems.append(report.first_failures[0].message + suffix)
+        first = report.first_failures[0]
+        problems.append(append_hint(first.message + suffix, first.needs))
     return problems + _unknown_nodes(report)
 
 
@@ -326,7 +327,7 @@ def _statistics(report: DriftReport) -> str:
 def _failures(report: DriftReport) -> str:
     if not report.failures:
         return ""
-    lines = [failure.message for failure in report.first_failures]
+    lines = [append_hint(failure.message, failure.needs) for failure in report.first_failures]
     if more := report.failures - len(lines):
         lines.append(f"and {more} more")
     return "Unreadable inputs:\n" + "".join(paragraph(line, indent=2, hanging=2) for line in lines)

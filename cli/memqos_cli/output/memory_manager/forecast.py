@@ -22,7 +22,7 @@ from memqos_cli.output.memory_manager.formatting import (
     verdict_message,
 )
 from memqos_cli.output.memory_manager.next_step import remedy_fields, remedy_text
-from memqos_cli.output.results import HINTS, skipped_fields, skipped_text
+from memqos_cli.output.results import HINTS, append_hint, skipped_fields, skipped_text
 from memqos_cli.output.screen import finding_block, paragraph, sections, verdict_line
 from memqos_cli.output.terminal import table
 
@@ -163,8 +163,15 @@ def _always_fails(forecast: Forecast) -> bool:
     return all(item.outcome is RebootOutcome.STAYS_DOWN for item in forecast.placements)
 
 
+def forecast_error(report: NodeForecast) -> str:
+    """Format a node's error, with a hint if an option of forecast-reboot resolves it."""
+    if report.needs in (MissingInput.KUBELET_CONFIG, MissingInput.COMPLETE_KUBELET_CONFIG):
+        return append_hint(str(report.error), MissingInput.KUBELET_CONFIG)
+    return str(report.error)
+
+
 def _named_error(report: NodeForecast) -> str:
-    error = str(report.error)
+    error = forecast_error(report)
     return error if error.startswith(report.name) else f"{report.name}: {error}"
 
 
