@@ -14,7 +14,7 @@ from memqos.adapters.node.cgroups import CGROUP_MOUNT, check_v2
 from memqos.adapters.oom.reader import read_attributes, read_oom_tree
 from memqos.errors import InputError
 from memqos.manifests import ManifestReader
-from memqos.oom import select_victim_in_tree
+from memqos.oom import LintCode, lint_variables, select_victim_in_tree
 from memqos_cli.exit_codes import OK
 from memqos_cli.options.common import (
     cgroup_root_option,
@@ -35,7 +35,7 @@ from memqos_cli.options.oom import (
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.oom.victim import selection_fields, selection_text
-from memqos_cli.output.terminal import write
+from memqos_cli.output.terminal import note, write
 
 
 @click.command(cls=GroupedCommand)
@@ -112,4 +112,7 @@ def command(
         preferred = xattrs or guarding.preferences is not None or bool(guards.protected)
         fields = selection_fields(selection, swap=policy.swap, preferred=preferred)
         write(document.render("VictimSelection", {**fields, "strict": config.strict}, output))
+    for warning in lint_variables(config):
+        if warning.code is LintCode.PATH_HAS_NO_NAMES:  # the trigger is not evaluated here
+            note(f"warning: {warning.message}. {warning.fix}")
     click.get_current_context().exit(OK)
