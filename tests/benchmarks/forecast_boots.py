@@ -74,7 +74,7 @@ def start_on(boot: Boot, *, drift_tolerance: str | None = None) -> ValidationInp
         config=None,
         drift_tolerance=drift_tolerance,
     )
-    state = machine_state_document(validate_checkpoint(start).state_after)
+    state = machine_state_document(validate_checkpoint(start, first_start=True).state_after)
     checkpoint = {"policyName": "Static", "machineState": state, "checksum": 0}
     return evolve(start, checkpoint=json.dumps(checkpoint).encode())
 
