@@ -10,7 +10,7 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import lru_cache
-from typing import NamedTuple, TypeVar
+from typing import TypeVar
 
 from attrs import evolve, frozen
 
@@ -30,7 +30,8 @@ MAX = 2**63 - 1
 DEFAULT_PAGE_SIZE = 4096
 
 
-class CgroupFiles(NamedTuple):
+@frozen
+class CgroupFiles:
     """The interface files of one cgroup.
 
     Attributes:

@@ -52,7 +52,7 @@ class NodeCollectors:
         inputs = read_node(**self.options)
         if inputs.validation is None:
             raise InputError("expected a checkpoint, not a log", source=inputs.checkpoint_path)
-        boots, _ = read_boots(host)
+        boots = read_boots(host).boots
         results = what_if(inputs.validation, kernel_release=read_kernel(host), boots=boots)
         # An unknown verdict is a result too: report-drift counts such nodes.
         is_known = results["configured"].verdict is not None

@@ -29,7 +29,8 @@ def command(host: Host) -> None:
       memqos record-boot
     """
     host.check()
-    path, (boots, warning) = record_boot(host)
+    path, history = record_boot(host)
+    boots, warning = history.boots, history.warning
     boot = boots[-1]
     location = "on an unknown NUMA node"
     if boot.image_node is not None:

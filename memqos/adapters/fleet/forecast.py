@@ -129,7 +129,8 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
     rebaselined = options.rebaselined
     if rebaselined is None:
         rebaselined = is_rebaselined(host)
-    boots, warning = read_boots(host)
+    history = read_boots(host)
+    boots, warning = history.boots, history.warning
     image_size = options.kernel_image_size
     forecast = forecast_reboot(
         validation, boots, next_image_bytes=image_size, rebaselined=rebaselined

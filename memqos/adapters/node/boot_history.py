@@ -6,6 +6,8 @@ import errno
 import os
 import re
 
+from attrs import evolve
+
 from memqos._util import parse_int
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
@@ -86,7 +88,7 @@ def read_boots(host: Root = "/") -> BootRecord:
         record = _read_recorded(host)
         if not host.exists(_BOOT_ID):  # a snapshot's history ends with the captured boot
             return record
-        return record._replace(boots=add_boot(record.boots, read_boot(host)))
+        return evolve(record, boots=add_boot(record.boots, read_boot(host)))
     except MemqosError as error:
         return BootRecord((), f"ignoring the boot record: {error}")
 
@@ -126,8 +128,8 @@ def _read_recorded(host: Host) -> BootRecord:
         if error.errno in (errno.ENOENT, errno.ENOTDIR):
             return BootRecord(())
         raise
-    boots, warning = parse_boots(text)
-    return BootRecord(boots, warning and f"{host.display(BOOTS)}: {warning}")
+    record = parse_boots(text)
+    return BootRecord(record.boots, record.warning and f"{host.display(BOOTS)}: {record.warning}")
 
 
 def record_boot(host: Host) -> tuple[str, BootRecord]:
@@ -141,7 +143,7 @@ def record_boot(host: Host) -> tuple[str, BootRecord]:
         InputError: A kernel file is malformed.
     """
     record = _read_recorded(host)
-    record = record._replace(boots=add_boot(record.boots, read_boot(host)))
+    record = evolve(record, boots=add_boot(record.boots, read_boot(host)))
     directory = host.resolve(os.path.dirname(BOOTS))
     path = os.path.join(directory, os.path.basename(BOOTS))
     try:

@@ -345,7 +345,7 @@ def read_capture(name: str) -> CgroupTree:
     check_v2(host, root=root)
     tree = read_cgroups(host, EVENT_FILES, root=root)
     # A copy's inodes do not identify the original cgroups.
-    return evolve(tree, cgroups=tuple(cgroup._replace(inode=0) for cgroup in tree.cgroups))
+    return evolve(tree, cgroups=tuple(evolve(cgroup, inode=0) for cgroup in tree.cgroups))
 
 
 _NO_TREE = "no cgroup tree found: no directory contains memory.current"

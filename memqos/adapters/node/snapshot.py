@@ -201,7 +201,8 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
             snapshot.directories.add(KUBELET_CONFIG)
     if is_rebaselined(host):
         snapshot.files[REBASELINED] = b""
-    boots, warning = read_boots(host)
+    history = read_boots(host)
+    boots, warning = history.boots, history.warning
     if boots:
         snapshot.files[BOOTS] = encode_boots(boots).encode()
     if warning:

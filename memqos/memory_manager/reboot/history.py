@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 from attrs import evolve, frozen
 
@@ -52,7 +52,8 @@ class Boot:
     memory_bytes: Mapping[int, int]
 
 
-class BootRecord(NamedTuple):
+@frozen
+class BootRecord:
     """A node's boot history.
 
     Attributes:

@@ -162,7 +162,7 @@ def measure_events(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventD
     roots = [{item.inode for item in tree.cgroups if item.path == "/"} for tree in (before, after)]
     if roots[0] != roots[1]:
         # A mount's root keeps its inode, so these are copies whose inodes are meaningless.
-        before = evolve(before, cgroups=tuple(item._replace(inode=0) for item in before.cgroups))
+        before = evolve(before, cgroups=tuple(evolve(item, inode=0) for item in before.cgroups))
     old, new = (
         {item.path: _parse_sample(item, tree) for item in tree.cgroups if item.files}
         for tree in (before, after)

@@ -11,6 +11,7 @@ from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.boot_history import BOOTS, read_boot, read_boots, record_boot
 from memqos.adapters.node.snapshot import save_snapshot, take_snapshot
 from memqos.errors import HostIOError
+from memqos.memory_manager.reboot.history import BootRecord
 from tests.support.boots import running_node
 
 
@@ -97,15 +98,17 @@ def test_truncated_line_is_dropped_at_the_next_write(root: Path) -> None:
     assert read_boots(host).warning == warning
     assert record_boot(host)[1].warning == warning
 
-    boots, warning_after = read_boots(host)
-    assert ([boot.boot_id for boot in boots], warning_after) == (["first", "second"], None)
+    after = read_boots(host)
+    assert ([boot.boot_id for boot in after.boots], after.warning) == (["first", "second"], None)
 
 
 def test_unreadable_record_warns_and_is_not_overwritten(root: Path) -> None:
     (root / BOOTS).mkdir(parents=True)
     host = Host(str(root))
 
-    assert read_boots(host) == ((), f"ignoring the boot record: {root / BOOTS}: is a directory")
+    assert read_boots(host) == BootRecord(
+        (), f"ignoring the boot record: {root / BOOTS}: is a directory"
+    )
     with pytest.raises(HostIOError, match="is a directory"):
         record_boot(host)
 
@@ -123,4 +126,4 @@ def test_snapshot_includes_the_current_boot(root: Path, tmp_path: Path) -> None:
 def test_snapshot_without_a_record_or_boot_id_has_no_boots(root: Path) -> None:
     shutil.rmtree(root / "proc/sys/kernel/random")
 
-    assert read_boots(Host(str(root))) == ((), None)
+    assert read_boots(Host(str(root))) == BootRecord((), None)

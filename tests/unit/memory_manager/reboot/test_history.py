@@ -7,6 +7,7 @@ from memqos.memory_manager.iomem import parse_iomem
 from memqos.memory_manager.reboot.history import (
     MAX_BOOTS,
     Boot,
+    BootRecord,
     add_boot,
     encode_boots,
     find_image_node,
@@ -51,11 +52,11 @@ def test_history_round_trips() -> None:
         evolve(BOOT, boot_id="c", image_node=None, image_moves=False),
     )
 
-    assert parse_boots(encode_boots(boots)) == (boots, None)
+    assert parse_boots(encode_boots(boots)) == BootRecord(boots, None)
 
 
 def test_unknown_fields_are_ignored() -> None:
-    assert parse_boots(LINE.replace("{", '{"new": [1], ', 1)) == ((BOOT,), None)
+    assert parse_boots(LINE.replace("{", '{"new": [1], ', 1)) == BootRecord((BOOT,), None)
 
 
 @pytest.mark.parametrize(
@@ -73,14 +74,14 @@ def test_unknown_fields_are_ignored() -> None:
 def test_damaged_line_is_skipped_with_a_warning(line: str, message: str) -> None:
     last = evolve(BOOT, boot_id="b")
 
-    boots, warning = parse_boots(f"{LINE}\n{line}\n{encode_boots([last])}")
+    record = parse_boots(f"{LINE}\n{line}\n{encode_boots([last])}")
 
-    assert boots == (BOOT, last)
-    assert (warning or "").startswith(f"line 2 is damaged and was skipped: {message}")
+    assert record.boots == (BOOT, last)
+    assert (record.warning or "").startswith(f"line 2 is damaged and was skipped: {message}")
 
 
 def test_many_damaged_lines_give_one_warning() -> None:
-    assert parse_boots("x\n" * 1000) == (
+    assert parse_boots("x\n" * 1000) == BootRecord(
         (),
         "line 1 is damaged and was skipped: not JSON (and 999 more)",
     )
