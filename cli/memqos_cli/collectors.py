@@ -15,8 +15,7 @@ from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import InputError, MemqosError
 from memqos.manifests import parse_node
-from memqos.memory_manager import validate_checkpoint, what_if
-from memqos.memory_manager.validate import NothingCheckedError
+from memqos.memory_manager import NothingCheckedError, validate_checkpoint, what_if
 from memqos.memory_qos import audit_cgroups
 from memqos_cli.options.kubelet import read_node
 from memqos_cli.output.memory_manager.metrics import validation_metrics

@@ -55,6 +55,7 @@ if TYPE_CHECKING:
     from memqos.memory_manager.remediation.steps import NodeAccess, main_command, plan_steps
     from memqos.memory_manager.result import NodeDrift, ValidationResult
     from memqos.memory_manager.validate import (
+        NothingCheckedError,
         UnknownAnswerError,
         ValidationInput,
         evaluate,
@@ -81,6 +82,7 @@ __all__ = [
     "NodeDrift",
     "NodeFailure",
     "NodeResult",
+    "NothingCheckedError",
     "Placement",
     "Reason",
     "RebaselineResult",
@@ -137,6 +139,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "remediation.reserved_memory": "keep_reservation Reservation reserve_memory",
             "drift_cause": "explain_drift",
             "result": "NodeDrift ValidationResult",
-            "validate": "UnknownAnswerError ValidationInput evaluate validate_checkpoint",
+            "validate": "NothingCheckedError "
+            "UnknownAnswerError ValidationInput evaluate validate_checkpoint",
         },
     )

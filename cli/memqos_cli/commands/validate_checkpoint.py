@@ -13,8 +13,13 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import WARNING_NEEDS, NodeInputs
 from memqos.adapters.node.memory import read_kernel
 from memqos.errors import InputError
-from memqos.memory_manager import Remedy, ValidationResult, advise, validate_checkpoint
-from memqos.memory_manager.validate import NothingCheckedError
+from memqos.memory_manager import (
+    NothingCheckedError,
+    Remedy,
+    ValidationResult,
+    advise,
+    validate_checkpoint,
+)
 from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import output_option
 from memqos_cli.options.kubelet import checkpoint_options, note_missing_inputs, read_node
