@@ -16,7 +16,7 @@ Sizes are in bytes. Invalid input raises `memqos.errors.InputError`. Use
 >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
 >>> machine = Machine((node,), capacity_bytes=8 << 30)
 >>> inputs = ValidationInput(machine=machine, checkpoint=None, kernel_image=None, config=None)
->>> validate_checkpoint(inputs).message
+>>> validate_checkpoint(inputs, first_start=True).message
 'the startup checks pass: kubelet creates a new machine state'
 """
 
