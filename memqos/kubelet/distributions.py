@@ -256,6 +256,7 @@ def _configz(document: Field) -> ConfigFragment | None:
 
 
 def _kubeadm(document: Field) -> ConfigFragment | None:
+    _reject_user_data(document, "patches")
     arguments = document.get("nodeRegistration", "kubeletExtraArgs")
     return None if arguments.value is None else _flags(arguments)
 
@@ -444,11 +445,8 @@ def _cluster_api_kubeadm(document: Field) -> ConfigFragment:
     spec = _cluster_api_spec(
         document, "bootCommands", "preKubeadmCommands", "postKubeadmCommands", "ignition"
     )
-    pools = []
-    for phase in (spec.get("initConfiguration"), spec.get("joinConfiguration")):
-        _reject_user_data(phase, "patches")
-        if phase.value:
-            pools.append(_kubeadm(phase) or ConfigFragment())
+    phases = (spec.get("initConfiguration"), spec.get("joinConfiguration"))
+    pools = [_kubeadm(phase) or ConfigFragment() for phase in phases if phase.value]
     return _node_pool("bootstrap config", *(pools or [ConfigFragment()]))
 
 

@@ -138,6 +138,7 @@ def test_settings_at_a_fixed_path_are_read(document: dict[str, Any]) -> None:
         (typed("EC2NodeClass", kubelet=CONFIG, userData=SCRIPT), "user data"),
         (typed("EC2NodeClass", kubelet=CONFIG, userData="curl example.com | sh"), "user data"),
         ({"nodeGroups": [{**GROUP, "overrideBootstrapCommand": SCRIPT}]}, "user data"),
+        ({"kind": "JoinConfiguration", **JOIN, "patches": {"directory": "/p"}}, "user data"),
         (
             typed("KubeadmConfig", joinConfiguration=JOIN, files=[{"path": "/etc/kubelet"}]),
             "user data",
