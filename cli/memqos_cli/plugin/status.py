@@ -33,6 +33,7 @@ from memqos_cli.output.terminal import is_verbose, note, progress, write
 
 _EXIT_CODES: Final = {Health.OK: OK, Health.FAIL: FAIL, Health.UNKNOWN: UNKNOWN}
 _ACTIVE_PODS: Final = "status.phase!=Succeeded,status.phase!=Failed"
+_CONCURRENCY: Final = 16
 
 
 @click.command(cls=GroupedCommand, context_settings=CONTEXT_SETTINGS)
@@ -43,14 +44,6 @@ _ACTIVE_PODS: Final = "status.phase!=Succeeded,status.phase!=Failed"
 @click.option("--diff-version", type=KubeletVersion(), help="Preview this kubelet version.")
 @fail_on_option(PLAN_CODES)
 @click.option("--no-ignores", is_flag=True, help="Disregard memqos/ignore annotations.")
-@click.option(
-    "--concurrency",
-    type=click.IntRange(1, 128),
-    default=16,
-    show_default=True,
-    metavar="N",
-    help="How many kubelets to query at once.",
-)
 @duration_option(
     "--timeout",
     "timeout_ns",
@@ -70,7 +63,6 @@ def command(
     diff_version: int | None,
     fail_on: tuple[str, ...],
     no_ignores: bool,
-    concurrency: int,
     timeout_ns: int,
     output: str,
 ) -> None:
@@ -94,7 +86,7 @@ def command(
         nodes = list(map(parse_node, api.list("nodes", labels=selector, fields=field_selector)))
         if not nodes:
             raise InputError("no nodes found; check the context, --node and the selectors")
-        configz = _fetch_configz(api, nodes, concurrency, timeout_ns / 1e9)
+        configz = _fetch_configz(api, nodes, timeout_ns / 1e9)
         evaluate = partial(
             cluster_status, proposal=proposal, fail_on=fail_on, use_annotations=not no_ignores
         )
@@ -119,8 +111,8 @@ def _read_proposal(path: str | None, minor_version: int | None) -> Proposal | No
 
 
 def _fetch_configz(
-    api: APIClient, nodes: Sequence[NodeFacts], concurrency: int, timeout: float
+    api: APIClient, nodes: Sequence[NodeFacts], timeout: float
 ) -> dict[str, object]:
     names = [node.name for node in nodes if node.name]
-    responses = api.fetch_configz(names, concurrency=concurrency, timeout=timeout)
+    responses = api.fetch_configz(names, concurrency=_CONCURRENCY, timeout=timeout)
     return dict(progress(responses, "Querying kubelets", len(names), delay_seconds=0))
