@@ -140,7 +140,9 @@ def reboot() -> None:
     prepare_node()
     kubelet = Kubelet(memory_qos=False)
     kubelet.process.wait()
-    shutil.copy(kubelet.log, "kubelet.log")
+    lines = kubelet.log.read_text().splitlines(keepends=True)
+    # The scratch directory is specific to the guest.
+    Path("kubelet.log").write_text("".join(line for line in lines if str(WORK) not in line))
     run("memqos", "snapshot", "--no-cgroups", "rebooted")
 
 
