@@ -37,7 +37,7 @@ NODE: Final = "the node"
 
 
 class AdviceType(StrEnum):
-    """What following the advice achieves.
+    """The type of advice: a fix, a workaround, or no action.
 
     Attributes:
         FIX: removes the cause.
@@ -100,7 +100,7 @@ class Step:
 
 @frozen
 class Advice:
-    """What to do about a result.
+    """The recommended response to a result.
 
     Attributes:
         type: whether this is a fix or a workaround, or no action is needed.

@@ -21,7 +21,7 @@ from memqos.versions import DEFAULT_KUBELET, VERIFIED_KUBELETS
 
 
 HERE = Path(__file__).parent
-CACHE = HERE.parents[1] / ".cache" / "judge"
+CACHE = HERE.parents[1] / ".cache" / "oracle"
 
 #: kubelet 1.38 needs Go 1.27. Go downloads the toolchain if it is not installed.
 _TOOLCHAIN = "go1.27.3"
@@ -57,7 +57,7 @@ def build(minor: int) -> Path:
     texts = {source: _of_release(source.read_text(encoding="utf-8"), minor) for source in sources}
     digest = hashlib.sha256("".join(texts.values()).encode()).hexdigest()[:12]
     directory = CACHE / release
-    program = directory / f"judge-{digest}"
+    program = directory / f"oracle-{digest}"
     if not program.exists():
         with _locked(directory):
             _compile(release, texts, program)
@@ -85,11 +85,11 @@ def _compile(release: str, texts: dict[Path, str], program: Path) -> None:
         subprocess.run(["chmod", "-R", "u+w", str(copy)], check=True)
     with (directory / "go.mod").open("a", encoding="utf-8") as file:
         file.write("replace k8s.io/kubernetes => ./kubernetes\n")
-    for stale in [*directory.glob("kubelet/*.go"), *copy.rglob("judge.go")]:
+    for stale in [*directory.glob("kubelet/*.go"), *copy.rglob("oracle.go")]:
         stale.unlink()
     for source, text in texts.items():
         package = _INSIDE.get(source.name) if source.parent.name == "inside" else None
-        target = copy / package / "judge.go" if package else directory / "kubelet" / source.name
+        target = copy / package / "oracle.go" if package else directory / "kubelet" / source.name
         target.parent.mkdir(exist_ok=True)
         target.write_text(text, encoding="utf-8")
     _go(directory, *_BUILD, "-o", str(program), "./kubelet")
@@ -123,13 +123,13 @@ def build_talos() -> Path:
     text = (HERE / "talos" / "main.go").read_text(encoding="utf-8")
     directory = CACHE / f"talos-{TALOS}"
     digest = hashlib.sha256(f"{CEL_GO}{text}".encode()).hexdigest()
-    program = directory / f"judge-{digest[:12]}"
+    program = directory / f"oracle-{digest[:12]}"
     if not program.exists():
         print(f"building the oracle for Talos {TALOS}", flush=True)
         directory.mkdir(parents=True, exist_ok=True)
         module = "github.com/siderolabs/talos/pkg/machinery"
         (directory / "go.mod").write_text(
-            f"module judge\n\ngo 1.25.0\n\nrequire {module} v{TALOS}\n"
+            f"module oracle\n\ngo 1.25.0\n\nrequire {module} v{TALOS}\n"
             f"require github.com/google/cel-go v{CEL_GO}\n",
             encoding="utf-8",
         )
@@ -168,7 +168,7 @@ def make_module(release: str, directory: Path) -> Path:
     staged = f"v0.{release.removeprefix('1.')}"
     text = (source / "go.mod").read_text(encoding="utf-8")
     text = re.sub(r"(?ms)^replace \(.*?^\)\n|^replace .*?$", "", text)
-    text = re.sub(r"(?m)^module .*$", "module judge", text)
+    text = re.sub(r"(?m)^module .*$", "module oracle", text)
     names = re.findall(r"(?m)^\s*(k8s\.io/\S+) v0\.0\.0$", text)
     text = text.replace(" v0.0.0\n", f" {staged}\n")
     text += f"\nrequire k8s.io/kubernetes v{release}\n"

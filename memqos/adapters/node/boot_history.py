@@ -30,7 +30,7 @@ from memqos.memory_manager.reboot.history import (
 
 #: The boot record, relative to the root.
 BOOTS = "var/lib/memqos/boots.jsonl"
-#: Units that run kubelet where there is no kubelet.service.
+#: Units of distributions that embed or supervise kubelet.
 OTHER_UNITS = (
     *("k3s", "k3s-agent", "rke2-server", "rke2-agent", "k0sworker", "k0scontroller"),
     "snap.microk8s.daemon-kubelite",

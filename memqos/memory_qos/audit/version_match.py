@@ -1,4 +1,4 @@
-"""Tell wrong cgroup values from the values of a kubelet version other than the assumed one."""
+"""Distinguish incorrect cgroup values from those of a different kubelet version."""
 
 from __future__ import annotations
 
