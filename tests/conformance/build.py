@@ -34,12 +34,12 @@ TALOS = "1.13.0"
 CEL_GO = "0.28.0"
 
 #: The Kubernetes package that each file in `inside` is added to.
-_INSIDE = {
+_TARGET_PACKAGES = {
     "app.go": "cmd/kubelet/app",
     "cm.go": "pkg/kubelet/cm",
     "kuberuntime.go": "pkg/kubelet/kuberuntime",
 }
-_ONLY = re.compile(r"\s*// (from|until) 1\.([0-9]+)$")
+_VERSION_MARKER = re.compile(r"\s*// (from|until) 1\.([0-9]+)$")
 
 
 class UnavailableError(Exception):
@@ -50,17 +50,20 @@ def build(minor: int) -> Path:
     """Build the oracle for kubelet 1.``minor`` if needed, and return its path.
 
     Raises:
-        UnavailableError: it cannot be built here.
+        UnavailableError: Go or a required module is missing.
     """
     release = VERIFIED_KUBELETS[minor]
     sources = [*sorted(HERE.glob("inside/*.go")), *sorted(HERE.glob("kubelet/*.go"))]
-    texts = {source: _of_release(source.read_text(encoding="utf-8"), minor) for source in sources}
-    digest = hashlib.sha256("".join(texts.values()).encode()).hexdigest()[:12]
+    contents = {
+        source: _select_version_lines(source.read_text(encoding="utf-8"), minor)
+        for source in sources
+    }
+    digest = hashlib.sha256("".join(contents.values()).encode()).hexdigest()[:12]
     directory = CACHE / release
     program = directory / f"oracle-{digest}"
     if not program.exists():
         with _locked(directory):
-            _compile(release, texts, program)
+            _compile(release, contents, program)
     return program
 
 
@@ -73,7 +76,7 @@ def _locked(directory: Path) -> Iterator[None]:
         yield
 
 
-def _compile(release: str, texts: dict[Path, str], program: Path) -> None:
+def _compile(release: str, contents: dict[Path, str], program: Path) -> None:
     directory = program.parent
     print(
         f"building the oracle for kubelet {release}: up to 15 minutes the first time", flush=True
@@ -87,8 +90,8 @@ def _compile(release: str, texts: dict[Path, str], program: Path) -> None:
         file.write("replace k8s.io/kubernetes => ./kubernetes\n")
     for stale in [*directory.glob("kubelet/*.go"), *copy.rglob("oracle.go")]:
         stale.unlink()
-    for source, text in texts.items():
-        package = _INSIDE.get(source.name) if source.parent.name == "inside" else None
+    for source, text in contents.items():
+        package = _TARGET_PACKAGES.get(source.name) if source.parent.name == "inside" else None
         target = copy / package / "oracle.go" if package else directory / "kubelet" / source.name
         target.parent.mkdir(exist_ok=True)
         target.write_text(text, encoding="utf-8")
@@ -99,7 +102,7 @@ def build_admission(minor: int) -> Path:
     """Build the program that admits pods as kubelet 1.`minor` does, and return its path.
 
     Raises:
-        UnavailableError: it cannot be built here.
+        UnavailableError: Go or a required module is missing.
     """
     source = (HERE / "admission" / "main.go").read_bytes()
     directory = CACHE / VERIFIED_KUBELETS[minor]
@@ -118,7 +121,7 @@ def build_talos() -> Path:
     """Build the oracle for Talos expressions if needed, and return its path.
 
     Raises:
-        UnavailableError: it cannot be built here.
+        UnavailableError: Go or a required module is missing.
     """
     text = (HERE / "talos" / "main.go").read_text(encoding="utf-8")
     directory = CACHE / f"talos-{TALOS}"
@@ -147,7 +150,7 @@ def build_kubelet() -> None:
     """Build the default kubelet version if needed.
 
     Raises:
-        UnavailableError: it cannot be built here.
+        UnavailableError: Go or a required module is missing.
     """
     program = kubelet_program()
     if not program.exists():
@@ -163,8 +166,8 @@ def make_module(release: str, directory: Path) -> Path:
     kubelet's go.mod names its staging modules as v0.0.0; each is replaced by its release.
     """
     directory.mkdir(parents=True, exist_ok=True)
-    described = _go(HERE, "mod", "download", "-json", f"k8s.io/kubernetes@v{release}")
-    source = Path(json.loads(described)["Dir"])
+    module_info = _go(HERE, "mod", "download", "-json", f"k8s.io/kubernetes@v{release}")
+    source = Path(json.loads(module_info)["Dir"])
     staged = f"v0.{release.removeprefix('1.')}"
     text = (source / "go.mod").read_text(encoding="utf-8")
     text = re.sub(r"(?ms)^replace \(.*?^\)\n|^replace .*?$", "", text)
@@ -178,14 +181,14 @@ def make_module(release: str, directory: Path) -> Path:
     return source
 
 
-def _of_release(text: str, minor: int) -> str:
+def _select_version_lines(text: str, minor: int) -> str:
     kept = []
     for line in text.splitlines():
-        only = _ONLY.search(line)
-        if only is None:
+        marker = _VERSION_MARKER.search(line)
+        if marker is None:
             kept.append(line)
-        elif (minor >= int(only[2])) == (only[1] == "from") or minor == int(only[2]):
-            kept.append(line[: only.start()])
+        elif (minor >= int(marker[2])) == (marker[1] == "from") or minor == int(marker[2]):
+            kept.append(line[: marker.start()])
     return "\n".join(kept) + "\n"
 
 

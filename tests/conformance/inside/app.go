@@ -15,9 +15,9 @@ import (
 	kubelettypes "k8s.io/kubernetes/pkg/kubelet/types" // from 1.38
 )
 
-// JudgeConfiguration returns the effective configuration for a command line and its files.
+// EffectiveConfiguration returns the effective configuration for a command line and its files.
 // It follows NewKubeletCommand up to validation.
-func JudgeConfiguration(args []string) (*kubeletconfig.KubeletConfiguration, error) {
+func EffectiveConfiguration(args []string) (*kubeletconfig.KubeletConfiguration, error) {
 	flags := options.NewKubeletFlags()
 	config, err := options.NewKubeletConfiguration()
 	if err != nil {
@@ -60,8 +60,8 @@ func JudgeConfiguration(args []string) (*kubeletconfig.KubeletConfiguration, err
 	return config, validation.ValidateKubeletConfiguration(config, gates)
 }
 
-// JudgeNodeConfig builds the container manager's NodeConfig, as kubelet's run function does.
-func JudgeNodeConfig(config *kubeletconfig.KubeletConfiguration) (node cm.NodeConfig, err error) {
+// BuildNodeConfig builds the container manager's NodeConfig, as kubelet's run function does.
+func BuildNodeConfig(config *kubeletconfig.KubeletConfiguration) (node cm.NodeConfig, err error) {
 	if config.CgroupsPerQOS && config.CgroupRoot == "" {
 		config.CgroupRoot = "/"
 	}

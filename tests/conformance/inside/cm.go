@@ -14,24 +14,24 @@ import (
 	"k8s.io/kubernetes/pkg/kubelet/cm/cpumanager"
 )
 
-// Written is every memory file that kubelet writes, by cgroup and file name.
-type Written map[string]map[string]string
+// CgroupWrites holds the values that kubelet writes, by cgroup and file name.
+type CgroupWrites map[string]map[string]string
 
-// ledger records kubelet's cgroup writes without creating any cgroups.
-type ledger struct {
+// cgroupRecorder records kubelet's cgroup writes without creating any cgroups.
+type cgroupRecorder struct {
 	CgroupManager
 	mutex   sync.Mutex
-	written Written
+	written CgroupWrites
 }
 
-func (l *ledger) take(config *CgroupConfig) error {
-	l.mutex.Lock()
-	defer l.mutex.Unlock()
-	path := strings.TrimPrefix(l.Name(config.Name), "/")
-	files := l.written[path]
+func (r *cgroupRecorder) store(config *CgroupConfig) error {
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	path := strings.TrimPrefix(r.Name(config.Name), "/")
+	files := r.written[path]
 	if files == nil {
 		files = map[string]string{}
-		l.written[path] = files
+		r.written[path] = files
 	}
 	if memory := config.ResourceParameters.Memory; memory != nil && *memory != 0 {
 		files["memory.max"] = strconv.FormatInt(*memory, 10)
@@ -42,19 +42,19 @@ func (l *ledger) take(config *CgroupConfig) error {
 	return nil
 }
 
-func (l *ledger) Exists(CgroupName) bool                          { return false }
-func (l *ledger) Validate(CgroupName) error                       { return nil }
-func (l *ledger) Create(config *CgroupConfig) error               { return l.take(config) } // until 1.34
-func (l *ledger) Update(config *CgroupConfig) error               { return l.take(config) } // until 1.34
-func (l *ledger) Create(_ klog.Logger, config *CgroupConfig) error { return l.take(config) } // from 1.35
-func (l *ledger) Update(_ klog.Logger, config *CgroupConfig) error { return l.take(config) } // from 1.35
+func (r *cgroupRecorder) Exists(CgroupName) bool                          { return false }
+func (r *cgroupRecorder) Validate(CgroupName) error                       { return nil }
+func (r *cgroupRecorder) Create(config *CgroupConfig) error               { return r.store(config) } // until 1.34
+func (r *cgroupRecorder) Update(config *CgroupConfig) error               { return r.store(config) } // until 1.34
+func (r *cgroupRecorder) Create(_ klog.Logger, config *CgroupConfig) error { return r.store(config) } // from 1.35
+func (r *cgroupRecorder) Update(_ klog.Logger, config *CgroupConfig) error { return r.store(config) } // from 1.35
 
-// Judge returns the cgroup values that kubelet writes at startup and for pods, and node allocatable.
-func Judge(config NodeConfig, capacity v1.ResourceList, swap int64, hasSwapController bool, pods []*v1.Pod) (Written, v1.ResourceList, error) {
+// RecordCgroupWrites returns the cgroup values that kubelet writes at startup and for pods, and node allocatable.
+func RecordCgroupWrites(config NodeConfig, capacity v1.ResourceList, swap int64, hasSwapController bool, pods []*v1.Pod) (CgroupWrites, v1.ResourceList, error) {
 	ctx := context.Background()
 	logger := klog.FromContext(ctx)
 	_ = logger
-	files := &ledger{written: Written{}}
+	files := &cgroupRecorder{written: CgroupWrites{}}
 	files.CgroupManager = NewCgroupManager(&CgroupSubsystems{}, config.CgroupDriver) // until 1.34
 	files.CgroupManager = NewCgroupManager(logger, &CgroupSubsystems{}, config.CgroupDriver) // from 1.35
 	root := ParseCgroupfsToCgroupName(config.CgroupRoot)
@@ -117,7 +117,7 @@ func Judge(config NodeConfig, capacity v1.ResourceList, swap int64, hasSwapContr
 	}
 	files.mutex.Lock()
 	defer files.mutex.Unlock()
-	result := Written{}
+	result := CgroupWrites{}
 	for path, values := range files.written {
 		result[path] = map[string]string{}
 		for name, value := range values {

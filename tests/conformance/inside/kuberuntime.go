@@ -15,8 +15,8 @@ import (
 	"k8s.io/kubernetes/pkg/kubelet/cm"
 )
 
-// Judge returns the memory cgroup values that kubelet passes to the runtime for a container.
-func Judge(config *kubeletconfig.KubeletConfiguration, machine *cadvisorapi.MachineInfo, allocatable v1.ResourceList, hasSwapController bool, pod *v1.Pod, container *v1.Container) map[string]string {
+// ContainerCgroupValues returns the memory cgroup values that kubelet passes to the runtime for a container.
+func ContainerCgroupValues(config *kubeletconfig.KubeletConfiguration, machine *cadvisorapi.MachineInfo, allocatable v1.ResourceList, hasSwapController bool, pod *v1.Pod, container *v1.Container) map[string]string {
 	singleProcessOOMKill := config.SingleProcessOOMKill
 	if singleProcessOOMKill == nil { // as in NewMainKubelet, on cgroup v2
 		singleProcessOOMKill = new(bool)

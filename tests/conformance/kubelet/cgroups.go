@@ -27,7 +27,7 @@ func (q Question) cgroups(dir string) Answer {
 	if err != nil {
 		return Answer{Stage: "configuration", Error: err.Error()}
 	}
-	node, err := app.JudgeNodeConfig(config)
+	node, err := app.BuildNodeConfig(config)
 	if err != nil {
 		return Answer{Stage: "configuration", Error: err.Error()}
 	}
@@ -46,7 +46,7 @@ func (q Question) cgroups(dir string) Answer {
 	if q.HugePages != 0 {
 		capacity["hugepages-2Mi"] = *resource.NewQuantity(q.HugePages, resource.BinarySI)
 	}
-	written, allocatable, err := cm.Judge(node, capacity, int64(q.SwapCapacity), q.HasSwapController, q.Pods)
+	written, allocatable, err := cm.RecordCgroupWrites(node, capacity, int64(q.SwapCapacity), q.HasSwapController, q.Pods)
 	if err != nil {
 		return Answer{Stage: "node", Error: err.Error()}
 	}
@@ -54,7 +54,7 @@ func (q Question) cgroups(dir string) Answer {
 	for _, pod := range q.Pods {
 		for _, list := range [][]v1.Container{pod.Spec.InitContainers, pod.Spec.Containers} {
 			for index := range list {
-				files := kuberuntime.Judge(config, machine, allocatable, q.HasSwapController, pod, &list[index])
+				files := kuberuntime.ContainerCgroupValues(config, machine, allocatable, q.HasSwapController, pod, &list[index])
 				written["container:"+pod.Namespace+"/"+pod.Name+"/"+list[index].Name] = files
 			}
 		}

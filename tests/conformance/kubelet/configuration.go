@@ -30,7 +30,7 @@ func (q ConfigurationQuestion) load(dir string) (*kubeletconfig.KubeletConfigura
 	for _, word := range q.Args {
 		args = append(args, strings.ReplaceAll(word, "FOLDER", dir))
 	}
-	return app.JudgeConfiguration(args)
+	return app.EffectiveConfiguration(args)
 }
 
 // Gate describes a feature gate of this kubelet version.

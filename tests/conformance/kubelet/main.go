@@ -28,14 +28,14 @@ type Answer struct {
 	Allocatable   string      `json:"allocatable,omitempty"`
 }
 
-func answer(question Question, gates func()) (result Answer) {
-	gates()
+func answer(question Question, resetGates func()) (result Answer) {
+	resetGates()
 	defer func() {
-		if fault := recover(); fault != nil {
-			result = Answer{Stage: "panic", Error: fmt.Sprint(fault)}
+		if cause := recover(); cause != nil {
+			result = Answer{Stage: "panic", Error: fmt.Sprint(cause)}
 		}
 	}()
-	dir, err := os.MkdirTemp("", "judge")
+	dir, err := os.MkdirTemp("", "oracle")
 	if err != nil {
 		panic(err)
 	}
@@ -56,7 +56,7 @@ func answer(question Question, gates func()) (result Answer) {
 func main() {
 	// Feature gates are global, so reset them to their defaults for each question.
 	initial := utilfeature.DefaultMutableFeatureGate.DeepCopy()
-	gates := func() {
+	resetGates := func() {
 		utilfeature.DefaultMutableFeatureGate = initial.DeepCopy()
 		utilfeature.DefaultFeatureGate = utilfeature.DefaultMutableFeatureGate
 	}
@@ -68,7 +68,7 @@ func main() {
 		if err := json.Unmarshal(lines.Bytes(), &question); err != nil {
 			panic(err)
 		}
-		if err := answers.Encode(answer(question, gates)); err != nil {
+		if err := answers.Encode(answer(question, resetGates)); err != nil {
 			panic(err)
 		}
 	}
