@@ -359,3 +359,21 @@ def typed_fields(fields: Mapping[str, Any]) -> dict[str, Any]:
     if isinstance(gates, dict):
         typed["featureGates"] = {name: _BOOLEANS.get(str(on), on) for name, on in gates.items()}
     return typed
+
+
+def format_flag(name: str, value: Any) -> str:
+    """Format a KubeletConfiguration field as the equivalent kubelet flag."""
+    if isinstance(value, list):
+        nodes = [(item["numaNode"], item["limits"].items()) for item in value]
+        value = ";".join(f"{node}:{_format_pairs(limits, '=')}" for node, limits in nodes)
+    elif isinstance(value, dict):
+        value = _format_pairs(value.items(), "<" if name == "evictionHard" else "=")
+    flag = re.sub("([A-Z])", r"-\1", name).lower()
+    return f"{flag}={value}"
+
+
+def _format_pairs(items: Iterable[tuple[str, object]], sign: str) -> str:
+    return ",".join(
+        f"{key}{sign}{str(value).lower() if isinstance(value, bool) else value}"
+        for key, value in items
+    )

@@ -6,7 +6,7 @@
 - `explain_log` diagnoses a failed start from kubelet's log alone.
 - `rebaseline` updates a checkpoint to match the current boot.
 - `forecast_reboot` predicts whether kubelet starts after the next reboot.
-- `reserve_memory` calculates a valid ``reservedMemory``.
+- `plan_reservation` calculates a valid ``reservedMemory``.
 - `admit_container` predicts whether kubelet admits a Guaranteed pod.
 - `node_result` and `report_drift` summarize many nodes.
 
@@ -45,8 +45,13 @@ if TYPE_CHECKING:
         prepare_reboot,
     )
     from memqos.memory_manager.reboot.history import Boot
+    from memqos.memory_manager.reboot.loss import memory_loss_warnings
     from memqos.memory_manager.remediation.advice import Action, Remedy, advise, advise_failure
     from memqos.memory_manager.remediation.rebaseline import RebaselineResult, rebaseline
+    from memqos.memory_manager.remediation.reservation_plan import (
+        ReservationPlan,
+        plan_reservation,
+    )
     from memqos.memory_manager.remediation.reserved_memory import (
         Reservation,
         keep_reservation,
@@ -89,6 +94,7 @@ __all__ = [
     "RebootOutcome",
     "Remedy",
     "Reservation",
+    "ReservationPlan",
     "UnknownAnswerError",
     "ValidationInput",
     "ValidationResult",
@@ -103,10 +109,12 @@ __all__ = [
     "forecast_reboot",
     "keep_reservation",
     "main_command",
+    "memory_loss_warnings",
     "node_result",
     "parse_iomem",
     "parse_machine_info",
     "parse_requests",
+    "plan_reservation",
     "plan_steps",
     "prepare_reboot",
     "rebaseline",
@@ -141,5 +149,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "result": "NodeDrift ValidationResult",
             "validate": "NothingCheckedError "
             "UnknownAnswerError ValidationInput evaluate validate_checkpoint",
+            "reboot.loss": "memory_loss_warnings",
+            "remediation.reservation_plan": "ReservationPlan plan_reservation",
         },
     )

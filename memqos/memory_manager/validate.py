@@ -288,12 +288,12 @@ def validate_checkpoint(inputs: ValidationInput, *, first_start: bool = False) -
     <Reason.CHECKPOINT_INVALID_JSON: 'checkpoint_invalid_json'>
     """
     require_type(inputs, ValidationInput, "inputs")
-    require_complete_config(inputs)
+    _require_complete_config(inputs)
     result = evaluate(inputs)
     if result.starts and not inputs.has_input and not first_start:
         raise NothingCheckedError(
-            MissingInput.CHECKPOINT,
-            "there is no checkpoint and no kubelet configuration; pass at least one of them",
+            MissingInput.KUBELET_CONFIG,
+            "found no checkpoint and no kubelet configuration, so all checks were skipped",
         )
     if result.expected is not None and result.verdict not in STARTING:
         _require_hugepages(inputs, result)
@@ -563,7 +563,12 @@ def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterat
         yield SkippedCheck("drift-cause", MissingInput.IOMEM)
 
 
-def require_complete_config(inputs: ValidationInput) -> None:
+def require_verdict(inputs: ValidationInput) -> None:
+    """Raise MissingInputError if the verdict depends on unknown configuration or node data."""
+    validate_checkpoint(inputs, first_start=True)
+
+
+def _require_complete_config(inputs: ValidationInput) -> None:
     """Raise MissingInputError if the verdict depends on fields that the configuration omits."""
     config = inputs.config
     if config is None or not config.unspecified_fields:
@@ -594,7 +599,7 @@ def require_matching_machine(inputs: ValidationInput) -> None:
     Call this for a machine on which kubelet has never run, such as a laptop. A mismatch there
     means that the checkpoint belongs to a different node, and says nothing about that node.
     """
-    require_complete_config(inputs)
+    _require_complete_config(inputs)
     result = evaluate(inputs)
     depends_on_machine = (
         result.expected or result.excess or result.reason is Reason.RESERVED_MEMORY_UNKNOWN_NODE

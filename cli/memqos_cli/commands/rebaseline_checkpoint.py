@@ -28,7 +28,6 @@ from memqos.memory_manager import (
     advise,
     evaluate,
     rebaseline,
-    validate_checkpoint,
     what_if,
 )
 from memqos_cli.exit_codes import FAIL, OK
@@ -106,7 +105,6 @@ def command(
             "--write cannot change an archive, or a copy with other text in it; run this on the "
             "node, or on the unpacked files"
         )
-    validate_checkpoint(validation, first_start=True)  # raises if a required input is missing
     update = rebaseline(validation)
     outcome = WriteResult(refusal=update.refusal)
     try:

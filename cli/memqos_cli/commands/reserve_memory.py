@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 import click
@@ -16,21 +15,13 @@ from memqos.adapters.node.checkpoint_reader import (
 )
 from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.errors import InputError
-from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.validation import validate_config
 from memqos.memory_manager import (
-    Reservation,
+    ReservationPlan,
     ValidationInput,
-    admit_container,
-    evaluate,
-    keep_reservation,
     parse_requests,
-    reserve_memory,
-    summarize_allocation,
+    plan_reservation,
 )
-from memqos.quantity import format_bytes
 from memqos.results import MissingInput
-from memqos.versions import kubelet_warning
 from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import kubelet_version_option, output_option
 from memqos_cli.options.kubelet import read_reservations, reservation_options
@@ -49,11 +40,7 @@ from memqos_cli.output.screen import paragraph, sections
 from memqos_cli.output.terminal import note, write
 
 
-_NO_CONFIG = "no kubelet configuration found; defaults are assumed for unset fields"
-_NOT_STATIC = "memoryManagerPolicy is {}: kubelet uses reservedMemory only with Static"
-_NO_HUGEPAGES = "the machine's hugepages are unknown; if it has any, less memory is left for pods"
 _HINTS = HINTS | {MissingInput.CHECKPOINT: "Run on the node, or pass a snapshot with --root."}
-_STALE = "kubelet will fail at its next start; run memqos validate-checkpoint"
 
 
 def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int] | None:
@@ -124,51 +111,39 @@ def command(
         minor_version=kubelet_version,
     )
     overrides = system_reserved | kube_reserved | eviction_hard
-    reservation = None
-    if requests and not overrides and not numa_nodes:
-        if options["machine_info"] is None or host.root != "/":
-            validation = evolve(validation, checkpoint=read_own_checkpoint(host))
-        reservation = keep_reservation(validation)
-    reservation = reservation or reserve_memory(
-        config or KubeletConfig(),
-        machine,
+    is_remote = options["machine_info"] is not None and host.root == "/"
+    # Only root can read the checkpoint, and a new reservation does not need it.
+    if requests and not (overrides or numa_nodes or is_remote):
+        validation = evolve(validation, checkpoint=read_own_checkpoint(host))
+    plan = plan_reservation(
+        validation,
         reservations=overrides,
-        image_bytes=image.size_bytes if image else None,
         numa_nodes=numa_nodes,
-        minor_version=validation.minor_version,
+        requests=requests,
+        pod_names=read_pod_names(host),
     )
-    is_accepted = _report(host, validation, reservation, requests, output)
-    click.get_current_context().exit(OK if is_accepted else FAIL)
+    _report(host, plan, requests, output)
+    click.get_current_context().exit(OK if plan.accepted else FAIL)
 
 
 def _report(
-    host: Host,
-    validation: ValidationInput,
-    reservation: Reservation,
-    requests: dict[str, int] | None,
-    output: str,
-) -> bool:
-    """Print the result, and return whether kubelet accepts the reservation and the pod."""
-    warnings = list(_warnings(validation, reservation))
+    host: Host, plan: ReservationPlan, requests: dict[str, int] | None, output: str
+) -> None:
+    reservation = plan.reservation
+    warnings = list(plan.warnings)
     fields = reservation_fields(reservation) | {"pod": None, "next": None, "warnings": warnings}
     fields["skippedChecks"] = skipped_fields(reservation.skipped, _HINTS)
     verdict = reservation_verdict(reservation)
-    is_accepted = reservation.refusal is None
     steps = ""
-    if rollout := reservation.rollout(validation.config):
+    if rollout := plan.rollout:
         node = read_node_access(host)
         fields["next"] = remedy_fields(rollout, node)
         steps = paragraph(sentence(rollout.explanation)) + remedy_text(rollout, node)
-    elif is_accepted:
+    elif reservation.refusal is None:
         steps = config_text(reservation.fields)
-    if requests and is_accepted:
-        allocation = summarize_allocation(reservation.state, read_pod_names(host))
-        admission = admit_container(
-            allocation, requests, validation.config, validation.minor_version
-        )
-        is_accepted = admission.admitted
-        fields["pod"] = admission_fields(admission, requests)
-        verdict = admission_text(admission, allocation)
+    if requests and plan.admission and plan.allocation:
+        fields["pod"] = admission_fields(plan.admission, requests)
+        verdict = admission_text(plan.admission, plan.allocation)
         if reservation.fields:
             verdict += "This assumes an empty node with the following reservation.\n"
     if output in ("text", "wide"):
@@ -180,35 +155,3 @@ def _report(
         write(document.render("MemoryReservation", fields, output))
     for warning in warnings:
         note(warning)
-    return is_accepted
-
-
-def _warnings(validation: ValidationInput, reservation: Reservation) -> Iterator[str]:
-    config = validation.config
-    yield from config.notes if config else ()
-    if warning := kubelet_warning(validation.minor_version):
-        yield warning
-    if not reservation.fields:
-        if not evaluate(validation).starts:
-            yield _STALE
-        return
-    yield from _unrelated_errors(validation, reservation)
-    if config is None:
-        yield _NO_CONFIG
-    elif config.memory_manager_policy != "Static":
-        yield _NOT_STATIC.format(config.memory_manager_policy)
-    if validation.kernel_image is None or validation.kernel_image.size_bytes is None:
-        headroom = format_bytes(reservation.image_bytes)
-        yield f"the kernel image size is unknown; assuming {headroom}"
-    if any(node.hugepages is None for node in validation.machine.nodes):
-        yield _NO_HUGEPAGES
-
-
-def _unrelated_errors(validation: ValidationInput, reservation: Reservation) -> Iterator[str]:
-    """Yield the configuration errors in fields that the reservation does not set."""
-    if validation.config is None:
-        return
-    has_kep = evaluate(validation).assumption is not None
-    for error in validate_config(validation.config, validation.minor_version, kep_6232=has_kep):
-        if not error.fields.keys() & reservation.fields.keys():
-            yield f"kubelet rejects another setting: {error.message}"

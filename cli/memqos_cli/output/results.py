@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import shlex
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from memqos.errors import MemqosError
+from memqos.kubelet.flags import format_flag
 from memqos.results import (
     KERNEL_COMMAND_LINE,
     NODE,
@@ -88,7 +88,7 @@ def edit_lines(edit: Edit) -> list[str]:
     if edit.target == KERNEL_COMMAND_LINE:
         return [f"{name}={value}" for name, value in edit.fields.items()]
     if edit.as_flags:
-        return [_flag(name, value) for name, value in edit.fields.items()]
+        return [format_flag(name, value) for name, value in edit.fields.items()]
     return [f"{name}: {json.dumps(value)}" for name, value in edit.fields.items()]
 
 
@@ -185,21 +185,3 @@ def _edit_fields(edit: Edit | None) -> dict[str, Any]:
     if edit is None:
         return {"place": None, "fields": None}
     return {"place": edit.target, "fields": dict(edit.fields) or None}
-
-
-def _flag(name: str, value: Any) -> str:
-    """Format a KubeletConfiguration field as the equivalent kubelet flag."""
-    if isinstance(value, list):
-        nodes = [(item["numaNode"], item["limits"].items()) for item in value]
-        value = ";".join(f"{node}:{_pairs(limits, '=')}" for node, limits in nodes)
-    elif isinstance(value, dict):
-        value = _pairs(value.items(), "<" if name == "evictionHard" else "=")
-    flag = re.sub("([A-Z])", r"-\1", name).lower()
-    return f"{flag}={value}"
-
-
-def _pairs(items: Iterable[tuple[str, object]], sign: str) -> str:
-    return ",".join(
-        f"{key}{sign}{str(value).lower() if isinstance(value, bool) else value}"
-        for key, value in items
-    )

@@ -19,13 +19,12 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.boot_history import is_rebaselined, read_boots
 from memqos.adapters.node.checkpoint_reader import read_node_inputs
-from memqos.errors import InputError
 from memqos.memory_manager import (
     Forecast,
     NodeAccess,
     NodeFailure,
+    NothingCheckedError,
     Remedy,
-    evaluate,
     forecast_reboot,
     prepare_reboot,
 )
@@ -123,18 +122,18 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
     )
     validation = inputs.validation
     assert validation is not None  # noqa: S101  # a root is not a log
-    if not validation.has_input and evaluate(validation).starts:
-        message = "found no checkpoint and no kubelet configuration, so all checks were skipped"
-        raise InputError(message, source=name)
     rebaselined = options.rebaselined
     if rebaselined is None:
         rebaselined = is_rebaselined(host)
     history = read_boots(host)
     boots, warning = history.boots, history.warning
     image_size = options.kernel_image_size
-    forecast = forecast_reboot(
-        validation, boots, next_image_bytes=image_size, rebaselined=rebaselined
-    )
+    try:
+        forecast = forecast_reboot(
+            validation, boots, next_image_bytes=image_size, rebaselined=rebaselined
+        )
+    except NothingCheckedError as error:
+        raise error.locate(source=name) from None
     steps = prepare_reboot(
         forecast, validation, boots, next_image_bytes=image_size, rebaselined=rebaselined
     )

@@ -201,6 +201,8 @@ def read_one(item: Input, options: FleetOptions) -> NodeOutcome:
         return node_result(
             name, inputs.validation, kernel_release=read_kernel(host), boots=read_boots(host).boots
         )
+    except InputError as error:
+        return NodeFailure(name, str(error.locate(source=name)))
     except Exception as error:  # noqa: BLE001  # one bad snapshot must not stop the others
         return NodeFailure(name, describe_failure(name, error))
 

@@ -47,7 +47,7 @@ from memqos.memory_manager import (
     ValidationInput,
     parse_machine_info,
 )
-from memqos.memory_manager.checkpoint.detect import describe_other_file, restore_checkpoint
+from memqos.memory_manager.checkpoint.detect import extract_checkpoint
 from memqos.memory_manager.config import placeholder_machine
 from memqos.memory_manager.machine import find_logged_machine
 from memqos.memory_manager.validate import require_matching_machine
@@ -305,36 +305,18 @@ def _is_log(data: bytes) -> bool:
 def _check_checkpoint(
     data: bytes | None, path: str, *, is_explicit: bool, missing_ok: bool, is_live: bool
 ) -> tuple[bytes | None, tuple[str, ...]]:
-    """Return the checkpoint and any warnings. Reject a missing or unrelated file.
-
-    A file named memory_manager_state is always accepted, because kubelet would read it.
-    """
-    name = os.path.basename(CHECKPOINT)
+    """Return the checkpoint and any warnings. Reject a missing or unrelated file."""
     if data is None:
         # A .old file means that the user followed the advice to reset the checkpoint.
         if is_explicit and not missing_ok and not os.path.lexists(f"{path}.old"):
             raise MissingInputError(MissingInput.EXISTING_CHECKPOINT, "no such file", source=path)
         return None, (f"{path}: no such file; assuming kubelet's first start",)
-    if is_explicit and os.path.basename(path) != name:
-        if data[257:262] == b"ustar":  # the tar magic number
-            raise MissingInputError(
-                MissingInput.MATCHING_MACHINE, "is a snapshot, not a checkpoint", source=path
-            )
-        if (problem := describe_other_file(data)) is not None:
-            if (extracted := restore_checkpoint(data)) is not None:
-                note = (
-                    "extracted a checkpoint with a valid checksum and ignored the surrounding text"
-                )
-                return extracted, (f"{path}: {note}",)
-            expected = f"expected kubelet's {name} (or, for validate-checkpoint, a kubelet log)"
-            raise InputError(f"{problem}; {expected}", source=path)
-    # kubectl debug and ssh print their own lines before the file that they copy.
-    has_banner = not is_live and not data.lstrip().startswith(b"{") and b"\n{" in data
-    if has_banner and (extracted := restore_checkpoint(data)) is not None:
-        return extracted, (
-            f"{path}: ignored the text before the checkpoint; its checksum is valid",
-        )
-    return data, ()
+    has_other_name = is_explicit and os.path.basename(path) != os.path.basename(CHECKPOINT)
+    try:
+        content, warning = extract_checkpoint(data, has_other_name=has_other_name, is_live=is_live)
+    except InputError as error:
+        raise error.locate(source=path) from None
+    return content, (f"{path}: {warning}",) if warning else ()
 
 
 def _check_local_machine(

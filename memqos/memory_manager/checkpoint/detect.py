@@ -6,10 +6,11 @@ import json
 import re
 from itertools import islice
 
-from memqos.errors import JSONSyntaxError
+from memqos.errors import InputError, JSONSyntaxError
 from memqos.formats.gojson import Object, fold, parse
 from memqos.formats.terminal import strip_colors
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
+from memqos.results import MissingInput, MissingInputError
 from memqos.versions import (
     NEWEST_KUBELET,
 )
@@ -34,6 +35,38 @@ _MAGIC_NUMBERS = {
     b"PK\x03\x04": "file is a zip archive; extract it first",
     b"LPKSHHRH": "file is a binary journal; convert it with journalctl --file FILE -u kubelet",
 }
+
+
+def extract_checkpoint(
+    data: bytes, *, has_other_name: bool, is_live: bool
+) -> tuple[bytes, str | None]:
+    """Return the checkpoint in a file, and a warning if surrounding text was ignored.
+
+    Args:
+        data: The contents of the file.
+        has_other_name: Whether the file is not named memory_manager_state. A file with that name
+            is never rejected, because kubelet would read it.
+        is_live: Whether this is kubelet's own file instead of a copy.
+
+    Raises:
+        InputError: The file is not a checkpoint.
+    """
+    if has_other_name and data[257:262] == b"ustar":  # the tar magic number
+        raise MissingInputError(MissingInput.MATCHING_MACHINE, "is a snapshot, not a checkpoint")
+    if has_other_name and (problem := describe_other_file(data)):
+        checkpoint = restore_checkpoint(data)
+        if checkpoint is None:
+            raise InputError(
+                f"{problem}; expected kubelet's memory_manager_state "
+                "(or, for validate-checkpoint, a kubelet log)"
+            )
+        warning = "extracted a checkpoint with a valid checksum and ignored the surrounding text"
+        return checkpoint, warning
+    # kubectl debug and ssh print their own lines before the file that they copy.
+    has_banner = not is_live and not data.lstrip().startswith(b"{") and b"\n{" in data
+    if has_banner and (checkpoint := restore_checkpoint(data)):
+        return checkpoint, "ignored the text before the checkpoint; its checksum is valid"
+    return data, None
 
 
 def restore_checkpoint(data: bytes) -> bytes | None:

@@ -143,6 +143,7 @@ def node_result(
     *,
     kernel_release: str | None = None,
     boots: Sequence[Boot] = (),
+    first_start: bool = False,
 ) -> NodeResult:
     """Validate one node for `report_drift`. Uncollected data gives a result without a verdict.
 
@@ -151,14 +152,15 @@ def node_result(
         inputs: The node to validate.
         kernel_release: The output of ``uname -r``.
         boots: The node's boot history, oldest first.
+        first_start: Whether to accept a node with neither a checkpoint nor a configuration.
 
     Raises:
-        InputError: The kubelet configuration is incomplete or cannot be parsed.
+        InputError: The configuration is incomplete or invalid, or there is nothing to validate.
     """
     verdict: Verdict | None
     reason: Reason | UnknownReason
     try:
-        decision = validate_checkpoint(inputs, first_start=True)
+        decision = validate_checkpoint(inputs, first_start=first_start)
         verdict = decision.verdict
         reason = decision.reason
         message = decision.message
@@ -203,7 +205,11 @@ def what_if(
     options = {"configured": inputs.drift_tolerance, "off": "off", "auto": "auto"}
     return {
         name: node_result(
-            "", evolve(inputs, drift_tolerance=option), kernel_release=kernel_release, boots=boots
+            "",
+            evolve(inputs, drift_tolerance=option),
+            kernel_release=kernel_release,
+            boots=boots,
+            first_start=True,
         )
         for name, option in options.items()
     }

@@ -356,7 +356,7 @@ def forecast_reboot(
         )
     boots = boots if _matches_last_boot(inputs.machine, boots) else ()
     inputs = with_recorded_image(inputs, boots)
-    current = validate_checkpoint(inputs, first_start=True)
+    current = validate_checkpoint(inputs)
     if current.starts and not inputs.machine_known and inputs.settings.policy_name == "Static":
         raise InputError("the NUMA nodes are unknown; run memqos on the node, or on its snapshot")
     if (

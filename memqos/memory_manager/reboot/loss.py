@@ -4,13 +4,47 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from attrs import evolve
+
 from memqos.memory_manager.iomem import KernelImage
+from memqos.memory_manager.reboot.history import Boot
+from memqos.memory_manager.state import memory_totals
+from memqos.memory_manager.validate import ValidationInput
+from memqos.quantity import mebibytes
 
 
 #: Total memory varies slightly between boots, even with the same hardware and kernel.
 _NOISE_BYTES = 16 << 20
 #: Stands in for the automatic tolerance when the size of the kernel image is unknown.
 _FALLBACK_TOLERANCE_BYTES = 128 << 20
+
+
+def memory_loss_warnings(
+    inputs: ValidationInput, boots: Sequence[Boot], backups: Sequence[bytes] = ()
+) -> tuple[str, ...]:
+    """Return a warning if small memory losses have added up over several boots.
+
+    Args:
+        inputs: The node in its current state.
+        boots: The boot history, oldest first.
+        backups: The contents of earlier checkpoints, oldest first.
+    """
+    boot_totals = [sum(boot.memory_bytes.values()) for boot in boots]
+    states = [evolve(inputs, checkpoint=backup).stored_state for backup in backups]
+    states.append(inputs.stored_state)
+    checkpoint_totals = [sum(memory_totals(state).values()) for state in states if state]
+    current = sum(node.memory_bytes for node in inputs.machine.nodes)
+    loss = max(
+        cumulative_loss([*totals, current], inputs.kernel_image)
+        for totals in (boot_totals, checkpoint_totals)
+    )
+    if not loss:
+        return ()
+    warning = (
+        f"the node has lost {mebibytes(loss)} of memory in total over several boots; "
+        "check for failing memory and for new kernel or firmware reservations"
+    )
+    return (warning,)
 
 
 def cumulative_loss(totals: Sequence[int], image: KernelImage | None) -> int:

@@ -25,10 +25,10 @@ from memqos.memory_manager.remediation.config_fixes import (
     loses_pinning,
     repair_config,
 )
-from memqos.memory_manager.remediation.rebaseline import rebaseline
+from memqos.memory_manager.remediation.rebaseline import try_rebaseline
 from memqos.memory_manager.result import STARTING, ValidationResult, format_change
 from memqos.memory_manager.state import MEMORY, is_hugepages
-from memqos.memory_manager.validate import ValidationInput, evaluate, require_complete_config
+from memqos.memory_manager.validate import ValidationInput, evaluate, require_verdict
 from memqos.quantity import bytes_quantity, format_bytes, parse_quantity
 from memqos.results import AdviceType
 
@@ -125,7 +125,7 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
         decision: The result of `validate_checkpoint` for those inputs.
 
     Raises:
-        MissingInputError: The remedy depends on fields that the configuration omits.
+        MissingInputError: The remedy depends on unknown configuration fields or node data.
 
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
     >>> machine = Machine((node,), capacity_bytes=8 << 30)
@@ -135,7 +135,7 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     """
     require_type(inputs, ValidationInput, "inputs")
     require_type(decision, ValidationResult, "decision")
-    require_complete_config(inputs)
+    require_verdict(inputs)
     remedy = _choose_remedy(inputs, decision)
     if remedy.action is Action.NOTHING and decision.other_failures:
         remedy = advise_failure(inputs, decision.other_failures[0])
@@ -199,11 +199,11 @@ def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> 
     cause = explain_drift(decision.drifts, inputs.kernel_image)
     # Avoid a needless copy, which would parse the checkpoint again.
     configured = inputs if inputs.drift_tolerance is None else evolve(inputs, drift_tolerance=None)
-    if rebaseline(configured).checkpoint is not None:
+    if try_rebaseline(configured).checkpoint is not None:
         return Remedy(action=Action.REBASELINE, explanation=cause)
     if is_crash_kernel_loss(decision.drifts, inputs.kernel_image):
         tolerance = str(bytes_quantity(abs(decision.largest_drift_bytes)))
-        if rebaseline(evolve(inputs, drift_tolerance=tolerance)).checkpoint is not None:
+        if try_rebaseline(evolve(inputs, drift_tolerance=tolerance)).checkpoint is not None:
             return Remedy(action=Action.REBASELINE, explanation=cause, tolerance=tolerance)
     auto = _with_tolerance(inputs, "auto")
     has_gate = configured.settings.drift_tolerance_gate

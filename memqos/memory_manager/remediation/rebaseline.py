@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from attrs import evolve, frozen
 
-from memqos.errors import require_type
 from memqos.memory_manager.checkpoint.encoder import (
     encode_v1,
     encode_v2,
@@ -24,7 +23,7 @@ from memqos.memory_manager.validate import (
     ValidationInput,
     check_memory_manager,
     evaluate,
-    require_complete_config,
+    require_verdict,
 )
 from memqos.versions import (
     NEWEST_KUBELET,
@@ -73,10 +72,14 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
             reason for declining. No file is written.
 
     Raises:
-        MissingInputError: The result depends on fields that the configuration omits.
+        MissingInputError: The result depends on unknown configuration fields or node data.
     """
-    require_type(inputs, ValidationInput, "inputs")
-    require_complete_config(inputs)
+    require_verdict(inputs)
+    return try_rebaseline(inputs)
+
+
+def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
+    """Run `rebaseline` on hypothetical inputs, assuming that they are complete."""
     settings = inputs.settings
     # Here `drift_tolerance` limits the re-baseline; it does not simulate KEP-6232.
     decision = evolve(evaluate(inputs), assumption=inputs.configured_assumption)

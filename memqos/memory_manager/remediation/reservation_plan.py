@@ -1,0 +1,133 @@
+"""Choose between the current reservation and a new one, and test a pod against it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+
+from attrs import evolve, frozen
+
+from memqos.errors import require_type
+from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.validation import validate_config
+from memqos.memory_manager.admission import Admission, admit_container
+from memqos.memory_manager.allocation import Allocation, summarize_allocation
+from memqos.memory_manager.remediation.advice import Remedy
+from memqos.memory_manager.remediation.reserved_memory import (
+    Reservation,
+    keep_reservation,
+    reserve_memory,
+)
+from memqos.memory_manager.validate import ValidationInput, evaluate
+from memqos.quantity import format_bytes
+from memqos.versions import kubelet_warning
+
+
+_NO_CONFIG = "no kubelet configuration found; defaults are assumed for unset fields"
+_NOT_STATIC = "memoryManagerPolicy is {}: kubelet uses reservedMemory only with Static"
+_NO_HUGEPAGES = "the machine's hugepages are unknown; if it has any, less memory is left for pods"
+_STALE = "kubelet will fail at its next start; run memqos validate-checkpoint"
+
+
+@frozen(kw_only=True)
+class ReservationPlan:
+    """The result of `plan_reservation`.
+
+    Attributes:
+        reservation: The proposed or current reservation.
+        rollout: The checkpoint reset that the reservation requires, if any.
+        warnings: Assumptions, and other problems with the configuration.
+        allocation: The memory that pods already hold. None if no pod was tested.
+        admission: Whether kubelet admits the pod. None if no pod was tested.
+    """
+
+    reservation: Reservation
+    rollout: Remedy | None
+    warnings: tuple[str, ...]
+    allocation: Allocation | None = None
+    admission: Admission | None = None
+
+    @property
+    def accepted(self) -> bool:
+        """Whether kubelet accepts the reservation and admits the pod."""
+        if self.admission is not None:
+            return self.admission.admitted
+        return self.reservation.refusal is None
+
+
+def plan_reservation(
+    inputs: ValidationInput,
+    *,
+    reservations: Mapping[str, Mapping[str, str]] | None = None,
+    numa_nodes: Collection[int] = (),
+    requests: Mapping[str, int] | None = None,
+    pod_names: Mapping[str, str] | None = None,
+) -> ReservationPlan:
+    """Calculate a valid ``reservedMemory``, or check whether kubelet would admit a pod.
+
+    With only `requests`, the current reservation and assignments apply if they are usable.
+    Otherwise, `reserve_memory` proposes a reservation, and the node is assumed to be empty.
+
+    Args:
+        inputs: The node.
+        reservations: Overrides such as ``{"kubeReserved": {"memory": "1Gi"}}``.
+        numa_nodes: The NUMA nodes to reserve on. Defaults to all nodes with CPUs.
+        requests: The bytes that a Guaranteed pod's only container requests, by resource name.
+        pod_names: The ``namespace/name`` of each pod, by UID.
+
+    Raises:
+        InputError: An amount or a NUMA node is invalid, or the checkpoint cannot be loaded.
+    """
+    require_type(inputs, ValidationInput, "inputs")
+    reservation = None
+    if requests and not reservations and not numa_nodes:
+        reservation = keep_reservation(inputs)
+    if reservation is None:
+        reservation = reserve_memory(
+            inputs.config or KubeletConfig(),
+            inputs.machine,
+            reservations=reservations or {},
+            image_bytes=inputs.kernel_image.size_bytes if inputs.kernel_image else None,
+            numa_nodes=numa_nodes,
+            minor_version=inputs.minor_version,
+        )
+    plan = ReservationPlan(
+        reservation=reservation,
+        rollout=reservation.rollout(inputs.config),
+        warnings=tuple(_warnings(inputs, reservation)),
+    )
+    if not requests or reservation.refusal:
+        return plan
+    allocation = summarize_allocation(reservation.state, pod_names or {})
+    admission = admit_container(allocation, requests, inputs.config, inputs.minor_version)
+    return evolve(plan, allocation=allocation, admission=admission)
+
+
+def _warnings(inputs: ValidationInput, reservation: Reservation) -> Iterator[str]:
+    config = inputs.config
+    yield from config.notes if config else ()
+    if warning := kubelet_warning(inputs.minor_version):
+        yield warning
+    if not reservation.fields:
+        if not evaluate(inputs).starts:
+            yield _STALE
+        return
+    yield from _unrelated_errors(inputs, reservation)
+    if config is None:
+        yield _NO_CONFIG
+    elif config.memory_manager_policy != "Static":
+        yield _NOT_STATIC.format(config.memory_manager_policy)
+    if inputs.kernel_image is None or inputs.kernel_image.size_bytes is None:
+        headroom = format_bytes(reservation.image_bytes)
+        yield f"the kernel image size is unknown; assuming {headroom}"
+    if any(node.hugepages is None for node in inputs.machine.nodes):
+        yield _NO_HUGEPAGES
+
+
+def _unrelated_errors(inputs: ValidationInput, reservation: Reservation) -> Iterator[str]:
+    """Yield the configuration errors in fields that the reservation does not set."""
+    if inputs.config is None:
+        return
+    has_kep = evaluate(inputs).assumption is not None
+    for error in validate_config(inputs.config, inputs.minor_version, kep_6232=has_kep):
+        if not error.fields.keys() & reservation.fields.keys():
+            yield f"kubelet rejects another setting: {error.message}"
