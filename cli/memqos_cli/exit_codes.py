@@ -9,3 +9,7 @@ USAGE = 2
 UNKNOWN = 3
 INTERRUPTED = 130  # 128 + SIGINT
 BROKEN_PIPE = 141  # 128 + SIGPIPE
+
+
+#: The exit code for a check that passed, failed or was inconclusive.
+BY_VERDICT = {True: OK, False: FAIL, None: UNKNOWN}

@@ -11,7 +11,7 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
-    from memqos.manifests.node import NodeFacts, parse_node
+    from memqos.manifests.node import NodeFacts, parse_node, resolve_node
     from memqos.manifests.reader import ManifestReader, Manifests, parse_manifests
     from memqos.manifests.workload import Workload, replicate
 
@@ -24,13 +24,14 @@ __all__ = [
     "parse_manifests",
     "parse_node",
     "replicate",
+    "resolve_node",
 ]
 
 if not TYPE_CHECKING:
     __getattr__, __dir__ = load_on_demand(
         __name__,
         {
-            "node": "NodeFacts parse_node",
+            "node": "resolve_node NodeFacts parse_node",
             "reader": "ManifestReader Manifests parse_manifests",
             "workload": "Workload replicate",
         },

@@ -105,6 +105,34 @@ def parse_node(document: object, path: str = "$") -> NodeFacts:
     return facts
 
 
+def resolve_node(
+    nodes: Sequence[NodeFacts],
+    overrides: NodeFacts,
+    *,
+    detected: NodeFacts | None = None,
+    pod_node: str | None = None,
+) -> tuple[NodeFacts, tuple[str, ...]]:
+    """Select a Node object, and combine it with the other sources of facts.
+
+    Args:
+        nodes: The Node objects to select from.
+        overrides: The facts with the highest precedence. Their name selects the Node object.
+        detected: The facts read from a host, which have the lowest precedence.
+        pod_node: The name of the node that the pods are bound to.
+
+    Returns:
+        The facts, and a note if several nodes matched.
+
+    Raises:
+        InputError: No Node object has the name, or the node runs Windows.
+    """
+    nodes = select_nodes(nodes, name=overrides.name, pod_node=pod_node)
+    facts = merge_node_facts(detected or NodeFacts(), *nodes[:1], overrides)
+    if len(nodes) > 1:
+        return facts, (f"using the first of {len(nodes)} nodes ({nodes[0].name or 'unnamed'})",)
+    return facts, ()
+
+
 def select_nodes(
     nodes: Sequence[NodeFacts], *, name: str | None = None, pod_node: str | None = None
 ) -> list[NodeFacts]:

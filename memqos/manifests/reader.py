@@ -179,6 +179,16 @@ class ManifestReader:
         pods = (workload.pod for workload in self._workloads.values())
         return tuple(default_requests(pod) for pod in pods if _is_stored(pod))
 
+    def require_running(self, source: str) -> tuple[Pod, ...]:
+        """Return the running pods. Raise InputError if `source` has only other objects."""
+        pods = self.running()
+        if self.objects and not pods:
+            raise InputError(
+                "no pods with a UID found; pass the output of 'kubectl get pods -A -o json'",
+                source=source,
+            )
+        return pods
+
     @property
     def pod_nodes(self) -> set[str]:
         """The names of the nodes that active pods are bound to."""

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
         MeasurementComparison,
         QueryComparison,
         compare_measurements,
+        measurement_passes,
         require_window,
     )
     from memqos.memory_qos.canary.measurement import (
@@ -140,6 +141,7 @@ __all__ = [
     "failing_findings",
     "measure_events",
     "measure_workloads",
+    "measurement_passes",
     "name_cgroups",
     "parse_baseline",
     "parse_ignore_annotations",
@@ -162,7 +164,8 @@ if not TYPE_CHECKING:  # A type checker would accept any name from __getattr__.
             "NodeStatus Proposal SettingDifference cluster_status",
             "audit.event_checks": "event_findings",
             "audit.events": "Window CgroupState EventDelta measure_events pod_events",
-            "canary.comparison": "Change ContainerComparison ContainerRates "
+            "canary.comparison": "measurement_passes "
+            "Change ContainerComparison ContainerRates "
             "MeasurementComparison QueryComparison compare_measurements require_window",
             "canary.measurement": "ContainerSample Measurement measure_workloads",
             "canary.saved": "parse_measurement",

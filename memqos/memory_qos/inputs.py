@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Any, Union
+from typing import Any, NamedTuple, Union
 
 from attrs import evolve
 
-from memqos.errors import InputError
+from memqos.errors import require_optional
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.loader import parse_kubelet
 from memqos.manifests import ManifestReader, Manifests, NodeFacts, replicate
-from memqos.manifests.node import select_nodes
+from memqos.manifests.node import resolve_node
 from memqos.manifests.pod import Pod
 
 
 #: A kubelet configuration: parsed, as YAML or JSON text, or as a mapping of fields.
 ConfigInput = Union[KubeletConfig, str, Mapping[str, Any]]
-#: Pods: parsed, as YAML or JSON text, as one decoded object, or as several.
-PodsInput = Union[Iterable[Pod], str, Mapping[str, Any], Iterable[Mapping[str, Any]]]
+#: Pods: parsed, as YAML or JSON text, as decoded objects, or in a `ManifestReader`.
+PodsInput = Union[
+    Iterable[Pod], ManifestReader, str, Mapping[str, Any], Iterable[Mapping[str, Any]]
+]
 
 
 def as_config(kubelet: object) -> KubeletConfig:
@@ -31,22 +33,34 @@ def as_config(kubelet: object) -> KubeletConfig:
     return parse_kubelet(kubelet)
 
 
+class PlanInputs(NamedTuple):
+    """The active pods of a node, notes about skipped input, and whether manifests were passed."""
+
+    pods: tuple[Pod, ...]
+    node: NodeFacts
+    notes: tuple[str, ...] = ()
+    has_manifests: bool = False
+
+
 def pods_to_plan(
     pods: PodsInput, node: NodeFacts | None, minor_version: int | None, *, replicas: bool
-) -> tuple[tuple[Pod, ...], NodeFacts, tuple[str, ...]]:
-    """Return the active pods, the node, and notes about skipped input.
+) -> PlanInputs:
+    """Resolve manifests to the pods that would run on a node.
 
-    Without a `node`, the Node object in the manifests is used. `minor_version` selects the API
+    `node` overrides the facts of the Node object in the manifests. `minor_version` selects the API
     server's defaults.
     """
+    require_optional(node, NodeFacts, "node")
+    node = node or NodeFacts()
     parsed = _parse(pods, replicas=replicas)
     if isinstance(parsed, tuple):
-        return tuple(pod for pod in parsed if pod.active), node or NodeFacts(), ()
-    node = node or _only_node(parsed)
+        return PlanInputs(tuple(pod for pod in parsed if pod.active), node)
+    node, notes = resolve_node(parsed.nodes, node, pod_node=parsed.pod_node)
     if minor_version is not None:
         node = evolve(node, kubelet_version=f"v1.{minor_version}")
     active = tuple(replicate(list(parsed.workloads(node))))
-    return active, evolve(node, name=node.name or parsed.pod_node), tuple(parsed.notes())
+    node = evolve(node, name=node.name or parsed.pod_node)
+    return PlanInputs(active, node, (*notes, *parsed.notes()), has_manifests=True)
 
 
 def pods_to_audit(pods: PodsInput) -> tuple[Pod, ...]:
@@ -54,13 +68,12 @@ def pods_to_audit(pods: PodsInput) -> tuple[Pod, ...]:
     parsed = _parse(pods, replicas=False)
     if isinstance(parsed, tuple):
         return parsed
-    running = parsed.running()
-    if parsed.objects and not running:
-        raise InputError("no pod has a UID; pass a pod list from the API server", source="pods")
-    return running
+    return parsed.require_running("pods")
 
 
 def _parse(pods: object, *, replicas: bool) -> tuple[Pod, ...] | ManifestReader:
+    if isinstance(pods, ManifestReader):
+        return pods
     if isinstance(pods, Manifests):
         raise TypeError("pods is of type Manifests; pass its pods attribute, or the original text")
     if isinstance(pods, bytes) or not isinstance(pods, Iterable):
@@ -72,12 +85,3 @@ def _parse(pods: object, *, replicas: bool) -> tuple[Pod, ...] | ManifestReader:
     reader = ManifestReader(replicas=replicas)
     reader.add_all(pods)
     return reader
-
-
-def _only_node(reader: ManifestReader) -> NodeFacts:
-    nodes = select_nodes(reader.nodes, pod_node=reader.pod_node)
-    if len(nodes) > 1:
-        raise InputError(
-            f"the manifests contain {len(nodes)} nodes; select one with the node argument"
-        )
-    return nodes[0] if nodes else NodeFacts()

@@ -8,7 +8,7 @@ from attrs import evolve, frozen
 
 from memqos.kubelet.validation.features import Policy
 from memqos.manifests import NodeFacts
-from memqos.manifests.pod import QOSClass
+from memqos.manifests.pod import Pod, QOSClass
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.findings import Finding
 from memqos.memory_qos.paths import Driver
@@ -118,6 +118,7 @@ class Plan:
         allocatable: Node allocatable memory.
         guaranteed_bytes: The total memory request of Guaranteed pods.
         burstable_bytes: The total memory request of Burstable pods.
+        pods: The planned pods, with the API server's defaults applied.
         findings: Findings about the node, then about each pod.
         changes: The differences from an earlier plan. Only `compare_plans` sets them.
         skipped: The checks that lacked their input.
@@ -132,6 +133,7 @@ class Plan:
     allocatable: Allocatable
     guaranteed_bytes: int
     burstable_bytes: int
+    pods: tuple[Pod, ...] = ()
     findings: tuple[Finding, ...] = ()
     changes: tuple[PlanChange, ...] | None = None
     skipped: tuple[SkippedCheck, ...] = ()
@@ -155,6 +157,11 @@ class Plan:
     def kubelet_starts(self) -> bool:
         """Whether kubelet accepts the configuration on this node."""
         return not any(finding.prevents_startup for finding in self.findings)
+
+    @property
+    def lacks_pods(self) -> bool:
+        """Whether there were no pods to check, and no startup error decides the verdict."""
+        return self.kubelet_starts and not self.pods
 
     @property
     def metrics(self) -> Mapping[str, int]:

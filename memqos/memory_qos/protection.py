@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from attrs import frozen
 
-from memqos.cgroup import MAX, CgroupFiles, CgroupTree, parent_of, parse_size
+from memqos.cgroup import DEFAULT_PAGE_SIZE, MAX, CgroupFiles, CgroupTree, parent_of, parse_size
 from memqos.errors import InputError, require_type
 
 
@@ -58,14 +58,14 @@ class EffectiveProtection:
 
 
 def effective_protection(
-    tree: CgroupTree, *, page_size: int = 4096, reclaim_root: str = "/"
+    tree: CgroupTree, *, page_size: int | None = None, reclaim_root: str = "/"
 ) -> tuple[EffectiveProtection, ...]:
     """Calculate the effective memory.min and memory.low of every cgroup in a tree.
 
     Args:
         tree: Cgroups with memory.current, memory.min and memory.low. If the mount options are
             unknown, memory_recursiveprot is assumed.
-        page_size: The page size in bytes.
+        page_size: The page size in bytes. Defaults to the tree's, then to 4096.
         reclaim_root: The cgroup that reached its limit, or ``/`` for node-wide pressure. Its own
             protection does not apply.
 
@@ -73,7 +73,7 @@ def effective_protection(
         One result for each cgroup at or below `reclaim_root`, sorted by path.
 
     Raises:
-        InputError: A file is malformed, or `reclaim_root` is not in the tree.
+        InputError: The tree is malformed or uses cgroup v1, or `reclaim_root` is not in it.
 
     Example:
         >>> from memqos.cgroup import CgroupFiles, CgroupTree
@@ -83,6 +83,8 @@ def effective_protection(
         4096
     """
     require_type(tree, CgroupTree, "tree")
+    if tree.version == 1:
+        raise InputError("a cgroup v1 hierarchy is not supported; use cgroup v2")
     tree = tree.ordered()
     cgroups = [_parse_memory(cgroup) for cgroup in tree.cgroups if cgroup.path != "/"]
     if reclaim_root != "/" and reclaim_root not in {cgroup.path for cgroup in cgroups}:
@@ -90,7 +92,7 @@ def effective_protection(
     return protect(
         cgroups,
         recursive=tree.recursive is not False,
-        page_size=page_size,
+        page_size=page_size or tree.page_size or DEFAULT_PAGE_SIZE,
         reclaim_root=reclaim_root,
     )
 

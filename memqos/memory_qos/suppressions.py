@@ -121,7 +121,10 @@ def parse_ignore_annotations(
 
     Returns:
         The value for `Suppressions.annotations`, and an error for each invalid annotation. Errors
-        are returned, so that one pod cannot block the audit of a node.
+        are returned, so that one running pod cannot block the audit of a node.
+
+    Raises:
+        InputError: An annotation is invalid, and the pods are manifests instead of running pods.
     """
     pods = list(pods)
     path_counts = Counter(pod.path for pod in pods)
@@ -136,6 +139,8 @@ def parse_ignore_annotations(
             rules[pod.path] = tuple(_rule(code, why, "annotation") for code, _, why in entries)
         except InputError as error:
             errors.append(error.locate(source=f"annotation memqos/ignore of {pod.path}"))
+    if errors and not any(pod.uid for pod in pods):
+        raise errors[0]
     return rules, tuple(errors)
 
 

@@ -18,8 +18,8 @@ from memqos.adapters.node.kubelet_config import read_kubelet_config
 from memqos.cgroup import CgroupTree
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
-from memqos.memory_qos import FindingCode, apply_suppressions, audit_cgroups, failing_findings
-from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
+from memqos.memory_qos import FindingCode, apply_suppressions, audit_cgroups
+from memqos_cli.exit_codes import BY_VERDICT
 from memqos_cli.options.cgroup import (
     PAGE_SIZE_ASSUMED,
     SelectorOptions,
@@ -137,9 +137,7 @@ def command(
         audit = audit.below(subtrees)
     audit = audit.without_pods(hidden_pods().uids)
     labels = names.labels
-    suppressions = load_suppressions(
-        selector.pods or (), baseline, no_ignores=no_ignores, are_live=True
-    )
+    suppressions = load_suppressions(selector.pods or (), baseline, no_ignores=no_ignores)
     active, suppressed = apply_suppressions(audit.findings, suppressions, labels)
     report_suppressed(suppressed)
     audit = evolve(audit, findings=active)
@@ -165,7 +163,4 @@ def command(
         note("run the commands on the node that these files came from")
     if audit.all_skipped:
         raise InputError("nothing was checked; run memqos on the node, or pass its root as --root")
-    context = click.get_current_context()
-    if failing_findings(audit.findings, fail_on, rollback=rollback):
-        context.exit(FAIL)
-    context.exit(UNKNOWN if rollback and audit.skipped else OK)
+    click.get_current_context().exit(BY_VERDICT[audit.passes(fail_on)])

@@ -8,7 +8,6 @@ from memqos.adapters.fs.roots import open_host
 from memqos.adapters.manifests import read_manifests
 from memqos.adapters.node.cgroups import check_v2, read_cgroups, read_facts
 from memqos.adapters.node.kubelet_config import read_kubelet_config
-from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import ManifestReader, replicate
 from memqos.memory_qos import compare_policies, compare_policies_on_node
@@ -74,21 +73,14 @@ def command(
     assumptions = []
     if host is None:
         pods = replicate(list(reader.workloads(facts)))
-        if not pods:
-            raise InputError(
-                "the manifests define no pods to compare; render them with 'helm template' or "
-                "'kustomize build'"
-            )
         comparison = compare_policies(kubelet, facts, pods)
         assumptions.append(_USAGE_ASSUMED)
-        if any(not pod.node for pod in pods):
-            assumptions.append("assuming one pod of each workload runs on the same node")
     else:
         host.check()
         check_v2(host)
         tree = read_cgroups(host, ("memory.current",))
         comparison = compare_policies_on_node(kubelet, facts, reader.running(), tree)
-    warnings = [*kubelet.notes, *reader.notes(), *comparison.notes, *assumptions]
+    warnings = [*kubelet.notes, *reader.notes(), *assumptions, *comparison.notes]
     measured = host is not None
     if output in ("text", "wide"):
         wide = output == "wide"

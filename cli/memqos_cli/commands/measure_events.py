@@ -24,7 +24,7 @@ from memqos.adapters.node.cgroups import (
 from memqos.cgroup import CgroupTree, is_below
 from memqos.errors import InputError
 from memqos.memory_qos import FindingCode, event_findings, measure_events, measure_workloads
-from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
+from memqos_cli.exit_codes import BY_VERDICT
 from memqos_cli.options.cgroup import CgroupSelector, SelectorOptions, selector_options
 from memqos_cli.options.common import (
     cgroup_root_option,
@@ -133,7 +133,7 @@ def command(
         write(render(report, output, stream=watch))
         passed = report.passed
         old = new
-    click.get_current_context().exit({True: OK, False: FAIL, None: UNKNOWN}[passed])
+    click.get_current_context().exit(BY_VERDICT[passed])
 
 
 def _read_live(host: Host, cgroup_root: str | None, interval: float) -> Iterator[CgroupTree]:
@@ -177,8 +177,6 @@ def _measure(
     fail_on: tuple[str, ...],
 ) -> EventReport:
     deltas = measure_events(old.below(subtrees), new.below(subtrees))
-    if not deltas:
-        raise InputError("no cgroup has memory.events, memory.pressure or memory.current")
     names = selector.names(cgroup.path for tree in (old, new) for cgroup in tree.cgroups)
     measurement = measure_workloads(old, new, names, selector.pods or (), subtrees)
     return EventReport(

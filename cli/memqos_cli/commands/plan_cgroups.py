@@ -179,14 +179,13 @@ def command(
     if diff is not None or diff_version is not None:
         plan = compare_plans(plan, make_plan(proposed, facts, pods, kubelet_version=diff_version))
     manifest_notes = list(reader.notes()) if filenames else []
-    if filenames and not pods and not allow_empty and plan.kubelet_starts:
+    if filenames and not allow_empty and plan.lacks_pods:
         for text in manifest_notes:
             note(text)
         raise InputError(_NO_PODS)
 
     plan = plan.without_pods(hidden_pods().names)
-    are_live = any(pod.uid for pod in pods)
-    suppressions = load_suppressions(pods, baseline, no_ignores=no_ignores, are_live=are_live)
+    suppressions = load_suppressions(pods, baseline, no_ignores=no_ignores)
     active, suppressed = apply_suppressions(plan.findings, suppressions)
     report_suppressed(suppressed)
     plan = evolve(plan, findings=active)

@@ -124,10 +124,4 @@ def read_pods(*paths: str) -> tuple[Pod, ...]:
     """
     reader = ManifestReader(validate=FieldValidation.IGNORE)  # The API server validated them.
     read_manifests(paths, reader, directories=False)
-    pods = reader.running()
-    if not pods and reader.objects:
-        raise InputError(
-            "no pods with a UID found; pass the output of 'kubectl get pods -A -o json'",
-            source=", ".join(paths),
-        )
-    return pods
+    return reader.require_running(", ".join(paths))

@@ -11,7 +11,7 @@ from attrs import evolve, frozen
 from memqos.adapters.manifests import read_manifests
 from memqos.errors import InputError
 from memqos.manifests import ManifestReader, NodeFacts
-from memqos.manifests.node import merge_node_facts, select_nodes
+from memqos.manifests.node import resolve_node
 from memqos.quantity import parse_quantity
 from memqos_cli.options.common import (
     file_option,
@@ -56,14 +56,12 @@ class NodeOptions:
         """
         if self.file is not None:
             nodes = _read_nodes(self.file)
-        nodes = select_nodes(nodes, name=self.name, pod_node=pod_node)
-        if len(nodes) > 1:
-            first = nodes[0].name or "unnamed"
-            note(f"using the first of {len(nodes)} nodes ({first}); select one with --node")
         overrides = evolve(self.capacity or NodeFacts(), name=self.name, kernel=self.kernel)
         if self.kubelet_version is not None:
             overrides = evolve(overrides, kubelet_version=f"v1.{self.kubelet_version}")
-        facts = merge_node_facts(detected or NodeFacts(), *nodes[:1], overrides)
+        facts, notes = resolve_node(nodes, overrides, detected=detected, pod_node=pod_node)
+        for text in notes:
+            note(f"{text}; select one with --node")
         return evolve(facts, page_size=self.page_size or facts.page_size)
 
 

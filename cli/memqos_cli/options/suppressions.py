@@ -40,11 +40,9 @@ suppression_options = combine(
 
 
 def load_suppressions(
-    pods: Iterable[Pod], baseline: str | None, *, no_ignores: bool, are_live: bool = False
+    pods: Iterable[Pod], baseline: str | None, *, no_ignores: bool
 ) -> Suppressions:
     """Read the baseline, the settings file and the annotations of the pods.
-
-    An invalid annotation is an error in a manifest, but only a warning if the pods `are_live`.
 
     Raises:
         HostIOError: a file cannot be read.
@@ -55,8 +53,6 @@ def load_suppressions(
         return Suppressions(baseline=keys)
     rules = parse_ignore_rules(read_settings().ignore, SETTINGS_FILE)
     annotations, errors = parse_ignore_annotations(pods)
-    if errors and not are_live:
-        raise errors[0]
     for error in errors:
         note(str(error))
     if rules:

@@ -14,7 +14,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.audit.event_checks import event_findings
-from memqos.memory_qos.audit.events import CounterSample, event_delta, measure_events
+from memqos.memory_qos.audit.events import CounterSample, event_delta, event_deltas
 from memqos.memory_qos.audit.expected import (
     AuditedNode,
     audited_node,
@@ -37,6 +37,7 @@ from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.planner import validate_and_calculate
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import EffectiveProtection
+from memqos.memory_qos.verdict import failing_findings
 from memqos.results import MissingInput, SkippedCheck
 
 
@@ -78,6 +79,7 @@ class Audit:
         all_skipped: Whether the tree had nothing to check.
         has_config: Whether the kubelet configuration was provided.
         version_assumed: Whether the kubelet version is an assumption instead of the node's.
+        rollback: Whether this is a rollback audit.
     """
 
     config: MemoryQOSConfig
@@ -89,6 +91,18 @@ class Audit:
     all_skipped: bool = False
     has_config: bool = False
     version_assumed: bool = False
+    rollback: bool = False
+
+    def passes(self, fail_on: Collection[str] = ("error",)) -> bool | None:
+        """Return whether no finding fails the audit, or None if too many checks were skipped.
+
+        A rollback passes only if every check ran. See `failing_findings` for `fail_on`.
+        """
+        if self.all_skipped:
+            return None
+        if failing_findings(self.findings, fail_on, rollback=self.rollback):
+            return False
+        return None if self.rollback and self.skipped else True
 
     def below(self, roots: Collection[str]) -> Audit:
         """Limit the audit to the given subtrees. Findings about the node are kept."""
@@ -198,6 +212,7 @@ def audit_cgroups(
         findings=mark_duplicates(findings),
         has_config=has_config,
         version_assumed=config.version_assumed,
+        rollback=rollback,
     )
 
 
@@ -370,7 +385,7 @@ def _event_findings(tree: CgroupTree, before: CgroupTree | None) -> Iterator[Fin
     """Check the events since an earlier reading. Without one, check only the current pressure."""
     if before is not None:
         old = evolve(before, local_events=tree.local_events)
-        deltas = measure_events(old, tree)
+        deltas = event_deltas(old, tree)
     else:
         pressures = {
             item.path: item.value("memory.pressure", parse_pressure) for item in tree.cgroups

@@ -20,7 +20,7 @@ from memqos.cgroup import (
     parse_pressure,
     parse_size,
 )
-from memqos.errors import InputError
+from memqos.errors import InputError, require_type
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import KUBEPODS
 
@@ -148,7 +148,7 @@ def measure_events(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventD
         after: The later reading.
 
     Raises:
-        InputError: a file is malformed, or `before` was captured later than `after`.
+        InputError: The trees are empty or out of order, or a file is malformed.
 
     Example:
         >>> from memqos.cgroup import CgroupFiles, CgroupTree
@@ -159,6 +159,16 @@ def measure_events(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventD
         >>> measure_events(*trees)["/a"].events
         {'oom_kill': 2}
     """
+    require_type(before, CgroupTree, "before")
+    require_type(after, CgroupTree, "after")
+    deltas = event_deltas(before, after)
+    if not deltas:
+        raise InputError("no cgroup has memory.events, memory.pressure or memory.current")
+    return deltas
+
+
+def event_deltas(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventDelta]:
+    """Compare two readings as `measure_events` does, but accept empty trees."""
     roots = [{item.inode for item in tree.cgroups if item.path == "/"} for tree in (before, after)]
     if roots[0] != roots[1]:
         # A mount's root keeps its inode, so these are copies whose inodes are meaningless.

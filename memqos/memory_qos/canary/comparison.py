@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from attrs import evolve, frozen
 
@@ -12,6 +12,8 @@ from memqos._util import StrEnum
 from memqos.errors import InputError
 from memqos.memory_qos.audit.events import Window
 from memqos.memory_qos.canary.measurement import POD_LEVEL, ContainerSample, Measurement
+from memqos.memory_qos.findings import Finding
+from memqos.memory_qos.verdict import failing_findings
 from memqos.quantity import format_bytes
 from memqos.results import MissingInput, SkippedCheck
 
@@ -94,6 +96,25 @@ class MeasurementComparison:
     containers: tuple[ContainerComparison, ...]
     queries: tuple[QueryComparison, ...]
     skipped: tuple[SkippedCheck, ...]
+
+
+def measurement_passes(
+    findings: Sequence[Finding],
+    comparison: MeasurementComparison | None = None,
+    fail_on: Collection[str] = ("error",),
+) -> bool | None:
+    """Return whether no finding fails a measurement, or None if no containers could be compared.
+
+    Args:
+        findings: The result of `event_findings`.
+        comparison: The comparison with an earlier measurement, if any.
+        fail_on: Finding codes and minimum severities; see `failing_findings`.
+    """
+    if failing_findings(findings, fail_on):
+        return False
+    if comparison and all(item.change is Change.UNMATCHED for item in comparison.containers):
+        return None
+    return True
 
 
 def compare_measurements(

@@ -14,7 +14,7 @@ from memqos.memory_qos.audit.events import (
     CgroupState,
     EventDelta,
     Window,
-    measure_events,
+    event_deltas,
     measurement_window,
 )
 from memqos.memory_qos.hierarchy import CgroupNames
@@ -92,7 +92,7 @@ def measure_workloads(
     Raises:
         InputError: a cgroup file is malformed, or the readings are in the wrong order.
     """
-    deltas = measure_events(before, after)
+    deltas = event_deltas(before, after)
     window = measurement_window(before, after)
     manifests = {pod.uid: pod for pod in pods}
     pod_paths: dict[str, str] = {}

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from memqos.errors import InputError, require_optional
+from memqos.errors import InputError
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.calculator import plan_files
@@ -20,7 +20,7 @@ from memqos.memory_qos.plan.diff import change_findings, changes_between
 from memqos.memory_qos.plan.node_checks import node_findings, startup_errors
 from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects
-from memqos.results import MissingInput, SkippedCheck
+from memqos.results import MissingInput, MissingInputError, SkippedCheck
 
 
 def plan_cgroups(
@@ -31,6 +31,7 @@ def plan_cgroups(
     kubelet_version: str | int | None = None,
     driver: Driver | None = None,
     colocated: bool = False,
+    allow_empty: bool = False,
 ) -> Plan:
     """Calculate the values that kubelet writes to a node's memory cgroups, and check them.
 
@@ -38,12 +39,13 @@ def plan_cgroups(
 
     Args:
         kubelet: The kubelet configuration, as YAML or JSON text, a mapping or a `KubeletConfig`.
-        node: Facts about the node. Defaults to the Node object in the manifests, if any.
-        pods: Manifests as text or mappings, or parsed pods.
+        node: Facts about the node. They override those of a Node object in the manifests.
+        pods: Manifests as text, mappings or a `ManifestReader`, or parsed pods.
         kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37.
         driver: The cgroup driver. Defaults to the configured one, then to systemd.
         colocated: Whether all pods and their replicas run on this node. By default, only bound
             pods and DaemonSets count toward findings about node totals.
+        allow_empty: Whether to accept manifests that define no pods, such as an unrendered chart.
 
     Returns:
         The plan. If kubelet rejects the configuration, `Plan.kubelet_starts` is False and the
@@ -51,6 +53,7 @@ def plan_cgroups(
 
     Raises:
         InputError: An input is malformed, or the node or kubelet version is not supported.
+        MissingInputError: The manifests define no pods.
         TypeError: An argument has the wrong type.
 
     Example:
@@ -61,17 +64,24 @@ def plan_cgroups(
         '268435456'
     """
     kubelet = as_config(kubelet)
-    require_optional(node, NodeFacts, "node")
     if driver not in (None, *Driver):
         raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
     requested_version = known_minor_version(kubelet_version)
-    active, node, notes = pods_to_plan(pods, node, requested_version, replicas=colocated)
+    active, node, notes, has_manifests = pods_to_plan(
+        pods, node, requested_version, replicas=colocated
+    )
     if node.system == "windows":
         raise InputError(f"node {node.name} runs Windows, which has no cgroups")
     config = resolve_config(kubelet, minor_version=requested_version or node.minor_version)
     driver = Driver(driver or kubelet.cgroup_driver or Driver.SYSTEMD)
     plan = validate_and_calculate(config, node, active, driver)
-    plan = evolve(plan, version_assumed=config.version_assumed, notes=(*kubelet.notes, *notes))
+    plan = evolve(
+        plan, pods=active, version_assumed=config.version_assumed, notes=(*kubelet.notes, *notes)
+    )
+    if has_manifests and not allow_empty and plan.lacks_pods:
+        raise MissingInputError(
+            MissingInput.PODS, "the manifests define no pods; render them, or set allow_empty"
+        )
     if not plan.kubelet_starts:
         return plan
     findings = (*node_findings(plan, active, colocated=colocated), *_check_pods(plan, active))

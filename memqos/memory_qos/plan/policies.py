@@ -9,13 +9,13 @@ from attrs import evolve, frozen
 from memqos._util import parse_int
 from memqos.cgroup import MAX
 from memqos.errors import InputError
-from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.features import GATED_POLICIES, Policy
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod, QOSClass
 from memqos.memory_qos.calculator import plan_files
 from memqos.memory_qos.config import known_minor_version
 from memqos.memory_qos.findings import Finding, FindingCode
+from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, Plan, PlannedCgroup
 from memqos.memory_qos.plan.planner import plan_cgroups
 from memqos.memory_qos.protection import CgroupMemory, protect
@@ -99,9 +99,9 @@ class PolicyComparison:
 
 
 def compare_policies(
-    kubelet: KubeletConfig,
-    node: NodeFacts,
-    pods: Iterable[Pod],
+    kubelet: ConfigInput,
+    node: NodeFacts | None,
+    pods: PodsInput,
     *,
     kubelet_version: str | int | None = None,
     usage: Mapping[str, int] | None = None,
@@ -112,15 +112,24 @@ def compare_policies(
     Args:
         kubelet: The kubelet configuration. The MemoryQoS gate is treated as enabled.
         node: Facts about the node.
-        pods: The pods on the node.
+        pods: The pods on the node, in any form that `plan_cgroups` accepts.
         kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37.
         usage: Memory usage in bytes, by pod UID and by container ID. By default, each container
             is assumed to use its limit, or its request if it has no limit.
         recursive: Whether the mount option memory_recursiveprot is set.
 
     Raises:
-        InputError: The kubelet version has no reservation policies.
+        InputError: There are no pods, or the kubelet version has no reservation policies.
     """
+    kubelet = as_config(kubelet)
+    inputs = pods_to_plan(pods, node, known_minor_version(kubelet_version), replicas=False)
+    pods = inputs.pods
+    node = inputs.node
+    if not pods:
+        raise InputError(
+            "the manifests define no pods to compare; render them with 'helm template' or "
+            "'kustomize build'"
+        )
     known_version = known_minor_version(kubelet_version, node)
     minor_version = known_version or DEFAULT_KUBELET
     if not kubelet_has(minor_version, Feature.RESERVATION_POLICY):
@@ -128,7 +137,6 @@ def compare_policies(
         raise InputError(
             f"kubelet 1.{minor_version} has no memoryReservationPolicy; use 1.{first} or later"
         )
-    pods = tuple(pod for pod in pods if pod.active)
     gates = {**kubelet.feature_gates, "MemoryQoS": True}
     kubelet = evolve(kubelet, memory_reservation_policy=Policy.TIERED, feature_gates=gates)
     tiered = plan_cgroups(kubelet, node, pods, kubelet_version=known_version)
@@ -159,12 +167,15 @@ def compare_policies(
         for cgroup in tiered.cgroups
         if used.get(cgroup.role, 0) > parse_int(cgroup.files.get("memory.high", str(MAX)))
     )
+    notes = [*inputs.notes, *tiered.config.warnings, *(item.message for item in root_findings)]
+    if usage is None and any(not pod.node for pod in pods):
+        notes.append("assuming one pod of each workload runs on the same node")
     return PolicyComparison(
         minor_version=minor_version,
         effects=tuple(effects),
         throttled=tuple(throttled),
         skipped=tuple(item for item in tiered.skipped if item.needs is MissingInput.NODE_CAPACITY),
-        notes=(*tiered.config.warnings, *(item.message for item in root_findings)),
+        notes=tuple(notes),
     )
 
 

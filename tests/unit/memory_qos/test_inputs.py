@@ -60,5 +60,5 @@ def test_audit_treats_an_empty_mapping_as_the_default_configuration() -> None:
 
 
 def test_audit_rejects_manifests_without_pod_uids() -> None:
-    with pytest.raises(InputError, match="no pod has a UID"):
+    with pytest.raises(InputError, match="no pods with a UID"):
         audit_cgroups(TREE, CONFIG, pods=POD)

@@ -11,12 +11,11 @@ from memqos._util import counted
 from memqos.cgroup import Pressure
 from memqos.memory_qos import (
     CgroupState,
-    Change,
     EventDelta,
     Finding,
     Measurement,
     MeasurementComparison,
-    failing_findings,
+    measurement_passes,
 )
 from memqos.results import MissingInput
 from memqos_cli.output import document
@@ -58,12 +57,7 @@ class EventReport:
     @property
     def passed(self) -> bool | None:
         """Whether no finding matches `fail_on`. None if a comparison matched no containers."""
-        if failing_findings(self.findings, self.fail_on):
-            return False
-        if self.comparison is None:
-            return True
-        changes = {item.change for item in self.comparison.containers}
-        return None if changes <= {Change.UNMATCHED} else True
+        return measurement_passes(self.findings, self.comparison, self.fail_on)
 
 
 def render(report: EventReport, output: str, *, stream: bool) -> str:
