@@ -7,7 +7,7 @@ from fnmatch import fnmatchcase
 
 from attrs import evolve, frozen
 
-from memqos.errors import require_type
+from memqos.errors import InputError, require_type
 from memqos.manifests.pod import (
     ContainerRole,
     Pod,
@@ -62,6 +62,10 @@ class KillablePod:
         """Return whether the pod's ``namespace/name`` matches a glob pattern."""
         return fnmatchcase(self.name, pattern)
 
+    def violates(self, protected: Iterable[str]) -> bool:
+        """Return whether the pod matches a protected pattern, and is not known to be safe."""
+        return self.eligible is not False and any(map(self.matches, protected))
+
 
 def find_killable(config: OOMConfig, pods: Iterable[Pod]) -> tuple[KillablePod, ...]:
     """Evaluate the ranking for each pod, at a typical and at a very high memory usage.
@@ -72,9 +76,14 @@ def find_killable(config: OOMConfig, pods: Iterable[Pod]) -> tuple[KillablePod, 
 
     Returns:
         One result for each pod that has not finished, in input order.
+
+    Raises:
+        InputError: There are no such pods.
     """
     require_type(config, OOMConfig, "config")
     results = [_evaluate_pod(pod, config) for pod in pods if pod.active]
+    if not results:
+        raise InputError("there are no active pods to check")
     classes = sorted({item.oom_class for item in results if item.eligible})
     if not config.strict:
         return tuple(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from itertools import chain, islice, product
 from math import inf
@@ -107,6 +107,10 @@ class LintWarning:
     field: str
     message: str
     fix: str
+
+    def matches(self, fail_on: Collection[str]) -> bool:
+        """Return whether `fail_on` has this code, or a minimum severity that includes warnings."""
+        return not {"warning", "info", self.code}.isdisjoint(fail_on)
 
 
 def _warning(field: str, code: LintCode, message: str) -> LintWarning:

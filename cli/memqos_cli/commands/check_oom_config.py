@@ -97,7 +97,7 @@ def _check(file: str, policy: Policy, fail_on: tuple[str, ...], output: str) -> 
         return UNKNOWN
 
     warnings = list(lint_config(config))
-    passed = all({"warning", "info", warning.code}.isdisjoint(fail_on) for warning in warnings)
+    passed = not any(warning.matches(fail_on) for warning in warnings)
     for field in config.default_fields:
         locations.pop(field, None)
     if output == "text":

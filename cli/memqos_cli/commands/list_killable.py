@@ -58,14 +58,13 @@ def command(
     reader = ManifestReader(lines=is_text)
     read_manifests(filenames, reader)
     workloads = list(reader.workloads())
-    if not workloads:
-        raise InputError(next(reader.notes()), source=filenames[0])
     specs = [workload.pod for workload in workloads]
-    pods = find_killable(config, specs)
+    try:
+        pods = find_killable(config, specs)
+    except InputError as error:  # the reader can explain why there are no pods
+        raise InputError(next(reader.notes(), error.message), source=filenames[0]) from None
     nodes = {spec.path: spec.node for spec in specs if spec.node}
-    violations = [
-        pod for pod in pods if pod.eligible is not False and any(map(pod.matches, protect))
-    ]
+    violations = [pod for pod in pods if pod.violates(protect)]
     if is_text:
         sources = SourceMap(workloads={workload.pod.path: workload for workload in workloads})
         write(

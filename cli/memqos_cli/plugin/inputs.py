@@ -13,7 +13,7 @@ from attrs import frozen
 
 from memqos._util import counted
 from memqos.adapters.cluster.kubectl import Kubectl
-from memqos.adapters.cluster.reader_pod import reader_pod, remove_pod
+from memqos.adapters.cluster.reader_pod import PodStartTimeoutError, reader_pod, remove_pod
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.configz import parse_configz
 from memqos.manifests import NodeFacts, parse_node
@@ -209,7 +209,10 @@ def _read_node(
     # The cgroup commands work without a checkpoint, and the others without cgroups.
     snapshot_option = "--allow-incomplete" if inputs.reads_cgroups else "--no-cgroups"
     with reader_pod(kubectl, node, image, [snapshot_option], note) as reader:
-        reader.wait_until_running(timeout)
+        try:
+            reader.wait_until_running(timeout)
+        except PodStartTimeoutError as error:
+            raise MemqosError(f"{error}; raise --pod-running-timeout") from None
         pods = _pods_on_node(kubectl, node) if inputs.pods else []
         snapshot = reader.read_snapshot()
     reader.wait_until_deleted()

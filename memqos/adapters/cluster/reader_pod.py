@@ -26,6 +26,10 @@ _TRANSIENT_REASONS: Final = ("ContainerCreating", "PodInitializing")
 _END_OF_ARCHIVE: Final = bytes(2 * tarfile.BLOCKSIZE)
 
 
+class PodStartTimeoutError(HostIOError):
+    """The pod was still starting when the timeout expired."""
+
+
 @frozen
 class ReaderPod:
     """A pod that waits to send a snapshot of its node. Methods raise `HostIOError`."""
@@ -47,9 +51,8 @@ class ReaderPod:
                 break
             time.sleep(1)
         if status.get("containerStatuses"):
-            reason = f"still starting after {timeout:g}s; raise --pod-running-timeout"
-        else:
-            reason = f"no response from kubelet in {timeout:g}s; check that kubelet is running"
+            raise PodStartTimeoutError(f"pod {self.name}", f"still starting after {timeout:g}s")
+        reason = f"no response from kubelet in {timeout:g}s; check that kubelet is running"
         raise HostIOError(f"pod {self.name}", reason)
 
     def read_snapshot(self) -> bytes:
