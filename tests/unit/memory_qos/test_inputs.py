@@ -41,9 +41,16 @@ def test_plan_notes_a_misspelled_field() -> None:
     )
 
 
-def test_plan_rejects_manifests_with_two_nodes() -> None:
-    with pytest.raises(InputError, match="2 nodes"):
-        plan_cgroups(CONFIG, pods=[NODE, {**NODE, "metadata": {"name": "b"}}])
+def test_plan_with_two_nodes_uses_the_first_and_says_so() -> None:
+    plan = plan_cgroups(CONFIG, pods=[POD, NODE, {**NODE, "metadata": {"name": "b"}}])
+    assert plan.node.name == "a"
+    assert "using the first of 2 nodes (a)" in plan.notes
+
+
+def test_plan_of_manifests_without_pods_needs_allow_empty() -> None:
+    with pytest.raises(InputError, match="define no pods"):
+        plan_cgroups(CONFIG, pods=NODE)
+    assert plan_cgroups(CONFIG, pods=NODE, allow_empty=True).kubelet_starts
 
 
 @pytest.mark.parametrize("name", ["kubelet", "node", "pods", "kubelet_version"])

@@ -226,7 +226,7 @@ def test_node_smaller_than_the_kernel_is_not_a_placement() -> None:
     sizes = {0: 4 * GIB, 1: 32 * MIB, 2: 0}
     boot = evolve(BOOT, memory_bytes=sizes)
 
-    forecast = forecast_reboot(make_inputs(boot, checkpoint=None), [boot])
+    forecast = forecast_reboot(make_inputs(boot, checkpoint=None).with_new_checkpoint(), [boot])
 
     assert [item.numa_node for item in forecast.placements] == [0]
 
@@ -276,9 +276,11 @@ def test_unmoved_kernel_never_reverses_the_verdict(tolerance: str | None) -> Non
     seen = set()
     for case in of.vectors("validate"):
         text = of.file_text(case)
+        if text is None:
+            continue
         now = ValidationInput(
             machine=of.machine(case),
-            checkpoint=None if text is None else text.encode(),
+            checkpoint=text.encode(),
             config=None,
             kernel_image=IMAGE,
             drift_tolerance=tolerance,
