@@ -32,7 +32,7 @@ KNOWN_GATES = {
 _STAGES = {"ALPHA": "a", "BETA": "b", "": "g", "DEPRECATED": "d", "PRE-ALPHA": "p"}
 
 
-def word(name: str, gate: dict[str, object]) -> str:
+def format_gate(name: str, gate: dict[str, object]) -> str:
     """Format one feature gate as a table entry."""
     others = gate["depends_on"]
     text = f"{name}:{_STAGES[str(gate['stage'])]}{'+' if gate['default'] else ''}"
@@ -40,9 +40,9 @@ def word(name: str, gate: dict[str, object]) -> str:
     return text + (f"<{','.join(sorted(others))}" if isinstance(others, list) else "")
 
 
-def changes(before: set[str], gates: dict[str, dict[str, object]]) -> str:
+def format_changes(before: set[str], gates: dict[str, dict[str, object]]) -> str:
     """Format the gates that changed since the previous version."""
-    words = {word(name, gate) for name, gate in gates.items()} - before
+    words = {format_gate(name, gate) for name, gate in gates.items()} - before
     words |= {f"{name}:-" for name in {old.partition(":")[0] for old in before} - gates.keys()}
     lines = textwrap.wrap(
         " ".join(sorted(words)), 99, break_long_words=False, break_on_hyphens=False
@@ -58,7 +58,7 @@ def main() -> None:
         latest = {entry.partition(":")[0]: entry for entry in earlier.split()}
         before = {entry for entry in latest.values() if not entry.endswith(":-")}
         gates = Oracle(minor).ask({"kind": "gates"})["configuration"]
-        tables[minor] = f"\n{changes(before, gates)}\n"
+        tables[minor] = f"\n{format_changes(before, gates)}\n"
     text = _HEAD + "".join(f'    {minor}: """{table}""",\n' for minor, table in tables.items())
     _TARGET.write_text(text + "}\n", encoding="utf-8")
 

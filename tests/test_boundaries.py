@@ -116,7 +116,7 @@ def test_purity_contract_covers_everything_except_adapters() -> None:
 SUBSYSTEMS = ("memory_manager", "memory_qos", "oom")
 
 # Block one subsystem, then import the unit tests of the others.
-WITHOUT = """
+BLOCK_SUBSYSTEM_SCRIPT = """
 import sys
 from importlib import import_module
 from pathlib import Path
@@ -132,7 +132,7 @@ for path in sorted(Path(root, "tests/unit").rglob("test_*.py")):
 
 @pytest.mark.parametrize("removed", SUBSYSTEMS)
 def test_unit_tests_import_without_the_other_subsystem(removed: str) -> None:
-    program = WITHOUT.replace("SUBSYSTEMS", repr(SUBSYSTEMS))
+    program = BLOCK_SUBSYSTEM_SCRIPT.replace("SUBSYSTEMS", repr(SUBSYSTEMS))
     subprocess.run([sys.executable, "-P", "-c", program, removed, ROOT], check=True, timeout=60)
 
 

@@ -43,7 +43,7 @@ def shuffled(value: Any, rng: Random) -> Any:
     return [shuffled(item, rng) for item in value] if isinstance(value, list) else value
 
 
-def make_start(rng: Random, minor: int = 38) -> ValidationInput:
+def make_inputs(rng: Random, minor: int = 38) -> ValidationInput:
     """Generate a node, its configuration and a checkpoint that may have drifted."""
     case = random_start(rng, minor)
     document = {
@@ -65,27 +65,31 @@ def make_start(rng: Random, minor: int = 38) -> ValidationInput:
 @settings(max_examples=20)
 @with_rng
 def test_rebaselined_checkpoint_matches_exactly(rng: Random) -> None:
-    starts = (evolve(make_start(rng), drift_tolerance="64Mi") for _ in range(1000))
-    start = next(start for start in starts if rebaseline(start).checkpoint is not None)
-    repaired = rebaseline(start)
-    after = evolve(start, checkpoint=repaired.checkpoint, drift_tolerance=None)
+    starts = (evolve(make_inputs(rng), drift_tolerance="64Mi") for _ in range(1000))
+    inputs = next(inputs for inputs in starts if rebaseline(inputs).checkpoint is not None)
+    repaired = rebaseline(inputs)
+    after = evolve(inputs, checkpoint=repaired.checkpoint, drift_tolerance=None)
     assert validate_checkpoint(after).verdict is Verdict.EXACT
     assert rebaseline(after).checkpoint is None
 
 
 @with_rng
 def test_verdict_does_not_depend_on_key_or_node_order(rng: Random) -> None:
-    start = make_start(rng)
-    document = json.loads(start.checkpoint or b"")
-    nodes = tuple(rng.sample(start.machine.nodes, len(start.machine.nodes)))
+    inputs = make_inputs(rng)
+    document = json.loads(inputs.checkpoint or b"")
+    nodes = tuple(rng.sample(inputs.machine.nodes, len(inputs.machine.nodes)))
     other = evolve(
-        start,
+        inputs,
         checkpoint=json.dumps(shuffled(document, rng)).encode(),
-        machine=evolve(start.machine, nodes=nodes),
+        machine=evolve(inputs.machine, nodes=nodes),
     )
-    one, two = validate_checkpoint(start), validate_checkpoint(other)
-    assume(not one.order_dependent)
-    assert (one.verdict, one.reason, one.drifts) == (two.verdict, two.reason, two.drifts)
+    original, reordered = validate_checkpoint(inputs), validate_checkpoint(other)
+    assume(not original.order_dependent)
+    assert (original.verdict, original.reason, original.drifts) == (
+        reordered.verdict,
+        reordered.reason,
+        reordered.drifts,
+    )
 
 
 # --- Memory QoS ----------------------------------------------------------------------------------
@@ -206,5 +210,5 @@ def test_victim_does_not_depend_on_cgroup_order(rng: Random) -> None:
     tree |= {path: {} for path in ("kubepods", "kubepods/burstable", "kubepods/besteffort")}
     for strict in (True, False):
         config = parse_config(strict=strict)
-        one = select_victim_in_tree(config, tree)
-        assert one.victim == select_victim_in_tree(config, shuffled(tree, rng)).victim
+        original = select_victim_in_tree(config, tree)
+        assert original.victim == select_victim_in_tree(config, shuffled(tree, rng)).victim

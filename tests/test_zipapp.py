@@ -161,11 +161,11 @@ def test_output_is_identical_on_other_python_versions(
             ["chroot", root, f"python{version}", "memqos.pyz", *words],
             capture_output=True, check=False, text=True, timeout=120,
         )  # fmt: skip
-        ours = memqos(*words)
+        expected = memqos(*words)
         assert (result.returncode, result.stdout, result.stderr) == (
-            ours.code,
-            ours.out,
-            ours.err,
+            expected.code,
+            expected.out,
+            expected.err,
         ), line
 
 

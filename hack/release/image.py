@@ -55,21 +55,28 @@ def make_root(directory: Path) -> None:
     program.write_text(_PROGRAM)
     program.chmod(0o755)
     # The root file system is read-only at run time, so bytecode cannot be cached there.
-    compiling = ["-m", "compileall", "-q", "--invalidation-mode", "unchecked-hash", "/usr/lib"]
-    command = ["chroot", str(directory), "/usr/bin/python3", *compiling]
+    compile_arguments = [
+        "-m",
+        "compileall",
+        "-q",
+        "--invalidation-mode",
+        "unchecked-hash",
+        "/usr/lib",
+    ]
+    command = ["chroot", str(directory), "/usr/bin/python3", *compile_arguments]
     subprocess.run(
         command, check=False, env={**os.environ, "PYTHONHASHSEED": "0"}, stdout=subprocess.DEVNULL
     )
 
 
-def add(archive: tarfile.TarFile, name: str, data: bytes) -> None:
+def add_file(archive: tarfile.TarFile, name: str, data: bytes) -> None:
     """Add a file to the OCI archive."""
     entry = tarfile.TarInfo(name)
     entry.size, entry.mtime = len(data), _EPOCH
     archive.addfile(entry, io.BytesIO(data))
 
 
-def plain(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+def normalize_entry(entry: tarfile.TarInfo) -> tarfile.TarInfo:
     """Normalize a tar entry so that builds are reproducible."""
     entry.uid = entry.gid = 0
     entry.uname = entry.gname = ""
@@ -83,7 +90,9 @@ def pack_layer(directory: Path) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         for path in sorted(directory.rglob("*")):
-            archive.add(path, str(path.relative_to(directory)), recursive=False, filter=plain)
+            archive.add(
+                path, str(path.relative_to(directory)), recursive=False, filter=normalize_entry
+            )
     return buffer.getvalue()
 
 
@@ -119,11 +128,11 @@ def write_image(directory: Path, target: Path, compresslevel: int = 9) -> None:
     index = {"schemaVersion": 2, "manifests": [entry]}
     for_docker = [{"Config": config_path, "RepoTags": [NAME], "Layers": [layer_path]}]
     with tarfile.open(target, "w") as archive:
-        add(archive, "oci-layout", b'{"imageLayoutVersion": "1.0.0"}')
-        add(archive, "index.json", json.dumps(index).encode())
-        add(archive, "manifest.json", json.dumps(for_docker).encode())
+        add_file(archive, "oci-layout", b'{"imageLayoutVersion": "1.0.0"}')
+        add_file(archive, "index.json", json.dumps(index).encode())
+        add_file(archive, "manifest.json", json.dumps(for_docker).encode())
         for name, data in sorted(blobs.items()):
-            add(archive, name, data)
+            add_file(archive, name, data)
 
 
 if __name__ == "__main__":

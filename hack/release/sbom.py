@@ -47,17 +47,17 @@ def component(
     return {**entry, "licenses": [{"license": {"name": license_name}}]} if license_name else entry
 
 
-def bill(parts: Iterable[dict[str, Any]]) -> dict[str, Any]:
+def build_sbom(parts: Iterable[dict[str, Any]]) -> dict[str, Any]:
     """Return the CycloneDX document, without duplicate components."""
-    of = component("memqos", __version__, "pkg:pypi/memqos", "Apache-2.0")
+    subject = component("memqos", __version__, "pkg:pypi/memqos", "Apache-2.0")
     return {
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",
         "version": 1,
-        "metadata": {"component": {**of, "type": "application"}},
+        "metadata": {"component": {**subject, "type": "application"}},
         "components": list({part["purl"]: part for part in parts}.values()),
     }
 
 
 if __name__ == "__main__":
-    print(json.dumps(bill([*python_packages(), *debian_packages()]), indent=2))
+    print(json.dumps(build_sbom([*python_packages(), *debian_packages()]), indent=2))

@@ -15,7 +15,7 @@ from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 ROOT = Path(__file__).parents[2]
 _SOURCES = (ROOT / "memqos", ROOT / "cli" / "memqos_cli")
 # Compiled files are not portable. PyYAML falls back to pure Python.
-_LEFT_OUT = ("__pycache__", "*.so", "bin", "RECORD", "direct_url.json")
+_EXCLUDED = ("__pycache__", "*.so", "bin", "RECORD", "direct_url.json")
 # Valid syntax in every Python version, so that an old one prints a clear error.
 _MAIN = """\
 import sys
@@ -45,16 +45,16 @@ def copy_packages(site: Path, directory: Path) -> None:
     """Copy memqos and the packages in `site` into a directory."""
     for source in (*_SOURCES, *site.iterdir()):
         if source.is_dir():
-            ignore = shutil.ignore_patterns(*_LEFT_OUT)
+            ignore = shutil.ignore_patterns(*_EXCLUDED)
             shutil.copytree(source, directory / source.name, ignore=ignore, dirs_exist_ok=True)
 
 
 def build(target: Path, site: Path) -> None:
     """Build a reproducible zipapp from memqos and a directory of packages."""
-    with TemporaryDirectory() as work:
-        copy_packages(site, Path(work))
-        Path(work, "__main__.py").write_text(_MAIN, encoding="utf-8")
-        _pack(Path(work), target)
+    with TemporaryDirectory() as work_dir:
+        copy_packages(site, Path(work_dir))
+        Path(work_dir, "__main__.py").write_text(_MAIN, encoding="utf-8")
+        _pack(Path(work_dir), target)
 
 
 def _pack(directory: Path, target: Path) -> None:

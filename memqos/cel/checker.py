@@ -130,9 +130,11 @@ class Checker:
             return UnsupportedError("a type as a value", offset)
         if _RESERVED.fullmatch(name):
             return CompileError(f"reserved identifier: {name}", offset)
-        names = {each.lower(): each for each in known}
-        near = nearest(name.lower(), names, 0.7)
-        advice = filter(None, [self._missing.get(name), near and f"did you mean {names[near]}?"])
+        names = {known_name.lower(): known_name for known_name in known}
+        suggestion = nearest(name.lower(), names, 0.7)
+        advice = filter(
+            None, [self._missing.get(name), suggestion and f"did you mean {names[suggestion]}?"]
+        )
         message = f"undeclared reference to '{name}' (in container '')"
         return CompileError(message, offset, "write !" if name == "not" else "; ".join(advice))
 
@@ -287,14 +289,18 @@ class Checker:
         shown = [str(arg) for arg in args]
         if args and (name, args[0].kind) in UNSUPPORTED_OVERLOADS:
             raise UnsupportedError(f"'{name}' applied to ({', '.join(shown)})", call.offset)
-        results = {each.apply(args) for each in self._signatures if each.name == call.name}
+        results = {
+            known_name.apply(args)
+            for known_name in self._signatures
+            if known_name.name == call.name
+        }
         matching = [result for result in results if result]
         if matching and _is_supported(call.name, args):
             return matching[0] if len(matching) == 1 else DYN
         if matching:
             hint = "write 8.0 instead of 8 next to 0.5"
             raise UnsupportedError(f"mixed number types in '{name}'", call.offset, hint)
-        known = {each.name.lstrip(".") for each in self._signatures}
+        known = {known_name.name.lstrip(".") for known_name in self._signatures}
         if name not in known:
             raise self._undeclared(name, call.offset, known)
         receiver = f"{shown.pop(0)}." if name != call.name else ""

@@ -27,7 +27,9 @@ def parse_configz(response: object, minor_version: int | None) -> ConfigFragment
     config = dict(fields.mapping(body, "$.kubeletconfig"))
     # This kubelet runs, so it accepts its vendor's own gates, such as those of OpenShift.
     gates = fields.mapping(config.get("featureGates"), "$.featureGates")
-    config["featureGates"] = {name: on for name, on in gates.items() if is_upstream_gate(name)}
+    config["featureGates"] = {
+        name: enabled for name, enabled in gates.items() if is_upstream_gate(name)
+    }
     notes = []
     has_default = minor_version and not kubelet_has(minor_version, Feature.MEMORY_QOS_BETA)
     if has_default and config.get("memoryThrottlingFactor") == ALPHA_FACTOR:

@@ -213,8 +213,8 @@ def _node_pool(tool: str, *pools: ConfigFragment) -> ConfigFragment:
     return evolve(pool, fields=pool.fields or {}, notes=(*pool.notes, note), is_partial=True)
 
 
-def _embedded_configs(*texts: Field) -> list[ConfigFragment]:
-    configs = (extract(document) for text in texts for document in text.documents())
+def _embedded_configs(*fields: Field) -> list[ConfigFragment]:
+    configs = (extract(document) for text in fields for document in text.documents())
     return [config for config in configs if config is not None]
 
 

@@ -357,7 +357,9 @@ def typed_fields(fields: Mapping[str, Any]) -> dict[str, Any]:
         typed[name] = parsers[name](value) if isinstance(value, str) and name in parsers else value
     gates = typed.get("featureGates")
     if isinstance(gates, dict):
-        typed["featureGates"] = {name: _BOOLEANS.get(str(on), on) for name, on in gates.items()}
+        typed["featureGates"] = {
+            name: _BOOLEANS.get(str(enabled), enabled) for name, enabled in gates.items()
+        }
     return typed
 
 

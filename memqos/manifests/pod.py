@@ -209,8 +209,8 @@ def limits_declared(
     if pod_level and pod.limits is not None and pod.limits.memory:
         return True
     if kubelet_has(minor_version, Feature.INIT_LIMITS_REQUIRED):
-        counted = [item for item in pod.containers if item.role is not ContainerRole.EPHEMERAL]
-        return all(container.limits.memory for container in counted)
+        containers = [item for item in pod.containers if item.role is not ContainerRole.EPHEMERAL]
+        return all(container.limits.memory for container in containers)
     sidecars = 0
     for container in pod.containers:
         limit = container.limits.memory or 0

@@ -180,8 +180,12 @@ def _decide(allocation: Allocation, requests: Mapping[str, int], policy: str) ->
             "Enough memory is free, but not within one NUMA group. A NUMA node that holds an "
             "assignment cannot join or leave a group."
         )
-    wanted = {node.id for nodes in large_enough if len(nodes) == preferred_width for node in nodes}
-    blockers = (item for item in allocation.holdings if not wanted.isdisjoint(item.numa_nodes))
+    candidate_ids = {
+        node.id for nodes in large_enough if len(nodes) == preferred_width for node in nodes
+    }
+    blockers = (
+        item for item in allocation.holdings if not candidate_ids.isdisjoint(item.numa_nodes)
+    )
     return Admission(message=message, rejection=rejection, blocked_by=tuple(blockers))
 
 

@@ -88,7 +88,7 @@ def assignments(
     return tuple(result)
 
 
-class Orders(NamedTuple):
+class AssignmentOrders(NamedTuple):
     """Alternative orders in which kubelet may apply the assignments.
 
     Attributes:
@@ -100,7 +100,7 @@ class Orders(NamedTuple):
     complete: bool
 
 
-def other_orders(items: tuple[Assignment, ...]) -> Orders:
+def other_orders(items: tuple[Assignment, ...]) -> AssignmentOrders:
     """List the orders of pods and containers that could change the verdict.
 
     The order matters only if two NUMA affinities overlap without being equal
@@ -109,7 +109,7 @@ def other_orders(items: tuple[Assignment, ...]) -> Orders:
     affinities = {block.numa_affinity for item in items for block in item.blocks}
     overlapping = _overlapping_groups(set(map(_group, affinities)))
     if not overlapping:
-        return Orders((), complete=True)
+        return AssignmentOrders((), complete=True)
     affected: dict[str, list[Assignment]] = {}
     unaffected = []
     for item in items:
@@ -132,7 +132,9 @@ def other_orders(items: tuple[Assignment, ...]) -> Orders:
         by_pod.append([pod[::-1] for pod in reversed(pods)])
         orders = [tuple(chain.from_iterable(order)) for order in by_pod]
     first = tuple(unaffected)
-    return Orders(tuple(first + order for order in orders), complete=count <= _MAX_ORDERS)
+    return AssignmentOrders(
+        tuple(first + order for order in orders), complete=count <= _MAX_ORDERS
+    )
 
 
 def _group(affinity: tuple[int, ...] | None) -> tuple[int, ...]:
@@ -144,10 +146,12 @@ def _overlapping_groups(groups: set[tuple[int, ...]]) -> set[tuple[int, ...]]:
     for group in groups:
         for node_id in group:
             by_node.setdefault(node_id, set()).add(group)
-    return {group for sharing in by_node.values() if len(sharing) > 1 for group in sharing}
+    return {
+        group for node_groups in by_node.values() if len(node_groups) > 1 for group in node_groups
+    }
 
 
-class Applied(NamedTuple):
+class AppliedAssignments(NamedTuple):
     """A machine state with the assignments applied, and the assignments that did not fit."""
 
     state: MachineState
@@ -156,7 +160,7 @@ class Applied(NamedTuple):
 
 def apply_assignments(
     state: MachineState, items: Iterable[Assignment]
-) -> Applied | AssignmentFailure:
+) -> AppliedAssignments | AssignmentFailure:
     """Apply assignments to the default machine state, in the given order.
 
     Each block fills its NUMA nodes in affinity order. A node's `cells` becomes the affinity of its
@@ -174,7 +178,7 @@ def apply_assignments(
                 return failure
             unsatisfiable.append(failure)
     state = {node_id: _with_usage(node, usage[node_id]) for node_id, node in nodes.items()}
-    return Applied(state, tuple(unsatisfiable))
+    return AppliedAssignments(state, tuple(unsatisfiable))
 
 
 class _Usage(NamedTuple):

@@ -161,8 +161,8 @@ def _compare_cpus(
     available = online - reserved if is_strict else online
     if recorded != available:
         return _changed_cpus(recorded, available)
-    if taken := reserved & state.assigned:
-        return _stale(f"assigns CPUs {_format_cpus(taken)}, which are now in reservedSystemCPUs")
+    if overlap := reserved & state.assigned:
+        return _stale(f"assigns CPUs {_format_cpus(overlap)}, which are now in reservedSystemCPUs")
     return None
 
 

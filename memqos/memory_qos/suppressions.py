@@ -136,7 +136,9 @@ def parse_ignore_annotations(
             continue
         entries = [line.partition(":") for line in pod.ignore.split("\n") if line.strip()]
         try:
-            rules[pod.path] = tuple(_rule(code, why, "annotation") for code, _, why in entries)
+            rules[pod.path] = tuple(
+                _rule(code, reason, "annotation") for code, _, reason in entries
+            )
         except InputError as error:
             errors.append(error.locate(source=f"annotation memqos/ignore of {pod.path}"))
     if errors and not any(pod.uid for pod in pods):

@@ -198,9 +198,9 @@ def unknown_uid_warnings(guards: Guards, paths: Iterable[str]) -> Iterator[str]:
     named = (*guards.protected, *guards.preferences)
     absent = [uid for uid in named if not any(uid in name for name in names)]
     if absent:
-        more = f" and {len(absent) - 3} more" if absent[3:] else ""
+        suffix = f" and {len(absent) - 3} more" if absent[3:] else ""
         yield (
-            f"no pod has the UID {', '.join(absent[:3])}{more}, so the setting has no effect; "
+            f"no pod has the UID {', '.join(absent[:3])}{suffix}, so the setting has no effect; "
             "for a static pod, use its annotation kubernetes.io/config.hash"
         )
 
@@ -255,8 +255,8 @@ def select_victim_in_tree(
     candidates = guarded_candidates(tree, node_layout, guards, attributes)
     selection = select_victim(candidates, config)
     absent = unknown_uid_warnings(guards, (item.path for item in selection.scored))
-    outside = _unclassified_memory_warnings(node_layout, tree, selection.scored)
-    warnings = [*missing_cgroup_warnings(node_layout, tree), *outside, *absent]
+    unclassified = _unclassified_memory_warnings(node_layout, tree, selection.scored)
+    warnings = [*missing_cgroup_warnings(node_layout, tree), *unclassified, *absent]
     if selection.scored and all(
         item.candidate.memory_current is None for item in selection.scored
     ):

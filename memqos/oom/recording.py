@@ -224,7 +224,7 @@ def replay(
     cycle = initial_cycle()
     killed: set[str] = set()
     last: int | None = None
-    went_back = False
+    time_decreased = False
     detected: _DetectedLayout | None = None
     for sample in samples:
         now = round(sample.seconds * 1e9)
@@ -234,12 +234,12 @@ def replay(
             fired = sample.last_trigger
             cycle = initial_cycle(None if fired is None else round(fired * 1e9))
         elif last is not None and now < last:
-            if went_back:
+            if time_decreased:
                 raise InputError(
                     f"samples are out of order at {sample.seconds:g}s; sort them oldest first"
                 )
             cycle = initial_cycle()
-        went_back = last is not None and now < last
+        time_decreased = last is not None and now < last
         last = now
         if detected is None or detected.directories != sample.tree.keys():
             detected = _redetect_layout(sample.tree, layout, config, detected)
@@ -324,7 +324,7 @@ NO_PRESSURE = (
 )
 # MemAvailable as a share of MemTotal on a starved node, and on a recovered one.
 _STARVED_SHARE = 0.02
-_PLENTY_SHARE = 0.1
+_RECOVERED_SHARE = 0.1
 _CACHE_REFILL_NS = 30_000_000_000
 
 
@@ -434,7 +434,9 @@ def _repeated_fires(fires: Sequence[Step]) -> Iterator[str]:
             repeats.append(step.seconds)
             continue
         share = _share_available(step)
-        free = "" if share is None or share < _PLENTY_SHARE else " although memory is free again"
+        free = (
+            "" if share is None or share < _RECOVERED_SHARE else " although memory is free again"
+        )
         yield (
             f"the trigger fired at {previous.seconds:.1f}s "
             f"and again at {step.seconds:.1f}s{free}; "

@@ -173,8 +173,8 @@ def derivative_baseline(variables: Variables) -> Tree:
         try:
             _parse_pressure(files.get(_PRESSURE))
         except ValueError as error:
-            where = path or "the root cgroup"
-            message = f"cannot populate PSI context: {where}: {error}"
+            location = path or "the root cgroup"
+            message = f"cannot populate PSI context: {location}: {error}"
             raise CollectError(message, baseline) from None
         baseline[path] = files
     if len(baseline) > _MAX_BASELINE_CGROUPS:

@@ -54,13 +54,13 @@ def test_termination_signal_exits_and_later_signals_are_ignored(
 
 
 def test_deferred_exit_happens_after_the_block() -> None:
-    done = []
+    completed = []
     with pytest.raises(SystemExit), SignalClock() as clock:
         with clock.defer_exit():
             signal.raise_signal(signal.SIGTERM)
-            done.append("reported")
-        done.append("went on")
-    assert done == ["reported"]
+            completed.append("reported")
+        completed.append("went on")
+    assert completed == ["reported"]
 
 
 class Finalized:

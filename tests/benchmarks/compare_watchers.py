@@ -27,17 +27,17 @@ SECONDS_EACH = 240
 def row(name: str, result: Mapping[str, Any]) -> str:
     """Format one table row."""
     if result["relief_s"] is None:
-        relief = f"over {TIMEOUT_SECONDS} s, {ATTEMPTS} times"
+        recovery = f"over {TIMEOUT_SECONDS} s, {ATTEMPTS} times"
         killed = "nothing in that time"
     else:
-        relief = f"{result['relief_s']:.1f} s"
+        recovery = f"{result['relief_s']:.1f} s"
         killed = "one process of the pod" if result["hog_left"] else "the whole pod"
     cells = (
         f"{result['rest_ms_per_s']:.1f} ms/s",
         f"{result['storm_ms_per_s']:.1f} ms/s",
         f"{result['rss_kib'] / 1024:.0f} MiB",
     )
-    return "| " + " | ".join((name, killed, relief, *cells)) + " |"
+    return "| " + " | ".join((name, killed, recovery, *cells)) + " |"
 
 
 def main() -> None:

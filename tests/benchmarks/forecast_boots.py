@@ -59,7 +59,7 @@ def machines() -> Iterator[tuple[str, tuple[Boot, ...]]]:
         yield path.stem, parse_boots(path.read_text(encoding="utf-8")).boots
 
 
-def start_on(boot: Boot, *, drift_tolerance: str | None = None) -> ValidationInput:
+def validation_input(boot: Boot, *, drift_tolerance: str | None = None) -> ValidationInput:
     """Return the validation input for a checkpoint written during this boot."""
     nodes = tuple(NUMANode(node, size, ()) for node, size in boot.memory_bytes.items())
     start = ValidationInput(
@@ -81,9 +81,9 @@ def start_on(boot: Boot, *, drift_tolerance: str | None = None) -> ValidationInp
 
 def compare(score: Score, forecast: Forecast, before: Boot, after: Boot) -> None:
     """Score one reboot against the forecast for the kernel's actual NUMA node."""
-    landing = next(item for item in forecast.placements if item.numa_node == after.image_node)
+    placement = next(item for item in forecast.placements if item.numa_node == after.image_node)
     off = 0
-    for node in landing.memory:
+    for node in placement.memory:
         size = after.memory_bytes[node.numa_node]
         off = max(off, node.lowest_bytes - size, size - node.highest_bytes)
     moved = before.image_node != after.image_node
@@ -97,14 +97,14 @@ def compare(score: Score, forecast: Forecast, before: Boot, after: Boot) -> None
         score.bounded += off <= 0
     else:
         score.off_bytes = max(score.off_bytes, off)
-    score.outcomes[landing.outcome, before.memory_bytes == after.memory_bytes] += 1
+    score.outcomes[placement.outcome, before.memory_bytes == after.memory_bytes] += 1
 
 
 def row(name: str, score: Score) -> str:
     """Format one table row."""
     count = score.outcomes
     down = count["stays-down", False]
-    up = count["uncertain", True]
+    started = count["uncertain", True]
     cells = (
         name,
         score.reboots,
@@ -112,7 +112,7 @@ def row(name: str, score: Score) -> str:
         f"{score.bounded} of {score.first}" if score.first else "-",
         f"{score.off_bytes // 1024} KiB",
         f"{down} of {down + count['stays-down', True]}",
-        f"{up} of {up + count['uncertain', False]}",
+        f"{started} of {started + count['uncertain', False]}",
     )
     return f"| {' | '.join(map(str, cells))} |"
 
@@ -128,7 +128,7 @@ def main() -> None:
         score = Score()
         for number in range(1, len(boots)):
             before, after = boots[number - 1 : number + 1]
-            forecast = forecast_reboot(start_on(before), boots[:number])
+            forecast = forecast_reboot(validation_input(before), boots[:number])
             for kept in (score, total):
                 compare(kept, forecast, before, after)
         print(row(f"`{name}`", score))

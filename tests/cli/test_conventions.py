@@ -105,11 +105,11 @@ def test_command_with_prometheus_output_accepts_textfile(name: str) -> None:
 
 
 def test_quiet_hides_notes_but_not_results_or_errors() -> None:
-    loud = memqos("plan-cgroups", "-f", "examples/ci/pods.yaml")
+    default_result = memqos("plan-cgroups", "-f", "examples/ci/pods.yaml")
     quiet = memqos("plan-cgroups", "-f", "examples/ci/pods.yaml", "-q")
 
-    assert loud.err != ""
-    assert (quiet.err, quiet.out, quiet.code) == ("", loud.out, loud.code)
+    assert default_result.err != ""
+    assert (quiet.err, quiet.out, quiet.code) == ("", default_result.out, default_result.code)
     assert memqos("plan-cgroups", "-f", "missing.yaml", "-q").err != ""
 
 

@@ -20,7 +20,7 @@ from tests.support.control_plane import ControlPlane, wait_for
 from tests.support.debian import debian_packages
 from tests.support.examples import KUBERNETES
 from tests.support.guest import prepare_guest
-from tests.support.guest_node import PATIENCE_SECONDS, GuestNode, join_guest
+from tests.support.guest_node import NODE_TIMEOUT_SECONDS, GuestNode, join_guest
 from tests.support.program import Answer
 
 
@@ -43,7 +43,7 @@ def node(
         node.shell(f"ctr -n k8s.io images tag docker.io/library/memqos:0.1.0 {IMAGE}")
         control_plane.kubectl("apply", "-k", KUBERNETES)
         create_pod(control_plane, pod_object("shop/web", "node-1", "32Mi", "96Mi"))
-        wait_for("both pods", lambda: ready_pods(control_plane) == 2, PATIENCE_SECONDS)
+        wait_for("both pods", lambda: ready_pods(control_plane) == 2, NODE_TIMEOUT_SECONDS)
         yield node
 
 
@@ -69,7 +69,7 @@ def ready_pods(plane: ControlPlane) -> int:
 @cache
 def read_node(plane: ControlPlane, arguments: str) -> Answer:
     """Run a command once, and wait until kubelet has removed its reader pod."""
-    options = f"--pod-running-timeout={PATIENCE_SECONDS}s -o json"
+    options = f"--pod-running-timeout={NODE_TIMEOUT_SECONDS}s -o json"
     answer = plugin(plane, f"{arguments} {options}", user="node-reader")
     path = "/api/v1/namespaces/memqos-reader/pods"
     wait_for("the deletion of the reader pod", lambda: not plane.call("GET", path)["items"])

@@ -17,7 +17,7 @@ sys.path.insert(0, str(Path(__file__).parents[2]))
 
 from attrs import evolve, fields_dict
 
-from memqos.memory_manager.assignments import Applied, apply_assignments, assignments
+from memqos.memory_manager.assignments import AppliedAssignments, apply_assignments, assignments
 from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v3
 from memqos.memory_manager.config import GATE
 from memqos.memory_manager.machine import Hugepages, Machine, NUMANode, default_state
@@ -165,7 +165,7 @@ def random_start(rng: Random, minor: int) -> Question:
         for number in range(rng.choice((0, 1, 1, 2, 3)))
     }
     applied = apply_assignments(default_state(machine, reserved), assignments(entries, None))
-    assert isinstance(applied, Applied)
+    assert isinstance(applied, AppliedAssignments)
     content = CheckpointContent(
         policy_name="Static", machine_state=_changed(applied.state, rng), entries=entries
     )

@@ -77,7 +77,9 @@ def collect(
     )
 
 
-def check_answers(root: Path, process: subprocess.CompletedProcess[bytes], target: Path) -> None:
+def assert_same_results(
+    root: Path, process: subprocess.CompletedProcess[bytes], target: Path
+) -> None:
     """Assert that the archive and the node produce the same results."""
     assert process.returncode == 0, process.stderr
     target.write_bytes(process.stdout)
@@ -92,7 +94,7 @@ def check_answers(root: Path, process: subprocess.CompletedProcess[bytes], targe
 
 
 def test_archive_gives_the_same_results_as_the_node(node: Path, tmp_path: Path) -> None:
-    check_answers(node, collect(node), tmp_path / "node.tar")
+    assert_same_results(node, collect(node), tmp_path / "node.tar")
 
 
 def test_forecast_from_archive_honors_64k_pages(tmp_path: Path) -> None:
@@ -102,8 +104,8 @@ def test_forecast_from_archive_honors_64k_pages(tmp_path: Path) -> None:
     target = tmp_path / "node.tar"
     target.write_bytes(collect(root, "--no-cgroups").stdout)
 
-    for place in (root, target):
-        (forecast,) = memqos("forecast-reboot", "--root", place, "-o", "json").json["nodes"]
+    for source in (root, target):
+        (forecast,) = memqos("forecast-reboot", "--root", source, "-o", "json").json["nodes"]
         assert forecast["kernelImage"]["numaNode"] == 0
 
 
@@ -116,7 +118,7 @@ def test_script_runs_with_only_busybox(node: Path, tmp_path: Path) -> None:
     for name in names.split():
         (directory / name).symlink_to(busybox)
     process = collect(node, by=(busybox, "sh"), path=str(directory))
-    check_answers(node, process, tmp_path / "node.tar")
+    assert_same_results(node, process, tmp_path / "node.tar")
 
 
 def test_archive_contains_no_secrets(node: Path) -> None:
@@ -148,9 +150,9 @@ def test_unreadable_file_is_reported_instead_of_treated_as_missing(
     assert process.returncode == 3
     assert f"collect.sh: not collected: {line}\n" in process.stderr.decode()
     with tarfile.open(fileobj=BytesIO(process.stdout)) as archive:
-        told = archive.extractfile("./memqos/not-collected")
-        assert told is not None
-        assert line in told.read().decode().splitlines()
+        error_file = archive.extractfile("./memqos/not-collected")
+        assert error_file is not None
+        assert line in error_file.read().decode().splitlines()
     (tmp_path / "node.tar").write_bytes(process.stdout)
     assert memqos("validate-checkpoint", "--root", tmp_path / "node.tar").code == 3
 

@@ -7,7 +7,7 @@ from tests.support.examples import EXAMPLES, check_command, commands
 
 
 NODES = EXAMPLES / "nodes"
-TEXTS = {
+FILE_CONTENTS = {
     path.relative_to(EXAMPLES).as_posix(): path.read_text(encoding="utf-8")
     for path in sorted(EXAMPLES.rglob("*"))
     if path.is_file()
@@ -15,7 +15,7 @@ TEXTS = {
     and NODES not in path.parents
     and path.suffix != ".pyc"
 }
-LINES = [(name, words) for name, text in TEXTS.items() for words in commands(text)]
+LINES = [(name, words) for name, text in FILE_CONTENTS.items() for words in commands(text)]
 
 
 @pytest.mark.parametrize(("name", "arguments"), LINES)

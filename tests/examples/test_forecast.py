@@ -42,13 +42,13 @@ def test_kubelet_starts_after_every_reboot_with_a_mitigation(
     outcomes, started = set(), set()
     for _, boots in script["machines"]():
         for number in range(1, len(boots)):
-            start = script["start_on"](boots[number - 1], drift_tolerance=tolerance)
+            start = script["validation_input"](boots[number - 1], drift_tolerance=tolerance)
             forecast = forecast_reboot(start, boots[:number], rebaselined=tolerance is None)
             outcomes.add(forecast.outcome)
             if tolerance is not None:
-                after = script["start_on"](boots[number], drift_tolerance=tolerance)
-                then = evolve(start, machine=after.machine)
-                started.add(validate_checkpoint(then).starts)
+                after = script["validation_input"](boots[number], drift_tolerance=tolerance)
+                next_boot = evolve(start, machine=after.machine)
+                started.add(validate_checkpoint(next_boot).starts)
 
     assert outcomes == {"starts"}
     assert started <= {True}
@@ -62,28 +62,30 @@ def test_memory_after_a_kernel_update_is_within_the_forecast_range(script: dict[
     ]
     checked = 0
     for boots, others in permutations(kernels, 2):
-        for then in others:
+        for next_boot in others:
             forecast = forecast_reboot(
-                script["start_on"](boots[-1]), boots, next_image_bytes=then.image_bytes
+                script["validation_input"](boots[-1]),
+                boots,
+                next_image_bytes=next_boot.image_bytes,
             )
-            landing = next(
-                item for item in forecast.placements if item.numa_node == then.image_node
+            placement = next(
+                item for item in forecast.placements if item.numa_node == next_boot.image_node
             )
-            assert landing.outcome != "starts"
-            for node in landing.memory:
-                size = then.memory_bytes[node.numa_node]
+            assert placement.outcome != "starts"
+            for node in placement.memory:
+                size = next_boot.memory_bytes[node.numa_node]
                 assert node.lowest_bytes - PAGES <= size <= node.highest_bytes + PAGES
                 checked += 1
 
     assert checked == 2 * 3 * sum(map(len, kernels)) == 288
 
 
-@pytest.mark.parametrize("release", ["1.34", "1.35", "1.36", "1.37"])
+@pytest.mark.parametrize("version", ["1.34", "1.35", "1.36", "1.37"])
 def test_recorded_kubelets_fail_when_the_forecast_predicts_it(
-    script: dict[str, Any], release: str
+    script: dict[str, Any], version: str
 ) -> None:
     lines = (
-        (ROOT / f"tests/data/conformance/{release}.jsonl").read_text(encoding="utf-8").splitlines()
+        (ROOT / f"tests/data/conformance/{version}.jsonl").read_text(encoding="utf-8").splitlines()
     )
     cases = [json.loads(line) for line in lines if line.startswith('{"name": "boots/')]
     records = {boot.boot_id: boots for _, boots in script["machines"]() for boot in boots}
@@ -92,11 +94,11 @@ def test_recorded_kubelets_fail_when_the_forecast_predicts_it(
     for case in cases:  # Identical cases are recorded only once.
         before, now = reboots[int(case["name"].removeprefix("boots/"))]
         boots = records[now.name]
-        last, coming = (
+        last, next_boot = (
             [boot.boot_id for boot in boots].index(each.name) for each in (before, now)
         )
-        forecast = forecast_reboot(script["start_on"](boots[last]), boots[: last + 1])
-        node = boots[coming].image_node
+        forecast = forecast_reboot(script["validation_input"](boots[last]), boots[: last + 1])
+        node = boots[next_boot].image_node
         (outcome,) = (item.outcome for item in forecast.placements if item.numa_node == node)
         answers.add((str(outcome), case["answer"]["starts"]))
 

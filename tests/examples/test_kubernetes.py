@@ -150,10 +150,10 @@ def test_each_file_that_is_read_is_mounted(command: str, tmp_path: Path) -> None
     ]
     # serve-metrics collects once, then exits because it cannot bind this address.
     arguments.append("--once" if command == "watch-oom" else "--listen=192.0.2.1:0")
-    here = [re.sub("(^|=)/", rf"\1{tmp_path}/", argument) for argument in arguments]
+    local_arguments = [re.sub("(^|=)/", rf"\1{tmp_path}/", argument) for argument in arguments]
 
     process = subprocess.run(
-        [sys.executable, "-c", WATCHED, *here],
+        [sys.executable, "-c", WATCHED, *local_arguments],
         capture_output=True, text=True, check=False, timeout=120,
     )  # fmt: skip
 
@@ -175,12 +175,12 @@ def test_rules_use_metrics_that_memqos_writes(tmp_path: Path) -> None:
         usage.with_name("memory.events").write_text("high 1\n")
         pressure = "some avg10=0.00 avg60=0.00 avg300=0.00 total=1\n"
         usage.with_name("memory.pressure").write_text(pressure)
-    texts = [
+    outputs = [
         memqos(name, "--root", host, "-o", "prometheus").out
         for name in ("validate-checkpoint", "audit-cgroups")
     ]
-    texts.append(MetricsCache({"audit": str}, int, max_age_ns=0).render())
-    lines = "\n".join([*texts, Counters().render()]).splitlines()
+    outputs.append(MetricsCache({"audit": str}, int, max_age_ns=0).render())
+    lines = "\n".join([*outputs, Counters().render()]).splitlines()
     exported = {line.split()[2] for line in lines if line.startswith("# TYPE")}
     used = {
         word

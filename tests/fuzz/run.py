@@ -36,12 +36,12 @@ from memqos.errors import MemqosError
 from tests.fuzz.targets import TARGETS, Target, scratch
 
 
-FOUND = ROOT / ".cache/fuzz"
+FAILURES_DIR = ROOT / ".cache/fuzz"
 HANGS_SECONDS = 60
 BATCH = 200
 # A string, a word or number, white space, or any other character.
 PIECES = re.compile(rb'"[^"\n]*"|[\w.+-]+|\s+|.', re.DOTALL)
-ODD = (
+EDGE_CASE_TOKENS = (
     *(b"0", b"-1", b"1", b"0.5", b"1e999", b"-0", b"NaN", b"9223372036854775807", b"0x1F"),
     *(b"18446744073709551616", b"9" * 5000, b"1Ei", b"1e30Gi", b"max", b"null", b"true", b"~"),
     *(b'""', b'"0"', b"{}", b"[]", b"[[", b"{", b"}", b":", b",", b"-", b"\n", b" ", b"\t", b"/"),
@@ -50,25 +50,25 @@ ODD = (
 )
 
 
-def survive(target: Target, data: bytes) -> None:
+def run_target(target: Target, data: bytes) -> None:
     """Run a target on an input, ignoring MemqosError."""
     with suppress(MemqosError):
         target.run(data)
 
 
 @cache
-def pieces(data: bytes) -> tuple[bytes, ...]:
+def tokenize(data: bytes) -> tuple[bytes, ...]:
     """Split an input into tokens to mutate."""
     return tuple(PIECES.findall(data))
 
 
 @st.composite
-def damaged(draw: st.DrawFn, seeds: Sequence[bytes]) -> bytes:
+def mutate(draw: st.DrawFn, seeds: Sequence[bytes]) -> bytes:
     """Generate an input by replacing some tokens of a seed."""
-    parts = list(pieces(seeds[draw(st.integers(0, len(seeds) - 1))]))
+    parts = list(tokenize(seeds[draw(st.integers(0, len(seeds) - 1))]))
     for _ in range(draw(st.integers(0, 4))):
         at = draw(st.integers(0, len(parts)))
-        others = ODD if draw(st.booleans()) or not parts else parts
+        others = EDGE_CASE_TOKENS if draw(st.booleans()) or not parts else parts
         new = others[draw(st.integers(0, len(others) - 1))]
         parts[at : at + draw(st.integers(0, 2))] = [new]
     return b"".join(parts)
@@ -87,12 +87,12 @@ def run_batch(target: Target, number: str, size: int) -> tuple[bytes, Exception]
         report_multiple_bugs=False,
         suppress_health_check=list(HealthCheck),
     )
-    @given(damaged(tuple(target.seeds())))
+    @given(mutate(tuple(target.seeds())))
     def run(data: bytes) -> None:
         nonlocal failing
         signal.alarm(HANGS_SECONDS)
         try:
-            survive(target, data)
+            run_target(target, data)
         except Exception:
             failing = data
             raise
@@ -108,8 +108,8 @@ def run_batch(target: Target, number: str, size: int) -> tuple[bytes, Exception]
 
 def report(target: Target, data: bytes, error: Exception) -> None:
     """Save a failing input and print the command that replays it."""
-    FOUND.mkdir(parents=True, exist_ok=True)
-    path = FOUND / f"{target.name.replace('/', '-')}-{sha256(data).hexdigest()[:8]}"
+    FAILURES_DIR.mkdir(parents=True, exist_ok=True)
+    path = FAILURES_DIR / f"{target.name.replace('/', '-')}-{sha256(data).hexdigest()[:8]}"
     path.write_bytes(data)
     print(f"{target.name}: {type(error).__name__}: {str(error)[:300]}")
     print(
@@ -120,22 +120,22 @@ def report(target: Target, data: bytes, error: Exception) -> None:
 def fuzz(targets: Sequence[Target], *, seconds: float, inputs: int, number: int) -> int:
     """Fuzz the targets in turn, dropping each after its first failure."""
     end = time.monotonic() + seconds
-    done = 0
+    input_count = 0
     left = list(targets)
-    for turn in count():
+    for iteration in count():
         for target in tuple(left):
-            size = min(BATCH if ":" not in target.name else BATCH // 20, inputs - done)
+            size = min(BATCH if ":" not in target.name else BATCH // 20, inputs - input_count)
             if size <= 0 or time.monotonic() > end:
                 failures = len(targets) - len(left)
-                print(f"{done} inputs, {failures} failures, seed {number}")
+                print(f"{input_count} inputs, {failures} failures, seed {number}")
                 return min(failures, 1)
-            failure = run_batch(target, f"{number} {turn}", size)
-            done += size
+            failure = run_batch(target, f"{number} {iteration}", size)
+            input_count += size
             if failure is not None:
                 report(target, *failure)
                 left.remove(target)
         if not left:
-            inputs = done
+            inputs = input_count
     raise AssertionError
 
 
@@ -151,8 +151,8 @@ def fuzz_deep(targets: Sequence[Target], *, seconds: float, inputs: int, number:
     for index, target in enumerate(targets):
         for each, data in enumerate(target.seeds()):
             (corpus / f"{index}-{each}").write_bytes(bytes([index]) + data)
-    FOUND.mkdir(parents=True, exist_ok=True)
-    options = [f"-seed={number}", f"-timeout={HANGS_SECONDS}", f"-artifact_prefix={FOUND}/"]
+    FAILURES_DIR.mkdir(parents=True, exist_ok=True)
+    options = [f"-seed={number}", f"-timeout={HANGS_SECONDS}", f"-artifact_prefix={FAILURES_DIR}/"]
     if seconds < float("inf"):
         options.append(f"-max_total_time={seconds:.0f}")
     if inputs < sys.maxsize:
@@ -162,12 +162,12 @@ def fuzz_deep(targets: Sequence[Target], *, seconds: float, inputs: int, number:
             atheris.instrument_func(each)
     atheris.Setup(
         [sys.argv[0], *options, str(corpus)],
-        lambda data: survive(targets[data[0] % len(targets)], data[1:]) if data else None,
+        lambda data: run_target(targets[data[0] % len(targets)], data[1:]) if data else None,
     )
     atheris.Fuzz()
 
 
-def hang(*_: object) -> None:
+def abort_input(*_: object) -> None:
     """Abort an input that exceeds the time limit."""
     raise TimeoutError(f"took more than {HANGS_SECONDS} s")
 
@@ -188,13 +188,13 @@ def main() -> int:
         parser.error(f"no target {', '.join(unknown)}; there are {', '.join(known)}")
     targets = [known[name] for name in options.targets or known]
     if options.replay:
-        survive(targets[0], options.replay.read_bytes())
+        run_target(targets[0], options.replay.read_bytes())
     elif options.deep:
         fuzz_deep(
             targets[:256], seconds=options.seconds, inputs=options.inputs, number=options.seed
         )
     else:
-        signal.signal(signal.SIGALRM, hang)
+        signal.signal(signal.SIGALRM, abort_input)
         return fuzz(targets, seconds=options.seconds, inputs=options.inputs, number=options.seed)
     return 0
 

@@ -105,18 +105,20 @@ def evaluate_generated(data: bytes) -> None:
 
 def command(directory: str, arguments: Sequence[str], name: str, data: bytes) -> None:
     """Run a regression command with one file replaced, and check that its outputs agree."""
-    place = scratch() / "case"
-    shutil.copytree(CASES / directory, place)
+    case_copy = scratch() / "case"
+    shutil.copytree(CASES / directory, case_copy)
     try:
-        (place / name).write_bytes(data)
-        with chdir(place):
+        (case_copy / name).write_bytes(data)
+        with chdir(case_copy):
             answers = [memqos(*arguments, "-o", output) for output in ("text", "json", "yaml")]
     finally:
-        shutil.rmtree(place)
-    for answer in answers:
-        assert "internal error" not in answer.err, answer.err
-        assert answer.code in (0, 1, 2, 3), answer.code
-    assert len({answer.code for answer in answers}) == 1, [answer.code for answer in answers]
+        shutil.rmtree(case_copy)
+    for command_output in answers:
+        assert "internal error" not in command_output.err, command_output.err
+        assert command_output.code in (0, 1, 2, 3), command_output.code
+    assert len({command_output.code for command_output in answers}) == 1, [
+        command_output.code for command_output in answers
+    ]
 
 
 # Valid seed inputs
@@ -134,12 +136,12 @@ def files(*patterns: str) -> Callable[[], Iterable[bytes]]:
     return read
 
 
-def words(*texts: str) -> Callable[[], Iterable[bytes]]:
+def words(*strings: str) -> Callable[[], Iterable[bytes]]:
     """Use literal strings as seeds."""
-    return lambda: [each.encode() for each in texts]
+    return lambda: [each.encode() for each in strings]
 
 
-def answer(*arguments: str) -> Callable[[], Iterable[bytes]]:
+def command_output(*arguments: str) -> Callable[[], Iterable[bytes]]:
     """Use the output of a memqos command as a seed."""
 
     def read() -> Iterable[bytes]:
@@ -179,11 +181,11 @@ def commands() -> Iterable[Target]:
             run = [word for word in step["run"] if word not in ("-o", "json", "yaml")]
             for name in run:
                 if (path.parent / name).is_file() and not name.endswith(".gz"):
-                    place = f"{path.parent.name}/{name}"
+                    directory = f"{path.parent.name}/{name}"
                     yield Target(
-                        f"{run[0]}:{place}",
+                        f"{run[0]}:{directory}",
                         partial(command, path.parent.name, run, name),
-                        files(f"tests/data/reports/cases/{place}"),
+                        files(f"tests/data/reports/cases/{directory}"),
                     )
 
 
@@ -227,7 +229,7 @@ TARGETS = (
     Target("json", gojson.parse, files(f"{NODES}var/lib/kubelet/memory_manager_state")),
     Target(
         "checkpoint",
-        lambda data: [load(data, minor_version=release) for release in (35, 36, 37)],
+        lambda data: [load(data, minor_version=minor) for minor in (35, 36, 37)],
         files(
             f"{NODES}var/lib/kubelet/memory_manager_state", "tests/data/reports/drift/*state.json"
         ),
@@ -240,7 +242,7 @@ TARGETS = (
     Target(
         "validation",
         plain(lambda data: parse_validation(data, "x")),
-        answer("validate-checkpoint", "--root", "examples/nodes/drifted", "-o", "json"),
+        command_output("validate-checkpoint", "--root", "examples/nodes/drifted", "-o", "json"),
     ),
     Target("boots", text(parse_boots), boots),
     Target(

@@ -190,8 +190,8 @@ def test_protection_is_ineffective_under_unprotected_ancestors(answer: Any) -> N
     run = answer["stale"]
 
     assert run["grown"], run
-    for name, knob in (("g1", "effectiveMin"), ("b1", "effectiveLow")):
-        assert run["predicted"][name][knob] == 0
+    for name, field in (("g1", "effectiveMin"), ("b1", "effectiveLow")):
+        assert run["predicted"][name][field] == 0
     assert run["kept"]["g1"] + run["kept"]["b1"] < 0.8 * (
         run["before"]["g1"] + run["before"]["b1"]
     )

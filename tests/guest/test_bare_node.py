@@ -25,8 +25,8 @@ def build_binary(directory: Path) -> dict[str, bytes]:
     if os.geteuid() != 0:
         return {}
     command = [ROOT / "hack" / "release" / "binary.sh", directory / "memqos"]
-    done = subprocess.run(command, check=False, env={**os.environ, "PYTHON": sys.executable})
-    assert done.returncode in (0, APT_FAILED)
+    process = subprocess.run(command, check=False, env={**os.environ, "PYTHON": sys.executable})
+    assert process.returncode in (0, APT_FAILED)
     return {path.name: path.read_bytes() for path in directory.iterdir()}
 
 
@@ -38,9 +38,9 @@ def result(guest: Guest, tmp_path_factory: pytest.TempPathFactory) -> GuestResul
         "memqos.pyz": build_here(tmp_path_factory.mktemp("zipapp")).read_bytes(),
         "collect.sh": (ROOT / "examples" / "collect.sh").read_bytes(),
     }
-    done = guest.run(SCRIPT, files=files, timeout=1200)
-    assert done.status == 0, done.stderr
-    return done
+    process = guest.run(SCRIPT, files=files, timeout=1200)
+    assert process.status == 0, process.stderr
+    return process
 
 
 @pytest.fixture(scope="module")
@@ -72,12 +72,14 @@ def test_collected_archive_has_same_verdict_as_node(
     archive.write_bytes(result.files["node.tar"])
     config = tmp_path / "config.yaml"
     config.write_text(CONFIG)
-    there = memqos(
+    archive_result = memqos(
         "validate-checkpoint", "--root", archive, "--kubelet-config", config, "-o", "json"
     )
-    here = answer["before"]["out"].replace("/usr/bin/python3 /job/in/memqos.pyz", "memqos")
-    here = here.replace('"/usr/bin/python3",', "").replace("/job/in/memqos.pyz", "memqos")  # argv
-    assert there.json == json.loads(here)
+    node_output = answer["before"]["out"].replace("/usr/bin/python3 /job/in/memqos.pyz", "memqos")
+    node_output = node_output.replace('"/usr/bin/python3",', "").replace(
+        "/job/in/memqos.pyz", "memqos"
+    )  # argv
+    assert archive_result.json == json.loads(node_output)
 
 
 def test_binary_matches_zipapp_without_python(answer: dict[str, Any]) -> None:

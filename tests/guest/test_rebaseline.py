@@ -39,11 +39,11 @@ def reboot(guest: Guest) -> Reboot:
             answer = boot(guest, "record", {})
             first = answer if answer["image"]["node"] else {}
             continue
-        home = first["image"]["node"]
+        image_node = first["image"]["node"]
         files = {name: first[name].encode() for name in ("checkpoint", "boots")}
-        files["node"] = home.encode()
+        files["node"] = image_node.encode()
         later = boot(guest, "drift", files)
-        if later["image"]["node"] not in ("", home):
+        if later["image"]["node"] not in ("", image_node):
             print_measurements(first, later, boots)
             return Reboot(first, later)
     pytest.fail(f"the kernel image stayed on one NUMA node for {MAX_BOOTS} boots")
@@ -62,8 +62,8 @@ def print_measurements(first: dict[str, Any], later: dict[str, Any], boots: int)
     for name, answer in (("recorded", first), (f"boot {boots}", later)):
         image = answer["image"]
         totals = ", ".join(f"node {node} {size}" for node, size in answer["totals"].items())
-        place = f"image at {image['start']}-{image['end']} on node {image['node']}"
-        sys.stdout.write(f"\n{name}: MemTotal {totals} bytes; {place}")
+        location = f"image at {image['start']}-{image['end']} on node {image['node']}"
+        sys.stdout.write(f"\n{name}: MemTotal {totals} bytes; {location}")
     sys.stdout.write("\n")
     for name in ("exact", "tolerant", "refused", "rebaselined", "after"):
         document = later[name]["document"]

@@ -50,9 +50,11 @@ def test_sandboxed_unit_records_boot(answer: dict[str, Any]) -> None:
     assert boot["memoryBytes"] == {"0": answer["rebaseline"]["unit"]["mem_total"]}
 
 
-@pytest.mark.parametrize("how", ["unit", "drop-in"])
-def test_checkpoint_is_rebaselined_before_kubelet_starts(answer: dict[str, Any], how: str) -> None:
-    result = answer["rebaseline"][how]
+@pytest.mark.parametrize("method", ["unit", "drop-in"])
+def test_checkpoint_is_rebaselined_before_kubelet_starts(
+    answer: dict[str, Any], method: str
+) -> None:
+    result = answer["rebaseline"][method]
     assert result["start"] == ""
     assert result["kubelet"]["ActiveState"] == "active"
     before, after = (

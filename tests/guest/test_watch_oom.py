@@ -30,7 +30,7 @@ def answer(guest: Guest) -> dict[str, Any]:
     return result
 
 
-def starved(action: dict[str, Any]) -> bool:
+def default_trigger_fires(action: dict[str, Any]) -> bool:
     """Evaluate Talos' default trigger on an action's variables without using memqos."""
     values = json.loads(action["triggerContext"])
     total, average = values["d_qos_memory_full_total"], values["qos_memory_full_avg10"]
@@ -40,7 +40,7 @@ def starved(action: dict[str, Any]) -> bool:
     )
 
 
-def alone_dead(populated: dict[str, bool], *dead: str) -> bool:
+def only_these_are_empty(populated: dict[str, bool], *dead: str) -> bool:
     """Return whether exactly these cgroups are empty."""
     return populated == {path: path not in dead for path in populated}
 
@@ -54,7 +54,7 @@ def test_dry_run_reports_victim_without_killing(answer: dict[str, Any]) -> None:
     assert result["dry_ready"]
     assert result["fired"]
     action = result["dry"]["actions"][0]
-    assert starved(action)
+    assert default_trigger_fires(action)
     assert (action["outcome"], action["class"]) == ("dry-run", "Besteffort")
     assert action["path"] == MOUNT + result["hog"]
     assert action["processes"] == []
@@ -95,11 +95,11 @@ def test_default_trigger_kills_only_the_entire_hog(answer: dict[str, Any], layou
     assert result["ready"]
     assert result["killed"]
     action = result["kill"]["actions"][0]
-    assert starved(action)
+    assert default_trigger_fires(action)
     assert (action["outcome"], action["error"]) == ("killed", None)
     assert action["path"] == MOUNT + hog
     assert sorted(action["processes"]) == HOG
-    assert alone_dead(result["after_kill"], hog)
+    assert only_these_are_empty(result["after_kill"], hog)
     assert result["kill"]["out"].startswith(
         f"trigger fired: killed {MOUNT}{hog} (score {action['score']:g}), 5 processes gone\n"
     )

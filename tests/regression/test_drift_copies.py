@@ -11,9 +11,9 @@ from tests.support.program import memqos
 
 
 ROOT = Path(__file__).parents[2]
-STORIES = ROOT / "tests" / "data" / "reports" / "stories"
-STATE = STORIES / "state.json"
-MACHINE = STORIES / "machine.json"
+BUG_REPORTS = ROOT / "tests" / "data" / "reports" / "stories"
+STATE = BUG_REPORTS / "state.json"
+MACHINE = BUG_REPORTS / "machine.json"
 
 
 def test_null_hugepages_from_must_gather_are_unknown(tmp_path: Path) -> None:

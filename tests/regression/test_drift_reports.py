@@ -21,9 +21,9 @@ def validate(name: str, *options: str) -> tuple[int, str]:
     return answer.code, " ".join((answer.out + answer.err).split())
 
 
-@pytest.mark.parametrize("release", ["1.31", "1.34", "1.36", "1.37", "1.38"])
-def test_overcommitted_checkpoint_is_accepted(release: str) -> None:
-    assert validate("overcommitted", "--kubelet-version", release)[0] == 0
+@pytest.mark.parametrize("version", ["1.31", "1.34", "1.36", "1.37", "1.38"])
+def test_overcommitted_checkpoint_is_accepted(version: str) -> None:
+    assert validate("overcommitted", "--kubelet-version", version)[0] == 0
 
 
 def test_percentage_threshold_is_replaced_by_an_absolute_value() -> None:
@@ -171,7 +171,7 @@ def test_insufficient_what_if_tolerance_suggests_a_rebaseline() -> None:
     )
 
 
-STORY = ROOT / "tests/data/reports/stories"
+BUG_REPORTS = ROOT / "tests/data/reports/stories"
 #: OpenShift passes systemReserved as a flag, so it is missing here.
 OPENSHIFT = """
 kind: KubeletConfig
@@ -182,7 +182,12 @@ spec:
     reservedMemory: [{numaNode: 0, limits: {memory: 2Gi}}]
 """
 #: A checkpoint that is valid with the complete configuration.
-PINNED = ("validate-checkpoint", STORY / "state.json", "--machine-info", STORY / "machine.json")
+PINNED = (
+    "validate-checkpoint",
+    BUG_REPORTS / "state.json",
+    "--machine-info",
+    BUG_REPORTS / "machine.json",
+)
 
 
 @pytest.mark.parametrize(

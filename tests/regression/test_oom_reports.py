@@ -154,7 +154,7 @@ def test_talosctl_table_works_for_select_victim_but_not_for_audit() -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "message"),
+    ("source", "message"),
     [
         (".", "not a cgroup tree; pass its sys/fs/cgroup subdirectory"),
         ("proc", "no cgroup tree found: no directory contains memory.current"),
@@ -164,14 +164,14 @@ def test_talosctl_table_works_for_select_victim_but_not_for_audit() -> None:
 )
 @pytest.mark.parametrize("command", ["select-victim", "effective-protection"])
 def test_directory_that_is_not_cgroup_v2_exits_3(
-    command: str, given: str, message: str, tmp_path: Path
+    command: str, source: str, message: str, tmp_path: Path
 ) -> None:
     for name in ("proc", "sys/fs/cgroup/memory/kubepods/burstable"):
         (tmp_path / name).mkdir(parents=True)
     for name in ("memory", "memory/kubepods"):
         (tmp_path / "sys/fs/cgroup" / name / "memory.usage_in_bytes").write_text("4096\n")
-    answer = memqos(command, "--cgroup-root", tmp_path / given)
-    assert (answer.code, answer.err) == (3, f"memqos: {tmp_path / given}: {message}\n")
+    answer = memqos(command, "--cgroup-root", tmp_path / source)
+    assert (answer.code, answer.err) == (3, f"memqos: {tmp_path / source}: {message}\n")
 
 
 @pytest.mark.parametrize("command", ["select-victim", "audit-cgroups", "measure-events"])

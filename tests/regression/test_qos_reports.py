@@ -19,8 +19,8 @@ MIB = 1 << 20
 def plan(manifests: Path | str, *options: str, config: str | None = None) -> Answer:
     """Run plan-cgroups, resolving file names against `REPORTS`."""
     paths = [str(REPORTS / item) if (REPORTS / item).is_file() else item for item in options]
-    more = [] if config is None else ["--kubelet-config", str(REPORTS / config)]
-    return memqos("plan-cgroups", "-f", REPORTS / manifests, "-o", "json", *more, *paths)
+    extra = [] if config is None else ["--kubelet-config", str(REPORTS / config)]
+    return memqos("plan-cgroups", "-f", REPORTS / manifests, "-o", "json", *extra, *paths)
 
 
 def planned(answer: Answer) -> dict[str, Any]:

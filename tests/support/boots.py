@@ -13,7 +13,7 @@ from typing import TypeAlias
 from attrs import frozen
 
 
-FOLDER = Path(__file__).parents[1] / "data" / "boots"
+BOOTS_DIR = Path(__file__).parents[1] / "data" / "boots"
 EXAMPLE = Path(__file__).parents[2] / "examples" / "kep-6232"
 GRACE_BYTES = 64 << 20
 
@@ -88,13 +88,13 @@ def _table(total: int, reserved: int, allocatable: int) -> Table:
 @cache
 def configs() -> tuple[str, ...]:
     """List the captured machines."""
-    return tuple(sorted(path.name for path in FOLDER.iterdir()))
+    return tuple(sorted(path.name for path in BOOTS_DIR.iterdir()))
 
 
 @cache
 def boots(config: str) -> tuple[Boot, ...]:
     """Read all boots of one machine."""
-    return tuple(_boot(root) for root in sorted((FOLDER / config).iterdir()))
+    return tuple(_boot(root) for root in sorted((BOOTS_DIR / config).iterdir()))
 
 
 def _boot(root: Path) -> Boot:

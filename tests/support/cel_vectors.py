@@ -34,21 +34,21 @@ def trigger_values(case: dict[str, Any]) -> dict[str, Any]:
     """Return the trigger variables for a case. Unlisted variables are zero."""
     values: dict[str, Any] = {}
     for name, kind in TRIGGER.variables.items():
-        given = case["variables"].get(name)
+        supplied = case["variables"].get(name)
         if kind == DOUBLE:
-            values[name] = float(given or 0)
+            values[name] = float(supplied or 0)
         elif kind == DURATION:
             seconds = case["time_since_trigger_s"]
             values[name] = NEVER_NS if seconds is None else round(seconds * 10**9)
         else:
             values[name] = {
-                number: float((given or {}).get(oom_class, 0))
+                number: float((supplied or {}).get(oom_class, 0))
                 for oom_class, number in CLASSES.items()
             }
     return values
 
 
-def spelled(value: object) -> object:
+def to_json_value(value: object) -> object:
     """Convert a value to its JSON representation in the vectors."""
     if isinstance(value, float) and math.isnan(value):
         return "NaN"
@@ -73,7 +73,7 @@ def outcome(case: dict[str, Any], *, legacy_cel: bool = False) -> dict[str, Any]
         value = checked.evaluate(values)
     except EvaluationError:
         return {"outcome": "eval-error"}
-    return {"outcome": "value", "value": spelled(value)}
+    return {"outcome": "value", "value": to_json_value(value)}
 
 
 def expression_question(case: dict[str, Any]) -> dict[str, Any]:
@@ -105,7 +105,7 @@ def talos_outcome(answer: dict[str, Any]) -> dict[str, Any]:
     value = answer["value"]
     return {
         "outcome": "value",
-        "value": spelled(float(value) if isinstance(value, str) else value),
+        "value": to_json_value(float(value) if isinstance(value, str) else value),
     }
 
 

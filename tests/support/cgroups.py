@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 
-FOLDER = Path(__file__).parents[1] / "data" / "cgroups"
+CAPTURES_DIR = Path(__file__).parents[1] / "data" / "cgroups"
 
 Tree: TypeAlias = Mapping[str, Mapping[str, str]]
 
@@ -33,7 +33,7 @@ POD = "5f0c9a1e-0002-4b6d-9c3a-0d2e6f7a0002"  # b1 of the captures
 @cache
 def scenario(name: str) -> Any:
     """Load a captured scenario."""
-    return json.loads((FOLDER / f"{name}.json").read_text(encoding="utf-8"))
+    return json.loads((CAPTURES_DIR / f"{name}.json").read_text(encoding="utf-8"))
 
 
 def captured(name: str, time: str) -> Tree:

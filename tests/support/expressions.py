@@ -63,7 +63,7 @@ SCALARS = tuple(_LITERALS)
 _ORDER = ("<", "<=", ">", ">=", "==", "!=")
 
 
-class Maker:
+class ExpressionGenerator:
     """A generator of random CEL expressions.
 
     Args:
@@ -82,8 +82,8 @@ class Maker:
             kind = self.rng.choice(SCALARS)
         if depth <= 0:
             return self._leaf(kind)
-        ways = getattr(self, f"_{kind}")(depth - 1)
-        return str(self.rng.choice(ways)())
+        generators = getattr(self, f"_{kind}")(depth - 1)
+        return str(self.rng.choice(generators)())
 
     def _leaf(self, kind: str) -> str:
         names = [name for name, of in self.loops if of == kind]
@@ -218,7 +218,7 @@ def random_case(random: Random) -> dict[str, Any]:
     """Return a random expression with its inputs. One in five has damaged syntax."""
     inputs = random.choice(INPUTS)
     is_ranking = inputs["kind"] == "rank"
-    maker = Maker(random, wrong=random.choice((0.0, 0.0, 0.05)))
+    maker = ExpressionGenerator(random, wrong=random.choice((0.0, 0.0, 0.05)))
     text = maker.make("double" if is_ranking else "bool", random.randint(1, 3))
     text = _PLACEHOLDER.sub(lambda match: _PLACEHOLDERS[match[0]][is_ranking], text)
     if random.random() < 0.2:

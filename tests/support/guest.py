@@ -147,7 +147,7 @@ class Guest:
         ]
         with locked(CACHE / "run.lock"):
             for retries_left in reversed(range(_MAX_BOOTS)):
-                with _emptied(CACHE / "run") as work:
+                with _empty_directory(CACHE / "run") as work:
                     disks = self._disks(work, job, scratch_mib, scratch_mib_per_second)
                     drives = [word for disk in disks for word in ("-drive", f"{disk},{_DISK}")]
                     serial = ["-serial", f"file:{work / 'console'}"]
@@ -158,8 +158,8 @@ class Guest:
                     result = _result(work, time.monotonic() - start)
                 break
         if result.status in _KILLED:
-            texts = _indented(result.stdout, result.stderr)
-            raise GuestError(f"the script was killed after {timeout} s{texts}")
+            logs = _indented(result.stdout, result.stderr)
+            raise GuestError(f"the script was killed after {timeout} s{logs}")
         return result
 
     def _disks(
@@ -190,7 +190,7 @@ def prepare_guest() -> Guest:
 
 
 @contextmanager
-def _emptied(work: Path) -> Iterator[Path]:
+def _empty_directory(work: Path) -> Iterator[Path]:
     shutil.rmtree(work, ignore_errors=True)  # left by a run that was killed
     work.mkdir()
     try:
@@ -228,7 +228,7 @@ def _boot(command: list[str], work: Path, timeout: int) -> None:
             stdout=log,
             stderr=log,
             start_new_session=True,
-            preexec_fn=_end_with_parent,  # noqa: PLW1509  # one system call, no lock
+            preexec_fn=_exit_with_parent,  # noqa: PLW1509  # one system call, no lock
         )
         try:
             process.wait(timeout)
@@ -246,7 +246,7 @@ def _panicked(work: Path) -> bool:
     return False
 
 
-def _end_with_parent() -> None:
+def _exit_with_parent() -> None:
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
 
 
@@ -272,12 +272,12 @@ def _result(work: Path, seconds: float) -> GuestResult:
 
 
 def _tail(work: Path) -> str:
-    texts = [work / name for name in ("qemu", "console")]
-    return _indented(*(path.read_text("utf-8", "replace") for path in texts if path.exists()))
+    logs = [work / name for name in ("qemu", "console")]
+    return _indented(*(path.read_text("utf-8", "replace") for path in logs if path.exists()))
 
 
-def _indented(*texts: str) -> str:
-    return "".join(f"\n  {line}" for text in texts for line in text.splitlines()[-20:])
+def _indented(*logs: str) -> str:
+    return "".join(f"\n  {line}" for text in logs for line in text.splitlines()[-20:])
 
 
 def _site(image: Image) -> dict[str, bytes]:

@@ -15,7 +15,7 @@ from tests.support.tools import conda_program
 
 
 #: Only a failure waits this long, even under emulation on a busy machine.
-PATIENCE_SECONDS = 1200
+NODE_TIMEOUT_SECONDS = 1200
 # Avoid what QEMU emulates slowly: locks between processors, bytewise copies and hardening.
 _KERNEL_PARAMETERS = "nr_cpus=1 clearcpuid=erms,fsrm,smap mitigations=off init_on_alloc=0 no5lvl"
 _SCRIPT = Path(__file__).parents[1] / "guest" / "scripts" / "join.py"
@@ -56,7 +56,7 @@ def join_guest(guest: Guest, plane: ControlPlane, image: bytes) -> Iterator[Gues
             files=files,
             ports={kubelet_port: 10250, node.port: 8000},
             scratch_mib=2048,
-            timeout=3 * PATIENCE_SECONDS,
+            timeout=3 * NODE_TIMEOUT_SECONDS,
         )
 
         def is_ready() -> bool:
@@ -68,7 +68,7 @@ def join_guest(guest: Guest, plane: ControlPlane, image: bytes) -> Iterator[Gues
             )
 
         try:
-            wait_for("node-1", is_ready, PATIENCE_SECONDS)
+            wait_for("node-1", is_ready, NODE_TIMEOUT_SECONDS)
             yield node
         finally:
             if not run.done():

@@ -6,7 +6,7 @@ from mypy.plugin import FunctionContext, Plugin
 from mypy.types import Instance, Type, UnionType, get_proper_type
 
 
-_TEXTS = {"builtins.str", "builtins.bytes"}
+_TEXT_TYPES = {"builtins.str", "builtins.bytes"}
 
 
 def _is_text(kind: Type) -> bool:
@@ -14,7 +14,7 @@ def _is_text(kind: Type) -> bool:
     proper = get_proper_type(kind)
     if isinstance(proper, UnionType):
         return any(map(_is_text, proper.items))
-    return isinstance(proper, Instance) and proper.type.fullname in _TEXTS
+    return isinstance(proper, Instance) and proper.type.fullname in _TEXT_TYPES
 
 
 def _reject_text(context: FunctionContext) -> Type:

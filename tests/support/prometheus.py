@@ -13,7 +13,7 @@ _READY = "Server is ready to receive web requests"
 _ADDRESS = re.compile(r'msg="Listening on" address=(\S+)')
 
 
-def labelled(text: str, labels: Mapping[str, str], times: Iterable[int]) -> Iterator[str]:
+def add_labels(text: str, labels: Mapping[str, str], times: Iterable[int]) -> Iterator[str]:
     """Add target labels to each sample of an exposition, and repeat it for each timestamp."""
     target_labels = ",".join(f'{name}="{value}"' for name, value in labels.items())
     stamps = tuple(times)

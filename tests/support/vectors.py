@@ -25,13 +25,13 @@ from memqos.quantity import Quantity, bytes_quantity
 
 Case: TypeAlias = "Mapping[str, Any]"
 
-FOLDER = Path(__file__).parents[1] / "data" / "vectors"
+VECTORS_DIR = Path(__file__).parents[1] / "data" / "vectors"
 
 
 @cache
 def vectors(name: str) -> tuple[Case, ...]:
     """Return all cases of one file."""
-    return tuple(json.loads((FOLDER / f"{name}.json").read_text(encoding="utf-8")))
+    return tuple(json.loads((VECTORS_DIR / f"{name}.json").read_text(encoding="utf-8")))
 
 
 def named(name: str) -> list[Any]:

@@ -160,12 +160,14 @@ def _select_subtrees(
     known = [cgroup.path for cgroup in tree.cgroups]
     if not paths:
         return selector.subtrees(host, selector.names(known)) or ("/",)
-    wanted = sorted(set(map(tree.locate, paths)))
-    for path in wanted:
+    requested = sorted(set(map(tree.locate, paths)))
+    for path in requested:
         if path not in known:
             raise InputError("no such cgroup", source=path)
     return tuple(
-        path for path in wanted if not is_below(path, [other for other in wanted if other != path])
+        path
+        for path in requested
+        if not is_below(path, [other for other in requested if other != path])
     )
 
 

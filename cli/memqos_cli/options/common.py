@@ -281,7 +281,7 @@ textfile_option = click.option(
 )
 
 
-def output_option(*more: str) -> Callable[[Command], Command]:
+def output_option(*extra_formats: str) -> Callable[[Command], Command]:
     """Create ``-o/--output`` with the formats text, json, yaml and those in `more`.
 
     The ``prometheus`` format also adds ``--textfile``.
@@ -289,12 +289,12 @@ def output_option(*more: str) -> Callable[[Command], Command]:
     output = click.option(
         "-o",
         "--output",
-        type=click.Choice(["text", "json", "yaml", *more]),
+        type=click.Choice(["text", "json", "yaml", *extra_formats]),
         default="text",
         show_default=True,
         help="Output format.",
     )
-    return combine(textfile_option, output) if "prometheus" in more else output
+    return combine(textfile_option, output) if "prometheus" in extra_formats else output
 
 
 def option_group(

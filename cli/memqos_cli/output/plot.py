@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 BLUE = "#0072b2"
 ORANGE = "#e69f00"
 VERMILION = "#d55e00"
-GREY = "#8c8c8c"
+GRAY = "#8c8c8c"
 INK = "#222222"
 
 # The dark-mode replacement for each color.

@@ -76,7 +76,9 @@ def _dispatch(words: list[str], name: str) -> int:
     if command == "help":
         command = options[0] if options else "--help"
     if command in _HELP_OPTIONS:
-        commands = "".join(f"  {each:<22} {COMMANDS[each]}\n" for each in COMMAND_INPUTS)
+        commands = "".join(
+            f"  {command_name:<22} {COMMANDS[command_name]}\n" for command_name in COMMAND_INPUTS
+        )
         write(_HELP.format(commands=commands, options=_OPTIONS_HELP))
         return OK
     if command == "status":

@@ -143,7 +143,7 @@ def read_tree(
         return
     base = host.resolve(CGROUP_MOUNT) if root is None else root
     start = os.path.join(base, top.lstrip("/")) if top != "/" else base
-    wanted = frozenset(names)
+    requested_names = frozenset(names)
     try:
         inode = os.stat(start).st_ino
     except OSError as error:
@@ -163,7 +163,7 @@ def read_tree(
                 with os.scandir(dir_fd) as entries:
                     for entry in entries:
                         name = entry.name
-                        if name in wanted:
+                        if name in requested_names:
                             files.append(name)
                         elif name not in TREE_FILES and entry.is_dir(follow_symlinks=False):
                             children.append((name, entry.inode()))
@@ -196,10 +196,10 @@ def _read_files(
             try:
                 data = os.read(descriptor, _CHUNK_BYTES)
                 while len(data) % _CHUNK_BYTES == 0 and data and len(data) < _MAX_FILE_BYTES:
-                    more = os.read(descriptor, _CHUNK_BYTES)
-                    if not more:
+                    chunk = os.read(descriptor, _CHUNK_BYTES)
+                    if not chunk:
                         break
-                    data += more
+                    data += chunk
             finally:
                 os.close(descriptor)
         except OSError as error:

@@ -359,9 +359,9 @@ def _write(name: str, dir_fd: int, data: bytes, metadata: _FileMetadata) -> None
 
 
 def _copy_metadata(descriptor: int, metadata: _FileMetadata) -> None:
-    current, wanted = os.fstat(descriptor), metadata.status
-    if (wanted.st_uid, wanted.st_gid) != (current.st_uid, current.st_gid):
-        os.fchown(descriptor, wanted.st_uid, wanted.st_gid)
+    current, original = os.fstat(descriptor), metadata.status
+    if (original.st_uid, original.st_gid) != (current.st_uid, current.st_gid):
+        os.fchown(descriptor, original.st_uid, original.st_gid)
     current_attributes = _read_attributes(descriptor)
     for name, value in metadata.attributes.items():
         if value == current_attributes.get(name):
@@ -375,7 +375,7 @@ def _copy_metadata(descriptor: int, metadata: _FileMetadata) -> None:
                     raise
         elif name == _ACL:  # inherited from the directory
             os.removexattr(descriptor, name)
-    os.fchmod(descriptor, stat.S_IMODE(wanted.st_mode))
+    os.fchmod(descriptor, stat.S_IMODE(original.st_mode))
 
 
 def _rename(old: str, new: str, dir_fd: int) -> None:

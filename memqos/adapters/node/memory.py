@@ -187,8 +187,12 @@ def _read_pages(host: Host, path: str) -> dict[str, str] | None:
         if error.errno not in _GONE:
             raise
         # Distinguish a kernel without hugepage support from an incomplete copy.
-        mm = "sys/kernel/mm"
-        return {} if host.exists(mm) and not host.exists(f"{mm}/hugepages") else None
+        mm_directory = "sys/kernel/mm"
+        return (
+            {}
+            if host.exists(mm_directory) and not host.exists(f"{mm_directory}/hugepages")
+            else None
+        )
     return {name: host.read_text(f"{path}/{name}/nr_hugepages") for name in names}
 
 

@@ -258,8 +258,8 @@ def _add_tree(host: Host, snapshot: Snapshot) -> None:
         for name, text in cgroup.files.items():
             snapshot.files[f"{directory}/{name}"] = text.encode()
     if problems:
-        more = f", and {len(problems) - 1} more cgroup errors" if len(problems) > 1 else ""
-        snapshot.needed.append(f"{problems[0]}{more}")
+        suffix = f", and {len(problems) - 1} more cgroup errors" if len(problems) > 1 else ""
+        snapshot.needed.append(f"{problems[0]}{suffix}")
 
 
 def _reduced_config(host: Host) -> bytes | None:

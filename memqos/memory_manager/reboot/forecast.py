@@ -14,7 +14,7 @@ from memqos._util import StrEnum
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager.assignments import (
-    Applied,
+    AppliedAssignments,
     AssignmentFailure,
     apply_assignments,
     assignments,
@@ -185,7 +185,7 @@ def _find_unsatisfiable(
             content.entries or {}, content.pod_entries if settings.pod_level_gate else None
         ),
     )
-    return applied.unsatisfiable if isinstance(applied, Applied) else (applied,)
+    return applied.unsatisfiable if isinstance(applied, AppliedAssignments) else (applied,)
 
 
 def _fix_threshold(inputs: ValidationInput, config: KubeletConfig) -> Remedy:
@@ -284,12 +284,12 @@ class Forecast:
         """The probability that kubelet fails, from 0 to 1, excluding uncertain placements."""
         if not self.placements:
             return float(self.outcome is RebootOutcome.STAYS_DOWN)
-        down = (
+        failing = (
             item.probability
             for item in self.placements
             if item.outcome is RebootOutcome.STAYS_DOWN
         )
-        return sum(down)
+        return sum(failing)
 
     @property
     def message(self) -> str:
@@ -300,14 +300,14 @@ class Forecast:
         return f"{self._summary()}. {assumption.message}" if assumption else self._summary()
 
     def _summary(self) -> str:
-        down, uncertain = (
+        failing, uncertain = (
             [item.numa_node for item in self.placements if item.outcome is outcome]
             for outcome in (RebootOutcome.STAYS_DOWN, RebootOutcome.UNCERTAIN)
         )
-        if len(down) == len(self.placements):
+        if len(failing) == len(self.placements):
             return "kubelet does not start, wherever the kernel is loaded"
-        if down:
-            *others, last = map(str, down)
+        if failing:
+            *others, last = map(str, failing)
             nodes = f"{', '.join(others)} or {last}" if others else last
             return (
                 f"kubelet does not start if the kernel is loaded on NUMA node {nodes} "
@@ -511,7 +511,7 @@ def prepare_reboot(
     steps: list[Remedy] = []
     while forecast.outcome is not RebootOutcome.STARTS:
         step = _next_step(inputs, forecast)
-        if _kind(step) in map(_kind, steps):  # repeating it does not help
+        if _remedy_key(step) in map(_remedy_key, steps):  # repeating it does not help
             break
         steps.append(step)
         if step.tolerance is not None:
@@ -538,7 +538,7 @@ def prepare_reboot(
     return tuple(steps)
 
 
-def _kind(remedy: Remedy) -> tuple[object, ...]:
+def _remedy_key(remedy: Remedy) -> tuple[object, ...]:
     return remedy.action, remedy.state_file, remedy.tolerance, set(remedy.fields)
 
 

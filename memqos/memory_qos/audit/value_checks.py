@@ -113,8 +113,10 @@ def _format_difference(file: str, *values: str) -> tuple[str, ...]:
     """Format sizes as quantities, unless rounding would make them look equal."""
     if file not in SIZES:
         return values
-    texts = tuple(value if value == "max" else format_bytes(parse_size(value)) for value in values)
-    return texts if len(set(texts)) == len(texts) else values
+    quantities = tuple(
+        value if value == "max" else format_bytes(parse_size(value)) for value in values
+    )
+    return quantities if len(set(quantities)) == len(quantities) else values
 
 
 def _correct_value(cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode) -> Advice:

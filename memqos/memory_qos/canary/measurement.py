@@ -159,8 +159,8 @@ def _pod_samples(
     """
     remainder = {}
     for event, count in (pod.events or {}).items():
-        counted = sum((delta.events or {}).get(event, 0) for delta in containers.values())
-        remainder[event] = count if local_events else max(count - counted, 0)
+        container_total = sum((delta.events or {}).get(event, 0) for delta in containers.values())
+        remainder[event] = count if local_events else max(count - container_total, 0)
     is_pod_partial = pod.state is not CgroupState.SAME
     if len(containers) == 1:
         ((name, delta),) = containers.items()

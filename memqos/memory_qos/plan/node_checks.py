@@ -175,8 +175,10 @@ def node_findings(
         )
     if plan.config.protects:
         # A pod that is too large by itself has its own finding.
-        fitting = [pod for pod in pods if fits_node(plan, pod)]
-        yield from _check_total(plan, _requests_on_one_node(plan, fitting, colocated=colocated))
+        schedulable_pods = [pod for pod in pods if fits_node(plan, pod)]
+        yield from _check_total(
+            plan, _requests_on_one_node(plan, schedulable_pods, colocated=colocated)
+        )
         yield from _check_protection(plan)
 
 

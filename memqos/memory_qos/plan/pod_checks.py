@@ -148,9 +148,9 @@ def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
     if not plan.config.protects or (plan.config.pod_level_resources and pod.requests is not None):
         return
     long_running = (item for item in pod.containers if item.role is not ContainerRole.INIT)
-    steady = to_bytes(largest_phase(long_running, requests=True))
+    running_bytes = to_bytes(largest_phase(long_running, requests=True))
     peak = to_bytes(largest_phase(pod.containers, requests=True))
-    if peak <= steady:
+    if peak <= running_bytes:
         return
     sidecars = 0
     sizes = {}
@@ -158,13 +158,13 @@ def _check_init_peak(plan: Plan, pod: Pod) -> Iterator[Finding]:
         request = to_bytes(container.requests.memory)
         if container.role is ContainerRole.SIDECAR:
             sidecars += request
-        elif container.role is ContainerRole.INIT and request + sidecars > steady:
-            sizes[memory_field(container.name)] = steady - sidecars
+        elif container.role is ContainerRole.INIT and request + sidecars > running_bytes:
+            sizes[memory_field(container.name)] = running_bytes - sidecars
     yield Finding(
         code=FindingCode.INIT_PEAK,
         severity=Severity.INFO,
         message=f"An init container keeps {format_bytes(peak)} protected for the pod's lifetime. "
-        f"The other containers request {format_bytes(steady)}.",
+        f"The other containers request {format_bytes(running_bytes)}.",
         pod=pod.path,
         advice=edit_memory(pod, "Lower the init container's request.", sizes),
     )

@@ -70,10 +70,10 @@ def _side_effects(plan: Plan, pod: Pod, edited: Pod) -> Iterator[str]:
 
 
 def _plan_alone(plan: Plan, pod: Pod) -> Plan:
-    alone = plan_files(plan.config, plan.node, [pod], plan.driver)
-    cgroups = [cgroup for cgroup in alone.cgroups if cgroup.pod is not None]
+    pod_plan = plan_files(plan.config, plan.node, [pod], plan.driver)
+    cgroups = [cgroup for cgroup in pod_plan.cgroups if cgroup.pod is not None]
     return evolve(
-        alone, findings=(*node_findings(alone, [pod]), *pod_findings(alone, pod, cgroups))
+        pod_plan, findings=(*node_findings(pod_plan, [pod]), *pod_findings(pod_plan, pod, cgroups))
     )
 
 

@@ -17,7 +17,7 @@ from memqos.memory_qos.swap import explicit_swap_limit
 
 
 # Stands in for an unknown size where only the presence of a value matters.
-_AMPLE_BYTES = 1 << 50
+_PLACEHOLDER_BYTES = 1 << 50
 
 
 def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
@@ -27,9 +27,9 @@ def stall_findings(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
         return
     swap_bytes = node.swap_bytes
     if swap_bytes is None and plan.config.allows_swap and not config.kubelet.fail_swap_on:
-        swap_bytes = _AMPLE_BYTES
+        swap_bytes = _PLACEHOLDER_BYTES
     assumed = evolve(
-        node, swap_bytes=swap_bytes, capacity_bytes=node.capacity_bytes or _AMPLE_BYTES
+        node, swap_bytes=swap_bytes, capacity_bytes=node.capacity_bytes or _PLACEHOLDER_BYTES
     )
     cgroups = plan.cgroups if assumed == node else plan_files(config, assumed, pods).cgroups
     throttled = {(item.pod, item.container) for item in cgroups if "memory.high" in item.files}

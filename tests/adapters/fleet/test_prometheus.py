@@ -55,11 +55,11 @@ def serving(reply: Reply) -> Iterator[tuple[str, list[tuple[str, dict[str, str],
             thread.join()
 
 
-def vector_response(**more: object) -> bytes:
+def vector_response(**extra: object) -> bytes:
     """Encode a query response with one sample."""
     result = [{"metric": {"instance": "n1"}, "value": [1767614400, "1.5"]}]
     data = {"status": "success", "data": {"resultType": "vector", "result": result}}
-    return json.dumps(data | more).encode()
+    return json.dumps(data | extra).encode()
 
 
 def test_query_sends_expression_time_and_token(tmp_path: Path) -> None:

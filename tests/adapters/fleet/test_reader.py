@@ -87,10 +87,10 @@ def test_missing_path_is_a_node_failure(tmp_path: Path) -> None:
 def test_unlistable_directory_is_a_node_failure(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def refuse(_path: str) -> list[str]:
+    def fail(_path: str) -> list[str]:
         raise PermissionError(13, "Permission denied")
 
-    monkeypatch.setattr(os, "listdir", refuse)
+    monkeypatch.setattr(os, "listdir", fail)
 
     assert list_inputs(tmp_path) == [NodeFailure(str(tmp_path), f"{tmp_path}: Permission denied")]
 
@@ -238,17 +238,17 @@ def test_read_ahead_is_bounded() -> None:
             yield ResultDocument("r.jsonl", taken, LINE.encode())
 
     outcomes = read_fleet(endless(), OPTIONS, jobs=2)
-    for given in range(1, 200):
+    for number in range(1, 200):
         next(outcomes)
-        assert taken <= given + 10 * 16
+        assert taken <= number + 10 * 16
     outcomes.close()
 
 
 def test_fork_failure_raises_and_leaves_no_workers(monkeypatch: pytest.MonkeyPatch) -> None:
-    def refuse(*_args: object) -> None:
+    def fail(*_args: object) -> None:
         raise BlockingIOError(11, "Resource temporarily unavailable")
 
-    monkeypatch.setattr(ProcessPoolExecutor, "submit", refuse)
+    monkeypatch.setattr(ProcessPoolExecutor, "submit", fail)
     with pytest.raises(HostIOError, match="a worker process: cannot be started: Resource"):
         list(read_fleet(documents(40), OPTIONS, jobs=2))
     assert multiprocessing.active_children() == []

@@ -90,8 +90,8 @@ def test_record_that_is_a_link_is_rejected(root: Path) -> None:
 def test_truncated_line_is_dropped_at_the_next_write(root: Path) -> None:
     host = Host(str(root))
     path, _ = record_boot(host)
-    whole = Path(path).read_text()
-    Path(path).write_text(whole + whole[:40])
+    content = Path(path).read_text()
+    Path(path).write_text(content + content[:40])
     reboot(root, "second")
     warning = f"{path}: line 2 is damaged and was skipped: not JSON"
 

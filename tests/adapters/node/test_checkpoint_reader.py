@@ -48,17 +48,19 @@ def test_saved_node_is_read_with_an_assumed_version() -> None:
 
 
 def test_only_an_external_checkpoint_warns_about_the_local_machine(tmp_path: Path) -> None:
-    here, elsewhere = Host("/"), Host(str(tmp_path))
+    local_host, copied_host = Host("/"), Host(str(tmp_path))
     same = read_validation_input(str(DRIFTED))
 
-    assert "with this machine" in _check_local_machine(here, "state.json", None, same)[0]
-    assert _check_local_machine(here, None, None, same) == ()
+    assert "with this machine" in _check_local_machine(local_host, "state.json", None, same)[0]
+    assert _check_local_machine(local_host, None, None, same) == ()
     assert (
-        _check_local_machine(here, "/var/lib/kubelet/memory_manager_state.backup", None, same)
+        _check_local_machine(
+            local_host, "/var/lib/kubelet/memory_manager_state.backup", None, same
+        )
         == ()
     )
-    assert _check_local_machine(here, "state.json", "machine.json", same) == ()
-    assert _check_local_machine(elsewhere, "state.json", None, same) == ()
+    assert _check_local_machine(local_host, "state.json", "machine.json", same) == ()
+    assert _check_local_machine(copied_host, "state.json", None, same) == ()
 
 
 def test_mismatch_on_a_machine_without_kubelet_raises(fs: FakeFilesystem) -> None:

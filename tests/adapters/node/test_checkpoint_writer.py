@@ -49,7 +49,7 @@ CALLS = [
 ]
 
 
-class Faulty:
+class FaultyOS:
     """A replacement for the os module that injects a fault at the nth system call."""
 
     def __init__(self, at: int, fault: Callable[[], None]) -> None:
@@ -121,7 +121,7 @@ def outcome(path: Path) -> str | None:
 
 def count_calls(monkeypatch: pytest.MonkeyPatch, path: Path) -> int:
     """Count the system calls of a run without faults, and undo the run."""
-    counter = Faulty(0, lambda: None)
+    counter = FaultyOS(0, lambda: None)
     with monkeypatch.context() as patch:
         patch.setattr(state_file, "os", counter)
         backup = replace(path)
@@ -169,7 +169,7 @@ def test_kill_at_any_system_call_is_recoverable(
         checkpoint.write_bytes(OLD)
         child = os.fork()
         if child == 0:
-            killer = Faulty(at, lambda: os.kill(os.getpid(), signal.SIGKILL))
+            killer = FaultyOS(at, lambda: os.kill(os.getpid(), signal.SIGKILL))
             monkeypatch.setattr(state_file, "os", killer)
             try:
                 replace(checkpoint)
@@ -194,7 +194,7 @@ def test_error_at_any_system_call_is_recoverable(
     for at in range(1, total + 1):
         checkpoint.write_bytes(OLD)
         with monkeypatch.context() as patch:
-            patch.setattr(state_file, "os", Faulty(at, fail))
+            patch.setattr(state_file, "os", FaultyOS(at, fail))
             message = outcome(checkpoint)
         assert message is None or (os.strerror(code) in message and "\n" not in message)
         assert message is None or checkpoint.read_bytes() == OLD or "was replaced" in message
@@ -237,8 +237,8 @@ def test_concurrent_run_is_rejected(checkpoint: Path) -> None:
 
 def test_missing_backup_directory_prevents_the_write(checkpoint: Path, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    for name, says in (("nowhere", "No such file"), ("file", "Not a directory")):
-        with pytest.raises(HostIOError, match=f"^{tmp_path}/{name}: {says}"):
+    for name, message in (("nowhere", "No such file"), ("file", "Not a directory")):
+        with pytest.raises(HostIOError, match=f"^{tmp_path}/{name}: {message}"):
             replace(checkpoint, backup_dir=tmp_path / name)
     digest = hashlib.sha256(OLD).hexdigest()[:12]
     (tmp_path / f"{NAME}.backup-{digest}").mkdir()
@@ -268,7 +268,7 @@ def test_shared_backup_directory_keeps_checkpoints_apart(tmp_path: Path) -> None
         for path in paths:
             replace(path, backup_dir=backups)
             (backups / f"{NAME}.backup-{hashlib.sha256(OLD).hexdigest()[:12]}").unlink()
-    temporary = [name for found in names for name in found if name.endswith(".memqos")]
+    temporary = [name for listing in names for name in listing if name.endswith(".memqos")]
     assert len(temporary) == len(set(temporary)) == 2
 
 

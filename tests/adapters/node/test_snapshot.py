@@ -146,8 +146,8 @@ def test_truncated_archive_is_rejected(tmp_path: Path, name: str) -> None:
     path = tmp_path / name
     save_snapshot(take_snapshot(Host(str(EXAMPLES / "drifted"))), str(path))
     data = path.read_bytes()
-    whole = len(data) if name.endswith("gz") else len(data.rstrip(b"\0"))
-    for length in range(0, whole, 512 if name.endswith("tar") else 7):
+    full_length = len(data) if name.endswith("gz") else len(data.rstrip(b"\0"))
+    for length in range(0, full_length, 512 if name.endswith("tar") else 7):
         path.write_bytes(data[:length])
         with pytest.raises(HostIOError, match=r"damaged or incomplete|nor a tar archive|is empty"):
             Archive(str(path))
@@ -326,10 +326,10 @@ def small_files(number: int) -> Snapshot:
 def test_writer_stays_within_the_limits_of_the_reader(
     limit: str, values: range, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    whole, path = tmp_path / "whole.tar", tmp_path / "x.tar"
-    save_snapshot(small_files(200), str(whole))
+    length, path = tmp_path / "whole.tar", tmp_path / "x.tar"
+    save_snapshot(small_files(200), str(length))
 
-    def said(step: Callable[[], object]) -> str:
+    def error_message(step: Callable[[], object]) -> str:
         try:
             step()
         except HostIOError as error:
@@ -340,10 +340,10 @@ def test_writer_stays_within_the_limits_of_the_reader(
     for value in values:
         monkeypatch.setattr(archive, limit, value)
         path.write_bytes(b"old")
-        refused = said(lambda: save_snapshot(small_files(200), str(path)))
-        unread = said(lambda: Archive(str(whole)))
+        refused = error_message(lambda: save_snapshot(small_files(200), str(path)))
+        unread = error_message(lambda: Archive(str(length)))
         assert refused in ("", f"{path}: too large for an archive; save a directory instead")
-        assert unread == "" or unread.startswith(f"{whole}: too large for a snapshot: more than ")
+        assert unread == "" or unread.startswith(f"{length}: too large for a snapshot: more than ")
         assert (path.read_bytes() == b"old") is (refused != "")
         outcomes.append((not refused, not unread))
     assert outcomes[0] == (False, False)
@@ -368,9 +368,9 @@ def test_extended_header_is_written_only_when_needed(
 ) -> None:
     path = tmp_path / "x.tar"
     save_snapshot(Snapshot(files={name: b"1\n"}), str(path))
-    folder, _, _ = name.rpartition("/")
+    directory, _, _ = name.rpartition("/")
     with tarfile.open(path) as tar:
-        file, end = tar.getmember(name), tar.getmember(folder).offset_data
+        file, end = tar.getmember(name), tar.getmember(directory).offset_data
     assert file.offset_data + 512 - end == blocks * 512
     assert Archive(str(path)).read(name) == b"1\n"
 
@@ -403,14 +403,14 @@ def test_failed_save_leaves_no_partial_snapshot(tmp_path: Path) -> None:
     target = tmp_path / "node"
     real = os.open
     for last in range(len(snapshot.files)):
-        done = 0
+        call_count = 0
 
-        def fail(path: str, flags: int, *mode: int, last: int = last, **more: Any) -> int:
-            nonlocal done
-            done += bool(flags & os.O_CREAT)
-            if done > last and flags & os.O_CREAT:
+        def fail(path: str, flags: int, *mode: int, last: int = last, **extra: Any) -> int:
+            nonlocal call_count
+            call_count += bool(flags & os.O_CREAT)
+            if call_count > last and flags & os.O_CREAT:
                 raise OSError(errno.ENOSPC, "No space left on device")
-            return real(path, flags, *mode, **more)
+            return real(path, flags, *mode, **extra)
 
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(os, "open", fail)
@@ -488,8 +488,8 @@ def test_grep_listing_is_read_as_a_cgroup_tree(above: str, tmp_path: Path) -> No
         "cgroup.events": "populated 0",
     }
 
-    headed = f"==> {inner}/memory.min <==\n4096\n\n==> {inner}/memory.max <==\nmax\n"
-    (tmp_path / "tail.txt").write_text(headed)
+    tail_output = f"==> {inner}/memory.min <==\n4096\n\n==> {inner}/memory.max <==\nmax\n"
+    (tmp_path / "tail.txt").write_text(tail_output)
     assert read_cgroups(tmp_path / "tail.txt").cgroups[-1].value("memory.min", int) == 4096
 
     (tmp_path / "v1.txt").write_text(f"{above}memory/kubepods/memory.limit_in_bytes:4096\n")

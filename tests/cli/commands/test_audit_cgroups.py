@@ -30,7 +30,7 @@ def pod(
     uid: str,
     *,
     containers: Mapping[str, tuple[str | None, str | None, str]],
-    **more: Any,
+    **extra: Any,
 ) -> Any:
     """Build a running pod. `containers` maps names to (memory request, memory limit, ID)."""
     body: list[Any] = []
@@ -44,7 +44,12 @@ def pod(
     return {
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {"name": name, "namespace": "default", "uid": uid, **more.pop("metadata", {})},
+        "metadata": {
+            "name": name,
+            "namespace": "default",
+            "uid": uid,
+            **extra.pop("metadata", {}),
+        },
         "spec": {"containers": body},
         "status": {
             "phase": "Running",
@@ -56,7 +61,7 @@ def pod(
                 }
                 for key, (_, _, identifier) in containers.items()
             ],
-            **more,
+            **extra,
         },
     }
 
@@ -510,14 +515,14 @@ def test_known_capacity_enables_dependent_checks(option: str, tmp_path: Path) ->
 
 
 def test_pods_of_other_nodes_are_skipped(tmp_path: Path) -> None:
-    here = pod("b", "b", containers={"c": ("128Mi", None, ID)})
+    local_pod = pod("b", "b", containers={"c": ("128Mi", None, ID)})
     gone = pod("x", "x", containers={"c": ("128Mi", None, ID)})
-    there = pod("y", "y", containers={"c": ("128Mi", None, ID)})
-    nowhere = pod("z", "z", containers={"c": ("128Mi", None, ID)})
-    for item, node in ((here, "n1"), (gone, "n1"), (there, "n2")):
+    remote_pod = pod("y", "y", containers={"c": ("128Mi", None, ID)})
+    unbound_pod = pod("z", "z", containers={"c": ("128Mi", None, ID)})
+    for item, node in ((local_pod, "n1"), (gone, "n1"), (remote_pod, "n2")):
         item["spec"]["nodeName"] = node
     write_tree(tmp_path / "t", {"/kubepods/burstable/podb": {}, "/kubepods/besteffort": {}})
-    pods = pod_list(here, gone, there, nowhere)
+    pods = pod_list(local_pod, gone, remote_pod, unbound_pod)
     answer = audit(tmp_path / "t", "-o", "json", pods=pods, config=OFF)
 
     missing = {path for code, _, path, _ in reported(answer) if path and code == "cgroup-missing"}
@@ -540,8 +545,8 @@ def test_empty_node_expects_pods_only_if_it_is_named(named: bool, tmp_path: Path
         item["spec"]["nodeName"] = node
         pods.append(item)
     write_tree(tmp_path / "t", {"/kubepods/burstable": {}, "/kubepods/besteffort": {}})
-    more = ("--node-file", node_file(tmp_path / "node.json")) if named else ()
-    answer = audit(tmp_path / "t", "-o", "json", *more, pods=pod_list(*pods), config=OFF)
+    extra = ("--node-file", node_file(tmp_path / "node.json")) if named else ()
+    answer = audit(tmp_path / "t", "-o", "json", *extra, pods=pod_list(*pods), config=OFF)
 
     missing = {path for code, _, path, _ in reported(answer) if path and code == "cgroup-missing"}
     assert {path.split("/")[3] for path in missing} == ({"podp0"} if named else set())
@@ -684,8 +689,8 @@ def test_metrics_count_findings_and_pass_promtool(tmp_path: Path) -> None:
 
     assert 'memqos_cgroup_findings{code="value-differs",severity="error"} 2.0\n' in answer.out
     assert "memqos_audited_cgroups 25.0\n" in answer.out
-    done = run_tool("promtool", "check", "metrics", input=answer.out)
-    assert (done.returncode, done.stderr) == (0, "")
+    process = run_tool("promtool", "check", "metrics", input=answer.out)
+    assert (process.returncode, process.stderr) == (0, "")
 
 
 def test_metrics_include_the_event_counters_of_kubepods(tmp_path: Path) -> None:

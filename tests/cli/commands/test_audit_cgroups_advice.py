@@ -191,9 +191,9 @@ def unprotected(name: str) -> Tree:
     return changed(captured(name, "t0"), dict.fromkeys(paths, lost))
 
 
-def files(**texts: object) -> dict[str, str]:
+def files(**contents: object) -> dict[str, str]:
     """Build ``memory.*`` files from keyword arguments."""
-    return {f"memory.{name}": f"{text}\n" for name, text in texts.items()}
+    return {f"memory.{name}": f"{text}\n" for name, text in contents.items()}
 
 
 POD = f"/kubepods/poda/{ID}"
@@ -265,10 +265,10 @@ EVENTS = {
 
 @pytest.mark.parametrize("code", EVENTS)
 def test_advice_resolves_event_findings(code: str, tmp_path: Path) -> None:
-    text, more, command = EVENTS[code]
+    text, extra, command = EVENTS[code]
     for directory, count in (("before", text.split()[0] + " 0"), ("now", text)):
         counters = files(events=count, **{"events.local": count})
-        write_tree(tmp_path / directory, {"/a": counters | more})
+        write_tree(tmp_path / directory, {"/a": counters | extra})
     node = Node(tmp_path / "now", ["-o", "json", "--before", tmp_path / "before"], None, {})
 
     (finding,) = node.findings()
@@ -339,6 +339,6 @@ def test_every_finding_code_has_an_advice_test() -> None:
     vectors = {
         item["code"] for mark in VECTOR.args[1] for item in mark.values[0]["expect"]["findings"]
     }
-    here = {*TREES, *EVENTS, "cgroup-missing", "low-not-floor"}
+    tested_codes = {*TREES, *EVENTS, "cgroup-missing", "low-not-floor"}
 
-    assert set(map(str, FindingCode)) - vectors - here - set(map(str, PLAN_CODES)) == set()
+    assert set(map(str, FindingCode)) - vectors - tested_codes - set(map(str, PLAN_CODES)) == set()

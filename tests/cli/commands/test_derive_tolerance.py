@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.boots import FOLDER
+from tests.support.boots import BOOTS_DIR
 from tests.support.program import memqos
 from tests.support.vectors import Case, named
 
@@ -29,7 +29,7 @@ def test_vector_has_the_expected_size_and_status(case: Case) -> None:
 
 
 def test_hidden_addresses_exit_1_and_suggest_root() -> None:
-    iomem = FOLDER / "2node-6.12-cloud/01/proc-iomem-as-nobody"
+    iomem = BOOTS_DIR / "2node-6.12-cloud/01/proc-iomem-as-nobody"
     answer = memqos(COMMAND, "--iomem", iomem, "-o", "json")
 
     assert (answer.code, answer.json["status"]) == (1, "hidden")

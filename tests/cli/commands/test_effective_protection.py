@@ -93,12 +93,14 @@ def test_pod_option_keeps_ancestors_and_values(tmp_path: Path) -> None:
         "cgroups"
     ]
     uid = "5f0c9a1e-0003-4b6d-9c3a-0d2e6f7a0003"
-    one = memqos("effective-protection", "--cgroup-root", root, "--pod", uid, "-o", "json").json
-    paths = [item["path"] for item in one["cgroups"]]
+    selected = memqos(
+        "effective-protection", "--cgroup-root", root, "--pod", uid, "-o", "json"
+    ).json
+    paths = [item["path"] for item in selected["cgroups"]]
 
     assert paths[:3] == ["/kubepods.slice", "/kubepods.slice/kubepods-burstable.slice", pod]
     assert len(paths) == 6  # sandbox and two containers
-    assert [item for item in all_cgroups if item["path"] in paths] == one["cgroups"]
+    assert [item for item in all_cgroups if item["path"] in paths] == selected["cgroups"]
 
 
 @pytest.mark.parametrize(

@@ -31,7 +31,7 @@ def prevents_startup(code: FindingCode) -> bool:
     return Finding(code=code, severity=Severity.ERROR, message="", advice=step).prevents_startup
 
 
-TEXTS = code_texts()
+EXPLANATIONS = code_texts()
 EXITS = [str(code) for name, code in vars(exit_codes).items() if name.isupper()]
 PAGES: dict[str, Iterable[str]] = {
     "exit-status": EXITS,
@@ -53,26 +53,26 @@ PAGES: dict[str, Iterable[str]] = {
 }
 
 
-def of_page(page: str) -> list[CodeText]:
+def page_entries(page: str) -> list[CodeText]:
     """Return the entries on one reference page."""
-    return [text for text in TEXTS if text.page == page]
+    return [text for text in EXPLANATIONS if text.page == page]
 
 
 @pytest.mark.parametrize("page", PAGES)
 def test_every_code_is_explained_exactly_once(page: str) -> None:
-    codes = [text.code for text in of_page(page)]
+    codes = [text.code for text in page_entries(page)]
 
     assert sorted(codes) == sorted(set(map(str, PAGES[page])))
 
 
 def test_every_entry_has_a_known_page_a_source_and_a_meaning() -> None:
-    assert {text.page for text in TEXTS} == set(PAGES)
-    for text in TEXTS:
+    assert {text.page for text in EXPLANATIONS} == set(PAGES)
+    for text in EXPLANATIONS:
         assert text.source == "memqos" or text.source.startswith("https://"), text.code
         assert text.meaning.endswith("."), text.code
 
 
-@pytest.mark.parametrize("text", of_page("oom-config"), ids=lambda text: text.code)
+@pytest.mark.parametrize("text", page_entries("oom-config"), ids=lambda text: text.code)
 def test_oom_warning_example_triggers_that_warning(text: CodeText) -> None:
     header = "apiVersion: v1alpha1\nkind: OOMConfig\n"
     example = header + text.example.strip("`")
@@ -108,7 +108,9 @@ def test_ambiguous_code_prints_every_meaning() -> None:
 def test_list_includes_every_code() -> None:
     answer = memqos("explain", "--list")
 
-    assert {line.split(" ")[0] for line in answer.out.splitlines()} >= {t.code for t in TEXTS}
+    assert {line.split(" ")[0] for line in answer.out.splitlines()} >= {
+        t.code for t in EXPLANATIONS
+    }
 
 
 @pytest.mark.parametrize(

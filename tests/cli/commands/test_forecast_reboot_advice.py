@@ -24,10 +24,10 @@ def configure(root: Path, fields: dict[str, Any]) -> None:
     (root / CONFIG).write_text(yaml.safe_dump(config | fields))
 
 
-def restart(root: Path, release: str, pod_bytes: int = 0) -> None:
+def restart(root: Path, version: str, pod_bytes: int = 0) -> None:
     """Write a fresh checkpoint, optionally with one pod on NUMA node 1."""
     (root / STATE).unlink(missing_ok=True)
-    arguments = ("--root", root, "--kubelet-version", release, "--first-start", "-o", "json")
+    arguments = ("--root", root, "--kubelet-version", version, "--first-start", "-o", "json")
     state = memqos("validate-checkpoint", *arguments).json["stateAfter"]
     block = {"numaAffinity": [1], "type": "memory", "size": pod_bytes}
     if pod_bytes:
@@ -43,22 +43,22 @@ def restart(root: Path, release: str, pod_bytes: int = 0) -> None:
     (root / STATE).write_text(json.dumps(checkpoint))
 
 
-def exact(root: Path) -> None:
+def keep_default(root: Path) -> None:
     """Keep the default configuration, which has no drift tolerance."""
 
 
-def small_tolerance(root: Path) -> None:
+def set_small_tolerance(root: Path) -> None:
     """Set a tolerance that is smaller than the kernel image."""
     options = {"memory-drift-tolerance": "10Mi"}
     configure(root, {"memoryManagerPolicyOptions": options, "featureGates": {GATE: True}})
 
 
-def gate_off(root: Path) -> None:
+def disable_gate(root: Path) -> None:
     """Set the KEP-6232 feature gate to false."""
     configure(root, {"featureGates": {GATE: False}})
 
 
-def percent_threshold(root: Path) -> None:
+def set_percent_threshold(root: Path) -> None:
     """Set a percentage eviction threshold, and a reservedMemory that matches it on this boot."""
     reserved = [(0, 157286400), (1, 155800987)]  # 5 % of 2018988 KiB, and 200 MiB
     configure(
@@ -73,12 +73,12 @@ def percent_threshold(root: Path) -> None:
     restart(root, "1.37")
 
 
-def full(root: Path) -> None:
+def fill_numa_node(root: Path) -> None:
     """Assign all allocatable memory of NUMA node 1 to a pod."""
     restart(root, "1.37", 826155008)
 
 
-def tolerant_and_full(root: Path) -> None:
+def fill_numa_node_with_tolerance(root: Path) -> None:
     """Enable the automatic tolerance, and fill NUMA node 1 with a pod."""
     options = {"memory-drift-tolerance": "auto"}
     configure(root, {"memoryManagerPolicyOptions": options, "featureGates": {GATE: True}})
@@ -90,7 +90,7 @@ def corrupt(root: Path) -> None:
     (root / STATE).write_text((root / STATE).read_text().replace("Static", "static", 1))
 
 
-def shrunk(root: Path) -> None:
+def shrink_memory(root: Path) -> None:
     """Write the checkpoint with twice the memory."""
     path = root / "sys/devices/system/node/node0/meminfo"
     text = path.read_text()
@@ -99,7 +99,7 @@ def shrunk(root: Path) -> None:
     path.write_text(text)
 
 
-def over_reserved(root: Path) -> None:
+def over_reserve(root: Path) -> None:
     """Reserve more memory than the node has."""
     reserved = [{"numaNode": node, "limits": {"memory": "2Gi"}} for node in (0, 1)]
     configure(root, {"systemReserved": {"memory": "3896Mi"}, "reservedMemory": reserved})
@@ -111,27 +111,27 @@ def root(tmp_path: Path) -> Path:
     return shutil.copytree(EXAMPLE, tmp_path / "node")
 
 
-@pytest.mark.parametrize("release", ["1.36", "1.38", "1.39"])
+@pytest.mark.parametrize("version", ["1.36", "1.38", "1.39"])
 @pytest.mark.parametrize(
     "prepare",
     [
-        exact,
-        gate_off,
-        small_tolerance,
-        percent_threshold,
-        full,
-        tolerant_and_full,
+        keep_default,
+        disable_gate,
+        set_small_tolerance,
+        set_percent_threshold,
+        fill_numa_node,
+        fill_numa_node_with_tolerance,
         corrupt,
-        shrunk,
-        over_reserved,
+        shrink_memory,
+        over_reserve,
     ],
 )
 def test_forecast_passes_after_the_suggested_fixes(
-    root: Path, prepare: Callable[[Path], None], release: str
+    root: Path, prepare: Callable[[Path], None], version: str
 ) -> None:
     """Version 1.39 represents a kubelet that may have KEP-6232."""
     prepare(root)
-    arguments = ("forecast-reboot", "--root", root, "--kubelet-version", release)
+    arguments = ("forecast-reboot", "--root", root, "--kubelet-version", version)
 
     answer = memqos(*arguments, "-o", "json")
     (node,) = answer.json["nodes"]
@@ -146,22 +146,22 @@ def test_forecast_passes_after_the_suggested_fixes(
             unit.touch()
         else:
             assert step["action"] == "reset", step
-            restart(root, release)
+            restart(root, version)
 
-    again = memqos(*arguments)
-    assert again.code == 0, again.out
-    assert again.out.startswith("OK: the startup checks pass after a reboot.")
+    rerun = memqos(*arguments)
+    assert rerun.code == 0, rerun.out
+    assert rerun.out.startswith("OK: the startup checks pass after a reboot.")
 
 
 def test_reservation_above_capacity_fails_for_every_placement(root: Path) -> None:
-    over_reserved(root)
+    over_reserve(root)
     shutil.rmtree(root / "var/lib/memqos")  # estimate the image size from /proc/iomem only
     paths = [root / f"sys/devices/system/node/node{node}/meminfo" for node in (0, 1)]
-    texts = [path.read_text() for path in paths]
-    paths[0].write_text(texts[0].replace("993060 kB", "1029924 kB"))
-    paths[1].write_text(texts[1].replace("1025928 kB", "989064 kB"))
+    contents = [path.read_text() for path in paths]
+    paths[0].write_text(contents[0].replace("993060 kB", "1029924 kB"))
+    paths[1].write_text(contents[1].replace("1025928 kB", "989064 kB"))
     restart(root, "1.37")
-    for path, text in zip(paths, texts, strict=True):
+    for path, text in zip(paths, contents, strict=True):
         path.write_text(text)
 
     (node,) = memqos("forecast-reboot", "--root", root, "-o", "json").json["nodes"]

@@ -316,8 +316,8 @@ def test_metrics_with_special_characters_pass_promtool(tmp_path: Path) -> None:
     )
 
     assert 'memqos_cgroup_events_delta{cgroup="/a\\"b\\\\c d",event="high"} 4' in answer.out
-    done = run_tool("promtool", "check", "metrics", input=answer.out)
-    assert (done.returncode, done.stderr) == (0, "")
+    process = run_tool("promtool", "check", "metrics", input=answer.out)
+    assert (process.returncode, process.stderr) == (0, "")
 
 
 def test_control_characters_in_metric_labels_are_escaped(tmp_path: Path) -> None:

@@ -25,7 +25,7 @@ TIERED = {
 }
 
 
-def of_kind(kind: str) -> list[Any]:
+def cases_of_kind(kind: str) -> list[Any]:
     """Return the cases of a kind as pytest parameters."""
     return [pytest.param(case, id=case["name"]) for case in CASES if case["kind"] == kind]
 
@@ -141,7 +141,9 @@ NOT_ADMITTED = ("pod-level-request-overrides", "unit-qos-pod-level")
 NOT_STARTED = ("allocatable-zero", "pod-level-gate-off")
 
 
-@pytest.mark.parametrize("case", [case for case in of_kind("plan") if case.id not in NOT_ADMITTED])
+@pytest.mark.parametrize(
+    "case", [case for case in cases_of_kind("plan") if case.id not in NOT_ADMITTED]
+)
 def test_plan_matches_vector(case: Any, write: Any) -> None:
     answer = plan(stream(*manifests_of(case)), "--allow-empty", *options_of(case["input"], write))
 
@@ -165,7 +167,7 @@ def test_plan_matches_vector(case: Any, write: Any) -> None:
     assert document["metrics"] == case["expect"]["metrics"]
 
 
-@pytest.mark.parametrize("case", of_kind("config"))
+@pytest.mark.parametrize("case", cases_of_kind("config"))
 def test_config_validation_matches_vector(case: Any, write: Any) -> None:
     answer = plan(stream(pod()), *options_of(case["input"], write))
 
@@ -187,7 +189,7 @@ def test_config_validation_matches_vector(case: Any, write: Any) -> None:
         } == expect["effective"]
 
 
-@pytest.mark.parametrize("case", of_kind("node"))
+@pytest.mark.parametrize("case", cases_of_kind("node"))
 def test_node_allocatable_matches_vector(case: Any, write: Any) -> None:
     answer = plan(stream(pod()), *options_of(case["input"], write))
 
@@ -200,7 +202,7 @@ def test_node_allocatable_matches_vector(case: Any, write: Any) -> None:
     assert files(answer)["kubepods"].get("memory.max") == (str(wanted) if wanted else None)
 
 
-@pytest.mark.parametrize("case", of_kind("environment"))
+@pytest.mark.parametrize("case", cases_of_kind("environment"))
 def test_startup_warnings_match_vector(case: Any) -> None:
     inputs = case["input"]
     options = ["--kubelet-version", inputs["kubeletVersion"], "--kernel", inputs["kernel"]]
@@ -219,7 +221,7 @@ def test_startup_warnings_match_vector(case: Any) -> None:
     assert [code for code in codes(answer) if code in own] == case["expect"]["warnings"]
 
 
-@pytest.mark.parametrize("case", of_kind("path"))
+@pytest.mark.parametrize("case", cases_of_kind("path"))
 def test_cgroup_paths_match_vector(case: Any, write: Any) -> None:
     inputs, expect = case["input"], dict(case["expect"])
     expect.pop("container", None)
@@ -247,7 +249,7 @@ def test_cgroup_paths_match_vector(case: Any, write: Any) -> None:
     assert {name: actual[name] for name in expect} == expect
 
 
-@pytest.mark.parametrize("case", of_kind("quantity"))
+@pytest.mark.parametrize("case", cases_of_kind("quantity"))
 def test_request_quantity_matches_vector(case: Any, write: Any) -> None:
     answer = plan(
         stream(pod(**memory(case["input"]["text"]))),
@@ -281,7 +283,7 @@ def is_config_change(parameter: Any) -> bool:
     return "runtime" not in inputs and not resizes
 
 
-@pytest.mark.parametrize("case", list(filter(is_config_change, of_kind("transition"))))
+@pytest.mark.parametrize("case", list(filter(is_config_change, cases_of_kind("transition"))))
 def test_diff_timing_matches_vector(case: Any, write: Any) -> None:
     inputs = case["input"]
     before: dict[str, Any] = {
@@ -649,10 +651,10 @@ def test_kubelet_1_30_is_supported_only_with_the_gate_off(write: Any) -> None:
     assert plan(stream(pod()), "--kubelet-version", "1.30").code == 0
 
 
-@pytest.mark.parametrize(("release", "expected"), [("1.27", False), ("1.28", True)])
-def test_oom_group_is_set_from_1_28(release: str, expected: bool) -> None:
+@pytest.mark.parametrize(("version", "expected"), [("1.27", False), ("1.28", True)])
+def test_oom_group_is_set_from_1_28(version: str, expected: bool) -> None:
     """See kubernetes/kubernetes#117793."""
-    cgroups = plan(stream(pod()), "--kubelet-version", release, "-o", "json").json["cgroups"]
+    cgroups = plan(stream(pod()), "--kubelet-version", version, "-o", "json").json["cgroups"]
 
     assert any("memory.oom.group" in cgroup["files"] for cgroup in cgroups) is expected
 
@@ -790,8 +792,8 @@ def test_pod_list_skips_finished_pods_and_uses_static_pod_uids() -> None:
             "kubernetes.io/config.source": "file",
         },
     }
-    done = {**pod("done"), "status": {"phase": "Succeeded"}}
-    document = {"kind": "PodList", "apiVersion": "v1", "items": [live, mirror, done]}
+    finished_pod = {**pod("done"), "status": {"phase": "Succeeded"}}
+    document = {"kind": "PodList", "apiVersion": "v1", "items": [live, mirror, finished_pod]}
 
     answer = plan(json.dumps(document).encode(), "--cgroup-driver", "systemd")
 
@@ -947,18 +949,18 @@ def test_duplicate_names_merge_but_generated_names_do_not() -> None:
 
 def test_owned_objects_are_skipped_if_their_controller_is_present() -> None:
     owner = {"kind": "ReplicaSet", "name": "web-1", "controller": True}
-    one = pod("web-1-a")
-    one["metadata"]["ownerReferences"] = [owner]
+    replica = pod("web-1-a")
+    replica["metadata"]["ownerReferences"] = [owner]
     replica_set = {**deployment("web-1"), "kind": "ReplicaSet"}
     replica_set["metadata"] |= {
         "ownerReferences": [{"kind": "Deployment", "name": "web", "controller": True}]
     }
 
-    answer = plan(stream(one, replica_set, deployment("web")))
+    answer = plan(stream(replica, replica_set, deployment("web")))
 
     assert roles(answer) == ["Deployment/default/web"]
     assert "skipped 2 objects: owned by a controller" in answer.err
-    assert roles(plan(stream(one))) == ["Pod/default/web-1-a"]
+    assert roles(plan(stream(replica))) == ["Pod/default/web-1-a"]
 
 
 def test_replicas_are_summed_but_reported_once(write: Any) -> None:

@@ -117,11 +117,11 @@ def test_junit_matches_the_jenkins_schema(tmp_path: Path) -> None:
     text = re.sub(r' file="[^"]*"', "", run("junit").out)
     (tmp_path / "junit.xml").write_text(text, encoding="utf-8")
 
-    done = run_tool(
+    process = run_tool(
         "xmllint", "--noout", "--schema", SCHEMAS / "junit-10.xsd", tmp_path / "junit.xml"
     )
 
-    assert done.returncode == 0, done.stderr
+    assert process.returncode == 0, process.stderr
 
 
 @pytest.mark.usefixtures("workspace")

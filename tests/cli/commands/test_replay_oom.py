@@ -66,9 +66,9 @@ def test_each_guard_protects_a_pod_in_replay_and_select_victim(tmp_path: Path) -
         pods[f"kubepods/besteffort/pod{other}"] = files
         recording.write_text(json.dumps({"t": 0, "tree": pods}) + "\n")
         root = tmp_path / f"{never}{arguments[0]}"
-        for path, texts in pods.items():
+        for path, pod_files in pods.items():
             (root / path).mkdir(parents=True)
-            for name, text in texts.items():
+            for name, text in pod_files.items():
                 (root / path / name).write_text(text)
         options = [never if item == "UID" else item for item in arguments]
         victim = f"/sys/fs/cgroup/kubepods/besteffort/pod{other}"
@@ -167,7 +167,7 @@ def test_plot_succeeds_when_every_sample_fails(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("data", "place"),
+    ("data", "location"),
     [
         (b"", "no samples"),
         (b"{}\n", "not a recording; expected a memqos watch-oom recording"),
@@ -180,11 +180,11 @@ def test_plot_succeeds_when_every_sample_fails(tmp_path: Path) -> None:
     ids=["empty", "no fields", "pressure", "no time", "binary", "deep", "no gzip"],
 )
 def test_malformed_recording_exits_3_with_one_line(
-    tmp_path: Path, data: bytes, place: str
+    tmp_path: Path, data: bytes, location: str
 ) -> None:
     path = tmp_path / "r"
     path.write_bytes(data)
     answer = memqos("replay-oom", path)
     assert (answer.code, answer.out) == (3, "")
     assert len(answer.err.splitlines()) == 1
-    assert place in answer.err
+    assert location in answer.err

@@ -224,8 +224,8 @@ def test_node_with_two_snapshots_counts_once(tmp_path: Path) -> None:
     for boot, name in (("first", "b-old.tar"), ("second", "a-new.tar")):
         (root / "proc/sys/kernel/random/boot_id").write_text(f"{boot}\n")
         assert memqos("record-boot", "--root", root).code == 0
-        done = memqos("snapshot", tmp_path / "fleet" / name, "--root", root, "--no-cgroups")
-        assert done.code == 0
+        process = memqos("snapshot", tmp_path / "fleet" / name, "--root", root, "--no-cgroups")
+        assert process.code == 0
     paths = [tmp_path / "fleet", NODES, NODES / "drifted"]
 
     for command in (COMMAND, "forecast-reboot"):
@@ -303,8 +303,10 @@ def test_anonymous_report_has_drift_but_no_identifiers(output: str, tmp_path: Pa
         assert {node["name"] for node in report["attention"]} == set(names)
         assert {node["kernelRelease"] for node in report["nodes"]} == {"6.12.30"}
         assert report["drift"]["maxBytes"] == DRIFTED
-        again = memqos(COMMAND, tmp_path / "secret-fleet", "--anonymous", "-o", "json").json
-        assert not {node["name"] for node in again["nodes"]} & set(names)
+        second_report = memqos(
+            COMMAND, tmp_path / "secret-fleet", "--anonymous", "-o", "json"
+        ).json
+        assert not {node["name"] for node in second_report["nodes"]} & set(names)
 
 
 def test_saved_results_are_accepted_indented_or_compact() -> None:
@@ -415,8 +417,8 @@ def test_usage_error_exits_2_with_one_line(arguments: list[str | Path]) -> None:
 
 @pytest.mark.parametrize("output", ["text", "json", "csv"])
 def test_directory_without_snapshots_exits_3(output: str, tmp_path: Path) -> None:
-    for more in ([], [NODES / "drifted"]):
-        answer = memqos(COMMAND, tmp_path, *more, "-o", output)
+    for extra in ([], [NODES / "drifted"]):
+        answer = memqos(COMMAND, tmp_path, *extra, "-o", output)
 
         assert answer.code == 3
         assert answer.err == f"memqos: {tmp_path}: contains no snapshots or results\n"
@@ -428,13 +430,15 @@ def test_output_is_independent_of_the_number_of_jobs(output: str, tmp_path: Path
     shutil.copytree(NODES / "lost-dimm", tmp_path / "n020x")
     (tmp_path / "n030x.tar").write_bytes(b"broken")
 
-    one, three = (run_program(COMMAND, tmp_path, "-o", output, "--jobs", n) for n in ("1", "3"))
+    serial, parallel = (
+        run_program(COMMAND, tmp_path, "-o", output, "--jobs", n) for n in ("1", "3")
+    )
 
-    assert one.returncode == 1
-    assert (three.returncode, three.stdout, three.stderr) == (
-        one.returncode,
-        one.stdout,
-        one.stderr,
+    assert serial.returncode == 1
+    assert (parallel.returncode, parallel.stdout, parallel.stderr) == (
+        serial.returncode,
+        serial.stdout,
+        serial.stderr,
     )
 
 
@@ -542,11 +546,11 @@ def test_matplotlib_is_not_imported_without_plot() -> None:
         f"run(['report-drift', {str(NODES)!r}, '--jobs', '1']); "
         "print('matplotlib' in sys.modules)"
     )
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=False, timeout=60
     )
 
-    assert done.stdout.endswith("\nFalse\n")
+    assert process.stdout.endswith("\nFalse\n")
 
 
 def test_skipped_checks_are_listed_in_text_and_json() -> None:

@@ -273,7 +273,7 @@ def unreadable(location: Path) -> Iterator[None]:
         patch.setattr(
             os,
             "open",
-            lambda path, *more, **k: real_open(check(path, k.get("dir_fd")), *more, **k),
+            lambda path, *extra, **k: real_open(check(path, k.get("dir_fd")), *extra, **k),
         )
         patch.setattr(os, "scandir", lambda path: real_scandir(check(path)))
         yield
@@ -369,8 +369,8 @@ def make_capture(directory: Path, kind: str) -> Path:
     if kind.endswith("tree"):
         return root / "sys/fs/cgroup"
     target = directory / ("capture.tar" if kind.endswith("tar") else "capture")
-    more = ["--no-cgroups"] if kind.startswith("none") else []
-    assert memqos("snapshot", "--root", root, target, *more).code == 0
+    extra = ["--no-cgroups"] if kind.startswith("none") else []
+    assert memqos("snapshot", "--root", root, target, *extra).code == 0
     return target
 
 
@@ -475,8 +475,8 @@ def test_json_lists_saved_and_missing_files(tmp_path: Path) -> None:
 
 
 def test_dash_writes_the_archive_to_stdout() -> None:
-    done = run_program("snapshot", "--root", DRIFTED, "-", text=False)
-    with tarfile.open(fileobj=io.BytesIO(done.stdout)) as tar:  # type: ignore[arg-type]  # bytes
+    process = run_program("snapshot", "--root", DRIFTED, "-", text=False)
+    with tarfile.open(fileobj=io.BytesIO(process.stdout)) as tar:  # type: ignore[arg-type]  # bytes
         assert STATE in tar.getnames()
 
 

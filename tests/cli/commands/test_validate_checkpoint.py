@@ -342,17 +342,21 @@ def state(root: Path) -> Path:
     return root / "var/lib/kubelet/memory_manager_state"
 
 
-GOOD = json.dumps({"policyName": "Static", "machineState": {"0": {"cells": [0]}}, "checksum": 0})
+VALID_CHECKPOINT = json.dumps(
+    {"policyName": "Static", "machineState": {"0": {"cells": [0]}}, "checksum": 0}
+)
 
 
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
         pytest.param(b"", "checkpoint_invalid_json", id="empty"),
-        pytest.param(GOOD[:-3].encode(), "checkpoint_invalid_json", id="truncated"),
+        pytest.param(VALID_CHECKPOINT[:-3].encode(), "checkpoint_invalid_json", id="truncated"),
         pytest.param(b"\0" * 4096, "checkpoint_invalid_json", id="zero-filled"),
-        pytest.param(b"\xef\xbb\xbf" + GOOD.encode(), "checkpoint_invalid_json", id="bom"),
-        pytest.param(GOOD.encode("utf-16"), "checkpoint_invalid_json", id="utf-16"),
+        pytest.param(
+            b"\xef\xbb\xbf" + VALID_CHECKPOINT.encode(), "checkpoint_invalid_json", id="bom"
+        ),
+        pytest.param(VALID_CHECKPOINT.encode("utf-16"), "checkpoint_invalid_json", id="utf-16"),
         pytest.param(bytes(range(256)) * 16, "checkpoint_invalid_json", id="binary"),
         pytest.param(b'{"checksum":1}', "checkpoint_corrupt", id="checksum"),
         pytest.param(b"{}", "policy_mismatch", id="no-policy"),
@@ -422,11 +426,11 @@ def test_unreadable_input_exits_3_and_names_the_file(
         COMMAND, "--root", root, *FLAGS, f"{option}{bad}", preexec_fn=limit_memory
     )
 
-    assert is_unknown(process.returncode, process.stdout, process.stderr, str(bad))
+    assert assert_unknown(process.returncode, process.stdout, process.stderr, str(bad))
     assert message in process.stderr
 
 
-def is_unknown(code: int, out: str, err: str, location: str) -> bool:
+def assert_unknown(code: int, out: str, err: str, location: str) -> bool:
     """Assert exit code 3, no output, and one error line that contains `location`."""
     assert code == 3, err
     assert out == ""
@@ -440,7 +444,7 @@ def is_unknown(code: int, out: str, err: str, location: str) -> bool:
 def test_missing_input_exits_3(option: str, root: Path, tmp_path: Path) -> None:
     answer = memqos(COMMAND, "--root", root, *FLAGS, f"{option}{tmp_path}/no/such")
 
-    assert is_unknown(answer.code, answer.out, answer.err, f"{tmp_path}/no")
+    assert assert_unknown(answer.code, answer.out, answer.err, f"{tmp_path}/no")
 
 
 @pytest.mark.parametrize(
@@ -475,7 +479,7 @@ def test_malformed_input_exits_3_with_its_location(
 
     answer = memqos(COMMAND, "--root", root, option, bad)
 
-    assert is_unknown(answer.code, answer.out, answer.err, str(bad))
+    assert assert_unknown(answer.code, answer.out, answer.err, str(bad))
     assert location in answer.err
 
 
@@ -484,12 +488,12 @@ def test_permission_error_exits_3_and_names_the_file(
     location: str, root: Path, tmp_path: Path
 ) -> None:
     secret = tmp_path / "secret"
-    secret.write_text(GOOD)
+    secret.write_text(VALID_CHECKPOINT)
     secret.chmod(0)
 
     answer = as_nobody(tmp_path, COMMAND, "--root", root.name, *FLAGS, f"{location}{secret.name}")
 
-    assert is_unknown(answer.code, answer.out, answer.err, secret.name)
+    assert assert_unknown(answer.code, answer.out, answer.err, secret.name)
     assert "ermission denied" in answer.err
 
 
@@ -622,7 +626,7 @@ def test_unwritable_textfile_exits_3(root: Path) -> None:
 
     answer = memqos(COMMAND, "--root", root, *FLAGS, "--textfile", target)
 
-    assert is_unknown(answer.code, answer.out, answer.err, str(target))
+    assert assert_unknown(answer.code, answer.out, answer.err, str(target))
 
 
 def test_control_characters_in_a_checkpoint_are_escaped(root: Path) -> None:

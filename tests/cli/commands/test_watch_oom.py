@@ -125,12 +125,13 @@ def test_dry_run_tolerates_an_invalid_cgroup_procs(mount: Path, tmp_path: Path, 
     else:
         path.write_text("none\n")
 
-    done = run_program(
+    process = run_program(
         "watch-oom", "--cgroup-root", mount, "--once", "--config", config_file(tmp_path)
     )
 
     assert (
-        done.stdout == f"trigger fired: would kill /sys/fs/cgroup/{VICTIM} (score 5)\n" * 2 + FIRED
+        process.stdout
+        == f"trigger fired: would kill /sys/fs/cgroup/{VICTIM} (score 5)\n" * 2 + FIRED
     )
 
 
@@ -471,7 +472,7 @@ def test_stdout_failure_does_not_affect_the_action_log(
         reader, stdout = os.pipe()
         os.close(reader)
     try:
-        done = run_program(
+        process = run_program(
             *("watch-oom", "--cgroup-root", mount, "--once", "--actions", actions),
             *("--config", config_file(tmp_path)),
             capture_output=False,
@@ -482,8 +483,8 @@ def test_stdout_failure_does_not_affect_the_action_log(
         os.close(stdout)
     message = "No space left on device" if output == "full" else "Broken pipe"
     line = f"memqos: cannot write: standard output: {message}\n"
-    assert done.returncode == 1
-    assert done.stderr.count(line) == 1
+    assert process.returncode == 1
+    assert process.stderr.count(line) == 1
     assert len(actions.read_text().splitlines()) == 2
 
 
@@ -526,10 +527,10 @@ def test_closed_pipe_stops_a_dry_run_without_other_outputs(mount: Path, tmp_path
     config = config_file(tmp_path)
     argv = ("watch-oom", "--cgroup-root", mount, "--config", config)
     try:
-        done = run_program(*argv, capture_output=False, stdout=writer, stderr=subprocess.PIPE)
+        process = run_program(*argv, capture_output=False, stdout=writer, stderr=subprocess.PIPE)
     finally:
         os.close(writer)
-    assert (done.returncode, done.stderr) == (141, "")
+    assert (process.returncode, process.stderr) == (141, "")
 
 
 def test_action_log_failure_does_not_affect_the_recording(mount: Path, tmp_path: Path) -> None:
@@ -566,10 +567,10 @@ def test_cycles_continue_during_a_sighup_flood(mount: Path, tmp_path: Path) -> N
     arguments = ("--cgroup-root", mount, "--config", config, "--actions", actions)
     with watching(*arguments) as process:
         read_until(process, "would kill")
-        done = threading.Event()
+        completed = threading.Event()
 
         def storm() -> None:
-            while not done.is_set():
+            while not completed.is_set():
                 process.send_signal(signal.SIGHUP)
 
         thread = threading.Thread(target=storm)
@@ -578,7 +579,7 @@ def test_cycles_continue_during_a_sighup_flood(mount: Path, tmp_path: Path) -> N
             for _ in range(5):
                 read_until(process, "would kill")
         finally:
-            done.set()
+            completed.set()
             thread.join()
 
 
@@ -620,7 +621,7 @@ def test_warning_is_repeated_after_a_different_one(mount: Path, tmp_path: Path) 
         read_until(process, NO_PRESSURE, err=True)
 
 
-class HandClock(SignalClock):
+class FakeClock(SignalClock):
     """A fake clock that jumps to the end of each wait."""
 
     now = 10**12
@@ -643,10 +644,10 @@ class HandClock(SignalClock):
 
 
 @pytest.fixture(autouse=True)
-def clock(monkeypatch: pytest.MonkeyPatch) -> type[HandClock]:
+def clock(monkeypatch: pytest.MonkeyPatch) -> type[FakeClock]:
     """Use the fake clock for commands that run in this process."""
 
-    class Clock(HandClock):
+    class Clock(FakeClock):
         pass
 
     monkeypatch.setattr(watch_oom, "SignalClock", Clock)
@@ -656,7 +657,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> type[HandClock]:
 class Loop:
     """The watch loop with a mock watcher that records when cycles run."""
 
-    def __init__(self, clock: HandClock, interval_ms: int = 500) -> None:
+    def __init__(self, clock: FakeClock, interval_ms: int = 500) -> None:
         self.clock = clock
         interval_ns = interval_ms * 10**6
         self.watcher = Mock(config=Mock(interval_ns=interval_ns))
@@ -694,7 +695,7 @@ class Loop:
 
 def test_slow_cycle_drops_and_counts_missed_ticks() -> None:
     """Like Go's time.Ticker, the loop delivers one late tick and drops the rest."""
-    loop = Loop(HandClock())
+    loop = Loop(FakeClock())
     loop.cycle = {
         1: lambda: loop.advance(400),
         2: lambda: loop.advance(1700),
@@ -706,7 +707,7 @@ def test_slow_cycle_drops_and_counts_missed_ticks() -> None:
 
 
 def test_sighup_does_not_shift_the_schedule() -> None:
-    clock = HandClock()
+    clock = FakeClock()
     hang_up = partial(signal.raise_signal, signal.SIGHUP)
     clock.events = {1: hang_up, 2: hang_up, 3: hang_up}
     loop = Loop(clock)
@@ -722,7 +723,7 @@ def test_sighup_does_not_shift_the_schedule() -> None:
 def test_exception_is_logged_once_and_the_loop_continues(
     error: Exception, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    loop = Loop(HandClock())
+    loop = Loop(FakeClock())
     loop.cycle = dict.fromkeys((1, 2), Mock(side_effect=error))
     loop.clock.events = {1: partial(signal.raise_signal, signal.SIGHUP)}
     loop.reload = Mock(side_effect=error)  # type: ignore[method-assign]
@@ -737,7 +738,7 @@ def test_exception_is_logged_once_and_the_loop_continues(
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, 0), (signal.SIGINT, 130)])
 def test_signal_interrupts_a_slow_evaluation(number: int, code: int) -> None:
-    loop = Loop(HandClock())
+    loop = Loop(FakeClock())
 
     def evaluate() -> None:
         signal.raise_signal(number)
@@ -859,11 +860,11 @@ def test_kill_is_reported_despite_sigterm(mount: Path, tmp_path: Path) -> None:
     metrics, actions = tmp_path / "m.prom", tmp_path / "a.jsonl"
     program = "import os, signal; os.kill(os.getppid(), signal.SIGTERM)"
     hook = shlex.join([sys.executable, "-c", program])
-    done = run_program(
+    process = run_program(
         *("watch-oom", "--kill", "--cgroup-root", mount, "--config", config_file(tmp_path)),
         *("--before-kill", hook, "--textfile", metrics, "--actions", actions),
     )
-    assert done.returncode == 0
+    assert process.returncode == 0
     (line,) = actions.read_text().splitlines()
     assert f'outcome="{json.loads(line)["outcome"]}"}} 1.0\n' in metrics.read_text()
 

@@ -158,11 +158,11 @@ def test_pod_template_annotation_suppresses_the_finding(directory: Path) -> None
     assert (answer.code, "ignored 1 request-below-page" in answer.err) == (0, True)
 
 
-@pytest.mark.parametrize("place", ["file", "annotation"])
-def test_audit_matches_ignore_rules_by_pod_name(directory: Path, place: str) -> None:
+@pytest.mark.parametrize("pattern", ["file", "annotation"])
+def test_audit_matches_ignore_rules_by_pod_name(directory: Path, pattern: str) -> None:
     uid = "5f0c9a1e-0001-4b6d-9c3a-0d2e6f7a0001"
     meta: dict[str, object] = {"name": "db-0", "namespace": "shop", "uid": uid}
-    if place == "annotation":
+    if pattern == "annotation":
         meta["annotations"] = {"memqos/ignore": "min-equals-max: writes no files"}
     pod = {"kind": "Pod", "metadata": meta}
     (directory / "pods.json").write_text(
@@ -170,14 +170,18 @@ def test_audit_matches_ignore_rules_by_pod_name(directory: Path, place: str) -> 
     )
     tree = Path(__file__).parents[3] / "examples" / "memory-qos.tar.gz"
     audit = ("audit-cgroups", "--root", tree, "-f", "pods.json", "-o", "json")
-    if place == "file":
+    if pattern == "file":
         (directory / ".memqos.yaml").write_text(
             "ignore: [{code: min-equals-max, object: shop/db-0, reason: writes no files}]"
         )
 
     paths = [
-        {item["path"] for item in memqos(*audit, *more).json["findings"] if "min-" in item["code"]}
-        for more in ([], ["--no-ignores"])
+        {
+            item["path"]
+            for item in memqos(*audit, *extra).json["findings"]
+            if "min-" in item["code"]
+        }
+        for extra in ([], ["--no-ignores"])
     ]
 
     assert paths[0] == set()

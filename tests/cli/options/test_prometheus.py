@@ -17,7 +17,7 @@ from memqos.adapters.fleet.prometheus import Prometheus
 from memqos.memory_manager import Boot
 from memqos.memory_manager.reboot.history import encode_boots
 from tests.support.program import Answer, memqos
-from tests.support.prometheus import fill, labelled, prometheus, record
+from tests.support.prometheus import add_labels, fill, prometheus, record
 
 
 pytestmark = pytest.mark.tools
@@ -124,7 +124,7 @@ memqos_pod_memory_events_total{{event="high"}} {count}
 memqos_cgroup_findings{{code="stale-protection-effective",severity="warning"}} 3
 memqos_oom_actions_total{{outcome="killed"}} {count // 60}
 """
-        yield from labelled(exposition.strip(), {"instance": "n000", "job": "node"}, [time])
+        yield from add_labels(exposition.strip(), {"instance": "n000", "job": "node"}, [time])
 
 
 def silent_nodes(text: str) -> Iterator[str]:
@@ -135,13 +135,13 @@ def silent_nodes(text: str) -> Iterator[str]:
     def target(name: str) -> dict[str, str]:
         return {"instance": name, "job": "node", "cluster": "silent"}
 
-    yield from labelled(text + "up 1\n", target("pod-is-down"), before)
-    yield from labelled("up 0\n", target("pod-is-down"), now)
+    yield from add_labels(text + "up 1\n", target("pod-is-down"), before)
+    yield from add_labels("up 0\n", target("pod-is-down"), now)
     exposition = f"{text}up 1\n{boot} {NOON - 600}\n{file} {NOON - 900}\n"
-    yield from labelled(exposition, target("file-is-older-than-boot"), now)
+    yield from add_labels(exposition, target("file-is-older-than-boot"), now)
     exposition = f"{text}up 1\n{boot} {NOON - 900}\n{file} {NOON - 600}\n"
-    yield from labelled(exposition, target("well"), now)
-    yield from labelled(text + "up 1\n", target("taken-away"), before)
+    yield from add_labels(exposition, target("well"), now)
+    yield from add_labels(text + "up 1\n", target("taken-away"), before)
 
 
 @pytest.fixture(scope="module")
@@ -153,7 +153,7 @@ def url(fleet_dir: Path) -> Iterator[str]:
         labels = {"instance": name, "job": "node", "cluster": cluster}
         exposition = f"{text}up 1\nnode_boot_time_seconds {NOON - 86400}\n"
         exposition += f'node_textfile_mtime_seconds{{file="memqos.prom"}} {NOON - 60}\n'
-        lines += labelled(exposition, labels, SCRAPES)
+        lines += add_labels(exposition, labels, SCRAPES)
         if name == "n000":
             lines += silent_nodes(text)
     lines += counters()
@@ -165,8 +165,8 @@ def url(fleet_dir: Path) -> Iterator[str]:
 
 def run_report(url: str, selector: str, *options: str) -> Answer:
     """Run report-drift against the Prometheus data as of noon."""
-    more = ["--selector", selector, *options]
-    return memqos("report-drift", "--prometheus", url, "--at", AT, *more)
+    extra = ["--selector", selector, *options]
+    return memqos("report-drift", "--prometheus", url, "--at", AT, *extra)
 
 
 @pytest.mark.parametrize("what_if", [[], ["--drift-tolerance=auto"], ["--drift-tolerance=off"]])
@@ -205,8 +205,8 @@ def test_selector_filters_nodes_by_label(url: str) -> None:
 def test_silent_nodes_are_reported_unless_their_target_was_removed(url: str) -> None:
     answer = run_report(url, 'cluster="silent"', "-o", "json")
 
-    found = {node["name"]: node["reason"] for node in answer.json["nodes"]}
-    assert found == {
+    reasons = {node["name"]: node["reason"] for node in answer.json["nodes"]}
+    assert reasons == {
         "file-is-older-than-boot": "silent",
         "pod-is-down": "silent",
         "well": "drift_within_bound",
@@ -285,9 +285,9 @@ def test_recording_rules_aggregate_the_node_metrics(
 
 def test_dashboard_matches_its_generator() -> None:
     pytest.importorskip("grafana_foundation_sdk", reason="no grafana-foundation-sdk here")
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, KUBERNETES / "dashboard.py"],
         capture_output=True, text=True, check=True, timeout=60,
     )  # fmt: skip
 
-    assert json.loads(done.stdout) == DASHBOARD
+    assert json.loads(process.stdout) == DASHBOARD

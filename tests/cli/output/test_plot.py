@@ -53,12 +53,12 @@ def results(*drifts_mib: float, bound_mib: int | None = 108) -> list[NodeResult]
     ]
 
 
-def picture(summary: DriftReport) -> str:
+def drift_svg(summary: DriftReport) -> str:
     """Render the drift histogram as SVG."""
     return render_plot(drift_title(summary), lambda figure: draw_drift(figure, summary))
 
 
-def words(svg: str) -> list[str]:
+def svg_labels(svg: str) -> list[str]:
     """Return the text labels of an SVG."""
     return ["".join(text.itertext()).strip() for text in ET.fromstring(svg).iter(f"{SVG}text")]  # noqa: S314
 
@@ -75,7 +75,7 @@ def test_svg_is_valid_xml_with_selectable_text() -> None:
     title = root.find(f"{SVG}title")
     assert title is not None
     assert title.text == "a & b"
-    assert "bars & <brackets> $x$" in words(svg)
+    assert "bars & <brackets> $x$" in svg_labels(svg)
 
 
 def test_svg_has_a_description_and_a_dark_theme() -> None:
@@ -92,7 +92,7 @@ def test_documented_plot_has_the_current_labels(tmp_path: Path) -> None:
     assert memqos("replay-oom", recordings / "throttled.jsonl.gz", *options).code == 0
 
     shown = (ROOT / "docs" / "static" / "throttled.svg").read_text("utf-8")
-    assert words((tmp_path / "p.svg").read_text("utf-8")) == words(shown)
+    assert svg_labels((tmp_path / "p.svg").read_text("utf-8")) == svg_labels(shown)
 
 
 def test_axis_includes_a_threshold_far_above_the_pressure(tmp_path: Path) -> None:
@@ -101,7 +101,9 @@ def test_axis_includes_a_threshold_far_above_the_pressure(tmp_path: Path) -> Non
 
     assert memqos("replay-oom", recording, *options).code == 0
 
-    assert {"the node > 75.0", "60", "80"} <= set(words((tmp_path / "p.svg").read_text("utf-8")))
+    assert {"the node > 75.0", "60", "80"} <= set(
+        svg_labels((tmp_path / "p.svg").read_text("utf-8"))
+    )
 
 
 def test_plot_without_pressure_shows_a_note_instead(tmp_path: Path) -> None:
@@ -109,7 +111,7 @@ def test_plot_without_pressure_shows_a_note_instead(tmp_path: Path) -> None:
 
     assert memqos("replay-oom", recording, "--plot", tmp_path / "p.svg").code == 0
 
-    shown = words((tmp_path / "p.svg").read_text("utf-8"))
+    shown = svg_labels((tmp_path / "p.svg").read_text("utf-8"))
     assert "available (GiB)" in shown
     assert not {"full avg10 (%)", "stalled (% of time)", "Guaranteed"} & set(shown)
     assert any("pressure is 0 throughout: System, Podruntime" in text for text in shown)
@@ -174,7 +176,7 @@ def test_supported_extension_is_accepted(name: str) -> None:
 
 def test_drift_plot_labels_verdicts_limits_and_counts() -> None:
     outcomes: list[NodeOutcome] = [*results(0, 0, 0.5, -36.8, 36.8, 120), NodeFailure("x", "")]
-    texts = words(picture(report_drift(outcomes, attention=0)))
+    labels = svg_labels(drift_svg(report_drift(outcomes, attention=0)))
 
     for text in (
         "Memory drift of 6 NUMA nodes in 6 snapshots",
@@ -188,8 +190,8 @@ def test_drift_plot_labels_verdicts_limits_and_counts() -> None:
         "NUMA nodes",
         "none",
     ):
-        assert text in texts
-    assert not any(text.startswith("≥") for text in texts)
+        assert text in labels
+    assert not any(text.startswith("≥") for text in labels)
 
 
 def test_drift_title_is_singular_for_one_node() -> None:
@@ -200,45 +202,45 @@ def test_drift_title_is_singular_for_one_node() -> None:
 
 def test_drift_above_twice_the_tolerance_goes_to_the_overflow_bar() -> None:
     # Twice 108 MiB is 216, and the axis ends at the next labelled 32 MiB.
-    texts = words(picture(report_drift(results(1, 500, 5000), attention=0)))
+    labels = svg_labels(drift_svg(report_drift(results(1, 500, 5000), attention=0)))
 
-    assert "≥ 224" in texts
-    assert "exceeds auto tolerance: 2" in texts
+    assert "≥ 224" in labels
+    assert "exceeds auto tolerance: 2" in labels
 
 
 def test_different_tolerances_are_labeled_as_a_range() -> None:
     outcomes = [*results(1), *results(1, bound_mib=116), *results(1, bound_mib=None)]
-    texts = words(picture(report_drift(outcomes, attention=0)))
+    labels = svg_labels(drift_svg(report_drift(outcomes, attention=0)))
 
-    assert "auto tolerance 108.0 to 116.0 MiB" in texts
-    assert "within auto tolerance: 3, 1 with unknown tolerance (4 MiB per bar)" in texts
+    assert "auto tolerance 108.0 to 116.0 MiB" in labels
+    assert "within auto tolerance: 3, 1 with unknown tolerance (4 MiB per bar)" in labels
 
 
 def test_tolerance_beyond_the_axis_is_labeled_at_the_edge() -> None:
-    texts = words(picture(report_drift(results(2000, bound_mib=4096), attention=0)))
+    labels = svg_labels(drift_svg(report_drift(results(2000, bound_mib=4096), attention=0)))
 
-    assert "auto tolerance 4096.0 MiB →" in texts
-    assert "≥ 1024" in texts
+    assert "auto tolerance 4096.0 MiB →" in labels
+    assert "≥ 1024" in labels
 
 
 def test_unknown_tolerance_draws_only_the_safety_margin() -> None:
-    texts = words(picture(report_drift(results(1, bound_mib=None), attention=0)))
+    labels = svg_labels(drift_svg(report_drift(results(1, bound_mib=None), attention=0)))
 
-    assert "safety margin 64 MiB" in texts
-    assert not any(text.startswith("auto tolerance") for text in texts)
+    assert "safety margin 64 MiB" in labels
+    assert not any(text.startswith("auto tolerance") for text in labels)
 
 
 def test_rare_outlier_selects_a_logarithmic_scale() -> None:
-    texts = words(picture(report_drift(results(*[1] * 1000, 120), attention=0)))
+    labels = svg_labels(drift_svg(report_drift(results(*[1] * 1000, 120), attention=0)))
 
-    assert "NUMA nodes (logarithmic)" in texts
-    assert "1,000" in texts
+    assert "NUMA nodes (logarithmic)" in labels
+    assert "1,000" in labels
 
 
 def test_drift_plot_without_data_says_so() -> None:
-    texts = words(picture(report_drift((), attention=0)))
+    labels = svg_labels(drift_svg(report_drift((), attention=0)))
 
-    assert "No drift data" in texts
+    assert "No drift data" in labels
 
 
 def test_broken_matplotlib_exits_3_with_one_line(

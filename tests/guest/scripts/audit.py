@@ -21,7 +21,7 @@ from tests.guest.scripts.node import (
     make,
     run,
     wait_for,
-    wait_for_use,
+    wait_for_usage,
 )
 
 
@@ -29,19 +29,19 @@ IN = Path("/job/in")
 MGLRU = Path("/sys/kernel/mm/lru_gen/enabled")
 
 
-def holds(file: Path, size: int) -> bool:
+def has_reached(file: Path, size: int) -> bool:
     """Return whether the value in a file has reached a minimum."""
     return int(file.read_text()) >= size
 
 
 def memqos(*arguments: str) -> Any:
     """Run memqos and return its JSON output and exit code."""
-    done = subprocess.run(
+    process = subprocess.run(
         ["memqos", *arguments, "-o", "json"], check=False, capture_output=True, text=True
     )
-    if not done.stdout:
-        raise RuntimeError(done.stderr)
-    return {"code": done.returncode, **json.loads(done.stdout)}
+    if not process.stdout:
+        raise RuntimeError(process.stderr)
+    return {"code": process.returncode, **json.loads(process.stdout)}
 
 
 def audit(*arguments: str) -> list[list[str | None]]:
@@ -88,7 +88,7 @@ def plan(driver: str) -> dict[str, str]:
     for role, path in paths.items():
         if role in ids():
             current = MOUNT / path.lstrip("/") / "memory.current"
-            wait_for(partial(holds, current, 16 * 4096))
+            wait_for(partial(has_reached, current, 16 * 4096))
     return paths
 
 
@@ -102,12 +102,12 @@ def tree(driver: str) -> dict[str, Any]:
         before = {}
         for key, text in changes.items():
             role, file = key.split(" ")
-            place = MOUNT / paths[role].lstrip("/") / file
-            before[place] = place.read_text()
-            place.write_text(text)
+            file_path = MOUNT / paths[role].lstrip("/") / file
+            before[file_path] = file_path.read_text()
+            file_path.write_text(text)
         answer["damage"][name] = audit(*options)
-        for place, text in before.items():
-            place.write_text(text)
+        for file_path, text in before.items():
+            file_path.write_text(text)
     answer["again"] = audit(*options)
     gone = "container:Pod/default/b1/c"
     clear(paths[gone].lstrip("/"))
@@ -166,7 +166,7 @@ def pressure(ancestors: bool) -> dict[str, Any]:
     before = {name: file_cache(path) for name, path in leaves.items()}
     size = available_mib() - 230
     run("hog", "memtool", "anon", str(size), "8", "20")
-    done = wait_for_use("hog", size)
+    process = wait_for_usage("hog", size)
     time.sleep(1)
     answer = {
         "predicted": {
@@ -175,7 +175,7 @@ def pressure(ancestors: bool) -> dict[str, Any]:
         },
         "before": before,
         "kept": {name: file_cache(path) for name, path in leaves.items()},
-        "grown": done,
+        "grown": process,
         "size": size,
     }
     clear("hog", "kubepods", "other")

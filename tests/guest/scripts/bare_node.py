@@ -12,13 +12,13 @@ from typing import Any
 from tests.guest.scripts.kubelet import CHECKPOINT, CONFIG, DATABASE, KUBELET, MIB, checkpoint
 
 
-GIVEN = Path("/job/in")
+INPUT_DIR = Path("/job/in")
 
 
 def run(*command: str | Path, **options: Any) -> dict[str, Any]:
     """Run a program and return its exit code and output."""
-    done = subprocess.run(command, check=False, capture_output=True, text=True, **options)
-    return {"code": done.returncode, "out": done.stdout, "err": done.stderr}
+    process = subprocess.run(command, check=False, capture_output=True, text=True, **options)
+    return {"code": process.returncode, "out": process.stdout, "err": process.stderr}
 
 
 def hide(path: str, *, is_directory: bool = False) -> None:
@@ -33,7 +33,7 @@ def collect() -> dict[str, Any]:
     programs.mkdir()
     for name in subprocess.check_output(["busybox", "--list"], text=True).split():
         (programs / name).symlink_to("/usr/bin/busybox")
-    with Path("node.tar").open("wb") as archive, (GIVEN / "collect.sh").open() as script:
+    with Path("node.tar").open("wb") as archive, (INPUT_DIR / "collect.sh").open() as script:
         shell = subprocess.run(
             [programs / "sh", "-s"],
             check=False,
@@ -54,13 +54,13 @@ def main() -> None:
     hide("/usr/local/bin/memqos")
     answer = {name: run("python3", "-c", f"import {name}") for name in ("memqos", "pip")}
     answer["collected"] = collect()
-    zipapp = ("python3", GIVEN / "memqos.pyz")
+    zipapp = ("python3", INPUT_DIR / "memqos.pyz")
     answer["before"] = run(*zipapp, "validate-checkpoint", "-o", "json")
     answer["written"] = run(*zipapp, "rebaseline-checkpoint", "--write")
     answer["after"] = run(*zipapp, "validate-checkpoint", "-o", "json")
-    if (GIVEN / "memqos").exists():
+    if (INPUT_DIR / "memqos").exists():
         hide(os.path.realpath("/usr/bin/python3"))
-        answer["binary"] = run(GIVEN / "memqos", "validate-checkpoint", "-o", "json")
+        answer["binary"] = run(INPUT_DIR / "memqos", "validate-checkpoint", "-o", "json")
     Path("answer").write_text(json.dumps(answer))
 
 

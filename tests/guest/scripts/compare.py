@@ -20,10 +20,10 @@ from tests.guest.scripts.node import (
     clear,
     cpu_ms,
     end,
-    furnish,
     make,
     number,
     populated,
+    prepare_services,
     run,
     serve,
     starve,
@@ -64,18 +64,18 @@ def start_oomd() -> subprocess.Popen[bytes]:
     managed = {"mode": "kill", "path": f"/{parent}", "property": "ManagedOOMMemoryPressure"}
     reply = json.dumps({"parameters": {"cgroups": [managed]}, "continues": True})
 
-    is_told = threading.Event()
+    notified = threading.Event()
 
     def manage() -> None:
         connection, _ = server.accept()
         connection.recv(4096)
         connection.sendall(reply.encode() + b"\0")
-        is_told.set()
+        notified.set()
         time.sleep(1000)
 
     threading.Thread(target=manage, daemon=True).start()
     oomd = start("/usr/lib/systemd/systemd-oomd")
-    if not is_told.wait(60):
+    if not notified.wait(60):
         raise SystemExit("systemd-oomd does not ask whom it may kill")
     return oomd
 
@@ -108,28 +108,28 @@ def measure(name: str, rest: int, longest: int, attempts: int) -> dict[str, Any]
     answer: dict[str, Any] = {"rest_ms_per_s": (cpu_ms(watcher.pid) - before) / rest}
     limit = number("/proc/meminfo", "MemTotal:") // 1024 * SHORT_PERCENT // 100
     before, begin = cpu_ms(watcher.pid), time.monotonic()
-    relief = None
+    recovery = None
     highest = attempt = 0
-    while relief is None and attempt < attempts:
+    while recovery is None and attempt < attempts:
         if attempt:
             end(NODE.hog)
         attempt += 1
         starve(NODE.hog)
         short = None
         start_of_attempt = time.monotonic()
-        while relief is None and (now := time.monotonic()) < start_of_attempt + longest:
+        while recovery is None and (now := time.monotonic()) < start_of_attempt + longest:
             available = available_mib()
             if short is None and available < limit:
                 short = now
             if short is not None and available >= limit:
-                relief = now - short
+                recovery = now - short
             if watcher.poll() is None:
                 highest = max(highest, number(f"/proc/{watcher.pid}/status", "VmRSS:"))
             time.sleep(0.05)
     time.sleep(1)
     answer |= {
         "alive": watcher.poll() is None,
-        "relief_s": relief,
+        "relief_s": recovery,
         "attempts": attempt,
         "storm_ms_per_s": (cpu_ms(watcher.pid) - before) / (time.monotonic() - begin)
         if watcher.poll() is None
@@ -150,7 +150,7 @@ def measure(name: str, rest: int, longest: int, attempts: int) -> dict[str, Any]
 
 
 def main(rest: str, longest: str, attempts: str, *names: str) -> None:
-    furnish()
+    prepare_services()
     answer: dict[str, Any] = {}
     for name in names:
         answer[name] = measure(name, int(rest), int(longest), int(attempts))

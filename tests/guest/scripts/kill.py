@@ -29,8 +29,8 @@ from tests.guest.scripts.node import (
     populated,
     run,
     wait_for,
-    wait_for_end,
-    wait_for_use,
+    wait_for_usage,
+    wait_until_empty,
 )
 
 
@@ -86,7 +86,7 @@ class Process:
 Act = Callable[[Process, Process], list[Process]]
 
 
-class Interference:
+class RaceInjector:
     """Context manager that runs an action before the nth system call, counted from 0.
 
     Attributes:
@@ -114,12 +114,12 @@ class Interference:
         self._left -= 1
 
 
-def choose(path: str) -> int:
+def read_inode(path: str) -> int:
     """Return the inode of a cgroup."""
     return (MOUNT / path).stat().st_ino
 
 
-def kill_chosen(path: str, inode: int, seconds: float = 60) -> dict[str, Any]:
+def kill_selected(path: str, inode: int, seconds: float = 60) -> dict[str, Any]:
     """Kill a cgroup as the watcher does.
 
     Args:
@@ -145,23 +145,23 @@ def kill_chosen(path: str, inode: int, seconds: float = 60) -> dict[str, Any]:
     }
 
 
-def interfere(act: Act, seconds: float = 60) -> list[dict[str, Any]]:
+def kill_with_races(act: Act, seconds: float = 60) -> list[dict[str, Any]]:
     """Kill a cgroup repeatedly, injecting `act` one system call later each time.
 
     The last kill is undisturbed. Each kill waits up to `seconds` for its victims to exit.
     """
     answer: list[dict[str, Any]] = []
     while not answer or answer[-1]["disturbed"]:
-        answer.append(kill_disturbed(act, len(answer), seconds))
+        answer.append(kill_with_race(act, len(answer), seconds))
     return answer
 
 
-def kill_disturbed(act: Act, step: int, seconds: float) -> dict[str, Any]:
+def kill_with_race(act: Act, step: int, seconds: float) -> dict[str, Any]:
     """Kill a two-process cgroup, injecting a race before one of the system calls."""
     processes = [Process("one", VICTIM), Process("two", VICTIM)]
-    inode = choose(VICTIM)
-    with Interference(step, lambda: processes.extend(act(*processes))) as interference:
-        report = kill_chosen(VICTIM, inode, seconds)
+    inode = read_inode(VICTIM)
+    with RaceInjector(step, lambda: processes.extend(act(*processes))) as interference:
+        report = kill_selected(VICTIM, inode, seconds)
     report["disturbed"] = interference.happened
     report["alive"] = sorted(process.name for process in processes if process.lives())
     for process in processes:
@@ -173,49 +173,49 @@ def kill_disturbed(act: Act, step: int, seconds: float) -> dict[str, Any]:
 def replaced() -> list[dict[str, Any]]:
     """Recreate the cgroup with a different process in it."""
 
-    def act(one: Process, two: Process) -> list[Process]:
-        for process in (one, two):
+    def act(first: Process, second: Process) -> list[Process]:
+        for process in (first, second):
             os.kill(process.pid, signal.SIGKILL)
-        wait_for_end(VICTIM)
+        wait_until_empty(VICTIM)
         (MOUNT / VICTIM).rmdir()
         return [Process("innocent", VICTIM)]
 
-    return interfere(act)
+    return kill_with_races(act)
 
 
 def reused() -> list[dict[str, Any]]:
     """Terminate one process and reuse its PID in a different cgroup."""
 
-    def act(one: Process, _two: Process) -> list[Process]:
-        one.end()
+    def act(first: Process, _two: Process) -> list[Process]:
+        first.end()
         while True:
-            Path("/proc/sys/kernel/ns_last_pid").write_text(str(one.pid - 1))
-            innocent = Process("innocent", "test/other")
-            if innocent.pid == one.pid:
+            Path("/proc/sys/kernel/ns_last_pid").write_text(str(first.pid - 1))
+            bystander = Process("innocent", "test/other")
+            if bystander.pid == first.pid:
                 # The object now refers to the new process.
-                one.name = "innocent"
+                first.name = "innocent"
                 return []
-            innocent.end()
+            bystander.end()
 
-    return interfere(act, 0.2)  # the wait for the other process times out
+    return kill_with_races(act, 0.2)  # the wait for the other process times out
 
 
 def moved() -> list[dict[str, Any]]:
     """Move one process to another cgroup."""
 
-    def act(one: Process, _two: Process) -> list[Process]:
-        if one.lives():
-            (make("test/other") / "cgroup.procs").write_text(str(one.pid))
+    def act(first: Process, _two: Process) -> list[Process]:
+        if first.lives():
+            (make("test/other") / "cgroup.procs").write_text(str(first.pid))
         return []
 
-    return interfere(act, 0.2)
+    return kill_with_races(act, 0.2)
 
 
 def forking() -> dict[str, Any]:
     """Kill a cgroup whose process forks continuously."""
     run(VICTIM, "bash", "-c", "while :; do sleep 1000 & done")
     wait_for(lambda: len(commands(VICTIM)) > 20)
-    answer = kill_chosen(VICTIM, choose(VICTIM))
+    answer = kill_selected(VICTIM, read_inode(VICTIM))
     answer["populated"] = populated(VICTIM)[VICTIM]
     clear("test")
     return answer
@@ -228,7 +228,7 @@ def many() -> dict[str, Any]:
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (16, limits[1]))
     try:
-        answer = kill_chosen(VICTIM, choose(VICTIM))
+        answer = kill_selected(VICTIM, read_inode(VICTIM))
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, limits)
     clear("test")
@@ -248,7 +248,7 @@ def reaped() -> dict[str, Any]:
         return is_empty
 
     with patch.object(kill, "_wait_until_empty", reap):
-        answer = kill_chosen(VICTIM, choose(VICTIM))
+        answer = kill_selected(VICTIM, read_inode(VICTIM))
     answer["alive"] = member.lives()
     member.end()
     clear("test")
@@ -260,7 +260,7 @@ def unreached() -> dict[str, Any]:
     process = Process("one", VICTIM)
     over = str(MOUNT / VICTIM / "cgroup.kill")
     subprocess.run(["mount", "--bind", os.devnull, over], check=True)
-    answer = kill_chosen(VICTIM, choose(VICTIM), 0.2)
+    answer = kill_selected(VICTIM, read_inode(VICTIM), 0.2)
     subprocess.run(["umount", over], check=True)
     answer["alive"] = process.lives()
     process.end()
@@ -284,13 +284,13 @@ def unending() -> dict[str, Any]:
     def kill_one() -> dict[str, Any]:
         fcntl.ioctl(scratch, FIFREEZE, 0)
         run(VICTIM, "python3", "-c", HOLD)
-        wait_for_use(VICTIM, HELD_MIB)
+        wait_for_usage(VICTIM, HELD_MIB)
         wait_for(waits)
-        return kill_chosen(VICTIM, choose(VICTIM), 5)
+        return kill_selected(VICTIM, read_inode(VICTIM), 5)
 
     def thaw() -> None:
         fcntl.ioctl(scratch, FITHAW, 0)
-        wait_for_end(VICTIM)
+        wait_until_empty(VICTIM)
 
     answer = {"report": kill_one(), "released": wait_for(is_free)}
     thaw()
@@ -307,7 +307,7 @@ def ourselves() -> dict[str, Any]:
     """Try to kill the cgroup that contains this process."""
     own = f"{VICTIM}/inner"
     (make(own) / "cgroup.procs").write_text(str(os.getpid()))
-    answer = kill_chosen(VICTIM, choose(VICTIM))
+    answer = kill_selected(VICTIM, read_inode(VICTIM))
     answer["contains_self"] = {
         path: kill.contains_self(str(MOUNT), path)
         for path in ("test", VICTIM, own, "other", "test/vic")
@@ -325,7 +325,7 @@ def threaded() -> dict[str, Any]:
     inner.mkdir()
     (inner / "cgroup.type").write_text("threaded")
     (inner / "cgroup.threads").write_text(str(process.pid))
-    answer = kill_chosen(VICTIM, choose(VICTIM))
+    answer = kill_selected(VICTIM, read_inode(VICTIM))
     process.end()
     clear("test")
     return answer
@@ -338,7 +338,7 @@ def strangers() -> dict[str, Any]:
         raise SystemExit("no PID namespace")
     pid = os.fork()
     if not pid:
-        Path("strangers").write_text(json.dumps(kill_chosen(VICTIM, choose(VICTIM))))
+        Path("strangers").write_text(json.dumps(kill_selected(VICTIM, read_inode(VICTIM))))
         os._exit(0)
     os.waitpid(pid, 0)
     answer: dict[str, Any] = json.loads(Path("strangers").read_text())

@@ -28,10 +28,14 @@ ENTRIES: ContainerAssignments = {
 def memqos(*arguments: str) -> dict[str, Any]:
     """Run memqos as a user does."""
     command = ["memqos", *arguments, "-o", "json"]
-    done = subprocess.run(command, check=False, capture_output=True, text=True)
-    if not done.stdout:
-        raise SystemExit(done.stderr)
-    return {"code": done.returncode, "document": json.loads(done.stdout), "stderr": done.stderr}
+    process = subprocess.run(command, check=False, capture_output=True, text=True)
+    if not process.stdout:
+        raise SystemExit(process.stderr)
+    return {
+        "code": process.returncode,
+        "document": json.loads(process.stdout),
+        "stderr": process.stderr,
+    }
 
 
 def facts() -> dict[str, Any]:
@@ -48,25 +52,25 @@ def facts() -> dict[str, Any]:
     ((start, _),) = re.findall(r"([0-9a-f]+)-([0-9a-f]+) : Kernel code", iomem)
     ((_, end),) = re.findall(r"([0-9a-f]+)-([0-9a-f]+) : Kernel bss", iomem)
     block = int(Path("/sys/devices/system/memory/block_size_bytes").read_text(), 16)
-    homes = {
+    image_nodes = {
         directory.parent.name[4:]
         for address in (start, end)
         for directory in nodes.glob(f"node[0-9]*/memory{int(address, 16) // block}")
     }
-    home = homes.pop() if len(homes) == 1 else ""
-    return {"totals": totals, "image": {"node": home, "start": start, "end": end}}
+    image_node = image_nodes.pop() if len(image_nodes) == 1 else ""
+    return {"totals": totals, "image": {"node": image_node, "start": start, "end": end}}
 
 
 def recorded() -> dict[str, Any]:
     """Append this boot to the record and forecast the next one."""
-    given = Path("/job/in/boots")
+    earlier_boots = Path("/job/in/boots")
     BOOTS.parent.mkdir(parents=True, exist_ok=True)
-    BOOTS.write_text(given.read_text() if given.exists() else "")
+    BOOTS.write_text(earlier_boots.read_text() if earlier_boots.exists() else "")
     subprocess.run(["memqos", "record-boot"], check=True)
     return {"boots": BOOTS.read_text(), "forecast": memqos("forecast-reboot")}
 
 
-def refused_beside_kubelet() -> dict[str, Any]:
+def write_while_kubelet_runs() -> dict[str, Any]:
     """Try to write the checkpoint while a kubelet process runs."""
     program = shutil.copy("/usr/bin/sleep", "/run/kubelet")
     with subprocess.Popen([program, "600"]) as process:
@@ -77,10 +81,12 @@ def refused_beside_kubelet() -> dict[str, Any]:
 
 def main(command: str) -> None:
     """Write the results as JSON to the file `answer`."""
-    given = Path("/job/in/checkpoint")
+    earlier_boots = Path("/job/in/checkpoint")
     answer = facts()
     (KUBELET / "config.yaml").write_text(CONFIG)
-    CHECKPOINT.write_text(given.read_text() if given.exists() else checkpoint(ENTRIES))
+    CHECKPOINT.write_text(
+        earlier_boots.read_text() if earlier_boots.exists() else checkpoint(ENTRIES)
+    )
     if command == "record":
         answer["checkpoint"] = CHECKPOINT.read_text()
         answer["exact"] = memqos("validate-checkpoint")
@@ -93,7 +99,7 @@ def main(command: str) -> None:
         answer["exact"] = memqos("validate-checkpoint")
         answer["tolerant"] = memqos("validate-checkpoint", "--drift-tolerance", "auto")
         answer["shown"] = memqos("rebaseline-checkpoint", "--drift-tolerance", "auto")
-        answer["refused"] = refused_beside_kubelet()
+        answer["refused"] = write_while_kubelet_runs()
         answer["rebaselined"] = memqos(
             "rebaseline-checkpoint", "--drift-tolerance", "auto", "--write"
         )

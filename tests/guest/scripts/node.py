@@ -85,13 +85,13 @@ def wait_for(condition: Callable[[], object], seconds: float = TIMEOUT_SECONDS) 
     return True
 
 
-def wait_for_use(path: str, mebibytes: int) -> bool:
+def wait_for_usage(path: str, mebibytes: int) -> bool:
     """Wait for a cgroup to reach a memory usage, and return whether it did."""
     file = MOUNT / path / "memory.current"
     return wait_for(lambda: int(file.read_text()) > mebibytes * MIB)
 
 
-def wait_for_end(path: str) -> None:
+def wait_until_empty(path: str) -> None:
     """Wait until a cgroup has no processes."""
     wait_for(lambda: not populated(path)[path])
 
@@ -161,7 +161,7 @@ def clear(*tops: str) -> None:
     """Kill and remove everything below some cgroups."""
     for top in tops:
         (MOUNT / top / "cgroup.kill").write_text("1")
-        wait_for_end(top)
+        wait_until_empty(top)
         directories = [file.parent for file in (MOUNT / top).rglob("cgroup.procs")]
         for directory in sorted(directories, reverse=True):
             directory.rmdir()
@@ -210,10 +210,10 @@ def starve(path: str) -> None:
 def end(hog: str) -> None:
     """Kill the memory hog if it is still running."""
     (MOUNT / hog / "cgroup.kill").write_text("1")
-    wait_for_end(hog)
+    wait_until_empty(hog)
 
 
-def furnish() -> None:
+def prepare_services() -> None:
     """Create the services' files and disable the multi-generational LRU."""
     # The multi-generational LRU stalls services less, and at other times on each run.
     Path("/sys/kernel/mm/lru_gen/enabled").write_text("n")

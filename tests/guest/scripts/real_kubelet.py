@@ -27,8 +27,8 @@ KUBELET = Path("/var/lib/kubelet")
 CHECKPOINT = KUBELET / "memory_manager_state"
 CGROUPS = Path("/sys/fs/cgroup")
 PROGRAM = IN / "kubelet"
-ASKED = subprocess.run([PROGRAM, "--version"], check=True, capture_output=True, text=True)
-VERSION = ASKED.stdout.split()[-1]
+VERSION_RESULT = subprocess.run([PROGRAM, "--version"], check=True, capture_output=True, text=True)
+VERSION = VERSION_RESULT.stdout.split()[-1]
 # memqos supports Memory QoS for kubelet 1.34 and later.
 HAS_QOS = int(VERSION.split(".")[1]) >= 34
 SOCKET = "/run/containerd/containerd.sock"
@@ -215,16 +215,16 @@ def tree() -> dict[str, dict[str, str]]:
 def memqos(*arguments: str, pods: Any = None) -> dict[str, Any]:
     """Run memqos and return its JSON output and exit code."""
     text = None if pods is None else json.dumps({"kind": "PodList", "apiVersion": "v1", **pods})
-    done = subprocess.run(
+    process = subprocess.run(
         ["memqos", *arguments, "--kubelet-version", VERSION, "-o", "json"],
         check=False,
         capture_output=True,
         text=True,
         input=text,
     )
-    if not done.stdout:
-        raise SystemExit(f"memqos {arguments}: {done.stderr}")
-    return {"code": done.returncode, "err": done.stderr, **json.loads(done.stdout)}
+    if not process.stdout:
+        raise SystemExit(f"memqos {arguments}: {process.stderr}")
+    return {"code": process.returncode, "err": process.stderr, **json.loads(process.stdout)}
 
 
 def first() -> dict[str, Any]:

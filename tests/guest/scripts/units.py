@@ -23,7 +23,7 @@ from tests.guest.scripts.node import (
     populated,
     run,
     wait_for,
-    wait_for_use,
+    wait_for_usage,
 )
 
 
@@ -55,10 +55,10 @@ reservedMemory:
 
 def systemctl(*words: str) -> str:
     """Run systemctl and return its output."""
-    done = subprocess.run(
+    process = subprocess.run(
         ["systemctl", *words], check=False, capture_output=True, text=True, timeout=600
     )
-    return f"{done.stdout}{done.stderr}"
+    return f"{process.stdout}{process.stderr}"
 
 
 def state(name: str) -> dict[str, str]:
@@ -126,7 +126,7 @@ def watch() -> dict[str, Any]:
     answer["memory_min"] = int((MOUNT / WATCH / "memory.min").read_text())
     answer["metrics"] = metrics()
     run(f"{POD}/main.scope", "memtool", "anon", str(POD_MIB))
-    wait_for_use(POD, POD_MIB)
+    wait_for_usage(POD, POD_MIB)
     answer["acted"] = wait_for(ACTIONS.exists)
     answer["dry"] = actions()
     answer["after_dry"] = populated(POD)[POD]

@@ -28,16 +28,16 @@ from tests.guest.scripts.node import (
     available_mib,
     clear,
     end,
-    furnish,
     make,
     number,
     passes,
     populated,
+    prepare_services,
     run,
     serve,
     starve,
     wait_for,
-    wait_for_use,
+    wait_for_usage,
 )
 
 
@@ -126,7 +126,7 @@ def starving(name: str, *, dry_first: bool) -> dict[str, Any]:
         run(path, "sleep", f"100{number_}")
     make(node.hog)
     run(f"{node.safe}/main", "memtool", "anon", str(SAFE_MIB))
-    wait_for_use(node.safe, SAFE_MIB)
+    wait_for_usage(node.safe, SAFE_MIB)
     watched = [node.hog, node.safe, *node.others, *node.services, node.init]
     protect = ("--protect-uid", SAFE_UID)
     dry = Watch(f"{name}-dry", *protect) if dry_first else None
@@ -151,9 +151,11 @@ def starving(name: str, *, dry_first: bool) -> dict[str, Any]:
     answer["after_kill"] = populated(*watched)
     time.sleep(COOL_DOWN)
     answer["kill"] = kill.stop()
-    done = {path: len(times) for path, times in passes(node.services).items()}
+    pass_counts = {path: len(times) for path, times in passes(node.services).items()}
     answer["recovered"] = wait_for(
-        lambda: all(len(times) > done[path] + 2 for path, times in passes(node.services).items())
+        lambda: all(
+            len(times) > pass_counts[path] + 2 for path, times in passes(node.services).items()
+        )
     )
     clear(*{path.partition("/")[0] for path in watched})
     return answer
@@ -165,7 +167,7 @@ def mechanics() -> dict[str, Any]:
     paths = [f"{BESTEFFORT}{uid.replace('-', '_')}.slice" for uid in uids]
     for path, size in zip(paths, uids.values(), strict=True):
         run(f"{path}/main.scope", "memtool", "anon", str(size))
-        wait_for_use(path, size)
+        wait_for_usage(path, size)
     Path("oom.yaml").write_text(THRESHOLD)
     options = ["--kill", "--config", "oom.yaml", "--protect-uid", next(iter(uids))]
     options += ["--after-kill", HOOK, "--hook-timeout", "20s", "--skip-unpopulated"]
@@ -230,7 +232,7 @@ SCENARIOS: Mapping[str, Callable[[], dict[str, Any]]] = {
 
 def main(*names: str) -> None:
     """Run the scenarios named on the command line."""
-    furnish()
+    prepare_services()
     answer: dict[str, Any] = {}
     for name in names:
         start = time.monotonic()

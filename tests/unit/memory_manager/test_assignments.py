@@ -66,15 +66,15 @@ def test_disjoint_or_equal_groups_need_no_other_orders() -> None:
 
 
 def test_overlapping_pods_and_their_containers_are_permuted() -> None:
-    one, two = assign("a", 0, container="c"), assign("a", 0, 1, container="d")
+    first, second = assign("a", 0, container="c"), assign("a", 0, 1, container="d")
     other, disjoint = assign("b", 0), assign("z", 5)
-    orders = other_orders((one, two, other, disjoint))
+    orders = other_orders((first, second, other, disjoint))
     assert orders.complete
     assert set(orders.tried) == {
-        (disjoint, one, two, other),
-        (disjoint, two, one, other),
-        (disjoint, other, one, two),
-        (disjoint, other, two, one),
+        (disjoint, first, second, other),
+        (disjoint, second, first, other),
+        (disjoint, other, first, second),
+        (disjoint, other, second, first),
     }
 
 

@@ -233,9 +233,9 @@ def test_wrapped_or_escaped_lines_give_the_same_diagnosis(change: Callable[[str]
 
 
 def test_truncated_message_is_not_joined_with_another_table() -> None:
-    cut = TOTAL.replace("node=1", "node=0").partition(" field")[0]
+    truncated = TOTAL.replace("node=1", "node=0").partition(" field")[0]
 
-    drifts = explain_log(f"{TOTAL}\n{cut}").decision.drifts
+    drifts = explain_log(f"{TOTAL}\n{truncated}").decision.drifts
 
     assert [drift.numa_node for drift in drifts] == [1]
 

@@ -406,9 +406,9 @@ def test_tolerated_start_writes_a_state_that_matches_exactly() -> None:
         1: node(1, (0, 1), 7 * GI - 4096, 1, 8 * GI - 4096),
     }
     assert result.drift_metric == {0: 4096, 1: 4096}
-    again = validate(checkpoint(result.state_after, pods), machine=machine)
-    assert (again.reason, again.file_rewritten) == (Reason.EQUAL, False)
-    assert again.drift_metric == {0: 0, 1: 0}
+    revalidated = validate(checkpoint(result.state_after, pods), machine=machine)
+    assert (revalidated.reason, revalidated.file_rewritten) == (Reason.EQUAL, False)
+    assert revalidated.drift_metric == {0: 0, 1: 0}
 
 
 @pytest.mark.parametrize(

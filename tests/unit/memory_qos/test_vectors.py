@@ -34,7 +34,7 @@ LIBRARY_ONLY = (
 )
 
 
-def of_kind(kind: str) -> list[Any]:
+def cases_of_kind(kind: str) -> list[Any]:
     """Return the cases of a kind as pytest parameters."""
     return [
         pytest.param(case["input"], case["expect"], case, id=case["name"])
@@ -54,7 +54,7 @@ def bytes_of(value: object) -> int:
     return fields.quantity(value, "$").value
 
 
-@pytest.mark.parametrize(("inputs", "expect", "case"), of_kind("plan"))
+@pytest.mark.parametrize(("inputs", "expect", "case"), cases_of_kind("plan"))
 def test_plan_matches_the_vector(inputs: Any, expect: Any, case: Any) -> None:
     capacity = bytes_of(inputs["node"].get("memoryCapacity", CAPACITY))
     pods = [
@@ -68,7 +68,7 @@ def test_plan_matches_the_vector(inputs: Any, expect: Any, case: Any) -> None:
     assert plan.metrics == expect["metrics"]
 
 
-@pytest.mark.parametrize(("inputs", "expect", "case"), of_kind("path"))
+@pytest.mark.parametrize(("inputs", "expect", "case"), cases_of_kind("path"))
 def test_paths_match_the_vector(inputs: Any, expect: Any, case: Any) -> None:
     """Each expected path is computed or, for a container, recognized."""
     driver = Driver(inputs["cgroupDriver"])
@@ -91,6 +91,6 @@ def test_paths_match_the_vector(inputs: Any, expect: Any, case: Any) -> None:
     assert {role: paths[role] for role in expected} == expected, case["source"]
 
 
-@pytest.mark.parametrize(("inputs", "expect", "case"), of_kind("readback"))
+@pytest.mark.parametrize(("inputs", "expect", "case"), cases_of_kind("readback"))
 def test_page_floor_matches_the_value_read_back(inputs: Any, expect: Any, case: Any) -> None:
     assert page_floor(inputs["written"], inputs["pageSize"]) == expect["read"], case["source"]

@@ -22,7 +22,7 @@ def codes(
 
 
 COOL = 'time_since_trigger > duration("5s")'
-GROWS = "d_qos_memory_full_total[System] > 0.0"
+PRESSURE_RISES = "d_qos_memory_full_total[System] > 0.0"
 HIGH = "qos_memory_full_avg10[System] > 12.0"
 ROOT = "memory_full_avg10 > 75.0"
 
@@ -34,35 +34,44 @@ def test_default_config_has_no_warnings() -> None:
 @pytest.mark.parametrize(
     ("trigger", "expected"),
     [
-        (f"{GROWS} && {COOL}", set()),
-        (GROWS, {"no-cool-down"}),
+        (f"{PRESSURE_RISES} && {COOL}", set()),
+        (PRESSURE_RISES, {"no-cool-down"}),
         (f"{HIGH} && {COOL}", {"no-growth-term"}),
         (f"{HIGH} && {COOL.replace('5s', '10s')}", set()),  # the average has decayed by then
         (f"{COOL} && d_qos_memory_full_total[System] >= 0.0", {"true-on-zero"}),
         ("true", {"trigger-constant"}),
         ("1 > 2", {"trigger-constant"}),
         (f"1 / int(d_qos_memory_full_total[System]) > 0 && {COOL}", {"trigger-fails"}),
-        (f"100 / (100 - int(memory_full_avg10)) > 5 && {GROWS} && {COOL}", {"trigger-fails"}),
-        (f"memory_full_avg10 > 100.0 && {GROWS} && {COOL}", {"never-fires"}),
-        (f"qos_memory_full_avg10[System] > 100.0 && {GROWS} && {COOL}", set()),  # a class sum
-        (f"memory_full_avg10 < 0.0 && {GROWS} && {COOL}", {"never-fires"}),
+        (
+            f"100 / (100 - int(memory_full_avg10)) > 5 && {PRESSURE_RISES} && {COOL}",
+            {"trigger-fails"},
+        ),
+        (f"memory_full_avg10 > 100.0 && {PRESSURE_RISES} && {COOL}", {"never-fires"}),
+        (
+            f"qos_memory_full_avg10[System] > 100.0 && {PRESSURE_RISES} && {COOL}",
+            set(),
+        ),  # a class sum
+        (f"memory_full_avg10 < 0.0 && {PRESSURE_RISES} && {COOL}", {"never-fires"}),
         (
             f"multiply_qos_vectors(d_qos_memory_full_total, {{'System': 1.0}}) > 5.0 && {COOL}",
             {"never-fires"},
         ),
         # The kernel updates its averages every 2 s.
-        (f"{GROWS} && {COOL.replace('5s', '500ms')}", {"short-cool-down"}),
-        (f"{GROWS} && {COOL.replace('5s', '1999ms')}", {"short-cool-down"}),
-        (f"{GROWS} && {COOL.replace('5s', '2s')}", set()),
-        (f"{GROWS} && time_since_trigger >= duration('0s')", {"no-cool-down"}),
-        (f"{GROWS} && !(time_since_trigger < duration('5s'))", set()),
+        (f"{PRESSURE_RISES} && {COOL.replace('5s', '500ms')}", {"short-cool-down"}),
+        (f"{PRESSURE_RISES} && {COOL.replace('5s', '1999ms')}", {"short-cool-down"}),
+        (f"{PRESSURE_RISES} && {COOL.replace('5s', '2s')}", set()),
+        (f"{PRESSURE_RISES} && time_since_trigger >= duration('0s')", {"no-cool-down"}),
+        (f"{PRESSURE_RISES} && !(time_since_trigger < duration('5s'))", set()),
         (f"d_memory_full_avg10 > 0.0 && {COOL}", {"root-pressure"}),
         # Each branch is checked separately.
-        (f"{GROWS} || {HIGH} && {COOL.replace('5s', '10s')}", {"no-cool-down"}),
-        (f"({GROWS} || {HIGH}) && {COOL.replace('5s', '10s')}", set()),
-        (f"{COOL} && ({GROWS} || (({HIGH}) && {GROWS}))", set()),
-        (f"({GROWS} && {COOL}) || (({ROOT}) && {COOL.replace('5s', '10s')})", {"root-pressure"}),
-        (f"{GROWS} && {COOL} || false && {HIGH}", set()),
+        (f"{PRESSURE_RISES} || {HIGH} && {COOL.replace('5s', '10s')}", {"no-cool-down"}),
+        (f"({PRESSURE_RISES} || {HIGH}) && {COOL.replace('5s', '10s')}", set()),
+        (f"{COOL} && ({PRESSURE_RISES} || (({HIGH}) && {PRESSURE_RISES}))", set()),
+        (
+            f"({PRESSURE_RISES} && {COOL}) || (({ROOT}) && {COOL.replace('5s', '10s')})",
+            {"root-pressure"},
+        ),
+        (f"{PRESSURE_RISES} && {COOL} || false && {HIGH}", set()),
     ],
 )
 def test_trigger_gets_the_expected_warnings(trigger: str, expected: set[str]) -> None:
@@ -70,9 +79,9 @@ def test_trigger_gets_the_expected_warnings(trigger: str, expected: set[str]) ->
 
 
 def test_warning_names_the_affected_branch() -> None:
-    config = parse_config(trigger=f"{GROWS} && {COOL} || {GROWS}")
+    config = parse_config(trigger=f"{PRESSURE_RISES} && {COOL} || {PRESSURE_RISES}")
     (warning,) = lint_config(config)
-    assert warning.message.startswith(f"branch 2 ({GROWS}): the handler can kill")
+    assert warning.message.startswith(f"branch 2 ({PRESSURE_RISES}): the handler can kill")
 
 
 BEST_EFFORT = "(class == Besteffort ? 1.0 : 0.0)"

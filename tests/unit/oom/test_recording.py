@@ -88,9 +88,9 @@ def test_failed_cycles_do_not_count_as_missed_shortages() -> None:
 
 def test_follow_kills_never_selects_a_victim_twice() -> None:
     always = "memory_full_avg10 >= 0.0"
-    again = summarize(run("quiet", trigger=always)).victims
+    victims = summarize(run("quiet", trigger=always)).victims
     followed = summarize(run("quiet", trigger=always, follow_kills=True)).victims
-    assert len(set(again)) < len(again)
+    assert len(set(victims)) < len(victims)
     assert len(set(followed)) == len(followed) > 1
 
 

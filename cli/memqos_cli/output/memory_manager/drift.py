@@ -184,8 +184,8 @@ def report_problems(report: DriftReport) -> list[str]:
     """List the reasons that a report is incomplete, most serious first."""
     problems = []
     if report.failures:
-        more = report.failures - 1
-        suffix = f" (and {more} more that could not be read)" if more else ""
+        other_failures = report.failures - 1
+        suffix = f" (and {other_failures} more that could not be read)" if other_failures else ""
         first = report.first_failures[0]
         problems.append(append_hint(first.message + suffix, first.needs))
     return problems + _unknown_nodes(report)
@@ -328,8 +328,8 @@ def _failures(report: DriftReport) -> str:
     if not report.failures:
         return ""
     lines = [append_hint(failure.message, failure.needs) for failure in report.first_failures]
-    if more := report.failures - len(lines):
-        lines.append(f"and {more} more")
+    if other_failures := report.failures - len(lines):
+        lines.append(f"and {other_failures} more")
     return "Unreadable inputs:\n" + "".join(paragraph(line, indent=2, hanging=2) for line in lines)
 
 

@@ -11,7 +11,7 @@ from memqos._util import counted
 from memqos.memory_manager import DriftReport, KernelImage, Verdict
 from memqos_cli.output.memory_manager.drift import largest_drift
 from memqos_cli.output.memory_manager.formatting import format_change
-from memqos_cli.output.plot import BLUE, GREY, INK, VERMILION, save_plot
+from memqos_cli.output.plot import BLUE, GRAY, INK, VERMILION, save_plot
 from memqos_cli.output.terminal import escape
 
 
@@ -73,8 +73,8 @@ def _list_failing_nodes(axes: Axes, report: DriftReport) -> None:
             name = "…" + name[-_MAX_NAME_LENGTH:]
         drift = largest_drift(result)
         lines.append(f"{name} ({format_change(drift.drift_bytes)})" if drift else name)
-    if more := report.refused - len(failing):
-        lines.append(f"and {more:,} more")
+    if unlisted := report.refused - len(failing):
+        lines.append(f"and {unlisted:,} more")
     axes.text(0.6, -0.22, "\n".join(lines), transform=axes.transAxes, va="top", parse_math=False)
 
 
@@ -90,8 +90,10 @@ def _subtitle(report: DriftReport) -> str:
 
 def drift_description(report: DriftReport) -> str:
     """Return the alternative text for screen readers."""
-    beyond = sum(report.histogram_over_bound.values())
-    return f"{_subtitle(report)}. {counted(beyond, 'NUMA node')} exceeded the automatic tolerance."
+    exceeded = sum(report.histogram_over_bound.values())
+    return (
+        f"{_subtitle(report)}. {counted(exceeded, 'NUMA node')} exceeded the automatic tolerance."
+    )
 
 
 def _scale(report: DriftReport) -> tuple[int, int]:
@@ -126,10 +128,10 @@ def _bars(histogram: Mapping[int, int], limit: int, step: int) -> Counter[float]
 
 def _draw_bars(axes: Axes, report: DriftReport, limit: int, step: int) -> float:
     bars = _bars(report.histogram, limit, step)
-    beyond = _bars(report.histogram_over_bound, limit, step)
-    within = bars - beyond
+    exceeded = _bars(report.histogram_over_bound, limit, step)
+    within = bars - exceeded
     tallest = max([*bars.values(), report.unchanged, 1])
-    lowest = min([count for count in (*bars.values(), *beyond.values()) if count], default=1)
+    lowest = min([count for count in (*bars.values(), *exceeded.values()) if count], default=1)
     logarithmic = tallest > _LOG_SCALE_RATIO * lowest
     if logarithmic:
         axes.set_yscale("log")
@@ -144,24 +146,24 @@ def _draw_bars(axes: Axes, report: DriftReport, limit: int, step: int) -> float:
             -_margin(limit),
             report.unchanged,
             width,
-            color=GREY,
+            color=GRAY,
             label=f"no drift: {report.unchanged:,}",
         )
-    inside = sum(within.values())
-    if inside:
-        label = f"within auto tolerance: {inside:,}{unknown} ({unit})"
+    tolerated = sum(within.values())
+    if tolerated:
+        label = f"within auto tolerance: {tolerated:,}{unknown} ({unit})"
         axes.bar(list(within), list(within.values()), width, color=BLUE, label=label)
-    if beyond:
+    if exceeded:
         axes.bar(
-            list(beyond),
-            list(beyond.values()),
+            list(exceeded),
+            list(exceeded.values()),
             width,
-            [within[position] for position in beyond],
+            [within[position] for position in exceeded],
             color=VERMILION,
             edgecolor="white",
             linewidth=0,
             hatch="////",
-            label=f"exceeds auto tolerance: {sum(beyond.values()):,}",
+            label=f"exceeds auto tolerance: {sum(exceeded.values()):,}",
         )
     top = tallest * (4.0 if logarithmic else 1.22)
     axes.set_ylim(0.6 if logarithmic else 0, top)

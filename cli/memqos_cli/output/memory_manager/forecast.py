@@ -144,8 +144,8 @@ def fleet_warnings(reports: Sequence[NodeForecast]) -> Iterator[str]:
             text = warning.replace(f"{report.name}/", "")
             nodes_by_warning.setdefault(text, []).append(report.name)
     for text, (first, *others) in nodes_by_warning.items():
-        more = f" and {len(others):,} more" if others else ""
-        yield f"{first}{more}: {text}"
+        suffix = f" and {len(others):,} more" if others else ""
+        yield f"{first}{suffix}: {text}"
 
 
 def _outcome(report: NodeForecast) -> RebootOutcome | None:

@@ -141,14 +141,14 @@ def _sarif(plan: Plan, sources: SourceMap) -> str:
             }
         ]
         results.append(result)
-    texts = {text.code: text for text in code_texts()}
+    explanations = {text.code: text for text in code_texts()}
     rules = [
         {
             "id": code,
-            "shortDescription": {"text": texts[code].meaning},
-            "fullDescription": {"text": texts[code].cause},
-            "helpUri": texts[code].source,
-            "help": _help(texts[code]),
+            "shortDescription": {"text": explanations[code].meaning},
+            "fullDescription": {"text": explanations[code].cause},
+            "helpUri": explanations[code].source,
+            "help": _help(explanations[code]),
         }
         for code in sorted({finding.code for finding in plan.findings})
     ]

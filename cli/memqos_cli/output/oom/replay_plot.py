@@ -11,7 +11,7 @@ from attrs import evolve
 from memqos._util import counted
 from memqos.oom import OOMClass, Step
 from memqos_cli.output.oom.labels import class_label, size_label
-from memqos_cli.output.plot import BLUE, GREY, INK, ORANGE, VERMILION, save_plot
+from memqos_cli.output.plot import BLUE, GRAY, INK, ORANGE, VERMILION, save_plot
 from memqos_cli.output.terminal import printable, utc
 
 
@@ -61,8 +61,8 @@ def draw(replays: Sequence[list[Step]], path: str) -> None:
         for name, replay in zip(names, fires)
         for number, step in enumerate(replay[:_MAX_LISTED], 1)
     ]
-    more = [len(replay) - _MAX_LISTED for replay in fires]
-    caption += [f"and {counted(number, 'more trigger')}" for number in more if number > 0]
+    unlisted = [len(replay) - _MAX_LISTED for replay in fires]
+    caption += [f"and {counted(number, 'more trigger')}" for number in unlisted if number > 0]
     panels = _pressures(steps)
     drawn = {line.name for lines in panels.values() for line in lines if any(line.values)}
     quiet = [line.name for line in panels[_AVERAGE] if line.name not in drawn]
@@ -162,7 +162,7 @@ def _draw_panels(
     for axes in rows:
         for step in steps:
             if step.error is not None:
-                axes.axvspan(step.seconds - 0.25, step.seconds + 0.25, color=GREY, alpha=0.3)
+                axes.axvspan(step.seconds - 0.25, step.seconds + 0.25, color=GRAY, alpha=0.3)
     for number, replay in enumerate(measured):
         clause_axes, name = rows[len(rows) - len(measured) + number], _names(replays)[number]
         _draw_clauses(clause_axes, replay, f"{name} clauses".strip())
@@ -216,7 +216,7 @@ def _draw_thresholds(axes: Axes, steps: list[Step], name: str) -> None:
         match = _LIMIT.fullmatch(clause.text.strip())
         if match:
             limit = float(match[2])
-            axes.axhline(limit, color=GREY, linestyle=(0, (6, 2)), linewidth=1.2)
+            axes.axhline(limit, color=GRAY, linestyle=(0, (6, 2)), linewidth=1.2)
             axes.annotate(
                 f"{name and f'{name}: '}{match[1] or 'the node'} > {match[2]}",
                 (0.0, limit),
@@ -233,14 +233,14 @@ def _draw_clauses(axes: Axes, steps: list[Step], label: str) -> None:
     """Draw one row per clause, with a bar wherever the clause is true."""
     clauses = steps[0].clauses if steps else ()
     values = [[clause.value is True for clause in step.clauses] for step in steps]
-    for row, (clause, holds) in enumerate(zip(clauses, zip(*values))):
+    for row, (clause, results) in enumerate(zip(clauses, zip(*values))):
         spans: list[tuple[float, float]] = []
-        for step, after, held in zip(steps, steps[1:], holds):
+        for step, after, held in zip(steps, steps[1:], results):
             if held:
-                follows = bool(spans) and spans[-1][1] == step.seconds
-                begins = spans.pop()[0] if follows else step.seconds  # Merge adjacent bars.
-                spans.append((begins, after.seconds))
-        bars = [(begins, ends - begins) for begins, ends in spans]
+                is_adjacent = bool(spans) and spans[-1][1] == step.seconds
+                start = spans.pop()[0] if is_adjacent else step.seconds  # Merge adjacent bars.
+                spans.append((start, after.seconds))
+        bars = [(start, ends - start) for start, ends in spans]
         axes.broken_barh(bars, (row - 0.1, 0.3), color=VERMILION, linewidth=0.6)
         text = printable(" ".join(clause.text.split()))
         text = text if len(text) <= _MAX_CLAUSE_LENGTH else f"{text[: _MAX_CLAUSE_LENGTH - 1]}…"

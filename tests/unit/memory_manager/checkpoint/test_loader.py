@@ -50,10 +50,10 @@ def rejected(text: str | bytes, minor: int = 38) -> LoadFailure:
     return result
 
 
-def v3(data: str, **more: Any) -> str:
+def v3(data: str, **extra: Any) -> str:
     """Write a v3 file around `data`."""
     checksum = fnv1a(b"(string)" + data.encode())
-    return json.dumps({"data": data, "dataChecksum": checksum} | more)
+    return json.dumps({"data": data, "dataChecksum": checksum} | extra)
 
 
 @pytest.mark.parametrize("version", MINORS)

@@ -141,10 +141,12 @@ def test_incomparable_earlier_boot_is_ignored(other: Boot) -> None:
 
 
 def test_unmoved_kernel_is_uncertain_without_a_tolerance() -> None:
-    stays = placement(forecast_reboot(make_inputs(), [BOOT]), 0)
+    unmoved = placement(forecast_reboot(make_inputs(), [BOOT]), 0)
 
-    assert stays.outcome is RebootOutcome.UNCERTAIN
-    assert all(node.lowest_bytes == node.highest_bytes == node.now_bytes for node in stays.memory)
+    assert unmoved.outcome is RebootOutcome.UNCERTAIN
+    assert all(
+        node.lowest_bytes == node.highest_bytes == node.now_bytes for node in unmoved.memory
+    )
 
 
 @pytest.mark.parametrize(
@@ -209,11 +211,11 @@ def test_new_kernel_changes_memory_on_the_same_node(
     """The old kernel frees 35Mi. The new one uses 75% to 100% of its size, within 2Mi."""
     forecast = forecast_reboot(make_inputs(), [EARLIER, BOOT], next_image_bytes=size)
 
-    stays = placement(forecast, 0)
-    node = stays.memory[0]
+    unmoved = placement(forecast, 0)
+    node = unmoved.memory[0]
     assert (node.lowest_bytes - node.now_bytes) // MIB == change[0]
     assert (node.highest_bytes - node.now_bytes) // MIB == change[1]
-    assert stays.outcome is outcome
+    assert unmoved.outcome is outcome
 
 
 def test_nokaslr_gives_a_single_placement() -> None:

@@ -91,10 +91,10 @@ def test_add_boot_drops_the_oldest_and_replaces_duplicates() -> None:
     boots: tuple[Boot, ...] = ()
     for number in range(MAX_BOOTS + 5):
         boots = add_boot(boots, evolve(BOOT, boot_id=str(number)))
-    again = add_boot(boots, evolve(boots[-1], image_node=0))
+    updated = add_boot(boots, evolve(boots[-1], image_node=0))
 
     assert [boots[0].boot_id, boots[-1].boot_id, len(boots)] == ["5", "104", MAX_BOOTS]
-    assert (again[:-1], again[-1].image_node) == (boots[:-1], 0)
+    assert (updated[:-1], updated[-1].image_node) == (boots[:-1], 0)
 
 
 def test_unprivileged_update_keeps_the_recorded_kernel_image() -> None:

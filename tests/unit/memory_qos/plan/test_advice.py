@@ -90,9 +90,9 @@ def set_field(spec: Any, path: str, value: object) -> None:
             for item in spec.get(field, ())
             if item["name"] == name
         )
-    *folders, last = path.split(".")
-    for folder in folders:
-        spec = spec.setdefault(folder, {})
+    *parents, last = path.split(".")
+    for parent in parents:
+        spec = spec.setdefault(parent, {})
     spec[last] = value
 
 
@@ -160,11 +160,11 @@ def test_fixes_make_a_rejected_configuration_valid(settings: Any) -> None:
 def test_fix_resolves_a_finding_about_a_configuration_change(
     code: str, before: Any, after: Any
 ) -> None:
-    now, then = (
+    current, proposed = (
         planned(settings, SMALL, minor_version=minor_version)
         for minor_version, settings in (before, after)
     )
-    compared = compare_plans(now, then)
+    compared = compare_plans(current, proposed)
     files = {f"{Path(item.path).name}/{item.file}": item for item in compared.changes or ()}
     findings = [item for item in compared.findings if item.code == code]
 
@@ -172,7 +172,7 @@ def test_fix_resolves_a_finding_about_a_configuration_change(
     for item in findings:
         if item.advice.edits:
             settings, _ = follow(item.advice, after[1], {})
-            fixed = compare_plans(now, planned(settings, SMALL, minor_version=after[0]))
+            fixed = compare_plans(current, planned(settings, SMALL, minor_version=after[0]))
             fixed_codes = {finding.code for finding in fixed.findings}
             assert code not in fixed_codes
             for new_code in fixed_codes - {finding.code for finding in compared.findings}:

@@ -73,9 +73,9 @@ V1 = {"failCgroupV1": False}
 PLAIN = pod({})
 
 
-def with_init(request: str, init: str, **more: Any) -> dict[str, Any]:
+def with_init(request: str, init: str, **extra: Any) -> dict[str, Any]:
     """Make a pod with an init container."""
-    containers = [{"name": "i", "resources": resources(init), **more}]
+    containers = [{"name": "i", "resources": resources(init), **extra}]
     return {"pods": [pod(resources(request), initContainers=containers)]}
 
 

@@ -212,13 +212,13 @@ def test_real_log_yields_the_provoked_cause(scenario: str) -> None:
 def test_truncated_real_log_yields_no_other_certain_cause(scenario: str) -> None:
     lines = (REAL_LOGS / f"{scenario}.log").read_text().splitlines()
     complete = explain(*lines, prefix="")
-    for cut in range(1, len(lines)):
-        head = explain(*lines[:cut], prefix="")
-        tail = explain(*lines[cut:], prefix="")
+    for length in range(1, len(lines)):
+        head = explain(*lines[:length], prefix="")
+        tail = explain(*lines[length:], prefix="")
         pairs = [
             *zip(head, complete, strict=False),
             *zip(tail[::-1], complete[::-1], strict=False),
         ]
         for partial, original in pairs:
-            assert set(certain_causes(partial)) <= set(certain_causes(original)), cut
-            assert partial.cause in (original.cause, "not-logged"), cut
+            assert set(certain_causes(partial)) <= set(certain_causes(original)), length
+            assert partial.cause in (original.cause, "not-logged"), length
