@@ -19,7 +19,7 @@ from tests.support.debian import debian_root
 from tests.support.program import memqos
 
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[3]
 NODE = ROOT / "examples" / "kep-6232"
 #: Loads all commands in a single process, for speed.
 ALL_COMMANDS = """

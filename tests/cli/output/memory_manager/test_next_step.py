@@ -19,7 +19,7 @@ from tests.support.program import memqos
 from tests.support.vectors import Case, v3_text, vectors
 
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).parents[4]
 PAGE = (ROOT / "docs/kubelet-does-not-start.md").read_text(encoding="utf-8")
 #: reason to the steps that may help
 STEPS = {

@@ -10,7 +10,7 @@ from tests.support.cgroups import MIB, write_tree
 from tests.support.program import Answer, memqos
 
 
-EXAMPLES = Path(__file__).parents[3] / "examples" / "ci"
+EXAMPLES = Path(__file__).parents[4] / "examples" / "ci"
 PLAN = ("plan-cgroups", "pods.yaml", "--kubelet-config", "kubelet-next.yaml", "--capacity", "64Gi")
 
 

@@ -10,7 +10,7 @@ from tests.support.program import memqos
 
 @pytest.fixture(autouse=True)
 def _in_repository(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(Path(__file__).parents[3])
+    monkeypatch.chdir(Path(__file__).parents[4])
 
 
 @pytest.mark.parametrize(
