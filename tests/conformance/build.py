@@ -38,6 +38,7 @@ _TARGET_PACKAGES = {
     "app.go": "cmd/kubelet/app",
     "cm.go": "pkg/kubelet/cm",
     "kuberuntime.go": "pkg/kubelet/kuberuntime",
+    "resize.go": "pkg/kubelet/kuberuntime",
 }
 _VERSION_MARKER = re.compile(r"\s*// (from|until) 1\.([0-9]+)$")
 
@@ -88,11 +89,13 @@ def _compile(release: str, contents: dict[Path, str], program: Path) -> None:
         subprocess.run(["chmod", "-R", "u+w", str(copy)], check=True)
     with (directory / "go.mod").open("a", encoding="utf-8") as file:
         file.write("replace k8s.io/kubernetes => ./kubernetes\n")
-    for stale in [*directory.glob("kubelet/*.go"), *copy.rglob("oracle.go")]:
+    for stale in [*directory.glob("kubelet/*.go"), *copy.rglob("oracle*.go")]:
         stale.unlink()
     for source, text in contents.items():
         package = _TARGET_PACKAGES.get(source.name) if source.parent.name == "inside" else None
-        target = copy / package / "oracle.go" if package else directory / "kubelet" / source.name
+        target = directory / "kubelet" / source.name
+        if package:
+            target = copy / package / f"oracle_{source.name}"
         target.parent.mkdir(exist_ok=True)
         target.write_text(text, encoding="utf-8")
     _go(directory, *_BUILD, "-o", str(program), "./kubelet")

@@ -15,8 +15,7 @@ import (
 	"k8s.io/kubernetes/pkg/kubelet/cm"
 )
 
-// ContainerCgroupValues returns the memory cgroup values that kubelet passes to the runtime for a container.
-func ContainerCgroupValues(config *kubeletconfig.KubeletConfiguration, machine *cadvisorapi.MachineInfo, allocatable v1.ResourceList, hasSwapController bool, pod *v1.Pod, container *v1.Container) map[string]string {
+func newOracleManager(config *kubeletconfig.KubeletConfiguration, machine *cadvisorapi.MachineInfo, allocatable v1.ResourceList, hasSwapController bool) *kubeGenericRuntimeManager {
 	singleProcessOOMKill := config.SingleProcessOOMKill
 	if singleProcessOOMKill == nil { // as in NewMainKubelet, on cgroup v2
 		singleProcessOOMKill = new(bool)
@@ -36,6 +35,12 @@ func ContainerCgroupValues(config *kubeletconfig.KubeletConfiguration, machine *
 	if config.MemoryThrottlingFactor != nil { // until 1.36
 		manager.memoryThrottlingFactor = *config.MemoryThrottlingFactor // until 1.36
 	} // until 1.36
+	return manager
+}
+
+// ContainerCgroupValues returns the memory cgroup values that kubelet passes to the runtime for a container.
+func ContainerCgroupValues(config *kubeletconfig.KubeletConfiguration, machine *cadvisorapi.MachineInfo, allocatable v1.ResourceList, hasSwapController bool, pod *v1.Pod, container *v1.Container) map[string]string {
+	manager := newOracleManager(config, machine, allocatable, hasSwapController)
 	enforced := utilfeature.DefaultFeatureGate.Enabled(kubefeatures.MemoryQoS)
 	resources := manager.generateLinuxContainerResources(context.Background(), pod, container, enforced)
 	files := map[string]string{}

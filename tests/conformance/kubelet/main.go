@@ -47,6 +47,8 @@ func answer(question Question, resetGates func()) (result Answer) {
 		return question.configuration(dir)
 	case "cgroups":
 		return question.cgroups(dir)
+	case "resize": // from 1.37
+		return question.resize(dir) // from 1.37
 	case "gates":
 		return gateList()
 	}

@@ -1,0 +1,18 @@
+//go:build ignore // until 1.36
+
+package main
+
+import "k8s.io/kubernetes/pkg/kubelet/kuberuntime"
+
+// resize answers a CgroupsQuestion whose two pods are one pod before and after a resize.
+func (q Question) resize(dir string) Answer {
+	config, err := q.load(dir)
+	if err != nil {
+		return Answer{Stage: "configuration", Error: err.Error()}
+	}
+	written, err := kuberuntime.RecordResize(config, uint64(q.Capacity), q.Pods[0], q.Pods[1])
+	if err != nil {
+		return Answer{Stage: "resize", Error: err.Error()}
+	}
+	return Answer{Cgroups: written}
+}
