@@ -65,6 +65,7 @@ if TYPE_CHECKING:
         cluster_status,
     )
     from memqos.memory_qos.config import MemoryQOSConfig
+    from memqos.memory_qos.duplicates import expand_findings
     from memqos.memory_qos.findings import PLAN_CODES, Finding, FindingCode, Severity
     from memqos.memory_qos.hierarchy import CgroupNames, name_cgroups
     from memqos.memory_qos.model import Plan, PlanChange, PlannedCgroup
@@ -138,6 +139,7 @@ __all__ = [
     "describe_event",
     "effective_protection",
     "event_findings",
+    "expand_findings",
     "failing_findings",
     "measure_events",
     "measure_workloads",
@@ -169,6 +171,7 @@ if not TYPE_CHECKING:  # A type checker would accept any name from __getattr__.
             "MeasurementComparison QueryComparison compare_measurements require_window",
             "canary.measurement": "ContainerSample Measurement measure_workloads",
             "canary.saved": "parse_measurement",
+            "duplicates": "expand_findings",
             "findings": "PLAN_CODES Finding FindingCode Severity",
             "hierarchy": "CgroupNames name_cgroups",
             "model": "Plan PlanChange PlannedCgroup",

@@ -29,6 +29,7 @@ from memqos.memory_qos.suppressions import (
     parse_ignore_annotations,
 )
 from memqos.memory_qos.updates import When
+from memqos.memory_qos.verdict import failing_findings
 from memqos.versions import kubelet_warning
 
 
@@ -216,8 +217,7 @@ def cluster_status(
         pods: the v1 Pod objects of all namespaces, or the error that prevented listing them.
             They are iterated once and not kept.
         proposal: a configuration change or upgrade to evaluate.
-        fail_on: the finding codes and minimum severities that fail a node. A configuration that
-            kubelet rejects always does.
+        fail_on: the finding codes and minimum severities that fail a node. Errors always do.
         use_annotations: whether a pod's ``memqos/ignore`` annotation suppresses its findings.
 
     Example:
@@ -236,9 +236,7 @@ def cluster_status(
         result = _evaluate_node(node, configz.get(name), node_pods, proposal)
         if use_annotations:
             result = _apply_annotations(result, workloads[name])
-        if any(
-            finding.prevents_startup or finding.matches(fail_on) for finding in result.findings
-        ):
+        if failing_findings(result.findings, fail_on):
             result = evolve(result, health=Health.FAIL)
         results.append(result)
     return ClusterStatus(

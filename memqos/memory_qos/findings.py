@@ -134,7 +134,9 @@ class Finding:
         actual: The observed value. For ineffective protection, the effective bytes.
         ancestor: The cgroup that makes the protection ineffective.
         cleared_by: The event that clears a stale value.
-        duplicate_of: The code of another finding that already reports the same problem.
+        cause: The cgroup or pod, and its setting, that cause the problem. Results merge the
+            findings that have the same cause.
+        symptoms: The other findings with this cause. They do not count as separate problems.
     """
 
     code: FindingCode
@@ -149,7 +151,8 @@ class Finding:
     actual: str | None = None
     ancestor: str | None = None
     cleared_by: When | None = None
-    duplicate_of: FindingCode | None = None
+    cause: tuple[str, str] | None = None
+    symptoms: tuple[Finding, ...] = ()
 
     def __attrs_post_init__(self) -> None:
         """Reject a warning or error that needs no action."""
@@ -166,10 +169,15 @@ class Finding:
         """Whether the problem prevents kubelet from starting."""
         return self.code in _STARTUP_ERRORS
 
+    @property
+    def codes(self) -> tuple[FindingCode, ...]:
+        """The finding's code, followed by the other codes of its symptoms."""
+        return tuple(dict.fromkeys(item.code for item in (self, *self.symptoms)))
+
     def matches(self, selectors: Collection[str]) -> bool:
-        """Return whether the finding matches any of the given codes or minimum severities."""
+        """Return whether the finding or a symptom has one of these codes or minimum severities."""
         reached = _SEVERITIES[: _SEVERITIES.index(self.severity) + 1]
-        return self.code in selectors or any(severity in selectors for severity in reached)
+        return any(name in selectors for name in (*self.codes, *reached))
 
 
 _STARTUP_ERRORS = frozenset(

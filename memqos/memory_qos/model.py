@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from memqos.kubelet.validation.features import Policy
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod, QOSClass
 from memqos.memory_qos.config import MemoryQOSConfig
+from memqos.memory_qos.duplicates import merge_findings
 from memqos.memory_qos.findings import Finding
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.updates import When
@@ -119,7 +120,7 @@ class Plan:
         guaranteed_bytes: The total memory request of Guaranteed pods.
         burstable_bytes: The total memory request of Burstable pods.
         pods: The planned pods, with the API server's defaults applied.
-        findings: Findings about the node, then about each pod.
+        findings: One finding per problem: those of the node, then those of each pod.
         changes: The differences from an earlier plan. Only `compare_plans` sets them.
         skipped: The checks that lacked their input.
         version_assumed: Whether the kubelet version is the default instead of the node's.
@@ -134,7 +135,7 @@ class Plan:
     guaranteed_bytes: int
     burstable_bytes: int
     pods: tuple[Pod, ...] = ()
-    findings: tuple[Finding, ...] = ()
+    findings: tuple[Finding, ...] = field(default=(), converter=merge_findings)
     changes: tuple[PlanChange, ...] | None = None
     skipped: tuple[SkippedCheck, ...] = ()
     version_assumed: bool = False

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
 from typing import Optional
 
@@ -13,7 +13,7 @@ from memqos._util import did_you_mean
 from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.manifests.pod import Pod
-from memqos.memory_qos.duplicates import mark_duplicates
+from memqos.memory_qos.duplicates import expand_findings, merge_findings
 from memqos.memory_qos.findings import Finding, FindingCode
 
 
@@ -71,7 +71,8 @@ def apply_suppressions(
 ) -> tuple[tuple[Finding, ...], tuple[SuppressedFinding, ...]]:
     """Split findings into active and suppressed ones.
 
-    A finding that prevents kubelet from starting is always active.
+    A finding that prevents kubelet from starting is always active. Symptoms are matched
+    separately, so that a rule for one pod or code cannot hide a problem from another.
 
     Args:
         findings: from a plan or an audit.
@@ -80,7 +81,7 @@ def apply_suppressions(
     """
     active = []
     suppressed = []
-    for finding in findings:
+    for finding in expand_findings(findings):
         label = (labels or {}).get(finding.path or "", "")
         rule = _matching_rule(finding, label, suppressions)
         is_accepted = rule is not None or _key(finding) in suppressions.baseline
@@ -88,7 +89,7 @@ def apply_suppressions(
             suppressed.append(SuppressedFinding(finding, rule))
         else:
             active.append(finding)
-    return mark_duplicates(active), tuple(suppressed)
+    return merge_findings(active), tuple(suppressed)
 
 
 def parse_ignore_rules(entries: object, source: str) -> tuple[IgnoreRule, ...]:
@@ -152,14 +153,21 @@ def parse_baseline(documents: Iterable[object]) -> frozenset[FindingKey]:
     Raises:
         InputError: there is no document, or one of a different kind.
     """
-    keys = set()
+    keys: set[FindingKey] = set()
     for document in list(documents) or [None]:
         if not isinstance(document, dict) or str(document.get("kind")) not in _FINDINGS_BY_KIND:
             raise InputError("expected the JSON output of plan-cgroups or audit-cgroups")
         name = _FINDINGS_BY_KIND[document["kind"]]
         for index, item in enumerate(fields.items(document.get(name), f"$.{name}")):
-            keys.add(_parse_key(item, f"$.{name}[{index}]"))
+            keys.update(_parse_keys(item, f"$.{name}[{index}]"))
     return frozenset(keys)
+
+
+def _parse_keys(item: object, path: str) -> Iterator[FindingKey]:
+    yield _parse_key(item, path)
+    symptoms = fields.items(fields.mapping(item, path).get("symptoms"), f"{path}.symptoms")
+    for index, symptom in enumerate(symptoms):
+        yield _parse_key(symptom, f"{path}.symptoms[{index}]")
 
 
 def _parse_key(item: object, path: str) -> FindingKey:

@@ -5,6 +5,9 @@ unchanged (generateLinuxContainerResources in kuberuntime_container_linux.go). S
 
 - With the gate on, but no factor or policy, it clears memory.min and memory.low only.
 - With the gate off, it clears memory.high only.
+
+A resize never clears a value in the pod's cgroup. It writes new protection there if the memory
+limit changes and, since 1.38, if the request does. tests/conformance/test_resize.py verifies this.
 """
 
 from __future__ import annotations
@@ -42,8 +45,16 @@ def update_event(kind: str, file: str, *, is_written: bool, minor_version: int) 
     return When.KUBELET_START if is_written else When.NEVER
 
 
-def describe_event(event: When, runtime: str | None) -> str:
-    """Describe when a value changes, such as "on container restart". The runtime may be None."""
+def describe_event(event: When, runtime: str | None, *, is_pod: bool = False) -> str:
+    """Describe when a value changes, such as "on container restart".
+
+    Args:
+        event: The event that applies the value.
+        runtime: The container runtime, or None if it is unknown.
+        is_pod: Whether the value is in a pod's cgroup, which a container restart does not update.
+    """
+    if event is When.RESIZE and is_pod:
+        return "when the pod is recreated or its memory is resized"
     if event is When.RESIZE and (runtime or "").startswith("cri-o"):
         # cri-o/cri-o#9816
         return "on container restart or resize (CRI-O before March 2026: restart only)"

@@ -18,13 +18,14 @@ def failing_findings(
     *,
     rollback: bool = False,
 ) -> tuple[Finding, ...]:
-    """Return the findings that fail a check. Startup errors always fail it.
+    """Return the findings that fail a check. Errors always fail it.
 
     Args:
         findings: The findings that are not suppressed.
-        fail_on: Finding codes and minimum severities.
+        fail_on: The finding codes and minimum severities that also fail it.
         rollback: Whether active stale values also fail the check.
     """
+    selectors = {Severity.ERROR, *fail_on}
     if rollback:
-        fail_on = {*fail_on, *ACTIVE_STALE_CODES}
-    return tuple(item for item in findings if item.prevents_startup or item.matches(fail_on))
+        selectors |= ACTIVE_STALE_CODES
+    return tuple(finding for finding in findings if finding.matches(selectors))

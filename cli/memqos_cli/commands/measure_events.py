@@ -184,7 +184,7 @@ def _measure(
     return EventReport(
         deltas=deltas,
         names=display_names(names),
-        findings=tuple(event_findings(deltas)),
+        findings=tuple(event_findings(measure_events(old, new), subtrees=subtrees)),
         fail_on=fail_on,
         measurement=measurement,
         interval_seconds=round(measurement.window.seconds, 6) if measurement.window else None,

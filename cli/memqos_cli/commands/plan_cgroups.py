@@ -198,10 +198,7 @@ def command(
     if output in CI_FORMATS:
         from memqos_cli.output.memory_qos import ci  # noqa: PLC0415 - slow to import
 
-        distinct = tuple(
-            item for item in plan.findings if not item.duplicate_of or item.code in fail_on
-        )
-        write(ci.render(evolve(plan, findings=distinct), sources, output, (start_time, now())))
+        write(ci.render(plan, sources, output, (start_time, now())))
         notes += [*plan_report.context_lines(plan), *_source_notes(sources)]
     else:
         write(plan_report.render(plan, sources if has_locations else None, output, fail_on))

@@ -237,8 +237,8 @@ def fail_on_option(codes: Iterable[str]) -> Callable[[Command], Command]:
         default=["error"],
         show_default=True,
         metavar="CODE|SEVERITY",
-        help="Exit 1 for findings with this code, or at or above this severity "
-        "(info, warning, error). Can be repeated.",
+        help="Also exit 1 for findings with this code, or at or above this severity "
+        "(info, warning). Errors always exit 1. Can be repeated.",
     )
 
 

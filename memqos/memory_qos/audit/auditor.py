@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 
 from memqos._util import counted
 from memqos.cgroup import DEFAULT_PAGE_SIZE, MAX, CgroupTree, is_below, parse_pressure
@@ -26,9 +26,14 @@ from memqos.memory_qos.audit.expected import (
 from memqos.memory_qos.audit.node_checks import cgroup_v1, environment_findings
 from memqos.memory_qos.audit.protection_checks import protection_findings
 from memqos.memory_qos.audit.value_checks import value_findings
-from memqos.memory_qos.audit.version_match import count_mismatches, matches_better, other_versions
+from memqos.memory_qos.audit.version_match import (
+    count_mismatches,
+    matches_better,
+    other_versions,
+    possibly_stale,
+)
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
-from memqos.memory_qos.duplicates import mark_duplicates
+from memqos.memory_qos.duplicates import expand_findings, merge_findings
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.hierarchy import Identity, identify, is_kubepods, pods_of_node
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
@@ -71,7 +76,7 @@ class Audit:
 
     Attributes:
         config: The Memory QoS settings that the values were compared with.
-        findings: Findings about the node, then about each cgroup.
+        findings: One finding per problem: those of the node, then those of each cgroup.
         protected: The effective protection under node-wide pressure, by cgroup path.
         notes: Assumptions, and details about the skipped checks.
         containers: The usage and settings of each container.
@@ -83,7 +88,7 @@ class Audit:
     """
 
     config: MemoryQOSConfig
-    findings: tuple[Finding, ...]
+    findings: tuple[Finding, ...] = field(converter=merge_findings)
     protected: Mapping[str, EffectiveProtection]
     notes: tuple[str, ...] = ()
     containers: tuple[AuditedContainer, ...] = ()
@@ -117,8 +122,10 @@ class Audit:
     def _select(self, keep: Callable[[str], bool]) -> Audit:
         return evolve(
             self,
-            findings=mark_duplicates(
-                item for item in self.findings if item.path is None or keep(item.path)
+            findings=tuple(
+                item
+                for item in expand_findings(self.findings)
+                if item.path is None or keep(item.path)
             ),
             containers=tuple(item for item in self.containers if keep(item.path)),
             protected={path: item for path, item in self.protected.items() if keep(path)},
@@ -151,7 +158,8 @@ def audit_cgroups(
             nodes are skipped.
         kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37. If
             another supported version explains values that are errors in 1.37, that version is
-            assumed instead, with a note and a skipped check. A `rollback` audit never does this.
+            assumed instead, with a note and a skipped check. Values that would be stale in 1.37
+            still get a warning. A `rollback` audit never assumes another version.
         before: An earlier reading of the tree, to report throttling and OOM kills since then.
         rollback: Report only the values that remain after Memory QoS is turned off. Without a
             configuration, the feature gate is assumed to be off.
@@ -203,13 +211,13 @@ def audit_cgroups(
         audit = audit_tree(reread().ordered())
         findings = tuple(
             finding
-            for finding in audit.findings
+            for finding in expand_findings(audit.findings)
             if finding.code is not FindingCode.INEFFECTIVE_ANCESTOR
             or (finding.path, finding.file) in ineffective
         )
     return evolve(
         audit,
-        findings=mark_duplicates(findings),
+        findings=findings,
         has_config=has_config,
         version_assumed=config.version_assumed,
         rollback=rollback,
@@ -227,17 +235,23 @@ def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit
     versions = " or ".join(f"1.{audit.config.minor_version}" for audit in matches)
     note = (
         f"the kubelet version is unknown; values that would be errors in "
-        f"1.{assumed.config.minor_version} match {versions} and are not reported"
+        f"1.{assumed.config.minor_version} match {versions}"
     )
     skipped = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
     audit = matches[0]
-    return evolve(audit, notes=(note, *audit.notes), skipped=(skipped, *audit.skipped))
+    warnings = possibly_stale(assumed.findings, audit.findings, versions)
+    return evolve(
+        audit,
+        findings=(*warnings, *audit.findings),
+        notes=(note, *audit.notes),
+        skipped=(skipped, *audit.skipped),
+    )
 
 
 def _ineffective(audit: Audit) -> set[tuple[str | None, str | None]]:
     return {
         (finding.path, finding.file)
-        for finding in audit.findings
+        for finding in expand_findings(audit.findings)
         if finding.code is FindingCode.INEFFECTIVE_ANCESTOR
     }
 

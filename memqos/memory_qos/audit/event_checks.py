@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from attrs import frozen
 
 from memqos._util import counted
-from memqos.cgroup import DEFAULT_PAGE_SIZE, MAX, MOUNT, parent_of
+from memqos.cgroup import DEFAULT_PAGE_SIZE, MAX, MOUNT, is_below, parent_of
 from memqos.memory_qos.advice import fix, no_action, workaround, write_file
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
-from memqos.memory_qos.duplicates import mark_duplicates
+from memqos.memory_qos.duplicates import merge_findings
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
+from memqos.memory_qos.hierarchy import identify
+from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.quantity import format_bytes
 from memqos.results import Advice, AdviceType, Command, Step
 
@@ -24,7 +26,7 @@ PRESSURE_LIVELOCK = 10.0
 _NEGLIGIBLE_PERCENT = 1.0
 _NEGLIGIBLE_SECONDS = 10.0
 _AVG10_SECONDS = 10
-_TEMPORARY = "The command's effect ends when the container restarts."
+_ERROR_CODES = (FindingCode.LIVELOCK_SUSPECTED, FindingCode.OOM, FindingCode.OOM_KILL)
 
 
 @frozen(kw_only=True)
@@ -32,31 +34,69 @@ class _Cgroup:
     """A cgroup's activity, in the context of its tree.
 
     Attributes:
-        path: absolute within the mount.
-        delta: what changed during the window.
-        own_events: the growth of its counters, without those of its descendants.
-        subtree_kills: the processes killed in it and its descendants.
-        oom_ancestor: the nearest ancestor that ran out of memory.
-        limits: memory.max of every cgroup, in bytes.
-        mount: the directory of the tree.
+        path: The absolute path within the mount.
+        delta: What changed during the window.
+        own_events: The growth of its counters, without those of its descendants.
+        subtree_kills: The processes killed in it and its descendants.
+        parent: Its parent, if that was measured.
+        role: Its role in kubelet's hierarchy, such as ``kubepods``; empty if it has none.
+        in_pod: Whether it belongs to a pod.
+        mount: The directory of the tree.
     """
 
     path: str
     delta: EventDelta
     own_events: Mapping[str, int]
     subtree_kills: int
-    oom_ancestor: str | None
-    limits: Mapping[str, int | None]
+    parent: _Cgroup | None
+    role: str
+    in_pod: bool
     mount: str
 
     def count(self, event: str) -> int:
         """Return how often an event occurred in this cgroup itself."""
         return self.own_events.get(event, 0)
 
+    def lineage(self) -> Iterator[_Cgroup]:
+        """Yield this cgroup, then its ancestors."""
+        cgroup: _Cgroup | None = self
+        while cgroup is not None:
+            yield cgroup
+            cgroup = cgroup.parent
+
+    def nearest_with(self, *events: str) -> _Cgroup | None:
+        """Return this cgroup or its nearest ancestor in which one of the events occurred."""
+        return next((item for item in self.lineage() if any(map(item.count, events))), None)
+
+    @property
+    def throttling_cause(self) -> tuple[str, str]:
+        """The cause of the findings about its memory.high."""
+        return self.path, "throttling"
+
+    @property
+    def limit_cause(self) -> tuple[str, str]:
+        """The cause of the findings about its memory.max. A pod and its container can share it."""
+        if self.delta.limit in (None, MAX):
+            return self.path, "limit"
+        owners = [item for item in self.lineage() if item.delta.limit == self.delta.limit]
+        return owners[-1].path, "limit"
+
+    @property
+    def temporary(self) -> str:
+        """A sentence that says how long a manual write lasts."""
+        event = "the container restarts" if self.in_pod else "the node reboots"
+        return f"The command's effect ends when {event}."
+
     def finding(
-        self, code: FindingCode, severity: Severity, message: str, value: object, advice: Advice
+        self,
+        code: FindingCode,
+        message: str,
+        value: object,
+        advice: Advice,
+        cause: tuple[str, str] | None = None,
     ) -> Finding:
         """Build a finding about this cgroup. One that needs no action is informational."""
+        severity = Severity.ERROR if code in _ERROR_CODES else Severity.WARNING
         return Finding(
             code=code,
             severity=Severity.INFO if advice.type is AdviceType.NO_ACTION else severity,
@@ -64,10 +104,13 @@ class _Cgroup:
             message=message,
             actual=str(value),
             advice=advice,
+            cause=cause,
         )
 
 
-def event_findings(deltas: Mapping[str, EventDelta], *, mount: str = MOUNT) -> Iterator[Finding]:
+def event_findings(
+    deltas: Mapping[str, EventDelta], *, mount: str = MOUNT, subtrees: Collection[str] = ("/",)
+) -> Iterator[Finding]:
     """Report throttling, limit hits, OOM kills and stalls at the cgroup responsible for each.
 
     Stalls are evaluated as the time stalled over the window. If the window's length is unknown,
@@ -76,8 +119,10 @@ def event_findings(deltas: Mapping[str, EventDelta], *, mount: str = MOUNT) -> I
     Args:
         deltas: the result of `measure_events`.
         mount: the directory of the tree, for suggested commands.
+        subtrees: Report only these cgroups and their descendants. The cause can be above them.
     """
-    yield from mark_duplicates(_check_tree(deltas, mount))
+    findings = _check_tree(deltas, mount)
+    yield from merge_findings(item for item in findings if is_below(item.path or "/", subtrees))
 
 
 def _check_tree(deltas: Mapping[str, EventDelta], mount: str) -> Iterator[Finding]:
@@ -92,18 +137,17 @@ def _check_tree(deltas: Mapping[str, EventDelta], mount: str) -> Iterator[Findin
     for path in sorted(deltas, key=len, reverse=True):
         total = own_events[path].get("oom_kill", 0) + sum(kills[child] for child in children[path])
         kills[path] = max(total, (deltas[path].events or {}).get("oom_kill", 0))
-    limits = {path: delta.limit for path, delta in deltas.items()}
-    for path, delta in deltas.items():
-        ancestor = parent_of(path)
-        while ancestor and not own_events.get(ancestor, {}).get("oom"):
-            ancestor = parent_of(ancestor)
-        cgroup = _Cgroup(
+    identities = identify(sorted(deltas))
+    cgroups: dict[str, _Cgroup] = {}
+    for path in sorted(deltas, key=lambda path: path.split("/")):
+        cgroup = cgroups[path] = _Cgroup(
             path=path,
-            delta=delta,
+            delta=deltas[path],
             own_events=own_events[path],
             subtree_kills=kills[path],
-            oom_ancestor=ancestor or None,
-            limits=limits,
+            parent=cgroups.get(parent_of(path)),
+            role=identities[path].role,
+            in_pod=identities[path].uid is not None,
             mount=mount,
         )
         for check in (_check_reset, _check_throttling, _check_limit_hits, _check_oom):
@@ -143,6 +187,8 @@ def _pressure_level(delta: EventDelta) -> float:
 
 
 def _is_under_pressure(delta: EventDelta) -> bool:
+    if delta.stall_percent is None and (delta.stall_seconds or 0) >= _NEGLIGIBLE_SECONDS:
+        return True  # Without the window's length, a long stall cannot be dismissed.
     return _pressure_level(delta) > PRESSURE_SIGNIFICANT
 
 
@@ -156,7 +202,7 @@ def _check_reset(cgroup: _Cgroup) -> Iterator[Finding]:
     if cgroup.delta.state is CgroupState.RESET:
         message = "The cgroup was recreated during the window."
         advice = no_action("Its counts cover only the time since then.")
-        yield cgroup.finding(FindingCode.COUNTER_RESET, Severity.INFO, message, "reset", advice)
+        yield cgroup.finding(FindingCode.COUNTER_RESET, message, "reset", advice)
 
 
 def _check_throttling(cgroup: _Cgroup) -> Iterator[Finding]:
@@ -175,9 +221,9 @@ def _check_throttling(cgroup: _Cgroup) -> Iterator[Finding]:
             f"{message} The cgroup never reached its limit, so no OOM kill ends such a stall."
         )
         yield cgroup.finding(
-            FindingCode.LIVELOCK_SUSPECTED, Severity.ERROR, livelock, level, advice
+            FindingCode.LIVELOCK_SUSPECTED, livelock, level, advice, cgroup.throttling_cause
         )
-    yield cgroup.finding(FindingCode.THROTTLED, Severity.WARNING, message, count, advice)
+    yield cgroup.finding(FindingCode.THROTTLED, message, count, advice, cgroup.throttling_cause)
 
 
 def _check_limit_hits(cgroup: _Cgroup) -> Iterator[Finding]:
@@ -188,32 +234,40 @@ def _check_limit_hits(cgroup: _Cgroup) -> Iterator[Finding]:
     advice = _raise_limit(cgroup)
     if _is_negligible(cgroup.delta) and not (cgroup.count("oom") or cgroup.subtree_kills):
         advice = no_action("The kernel reclaimed enough memory each time.")
-    yield cgroup.finding(FindingCode.MAX_HIT, Severity.WARNING, message, count, advice)
+    yield cgroup.finding(FindingCode.MAX_HIT, message, count, advice, cgroup.limit_cause)
 
 
 def _check_oom(cgroup: _Cgroup) -> Iterator[Finding]:
     kills, failures = cgroup.count("oom_kill"), cgroup.count("oom")
     if kills:
-        advice = _raise_limit(cgroup)
-        if failures:
-            reason = "The cgroup reached its own limit."
-        elif cgroup.oom_ancestor:
-            reason = f"Its ancestor {cgroup.oom_ancestor} reached its limit."
+        exhausted = cgroup.nearest_with("oom")
+        if exhausted is not None:
+            # Raising only the pod's limit would leave the container at the same limit.
+            shares_limit = cgroup.limit_cause == exhausted.limit_cause
+            advice = _raise_limit(cgroup if shares_limit else exhausted)
+            reason = _describe_exhaustion(cgroup, exhausted)
         else:
             reason = "No measured cgroup reached its limit; the node may have run out of memory."
             explain = Command(("journalctl", "-k"), pipe_to=("memqos", "explain-oom", "-"))
             advice = fix("Find the cause in the kernel log.", Step(command=explain))
         scope = " (the whole cgroup)" if cgroup.count("oom_group_kill") else ""
         message = f"The OOM killer killed {counted(kills, 'process')}{scope}. {reason}"
-        yield cgroup.finding(FindingCode.OOM_KILL, Severity.ERROR, message, kills, advice)
+        cause = (exhausted or cgroup).limit_cause
+        yield cgroup.finding(FindingCode.OOM_KILL, message, kills, advice, cause)
     elif failures:
         result = "nothing was killed. Processes with oom_score_adj -1000 hang until you kill them"
         if cgroup.subtree_kills:
             result = f"the OOM killer killed {counted(cgroup.subtree_kills, 'process')} below it"
         message = f"{counted(failures, 'allocation')} failed at its memory.max, and {result}."
         yield cgroup.finding(
-            FindingCode.OOM, Severity.ERROR, message, failures, _raise_limit(cgroup)
+            FindingCode.OOM, message, failures, _raise_limit(cgroup), cgroup.limit_cause
         )
+
+
+def _describe_exhaustion(victim: _Cgroup, exhausted: _Cgroup) -> str:
+    if exhausted is victim:
+        return "The cgroup reached its own limit."
+    return f"Its ancestor {exhausted.path} reached its limit."
 
 
 def _check_low(cgroup: _Cgroup) -> Iterator[Finding]:
@@ -227,50 +281,65 @@ def _check_low(cgroup: _Cgroup) -> Iterator[Finding]:
     advice = workaround(
         "Use memory.min, which Guaranteed pods get under TieredReservation. For now, run:",
         Step(command=copy),
-        side_effects=[_TEMPORARY, "The kernel OOM-kills instead of reclaiming below memory.min."],
+        side_effects=[
+            cgroup.temporary,
+            "The kernel OOM-kills instead of reclaiming below memory.min.",
+        ],
     )
     message = f"Memory protected by memory.low was reclaimed {counted(count, 'time')}."
-    yield cgroup.finding(FindingCode.LOW_BREACHED, Severity.WARNING, message, count, advice)
+    yield cgroup.finding(FindingCode.LOW_BREACHED, message, count, advice)
 
 
 def _check_pressure(cgroup: _Cgroup) -> Iterator[Finding]:
     if not _is_under_pressure(cgroup.delta):
         return
-    if cgroup.count("high"):
-        advice = _stop_throttling(cgroup)
-    elif cgroup.count("max"):
-        advice = _raise_limit(cgroup)
-    else:
+    source = cgroup.nearest_with("high", "max")
+    if source is None:
+        cause = None
         advice = _measure(cgroup, "Check whether a limit or the node's memory causes the stalls.")
-    message, level = _describe_stall(cgroup.delta), _pressure_level(cgroup.delta)
-    yield cgroup.finding(FindingCode.PRESSURE, Severity.WARNING, message, level, advice)
+    elif source.count("high"):
+        cause = source.throttling_cause
+        advice = _stop_throttling(source)
+    else:
+        cause = source.limit_cause
+        advice = _raise_limit(source)
+    message = _describe_stall(cgroup.delta)
+    level = _pressure_level(cgroup.delta)
+    yield cgroup.finding(FindingCode.PRESSURE, message, level, advice, cause)
 
 
 def _stop_throttling(cgroup: _Cgroup) -> Advice:
+    setting = "the memory limit or memoryThrottlingFactor" if cgroup.in_pod else "its memory.high"
+    subject = "container" if cgroup.in_pod else "cgroup"
     return workaround(
-        "Raise the memory limit or memoryThrottlingFactor. To stop the throttling now, run:",
+        f"Raise {setting}. To stop the throttling now, run:",
         write_file(f"{cgroup.mount}{cgroup.path}/memory.high", "max"),
-        side_effects=[f"The container can then reach its limit and be OOM-killed. {_TEMPORARY}"],
+        side_effects=[
+            f"The {subject} can then reach its limit and be OOM-killed. {cgroup.temporary}"
+        ],
     )
 
 
 def _raise_limit(cgroup: _Cgroup) -> Advice:
-    """Advise raising the reached limit by 25%, along with the pod's limit."""
-    is_own_limit = cgroup.count("max") or cgroup.count("oom")
-    path = cgroup.path if is_own_limit else cgroup.oom_ancestor or cgroup.path
-    limit = cgroup.limits.get(path)
+    """Advise raising a cgroup's limit by 25%, along with the pod's limit."""
+    if cgroup.role in (KUBEPODS, BURSTABLE, BESTEFFORT):
+        # kubelet derives these limits from the node's reservations.
+        return fix("Move pods to other nodes, or raise their requests to match their usage.")
+    limit = cgroup.delta.limit
     if limit is None or limit >= MAX:
         return _measure(cgroup, "Reduce memory usage or raise the limit, then measure again.")
     new_limit = limit * 5 // 4 // DEFAULT_PAGE_SIZE * DEFAULT_PAGE_SIZE
-    paths, ancestor = [path], parent_of(path)
-    while parent_of(ancestor) not in ("", "/"):  # A top-level limit protects the node.
-        if (cgroup.limits.get(ancestor) or MAX) < new_limit:
-            paths.insert(0, ancestor)
-        ancestor = parent_of(ancestor)
+    _, *ancestors = cgroup.lineage()
+    paths = [cgroup.path]
+    for ancestor in ancestors:
+        protects_node = ancestor.role == KUBEPODS or parent_of(ancestor.path) in ("", "/")
+        if not protects_node and (ancestor.delta.limit or MAX) < new_limit:
+            paths.insert(0, ancestor.path)
+    setting = "the limit in the manifest" if cgroup.in_pod else "the limit"
     return workaround(
-        "Reduce memory usage or raise the limit in the manifest. To raise it now, run:",
-        *(write_file(f"{cgroup.mount}{target}/memory.max", new_limit) for target in paths),
-        side_effects=[_TEMPORARY],
+        f"Reduce memory usage or raise {setting}. To raise it now, run:",
+        *(write_file(f"{cgroup.mount}{path}/memory.max", new_limit) for path in paths),
+        side_effects=[cgroup.temporary],
     )
 
 

@@ -38,7 +38,7 @@ def environment_findings(
     node: AuditedNode, cgroup_findings: Iterable[Finding]
 ) -> Iterator[Finding]:
     """Check the node as a whole, taking the findings about its cgroups into account."""
-    codes = {finding.code for finding in cgroup_findings}
+    codes = {code for finding in cgroup_findings for code in finding.codes}
     yield from _check_driver(node)
     if livelock := kernel_livelock(node.plan.node, _livelock_severity(node, codes)):
         yield livelock

@@ -44,6 +44,7 @@ def _check_effective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Findi
         available = node.by_path[ancestor].sizes[file] if ancestor in node.by_path else 0
         yield Finding(
             code=FindingCode.INEFFECTIVE_ANCESTOR,
+            cause=(ancestor, file),
             severity=Severity.ERROR,
             path=cgroup.path,
             file=file,
@@ -110,6 +111,7 @@ def _check_high(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     if limit <= high < MAX:
         yield Finding(
             code=FindingCode.HIGH_NOT_BELOW_MAX,
+            cause=(cgroup.path, "memory.high"),
             severity=Severity.INFO,
             path=cgroup.path,
             file="memory.high",
@@ -121,6 +123,7 @@ def _check_high(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     if high < protected:
         yield Finding(
             code=FindingCode.HIGH_BELOW_PROTECTION,
+            cause=(cgroup.path, "memory.high"),
             severity=Severity.ERROR,
             path=cgroup.path,
             file="memory.high",
@@ -209,6 +212,7 @@ def _check_overcommit(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Find
         if setting and claimed > setting and not cgroup.is_stale(file):
             yield Finding(
                 code=FindingCode.PROTECTION_OVERCOMMIT,
+                cause=(cgroup.path, file),
                 severity=Severity.WARNING,
                 path=cgroup.path,
                 file=file,
@@ -230,6 +234,7 @@ def _check_allocatable(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Fin
         limit = allocatable.absolute if exceeds_absolute else allocatable.status
         yield Finding(
             code=FindingCode.PROTECTION_EXCEEDS_ALLOCATABLE,
+            cause=(cgroup.path, "memory.min"),
             severity=Severity.ERROR if exceeds_absolute else Severity.WARNING,
             path=cgroup.path,
             file="memory.min",

@@ -66,6 +66,7 @@ def _missing_cgroup(cgroup: AuditedCgroup) -> Finding:
         )
     return Finding(
         code=FindingCode.CGROUP_MISSING,
+        cause=(cgroup.pod or cgroup.path, "cgroup"),
         severity=Severity.ERROR,
         path=cgroup.path,
         pod=cgroup.pod,
@@ -78,6 +79,7 @@ def _missing_cgroup(cgroup: AuditedCgroup) -> Finding:
 def _missing_file(cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode) -> Finding:
     return Finding(
         code=FindingCode.FILE_MISSING,
+        cause=(cgroup.parent, "cgroup.subtree_control"),
         severity=Severity.ERROR,
         path=cgroup.path,
         file=file,
@@ -99,6 +101,7 @@ def _wrong_value(
         actual_text += " (the kernel's default)"
     return Finding(
         code=FindingCode.VALUE_MISSING if is_default else FindingCode.VALUE_DIFFERS,
+        cause=(cgroup.path, file),
         severity=Severity.ERROR,
         path=cgroup.path,
         file=file,

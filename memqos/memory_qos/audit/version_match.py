@@ -6,10 +6,13 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
+from memqos._util import counted
+from memqos.memory_qos.advice import fix
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
+from memqos.memory_qos.duplicates import expand_findings
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
-from memqos.memory_qos.verdict import STALE_CODES
-from memqos.versions import VERIFIED_KUBELETS
+from memqos.memory_qos.verdict import ACTIVE_STALE_CODES, STALE_CODES
+from memqos.versions import DEFAULT_KUBELET, VERIFIED_KUBELETS
 
 
 _MISMATCH_CODES = STALE_CODES | {
@@ -44,6 +47,37 @@ def matches_better(findings: Sequence[Finding], assumed: Sequence[Finding]) -> b
     return bool(resolved) and remaining <= _mismatches(assumed)
 
 
+def possibly_stale(
+    assumed: Sequence[Finding], matched: Sequence[Finding], versions: str
+) -> Iterator[Finding]:
+    """Warn about stale values that a matching version explains.
+
+    The values left by a rollback can be exactly those that an older kubelet writes by default.
+
+    Args:
+        assumed: The findings for the default kubelet version.
+        matched: The findings for the version that matches the tree.
+        versions: The matching versions, such as ``1.34 or 1.35``.
+    """
+    reported = _mismatches(matched)
+    stale = [
+        item
+        for item in assumed
+        if item.code in ACTIVE_STALE_CODES and (item.path, item.file) not in reported
+    ]
+    files = ", ".join(sorted({item.file or "" for item in stale}))
+    for finding in stale:
+        yield evolve(
+            finding,
+            severity=Severity.WARNING,
+            message=f"{counted(len(stale), 'value')} ({files}) would be left over from a rollback "
+            f"in kubelet 1.{DEFAULT_KUBELET}, but correct in {versions}.",
+            advice=fix("Audit again with the node's kubelet version before resetting any value."),
+            cleared_by=None,
+            cause=("kubelet", "version"),
+        )
+
+
 def count_mismatches(findings: Iterable[Finding]) -> int:
     """Count the files that do not have their expected value."""
     return len(_mismatches(findings))
@@ -54,4 +88,8 @@ def _errors(findings: Iterable[Finding]) -> Iterator[Finding]:
 
 
 def _mismatches(findings: Iterable[Finding]) -> set[tuple[str | None, str | None]]:
-    return {(item.path, item.file) for item in findings if item.code in _MISMATCH_CODES}
+    return {
+        (item.path, item.file)
+        for item in expand_findings(findings)
+        if item.code in _MISMATCH_CODES
+    }

@@ -11,7 +11,6 @@ from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.calculator import plan_files
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
-from memqos.memory_qos.duplicates import mark_duplicates
 from memqos.memory_qos.findings import Finding
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
 from memqos.memory_qos.model import Plan, PlannedCgroup
@@ -87,7 +86,7 @@ def plan_cgroups(
     findings = (*node_findings(plan, active, colocated=colocated), *_check_pods(plan, active))
     return evolve(
         plan,
-        findings=mark_duplicates(findings),
+        findings=findings,
         skipped=tuple(_skipped_checks(plan, active, colocated=colocated)),
     )
 

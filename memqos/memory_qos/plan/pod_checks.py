@@ -77,6 +77,7 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
         advice = scale_requests(pod, "Lower the request, or use a larger node.", factor)
     yield Finding(
         code=FindingCode.REQUEST_ABOVE_ALLOCATABLE,
+        cause=(pod.path, "requests.memory"),
         severity=Severity.WARNING,
         message=f"The pod requests {format_bytes(request)}, but only {format_bytes(schedulable)} "
         "is schedulable after reservations, the eviction threshold and hugepages.",
@@ -87,6 +88,7 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
     if plan.config.protects and plan.node.cgroup_version == 2 and absolute is not None:
         yield Finding(
             code=FindingCode.PROTECTION_EXCEEDS_ALLOCATABLE,
+            cause=(pod.path, "requests.memory"),
             severity=Severity.ERROR if request > absolute else Severity.WARNING,
             message=f"The pod would protect {format_bytes(request)}, but only "
             f"{format_bytes(schedulable)} is allocatable.",

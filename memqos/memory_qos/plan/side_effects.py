@@ -63,7 +63,7 @@ def _side_effects(plan: Plan, pod: Pod, edited: Pod) -> Iterator[str]:
         yield "The pod gets a memory.high and can be throttled."
     if _roles_with(after, "memory.swap.max", "0") - _roles_with(before, "memory.swap.max", "0"):
         yield "The pod can be swapped out."
-    known = {(finding.code, finding.container) for finding in before.findings}
+    known = {(code, item.container) for item in before.findings for code in item.codes}
     new_codes = {item.code for item in after.findings if (item.code, item.container) not in known}
     if new_codes:
         yield f"The edit causes new findings: {', '.join(sorted(new_codes))}."

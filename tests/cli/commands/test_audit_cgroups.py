@@ -642,7 +642,8 @@ def test_text_lists_errors_first_and_each_cause_once(tmp_path: Path) -> None:
 
     assert answer.code == 1
     assert severities == sorted(severities, key=["error", "warning", "info"].index)
-    assert answer.out.count("error[ineffective-ancestor]") == 1
+    assert answer.out.count("ineffective-ancestor") == 1
+    assert "Same cause: ineffective-ancestor (6 more)." in answer.out
     assert "error[value-differs] default/b1, container b1\n" in answer.out
     assert "memory.high is 230.4Mi, but should be 243.2Mi" in answer.out
     assert answer.out.splitlines()[-1].startswith("25 cgroups, ")

@@ -43,30 +43,24 @@ def test_throttling_is_reported_only_for_the_container(tmp_path: Path) -> None:
     path = scenario("high-systemd")["containers"]["b1"]
     container = next(item for item in document["cgroups"] if item["path"] == path)
 
-    assert reported(document) == {
-        ("livelock-suspected", "error", path),
-        ("throttled", "warning", path),
-        ("pressure", "warning", path),
-    }
+    assert reported(document) == {("livelock-suspected", "error", path)}
     assert document["intervalSeconds"] is None
-    assert [item["duplicateOf"] for item in container["findings"]] == [
-        None,
-        "livelock-suspected",
-        "livelock-suspected",
-    ]
+    symptoms = container["findings"][0]["symptoms"]
+    assert [item["code"] for item in symptoms] == ["throttled", "pressure"]
     assert (container["state"], container["local"]["high"]) == ("same", 1962)
     assert container["stallFullMicroseconds"] > 6_000_000
 
 
-def test_oom_is_reported_for_the_pod_and_the_kill_for_the_container(tmp_path: Path) -> None:
+def test_kill_at_the_pod_limit_is_reported_once_for_the_container(tmp_path: Path) -> None:
     document = compare(tmp_path, "oom-systemd", "t0-g1-before", "t1-g1-after")
     names = scenario("oom-systemd")
 
-    assert reported(document) == {
-        ("oom", "error", names["pods"]["g1"]),
-        ("max-hit", "warning", names["pods"]["g1"]),
-        ("oom-kill", "error", names["containers"]["g1"]),
-    }
+    assert reported(document) == {("oom-kill", "error", names["containers"]["g1"])}
+    (kill,) = [item for cgroup in document["cgroups"] for item in cgroup["findings"]]
+    assert [(item["code"], item["path"]) for item in kill["symptoms"]] == [
+        ("oom", names["pods"]["g1"]),
+        ("max-hit", names["pods"]["g1"]),
+    ]
 
 
 def test_idle_node_reports_no_events(tmp_path: Path) -> None:

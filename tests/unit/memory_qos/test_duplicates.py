@@ -1,58 +1,120 @@
-"""Findings that describe the same problem."""
+"""Results report each problem once."""
+
+from typing import Any
 
 import pytest
 
+from memqos.manifests import NodeFacts
 from memqos.memory_qos import (
-    Finding,
-    FindingCode,
     IgnoreRule,
-    Severity,
     Suppressions,
     apply_suppressions,
+    audit_cgroups,
+    cluster_status,
+    event_findings,
+    failing_findings,
+    measure_events,
+    plan_cgroups,
 )
-from memqos.memory_qos.advice import fix
-from memqos.memory_qos.duplicates import mark_duplicates
+from tests.unit.memory_qos.audit.test_auditor import ID, MIB, tree
 
 
-def finding(
-    code: str, path: str = "/a", ancestor: str | None = None, severity: str = "warning"
-) -> Finding:
-    return Finding(
-        code=FindingCode(code),
-        severity=Severity(severity),
-        message="",
-        advice=fix(""),
-        path=path,
-        ancestor=ancestor,
-    )
+POD = "/kubepods/poda"
+CONTAINER = f"{POD}/{ID}"
+TIERED = {"memoryReservationPolicy": "TieredReservation"}
+NODE = NodeFacts(name="a", kubelet_version="v1.37.0", capacity_bytes=8 << 30)
+OVERSIZED = {
+    "kind": "Pod",
+    "metadata": {"name": "web"},
+    "spec": {
+        "nodeName": "a",
+        "containers": [{"name": "app", "resources": {"requests": {"memory": "9Gi"}}}],
+    },
+}
+
+
+def measure(events: dict[str, str], pod_limit: int = 4 * MIB, **options: Any) -> list[Any]:
+    """Return the findings for events that occur once each, given as words by cgroup."""
+    limits = {"/kubepods": 64 * MIB, POD: pod_limit, CONTAINER: 4 * MIB, "/a.service": 4 * MIB}
+    before = {path: {"max": limit, "events.local": "max 0"} for path, limit in limits.items()}
+    after = dict(before)
+    for path, names in events.items():
+        counters = "".join(f"{name} 1\n" for name in names.split())
+        after[path] = {**before[path], "events.local": counters}
+    return list(event_findings(measure_events(tree(before), tree(after)), **options))
 
 
 @pytest.mark.parametrize(
-    ("findings", "expected"),
+    ("in_pod", "in_container", "pod_limit", "expected"),
     [
-        ([finding("pressure"), finding("throttled")], ["throttled", None]),
-        ([finding("pressure"), finding("throttled", severity="info")], [None, "pressure"]),
-        ([finding("pressure"), finding("throttled", "/b")], [None, None]),
-        (
-            [finding("max-hit"), finding("oom-kill"), finding("throttled")],
-            ["oom-kill", None, None],
-        ),
-        (
-            [finding("ineffective-ancestor", path, path[:2]) for path in ("/a/1", "/a/2", "/b/1")],
-            [None, "ineffective-ancestor", None],
-        ),
+        ("max oom", "oom_kill", 4, [("oom-kill", "oom", "max-hit")]),
+        ("max oom", "oom_kill", 8, [("oom-kill", "oom", "max-hit")]),
+        ("max", "max oom oom_kill", 4, [("oom-kill", "max-hit")]),
+        ("max", "max oom oom_kill", 8, [("max-hit",), ("oom-kill", "max-hit")]),
+        ("max", "high", 4, [("max-hit",), ("throttled",)]),
     ],
 )
-def test_each_problem_has_one_main_finding(
-    findings: list[Finding], expected: list[str | None]
+def test_events_at_one_limit_are_one_problem(
+    in_pod: str, in_container: str, pod_limit: int, expected: Any
 ) -> None:
-    assert [item.duplicate_of for item in mark_duplicates(findings)] == expected
+    findings = measure({POD: in_pod, CONTAINER: in_container}, pod_limit * MIB)
+
+    assert [finding.codes for finding in findings] == expected
 
 
-def test_suppressing_the_main_finding_promotes_its_duplicate() -> None:
-    findings = mark_duplicates([finding("max-hit"), finding("oom-kill")])
+def test_selected_container_keeps_a_cause_in_its_pod() -> None:
+    (finding,) = measure({POD: "max oom", CONTAINER: "oom_kill"}, subtrees=[CONTAINER])
+
+    assert f"{POD} reached its limit" in finding.message
+    assert [command.output_file for command in finding.advice.commands] == [
+        f"/sys/fs/cgroup{path}/memory.max" for path in (POD, CONTAINER)
+    ]
+
+
+def test_kill_at_the_kubepods_limit_does_not_advise_raising_it() -> None:
+    (finding,) = measure({"/kubepods": "max oom", CONTAINER: "oom_kill"})
+
+    assert finding.advice.commands == ()
+
+
+@pytest.mark.parametrize("event", ["high", "max"])
+def test_advice_for_a_host_service_names_no_kubernetes_setting(event: str) -> None:
+    (finding,) = measure({"/a.service": event})
+
+    for word in ("manifest", "memoryThrottlingFactor", "container"):
+        assert word not in str(finding.advice)
+
+
+def test_oversized_pod_is_one_problem_in_a_plan_and_in_a_cluster() -> None:
+    plan = plan_cgroups(TIERED, NODE, OVERSIZED)
+    status = cluster_status([NODE], {"a": {"kubeletconfig": TIERED}}, [OVERSIZED])
+
+    examples = [group.example for group in status.findings]
+    for findings in (plan.findings, status.nodes[0].findings, examples):
+        assert [finding.codes for finding in failing_findings(findings, ["warning"])] == [
+            ("protection-exceeds-allocatable", "request-above-allocatable")
+        ]
+
+
+def test_unprotected_ancestor_is_one_problem_that_each_descendant_shows() -> None:
+    protected = {"current": MIB, "min": MIB}
+    audit = audit_cgroups(tree({"/kubepods": {"min": 0}, POD: protected, CONTAINER: protected}))
+
+    (finding,) = audit.findings
+    path = finding.symptoms[-1].path or ""
+    assert [item.path for item in audit.below([path]).findings] == [path]
+
+
+def test_suppressing_the_main_finding_promotes_its_symptom() -> None:
+    findings = measure({CONTAINER: "max oom oom_kill"})
     rule = IgnoreRule(code="oom-kill", reason="expected", source="test")
 
     active, _ = apply_suppressions(findings, Suppressions(rules=(rule,)))
 
-    assert active == (finding("max-hit"),)
+    assert [finding.codes for finding in active] == [("max-hit",)]
+
+
+def test_failing_on_a_code_does_not_let_errors_pass() -> None:
+    findings = measure({CONTAINER: "oom oom_kill"})
+
+    assert [item.code for item in failing_findings(findings, ["throttled"])] == ["oom-kill"]

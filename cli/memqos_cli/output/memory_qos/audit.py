@@ -58,10 +58,11 @@ def audit_fields(audit: Audit, tree: CgroupTree, labels: Mapping[str, str]) -> d
                     finding, "code severity path file expected actual ancestor message"
                 ),
                 "clearedBy": finding.cleared_by,
-                "duplicateOf": finding.duplicate_of,
+                "duplicateOf": None if finding is main else main.code,
                 "next": advice_fields(finding.advice),
             }
-            for finding in audit.findings
+            for main in audit.findings
+            for finding in (main, *main.symptoms)  # Scripts look findings up by cgroup and file.
         ],
         "containers": [
             {"name": labels.get(item.path), **document.pick(item, "path usage min low high max")}

@@ -21,7 +21,7 @@ from memqos.memory_qos import (
 )
 from memqos.quantity import format_bytes
 from memqos_cli.output.document import pick
-from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN
+from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, symptoms_text
 from memqos_cli.output.results import advice_fields, advice_text
 from memqos_cli.output.screen import finding_block, paragraph, sections, summary_line, verdict_line
 from memqos_cli.output.terminal import table
@@ -191,7 +191,7 @@ def _details(group: FindingGroup) -> str:
     if group.workload is None and len(group.nodes) > 1:
         message = f"On {group.nodes[0]}: {message}"
     problem = finding_block(finding.severity, finding.code, _subject(group), message)
-    return problem + advice_text(finding.advice, indent=2)
+    return problem + symptoms_text(finding) + advice_text(finding.advice, indent=2)
 
 
 def _subject(group: FindingGroup) -> str:

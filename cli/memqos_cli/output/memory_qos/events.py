@@ -104,7 +104,10 @@ def _fields(path: str, delta: EventDelta, findings: list[Finding]) -> dict[str, 
         "findings": [
             {
                 **document.pick(item, "code severity message"),
-                "duplicateOf": item.duplicate_of,
+                "symptoms": [
+                    document.pick(symptom, "code severity message path")
+                    for symptom in item.symptoms
+                ],
                 "next": advice_fields(item.advice),
             }
             for item in findings

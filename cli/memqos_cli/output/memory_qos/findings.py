@@ -11,7 +11,7 @@ from memqos._util import counted
 from memqos.memory_qos import Finding, FindingCode, Severity, failing_findings
 from memqos_cli.output.memory_qos.labels import DisplayName, short_path, short_text
 from memqos_cli.output.results import advice_text
-from memqos_cli.output.screen import finding_block, sections, summary_line, verdict_line
+from memqos_cli.output.screen import finding_block, paragraph, sections, summary_line, verdict_line
 from memqos_cli.output.terminal import is_verbose
 
 
@@ -52,7 +52,7 @@ class FindingsView:
 
     def verdict(self) -> str:
         """Format the OK or FAIL line."""
-        failures = _by_severity(failing_findings(self._distinct(), self.fail_on))
+        failures = _by_severity(failing_findings(self.findings, self.fail_on))
         if any(finding.prevents_startup for finding in failures):
             return verdict_line(False, "kubelet does not start with this configuration.")
         if failures:
@@ -61,9 +61,7 @@ class FindingsView:
             if len(codes) > _MAX_CODES_IN_VERDICT:
                 listed += ", ..."
             return verdict_line(False, f"found {counted(len(failures), 'problem')} ({listed}).")
-        counts = Counter(finding.severity for finding in self._distinct())
-        if counts[Severity.ERROR]:
-            return verdict_line(True, "there are errors, but none matches --fail-on.")
+        counts = Counter(finding.severity for finding in self.findings)
         if warnings := counts[Severity.WARNING]:
             text = (
                 f"no errors, but {counted(warnings, 'warning')} (use --fail-on warning to fail)."
@@ -74,19 +72,16 @@ class FindingsView:
     def details(self) -> str:
         """Format the findings and their fixes, most severe first.
 
-        Without -v, findings caused by the same ancestor are printed once, and other findings are
-        limited to a few per code.
+        Without -v, only a few findings per code are printed.
         """
-        groups: dict[tuple[FindingCode, str | None, str | None], list[Finding]] = {}
+        groups: dict[tuple[FindingCode, str | None], list[Finding]] = {}
         for finding in _by_severity(self._visible()):
-            key = (finding.code, finding.ancestor, finding.ancestor and finding.file)
-            if finding.code in ALWAYS_SHOWN:  # The limit must not hide a different reason.
-                key = (finding.code, None, finding.message)
-            groups.setdefault(key, []).append(finding)
+            # The limit must not hide a different reason.
+            reason = finding.message if finding.code in ALWAYS_SHOWN else None
+            groups.setdefault((finding.code, reason), []).append(finding)
         blocks: list[str] = []
-        for (code, ancestor, _), group in groups.items():
-            limit = 1 if ancestor else _MAX_PER_CODE
-            shown = group if is_verbose() else group[:limit]
+        for (code, _), group in groups.items():
+            shown = group if is_verbose() else group[:_MAX_PER_CODE]
             blocks += map(self._block, shown)
             if omitted := len(group) - len(shown):
                 blocks.append(f"... and {omitted} more with {code} (show with -v)")
@@ -94,29 +89,14 @@ class FindingsView:
 
     def summary(self, scope: str) -> str:
         """Format the last line: `scope`, such as ``3 pods``, and the count of each severity."""
-        hidden = len(self._distinct()) - len(self._visible())
-        return summary_line(
-            scope, (finding.severity for finding in self._distinct()), hidden=hidden
-        )
-
-    def _distinct(self) -> Sequence[Finding]:
-        """Return one finding per problem, plus any duplicates that match a --fail-on code.
-
-        With -v, every cgroup below an unprotected ancestor is listed.
-        """
-        return [
-            item
-            for item in self.findings
-            if not item.duplicate_of
-            or item.code in self.fail_on
-            or (item.ancestor and is_verbose())
-        ]
+        hidden = len(self.findings) - len(self._visible())
+        return summary_line(scope, (finding.severity for finding in self.findings), hidden=hidden)
 
     def _visible(self) -> Sequence[Finding]:
         if is_verbose():
-            return self._distinct()
+            return self.findings
         shown = {Severity.WARNING, *ALWAYS_SHOWN, *self.fail_on}
-        return [finding for finding in self._distinct() if finding.matches(shown)]
+        return [finding for finding in self.findings if finding.matches(shown)]
 
     def _block(self, finding: Finding) -> str:
         problem = finding_block(
@@ -126,7 +106,13 @@ class FindingsView:
             finding.message if self.wide else short_text(finding.message),
             location=self.locate(finding) if self.locate else None,
         )
-        return problem + advice_text(finding.advice, indent=2)
+        return problem + self._symptoms(finding) + advice_text(finding.advice, indent=2)
+
+    def _symptoms(self, finding: Finding) -> str:
+        if not is_verbose():
+            return symptoms_text(finding)
+        lines = (f"Same cause: {item.code} in {self._subject(item)}." for item in finding.symptoms)
+        return "".join(paragraph(line, indent=2, hanging=2) for line in lines)
 
     def _subject(self, finding: Finding) -> str:
         if finding.path is None:
@@ -134,6 +120,16 @@ class FindingsView:
         if self.wide:
             return finding.path
         return str(self.names.get(finding.path) or short_path(finding.path))
+
+
+def symptoms_text(finding: Finding) -> str:
+    """Format a line that names the other findings with the same cause, if there are any."""
+    counts = Counter(item.code for item in finding.symptoms)
+    names = [
+        code if count == 1 and code is not finding.code else f"{code} ({count} more)"
+        for code, count in counts.items()
+    ]
+    return paragraph(f"Same cause: {', '.join(names)}.", indent=2, hanging=2) if names else ""
 
 
 def _by_severity(findings: Iterable[Finding]) -> list[Finding]:

@@ -11,12 +11,14 @@ from memqos_cli.output.prometheus import counter, gauge, render
 
 def audit_metrics(audit: Audit, tree: CgroupTree) -> str:
     """Return the finding counts of an audit and the event counters of its tree."""
-    counts = Counter((str(finding.code), str(finding.severity)) for finding in audit.findings)
+    counts = Counter(
+        (str(code), str(finding.severity)) for finding in audit.findings for code in finding.codes
+    )
     throttled = throttled_pods(tree)
     metrics = [
         gauge(
             "memqos_cgroup_findings",
-            "Findings of the last audit of the cgroup tree.",
+            "Problems in the last audit that have this code, as their cause or as a symptom.",
             [
                 ({"code": code, "severity": severity}, count)
                 for (code, severity), count in sorted(counts.items())

@@ -11,7 +11,7 @@ from typing import Any
 from memqos._util import counted, parse_int
 from memqos.adapters.source_map import SourceMap
 from memqos.manifests.pod import QOSClass
-from memqos.memory_qos import Finding, Plan, PlannedCgroup, When, describe_event
+from memqos.memory_qos import Finding, Plan, PlanChange, PlannedCgroup, When, describe_event
 from memqos.results import MissingInput
 from memqos_cli.output import document
 from memqos_cli.output.memory_qos.findings import FindingsView
@@ -29,6 +29,7 @@ PLAN_HINTS = HINTS | {
     MissingInput.KUBELET_CONFIG: "Pass the complete configuration with --kubelet-config.",
 }
 
+_FINDING_FIELDS = "code severity message pod container"
 _MAIN_FILES = ("memory.min", "memory.low", "memory.high", "memory.max")
 _SWAP_FILE = "memory.swap.max"
 _ALL_FILES = (*_MAIN_FILES, _SWAP_FILE, "memory.oom.group")
@@ -60,8 +61,8 @@ def _fields(plan: Plan) -> dict[str, Any]:
         ],
         "warnings": [
             {
-                **document.pick(finding, "code severity message pod container"),
-                "duplicateOf": finding.duplicate_of,
+                **document.pick(finding, _FINDING_FIELDS),
+                "symptoms": [document.pick(item, _FINDING_FIELDS) for item in finding.symptoms],
                 "next": advice_fields(finding.advice),
             }
             for finding in plan.findings
@@ -241,7 +242,12 @@ def _changes(plan: Plan, *, exact: bool) -> str:
     }
     header = ("CGROUP", "FILE", "CURRENT", "PROPOSED")
     tables = []
-    for when in When:
+    groups: dict[str, list[PlanChange]] = {}
+    for change in sorted(plan.changes, key=lambda change: list(When).index(change.when)):
+        is_pod = change.role.startswith("pod:")
+        event = describe_event(change.when, plan.node.runtime, is_pod=is_pod)
+        groups.setdefault(event, []).append(change)
+    for event, changes in groups.items():
         rows = [
             (
                 change.role if exact else names.get(change.role, change.role),
@@ -249,10 +255,7 @@ def _changes(plan: Plan, *, exact: bool) -> str:
                 value_cell(change.before, exact=exact),
                 value_cell(change.after, exact=exact),
             )
-            for change in plan.changes
-            if change.when is when
+            for change in changes
         ]
-        if rows:
-            title = paragraph(f"Applied {describe_event(when, plan.node.runtime)}:")
-            tables.append(title + table(header, rows, figures=(2, 3)))
+        tables.append(paragraph(f"Applied {event}:") + table(header, rows, figures=(2, 3)))
     return sections(*tables)

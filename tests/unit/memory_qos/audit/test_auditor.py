@@ -126,6 +126,7 @@ def test_old_kernel_is_an_error_only_after_throttling(key: str) -> None:
 
 
 ON = KubeletConfig(feature_gates={"MemoryQoS": True})
+POSSIBLE_ROLLBACK = ("stale-protection-effective", "warning", "/kubepods")
 
 
 @pytest.mark.parametrize(
@@ -260,7 +261,7 @@ def test_pending_pod_needs_no_cgroup() -> None:
         path: {} for path in ("/kubepods", "/kubepods/besteffort", "/kubepods/burstable")
     }
 
-    for item, missing in ((waiting, 0), (pod("a", MIB), 2)):
+    for item, missing in ((waiting, 0), (pod("a", MIB), 1)):
         codes = [
             finding.code for finding in audit_cgroups(tree(cgroups), TIERED, pods=[item]).findings
         ]
@@ -341,10 +342,12 @@ def burstable_tree(file: str, **pod_files: int) -> CgroupTree:
 
 
 @pytest.mark.parametrize("pods", [None, [pod("b", MIB)]])
-def test_values_of_another_version_are_skipped_if_the_version_is_unknown(pods: Any) -> None:
+def test_values_of_another_version_are_one_warning_if_the_version_is_unknown(pods: Any) -> None:
     audit = audit_cgroups(burstable_tree("min"), ON, pods=pods)
 
-    assert summarize(audit) == []
+    assert summarize(audit) == [POSSIBLE_ROLLBACK]
+    assert "rollback in kubelet 1.37" in audit.findings[0].message
+    assert audit.findings[0].advice.commands == ()
     assert audit.version_assumed
     assert "match 1.34 or 1.35" in audit.notes[0]
     assert audit.skipped[0].needs == "kubelet-version"
@@ -353,13 +356,15 @@ def test_values_of_another_version_are_skipped_if_the_version_is_unknown(pods: A
 def test_version_that_ignores_the_policy_can_match() -> None:
     config = evolve(ON, memory_reservation_policy="TieredReservation")
 
-    assert summarize(audit_cgroups(burstable_tree("min"), config, pods=[pod("b", MIB)])) == []
+    audit = audit_cgroups(burstable_tree("min"), config, pods=[pod("b", MIB)])
+
+    assert summarize(audit) == [("stale-protection-effective", "warning", "/kubepods/burstable")]
 
 
 def test_value_that_is_wrong_in_every_version_is_reported() -> None:
     audit = audit_cgroups(burstable_tree("min", max=9 * MIB), ON, pods=[pod("b", MIB)])
 
-    assert [item.file for item in audit.findings] == ["memory.max"]
+    assert [item.file for item in audit.findings[1:]] == ["memory.max"]
 
 
 @pytest.mark.parametrize(

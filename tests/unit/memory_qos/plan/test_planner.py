@@ -16,6 +16,7 @@ from memqos.memory_qos import (
     Plan,
     Severity,
     compare_plans,
+    expand_findings,
     plan_cgroups,
 )
 
@@ -64,7 +65,7 @@ GUARANTEED = {
 
 def findings(settings: Mapping[str, Any], *pods: Any, **node: Any) -> dict[str, Finding]:
     """Return the findings of a plan, by code."""
-    return {item.code: item for item in planned(settings, *pods, **node).findings}
+    return {item.code: item for item in expand_findings(planned(settings, *pods, **node).findings)}
 
 
 SMALL = pod(resources("64Mi", "256Mi"))
