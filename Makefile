@@ -11,8 +11,8 @@ STAMP := $(VENV)/.installed
 RUNTIME_STAMP := $(VENV)/.runtime-installed
 PIP := $(BIN)/python -m pip --disable-pip-version-check -qq
 
-# Make builds reproducible.
-export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null)
+# Make builds reproducible. Without Git, as in a source archive, use 1980.
+export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 315532800)
 
 # The tests start Python many times, and compiling would dominate each start.
 unexport PYTHONDONTWRITEBYTECODE
@@ -30,7 +30,7 @@ demo: $(RUNTIME_STAMP) ## Repair a checkpoint, plan cgroups and select an OOM vi
 test: lint ## Run the linters and the tests that need only Python
 	$(BIN)/python -m pytest -m "not tools and not guest and not cluster" $(PYTEST_ARGS)
 
-test-tools: $(STAMP) ## Run the tests that need Debian tools, such as promtool
+test-tools: $(STAMP) ## Run the tests that need other tools, such as Helm
 	$(BIN)/python -m pytest -m tools $(PYTEST_ARGS)
 
 test-cluster: $(STAMP) ## Test against a real API server (needs micromamba)
