@@ -50,11 +50,12 @@ def save(files: Mapping[str, bytes]) -> None:
         (NODE / name).write_bytes(content)
 
 
-def extract_config() -> None:
-    """Save the kubelet configuration of the first snapshot as a separate file."""
-    with tarfile.open(NODE / "before.tar.gz") as archive:
-        config = yaml.safe_load(archive.extractfile("var/lib/kubelet/config.yaml") or "")
-    save({"kubelet.yaml": yaml.safe_dump(config, sort_keys=False).encode()})
+def extract_configs() -> None:
+    """Save the kubelet configuration of each load test as a separate file."""
+    for prefix in ("", "baseline-"):
+        with tarfile.open(NODE / f"{prefix}before.tar.gz") as archive:
+            config = yaml.safe_load(archive.extractfile("var/lib/kubelet/config.yaml") or "")
+        save({f"{prefix}kubelet.yaml": yaml.safe_dump(config, sort_keys=False).encode()})
 
 
 def record_version() -> None:
@@ -77,7 +78,7 @@ def main() -> None:
     files = boot(guest, "measure")
     checkpoint = files.pop("checkpoint")
     save(files)
-    extract_config()
+    extract_configs()
     for _ in range(MAX_REBOOTS):
         if files := boot(guest, "reboot", checkpoint=checkpoint):
             save(files)

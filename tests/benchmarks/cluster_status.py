@@ -14,8 +14,9 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from tests.support.cluster import ROOT, node_object, pod_object
+from tests.support.cluster import node_object, pod_object
 from tests.support.control_plane import VERSION, ControlPlane, run_control_plane
+from tests.support.screens import ROOT
 
 
 SIZES = ((50, 2_000), (500, 15_000))

@@ -8,8 +8,9 @@ import pytest
 import yaml
 
 from tests.support.control_plane import ControlPlane
-from tests.support.examples import KUBERNETES
+from tests.support.examples import KUBERNETES, check_command
 from tests.support.program import memqos
+from tests.support.snippets import snippet
 
 
 @pytest.fixture(scope="module")
@@ -38,6 +39,26 @@ def test_api_server_accepts_the_built_in_kinds_without_warnings(
     result = control_plane.kubectl("apply", "-f", "-", stdin=yaml.safe_dump_all(built_in))
 
     assert result.stderr == ""
+
+
+def test_documented_patch_mounts_the_checkpoint_of_a_custom_root_directory(
+    control_plane: ControlPlane, tmp_path: Path
+) -> None:
+    directory = shutil.copytree(KUBERNETES, tmp_path / "memqos")
+    with (directory / "kustomization.yaml").open("a") as file:
+        file.write(snippet("docs/deployment.md", "patches:"))
+
+    control_plane.kubectl("apply", "-k", directory)
+
+    daemonset = control_plane.call("GET", "/apis/apps/v1/namespaces/memqos/daemonsets/memqos")
+    pod = daemonset["spec"]["template"]["spec"]
+    (container,) = pod["containers"]
+    check_command(container["args"])
+    volumes = {volume["name"]: volume for volume in pod["volumes"]}
+    mounts = {Path(each["mountPath"]): volumes[each["name"]] for each in container["volumeMounts"]}
+    root_dir = Path(container["args"][-1]).parent
+    assert mounts[root_dir]["hostPath"]["path"] == "/data/kubelet"
+    assert all("emptyDir" in mounts[root_dir / name] for name in ("pods", "plugins", "pki"))
 
 
 def test_pod_monitor_selects_both_daemonsets(objects: list[Any]) -> None:

@@ -1,5 +1,7 @@
 """End to end: the kustomization and the plugin on a real node, which is the QEMU guest."""
 
+import json
+import shlex
 import shutil
 from collections.abc import Iterator
 from functools import cache
@@ -9,25 +11,20 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from hack.release.image import make_root, write_image
-from tests.support.cluster import (
-    bind_shipped_roles,
-    create_pod,
-    documented_commands,
-    plugin,
-    pod_object,
-)
+from tests.support.cluster import bind_shipped_roles, create_pod, plugin, pod_object
 from tests.support.control_plane import ControlPlane, wait_for
 from tests.support.debian import debian_packages
-from tests.support.examples import KUBERNETES
 from tests.support.guest import prepare_guest
 from tests.support.guest_node import NODE_TIMEOUT_SECONDS, GuestNode, join_guest
-from tests.support.program import Answer
+from tests.support.program import Answer, memqos
+from tests.support.screens import ROOT
+from tests.support.snippets import run_shell, snippet, verdicts
 
 
 pytestmark = pytest.mark.usefixtures("node")
 
 IMAGE = "registry.example.com/memqos:0.1.0"
-READER = f"--node node-1 -n memqos-reader --image {IMAGE}"
+AUDIT, VALIDATE, SELECT_VICTIM = snippet("docs/kubectl.md", "--image").splitlines()
 MIB = 1 << 20
 
 
@@ -41,7 +38,7 @@ def node(
     bind_shipped_roles(control_plane)
     with join_guest(prepare_guest(), control_plane, image) as node:
         node.shell(f"ctr -n k8s.io images tag docker.io/library/memqos:0.1.0 {IMAGE}")
-        control_plane.kubectl("apply", "-k", KUBERNETES)
+        run_shell(snippet("docs/deployment.md", "apply -k"), ROOT, control_plane.environment)
         create_pod(control_plane, pod_object("shop/web", "node-1", "32Mi", "96Mi"))
         wait_for("both pods", lambda: ready_pods(control_plane) == 2, NODE_TIMEOUT_SECONDS)
         yield node
@@ -67,14 +64,21 @@ def ready_pods(plane: ControlPlane) -> int:
 
 
 @cache
-def read_node(plane: ControlPlane, arguments: str) -> Answer:
+def read_node(plane: ControlPlane, command: str) -> Answer:
     """Run a command once, and wait until kubelet has removed its reader pod."""
+    arguments = command.removeprefix("kubectl memqos ").replace("IMAGE", IMAGE)
     options = f"--pod-running-timeout={NODE_TIMEOUT_SECONDS}s -o json"
     answer = plugin(plane, f"{arguments} {options}", user="node-reader")
     path = "/api/v1/namespaces/memqos-reader/pods"
     wait_for("the deletion of the reader pod", lambda: not plane.call("GET", path)["items"])
     assert answer.code in (0, 1), answer.err
     return answer
+
+
+def run_on_node(node: GuestNode, script: str) -> str:
+    """Run a script in a new directory. The node has no sudo, and its shell is already root."""
+    script = f'cd "$(mktemp -d)"\n{script.replace("sudo ", "")}'
+    return node.shell(f"bash -ec {shlex.quote(script)}")
 
 
 def test_daemonset_serves_metrics_with_the_real_kubelet_version(
@@ -110,12 +114,75 @@ def test_status_agrees_with_the_real_cgroups(control_plane: ControlPlane, node: 
     assert f"{status['protection']['allocatableBytes'] // 1024}Ki" == allocatable["memory"]
 
 
+def test_quick_start_passes_on_a_healthy_node(node: GuestNode) -> None:
+    script = snippet("docs/quick-start.md", "sudo memqos audit-cgroups")
+
+    output = run_on_node(node, f"{script}tar -tzf node.tar.gz")
+
+    assert verdicts(output) == ["OK", "OK", "OK"]
+    assert "shop/web" in output
+    assert "sys/fs/cgroup/kubepods/memory.min" in output
+
+
+def test_fleet_guide_reports_the_node_from_a_snapshot_and_from_a_result(node: GuestNode) -> None:
+    snapshot = snippet("docs/fleet.md", "memqos snapshot")
+    result = snippet("docs/fleet.md", "validate-checkpoint -o json")
+
+    output = run_on_node(node, f"{snapshot}memqos report-drift *.tar\n{result}")
+
+    assert output.count("1 node: 1 exact") == 2, output
+
+
+def test_canary_baseline_measures_the_listed_pods(
+    control_plane: ControlPlane, node: GuestNode, tmp_path: Path
+) -> None:
+    list_pods, measure = snippet("docs/memory-qos.md", "--interval 10m").splitlines()
+
+    run_shell(list_pods.replace("worker-1", "node-1"), tmp_path, control_plane.environment)
+    upload = f"echo {shlex.quote((tmp_path / 'pods.json').read_text())} >pods.json"
+    baseline = run_on_node(node, f"{upload}\n{measure.replace('10m', '1s')}\ncat baseline.json")
+
+    assert "shop/web" in baseline
+    assert str(32 * MIB) in baseline, "the request comes from the pod list"
+
+
+def test_reboot_sentinel_blocks_a_static_node_without_the_rebaseline_unit(node: GuestNode) -> None:
+    command = snippet("docs/forecast.md", "--reboot-sentinel-command").partition("=")[2].strip()
+
+    output = run_on_node(node, f"touch /run/reboot-required; {command} || echo exit $?")
+
+    assert verdicts(output) == ["FAIL"]
+    assert output.endswith("exit 1")
+
+
+def test_recording_of_the_node_can_be_replayed(node: GuestNode) -> None:
+    record = snippet("docs/tuning-oom.md", "--record").strip()
+    stop = "until [ -s storm.jsonl ]; do kill -0 $!; sleep 1; done; kill $!; wait $!"
+
+    recording = run_on_node(node, f"{record} &>log & {stop}; cat storm.jsonl")
+
+    assert "kubepods/burstable" in json.loads(recording.splitlines()[0])["tree"]
+    assert "no-fire" in memqos("replay-oom", "-", stdin=recording.encode()).out
+
+
+def test_downloaded_kubelet_configuration_can_be_planned(
+    control_plane: ControlPlane, tmp_path: Path
+) -> None:
+    script = snippet("docs/ci.md", "configz").replace("NODE", "node-1")
+
+    run_shell(script, tmp_path, control_plane.environment)
+
+    config = tmp_path / "node/kubelet.yaml"
+    plan = memqos("plan-cgroups", "--kubelet-config", config, "--kubelet-version=1.34", "-ojson")
+    assert (plan.code, plan.json["memoryThrottlingFactor"]) == (0, 0.9)
+
+
 def test_audit_finds_only_the_planted_value(control_plane: ControlPlane, node: GuestNode) -> None:
     uid = control_plane.call("GET", "/api/v1/namespaces/shop/pods/web")["metadata"]["uid"]
     path = f"/kubepods/burstable/pod{uid}"
     node.shell(f"echo {200 * MIB} >/sys/fs/cgroup{path}/memory.max")
 
-    answer = read_node(control_plane, f"audit-cgroups {READER}")
+    answer = read_node(control_plane, AUDIT)
 
     assert [
         (finding["code"], finding["path"], finding["expected"], finding["actual"])
@@ -128,7 +195,7 @@ def test_audit_finds_only_the_planted_value(control_plane: ControlPlane, node: G
 
 
 def test_select_victim_excludes_the_reader_pod(control_plane: ControlPlane) -> None:
-    candidates = read_node(control_plane, f"select-victim {READER}").json["candidates"]
+    candidates = read_node(control_plane, SELECT_VICTIM).json["candidates"]
     pods = control_plane.call("GET", "/api/v1/pods")["items"]
 
     assert {candidate["path"].rpartition("/pod")[2] for candidate in candidates} == {
@@ -139,17 +206,24 @@ def test_select_victim_excludes_the_reader_pod(control_plane: ControlPlane) -> N
 def test_reader_pod_keeps_the_cgroup_mount_options(
     control_plane: ControlPlane, node: GuestNode
 ) -> None:
-    read_node(control_plane, f"select-victim {READER}")
+    read_node(control_plane, SELECT_VICTIM)
 
     assert "memory_recursiveprot" in node.shell("grep ' /sys/fs/cgroup ' /proc/mounts")
 
 
 def test_validate_checkpoint_uses_the_node_version(control_plane: ControlPlane) -> None:
-    result = read_node(control_plane, f"validate-checkpoint {READER}").json
+    result = read_node(control_plane, VALIDATE).json
 
     assert (result["kubeletVersion"], result["verdict"]) == ("1.34", "exact")
 
 
-@pytest.mark.parametrize("arguments", documented_commands(with_image=True))
-def test_documented_command_gives_a_result(control_plane: ControlPlane, arguments: str) -> None:
-    assert read_node(control_plane, arguments).json["apiVersion"] == "memqos/v1"
+def test_rollback_check_lists_the_values_of_a_running_pod(control_plane: ControlPlane) -> None:
+    answer = read_node(control_plane, snippet("docs/memory-qos.md", "--image"))
+
+    stale = {
+        (finding["file"], finding["actual"])
+        for finding in answer.json["findings"]
+        if finding["code"].startswith("stale-")
+    }
+    assert answer.code == 1
+    assert ("memory.min", str(32 * MIB)) in stale

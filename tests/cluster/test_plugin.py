@@ -22,7 +22,6 @@ from tests.support.cluster import (
     TIERED,
     bind_shipped_roles,
     create_pod,
-    documented_commands,
     node_object,
     plugin,
     pod_object,
@@ -103,22 +102,14 @@ def live_readers(plane: ControlPlane) -> list[Any]:
     return [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
 
 
-@pytest.mark.parametrize("arguments", documented_commands(with_image=False))
-def test_documented_command_works_with_the_viewer_role(
-    cluster: ControlPlane, arguments: str
-) -> None:
-    answer = plugin(cluster, arguments)
-
-    assert answer.code == 0, answer.out + answer.err
-    assert not re.search(r"forbidden|/memqos-\w+/", answer.out + answer.err)
-
-
-def test_screens_match_real_output(cluster: ControlPlane) -> None:
-    screens = documented_commands(with_image=False)
-
+def test_screens_match_real_output_with_the_viewer_role(cluster: ControlPlane) -> None:
     def run(command: str) -> str | None:
-        arguments = command.removeprefix("kubectl memqos ")
-        return plugin(cluster, arguments).out if screens.get(arguments) else None
+        if not command.startswith("kubectl memqos "):
+            return None
+        answer = plugin(cluster, command.removeprefix("kubectl memqos "))
+        assert answer.code == 0, answer.out + answer.err
+        assert not re.search(r"forbidden|/memqos-\w+/", answer.out + answer.err)
+        return answer.out
 
     for page in PAGES:
         check_screens(page, run)

@@ -1,37 +1,109 @@
-"""Test the GitHub workflow and the pre-commit hook."""
+"""Gate a repository as docs/ci.md describes, with real Helm and kustomize."""
 
+import json
+import os
 import re
 import shlex
-from typing import Any
+from pathlib import Path
 
 import pytest
 import yaml
 
-from tests.support.examples import EXAMPLES, check_command, documents
+from tests.hack.release.test_zipapp import build_here
+from tests.support.examples import EXAMPLES, documents
 from tests.support.program import memqos
+from tests.support.snippets import run_shell, snippet, verdicts
+from tests.support.tools import conda_program
 
 
 CI = EXAMPLES / "ci"
 HOOKS = EXAMPLES.parent / ".pre-commit-hooks.yaml"
 
 
-def test_workflow_runs_a_valid_command_and_uploads_its_sarif() -> None:
-    (workflow,) = documents(CI / "github-workflow.yaml")
-    (job,) = workflow["jobs"].values()
+@pytest.fixture
+def repository(tmp_path: Path) -> Path:
+    """Create the repository that the guide assumes, from the example manifests."""
+    pods = (CI / "pods.yaml").read_text(encoding="utf-8")
+    files = {
+        "deploy/pods.yaml": pods,
+        "deploy/kustomization.yaml": "resources: [pods.yaml]\nbuildMetadata: [originAnnotations]",
+        "charts/shop/templates/pods.yaml": pods,
+        "charts/shop/Chart.yaml": "{apiVersion: v2, name: shop, version: 1.0.0}",
+        "node/kubelet.yaml": (CI / "kubelet-next.yaml").read_text(encoding="utf-8"),
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text, encoding="utf-8")
+    return tmp_path
 
-    assert workflow["permissions"]["security-events"] == "write"
-    steps: list[dict[str, Any]] = job["steps"]
-    (step,) = (step for step in steps if "memqos plan-cgroups" in step.get("run", ""))
-    assert step["shell"] == "bash"
-    build, plan = step["run"].split(" | ")
-    words = shlex.split(plan)
-    assert build == "kustomize build deploy"
-    assert words[-2] == ">"
-    check_command(words[1:-2])
-    upload = steps[-1]
+
+@pytest.fixture
+def renderers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Put helm and kustomize on PATH."""
+    for name, package in (("helm", "kubernetes-helm=4.2.0"), ("kustomize", "kustomize=5.8.1")):
+        monkeypatch.setenv("PATH", str(conda_program(name, package).parent), prepend=os.pathsep)
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_findings_point_to_the_source_of_rendered_manifests(repository: Path) -> None:
+    (repository / ".memqos.yaml").write_text(snippet("docs/ci.md", "capacity: 64Gi"))
+
+    output = run_shell(snippet("docs/ci.md", "kustomize build"), repository)
+
+    assert verdicts(output) == ["OK", "OK", "OK"]
+    sources = re.findall(r"(\S+):\d+: warning\[min-equals-max]", output)
+    assert sources == ["deploy/pods.yaml", "charts/shop/templates/pods.yaml", "deploy/pods.yaml"]
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_github_workflow_fails_on_a_warning_and_uploads_it(repository: Path) -> None:
+    (workflow,) = documents(CI / "github-workflow.yaml")
+    *_, plan, upload = workflow["jobs"]["plan-cgroups"]["steps"]
+
+    run_shell(plan["run"], repository, exit_code=1)
+
+    (run,) = json.loads((repository / upload["with"]["sarif_file"]).read_text())["runs"]
+    assert "min-equals-max" in {result["ruleId"] for result in run["results"]}
+    assert plan["shell"] == "bash"
     assert upload["uses"].startswith("github/codeql-action/upload-sarif@")
-    assert upload["with"]["sarif_file"] == words[-1]
     assert upload["if"].startswith("always()")
+    assert workflow["permissions"]["security-events"] == "write"
+
+
+@pytest.mark.tools
+@pytest.mark.usefixtures("renderers")
+def test_gitlab_job_fails_on_a_warning_and_reports_it(repository: Path) -> None:
+    (job,) = yaml.safe_load(snippet("docs/ci.md", "artifacts:")).values()
+    build_here(repository)
+
+    run_shell("\n".join(job["script"]), repository, exit_code=1)
+
+    report = (repository / job["artifacts"]["reports"]["junit"]).read_text()
+    assert re.search(r"<failure [^>]*min-equals-max", report)
+
+
+def test_documented_annotation_ignores_the_finding(repository: Path) -> None:
+    command = "memqos plan-cgroups deploy --kubelet-config node/kubelet.yaml"
+    command += " --fail-on min-equals-max"
+    run_shell(command, repository, exit_code=1)
+    manifests = repository / "deploy/pods.yaml"
+    annotated = snippet("docs/ci.md", "memqos/ignore") + "  name: db"
+
+    manifests.write_text(manifests.read_text().replace("metadata:\n  name: db", annotated))
+
+    assert verdicts(run_shell(command, repository)) == ["OK"]
+
+
+def test_documented_settings_supply_options_and_ignore_a_finding(repository: Path) -> None:
+    (repository / ".memqos.yaml").write_text(snippet("docs/settings.md", "ignore:"))
+
+    output = run_shell("memqos plan-cgroups deploy", repository)
+
+    assert "TieredReservation" in output
+    assert "55.8Gi" in output  # 0.9 * (64Gi - 2Gi)
+    assert "min-equals-max" not in output
 
 
 def test_pre_commit_hook_plans_the_working_directory(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,7 +1,7 @@
 """Check the commands, screens and links of the README and the guides.
 
-Commands in `console` blocks run on a copy of the examples. Commands in `sh` blocks need a live
-node or the reader's own files, so they are only parsed. tests/cluster runs the kubectl plugin.
+Commands in `console` blocks run here, on a copy of the examples; tests/cluster runs those of the
+kubectl plugin. Other blocks run in the suite that has the components they need.
 """
 
 import io
@@ -11,6 +11,7 @@ import shlex
 import shutil
 import subprocess
 from contextlib import redirect_stderr, redirect_stdout
+from itertools import product
 from pathlib import Path
 
 import click
@@ -18,9 +19,10 @@ import pytest
 
 from memqos_cli.main import cli
 from memqos_cli.run import run
-from tests.support.examples import EXAMPLES, check_command
+from tests.support.examples import EXAMPLES
 from tests.support.program import PROGRAM, memqos
 from tests.support.screens import PAGES, ROOT, check_screens, code_blocks
+from tests.support.snippets import snippet, verdicts
 
 
 #: Options that the pages mention, but that belong to other programs or to the plugin.
@@ -28,6 +30,12 @@ OTHER_OPTIONS = {
     *("--root-dir", "--no-pager", "--collector", "--version"),
     *("--as", "--context", "--field-selector", "--image", "--concurrency", "--timeout"),
 }
+#: Blocks that this module, test_library.py and test_expressions.py find by their language.
+TESTED_LANGUAGES = ("console", "python", "cel", "trigger", "ranking")
+#: The blocks that no test runs, by page and language, with the reason.
+UNTESTED_BLOCKS = {("docs/concepts.md", "text"): "formulas and a diagram, not commands"}
+#: Their commands build releases and run benchmarks, which takes too long for a test.
+DEVELOPER_PAGES = {"CONTRIBUTING.md", "benchmarks.md", "oom-watchers.md", "verification.md"}
 
 
 def page_id(page: Path) -> str:
@@ -71,7 +79,7 @@ def test_screens_match_real_output(
     check_screens(page, run_command)
 
 
-@pytest.mark.parametrize("shown", ["OK\n", "FAIL\n", "OK\n…\n"])
+@pytest.mark.parametrize("shown", ["", "OK\n", "FAIL\n", "OK\n…\n"])
 def test_outdated_screen_fails_the_check(
     shown: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -83,13 +91,32 @@ def test_outdated_screen_fails_the_check(
         check_screens(page, lambda _: "FAIL\n\nDetails\n")
 
 
+def test_every_code_block_of_a_user_page_has_a_test() -> None:
+    sources = "".join(path.read_text(encoding="utf-8") for path in ROOT.glob("tests/*/*.py"))
+    calls = re.findall(r'snippet\(\s*"(\S+\.md)",\s*"([^"]+)"', sources)
+    claimed = {(ROOT / page, snippet(page, text)) for page, text in calls}
+    for page, language in [*product(map(page_id, PAGES), TESTED_LANGUAGES), *UNTESTED_BLOCKS]:
+        claimed.update((ROOT / page, block) for block in code_blocks(ROOT / page, language))
+
+    user_pages = [page for page in PAGES if page.name not in DEVELOPER_PAGES]
+    blocks = {(page, block) for page in user_pages for block in code_blocks(page)}
+
+    assert blocks - claimed == set(), "Use a console block, or test the block with snippet()."
+
+
 @pytest.mark.parametrize("page", PAGES, ids=page_id)
-def test_shell_examples_use_valid_options_and_make_targets(page: Path) -> None:
-    script = "".join(code_blocks(page, "sh")).replace("\\\n", "")
+def test_commands_named_in_prose_exist_with_their_options(page: Path) -> None:
+    for command, arguments in re.findall(r"`memqos ([a-z-]+)([^`]*)`", page.read_text("utf-8")):
+        usage = memqos(command, "--help")
+        assert usage.code == 0, command
+        for option in re.findall(r" (--?[a-z-]+)", arguments):
+            assert re.search(rf" {option}[ ,\n]", usage.out), f"{command} {option}"
+
+
+@pytest.mark.parametrize("page", PAGES, ids=page_id)
+def test_make_targets_exist(page: Path) -> None:
     makefile = (ROOT / "Makefile").read_text(encoding="utf-8")
 
-    for arguments in re.findall(r"(?<!dist/)\bmemqos(?:\.pyz)? ([a-z][^|>\n]*)", script):
-        check_command(shlex.split(arguments, comments=True))
     for target in re.findall(r"(?:^|`)make ([a-z-]+)", page.read_text("utf-8"), re.MULTILINE):
         assert f"\n{target}:" in makefile
 
@@ -120,8 +147,7 @@ def test_demo_shows_all_three_subsystems() -> None:
 
     output = subprocess.check_output(["bash", EXAMPLES / "demo.sh"], env=environment, text=True)
 
-    verdicts = re.findall(r"^(OK|FAIL|UNKNOWN):", output, re.MULTILINE)
-    assert verdicts == ["FAIL", "OK", "OK", "OK", "OK"]
+    assert verdicts(output) == ["FAIL", "OK", "OK", "OK", "OK"]
     assert "486.4Mi" in output  # 256Mi + 0.9 * (512Mi - 256Mi)
     assert "shop/report-worker-1" in output
 

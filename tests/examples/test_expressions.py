@@ -1,22 +1,18 @@
 """Test the examples in docs/expressions.md."""
 
 import re
-from pathlib import Path
 
 import pytest
 
 from memqos.cel import CompileError, EvaluationError, UnsupportedError
 from memqos.oom import lint_variables, parse_config
 from memqos.oom.expression import TRIGGER, compile_expression, expression_names
-
-
-PAGE = Path(__file__).parents[2] / "docs" / "expressions.md"
+from tests.support.screens import PAGES, code_blocks
 
 
 def examples(language: str) -> list[str]:
     """Return the lines of all code blocks in one language."""
-    text = PAGE.read_text(encoding="utf-8")
-    blocks = re.findall(rf"^```{language}\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
+    blocks = [block for page in PAGES for block in code_blocks(page, language)]
     return [line for block in blocks for line in block.splitlines()]
 
 

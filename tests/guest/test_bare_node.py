@@ -14,6 +14,7 @@ from tests.hack.release.test_zipapp import build_here
 from tests.support.debian import APT_FAILED
 from tests.support.guest import Guest, GuestResult
 from tests.support.program import memqos
+from tests.support.snippets import run_shell, snippet, verdicts
 
 
 ROOT = Path(__file__).parents[2]
@@ -35,8 +36,11 @@ def result(guest: Guest, tmp_path_factory: pytest.TempPathFactory) -> GuestResul
     """Run the scenario once."""
     files = build_binary(tmp_path_factory.mktemp("binary"))
     files |= {
-        "memqos.pyz": build_here(tmp_path_factory.mktemp("zipapp")).read_bytes(),
-        "collect.sh": (ROOT / "examples" / "collect.sh").read_bytes(),
+        "dist/memqos.pyz": build_here(tmp_path_factory.mktemp("zipapp")).read_bytes(),
+        "examples/collect.sh": (ROOT / "examples" / "collect.sh").read_bytes(),
+        "collect": snippet("docs/any-node.md", "collect.sh").encode(),
+        "copy": snippet("docs/any-node.md", "scp").encode(),
+        "install": snippet("docs/installation.md", "sudo install").encode(),
     }
     process = guest.run(SCRIPT, files=files, timeout=1200)
     assert process.status == 0, process.stderr
@@ -53,6 +57,11 @@ def answer(result: GuestResult) -> dict[str, Any]:
 def test_node_has_neither_memqos_nor_pip(answer: dict[str, Any]) -> None:
     assert "No module named 'memqos'" in answer["memqos"]["err"]
     assert "No module named 'pip'" in answer["pip"]["err"]
+
+
+def test_copied_zipapp_prints_a_repair_command_that_uses_it(answer: dict[str, Any]) -> None:
+    assert answer["copied"]["code"] == 1, answer["copied"]["err"]
+    assert "memqos.pyz rebaseline-checkpoint --write" in answer["copied"]["out"]
 
 
 def test_zipapp_repairs_rejected_checkpoint(answer: dict[str, Any]) -> None:
@@ -80,6 +89,16 @@ def test_collected_archive_has_same_verdict_as_node(
         "/job/in/memqos.pyz", "memqos"
     )  # argv
     assert archive_result.json == json.loads(node_output)
+
+
+def test_collected_archive_is_repaired_as_documented(result: GuestResult, tmp_path: Path) -> None:
+    (tmp_path / "node.tar").write_bytes(result.files["node.tar"])
+    (tmp_path / "kubelet.yaml").write_text(CONFIG)
+    validate = snippet("docs/any-node.md", "--root node.tar")
+
+    assert "total_differs" in run_shell(validate, tmp_path, exit_code=1)
+    run_shell(snippet("docs/any-node.md", "rebaseline-checkpoint"), tmp_path)
+    assert verdicts(run_shell(validate.replace("node.tar", "node"), tmp_path)) == ["OK"]
 
 
 def test_binary_matches_zipapp_without_python(answer: dict[str, Any]) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from tests.support.guest import Guest
+from tests.support.snippets import snippet
 from tests.support.watchers import run_watchers
 
 
@@ -25,12 +26,20 @@ POD = (
 @pytest.fixture(scope="module")
 def answer(guest: Guest) -> dict[str, Any]:
     """Boot systemd once."""
-    files = {
-        str(path.relative_to(UNITS)): path.read_bytes()
+    # Emulation needs longer timeouts.
+    texts = {
+        f"examples/systemd/{path.relative_to(UNITS)}": path.read_text().replace(
+            "TimeoutStartSec=30\n", "TimeoutStartSec=600\n"
+        )
         for path in UNITS.rglob("*")
         if path.is_file()
     }
-    result = run_watchers(guest, "units.py", files=files, systemd=True, timeout=600)
+    # The guest has no sudo, and /data would be on its read-only disk.
+    texts["install.sh"] = snippet("docs/systemd.md", "systemctl enable").replace("sudo ", "")
+    texts["k3s.sh"] = snippet("docs/systemd.md", "add-wants").replace("sudo ", "")
+    texts["root-dir.conf"] = snippet("docs/systemd.md", "[Unit]").replace("/data/", "/scratch/")
+    files = {name: text.encode() for name, text in texts.items()}
+    result = run_watchers(guest, "units.py", files=files, systemd=True, timeout=1200)
     sys.stdout.write(f"\nguest: {result['transcript']}")
     return result
 
@@ -42,15 +51,25 @@ def watch(answer: dict[str, Any]) -> dict[str, Any]:
     return result
 
 
+def test_documented_installation_starts_the_timer(answer: dict[str, Any]) -> None:
+    assert answer["installation"]["timer"]["ActiveState"] == "active"
+
+
+def test_k3s_wants_the_rebaseline_unit_and_starts_after_it(answer: dict[str, Any]) -> None:
+    wants, after = answer["installation"]["k3s"].splitlines()
+    assert "memqos-rebaseline.service" in wants
+    assert "memqos-rebaseline.service" in after
+
+
 def test_sandboxed_unit_records_boot(answer: dict[str, Any]) -> None:
-    result = answer["record"]
-    assert (result["start"], result["state"]["Result"]) == ("", "success")
+    result = answer["installation"]
+    assert result["record"]["Result"] == "success"
     boot = json.loads(result["boots"])
     assert boot["kernelImageNode"] == 0
     assert boot["memoryBytes"] == {"0": answer["rebaseline"]["unit"]["mem_total"]}
 
 
-@pytest.mark.parametrize("method", ["unit", "drop-in"])
+@pytest.mark.parametrize("method", ["unit", "root-dir", "drop-in"])
 def test_checkpoint_is_rebaselined_before_kubelet_starts(
     answer: dict[str, Any], method: str
 ) -> None:

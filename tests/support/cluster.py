@@ -1,15 +1,14 @@
 """Build Kubernetes objects, and run the kubectl plugin against a control plane."""
 
-import re
 import shlex
-from pathlib import Path
 from typing import Any
 
 from tests.support.control_plane import ControlPlane
 from tests.support.program import Answer
+from tests.support.screens import ROOT
+from tests.support.snippets import run_shell, snippet
 
 
-ROOT = Path(__file__).parents[2]
 TIERED = {"memoryReservationPolicy": "TieredReservation"}
 
 
@@ -52,15 +51,9 @@ def create_pod(plane: ControlPlane, pod: dict[str, Any]) -> Any:
 
 def bind_shipped_roles(plane: ControlPlane) -> None:
     """Bind one example role to the user `viewer`, and both to the user `node-reader`."""
-    plane.kubectl("apply", "-f", ROOT / "examples/kubernetes/rbac")
-    plane.kubectl(
-        *("create", "clusterrolebinding", "memqos-viewer", "--clusterrole=memqos-viewer"),
-        *("--user=viewer", "--user=node-reader"),
-    )
-    plane.kubectl(
-        *("create", "rolebinding", "memqos-node-reader", "--role=memqos-node-reader"),
-        *("--namespace=memqos-reader", "--user=node-reader"),
-    )
+    script = snippet("docs/kubectl.md", "create clusterrolebinding")
+    run_shell(script.replace("USER", "node-reader"), ROOT, plane.environment)
+    plane.kubectl("set", "subject", "clusterrolebinding", "memqos-viewer", "--user=viewer")
 
 
 def plugin(plane: ControlPlane, arguments: str, user: str = "viewer", stdin: str = "") -> Answer:
@@ -68,15 +61,3 @@ def plugin(plane: ControlPlane, arguments: str, user: str = "viewer", stdin: str
     words = shlex.split(arguments)
     result = plane.kubectl("memqos", *words, f"--context={user}", stdin=stdin, check=False)
     return Answer(result.returncode, result.stdout, result.stderr)
-
-
-def documented_commands(*, with_image: bool) -> dict[str, str]:
-    """Return the arguments of the plugin commands in the docs, with the output that they show."""
-    pages = [ROOT / "README.md", *sorted(ROOT.glob("docs/*.md"))]
-    pattern = re.compile(r"^\$ kubectl memqos (.+)\n((?:(?![$#] |```).*\n)*)", re.MULTILINE)
-    commands: dict[str, str] = {}
-    for page in pages:
-        for arguments, output in pattern.findall(page.read_text(encoding="utf-8")):
-            if ("--image" in arguments) == with_image:
-                commands[arguments] = output or commands.get(arguments, "")
-    return commands

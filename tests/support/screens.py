@@ -13,15 +13,20 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("examples/*.md")])
 
+_BLOCK = re.compile(r"^ *```([^\n]*)\n(.*?)^ *```", re.DOTALL | re.MULTILINE)
 _SESSION = re.compile(r"(?<=^```console\n).*?(?=^```)", re.DOTALL | re.MULTILINE)
 _SCREEN = re.compile(r"^\$ ((?:.*\\\n)*.+)\n((?:(?!\$ ).*\n)*)", re.MULTILINE)
 _ELLIPSIS = "…\n"
 
 
-def code_blocks(page: Path, language: str) -> list[str]:
-    """Return the contents of a page's fenced code blocks in one language."""
-    text = page.read_text(encoding="utf-8")
-    return re.findall(rf"^```{language}\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
+def code_blocks(page: Path, language: str | None = None) -> list[str]:
+    """Return the contents of a page's fenced code blocks, in one language or in all."""
+    blocks = _BLOCK.findall(page.read_text(encoding="utf-8"))
+    return [
+        content
+        for label, content in blocks
+        if language in (label, None) and not label.startswith("{")  # A Sphinx directive.
+    ]
 
 
 def check_screens(page: Path, run: Callable[[str], str | None]) -> None:
@@ -35,7 +40,7 @@ def check_screens(page: Path, run: Callable[[str], str | None]) -> None:
     def refresh(screen: re.Match[str]) -> str:
         command, shown = screen.groups()
         output = run(command.replace("\\\n", ""))
-        if output is None or not shown:
+        if output is None:
             return screen[0]
         if shown.endswith(_ELLIPSIS):
             paragraphs = output.split("\n\n")[: shown.count("\n\n") + 1]

@@ -69,13 +69,16 @@ def conda_program(name: str, package: str) -> Path:
     if micromamba is None:
         pytest.skip(f"micromamba is needed to install {name} from conda-forge")
     prefix = CACHE / package
-    if not prefix.exists():
-        command = [micromamba, "create", "--yes", "--channel", "conda-forge", package]
-        try:
-            _run([*command, "--prefix", f"{prefix}.partial"], Path(), _DOWNLOAD_SECONDS)
-        except subprocess.SubprocessError:
-            pytest.skip(f"cannot install {package} from conda-forge")
-        Path(f"{prefix}.partial").rename(prefix)
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with (CACHE / ".conda.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # only one test worker downloads
+        if not prefix.exists():
+            command = [micromamba, "create", "--yes", "--channel", "conda-forge", package]
+            try:
+                _run([*command, "--prefix", f"{prefix}.partial"], Path(), _DOWNLOAD_SECONDS)
+            except subprocess.SubprocessError:
+                pytest.skip(f"cannot install {package} from conda-forge")
+            Path(f"{prefix}.partial").rename(prefix)
     return prefix / "bin" / name
 
 

@@ -1,10 +1,12 @@
 """Guest script: repair a rejected checkpoint on a node without pip or memqos.
 
-Only the files in /job/in are available: memqos.pyz, collect.sh and, if built, the binary.
+Only the files in /job/in are available: the zipapp, collect.sh, the commands of the guides and, if
+built, the binary.
 """
 
 import json
 import os
+import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -13,12 +15,25 @@ from tests.guest.scripts.kubelet import CHECKPOINT, CONFIG, DATABASE, KUBELET, M
 
 
 INPUT_DIR = Path("/job/in")
+# The guest is both ends of the connection, and its shell is already root.
+LOCAL_SSH = """
+scp() { cp "$1" .; }
+ssh() { shift; "$@"; }
+sudo() { "$@"; }
+"""
 
 
 def run(*command: str | Path, **options: Any) -> dict[str, Any]:
     """Run a program and return its exit code and output."""
     process = subprocess.run(command, check=False, capture_output=True, text=True, **options)
     return {"code": process.returncode, "out": process.stdout, "err": process.stderr}
+
+
+def run_guide(name: str, **options: Any) -> dict[str, Any]:
+    """Run the commands from a guide."""
+    return run(
+        "/bin/bash", "-ec", LOCAL_SSH + (INPUT_DIR / name).read_text(), cwd=INPUT_DIR, **options
+    )
 
 
 def hide(path: str, *, is_directory: bool = False) -> None:
@@ -33,17 +48,9 @@ def collect() -> dict[str, Any]:
     programs.mkdir()
     for name in subprocess.check_output(["busybox", "--list"], text=True).split():
         (programs / name).symlink_to("/usr/bin/busybox")
-    with Path("node.tar").open("wb") as archive, (INPUT_DIR / "collect.sh").open() as script:
-        shell = subprocess.run(
-            [programs / "sh", "-s"],
-            check=False,
-            stdin=script,
-            stdout=archive,
-            stderr=subprocess.PIPE,
-            env={"PATH": str(programs)},
-            text=True,
-        )
-    return {"code": shell.returncode, "err": shell.stderr}
+    result = run_guide("collect", env={"PATH": str(programs)})
+    shutil.copy(INPUT_DIR / "node.tar", ".")
+    return result
 
 
 def main() -> None:
@@ -51,13 +58,15 @@ def main() -> None:
     (KUBELET / "config.yaml").write_text(CONFIG)
     CHECKPOINT.write_text(checkpoint(DATABASE, gained_bytes=40 * MIB))
     hide("/job/site", is_directory=True)
-    hide("/usr/local/bin/memqos")
+    hide("/usr/local/bin", is_directory=True)
     answer = {name: run("python3", "-c", f"import {name}") for name in ("memqos", "pip")}
     answer["collected"] = collect()
+    answer["copied"] = run_guide("copy")
     zipapp = ("python3", INPUT_DIR / "memqos.pyz")
     answer["before"] = run(*zipapp, "validate-checkpoint", "-o", "json")
     answer["written"] = run(*zipapp, "rebaseline-checkpoint", "--write")
-    answer["after"] = run(*zipapp, "validate-checkpoint", "-o", "json")
+    run_guide("install")
+    answer["after"] = run("memqos", "validate-checkpoint", "-o", "json")
     if (INPUT_DIR / "memqos").exists():
         hide(os.path.realpath("/usr/bin/python3"))
         answer["binary"] = run(INPUT_DIR / "memqos", "validate-checkpoint", "-o", "json")

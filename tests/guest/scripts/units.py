@@ -29,10 +29,11 @@ from tests.guest.scripts.node import (
 
 WATCH = "memqos-watch-oom.service"
 RECORD = "memqos-record-boot.service"
+TIMER = "memqos-validate.timer"
 BOOTS = Path("/var/lib/memqos/boots.jsonl")
 REBASELINE, VALIDATE = "memqos-rebaseline.service", "memqos-validate.service"
 INPUTS = Path("/job/in")
-UNITS = Path("/run/systemd/system")
+UNITS = Path("/etc/systemd/system")
 ACTIONS = Path("/var/lib/memqos/actions.jsonl")
 LOG = Path("/job/out/watch.err")
 CONFIG = Path("/run/oom.yaml")
@@ -69,11 +70,10 @@ def state(name: str) -> dict[str, str]:
 
 
 def put(name: str) -> Path:
-    """Install a unit or drop-in, with timeouts long enough for emulation."""
+    """Install a unit or drop-in."""
     target = UNITS / name
     target.parent.mkdir(exist_ok=True)
-    text = (INPUTS / name).read_text()
-    target.write_text(text.replace("TimeoutStartSec=30\n", "TimeoutStartSec=600\n"))
+    shutil.copy(INPUTS / "examples/systemd" / name, target)
     return target
 
 
@@ -155,57 +155,68 @@ def watch() -> dict[str, Any]:
     return answer
 
 
-def start_kubelet() -> dict[str, Any]:
+def start_kubelet(root_dir: Path = KUBELET) -> dict[str, Any]:
     """Start a stub kubelet.service with a drifted checkpoint."""
-    CHECKPOINT.write_text(checkpoint(DATABASE, gained_bytes=DRIFT_MIB * MIB))
+    systemctl("stop", "kubelet.service")
+    command = f"/run/kubelet --root-dir={root_dir} --config={KUBELET}/config.yaml"
+    (UNITS / "kubelet.service").write_text(f"[Service]\nExecStart={command}\n")
+    systemctl("daemon-reload")
+    CHECKPOINT.unlink(missing_ok=True)
     TEXTFILE.unlink(missing_ok=True)
-    before = CHECKPOINT.read_text()
+    before = checkpoint(DATABASE, gained_bytes=DRIFT_MIB * MIB)
+    root_dir.mkdir(exist_ok=True)
+    (root_dir / CHECKPOINT.name).write_text(before)
     output = systemctl("start", "kubelet.service")
     return {
         "start": output,
         "kubelet": state("kubelet.service"),
         "before": before,
-        "after": CHECKPOINT.read_text(),
+        "after": (root_dir / CHECKPOINT.name).read_text(),
         "textfile": TEXTFILE.read_text() if TEXTFILE.exists() else "",
         "mem_total": number("/proc/meminfo", "MemTotal:") * 1024,
     }
 
 
 def rebaseline() -> dict[str, Any]:
-    """Start kubelet with the unit, then with the drop-in, and run the validation unit."""
-    TEXTFILE.parent.mkdir(parents=True)
+    """Start kubelet with the unit, with a custom root directory, and with the drop-in."""
     (KUBELET / "config.yaml").write_text(KUBELET_CONFIG)
-    program = shutil.copy("/usr/bin/sleep", "/run/kubelet")
-    (UNITS / "kubelet.service").write_text(f"[Service]\nExecStart={program} 1000\n")
-    put(REBASELINE)
-    wants = UNITS / "kubelet.service.wants"
-    wants.mkdir()
-    (wants / REBASELINE).symlink_to(UNITS / REBASELINE)
-    put(VALIDATE)
-    systemctl("daemon-reload")
+    Path("/run/kubelet").write_text('#!/bin/sh\n[ "$1" = --version ] || sleep 1000\n')
+    Path("/run/kubelet").chmod(0o755)
     answer: dict[str, Any] = {"unit": start_kubelet(), "state": state(REBASELINE)}
     TEXTFILE.unlink(missing_ok=True)
     answer["validate"] = systemctl("start", VALIDATE)
     answer["validated"] = TEXTFILE.read_text() if TEXTFILE.exists() else ""
-    systemctl("stop", "kubelet.service")
-    (wants / REBASELINE).unlink()
+    (UNITS / f"{REBASELINE}.d").mkdir()
+    shutil.copy(INPUTS / "root-dir.conf", UNITS / f"{REBASELINE}.d")
+    answer["root-dir"] = start_kubelet(Path("/scratch/kubelet"))
+    systemctl("disable", REBASELINE)
     put("kubelet.service.d/10-memqos.conf")
-    systemctl("daemon-reload")
     answer["drop-in"] = start_kubelet()
     return answer
 
 
-def record() -> dict[str, Any]:
-    """Record this boot, as the unit does it."""
-    put(RECORD)
-    systemctl("daemon-reload")
-    output = systemctl("start", RECORD)
-    text = BOOTS.read_text() if BOOTS.exists() else ""
-    return {"start": output, "state": state(RECORD), "boots": text}
+def install_as_documented() -> dict[str, Any]:
+    """Run the commands of docs/systemd.md, which also record this boot."""
+    subprocess.run(["mount", "-t", "tmpfs", "none", UNITS], check=True)
+    (UNITS / "k3s-agent.service").write_text("[Service]\nExecStart=/usr/bin/true\n")
+    for script in ("install.sh", "k3s.sh"):
+        subprocess.run(["bash", "-e", script], cwd=INPUTS, check=True)
+    timer = state(TIMER)
+    systemctl("stop", TIMER)  # It would overwrite the metrics of later steps.
+    return {
+        "timer": timer,
+        "record": state(RECORD),
+        "boots": BOOTS.read_text(),
+        "k3s": systemctl("show", "k3s-agent.service", "--property=Wants,After"),
+    }
 
 
 def main() -> None:
-    answer = {"record": record(), "rebaseline": rebaseline(), "watch": watch()}
+    answer = {
+        "installation": install_as_documented(),
+        "rebaseline": rebaseline(),
+        "watch": watch(),
+    }
     Path("answer").write_text(json.dumps(answer))
 
 

@@ -1,0 +1,95 @@
+"""Run the commands in the guides that read from Prometheus, Talos or the journal.
+
+Prometheus is real. `talosctl` and `journalctl` are shell functions that print saved files.
+"""
+
+import os
+import re
+import shutil
+import time
+from datetime import datetime
+from pathlib import Path
+
+import pytest
+
+from tests.support.examples import EXAMPLES
+from tests.support.program import memqos
+from tests.support.prometheus import add_labels, fill, prometheus
+from tests.support.screens import ROOT
+from tests.support.snippets import run_shell, snippet, verdicts
+
+
+NODE = EXAMPLES / "worker-1"
+TALOS = ROOT / "tests/data/reports/oom"
+
+
+def test_quoted_error_is_in_the_log_of_a_real_kubelet() -> None:
+    error = snippet("docs/kubelet-does-not-start.md", "[memorymanager]").strip()
+
+    assert error in (NODE / "kubelet.log").read_text(encoding="utf-8")
+
+
+def test_journal_is_explained_from_standard_input() -> None:
+    journalctl = "journalctl() { sed 's/^[^]]*]/Jan 05 12:00:00 worker-1 kernel:/' dmesg.txt; }\n"
+
+    output = run_shell(journalctl + snippet("docs/explain-oom.md", "journalctl"), EXAMPLES)
+
+    assert "error[bystander]" in output
+
+
+def test_files_read_with_talosctl_are_enough_to_explain_drift(tmp_path: Path) -> None:
+    talos = shutil.copytree(NODE / "rebooted", tmp_path / "talos")
+    os.renames(talos / "var/lib/kubelet/config.yaml", talos / "etc/kubernetes/kubelet.yaml")
+    talosctl = 'talosctl() { [ "$3" = read ] && cat "talos$4"; }\n'
+
+    output = run_shell(talosctl + snippet("docs/any-node.md", "talosctl"), tmp_path, exit_code=1)
+
+    assert "error[total_differs]" in output
+    assert "A moved kernel image explains the drift" in output
+
+
+def test_talos_troubleshooting_reads_the_policy_the_kills_and_the_cgroups(tmp_path: Path) -> None:
+    talosctl = f"""
+    talosctl() {{
+        case "$*" in
+        "get machineconfig -o yaml") cat '{TALOS}/config-fetched.yaml' ;;
+        "get oomactions -o yaml") cat '{TALOS}/oomactions.yaml' ;;
+        "cgroups --preset memory") cat '{TALOS}/talosctl-cgroups.txt' ;;
+        esac
+    }}
+    """
+
+    output = run_shell(talosctl + snippet("docs/tuning-oom.md", "talosctl"), tmp_path)
+
+    assert verdicts(output) == ["OK", "OK", "OK"]
+    assert "storage-manager" in output
+    assert re.search(r"kube-proxy-a .* victim", output)
+
+
+@pytest.mark.tools
+def test_prometheus_reports_the_drift_of_the_example_node(tmp_path: Path) -> None:
+    metrics = memqos("validate-checkpoint", "--root", NODE / "rebooted", "-o", "prometheus").out
+    fill(tmp_path / "data", add_labels(metrics, {"instance": "worker-1"}, [int(time.time()) - 1]))
+    script = snippet("docs/fleet.md", "--prometheus")
+
+    with prometheus(tmp_path / "data") as url:
+        output = run_shell(script.replace("http://prometheus:9090", url), tmp_path, exit_code=1)
+
+    assert re.search(r"worker-1 +fails +total_differs +.36\.8Mi", output)
+
+
+@pytest.mark.tools
+def test_prometheus_adds_the_request_rate_to_a_canary_comparison(tmp_path: Path) -> None:
+    node = shutil.copytree(NODE, tmp_path / "worker-1")
+    before, after = node / "baseline-before.tar.gz", node / "baseline-after.tar.gz"
+    baseline = memqos("measure-events", "--before", before, "--after", after, "-o", "json")
+    (node / "baseline.json").write_text(baseline.out)
+    start = int(datetime.fromisoformat(baseline.json["startTime"]).timestamp())
+    scrapes = range(start - 1800, start + 1800, 15)
+    fill(tmp_path / "data", (f"http_requests_total {25 * second} {second}" for second in scrapes))
+    script = snippet("docs/compare.md", "--prometheus")
+
+    with prometheus(tmp_path / "data") as url:
+        output = run_shell(script.replace("http://prometheus:9090", url), node, exit_code=1)
+
+    assert re.search(r"rps +25 +25\b", output)
