@@ -59,7 +59,7 @@ def extract_configs() -> None:
 
 
 def record_version() -> None:
-    """Add the kubelet version to the snapshots. Detection can time out under emulation."""
+    """Write the kubelet version to the snapshots, because detection can time out in QEMU."""
     record = f"Kubernetes v{KUBELET_VERSION}\n".encode()
     save({f"rebooted/{VERSION_RECORD}": record})
     member = tarfile.TarInfo(VERSION_RECORD)

@@ -76,7 +76,7 @@ def nearest(word: str, words: Iterable[str], cutoff: float = 0.6) -> str | None:
 
 
 def did_you_mean(word: str, words: Iterable[str]) -> str:
-    """Return "did you mean ...?" with the words that contain or resemble `word`, or ""."""
+    """Return a "did you mean ...?" hint for a misspelled word, or "" if nothing is close."""
     known = list(dict.fromkeys(map(str, words)))
     matches = [name for name in known if len(word) > 2 and word.lower() in name.lower()]
     if len(matches) > 1:

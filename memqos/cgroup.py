@@ -120,7 +120,7 @@ class CgroupTree:
 
     @property
     def is_subtree(self) -> bool:
-        """Whether the top cgroup has hidden ancestors, as in a cgroup namespace.
+        """Whether the tree starts below the real root cgroup, as it does inside a container.
 
         The real root cgroup has no memory.current.
         """
@@ -130,7 +130,7 @@ class CgroupTree:
 
     @property
     def notes(self) -> tuple[str, ...]:
-        """The assumptions that results based on this tree depend on."""
+        """The assumptions that memqos makes about this tree."""
         notes = []
         if self.recursive is None:
             notes.append("mount options are unknown; assuming memory_recursiveprot")
@@ -238,7 +238,7 @@ def meminfo_bytes(text: str, name: str) -> int | None:
 
 
 def has_mglru(text: str) -> bool | None:
-    """Return whether the content of the `MGLRU` file means enabled, or None if it is invalid."""
+    """Parse the `MGLRU` file. Return whether the feature is enabled, or None if malformed."""
     match = re.fullmatch(r"0x([0-9a-f]{1,8})\s*", text)
     return None if match is None else bool(parse_int(match[1], 16) & 1)
 

@@ -75,7 +75,7 @@ class InputError(MemqosError):
     def locate(
         self, *, source: str | None = None, document: int | None = None, line: int | None = None
     ) -> InputError:
-        """Set the parts of the location that are still unknown, and return this error."""
+        """Fill in any missing location attributes, and return this error."""
         self.source = self.source or source
         self.document = self.document or document
         self.line = self.line or line
@@ -112,7 +112,12 @@ def require_optional(value: object, expected: type[object], name: str) -> None:
 
 
 def require_unsigned(value: object, name: str) -> None:
-    """Raise TypeError unless an argument is an integer, and InputError unless it fits a uint64."""
+    """Check that an argument is an unsigned 64-bit integer.
+
+    Raises:
+        TypeError: The argument is not an integer.
+        InputError: The argument is out of range.
+    """
     if isinstance(value, bool) or not isinstance(value, int):
         raise TypeError(f"{name} is of type {type(value).__name__}; expected int")
     if not 0 <= value < 2**64:

@@ -160,7 +160,7 @@ class MissingInput(StrEnum):
 
 
 class MissingInputError(InputError):
-    """There is no verdict without another input.
+    """A verdict requires an input that was not provided.
 
     Attributes:
         needs: The input to supply.
@@ -179,7 +179,7 @@ class MissingInputError(InputError):
 
 
 class MissingFileError(HostIOError):
-    """A node lacks the expected files, and another input can replace them.
+    """Required files are missing on the node, but the caller can supply the data instead.
 
     Attributes:
         needs: The input to supply.

@@ -12,7 +12,7 @@ def main() -> None:
     """Run memqos and exit."""
     try:
         # Imported here, so that Ctrl-C during the import prints no traceback.
-        from memqos_cli.run import run  # noqa: PLC0415
+        from memqos_cli.run import run  # noqa: PLC0415 - handle Ctrl-C
 
         code = run(sys.argv[1:])
     except KeyboardInterrupt:

@@ -29,7 +29,7 @@ _API_TIMEOUT_SECONDS: Final = 15
 
 @define
 class NodeCollectors:
-    """Reads one node. Each collector returns metrics in the Prometheus text format.
+    """The metric collectors for one node. Each returns the Prometheus text format.
 
     Attributes:
         options: the values of `checkpoint_options`.
@@ -90,7 +90,7 @@ class _Collection:
 
 @define
 class MetricsCache:
-    """Caches the latest output of each collector, and discards it if the collector fails.
+    """A cache of each collector's latest metrics. A failed collector's metrics are dropped.
 
     Attributes:
         collectors: by name, in the order in which they run.

@@ -11,7 +11,7 @@ def main() -> None:
     """Run the plugin and exit."""
     try:
         # Imported here, so that Ctrl-C during the import prints no traceback.
-        from memqos_cli.plugin.main import run_plugin  # noqa: PLC0415
+        from memqos_cli.plugin.main import run_plugin  # noqa: PLC0415 - handle Ctrl-C
 
         sys.exit(run_plugin(sys.argv[1:]))
     except KeyboardInterrupt:

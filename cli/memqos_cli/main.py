@@ -97,7 +97,7 @@ class _LazyGroup(click.Group):
         wants_help = name == "help" or not set(ctx.help_option_names).isdisjoint(rest)
         if name and command and name not in WITHOUT_SETTINGS and not wants_help:
             # Imported here, so that --help and --version do not load the parsers.
-            from memqos_cli.options.defaults import apply_settings  # noqa: PLC0415
+            from memqos_cli.options.defaults import apply_settings  # noqa: PLC0415 - slow
 
             apply_settings(ctx, name, command, rest)
         return name, command, rest

@@ -52,7 +52,7 @@ def run(
 
 
 def has_output() -> bool:
-    """Return whether standard output is open; open standard error if the caller closed it."""
+    """Return whether standard output is open. Redirect a closed standard error to /dev/null."""
     if sys.stderr is None:
         sys.stderr = os.fdopen(os.open(os.devnull, os.O_WRONLY), "w")
     return sys.stdout is not None

@@ -55,7 +55,7 @@ def read_manifests(
 def read_incrementally(
     names: Iterable[str], reader: ManifestReader, *, directories: bool = True
 ) -> Iterator[None]:
-    """Do the work of `read_manifests`, and yield after each document to report progress."""
+    """Read manifests like `read_manifests`, yielding after each document to report progress."""
     for name in names:
         if directories and name != "-" and os.path.isdir(name):
             yield from _read_directory(name, reader)

@@ -67,7 +67,7 @@ class _Server(ThreadingHTTPServer):
 
 
 class MetricsServer:
-    """Serves ``/metrics`` from a background thread.
+    """An HTTP server that serves ``/metrics`` from a background thread.
 
     Args:
         address: The address to listen on.

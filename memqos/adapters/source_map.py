@@ -50,7 +50,7 @@ class SourceMap:
         return self.locate_pod(finding.pod, finding.container or (edited[1] if edited else None))
 
     def locate_pod(self, pod: str | None, container: str | None = None) -> Location | None:
-        """Return where a pod or container is defined. Without a pod, return the kubelet config."""
+        """Return where a pod or container is defined. If `pod` is None, locate the config."""
         if pod is None:
             return None if self.config is None else Location(self.config, 1)
         workload = self.workloads.get(pod)
@@ -117,7 +117,7 @@ def _sets_resources(workload: Workload, container: str | None) -> bool:
 
 
 def _locate_in_config(name: str, message: str) -> Location:
-    """Return the first line with a field that the message mentions, or line 1."""
+    """Find the first config line that sets a field named in the message. Default to line 1."""
     for number, line in enumerate(_read_or_empty(name).split("\n"), 1):
         field = re.match(r'\s*"?(\w+)"?:', line)
         if field and re.search(rf"\b{field[1]}\b", message):
@@ -126,7 +126,7 @@ def _locate_in_config(name: str, message: str) -> Location:
 
 
 def _locate_in_template(name: str, kind: str, container: str | None) -> Location:
-    """Return the most specific line of a Helm template that can be found without rendering it."""
+    """Estimate the line of a Helm template that a finding refers to, without rendering it."""
     lines = _read_or_empty(name).split("\n")
     if container and (line := _resources_line(lines, container)):
         return Location(name, line)

@@ -1,6 +1,6 @@
-"""The static type check that Talos runs and celpy lacks.
+"""Type-check CEL expressions as Talos does, because celpy has no type checker.
 
-It doubles as an allowlist: whatever passes evaluates as it does in Talos.
+The checker also rejects constructs that celpy would evaluate differently from Talos.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ _RESERVED = re.compile(
 
 
 class Checker:
-    """Infers types, and raises CompileError at the first problem."""
+    """A type checker that raises CompileError at the first problem."""
 
     def __init__(self, source: Source, environment: Environment) -> None:
         self._source = source
@@ -247,7 +247,7 @@ class Checker:
             raise UnsupportedError("relying on the order of a map", call.offset)
 
     def _check_sign(self, offset: int) -> None:
-        """Reject signs that cel-go's parser cancels or merges before it checks types."""
+        """Reject unary operators that cel-go and celpy parse differently, such as ``!!x``."""
         code = self._source.code[offset:]
         signs = re.match(r"(?:[-!]\s*){2}", code)
         if signs and not re.match(r"--[0-9]*\.", code):
@@ -272,7 +272,7 @@ class Checker:
                 raise UnsupportedError("concatenating two loop variables", call.offset)
 
     def _check_patterns(self, node: Node) -> None:
-        """Require a literal pattern, or a loop variable over a list of literal patterns."""
+        """Verify that every pattern passed to ``matches()`` is known at compile time."""
         self._charge(_MATCH_COST, node)
         choices = [node]
         loop_range = self._ranges.get(identifier(node) or "")
@@ -310,7 +310,7 @@ class Checker:
 
 
 def _is_supported(name: str, args: list[Type]) -> bool:
-    """Allow dyn only in numeric arithmetic, where celpy and cel-go agree."""
+    """Return whether celpy evaluates a call like cel-go. They differ for most dyn arguments."""
     if name == "_?_:_" and args[0] == BOOL:
         args = args[1:]
     if DYN in args:

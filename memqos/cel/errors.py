@@ -14,7 +14,9 @@ class EvaluationError(MemqosError):
 
 
 class CompileError(MemqosError):
-    """An expression did not compile. Unless this is an `UnsupportedError`, Talos rejects it.
+    """An expression failed to compile.
+
+    Talos rejects the expression too, unless the error is an `UnsupportedError`.
 
     Attributes:
         offset: 0-based position of the error in the expression.

@@ -1,4 +1,4 @@
-"""Override celpy's evaluator where custom functions cannot reproduce cel-go's behavior."""
+"""Adapt celpy's evaluator to match the behavior of cel-go."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class TalosEvaluator(Evaluator):
         return CELEvalError(value.args[0]) if isinstance(value, CELEvalError) else value
 
     def conditionaland(self, tree: Node) -> Any:
-        """Short-circuit the evaluation, so that an idle node evaluates only the first clause."""
+        """Evaluate ``a && b``, skipping ``b`` if ``a`` is false."""
         left = self.visit(tree.children[0])
         return FUNCTIONS["_&&_"](left, self.visit(tree.children[1])) if left else left
 
@@ -47,18 +47,21 @@ class TalosEvaluator(Evaluator):
         return FUNCTIONS["_[_]"](self.visit(target), str(field))
 
     def macro_has_eval(self, exprlist: Node) -> Any:
-        """Do not mistake an error for a missing field."""
+        """Evaluate ``has(map.key)``, propagating any error from ``map``."""
         target, field = unwrap(exprlist.children[0]).children
         value: Any = self.visit(target)
         return value if isinstance(value, CELEvalError) else BoolType(str(field) in value)
 
     def method_eval(self, target: Any, name: Any, args: Any = None) -> Any:
-        """Ignore an error in a fallback that is not needed."""
+        """Call a method. ``or`` and ``orValue`` ignore their argument if a value is present."""
         is_unused = name in ("or", "orValue") and target
         return super().method_eval(target, name, [None] if is_unused else args)
 
     def member_dot_arg(self, tree: Node) -> Any:
-        """Return a macro's error as a value, so that ``||`` and ``&&`` can absorb it."""
+        """Evaluate a method call or macro.
+
+        Errors are returned as values, so that ``||`` and ``&&`` can ignore them.
+        """
         target, name, *_ = tree.children
         try:
             if name not in ("all", "exists", "optMap", "optFlatMap"):

@@ -1,7 +1,7 @@
-"""Functions that replace or extend celpy's: Go's semantics and optional values.
+"""Implement the CEL functions that celpy lacks or evaluates differently from cel-go.
 
-Types are checked beforehand, so a duration can be an int of nanoseconds (celpy's own has
-microseconds), and an optional value a list of at most one element.
+A duration is an integer number of nanoseconds, because celpy's type has only microseconds. An
+optional value is a list with zero or one elements.
 """
 
 from __future__ import annotations
@@ -82,7 +82,11 @@ def _compare_rejecting_nan(name: str, left: Any, right: Any) -> Any:
 
 
 def _logical(decisive: bool, left: Any, right: Any) -> Any:
-    """Keep the first error. celpy nests both messages, which grows exponentially."""
+    """Evaluate ``||`` (`decisive` is True) or ``&&`` (`decisive` is False).
+
+    If both operands fail, return the first error. celpy would combine them, and the message would
+    grow exponentially.
+    """
     if isinstance(left, CELEvalError):
         return right if right == decisive else left
     return left if left == decisive else right
@@ -123,7 +127,7 @@ def _to_string(value: Any) -> StringType:
 
 
 def _format_double(value: float) -> str:
-    """Format like Go's ``%g``."""
+    """Format a float like Go's ``%g``."""
     if not math.isfinite(value):
         return "NaN" if math.isnan(value) else f"{value:+}".title()
     number = Decimal(repr(value)).normalize()
@@ -132,7 +136,10 @@ def _format_double(value: float) -> str:
 
 
 def _to_duration(value: Any) -> IntType:
-    """Parse Go's syntax. celpy's parser accepts days, and can take exponential time."""
+    """Convert a value to a duration, parsing strings as Go does.
+
+    celpy's parser is unsuitable: it accepts days, and can take exponential time.
+    """
     try:
         return IntType(parse_duration(value) if isinstance(value, str) else value)
     except InputError:

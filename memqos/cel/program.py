@@ -70,7 +70,7 @@ class Program:
         self._tree = self._fold_constants(tree)
 
     def _fold_constants(self, node: Any) -> Any:
-        """Copy a tree, replacing the literals and calls that read no variable by their values."""
+        """Return a copy of a syntax tree with its constant subexpressions precomputed."""
         if not isinstance(node, celpy.Expression):
             return node
         if node.data == "primary" and identifiers(node) <= self._constants.keys():

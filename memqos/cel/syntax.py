@@ -1,4 +1,4 @@
-"""Parse with celpy, and read its syntax tree."""
+"""Parse CEL expressions with celpy, and inspect their syntax trees."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ class Source:
                 node.set(children[0].data, children[0].children)
 
     def _restore_index(self, node: Node, target: Node, key: Node) -> None:
-        """Account for the characters that were hidden from celpy."""
+        """Restore the ``?`` of ``a[?b]``, which was removed because celpy cannot parse it."""
         if "?" in self.code[target.meta.end_pos : key.meta.start_pos]:
             node.data = "optional_index"
         closing, offset = self.operator_after(key)
@@ -114,7 +114,7 @@ class Source:
         return match[0], match.start()
 
     def as_call(self, node: Node) -> Call | None:
-        """View a node as a call, whatever its syntax."""
+        """Convert an operator, function or method node to a `Call`. Return None for others."""
         node = unwrap(node)
         children: list[Any] = node.children
         if node.data in _BINARY_RULES:
@@ -141,14 +141,14 @@ class Source:
 
 
 def unwrap(node: Node) -> Node:
-    """Look through parentheses."""
+    """Return the node inside any enclosing parentheses."""
     while node.data in ("primary", "paren_expr"):
         node = node.children[0]
     return node
 
 
 def identifier(node: Node) -> str | None:
-    """Return the name, if the node is just a name."""
+    """Return the name of an identifier node, or None for any other node."""
     node = unwrap(node)
     return str(node.children[0]) if node.data == "ident" else None
 
@@ -159,7 +159,7 @@ def identifiers(node: Node) -> set[str]:
 
 
 def string_value(node: Node) -> str | None:
-    """Return the value, if the node is a string literal."""
+    """Return the value of a string literal, or None for any other node."""
     node = unwrap(node)
     if node.data != "literal":
         return None
@@ -168,7 +168,7 @@ def string_value(node: Node) -> str | None:
 
 
 def elements(node: Node) -> list[Node]:
-    """Return the elements of a list literal, or a map literal's keys and values in turn."""
+    """Return the elements of a list literal, or the alternating keys and values of a map."""
     return node.children[0].children if node.children else []
 
 

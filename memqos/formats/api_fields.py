@@ -87,14 +87,14 @@ def has_type(type_name: str) -> bool:
 
 
 def has_known_field(type_name: str, body: Mapping[str, object]) -> bool:
-    """Return whether an object has any field of a type, other than ``apiVersion`` and ``kind``."""
+    """Return whether an object has any known field besides ``apiVersion`` and ``kind``."""
     return any(
         field in body for field in _fields(type_name) if field not in ("apiVersion", "kind")
     )
 
 
 def require_known(type_name: str, body: Mapping[str, object], path: str = "$") -> None:
-    """Raise InputError if a non-empty object has no field of the expected type."""
+    """Raise InputError if an object has fields, but none that belongs to the expected type."""
     names = [field for field in body if field not in ("apiVersion", "kind")]
     if names and not has_known_field(type_name, body):
         example = f"; found {names[0]!r}" if is_field_name(names[0]) else ""

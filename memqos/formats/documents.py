@@ -183,7 +183,7 @@ class _HelmSources:
         self._partial_line = partial_line[:_MAX_PATH_LENGTH]
 
     def pop_before(self, line: int) -> str | None:
-        """Remove the comments above a line, and return the file in the last one."""
+        """Return the file named by the last comment before a line, and discard those comments."""
         file = None
         while self._comments and self._comments[0][0] < line:
             _, file = self._comments.popleft()
@@ -225,7 +225,10 @@ def _unique_members(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 def _json_locator(text: str, first_line: int) -> Callable[[str], int | None]:
-    """Return `Document.locate` for JSON. On first use, it parses the text as YAML."""
+    """Return a function that finds the line number of a JSON path.
+
+    On its first call, the function parses the text as YAML to get line numbers.
+    """
 
     @cache
     def yaml_locator() -> Callable[[str], int | None]:

@@ -41,7 +41,7 @@ def require_literal(value: object, path: str | None = None, *, hint: str = "") -
 
 
 def is_field_name(key: object) -> bool:
-    """Return whether a key is safe to print. A script parsed as YAML has commands as keys."""
+    """Return whether a key looks like a field name, and is therefore safe to print."""
     return isinstance(key, str) and re.fullmatch(r"[\w.+/$-]{1,64}", key) is not None
 
 
@@ -57,7 +57,7 @@ def member(path: str, key: str) -> str:
 
 
 def mapping(value: object, path: str) -> Mapping[str, object]:
-    """Return an object with string keys. Null is an empty object."""
+    """Require an object with string keys. Null becomes an empty object."""
     if value is None:
         return {}
     if isinstance(value, dict):
@@ -69,7 +69,7 @@ def mapping(value: object, path: str) -> Mapping[str, object]:
 
 
 def items(value: object, path: str) -> Sequence[object]:
-    """Return an array. Null is an empty array."""
+    """Require an array. Null becomes an empty array."""
     if value is None:
         return ()
     if isinstance(value, list):
@@ -78,7 +78,7 @@ def items(value: object, path: str) -> Sequence[object]:
 
 
 def string(value: object, path: str) -> str:
-    """Return a string."""
+    """Require a string."""
     if isinstance(value, str):
         return value
     hint = "" if isinstance(value, (list, dict)) or value is None else "; quote it"
@@ -86,12 +86,12 @@ def string(value: object, path: str) -> str:
 
 
 def strings(value: object, path: str) -> tuple[str, ...]:
-    """Return an array of strings."""
+    """Require an array of strings."""
     return tuple(string(item, f"{path}[{index}]") for index, item in enumerate(items(value, path)))
 
 
 def number(value: object, path: str) -> float:
-    """Return a finite number as a float."""
+    """Require a finite number, and return it as a float."""
     if isinstance(value, (int, float)) and not isinstance(value, bool):
         try:
             number = float(value)
@@ -104,14 +104,14 @@ def number(value: object, path: str) -> float:
 
 
 def boolean(value: object, path: str) -> bool:
-    """Return a boolean."""
+    """Require a boolean."""
     if isinstance(value, bool):
         return value
     raise _mismatch(value, "true or false", path)
 
 
 def integer(value: object, path: str, *, low: int, high: int) -> int:
-    """Return an integer from `low` to `high`, inclusive."""
+    """Require an integer from `low` to `high`, inclusive."""
     if isinstance(value, int) and not isinstance(value, bool):
         if low <= value <= high:
             return value
@@ -120,7 +120,7 @@ def integer(value: object, path: str, *, low: int, high: int) -> int:
 
 
 def string_map(value: object, path: str) -> Mapping[str, str]:
-    """Return an object whose values are all strings."""
+    """Require an object whose values are all strings."""
     return {key: string(item, member(path, key)) for key, item in mapping(value, path).items()}
 
 

@@ -79,7 +79,7 @@ def fold(name: str) -> str:
 
 
 class TypeErrors:
-    """Decodes JSON values into Go types, and records the first type mismatch.
+    """A decoder that converts JSON values to Go types and records the first type mismatch.
 
     Like Go, it continues after a mismatch, so later fields are still decoded.
 
@@ -91,7 +91,7 @@ class TypeErrors:
         self.first: str | None = None
 
     def add(self, value: Value, expected: str, path: str) -> None:
-        """Record that ``value`` at ``path`` is not ``expected``."""
+        """Record that the value at `path` does not have the expected type."""
         self.first = self.first or f"{path}: expected {expected}, got {_describe(value)}"
 
     def fields(

@@ -109,7 +109,7 @@ class YAMLDocument:
         return line
 
     def _value(self, event: Any, depth: int) -> Any:
-        """Decode the value that starts with an event."""
+        """Decode one YAML value, given its first parser event."""
         if event.anchor:
             if type(event) is AliasEvent:
                 return self._alias(event, depth)
@@ -210,7 +210,7 @@ def _is_merge_key(event: Any) -> bool:
 
 
 def _merge(mapping: dict[Any, Any], value: object, line: int) -> None:
-    """Apply ``<<``. Unlike the YAML specification, go-yaml v2 overwrites the keys before it."""
+    """Apply a ``<<`` merge key. As in go-yaml v2, it overwrites the keys that precede it."""
     sources = value if isinstance(value, list) else [value]
     for source in reversed(sources):
         if not isinstance(source, dict):

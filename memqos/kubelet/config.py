@@ -86,7 +86,7 @@ class KubeletConfig:
     """The memory-related settings of a KubeletConfiguration, with kubelet's defaults.
 
     Each attribute is the field of the same name, in snake case. Only types are checked here; see
-    `memqos.kubelet.validation` for kubelet's rules. Attributes that need more explanation:
+    `memqos.kubelet.validation` for kubelet's rules.
 
     Attributes:
         reserved_system_cpus: A CPU list such as ``0-1,8``; empty if unset.

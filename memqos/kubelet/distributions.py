@@ -179,7 +179,7 @@ def extract_bottlerocket(document: Mapping[str, object]) -> ConfigFragment:
 
 
 def _config(field: Field, **attributes: Any) -> ConfigFragment:
-    """Wrap an object that holds KubeletConfiguration fields."""
+    """Build a `ConfigFragment` from an object with KubeletConfiguration fields."""
     body = fields.mapping(field.value, field.path)
     if body.get("kind", KIND) != KIND:
         raise InputError(f"expected {KIND}", path=f"{field.path}.kind")
@@ -192,7 +192,7 @@ def _config(field: Field, **attributes: Any) -> ConfigFragment:
 
 
 def _loose_config(field: Field) -> ConfigFragment:
-    """Wrap KubeletConfiguration fields whose values may be written in flag syntax."""
+    """Build a `ConfigFragment` from fields whose values may use flag syntax."""
     return _config(evolve(field, value=typed_fields(fields.mapping(field.value, field.path))))
 
 
@@ -207,7 +207,7 @@ def _flags(field: Field) -> ConfigFragment:
 
 
 def _node_pool(tool: str, *pools: ConfigFragment) -> ConfigFragment:
-    """Return the settings of a tool that configures only part of kubelet."""
+    """Return the configuration that a tool's node pools share, marked as partial."""
     pool = require_one_pool(pools)
     note = f"assuming kubelet's defaults for fields that the {tool} does not set"
     return evolve(pool, fields=pool.fields or {}, notes=(*pool.notes, note), is_partial=True)
@@ -219,7 +219,7 @@ def _embedded_configs(*fields: Field) -> list[ConfigFragment]:
 
 
 def _unknown_field_notes(type_name: str, field: Field) -> list[str]:
-    """Report unknown fields in the enclosing objects, where a typo would hide the settings."""
+    """Report unknown fields in the objects that enclose the kubelet settings."""
     require_known(type_name, fields.mapping(field.value, field.path), field.path)
     return [str(error) for error in unknown_fields(type_name, field.value, field.path)]
 
@@ -272,7 +272,7 @@ def _openshift(document: Field) -> ConfigFragment | None:
 
 
 def _openshift_machine_config(document: Field) -> None:
-    """Reject an Ignition payload that touches kubelet. Other payloads are unrelated."""
+    """Raise InputError if a MachineConfig modifies kubelet's files or units."""
     ignition = document.get("spec", "config")
     _reject_kubelet_files(ignition.get("storage", "files"))
     _reject_kubelet_files(ignition.get("systemd", "units"), "name")
@@ -419,12 +419,12 @@ def _rke(document: Field) -> ConfigFragment | None:
 
 
 def _cluster(document: Field) -> ConfigFragment | None:
-    """Try each tool that uses the kind ``Cluster``."""
+    """Extract kubelet settings from a ``Cluster``, a kind that several tools use."""
     return _kind(document) or _kops(document) or _rancher(document) or _k0sctl(document)
 
 
 def _cluster_config(document: Field) -> ConfigFragment | None:
-    """Try each tool that uses the kind ``ClusterConfig``."""
+    """Extract kubelet settings from a ``ClusterConfig``, a kind that several tools use."""
     return _eksctl(document) or _k0s(document)
 
 
@@ -484,7 +484,7 @@ def _talos_machine_config(document: Field) -> ConfigFragment | None:
 
 
 def _talos_resource(document: Field) -> ConfigFragment | None:
-    """Extract from ``talosctl get machineconfig`` or ``talosctl get kubeletspec``."""
+    """Extract kubelet settings from ``talosctl get machineconfig`` or ``kubeletspec``."""
     if isinstance(document.get("metadata").value, str):
         return None
     spec = document.get("spec")

@@ -39,7 +39,7 @@ def resolve_gates(
 ) -> FeatureGates:
     """Apply ``featureGates`` to the defaults of kubelet 1.`minor_version`.
 
-    A version without a gate table uses the nearest table and accepts gates that it may have.
+    An unlisted version uses the nearest table, and accepts any gate that could exist in it.
     With `kep_6232`, the kubelet is assumed to have `DRIFT_TOLERANCE_GATE`.
     """
     known = _gates(minor_version)
@@ -118,7 +118,7 @@ def repair_gates(configured: Mapping[str, bool], minor_version: int) -> dict[str
 
 
 def describe_gate_repair(configured: Mapping[str, bool], minor_version: int) -> str:
-    """Name the lines to remove from ``featureGates``. A drop-in cannot remove them."""
+    """Describe which entries the user must remove from ``featureGates``."""
     repaired = repair_gates(configured, minor_version)
     lines = [
         f'"{name}: {str(value).lower()}"'
@@ -152,7 +152,7 @@ def _nearest(name: str) -> str | None:
 
 @cache
 def _gates(minor_version: int) -> Mapping[str, str]:
-    """Return the marks of each gate. See `memqos.kubelet._gate_table` for the notation."""
+    """Return the table entry of each gate. `memqos.kubelet._gate_table` has the notation."""
     table_version = min(max(minor_version, min(KNOWN_GATES)), _NEWEST)
     words = [words for minor, words in KNOWN_GATES.items() if minor <= table_version]
     pairs = (word.split(":") for word in " ".join(words).split())

@@ -71,7 +71,7 @@ def _resources(text: str) -> dict[str, str]:
 
 
 def _thresholds(text: str) -> dict[str, str]:
-    """Parse ``SIGNAL<THRESHOLD`` pairs. ``=`` also works, since a shell needs ``<`` quoted."""
+    """Parse eviction thresholds written as ``SIGNAL<THRESHOLD`` or ``SIGNAL=THRESHOLD``."""
     thresholds = _pairs(text.replace("<", "="), "SIGNAL<THRESHOLD")
     eviction_threshold_bytes(thresholds.get("memory.available"), 0)
     return thresholds
@@ -176,13 +176,16 @@ def split_command(text: str) -> list[str]:
 
 
 def _has_shell_operator(token: str) -> bool:
-    """Detect an unquoted ``|``, ``&`` or ``;``, except before a NUMA node in --reserved-memory."""
+    """Return whether a word contains an unquoted ``|``, ``&`` or ``;``.
+
+    The ``;`` that separates NUMA nodes in --reserved-memory does not count.
+    """
     operator = re.compile(r"[|&]|;(?![0-9]+:)")
     return any(operator.match(token, piece.start()) for piece in re.finditer(_PIECE, token))
 
 
 def _tokens(text: str, *, comments: bool = False) -> Iterator[str]:
-    """Yield words with their quotes, line breaks, line continuations and comments."""
+    """Split shell text into words, line breaks, continuations and comments. Keep quotes."""
     text = text.strip()
     if len(text) > MAX_COMMAND_LENGTH:
         raise InputError(f"the command line exceeds {MAX_COMMAND_LENGTH} characters")
@@ -224,7 +227,7 @@ def group_literal_flags(words: Sequence[str]) -> dict[str, list[str]]:
     """Return the values of each flag, by name without dashes.
 
     Raises:
-        InputError: a word is neither a flag nor its value, so it could stand for any flags.
+        InputError: A word, such as a shell variable, is neither a flag nor a flag's value.
     """
     flags, operands = _group_flags(words)
     require_literal([*operands, *flags])
@@ -234,7 +237,7 @@ def group_literal_flags(words: Sequence[str]) -> dict[str, list[str]]:
 
 
 def _group_flags(words: Sequence[str]) -> tuple[dict[str, list[str]], list[str]]:
-    """Separate flags with their values from the other words."""
+    """Group each flag with its values, and return the remaining words separately."""
     flags: dict[str, list[str]] = {}
     operands = []
     pending = ""  # the flag that the next word can be the value of

@@ -107,8 +107,7 @@ def _parse(data: bytes, source: str) -> ConfigFragment:
         if (config := _extract_all(documents)) is not None:
             return config
         failure = InputError(_describe(documents))
-    # Most configurations are YAML, and need not pay for this import.
-    from memqos.kubelet.text_formats import parse_text  # noqa: PLC0415
+    from memqos.kubelet.text_formats import parse_text  # noqa: PLC0415 - slow to import
 
     config = parse_text(data.decode("utf-8-sig", "replace"))
     if config is None:

@@ -85,7 +85,7 @@ def identify_kubelet(processes: Sequence[Process]) -> KubeletProcesses:
 
 
 def is_untrusted(process: Process) -> bool:
-    """Return whether the owner, the PID namespace or the cgroup of a process rules out kubelet."""
+    """Return whether a process cannot be kubelet, based on its owner, namespace and cgroup."""
     return (
         any(uid != "0" for uid in _status_field(process, "Uid"))
         or len(_status_field(process, "NSpid")) > 1

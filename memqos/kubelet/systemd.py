@@ -169,7 +169,7 @@ def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
 
 
 def _expand(words: Sequence[str], variables: Mapping[str, str], *, is_complete: bool) -> list[str]:
-    """Expand ``${NAME}`` within a word, and a word ``$NAME`` to zero or more words."""
+    """Expand variables as systemd does: ``$NAME`` is split into words, ``${NAME}`` is not."""
     length = 0
 
     def look_up(name: str, default: str = "") -> str:

@@ -30,7 +30,7 @@ def parse_name(value: object, path: str) -> str:
 
 
 def is_object_name(name: str) -> bool:
-    """Return whether a name is valid, and therefore neither an option nor shell syntax."""
+    """Return whether a string is a valid object name, and so is safe to use in a command."""
     return _NAME.fullmatch(name) is not None
 
 

@@ -64,7 +64,14 @@ class NodeFacts:
 
 
 def parse_node(document: object, path: str = "$") -> NodeFacts:
-    """Parse a decoded Node object. `path` is its JSON path, for error messages.
+    """Parse the capacity and versions of a Node object.
+
+    Args:
+        document: The decoded Node.
+        path: Its JSON path, for error messages.
+
+    Returns:
+        The node's facts, with sizes in bytes.
 
     Raises:
         InputError: a field has the wrong type, or a quantity is malformed or negative.
@@ -136,7 +143,7 @@ def resolve_node(
 def select_nodes(
     nodes: Sequence[NodeFacts], *, name: str | None = None, pod_node: str | None = None
 ) -> list[NodeFacts]:
-    """Return the nodes called `name`. Without a name, prefer the node named `pod_node`.
+    """Filter nodes by `name`. If `name` is not set, prefer the node named `pod_node`.
 
     Raises:
         InputError: There are nodes, but none is called `name`.
@@ -148,7 +155,7 @@ def select_nodes(
 
 
 def merge_node_facts(base: NodeFacts, *overrides: NodeFacts) -> NodeFacts:
-    """Apply each override in order, skipping fields that have their default value.
+    """Merge node facts. Fields that are set in later arguments take precedence.
 
     Raises:
         InputError: The node runs Windows.

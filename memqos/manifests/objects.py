@@ -1,4 +1,4 @@
-"""Find the Kubernetes objects in a document, which may be a list of them."""
+"""Extract Kubernetes objects from a document, unpacking any lists."""
 
 from __future__ import annotations
 

@@ -227,7 +227,10 @@ def limits_declared(
 
 
 def largest_phase(containers: Iterable[Container], *, requests: bool) -> int:
-    """Return the peak total of memory requests or limits over the init and running phases."""
+    """Return the highest total of memory requests or limits among concurrent containers.
+
+    Each init container runs with the sidecars before it. App containers run with all sidecars.
+    """
     running = sidecars = peak = 0
     for container in containers:
         amount = (container.requests if requests else container.limits).memory or 0

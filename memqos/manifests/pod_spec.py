@@ -182,7 +182,7 @@ def _container_statuses(
 
 
 def _dra_memory(status: Mapping[str, object], path: str) -> dict[str, DRAMemory]:
-    """Return the memory of devices by container name. The empty name holds the pod's total."""
+    """Return the DRA device memory by container name. The key "" holds the pod's total."""
     field = "extraNodeAllocatableResources"
     memory: dict[str, DRAMemory] = {}
     for index, item in enumerate(fields.items(status.get(field), f"{path}.{field}")):

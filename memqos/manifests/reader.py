@@ -66,6 +66,9 @@ def parse_manifests(
         text: YAML or JSON text, one decoded object, or several decoded objects.
         node: The name of a node. Pods that are bound to a different node are skipped.
 
+    Returns:
+        One pod per workload, the Node objects, and notes about skipped input.
+
     Raises:
         InputError: A document is invalid, or the API server would reject a pod's resources.
     """
@@ -77,7 +80,9 @@ def parse_manifests(
 
 @define
 class ManifestReader:
-    """Collects objects from any number of files. Call `add` for each document, then `workloads`.
+    """A collector of Kubernetes objects from any number of files.
+
+    Call `add` for each document, and then call `workloads`.
 
     Attributes:
         replicas: Keep the replica count of each workload instead of setting it to 1.
@@ -197,7 +202,7 @@ class ManifestReader:
 
     @property
     def pod_node(self) -> str | None:
-        """The only node in `pod_nodes`; None if there are several or none."""
+        """The node that all bound pods run on, or None unless there is exactly one."""
         names = self.pod_nodes
         return names.pop() if len(names) == 1 else None
 
@@ -300,7 +305,7 @@ class ManifestReader:
         return None
 
     def _controller(self, workload: Workload) -> Workload | None:
-        """Return the nearest owner in the manifests whose pod template covers a workload."""
+        """Return a workload's controller if it is also in the manifests, or None."""
         for path in (workload.owner, workload.indirect_owner):
             owner = self._workloads.get(path or "")
             # The rank rules out cycles, and pods that own other pods, as Spark drivers do.

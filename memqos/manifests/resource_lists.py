@@ -34,7 +34,7 @@ def is_hugepages(name: str) -> bool:
 
 
 def requirements_of(owner: Container | Pod) -> Requirements:
-    """Return the requirements of a container, or the pod-level ones of a pod."""
+    """Return a container's requests and limits. For a pod, return the pod-level values."""
     return Requirements(
         resource_list(owner.requests or NO_RESOURCES) | dict(owner.hugepage_requests),
         resource_list(owner.limits or NO_RESOURCES) | dict(owner.hugepage_limits),
@@ -53,7 +53,7 @@ def regular_containers(pod: Pod) -> list[Container]:
 
 
 def aggregate_containers(pod: Pod) -> Requirements:
-    """Return the peak of each resource that a container sets, over the init and run phases."""
+    """Combine the containers' resources into the pod's effective requests and limits."""
     containers = regular_containers(pod)
     requirements = [requirements_of(container) for container in containers]
     return Requirements(

@@ -54,6 +54,12 @@ class Workload:
 def replicate(workloads: Sequence[Workload]) -> list[Pod]:
     """Return one pod per replica. Additional replicas are named ``NAME#2``, ``NAME#3`` and so on.
 
+    Args:
+        workloads: The result of `ManifestReader.workloads`.
+
+    Returns:
+        The pods, in the order of their workloads.
+
     Raises:
         InputError: There are far more replicas than a node can run.
     """
@@ -226,7 +232,7 @@ def _owner(metadata: object, namespace: str, path: str) -> str | None:
 
 
 def _indirect_owner(owner: str, metadata: object, path: str) -> str | None:
-    """Infer the Deployment, Rollout or CronJob that generated the name of a pod's owner."""
+    """Infer a pod's Deployment, Rollout or CronJob from the name of its ReplicaSet or Job."""
     kind, _, name = owner.partition("/")
     stem, _, suffix = name.rpartition("-")
     if kind == "Job" and re.fullmatch(r"[0-9]{8}", suffix):  # the scheduled time, in minutes

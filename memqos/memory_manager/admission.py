@@ -64,7 +64,13 @@ class Admission:
 
 
 def parse_requests(text: str) -> dict[str, int]:
-    """Parse a container's size into bytes by resource.
+    """Parse a container's memory and hugepage requests.
+
+    Args:
+        text: A memory quantity, optionally followed by ``,hugepages-SIZE=QUANTITY`` entries.
+
+    Returns:
+        The requested bytes, by resource name.
 
     Raises:
         InputError: an amount is not positive, or a resource is unknown, repeated or missing.
@@ -99,13 +105,18 @@ def admit_container(
     config: KubeletConfig | None,
     minor_version: int = DEFAULT_KUBELET,
 ) -> Admission:
-    """Decide whether kubelet admits a Guaranteed pod with one container, and where.
+    """Predict whether kubelet admits a single-container Guaranteed pod.
+
+    Source: ``GetTopologyHints`` and ``Allocate`` in kubelet's ``policy_static.go``.
 
     Args:
         allocation: the current assignments, from `summarize_allocation`.
         requests: bytes of ``memory`` and, optionally, of each ``hugepages-SIZE``.
         config: supplies the Topology Manager policy; None assumes the policy ``none``.
         minor_version: the kubelet version, such as 37 for 1.37.
+
+    Returns:
+        The NUMA nodes that the container is pinned to, or the reason for its rejection.
 
     Raises:
         InputError: no memory is requested, the policy is unknown, or more than 16 NUMA nodes
@@ -217,12 +228,12 @@ def _respects_groups(nodes: tuple[NUMAUsage, ...]) -> bool:
 
 
 def _narrowness(affinity: _Affinity) -> tuple[int, list[int]]:
-    """Order affinities as kubelet orders bit masks: by width, then by numeric value."""
+    """Return a sort key that orders NUMA affinities like kubelet's bit masks: narrowest first."""
     return len(affinity), sorted(affinity, reverse=True)
 
 
 def _admit_best_effort(hints: list[_Affinity], resource_count: int) -> Admission:
-    """Place a container for which no hint is preferred.
+    """Choose NUMA nodes for a container that has no preferred topology hint.
 
     The Topology Manager intersects one hint per resource, which can yield NUMA nodes without
     enough memory. The Memory Manager then extends them to a hint.

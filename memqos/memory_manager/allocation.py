@@ -12,7 +12,7 @@ from memqos.memory_manager.state import CheckpointContent, NUMANodeState
 
 @frozen(kw_only=True)
 class Holding:
-    """One resource that is assigned to a container.
+    """An assignment of memory or hugepages to a container.
 
     Attributes:
         pod_uid: the pod's UID.
@@ -50,14 +50,19 @@ class NUMAUsage:
 
 @frozen
 class Allocation:
-    """The NUMA nodes and assignments of a machine. Both are empty without the Static policy."""
+    """The Memory Manager's assignments and free memory. Empty without the Static policy.
+
+    Attributes:
+        nodes: The allocatable and free memory of each NUMA node.
+        holdings: The assignments, one per container and resource.
+    """
 
     nodes: tuple[NUMAUsage, ...] = ()
     holdings: tuple[Holding, ...] = ()
 
     @property
     def groups(self) -> tuple[tuple[int, ...], ...]:
-        """The NUMA groups that the assignments have formed."""
+        """The distinct sets of NUMA nodes that assignments span."""
         return tuple(sorted({node.group for node in self.nodes if node.group}))
 
 
@@ -69,6 +74,9 @@ def summarize_allocation(
     Args:
         content: the decoded checkpoint.
         pod_names: ``namespace/name`` by pod UID, as far as known.
+
+    Returns:
+        The assignments and the usage of each NUMA node, in bytes.
     """
     state = content.machine_state or {}
     nodes = (_usage(node_id, node) for node_id, node in sorted(state.items()) if node)

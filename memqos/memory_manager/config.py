@@ -43,7 +43,7 @@ POD_LEVEL_GATE = "PodLevelResourceManagers"
 
 
 class DriftAssumption(StrEnum):
-    """Why a verdict follows KEP-6232, which no verified kubelet release implements."""
+    """The reason for assuming that kubelet implements KEP-6232. No verified release does."""
 
     WHAT_IF = "what-if"
     UNKNOWN_VERSION = "unknown-version"

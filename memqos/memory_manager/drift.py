@@ -121,7 +121,7 @@ class Difference:
 def compare_exactly(
     stored: MachineState, expected: MachineState, *, per_node: bool = False
 ) -> Difference | None:
-    """Return the first mismatch that a kubelet without a drift tolerance rejects.
+    """Compare two machine states without a tolerance, and return the first mismatch.
 
     Args:
         stored: The checkpoint's state.

@@ -26,7 +26,15 @@ def is_crash_kernel_loss(drifts: Sequence[NodeDrift], image: KernelImage | None)
 
 
 def explain_drift(drifts: Sequence[NodeDrift], image: KernelImage | None) -> str:
-    """Describe the cause, given the drift of every NUMA node."""
+    """Describe the likely cause of a memory drift, such as KASLR or a kdump reservation.
+
+    Args:
+        drifts: The drift of every NUMA node.
+        image: The running kernel's image, or None if it is unknown.
+
+    Returns:
+        The explanation, as text for the user.
+    """
     net_bytes = sum(drift.drift_bytes for drift in drifts)
     moved_bytes = sum(abs(drift.drift_bytes) for drift in drifts) // 2
     largest_bytes = max((abs(drift.drift_bytes) for drift in drifts), default=0)

@@ -178,7 +178,7 @@ def parse_iomem(text: str) -> KernelImage:
 
 
 def _is_truncated(text: str, names: set[str]) -> bool:
-    """Detect a copy that ends inside the kernel's entries. Excerpts from grep are accepted.
+    """Return whether the text is cut off in the middle of the kernel's entries.
 
     Every kernel lists code and data. arm64 lists neither bss nor rodata.
     """

@@ -209,6 +209,9 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
         text: kubelet's output, or any journalctl output format.
         image: The kernel image of the logged boot, if known.
 
+    Returns:
+        The verdict of the last failed start, and the recommended action.
+
     Raises:
         InputError: The last start has no Memory Manager error, or the log covers several nodes.
     """

@@ -1,4 +1,4 @@
-"""Extract kubelet's startup messages from a log, without any text that a pod could have written.
+"""Extract kubelet's startup messages from a log, ignoring text that pods control.
 
 kubelet copies probe output, termination messages and object names into its log. They appear only
 in the values of other messages, so a line is kept only if its message is a known startup message.
@@ -39,7 +39,7 @@ BOOT_MARKERS = ("-- Boot ", "-- Reboot")
 
 
 def startup_lines(text: str) -> Iterator[str]:
-    """Yield startup messages as plain text, and only the header of any other message."""
+    """Yield a log's lines as plain text. Strip unrelated messages down to their headers."""
     in_value = False
     follows_other_message = False
     for raw_line in re.split("\r?\n", strip_colors(text)):
@@ -86,7 +86,7 @@ def _split_json(line: str) -> tuple[str, dict[str, Any]] | None:
 
 
 def _unwrap(line: str) -> str:
-    """Convert a JSON record, which may contain another one, to the text format."""
+    """Convert a JSON log record to a text line, unwrapping nested records."""
     parts = _split_json(line)
     if parts is None:
         line = line if line.isascii() else line.translate(_TYPOGRAPHIC_QUOTES)

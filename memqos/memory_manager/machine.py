@@ -27,7 +27,12 @@ SystemReserved = Mapping[int, Mapping[str, int]]
 
 @frozen
 class Hugepages:
-    """The number of hugepages of one size on one NUMA node."""
+    """The hugepages of one size on one NUMA node.
+
+    Attributes:
+        page_size_kib: The page size in KiB.
+        pages: The number of pages.
+    """
 
     page_size_kib: int
     pages: int
@@ -39,7 +44,7 @@ class Hugepages:
 
     @property
     def total_bytes(self) -> int:
-        """Bytes in all pages, modulo 2^64."""
+        """The total size of the pages in bytes, wrapping at 2^64 as in kubelet."""
         return self.pages * self.page_size_kib * 1024 & UINT64
 
 
@@ -62,7 +67,12 @@ class NUMANode:
 
 @frozen
 class Machine:
-    """The NUMA nodes, and the whole machine's MemTotal in bytes."""
+    """The NUMA topology of a machine.
+
+    Attributes:
+        nodes: The NUMA nodes.
+        capacity_bytes: MemTotal of the entire machine.
+    """
 
     nodes: tuple[NUMANode, ...]
     capacity_bytes: int
@@ -127,6 +137,12 @@ def parse_machine_info(document: object) -> Machine:
     """Parse a decoded cAdvisor MachineInfo document.
 
     If ``memory_capacity`` is missing, the capacity is the sum of the NUMA nodes.
+
+    Args:
+        document: The MachineInfo, as plain data.
+
+    Returns:
+        The NUMA nodes and the capacity, in bytes.
 
     Raises:
         InputError: A field is missing or has the wrong type.

@@ -34,7 +34,7 @@ _MAX_CPU_RANGES: Final = 8192
 
 @frozen
 class StartupFailure:
-    """A reason, outside the Memory Manager, why kubelet does not start.
+    """A CPU Manager or Topology Manager error that prevents kubelet from starting.
 
     Attributes:
         check: ``cpu-manager-state`` or ``numa-node-limit``.
@@ -73,7 +73,7 @@ def parse_cpu_list(text: str) -> frozenset[int]:
 def check_numa_limit(
     config: KubeletConfig | None, node_count: int, minor_version: int
 ) -> StartupFailure | SkippedCheck | None:
-    """Check that the Topology Manager accepts this many NUMA nodes. Empty ones count too."""
+    """Check the number of NUMA nodes against the Topology Manager's limit."""
     if config is None or (config.is_partial and config.topology_manager_policy == "none"):
         skipped = SkippedCheck(NUMA_LIMIT_CHECK, MissingInput.KUBELET_CONFIG)
         return skipped if node_count > _DEFAULT_LIMIT else None

@@ -85,7 +85,7 @@ class ValidationResult:
 
     @property
     def memory_checks_pass(self) -> bool:
-        """Like `starts`, but without the CPU and Topology Managers."""
+        """Whether the startup checks pass, ignoring the CPU and Topology Managers."""
         return self.verdict in STARTING and self.excess is None
 
     @property

@@ -1,7 +1,6 @@
 """The Memory Manager's state records, named as in kubelet.
 
-None represents Go's nil, because the checksum distinguishes nil from empty. The records are named
-tuples because a checkpoint contains hundreds of them, and tuples are cheap to create.
+None represents Go's nil, because the checksum distinguishes nil from empty.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ class NUMANodeState:
 
 @frozen
 class Block:
-    """Memory pinned for one container: `size` bytes of `type` on the nodes of `numa_affinity`."""
+    """A block of memory or hugepages that is pinned to NUMA nodes. `size` is in bytes."""
 
     numa_affinity: tuple[int, ...] | None = None
     type: str = ""

@@ -159,7 +159,7 @@ class ValidationInput:
 
     @property
     def configured_assumption(self) -> DriftAssumption | None:
-        """Why the configuration alone implies KEP-6232, or None if it does not."""
+        """Like `drift_assumption`, but ignoring a simulated `drift_tolerance`."""
         options = self.config.memory_manager_policy_options if self.config else {}
         return configured_assumption(self.gates, options, self._minor_version)
 
@@ -312,6 +312,12 @@ def evaluate(
         inputs: The node to check.
         settings: A hypothetical configuration that replaces ``inputs.settings``.
         machine: Hypothetical NUMA node sizes that replace ``inputs.machine``.
+
+    Returns:
+        The verdict, its reason and any skipped checks.
+
+    Raises:
+        InputError: The configured CPU reservation cannot be parsed.
     """
     assumption = inputs.drift_assumption if settings is None else None
     settings = settings or inputs.settings
@@ -540,7 +546,7 @@ def _node_drifts(stored: MachineState, current: MachineState) -> tuple[NodeDrift
 
 
 def _sum_needs_machine(inputs: ValidationInput, settings: MemoryManagerConfig) -> bool:
-    """Return whether reservedMemory must match a percentage of an unknown capacity."""
+    """Return whether reservedMemory cannot be checked because the node's capacity is unknown."""
     if inputs.machine_known or inputs.config is None or not inputs.config.reserved_memory:
         return False
     threshold = inputs.config.memory_available or ""
@@ -626,7 +632,7 @@ def _require_hugepages(inputs: ValidationInput, result: ValidationResult) -> Non
 
 
 def _require_kernel_image(inputs: ValidationInput, result: ValidationResult) -> None:
-    """Raise UnknownAnswerError if the unknown automatic tolerance could cover the drift."""
+    """Raise UnknownAnswerError if the verdict depends on an unknown kernel image size."""
     image = inputs.kernel_image
     if image is not None and not image.is_inconclusive:
         return

@@ -98,8 +98,8 @@ def pod_command(verb: str, namespace: str, name: str, *options: str) -> Command 
 def write_file(path: str, value: object) -> Step:
     """Build a step that writes a kernel file, through systemd if it manages the cgroup.
 
-    systemd restores its own values on every daemon-reload (kubernetes/kubernetes#104289). Only a
-    cgroup whose ancestors are all slices is a unit of the host: any other belongs to a container.
+    systemd restores its own values on every daemon-reload (kubernetes/kubernetes#104289). A cgroup
+    counts as a unit of the host only if all of its ancestors are slices.
     """
     directory, _, file = path.rpartition("/")
     unit = _UNIT.fullmatch(directory)

@@ -85,7 +85,13 @@ class NodeSettings:
 
 @frozen(kw_only=True)
 class NodeProtection:
-    """The sums of memory.min and memory.low over a node's pods, and its allocatable memory."""
+    """The total protected memory of a node's pods.
+
+    Attributes:
+        min_bytes: The sum of memory.min.
+        low_bytes: The sum of memory.low.
+        allocatable_bytes: Node allocatable memory, or None if it is unknown.
+    """
 
     min_bytes: int
     low_bytes: int
@@ -160,7 +166,14 @@ class FindingGroup:
 
 @frozen(kw_only=True)
 class SettingDifference:
-    """A setting whose value on some nodes differs from the most common value in the cluster."""
+    """A setting for which some nodes differ from the rest of the cluster.
+
+    Attributes:
+        setting: The name of the setting.
+        value: The value on `nodes`.
+        common: The most common value in the cluster.
+        nodes: The names of the nodes that differ.
+    """
 
     setting: str
     value: str
@@ -190,7 +203,10 @@ class ClusterStatus:
 
     @property
     def health(self) -> Health:
-        """FAIL if a node fails; otherwise UNKNOWN if a node is unknown or none was checked."""
+        """The verdict for the cluster. FAIL takes precedence over UNKNOWN.
+
+        The verdict is also UNKNOWN if no node was checked.
+        """
         verdicts = {node.health for node in self.nodes} - {Health.SKIPPED}
         if Health.FAIL in verdicts:
             return Health.FAIL
@@ -219,6 +235,9 @@ def cluster_status(
         proposal: a configuration change or upgrade to evaluate.
         fail_on: the finding codes and minimum severities that fail a node. Errors always do.
         use_annotations: whether a pod's ``memqos/ignore`` annotation suppresses its findings.
+
+    Returns:
+        The status of each node, the findings by workload, and the settings that differ.
 
     Example:
         >>> from memqos.manifests import NodeFacts
@@ -315,7 +334,7 @@ def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[P
         raise InputError("the node does not report its kubelet version and memory capacity")
     plan = plan_cgroups(config.parse("configz", FieldValidation.IGNORE), node, pods)
     if not plan.kubelet_starts:
-        # It evidently did start, so it follows rules that we do not know.
+        # This kubelet is running, so its validation must differ from upstream.
         reason = plan.findings[0].message
         raise InputError(f"upstream kubelet would not run with this configuration ({reason})")
     return plan
@@ -384,7 +403,7 @@ def _controller(workload: Workload) -> str:
 
 
 def _retarget(finding: Finding, workload: str | None) -> Finding:
-    """Point a pod's manifest edits at its controller, where they have a lasting effect."""
+    """Redirect a fix from a pod to its controller, so that the fix survives pod replacement."""
     steps = [
         evolve(step, edit=evolve(step.edit, target=workload))
         if workload and step.edit and step.edit.target == finding.pod

@@ -119,7 +119,7 @@ def stray_containers(paths: Iterable[str]) -> Mapping[str, str]:
 def pods_of_node(
     pods: Sequence[Pod], identities: Mapping[str, Identity], node: str | None = None
 ) -> tuple[Pod, ...]:
-    """Select the pods that have a cgroup in the tree or are bound to its node.
+    """Select the pods that run on the node that a cgroup tree came from.
 
     If no pod is bound to any node, all pods are selected.
 
@@ -136,10 +136,10 @@ def pods_of_node(
 
 
 def node_of(pods: Iterable[Pod], identities: Mapping[str, Identity]) -> str | None:
-    """Infer the name of a tree's node from the pods, or return None.
+    """Infer which node a cgroup tree came from, or return None.
 
-    The most common node among the pods in the tree wins. If none is in the tree, all bound pods
-    must be on the same node.
+    Use the most common ``spec.nodeName`` of the pods in the tree. If the tree contains none of the
+    pods, the name is known only if all bound pods agree.
     """
     present = {item.uid for item in identities.values()}
     bound = [pod for pod in pods if pod.node]
@@ -237,6 +237,9 @@ def name_cgroups(
         paths: Absolute paths within the cgroup mount. Missing ancestors are added.
         pods: Pods with UIDs and container IDs, or None to take the names from `logs`.
         logs: The entry names in /var/log/pods and in /var/log/containers.
+
+    Returns:
+        The identity of each cgroup, and the known pod and container names.
     """
     # A cgroup's identity depends on all of its ancestors.
     all_paths: dict[str, None] = {}

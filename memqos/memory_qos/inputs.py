@@ -64,7 +64,7 @@ def pods_to_plan(
 
 
 def pods_to_audit(pods: PodsInput) -> tuple[Pod, ...]:
-    """Return the pods of a pod list. Templates have no UID, so they cannot match a cgroup."""
+    """Return the pods that have a UID. Pod templates have none, so they cannot be audited."""
     parsed = _parse(pods, replicas=False)
     if isinstance(parsed, tuple):
         return parsed

@@ -62,6 +62,8 @@ def effective_protection(
 ) -> tuple[EffectiveProtection, ...]:
     """Calculate the effective memory.min and memory.low of every cgroup in a tree.
 
+    Source: ``effective_protection`` in the kernel's ``mm/page_counter.c``.
+
     Args:
         tree: Cgroups with memory.current, memory.min and memory.low. If the mount options are
             unknown, memory_recursiveprot is assumed.
@@ -207,7 +209,7 @@ def _distribute(
     *,
     recursive: bool,
 ) -> list[_Effective]:
-    """Divide a parent's protection among its children. A parent of None is the reclaim root."""
+    """Divide a parent's protection among its children. The reclaim root is passed as None."""
     settings = [getattr(cgroup, field) for cgroup in children]
     claims = [min(setting, cgroup.usage) for setting, cgroup in zip(settings, children)]
     if parent is None:

@@ -58,7 +58,12 @@ class Suppressions:
 
 @frozen
 class SuppressedFinding:
-    """A finding and the rule that suppressed it; None if it is in the baseline."""
+    """A finding that was suppressed.
+
+    Attributes:
+        finding: The finding.
+        rule: The matching ignore rule, or None if the baseline suppressed the finding.
+    """
 
     finding: Finding
     rule: IgnoreRule | None
@@ -78,6 +83,9 @@ def apply_suppressions(
         findings: from a plan or an audit.
         suppressions: the rules and the baseline.
         labels: ``namespace/pod`` or ``namespace/pod container`` by cgroup path, for an audit.
+
+    Returns:
+        The active findings, and the suppressed ones.
     """
     active = []
     suppressed = []
@@ -93,7 +101,14 @@ def apply_suppressions(
 
 
 def parse_ignore_rules(entries: object, source: str) -> tuple[IgnoreRule, ...]:
-    """Parse the ``ignore`` list of the settings file named `source`.
+    """Parse the ``ignore`` list of a settings file.
+
+    Args:
+        entries: The decoded list.
+        source: The name of the file.
+
+    Returns:
+        The value for `Suppressions.rules`.
 
     Raises:
         InputError: an entry has an unknown key or code, or no reason.
@@ -119,6 +134,9 @@ def parse_ignore_annotations(
     pods: Iterable[Pod],
 ) -> tuple[dict[str, tuple[IgnoreRule, ...]], tuple[InputError, ...]]:
     """Parse the ``CODE: REASON`` lines in the ``memqos/ignore`` annotation of each pod.
+
+    Args:
+        pods: The pods to read the annotation from.
 
     Returns:
         The value for `Suppressions.annotations`, and an error for each invalid annotation. Errors
@@ -148,7 +166,13 @@ def parse_ignore_annotations(
 
 
 def parse_baseline(documents: Iterable[object]) -> frozenset[FindingKey]:
-    """Return the findings in decoded CgroupPlan and CgroupAudit documents.
+    """Parse the findings of an earlier run, for use as a baseline.
+
+    Args:
+        documents: Decoded CgroupPlan or CgroupAudit documents.
+
+    Returns:
+        The value for `Suppressions.baseline`.
 
     Raises:
         InputError: there is no document, or one of a different kind.

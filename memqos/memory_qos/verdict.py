@@ -24,6 +24,9 @@ def failing_findings(
         findings: The findings that are not suppressed.
         fail_on: The finding codes and minimum severities that also fail it.
         rollback: Whether active stale values also fail the check.
+
+    Returns:
+        The failing findings. The check passes if there are none.
     """
     selectors = {Severity.ERROR, *fail_on}
     if rollback:

@@ -157,6 +157,12 @@ def _json_number(value: float) -> float | str:
 def parse_actions(source: str | bytes) -> tuple[ActionRecord, ...]:
     """Parse a memqos action log, or the output of ``talosctl get oomactions -o yaml``.
 
+    Args:
+        source: The content of the log.
+
+    Returns:
+        The actions, in log order.
+
     Raises:
         InputError: The input is not YAML or JSON, or a document is not an action.
     """
@@ -205,6 +211,10 @@ def _parse_action(body: Mapping[str, object]) -> ActionRecord:
 
 def evaluate_action(config: OOMConfig, action: ActionRecord) -> Cycle:
     """Evaluate the configuration's trigger on the variables logged with an action.
+
+    Args:
+        config: The OOM configuration to test.
+        action: An action from `parse_actions`.
 
     Returns:
         The outcome and the value of each clause. The outcome is ``eval-error`` if the result

@@ -241,6 +241,9 @@ def select_victim_in_tree(
         attributes: Returns the `ATTRIBUTES` set on a path.
         has_real_paths: False for a ``talosctl cgroups`` table, which replaces UIDs by pod names.
 
+    Returns:
+        The victim, if there is one, and the score and eligibility of every candidate.
+
     Raises:
         InputError: the layout is ambiguous, or the ranking reads paths that the tree lacks.
     """

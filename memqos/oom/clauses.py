@@ -8,7 +8,10 @@ from memqos.cel.syntax import Node, Source, elements, identifier, identifiers, s
 
 
 def split(source: Source, node: Node) -> tuple[str, list[Node]]:
-    """Return the outermost ``&&`` or ``||`` and its operands; nothing if there is none."""
+    """Split an expression at its outermost ``&&`` or ``||``.
+
+    Return the operator and its operands, or ``("", [])`` for any other expression.
+    """
     call = source.as_call(node)
     if call is None or call.name not in ("_&&_", "_||_"):
         return "", []
@@ -41,7 +44,7 @@ def map_keys(source: Source, root: Node, environment: Environment) -> frozenset[
 
 
 def path_literals(source: Source, root: Node) -> tuple[str, ...]:
-    """Return the string literals that ``path`` is tested against, directly or in a loop."""
+    """Return the string literals that an expression compares with the ``path`` variable."""
     operands: list[Node] = []
     for node in root.find_pred(lambda node: node is unwrap(node)):
         call = source.as_call(node)

@@ -160,6 +160,9 @@ def parse_config(
         swap: whether the expressions may use the swap variables, which Talos does not have.
         talos: the Talos version to follow, such as ``1.12.3``; None for the newest.
 
+    Returns:
+        The effective configuration, with its expressions compiled.
+
     Raises:
         ConfigError: Talos rejects the configuration.
         UnsupportedExpressionError: memqos cannot evaluate one of the expressions.
@@ -208,7 +211,10 @@ def parse_config(
 
 
 def _with_single_expression(config: OOMConfig, name: str, *, version_known: bool) -> OOMConfig:
-    """Account for older versions, which use the trigger if and only if a ranking is set."""
+    """Model a bug in older Talos versions that occurs when only one expression is set.
+
+    Those versions read ``triggerExpression`` only if ``cgroupRankingExpression`` is set.
+    """
     bug = _SINGLE_EXPRESSION_BUGS[name]
     if not version_known:
         note = f"Talos 1.12 before 1.12.10, and 1.13 before 1.13.6, {bug} (siderolabs/talos#12526)"
@@ -283,7 +289,10 @@ def _compile(
     *,
     swap: bool,
 ) -> tuple[dict[str, CompiledExpression], list[ConfigProblem]]:
-    """Return the compiled and the unsupported expressions; add invalid ones to `problems`."""
+    """Compile the trigger and the ranking, and append any errors to `problems`.
+
+    Return the compiled expressions by field, and a list of unsupported constructs.
+    """
     expressions = {}
     unsupported = []
     for name, compiler, default, label in (

@@ -78,7 +78,7 @@ def _is_talos_config(document: object) -> bool:
 
 
 def _is_unrelated(document: object) -> bool:
-    """Return whether a document, such as a ConfigMap, can hold text that is not a patch."""
+    """Return whether a document is of a kind that never holds Talos patches."""
     kind = document.get("kind") if isinstance(document, dict) else None
     return isinstance(kind, str) and not _PATCH_OWNERS.fullmatch(kind)
 
@@ -158,7 +158,14 @@ def find_configs(source: str | bytes | Iterable[object]) -> list[Mapping[str, An
 
 
 def field_lines(source: bytes) -> dict[str, int]:
-    """Map each unique key to its 1-based line number. For display only."""
+    """Find the line of each field in a configuration, for display in findings.
+
+    Args:
+        source: The YAML or JSON text.
+
+    Returns:
+        The 1-based line number by key. Keys that occur more than once are omitted.
+    """
     lines: dict[str, list[int]] = {}
     for number, line in enumerate(source.split(b"\n"), start=1):
         if key := re.match(rb'\s*"?(\w+)"?:', line):

@@ -83,7 +83,7 @@ UNITS: Final = {
 
 
 def multiply_qos_vectors(values: dict[Any, float], weights: dict[Any, float]) -> float:
-    """Return the weighted sum of the values that have a weight, added in class order."""
+    """Multiply each class's value by its weight, and return the sum."""
     total = 0.0  # not sum(), which rounds differently from Go since Python 3.12
     for key in sorted(values.keys() & weights.keys()):
         total += values[key] * weights[key]
@@ -192,8 +192,9 @@ def compile_expression(
         MissingDependencyError: celpy is not installed, as in the zipapp.
     """
     try:  # celpy is slow to load, and missing in the zipapp.
-        from memqos.cel.program import Program, parse_and_check  # noqa: PLC0415
-        from memqos.oom.clauses import map_keys, path_literals, split  # noqa: PLC0415
+        from memqos.cel.program import Program, parse_and_check  # noqa: PLC0415 - needs celpy
+        from memqos.oom.clauses import map_keys, path_literals, split  # noqa: PLC0415 - needs
+
     except ModuleNotFoundError as error:
         raise MissingDependencyError(
             "OOM expressions need cel-python, which is not installed (the zipapp cannot include "

@@ -76,7 +76,7 @@ class Cycle:
     state: HandlerState = HandlerState()
 
     def acted(self, now_ns: int) -> Cycle:
-        """Return a copy whose cool-down starts at `now_ns`, the end of the kill, as in Talos."""
+        """Return a copy whose cooldown starts at `now_ns`. Talos starts it when the kill ends."""
         return evolve(self, state=evolve(self.state, last_trigger_ns=now_ns))
 
 
@@ -111,6 +111,9 @@ def run_cycle(
         layout: The assignment of cgroups to classes. Detected from `tree` by default.
         meminfo: The contents of /proc/meminfo, used for the swap variables.
         candidates: Returns the candidates when the trigger fires. Defaults to those in `tree`.
+
+    Returns:
+        The trigger's outcome, any victim selection, and the state for the next cycle.
     """
     layout = layout or detect_layout(tree)
     state = before.state

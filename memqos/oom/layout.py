@@ -38,7 +38,7 @@ Members = tuple[tuple[str, OOMClass], ...]
 
 @frozen
 class CgroupSelector:
-    """Selects a cgroup, or its children, as members of a class.
+    """A rule that assigns a cgroup, or its children, to an OOM class.
 
     Attributes:
         path: The cgroup, relative to the mount.
@@ -113,6 +113,9 @@ def detect_layout(
         summed: True sums each class's child cgroups, which can report more pressure. False reads
             the parent cgroup. None sums only the slices that contain runtime units.
 
+    Returns:
+        The cgroups to measure and the cgroups to rank, with their classes.
+
     Raises:
         InputError: There are several kubepods cgroups at the same depth.
     """
@@ -175,7 +178,14 @@ def _with_parents(directories: Iterable[str]) -> set[str]:
 
 
 def pod_uid(path: str) -> str | None:
-    """Return the UID in the path of a pod's cgroup, or None for any other cgroup."""
+    """Extract the pod UID from a cgroup path.
+
+    Args:
+        path: The cgroup path, in the format of either cgroup driver.
+
+    Returns:
+        The UID, or None if the path is not a pod's cgroup.
+    """
     match = _POD_CGROUP.search(path)
     return match[1].replace("_", "-") if match else None
 

@@ -122,7 +122,14 @@ _ranking_warning = partial(_warning, RANKING_FIELD)
 
 
 def lint_config(config: OOMConfig) -> Iterator[LintWarning]:
-    """Yield a warning for each risk in a configuration returned by `parse_config`."""
+    """Check a valid OOM configuration for risky expressions.
+
+    Args:
+        config: The result of `parse_config`.
+
+    Yields:
+        A warning for each risk, with its fix.
+    """
     for field in config.reset_fields:
         yield _warning(
             field,
@@ -146,7 +153,14 @@ def lint_config(config: OOMConfig) -> Iterator[LintWarning]:
 
 
 def lint_variables(config: OOMConfig) -> Iterator[LintWarning]:
-    """Warn about derivatives that are always 0 on Talos, and about pod names in ``path``."""
+    """Check for variables that do not behave on Talos as their names suggest.
+
+    Args:
+        config: The result of `parse_config`.
+
+    Yields:
+        Warnings about derivatives that are always 0, and about pod names compared with ``path``.
+    """
     for name in sorted(config.trigger.names & _ZERO_ON_TALOS):
         yield _trigger_warning(
             LintCode.DERIVATIVE_ALWAYS_ZERO,
@@ -161,7 +175,7 @@ def lint_variables(config: OOMConfig) -> Iterator[LintWarning]:
 
 
 def _looks_like_name(literal: str) -> bool:
-    """Return whether a string or pattern has a word that occurs in no cgroup path."""
+    """Return whether a string seems to be a pod name rather than part of a cgroup path."""
     if _SERVICE_PATH.search(literal):
         return False
     words = _PATH_SEPARATOR_OR_REGEX.split(literal)
@@ -351,7 +365,7 @@ def _lint_ranking(config: OOMConfig) -> Iterator[LintWarning]:
 
 
 def _lint_scores(scores: Sequence[ScoredCandidate]) -> Iterator[LintWarning]:
-    """Warn about infinite scores, and about positive scores for limited pods and services."""
+    """Warn if a score is infinite, or if node services or pods with limits can be killed."""
     if any(scored.score == inf for scored in scores):
         message = "a cgroup can get an infinite score and be killed before larger ones"
         yield _ranking_warning(LintCode.SCORE_INFINITE, message)

@@ -6,7 +6,10 @@ from memqos._util import StrEnum
 
 
 class Notice(StrEnum):
-    """The last part of a note or error. The CLI appends the option that resolves it."""
+    """A message about a problem that the user can resolve with a command-line option.
+
+    The CLI recognizes these messages and appends the name of the option.
+    """
 
     AMBIGUOUS_LAYOUT = "the cgroup layout is ambiguous"
     NO_RUNTIME_CGROUP = "found no container runtime or kubelet cgroup, so class Podruntime is 0"

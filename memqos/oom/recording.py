@@ -217,6 +217,9 @@ def replay(
         since_trigger_ns: ``time_since_trigger`` at the first sample. None means never triggered.
         follow_kills: Whether to remove each victim from later samples.
 
+    Yields:
+        The trigger's outcome and any victim selection for each sample.
+
     Raises:
         InputError: The first sample's layout is ambiguous, or the samples are out of order.
     """
@@ -362,6 +365,12 @@ _QUIET_REASONS = {
 def summarize(steps: Iterable[Step]) -> ReplaySummary:
     """Count the outcomes of a replay in one pass, and warn about suspicious results.
 
+    Args:
+        steps: The result of `replay`.
+
+    Returns:
+        The outcome counts, trigger times, victims and warnings.
+
     Raises:
         InputError: there are no steps.
     """
@@ -428,7 +437,7 @@ def _repeated_fires(fires: Sequence[Step]) -> Iterator[str]:
         if not 0 <= (step.seconds - previous.seconds) * 1e9 < _CACHE_REFILL_NS:
             continue
         if previous.victim is None or step.victim is None:
-            continue  # nobody was killed
+            continue  # nothing was killed
         path = step.victim.candidate.path
         if path == previous.victim.candidate.path:
             repeats.append(step.seconds)

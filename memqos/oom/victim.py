@@ -24,7 +24,7 @@ _CLASS_NAMES = {"BestEffort": OOMClass.BESTEFFORT, **{member.label: member for m
 
 
 class Preference(IntEnum):
-    """A cgroup's kill priority, in kill order. The ranking decides within each priority."""
+    """A cgroup's kill priority. Scores are compared only among cgroups of equal priority."""
 
     PREFER = 0
     PLAIN = 1
@@ -103,7 +103,14 @@ class Eligibility(StrEnum):
 
 @frozen
 class ScoredCandidate:
-    """A ranked candidate. If the ranking failed, `score` is None and `error` is set."""
+    """A candidate with the result of the ranking expression.
+
+    Attributes:
+        candidate: The cgroup that was ranked.
+        score: Its score, or None if the expression failed.
+        error: The evaluation error, or None.
+        eligibility: Why the candidate can or cannot be the victim.
+    """
 
     candidate: Candidate
     score: float | None
@@ -158,6 +165,8 @@ def select_victim(
     The highest positive score wins. With ``strictCgroupClassOrdering``, only the least important
     class that has a positive score competes. Talos breaks ties at random; memqos picks the less
     important class, then the larger memory.current, then the first path.
+
+    Source: ``RankCgroups`` and ``SelectVictim`` in the Talos OOM controller.
 
     >>> large = Candidate("a", "Burstable", memory_current=900)
     >>> small = Candidate("b", "BestEffort", memory_current=1)
@@ -224,7 +233,7 @@ def score_candidate(candidate: Candidate, config: OOMConfig) -> ScoredCandidate:
 def _keep_first_group(
     scored: tuple[ScoredCandidate, ...], attribute: str, reason: Eligibility
 ) -> tuple[ScoredCandidate, ...]:
-    """Keep the eligible candidates with the lowest value, and mark the others with `reason`."""
+    """Mark eligible candidates with `reason` unless they have the lowest `attribute` value."""
     group_of = attrgetter(f"candidate.{attribute}")
     eligible = [item for item in scored if item.eligibility is Eligibility.ELIGIBLE]
     first_group = min(map(group_of, eligible), default=None)

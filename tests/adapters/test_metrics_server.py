@@ -24,7 +24,7 @@ pytestmark = needs_loopback
 
 @pytest.fixture
 def server() -> Iterator[MetricsServer]:
-    """Serve one line."""
+    """Start a metrics server that returns one line."""
     with closing(MetricsServer("127.0.0.1", 0, lambda: "memqos_x 1\n")) as server:
         yield server
 

@@ -98,7 +98,7 @@ spec:
 
 
 def make_recording(samples: int, cgroups: int) -> Iterator[str]:
-    """Yield the lines of a recording; in each, a tenth of the cgroups has changed."""
+    """Yield the samples of a recording. Each sample changes 10% of the cgroups."""
     rng = random.Random(1)
     services = ("", "init", "system", "podruntime", "kubepods/besteffort", "kubepods/burstable")
     pods = [f"{QOS_CGROUPS[number % 4]}/pod{number:032x}" for number in range(cgroups)]

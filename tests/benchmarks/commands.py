@@ -102,7 +102,7 @@ def versus_kubectl(deployments: int) -> tuple[Case, Case]:
 
 
 def versus_tenth(case: Case) -> tuple[Case, Case]:
-    """Pair a case with a tenth of its input. Linear growth gives a ratio of at most 10."""
+    """Pair a case with a baseline that has 10% of its input, to check for linear scaling."""
     return case, case._replace(size=case.size // 10)
 
 

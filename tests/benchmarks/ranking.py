@@ -20,7 +20,7 @@ def rank_with_memqos(count: int) -> None:
 
 
 def rank_with_celpy(count: int) -> None:
-    """Compile the default ranking and score the same cgroups. An optional is a tuple."""
+    """Score the same cgroups with plain celpy, representing optional values as tuples."""
     functions: dict[str, Any] = {
         "hasValue": lambda optional: BoolType(bool(optional)),
         "orValue": lambda optional, default: optional[0] if optional else default,

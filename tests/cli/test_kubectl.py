@@ -1,4 +1,4 @@
-"""The parts of kubectl memqos that need no cluster. tests/cluster covers the rest."""
+"""Tests for the kubectl plugin that need no cluster. tests/cluster covers the rest."""
 
 from collections.abc import Callable
 

@@ -1,4 +1,4 @@
-"""Warnings and per-node errors name the option that resolves them."""
+"""Tests that warnings and per-node errors name the option that resolves them."""
 
 from pathlib import Path
 

@@ -39,14 +39,13 @@ UNSUPPORTED = {
 
 @pytest.mark.parametrize("name", UNSUPPORTED)
 def test_unsupported_manifest_format_exits_3_and_names_a_command(name: str) -> None:
-    """The error tells how to get manifests."""
     answer = memqos(*PLAN, "-f", "-", stdin=UNSUPPORTED[name].encode())
     assert answer.code == 3
     assert "kubectl get -o yaml" in answer.err or "helm template" in answer.err
 
 
 def test_directory_scan_skips_other_files_but_not_broken_manifests(tmp_path: Path) -> None:
-    """A syntax error must not take a workload out of a CI gate."""
+    """Skipping a manifest with a syntax error would let its workload bypass a CI gate."""
     (tmp_path / "pod.yaml").write_text(POD_YAML)
     (tmp_path / "README.md").write_text("# Manifests\n")
     (tmp_path / "tasks.yaml").write_text("- name: {{ item }}\n")
@@ -60,7 +59,7 @@ def test_directory_scan_skips_other_files_but_not_broken_manifests(tmp_path: Pat
 @pytest.mark.parametrize("name", ["a;b", "*", "--all", "a/b", "a\nb", "a b", "a" * 254])
 @pytest.mark.parametrize("field", ["name", "generateName", "namespace", "container"])
 def test_invalid_object_name_exits_3(field: str, name: str) -> None:
-    """Names are used in paths and suggested commands."""
+    """Invalid names are rejected, because names end up in paths and suggested commands."""
     pod = {**POD, "metadata": {"generateName": "db", field: name}}
     if field == "container":
         pod = {**POD, "spec": {"containers": [{"name": name}]}}
@@ -70,7 +69,7 @@ def test_invalid_object_name_exits_3(field: str, name: str) -> None:
 
 
 def test_parse_manifests_accepts_mappings() -> None:
-    """One decoded object, or a list of them, means the same as its text."""
+    """Decoded objects produce the same result as their text."""
     assert parse_manifests(POD) == parse_manifests([POD]) == parse_manifests(POD_YAML)
 
 
@@ -95,7 +94,7 @@ def test_parse_manifests_accepts_mappings() -> None:
     ],
 )
 def test_error_does_not_echo_file_content(text: str) -> None:
-    """CI logs are often public."""
+    """Errors must not leak secrets, because CI logs are often public."""
     node = ("--root", Path(__file__).parents[2] / "examples" / "nodes" / "drifted")
     commands: list[tuple[str | Path, ...]] = [
         (*PLAN, "-f"),
@@ -123,7 +122,7 @@ def test_error_does_not_echo_file_content(text: str) -> None:
     "command", [(*PLAN, "-f"), ("report-drift", "--prometheus"), ("version",)]
 )
 def test_error_does_not_echo_url_credentials(command: tuple[str, ...], url: str) -> None:
-    """This holds for input errors and for usage errors."""
+    """Both input errors and usage errors redact credentials."""
     answer = memqos(*command, url)
     assert answer.code in (2, 3)
     assert "CANARY" not in answer.out + answer.err

@@ -41,7 +41,7 @@ OVERHEAD = {"memory": "120Mi", "cpu": "250m"}
 
 
 def limit(item_type: str, **memory: str) -> Object:
-    """Build a LimitRange item about memory."""
+    """Build a LimitRange item for memory."""
     return {"type": item_type, **{key: {"memory": amount} for key, amount in memory.items()}}
 
 
@@ -80,7 +80,7 @@ def random_resources(random: Random, amounts: dict[str, list[str]], *, equal: bo
 
 
 def random_pod(random: Random) -> Object:
-    """Draw a pod with init containers, sidecars, pod-level resources and overhead."""
+    """Generate a pod with init containers, sidecars, pod-level resources and overhead."""
     equal = random.random() < 0.2
     amounts = {} if random.random() < 0.12 else CONTAINER_AMOUNTS
 
@@ -106,7 +106,7 @@ def random_pod(random: Random) -> Object:
 
 
 def memory_bytes(amounts: Object) -> int:
-    """Convert the server's spelling of an amount, without using memqos."""
+    """Convert a quantity from the API server to bytes, without using memqos."""
     match = re.fullmatch(r"([-+\d.]*(?:[eE][-+]?\d+)?)(\D*)", amounts.get("memory", "0"))
     assert match is not None
     return min(ceil(Fraction(match[1] or 0) * UNITS[match[2]]), 2**63 - 1)

@@ -1,4 +1,4 @@
-"""The kustomization in examples/kubernetes, with all of its components."""
+"""Tests for the kustomization in examples/kubernetes, with all components enabled."""
 
 import shutil
 from pathlib import Path
@@ -15,7 +15,7 @@ from tests.support.snippets import snippet
 
 @pytest.fixture(scope="module")
 def objects(control_plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> list[Any]:
-    """Render a copy that has a different image and the components enabled."""
+    """Render the kustomization with a different image and all components enabled."""
     directory = shutil.copytree(KUBERNETES, tmp_path_factory.mktemp("kustomize") / "memqos")
     file = directory / "kustomization.yaml"
     file.write_text(file.read_text().replace("# - ", "- ").replace("registry.", "mirror."))

@@ -1,4 +1,4 @@
-"""End to end: the kustomization and the plugin on a real node, which is the QEMU guest."""
+"""End-to-end tests of the kustomization and the plugin on a real node in QEMU."""
 
 import json
 import shlex

@@ -1,4 +1,4 @@
-"""kubectl memqos against a real API server, with simulated kubelets."""
+"""Tests for the kubectl plugin against a real API server, with simulated kubelets."""
 
 import json
 import os
@@ -66,7 +66,7 @@ def hanging(cluster: ControlPlane) -> Iterator[Event]:
 
 @contextmanager
 def restricted_to(plane: ControlPlane, verbs: str, resources: str) -> Iterator[None]:
-    """Grant permissions to the user restricted."""
+    """Grant permissions to the user named "restricted"."""
     plane.kubectl("create", "clusterrole", "test", f"--verb={verbs}", f"--resource={resources}")
     plane.kubectl(
         "create", "clusterrolebinding", "test", "--clusterrole=test", "--user=restricted"

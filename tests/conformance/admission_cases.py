@@ -86,7 +86,7 @@ def _random_requests(random: Random, scale: int) -> dict[str, int]:
 
 
 def memqos_answer(case: Case, minor: int) -> dict[str, Any]:
-    """Decide a case with memqos, in the format of kubelet's answer."""
+    """Return memqos' admission decision for a case, in the format of the kubelet oracle."""
     config = KubeletConfig(topology_manager_policy=case.policy)
     admission = admit_container(summarize_allocation(case.content), case.requests, config, minor)
     return {"rejection": admission.rejection or "", "numaNodes": list(admission.numa_nodes)}

@@ -93,7 +93,7 @@ def memory_qos_advice(chance: Random, minor: int) -> Iterator[Question]:
 
 
 def memory_manager_advice(chance: Random, minor: int) -> Iterator[Question]:
-    """Follow validate-checkpoint, forecast-reboot and reserve-memory on a random node."""
+    """Apply the advice of the Memory Manager commands to a random node."""
     config: Config = {
         **_STATIC,
         "featureGates": random_gates(chance, minor),

@@ -107,7 +107,7 @@ def test_rule_tests_notice_a_changed_rule(tmp_path: Path, name: str, old: str, n
 
 @pytest.fixture
 def exported() -> str:
-    """Return the metrics as they are before the first cycle."""
+    """Return the watcher's initial metrics."""
     return Counters().render()
 
 

@@ -118,7 +118,7 @@ def report(target: Target, data: bytes, error: Exception) -> None:
 
 
 def fuzz(targets: Sequence[Target], *, seconds: float, inputs: int, number: int) -> int:
-    """Fuzz the targets in turn, dropping each after its first failure."""
+    """Fuzz the targets in rotation. Stop fuzzing a target after its first failure."""
     end = time.monotonic() + seconds
     input_count = 0
     left = list(targets)

@@ -99,7 +99,7 @@ def evaluate(source: str) -> None:
 
 
 def evaluate_generated(data: bytes) -> None:
-    """Generate an expression with the input as a seed, then compile and evaluate it."""
+    """Use the input to seed a random expression, then compile and evaluate the expression."""
     outcome(random_case(Random(data)))
 
 

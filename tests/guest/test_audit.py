@@ -1,4 +1,4 @@
-"""audit-cgroups and effective-protection on a real kernel."""
+"""Tests for audit-cgroups and effective-protection on a real kernel."""
 
 import json
 from pathlib import Path
@@ -84,7 +84,7 @@ def answer(guest: Guest) -> Any:
 
 
 def added_findings(answer: Any, driver: str, name: str) -> set[tuple[str, str | None, str | None]]:
-    """Return the findings that one wrong value adds, with roles instead of paths."""
+    """Return the findings caused by one wrong value, identifying cgroups by role."""
     tree = answer[driver]
     roles = {path: role for role, path in tree["paths"].items()}
     clean = {tuple(item) for item in tree["clean"]}

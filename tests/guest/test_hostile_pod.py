@@ -1,4 +1,4 @@
-"""On a real kernel, a pod process named kubelet does not affect the commands that run as root."""
+"""Tests that a pod process named kubelet cannot influence commands that run as root."""
 
 import json
 from pathlib import Path

@@ -53,7 +53,7 @@ def first(guest: Guest, kubelet: bytes) -> dict[str, Any]:
 
 @pytest.fixture(scope="module")
 def later(guest: Guest, kubelet: bytes, first: dict[str, Any]) -> dict[str, Any]:
-    """Boot again until a node's memory has changed."""
+    """Reboot until the memory of a NUMA node changes."""
     files = {"kubelet": kubelet, "checkpoint": first["checkpoint"].encode()}
     for _ in range(MAX_BOOTS):
         answer = boot(guest, "later", files)

@@ -18,7 +18,7 @@ CASES = Path(__file__).parents[1] / "data" / "reports"
 
 
 def value_at(value: Any, path: str) -> Any:
-    """Return the value at a path such as ``cgroups[0].files``, None where there is none."""
+    """Return the value at a path such as ``cgroups[0].files``, or None if it is missing."""
     for key, index in re.findall(r"([^.\[\]]+)|\[(\d+)\]", path):
         try:
             value = value[int(index)] if index else value[key]

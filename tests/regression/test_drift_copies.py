@@ -1,4 +1,4 @@
-"""Node files that were altered by a terminal, an archiver or a support tool."""
+"""Tests for node files that were altered by a terminal, an archiver or a support tool."""
 
 import json
 import tarfile

@@ -1,4 +1,4 @@
-"""Memory Manager inputs modeled on public bug reports."""
+"""Regression tests based on public Memory Manager bug reports."""
 
 import gzip
 import shlex

@@ -29,7 +29,7 @@ INPUTS: tuple[dict[str, Any], ...] = (
         },
     },
 )
-# What the one-letter placeholders of `Maker` stand for in a trigger and in a ranking.
+# What the one-letter placeholders stand for in a trigger and in a ranking.
 _PLACEHOLDERS = {
     "n": ("System", "class"),
     "u": ("MiB", "memory_current.orValue(0u)"),

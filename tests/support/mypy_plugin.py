@@ -27,7 +27,7 @@ def _reject_text(context: FunctionContext) -> Type:
 
 
 class BoundedInt(Plugin):
-    """Checks the argument type of every int() call."""
+    """A mypy plugin that checks the argument type of every int() call."""
 
     def get_function_hook(self, fullname: str) -> Callable[[FunctionContext], Type] | None:
         """Return the hook for calls to int()."""

@@ -30,7 +30,7 @@ HEADER = "app invoked oom-killer: gfp_mask=0xcc0(GFP_KERNEL), order=0, oom_score
 
 
 def killed_line(pid: int = 7, name: str = "app", mib: int = 500, *, by_limit: bool = True) -> str:
-    """Build the last line of a report."""
+    """Build the "Killed process" line of a kernel OOM report."""
     return (
         f"{'Memory cgroup out' if by_limit else 'Out'} of memory: Killed process {pid} ({name}) "
         f"total-vm:{mib << 10}kB, anon-rss:{mib << 10}kB, file-rss:0kB, shmem-rss:0kB, UID:0 "
@@ -39,7 +39,7 @@ def killed_line(pid: int = 7, name: str = "app", mib: int = 500, *, by_limit: bo
 
 
 def group_line(cgroup: str = CONTAINER) -> str:
-    """Build the announcement of a group kill."""
+    """Build the kernel message for a memory.oom.group kill."""
     return f"Tasks in {cgroup} are going to be killed due to memory.oom.group set"
 
 
@@ -80,7 +80,7 @@ def node_report(
     page_kib: int = 4,
     **counters_mib: int,
 ) -> list[str]:
-    """Build the report of an 8000Mi node that runs the victim and other (name, MiB) processes."""
+    """Build a node-level OOM report for an 8000Mi node. Processes are (name, MiB) pairs."""
     pages_per_mib = 1024 // page_kib
     tasks = [("app", victim_mib), *others]
     counters = {
@@ -110,7 +110,7 @@ def log_text(lines: Iterable[str], prefix: str = DMESG_PREFIX) -> str:
 
 
 def explain(*lines: str, prefix: str = DMESG_PREFIX) -> tuple[KillExplanation, ...]:
-    """Explain the events in some messages."""
+    """Run `explain_oom` on log messages."""
     return explain_oom(log_text(lines, prefix)).events
 
 

@@ -55,7 +55,7 @@ def v3_text(document: object) -> str:
 
 
 def content(document: object) -> CheckpointContent:
-    """Turn decoded content into the library's record."""
+    """Convert a decoded checkpoint to a `CheckpointContent`."""
     loaded = load(v3_text(document).encode(), minor_version=38)
     assert isinstance(loaded, LoadedCheckpoint), loaded
     return loaded.content
@@ -94,7 +94,7 @@ def machine_of(documents: Iterable[Case]) -> Machine:
 
 
 def reservations(case: Case) -> list[tuple[int, dict[str, int]]]:
-    """Return (NUMA node, resource to bytes) as configured in reservedMemory."""
+    """Convert reserved bytes by NUMA node and resource to reservedMemory entries."""
     if case["system_reserved"] is not None:
         return [(int(node), limits) for node, limits in case["system_reserved"].items()]
     return [

@@ -1,4 +1,4 @@
-"""The tables of kubelet and Talos versions."""
+"""Tests for the tables of kubelet and Talos versions."""
 
 from pathlib import Path
 

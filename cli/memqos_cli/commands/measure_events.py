@@ -137,7 +137,7 @@ def command(
 
 
 def _read_live(host: Host, cgroup_root: str | None, interval: float) -> Iterator[CgroupTree]:
-    """Yield the cgroup tree every `interval` seconds. Node pressure needs the entire tree."""
+    """Yield a new reading of the entire cgroup tree every `interval` seconds."""
     if cgroup_root is None:
         host.check()
     check_v2(host, root=cgroup_root)

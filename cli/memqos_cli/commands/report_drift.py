@@ -163,7 +163,7 @@ def _exit_code(report: DriftReport) -> int:
 def _tee(
     outcomes: Iterator[NodeResult | NodeFailure], output: str, nodes: list[NodeResult]
 ) -> Iterator[NodeResult | NodeFailure]:
-    """Yield each outcome, after printing it (CSV) or appending it to `nodes` (JSON, YAML)."""
+    """Pass each outcome through, printing it as CSV or saving it for JSON and YAML output."""
     for number, outcome in enumerate(outcomes):
         if output == "csv":
             write(("" if number else csv_header()) + csv_rows(outcome))

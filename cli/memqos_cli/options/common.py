@@ -199,7 +199,7 @@ def _set_verbosity(ctx: click.Context, _param: Any, level: int) -> None:
 
 
 def _log_opened_file(event: str, arguments: tuple[Any, ...]) -> None:
-    """Print the path of an ``open`` audit event, unless the file belongs to Python."""
+    """Log each file that memqos opens, except Python's own. Used as an audit hook."""
     if event != "open" or not isinstance(path := arguments[0], str):
         return
     if not path.startswith((sys.prefix, sys.base_prefix)) and not path.endswith(".pyc"):
@@ -282,7 +282,7 @@ textfile_option = click.option(
 
 
 def output_option(*extra_formats: str) -> Callable[[Command], Command]:
-    """Create ``-o/--output`` with the formats text, json, yaml and those in `more`.
+    """Create ``-o/--output`` with the formats text, json, yaml and `extra_formats`.
 
     The ``prometheus`` format also adds ``--textfile``.
     """

@@ -55,7 +55,10 @@ class ComparisonOptions:
     bearer_token_file: str | None
 
     def read_baseline(self) -> Baseline | None:
-        """Read and query the earlier window, to report errors before a long measurement starts."""
+        """Read the earlier measurement and run its queries.
+
+        Call this before measuring, so that errors are reported without a long wait.
+        """
         if self.query and not (self.diff and self.prometheus):
             raise click.UsageError("--query needs --diff and --prometheus")
         if self.diff is None:

@@ -25,5 +25,5 @@ class HiddenPods(NamedTuple):
 
 
 def hidden_pods() -> HiddenPods:
-    """Return the pods to omit; there are none unless the plugin runs the command."""
+    """Return the pods that the kubectl plugin omits from the output, if any."""
     return click.get_current_context().find_object(HiddenPods) or HiddenPods()

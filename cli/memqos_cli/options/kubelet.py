@@ -28,7 +28,7 @@ from memqos_cli.output.terminal import note
 
 
 def _flag(help_text: str, *, metavar: str, repeatable: bool = False) -> dict[str, Any]:
-    """Return option settings for a kubelet flag. Its value is parsed into config fields."""
+    """Return the click settings for an option that accepts the value of a kubelet flag."""
 
     def convert(_ctx: Any, param: click.Parameter, value: Any) -> dict[str, Any]:
         if not value:

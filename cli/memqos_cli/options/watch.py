@@ -29,7 +29,7 @@ class Destinations:
     textfile: str | None
 
     def files(self) -> tuple[tuple[str, str | None], ...]:
-        """Return each option with the file that it writes."""
+        """Return (option name, path) pairs for the output files."""
         return (
             ("--actions", self.actions),
             ("--textfile", self.textfile),

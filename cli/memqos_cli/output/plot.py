@@ -3,7 +3,7 @@
 matplotlib is optional (``memqos[plot]``), so imports are deferred until a plot is drawn.
 """
 
-# ruff: noqa: PLC0415
+# ruff: noqa: PLC0415 - matplotlib is optional
 
 from __future__ import annotations
 

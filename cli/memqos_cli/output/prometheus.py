@@ -3,7 +3,7 @@
 Importing prometheus-client is slow, so it happens on first use.
 """
 
-# ruff: noqa: PLC0415
+# ruff: noqa: PLC0415 - prometheus-client is slow to import
 
 from __future__ import annotations
 

@@ -76,7 +76,9 @@ _CONFIGZ_TIMEOUT_SECONDS: Final = 60
 def fetch_inputs(
     command: str, arguments: PluginArguments, directory: Path
 ) -> tuple[list[str], HiddenPods]:
-    """Save a command's inputs in `directory`; a snapshot replaces standard input.
+    """Fetch a command's inputs from the cluster, and save them in `directory`.
+
+    A node snapshot is provided on standard input instead of as a file.
 
     Returns:
         The options that name the inputs, and the pods to omit from the output.
@@ -181,7 +183,7 @@ def _pods_on_node(kubectl: Kubectl, node: str) -> list[Any]:
 
 
 def _selected_pods(kubectl: Kubectl, arguments: PluginArguments, node: str) -> list[Any]:
-    """Return the pods that -n, -A and the selectors match, on `node` unless it is empty."""
+    """Return the pods that match -n, -A and the selectors, optionally limited to `node`."""
     fields = (arguments.value("--field-selector"), node and f"spec.nodeName={node}")
     options = [f"--field-selector={','.join(filter(None, fields))}"]
     if arguments.all_namespaces or (node and not arguments.value("--namespace")):

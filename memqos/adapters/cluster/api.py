@@ -32,7 +32,7 @@ _SERVICE_ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 @frozen
 class APIClient:
-    """Makes GET requests. A failed request raises `HostIOError`.
+    """A client for GET requests to the API server. Failed requests raise `HostIOError`.
 
     Attributes:
         connect: returns a new connection, given a timeout in seconds.
@@ -60,7 +60,7 @@ class APIClient:
     def fetch_configz(
         self, nodes: Iterable[str], *, concurrency: int, timeout: float
     ) -> Iterator[tuple[str, object]]:
-        """Yield each node's name with its /configz response or the error, as they arrive."""
+        """Fetch /configz from each node, and yield (name, response or error) as each completes."""
 
         def fetch(node: str) -> tuple[str, object]:
             path = f"/api/v1/nodes/{quote(node)}/proxy/configz"
@@ -109,7 +109,9 @@ class APIClient:
 
 
 def in_cluster_client() -> APIClient:
-    """Return a client with this pod's current service account token, which expires.
+    """Return a client that authenticates with this pod's service account.
+
+    The token expires, so create a new client for each use.
 
     Raises:
         HostIOError: this process is not in a pod that has a token.

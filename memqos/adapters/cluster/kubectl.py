@@ -16,7 +16,9 @@ _TIMEOUT_SECONDS: Final = 300
 
 @frozen
 class Kubectl:
-    """The kubectl on PATH. All methods raise `HostIOError` if it is missing or times out.
+    """A wrapper for the kubectl on PATH.
+
+    All methods raise `HostIOError` if kubectl is missing or times out.
 
     Attributes:
         options: passed to every call, such as ``("--context=prod",)``.
@@ -25,7 +27,7 @@ class Kubectl:
     options: tuple[str, ...] = ()
 
     def command(self, *arguments: str) -> list[str]:
-        """Return the command line for a call."""
+        """Return the full kubectl command line for the arguments."""
         return ["kubectl", *self.options, *arguments]
 
     def connect(self) -> None:
@@ -38,7 +40,7 @@ class Kubectl:
         return json.loads(self.read("get", *arguments, "--output=json"))
 
     def read(self, *arguments: str, **process_options: Any) -> bytes:
-        """Return the output of a call.
+        """Run kubectl and return its standard output.
 
         Raises:
             HostIOError: kubectl failed; the message is kubectl's.
@@ -49,7 +51,10 @@ class Kubectl:
         return result.stdout
 
     def run(self, *arguments: str, **process_options: Any) -> subprocess.CompletedProcess[bytes]:
-        """Run a call that may fail. `process_options` go to `subprocess.run`."""
+        """Run kubectl without checking its exit code.
+
+        `process_options` are passed to `subprocess.run`.
+        """
         process_options.setdefault("stderr", subprocess.PIPE)
         timeout = process_options.setdefault("timeout", _TIMEOUT_SECONDS)
         try:

@@ -32,14 +32,17 @@ class PodStartTimeoutError(HostIOError):
 
 @frozen
 class ReaderPod:
-    """A pod that waits to send a snapshot of its node. Methods raise `HostIOError`."""
+    """A privileged pod that sends a snapshot of its node when memqos attaches to it.
+
+    All methods raise `HostIOError` on failure.
+    """
 
     kubectl: Kubectl
     name: str
     uid: str
 
     def wait_until_running(self, timeout: float) -> None:
-        """Wait for the container. Fail as soon as kubelet reports that it cannot start."""
+        """Wait for the container to start. Fail early if kubelet reports that it cannot."""
         deadline = time.monotonic() + timeout
         while True:
             status = self.kubectl.get("pod", self.name)["status"]

@@ -82,7 +82,7 @@ class NodeForecast:
 
 
 def forecast_fleet(names: Iterable[str], options: ForecastOptions) -> Generator[NodeForecast]:
-    """Forecast snapshots and directories of snapshots, in input order.
+    """Forecast the next reboot for each snapshot, and yield the results in input order.
 
     Raises:
         HostIOError: a worker process was killed, or could not be started.
@@ -121,7 +121,7 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         drift_tolerance=options.drift_tolerance,
     )
     validation = inputs.validation
-    assert validation is not None  # noqa: S101  # a root is not a log
+    assert validation is not None  # noqa: S101  # None only for a log
     rebaselined = options.rebaselined
     if rebaselined is None:
         rebaselined = is_rebaselined(host)

@@ -197,7 +197,7 @@ def read_one(item: Input, options: FleetOptions) -> NodeOutcome:
             kubelet_version=options.kubelet_version,
             drift_tolerance=options.drift_tolerance,
         )
-        assert inputs.validation is not None  # noqa: S101  # a root is not a log
+        assert inputs.validation is not None  # noqa: S101  # None only for a log
         return node_result(
             name, inputs.validation, kernel_release=read_kernel(host), boots=read_boots(host).boots
         )
@@ -320,10 +320,9 @@ def read_inputs(
     if len(head) < 2:
         yield from (read(item) for chunk in chunks for item in chunk)
         return
-    # These imports take longer than validating a single node.
-    import multiprocessing  # noqa: PLC0415
-    from concurrent.futures import Future, ProcessPoolExecutor  # noqa: PLC0415
-    from concurrent.futures.process import BrokenProcessPool  # noqa: PLC0415
+    import multiprocessing  # noqa: PLC0415 - slow to import
+    from concurrent.futures import Future, ProcessPoolExecutor  # noqa: PLC0415 - slow to import
+    from concurrent.futures.process import BrokenProcessPool  # noqa: PLC0415 - slow to import
 
     # Forking is fastest, and safe as long as there is one thread.
     context = multiprocessing.get_context("fork" if threading.active_count() == 1 else "spawn")

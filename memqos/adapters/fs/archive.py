@@ -67,7 +67,7 @@ class TooLargeError(Exception):
 
 
 class ArchiveLimits:
-    """Size limits for an archive. The writer applies them too, so its output is readable."""
+    """Size limits for an archive, enforced when reading and when writing."""
 
     def __init__(self) -> None:
         self._memory_bytes = self._entries = 0
@@ -226,7 +226,7 @@ class Archive(Host):
 
     @staticmethod
     def _check_end(tar: tarfile.TarFile, file: _ForwardReader) -> None:
-        """Require the end marker, because tarfile treats a truncated header as the end."""
+        """Verify that the archive has its end marker, because tarfile ignores truncation."""
         file.seek(tar.offset)
         if file.read(_BLOCK) != bytes(_BLOCK):
             raise EOFError
@@ -234,7 +234,7 @@ class Archive(Host):
             pass
 
     def display(self, path: str) -> str:
-        """Return the path for messages; for standard input, the path on the node."""
+        """Return the path to show in messages. An archive on standard input adds no prefix."""
         return f"/{path}" if self.root == "-" else super().display(path)
 
     def check(self) -> None:
@@ -306,7 +306,7 @@ class Archive(Host):
         return self._entries[name]
 
     def _follow(self, path: str) -> str:
-        """Follow links to the name of a file or directory, which need not exist."""
+        """Resolve all links in a path, and return the target's name. It may not exist."""
         resolved = ""
         pending = _components(path)[::-1]
         links = 0

@@ -83,7 +83,7 @@ def _read_named(name: str, limit: int) -> bytes:
 
 
 def standard_input() -> BinaryIO:
-    """Return standard input in blocking mode; the parent process may have changed the mode.
+    """Return standard input, after switching it to blocking mode.
 
     Raises:
         HostIOError: Standard input is closed.
@@ -96,7 +96,7 @@ def standard_input() -> BinaryIO:
 
 
 def read_own(path: str) -> bytes:
-    """Read a file that only this user writes. See `open_own`."""
+    """Read a state file of memqos, with the ownership checks of `open_own`."""
     return _read(open_own(path, os.O_RDONLY), path, MAX_INPUT_BYTES)
 
 
@@ -136,7 +136,7 @@ def open_file(path: str) -> BinaryIO:
 
 
 def _open(path: str, *, pipes: bool = False) -> int:
-    """Open a regular file or, with `pipes`, an anonymous pipe from process substitution."""
+    """Open a regular file. If `pipes` is set, also accept a pipe such as ``<(command)``."""
     if "://" in path:
         raise HostIOError(path, "is a URL; pipe it: curl -s URL | memqos … -")
     try:
@@ -250,7 +250,10 @@ def open_own(path: str, flags: int) -> int:
 
 @contextmanager
 def _open_parent(path: str) -> Iterator[tuple[int, str]]:
-    """Yield a descriptor of the parent directory and the file name, to avoid rename races."""
+    """Open a file's directory, and yield its descriptor and the file's name.
+
+    The descriptor stays valid if the directory is renamed.
+    """
     directory, name = os.path.split(path)
     try:
         dir_fd = os.open(directory or ".", os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)

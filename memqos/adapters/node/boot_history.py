@@ -48,7 +48,7 @@ _MAX_RECORD_BYTES = MAX_BOOTS * 64 * 1024  # a thousand NUMA nodes fit
 
 
 def read_boot(host: Host) -> Boot:
-    """Read the current boot of a running node.
+    """Read the boot ID, kernel placement and NUMA memory of a running node.
 
     Raises:
         HostIOError: The boot ID or the NUMA nodes cannot be read.
@@ -79,6 +79,12 @@ def read_boots(host: Root = "/") -> BootRecord:
 
     On a running node, the current boot is included even if it is not recorded yet. The record is
     optional, so an unreadable one gives no boots and a warning.
+
+    Args:
+        host: The node's root directory or snapshot; this machine by default.
+
+    Returns:
+        The boots, and a warning if the record is damaged or unreadable.
 
     Raises:
         HostIOError: The root cannot be opened.

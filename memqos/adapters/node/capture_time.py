@@ -35,9 +35,10 @@ def read_capture_time(host: Host, cgroup_root: str | None = None) -> float | Non
 
 
 def encode_capture_time(host: Host) -> bytes:
-    """Return the content of `CAPTURE_TIME` for a new snapshot, which is empty if it is unknown.
+    """Return the content of a new snapshot's `CAPTURE_TIME` file.
 
-    A directory without a recorded time is assumed to be current. An archive is not.
+    If the source has no recorded time, a directory gets the current time, and an archive gets an
+    empty file.
     """
     seconds = read_capture_time(host)
     if seconds is None and not host.is_archive:

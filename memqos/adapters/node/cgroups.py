@@ -102,7 +102,7 @@ class Mount(NamedTuple):
 
     @property
     def recursive(self) -> bool | None:
-        """Whether memory_recursiveprot is set, None if it is not known."""
+        """Whether memory_recursiveprot is set, or None if unknown."""
         return None if self.options is None else "memory_recursiveprot" in self.options
 
     @property
@@ -301,7 +301,10 @@ def _reject_bare_tree(host: Host) -> None:
 
 
 def _mount_point(host: Host) -> str:
-    """Return the mount point for suggested commands: the live mount, or the default for a copy."""
+    """Return the cgroup mount point to use in suggested commands.
+
+    A snapshot has no real mount, so it uses /sys/fs/cgroup.
+    """
     location = MOUNT if host.is_archive else host.resolve(CGROUP_MOUNT)
     return location if os.path.ismount(location) else MOUNT
 
@@ -317,7 +320,7 @@ def require_cgroups(cgroups: Iterable[CgroupFiles], location: str) -> None:
 
 
 def _reject_empty_files(cgroups: Iterable[CgroupFiles], location: str) -> None:
-    """Reject a tree copied with tar, which saves cgroup files as empty because their size is 0."""
+    """Raise HostIOError if the cgroup files are empty, as they are after copying with tar."""
     for cgroup in cgroups:
         for name in ("memory.current", "memory.min", "memory.low", "memory.high", "memory.max"):
             text = cgroup.files.get(name)

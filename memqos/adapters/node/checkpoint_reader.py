@@ -104,6 +104,12 @@ class NodeInputs(NamedTuple):
 def read_validation_input(root: Root = "/") -> ValidationInput:
     """Read a live node or a snapshot for `memqos.validate_checkpoint`.
 
+    Args:
+        root: The node's root directory or snapshot; this machine by default.
+
+    Returns:
+        The node's checkpoint, NUMA topology, kernel image, kubelet configuration and version.
+
     Raises:
         HostIOError: A file cannot be read.
         InputError: A file is invalid.
@@ -223,7 +229,7 @@ def read_node_inputs(
 def _missing_inputs(
     host: Host, config: KubeletConfig | None, kubelet_version: int | None
 ) -> tuple[MissingInput, ...]:
-    """List the inputs that a copy of a node lacks, such as one made by collect.sh."""
+    """List the inputs that are missing from a snapshot, such as one from collect.sh."""
     if host.root == "/" or (config is not None and read_recorded_root_dir(host) is None):
         return ()
     missing = []
@@ -235,7 +241,7 @@ def _missing_inputs(
 
 
 def _is_live(host: Host, checkpoint: str | None, root_dir: str) -> bool:
-    """Return whether the file is kubelet's own. A copy has no pods directory next to it."""
+    """Return whether the checkpoint is in kubelet's real root directory, rather than a copy."""
     if checkpoint is None:
         return host.root == "/" or host.exists(f"{root_dir}/pods".lstrip("/"))
     return os.path.isdir(os.path.join(os.path.dirname(checkpoint), "pods"))
@@ -260,7 +266,7 @@ def _find_machine(
 def _add_cpu_inputs(
     validation: ValidationInput, host: Host, root_dir: str, checkpoint: str | None
 ) -> ValidationInput:
-    """Add the online CPUs and the CPU Manager's state, which is next to the checkpoint."""
+    """Add the online CPUs and the CPU Manager checkpoint to the validation inputs."""
     if checkpoint is None:
         data = read_cpu_checkpoint(host, root_dir)
     elif os.path.basename(checkpoint) == os.path.basename(CHECKPOINT):
@@ -272,7 +278,7 @@ def _add_cpu_inputs(
 
 
 def read_own_checkpoint(host: Host) -> bytes | None:
-    """Read the checkpoint in kubelet's root directory, None if there is none.
+    """Read the checkpoint in kubelet's root directory, or return None if it is missing.
 
     Raises:
         HostIOError: it cannot be read.
@@ -374,7 +380,7 @@ def find_unit(host: Host) -> str | None:
 
 
 def _resolve_version(host: Host, requested: int | None) -> tuple[int | None, str]:
-    """Return kubelet's minor version, or None if it is unknown, and the source of that value."""
+    """Return kubelet's minor version (None if unknown) and how it was determined."""
     if requested is not None:
         return requested, "specified"
     return read_kubelet_version(host) or (None, "assumed")

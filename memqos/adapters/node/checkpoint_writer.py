@@ -41,7 +41,7 @@ class StateFileError(HostIOError):
 
 
 class KubeletRunningError(StateFileError):
-    """kubelet is running, or may be, and would overwrite the file; nothing was written."""
+    """The checkpoint was not written, because kubelet may be running and would overwrite it."""
 
 
 class _FileMetadata(NamedTuple):
@@ -116,7 +116,7 @@ def replace_checkpoint(
 
 
 def list_backups(path: str) -> list[str]:
-    """Return the backups in a checkpoint's directory, oldest first; none if it is unreadable."""
+    """List a checkpoint's backups, oldest first. An unreadable directory counts as empty."""
     prefix = _backup_prefix(os.path.basename(path))
     pattern = re.compile(f"{re.escape(prefix)}[0-9a-f]{{{_DIGEST_LENGTH}}}")
     directory = parent_directory(path)

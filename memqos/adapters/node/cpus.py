@@ -1,4 +1,4 @@
-"""Read the CPU Manager's inputs. memqos never writes them."""
+"""Read the CPU Manager checkpoint and the online CPUs."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def read_cpu_checkpoint(host: Host, root_dir: str) -> bytes | None:
 
 
 def read_online_cpus(host: Host, numa_nodes: Iterable[int]) -> frozenset[int] | None:
-    """Read the online CPUs, or else those of all NUMA nodes; None if they are unknown."""
+    """Return the online CPUs, falling back to the NUMA nodes' CPU lists. None if unknown."""
     cpu_lists = [host.find_text(ONLINE_CPUS)]
     if not all(cpu_lists):
         paths = (f"sys/devices/system/node/node{node_id}/cpulist" for node_id in numa_nodes)

@@ -55,7 +55,7 @@ def read_kubelet_config(
     *,
     host: Host | None = None,
 ) -> KubeletConfig | None:
-    """Read and merge kubelet's configuration; return None if there is no file and no flag.
+    """Read kubelet's configuration files, and merge them with its flags.
 
     Args:
         names: One or more files or drop-in directories, in the order that kubelet merges them.
@@ -63,6 +63,9 @@ def read_kubelet_config(
         flags: The fields that kubelet's flags set. See `parse_flags`.
         validate: How to treat unknown fields.
         host: The node to discover the configuration on if `names` is empty.
+
+    Returns:
+        The effective configuration, or None if there are no files and no flags.
 
     Raises:
         HostIOError: A file cannot be read, or a directory has no drop-ins.
@@ -163,7 +166,7 @@ def _read_if_present(host: Host, file: str, directory: str) -> ConfigFragment | 
 
 
 def _read_command(host: Host, flags: Mapping[str, list[str]]) -> tuple[str, ConfigFragment]:
-    """Read the files in ``--config`` and ``--config-dir``, then apply the other flags."""
+    """Read the configuration that a kubelet command line specifies, and apply its flags."""
     files = [value.lstrip("/") for value in flags.get("config", ())[-1:]]
     directories = [value.lstrip("/") for value in flags.get("config-dir", ())[-1:]]
     paths = _with_drop_ins(host, files, directories[0] if directories else "")
@@ -175,7 +178,7 @@ def _read_command(host: Host, flags: Mapping[str, list[str]]) -> tuple[str, Conf
 
 
 def _k0s_arguments(host: Host) -> ConfigFragment:
-    """Return the flags that k0s passes to kubelet in addition to the file."""
+    """Return the extra flags that k0s passes to kubelet."""
     flags = read_k0s_flags(host)
     if "kubelet-extra-args" in flags and has_flag(flags):
         return ConfigFragment(flags=parse_flags(flags))

@@ -43,7 +43,7 @@ _CONFIG_FLAGS = frozenset({"config", "config-dir", "kubelet-arg", *FLAGS})
 
 
 def read_process_flags(host: Host) -> Flags:
-    """Return the flags of the running kubelet; empty if none runs or it hides them.
+    """Return the flags of the running kubelet, or an empty mapping if they are unavailable.
 
     Raises:
         InputError: Several kubelets run with different configurations.
@@ -102,7 +102,7 @@ def _read_unit(host: Host, name: str) -> Unit | None:
 
 
 def find_rancher_config(host: Host, distribution: str) -> str:
-    """Return the configuration file of ``k3s`` or ``rke2``, which its unit can override."""
+    """Return the path of the k3s or RKE2 configuration file, honoring the unit's override."""
     for name in _RANCHER_UNITS:
         if name.startswith(distribution) and (unit := _read_unit(host, name)):
             flags = split_flags(unit.text)
@@ -114,7 +114,7 @@ def find_rancher_config(host: Host, distribution: str) -> str:
 
 
 def read_rancher_unit_arguments(host: Host) -> tuple[str, list[str]]:
-    """Return the path of the k3s or RKE2 unit that has ``--kubelet-arg``, and those values."""
+    """Find ``--kubelet-arg`` in a k3s or RKE2 unit. Return the unit's path and the values."""
     for name in _RANCHER_UNITS:
         if arguments := read_unit_flags(host, name).get("kubelet-arg"):
             return _display_unit(host, name), arguments

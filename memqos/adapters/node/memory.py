@@ -102,7 +102,7 @@ def _suggest_location(host: Host) -> str:
 
 
 def read_image(host: Host) -> KernelImage:
-    """Read the kernel image from ``proc/iomem``.
+    """Read the kernel image's size and addresses from the node's ``/proc/iomem``.
 
     Raises:
         HostIOError: the file cannot be read.
@@ -111,7 +111,7 @@ def read_image(host: Host) -> KernelImage:
 
 
 def read_image_file(name: str) -> KernelImage:
-    """Read the kernel image from a copy of ``/proc/iomem``, which may be empty.
+    """Read the kernel image's size and addresses from a copy of ``/proc/iomem``.
 
     Raises:
         HostIOError: The file cannot be read.
@@ -180,7 +180,7 @@ def _read_node(host: Host, node_id: int, path: str, warnings: list[str]) -> NUMA
 
 
 def _read_pages(host: Host, path: str) -> dict[str, str] | None:
-    """Read ``nr_hugepages`` of each page size; None where the directory was not copied."""
+    """Read ``nr_hugepages`` for each page size, or return None if it was not collected."""
     try:
         names = host.list(path)
     except HostIOError as error:

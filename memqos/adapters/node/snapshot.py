@@ -89,7 +89,7 @@ class Snapshot:
 
 
 class _Recorder(Host):
-    """A host that delegates to another and adds everything it reads to a snapshot."""
+    """A `Host` wrapper that saves every file that is read to a snapshot."""
 
     def __init__(self, host: Host, snapshot: Snapshot) -> None:
         super().__init__(host.root)
@@ -263,7 +263,7 @@ def _add_tree(host: Host, snapshot: Snapshot) -> None:
 
 
 def _reduced_config(host: Host) -> bytes | None:
-    """Keep the fields that memqos reads: others can hold secrets, such as staticPodURLHeader."""
+    """Strip the configuration down to the fields that memqos uses, to keep secrets out."""
     node_config = find_node_config(host)
     if node_config is None:
         return None
@@ -321,7 +321,7 @@ def _locked(target: str) -> Iterator[tuple[str, bool]]:
 
 
 def _clear(target: str, location: str, *, has_lock: bool) -> None:
-    """Require an empty directory, after removing the staging directories of killed runs."""
+    """Remove leftovers of interrupted runs, then verify that the directory is empty."""
     names = os.listdir(location)
     if names and not (has_lock and all(name.startswith(_STAGING_PREFIX) for name in names)):
         raise HostIOError(target, "the directory is not empty")
@@ -330,7 +330,7 @@ def _clear(target: str, location: str, *, has_lock: bool) -> None:
 
 
 def _save_directory(snapshot: Snapshot, target: str) -> None:
-    """Fill a directory so that an interrupted run does not leave a usable partial snapshot."""
+    """Write a snapshot to a directory, so that a partial write cannot pass as complete."""
     stage = mkdtemp(prefix=_STAGING_PREFIX, dir=target)
     created = [stage]
     try:
@@ -392,7 +392,7 @@ def write_archive(
 
 
 def _format(entry: tarfile.TarInfo) -> int:
-    """Prefer USTAR, because a PAX header is larger than most cgroup files."""
+    """Choose the tar format for a member. USTAR is preferred for its smaller headers."""
     try:
         entry.tobuf(tarfile.USTAR_FORMAT, "ascii", "strict")
     except ValueError:  # the name is too long, or is not ASCII

@@ -89,7 +89,7 @@ def _signal_group(leader: int, number: signal.Signals) -> None:
 
 
 def _kill_descendants(hook: int) -> None:
-    """Kill a hook's descendants. The hook must stay alive so that they can be traced to it."""
+    """Kill a hook's descendants. Call this before killing the hook, which is their parent."""
     _signal_group(hook, signal.SIGSTOP)  # keep it from starting its next command
     killed: set[int] = set()
     for _ in range(_MAX_KILL_ROUNDS):

@@ -218,6 +218,13 @@ def read_recording(
 ) -> Iterator[Sample]:
     """Stream the samples of a plain or gzip-compressed recording. ``-`` is standard input.
 
+    Args:
+        name: The path of the recording.
+        limits: The maximum uncompressed size and number of samples.
+
+    Yields:
+        The samples, in file order.
+
     Raises:
         HostIOError: The file cannot be read.
         InputError: A line is not a sample, or the recording exceeds `limits`.
@@ -235,13 +242,17 @@ def read_history(
     *,
     on_truncated: Callable[[str], None] | None = None,
 ) -> Iterator[Sample] | tuple[ActionRecord, ...]:
-    """Read a recording, or an action log from memqos or Talos. Raises like `read_recording`.
+    """Read a recording, or an action log from memqos or Talos.
 
     Args:
         name: The file, or ``-`` for standard input.
         limits: The size limits for a recording.
         on_truncated: Receives a warning if the last sample is incomplete, as after a node crash.
             Without it, a truncated recording is an error.
+
+    Raises:
+        HostIOError: The file cannot be read.
+        InputError: The file is malformed or exceeds `limits`.
     """
     stack = ExitStack()
     try:

@@ -17,10 +17,12 @@ _CHUNK_BYTES = 64 * 1024
 
 
 class Recorder:
-    """Appends samples to a JSON Lines file, and rotates it to ``FILE.1`` at `limit` bytes.
+    """A writer that appends samples to a JSON Lines file.
 
     An existing recording is continued, after removing a partial last line. The first sample in
     a file or after a gap includes the last trigger time, which a replay could not derive.
+
+    The file is rotated to ``FILE.1`` when it reaches `limit` bytes.
 
     Raises:
         HostIOError: The file cannot be written, or exists and is not a recording.

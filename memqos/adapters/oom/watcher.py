@@ -194,7 +194,7 @@ class Watcher:
             self.layout = self.detect(list_layout_cgroups(self.mount))
 
     def _read_metrics(self) -> Tree:
-        """Read the trigger's inputs, or all metrics and candidates when recording."""
+        """Read the files that the trigger needs. When recording, read all metrics instead."""
         if self.record:
             parts = (*self.layout.metrics, *self.layout.candidates)
             return self._read_candidates(parts)

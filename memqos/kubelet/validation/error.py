@@ -1,4 +1,4 @@
-"""The record of a rejected setting."""
+"""The `ConfigError` type, which describes a setting that kubelet rejects."""
 
 from __future__ import annotations
 
@@ -31,5 +31,5 @@ class ConfigError:
 
 
 def reject(code: str, message: str, **fields: object) -> ConfigError:
-    """Build an error whose correction sets `fields`."""
+    """Build a `ConfigError` whose fix is to set `fields`."""
     return ConfigError(code, message, fields)

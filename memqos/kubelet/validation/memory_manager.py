@@ -145,7 +145,7 @@ def _whole_reservations(config: KubeletConfig) -> dict[str, object]:
 def _matching_entries(
     reserved_memory: Sequence[MemoryReservation], reservation: Mapping[str, Quantity]
 ) -> list[dict[str, object]]:
-    """Adjust ``reservedMemory`` to the totals. The first NUMA node takes the difference."""
+    """Adjust the first NUMA node's ``reservedMemory`` so that the totals match."""
     first_node = min((item.numa_node for item in reserved_memory), default=0)
     limits: dict[int, dict[str, str]] = {}
     for resource, total in reservation.items():

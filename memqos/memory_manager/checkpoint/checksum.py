@@ -138,7 +138,7 @@ class _Writer:
             self.text("<nil>")
             return
         self.text("map[")
-        for number, key in enumerate(sorted(values)):  # type: ignore[type-var]
+        for number, key in enumerate(sorted(values)):  # type: ignore[type-var]  # int or str
             self.text(f" {key}:" if number else f"{key}:")
             self.hide_type = True
             write(values[key])

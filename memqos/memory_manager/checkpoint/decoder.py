@@ -31,7 +31,7 @@ _FIELDS = {name: name for name in _NAMES}
 
 
 class Decoded(NamedTuple):
-    """The fields of all checkpoint formats, and (field, type error) pairs in file order."""
+    """The decoded fields of a checkpoint in any format, and the type errors found in them."""
 
     content: CheckpointContent
     checksum: int

@@ -24,7 +24,7 @@ _CHECKPOINT_START = re.compile(r'\{\s*"(?:policyName"|data"\s*:\s*"\{)')
 _MAX_CANDIDATES = 9
 _BLANK = "\ufeff \t\r\n"
 # A shell prompt after the file, which has no final newline. Remains of an older, longer
-# checkpoint end with a brace and do not match.
+# checkpoint do not match, because they end with a brace.
 _PROMPT = re.compile(r'\}\s*[^\s\0{}"][^{}"]*\Z')
 # The first key of an object, which may be truncated.
 _FIRST_KEY = re.compile(r'\s*\{\s*(?:"([^"\\]*)(?="|\Z)|\Z)')

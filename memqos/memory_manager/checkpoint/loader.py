@@ -24,7 +24,10 @@ from memqos.versions import (
 
 
 class Format(StrEnum):
-    """The formats of the file. 1.36 with PodLevelResourceManagers writes v2; 1.37 writes v3."""
+    """The checkpoint file format.
+
+    kubelet 1.36 writes v2 if PodLevelResourceManagers is enabled, and 1.37 writes v3.
+    """
 
     V1 = "v1"
     V2 = "v2"

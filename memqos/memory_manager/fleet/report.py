@@ -107,6 +107,9 @@ def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> Dri
     Args:
         outcomes: The results, in any order. They are iterated once.
         attention: The maximum number of nodes to list in `DriftReport.attention`.
+
+    Returns:
+        The verdict counts, the drift histogram and the nodes that need attention.
     """
     verdicts: Counter[Verdict] = Counter()
     unknown: Counter[UnknownReason] = Counter()

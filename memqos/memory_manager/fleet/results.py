@@ -114,9 +114,12 @@ class NodeResult:
 
 @frozen(order=True)
 class NodeFailure:
-    """The name and error message of an input that could not be read or parsed.
+    """An input that could not be read or parsed.
 
-    `needs` is the input that would resolve the error, if known.
+    Attributes:
+        name: The name of the snapshot or document.
+        message: The error message.
+        needs: The input that would resolve the error, if known.
     """
 
     name: str
@@ -145,7 +148,7 @@ def node_result(
     boots: Sequence[Boot] = (),
     first_start: bool = False,
 ) -> NodeResult:
-    """Validate one node for `report_drift`. Uncollected data gives a result without a verdict.
+    """Validate one node's checkpoint for `report_drift`.
 
     Args:
         name: The node's name in the report.
@@ -153,6 +156,9 @@ def node_result(
         kernel_release: The output of ``uname -r``.
         boots: The node's boot history, oldest first.
         first_start: Whether to accept a node with neither a checkpoint nor a configuration.
+
+    Returns:
+        The node's verdict and drift. The verdict is None if required data was not collected.
 
     Raises:
         InputError: The configuration is incomplete or invalid, or there is nothing to validate.
@@ -199,8 +205,16 @@ def what_if(
 ) -> Mapping[str, NodeResult]:
     """Run `node_result` with the tolerances ``configured``, ``off`` and ``auto``.
 
+    Args:
+        inputs: The node to validate.
+        kernel_release: The output of ``uname -r``.
+        boots: The node's boot history, oldest first.
+
     Returns:
         The three results, keyed by those names.
+
+    Raises:
+        InputError: The kubelet configuration is incomplete or cannot be parsed.
     """
     options = {"configured": inputs.drift_tolerance, "off": "off", "auto": "auto"}
     return {
@@ -447,7 +461,7 @@ def _result(option: str | None, name: str, metrics: Mapping[str, Sequence[Sample
 
 
 def _applied_version(label: str | None) -> int | None:
-    """Return the minor version whose rules a node applied, given its ``kubelet`` label."""
+    """Return the kubelet minor version that a node was validated for, from its metric label."""
     if label == "unknown":
         return DEFAULT_KUBELET
     return None if label is None else parse_int(label.removeprefix("1."))

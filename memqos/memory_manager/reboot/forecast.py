@@ -148,7 +148,7 @@ def _rebaseline_helps(inputs: ValidationInput, machines: Sequence[Machine]) -> b
 
 
 def _evaluate_on(inputs: ValidationInput, machine: Machine, *, tolerant: bool) -> ValidationResult:
-    """Validate against `machine`. With `tolerant`, accept the drift that a re-baseline repairs."""
+    """Validate the checkpoint against `machine`. `tolerant` applies the automatic tolerance."""
     settings = _settings(inputs, machine)
     if tolerant:
         settings = settings.with_tolerance("auto")
@@ -156,7 +156,7 @@ def _evaluate_on(inputs: ValidationInput, machine: Machine, *, tolerant: bool) -
 
 
 def _settings(inputs: ValidationInput, machine: Machine) -> MemoryManagerConfig:
-    """Return the settings on `machine`. A percentage threshold depends on its capacity."""
+    """Return the Memory Manager settings, recalculated for the capacity of `machine`."""
     is_relative = inputs.config and (inputs.config.memory_available or "").endswith("%")
     return evolve(inputs, machine=machine).settings if is_relative else inputs.settings
 
@@ -338,6 +338,9 @@ def forecast_reboot(
         next_image_bytes: The image size of the next kernel, or None if it is unchanged.
         rebaselined: Whether the checkpoint is re-baselined before each kubelet start.
 
+    Returns:
+        The outcome and probability of each kernel placement, and the worst outcome.
+
     Raises:
         InputError: A required input is unknown, or `next_image_bytes` is implausible.
 
@@ -387,7 +390,7 @@ def forecast_reboot(
     }
 
     def memory_after(node: NUMANode, target: int) -> MemoryForecast:
-        """Release the current kernel's memory, and subtract that of the next kernel."""
+        """Predict a NUMA node's memory after the kernel is loaded on node `target`."""
         now_bytes = node.memory_bytes
         gains = occupied if node.id == image_node else _NOTHING
         if image_node is None:  # any NUMA node may hold some or all of the kernel
@@ -477,7 +480,7 @@ def _image_node(machine: Machine, boots: Sequence[Boot]) -> int | None:
 
 
 def _image_bounds(image: KernelImage | None) -> Span:
-    """Return the kernel's footprint: between the sum of its segments and their span."""
+    """Return the minimum and maximum amount of memory that the kernel image can occupy."""
     if image is None or image.size_bytes is None:
         raise InputError(
             "the size of the kernel image is not known: run memqos on the node as root, or take a "
@@ -497,7 +500,17 @@ def prepare_reboot(
     """List the remedies that let kubelet start wherever the kernel is loaded.
 
     Each remedy is simulated, and the forecast is repeated until it passes. The list ends with
-    `Action.LOOK` if no further fix is known. Pass the same arguments as to `forecast_reboot`.
+    `Action.LOOK` if no further fix is known.
+
+    Args:
+        forecast: The result of `forecast_reboot` for the other arguments.
+        inputs: The node in its current state.
+        boots: The boot history, ending with the current boot.
+        next_image_bytes: The image size of the next kernel, or None if it is unchanged.
+        rebaselined: Whether the checkpoint is re-baselined before each kubelet start.
+
+    Returns:
+        The remedies, in the order in which to apply them.
 
     >>> from memqos.memory_manager import Machine, NUMANode
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
@@ -543,7 +556,7 @@ def _remedy_key(remedy: Remedy) -> tuple[object, ...]:
 
 
 def _next_step(inputs: ValidationInput, forecast: Forecast) -> Remedy:
-    """Return the remedy for a current failure, or else for the worst placement."""
+    """Return the next remedy. A current failure takes priority over a predicted one."""
     if forecast.decision.other_failures:
         return advise_failure(inputs, forecast.decision.other_failures[0])
     remedy = advise(inputs, forecast.decision)

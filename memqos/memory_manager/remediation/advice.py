@@ -124,6 +124,9 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
         inputs: The node that was validated.
         decision: The result of `validate_checkpoint` for those inputs.
 
+    Returns:
+        The cause and the recommended action. Pass it to `plan_steps` to get commands.
+
     Raises:
         MissingInputError: The remedy depends on unknown configuration fields or node data.
 
@@ -145,7 +148,16 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
 
 
 def advise_failure(inputs: ValidationInput, failure: StartupFailure) -> Remedy:
-    """Return the remedy for a failure of the CPU or Topology Manager."""
+    """Recommend a remedy for a failure of the CPU or Topology Manager.
+
+    Args:
+        inputs: The node that was validated.
+        failure: An entry of `ValidationResult.other_failures`.
+
+    Returns:
+        A configuration change if one fixes the failure, otherwise a reset of
+        ``cpu_manager_state``. A reset is never advised if inputs are missing.
+    """
     if not failure.fields:
         action = Action.LOOK if inputs.missing_inputs else Action.RESET
         return Remedy(action=action, explanation=failure.message, state_file=CPU_CHECKPOINT)
@@ -225,7 +237,7 @@ def _with_tolerance(inputs: ValidationInput, option: str) -> ValidationResult:
 
 
 def _reset(inputs: ValidationInput, explanation: str) -> Remedy:
-    """Recommend a new checkpoint, or an investigation if the inputs were assumed."""
+    """Recommend resetting the checkpoint. If inputs are missing, recommend checking first."""
     if inputs.missing_inputs:
         caution = "Confirm kubelet's configuration and version before you change the node"
         return Remedy(action=Action.LOOK, explanation=f"{explanation}. {caution}")

@@ -157,7 +157,7 @@ def _nearest_tolerance(value: str) -> str:
 
 
 def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    """Fit the reservations to the machine, and add the minimum that the Static policy needs."""
+    """Shrink reservations that exceed the machine, and add any that the Static policy needs."""
     hugepages = reserved_hugepages(config)
     for resource, capacity in (inputs.machine.hugepages_bytes or {}).items():
         if hugepages.get(resource, 0) > capacity:
@@ -179,7 +179,7 @@ def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> Kubelet
 
 
 def _fix_hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    """Reserve the hugepages that the checkpoint records, because kubelet rejects it otherwise."""
+    """Update ``systemReserved`` to match the hugepage reservations in the checkpoint."""
     is_static = config.memory_manager_policy == "Static"
     if not is_static or not kubelet_has(inputs.minor_version, Feature.RESERVED_HUGEPAGES):
         return config
@@ -228,7 +228,11 @@ def configured_reservations(config: KubeletConfig) -> SystemReserved:
 def _place_hugepages(
     resource: str, total: int, machine: Machine, *preferred: SystemReserved
 ) -> dict[int, int]:
-    """Return the first placement with the required total, or else fill the nodes in order."""
+    """Distribute a hugepage reservation across the NUMA nodes.
+
+    Use the first `preferred` distribution that adds up to `total`. If there is none, fill the
+    nodes in order.
+    """
     for reserved in preferred:
         shares = {node.id: reserved.get(node.id, {}).get(resource, 0) for node in machine.nodes}
         if sum(shares.values()) == total:

@@ -79,7 +79,7 @@ class Reservation:
         return configured_reservations(config) != configured_reservations(self.config)
 
     def rollout(self, current: KubeletConfig | None) -> Remedy | None:
-        """Return a checkpoint reset if the new reservation requires one."""
+        """Return the remedy that resets the checkpoint, or None if no reset is needed."""
         if current is None or current.memory_manager_policy != "Static" or self.refusal:
             return None
         if not self.fields or not current.reserved_memory or not self.changes(current):
@@ -106,6 +106,8 @@ def reserve_memory(
     threshold becomes an absolute one, because the sum must match exactly after every boot.
     A configured split that is already valid is kept, because changing it requires a drain.
 
+    Source: ``validateReservedMemory`` in kubelet's ``memory_manager.go``.
+
     Args:
         config: The source of ``systemReserved``, ``kubeReserved`` and ``evictionHard``.
         machine: The NUMA topology.
@@ -113,6 +115,10 @@ def reserve_memory(
         image_bytes: The headroom for the kernel image on each NUMA node. Defaults to 128Mi.
         numa_nodes: The NUMA nodes to reserve on. Defaults to all nodes with CPUs.
         minor_version: The kubelet version, which determines whether hugepages can be reserved.
+
+    Returns:
+        The fields to set and each NUMA node's budget. `Reservation.refusal` is set if no valid
+        reservation exists.
 
     Raises:
         InputError: An amount is not a valid quantity, or a NUMA node does not exist.
@@ -194,9 +200,12 @@ def reserve_memory(
 def keep_reservation(inputs: ValidationInput) -> Reservation | None:
     """Describe the current reservation and assignments without proposing a change.
 
+    Args:
+        inputs: The node to describe.
+
     Returns:
-        None if there is neither a usable checkpoint nor a valid configuration with the Static
-        policy.
+        The current reservation. None if the node has neither a usable checkpoint nor a valid
+        configuration with the Static policy.
 
     Raises:
         InputError: kubelet cannot load the checkpoint, so the assignments are unknown.

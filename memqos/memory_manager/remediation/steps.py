@@ -48,7 +48,15 @@ class NodeAccess:
 
 
 def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
-    """Return the ordered steps and side effects of a remedy."""
+    """Expand a remedy into the commands and edits that apply it.
+
+    Args:
+        remedy: The result of `advise`.
+        node: The paths and privileges to use in commands.
+
+    Returns:
+        The steps in order, including any drain and restart, and their side effects.
+    """
     if remedy.action is Action.NOTHING:
         return Advice(AdviceType.NO_ACTION, remedy.explanation)
     effects = remedy.side_effects
@@ -80,7 +88,15 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
 
 
 def main_command(remedy: Remedy, node: NodeAccess) -> Command | None:
-    """Return a remedy's main command, without the drain and restart steps."""
+    """Return a remedy's main command, without the drain and restart steps.
+
+    Args:
+        remedy: The result of `advise`.
+        node: The paths and privileges to use in the command.
+
+    Returns:
+        The command, or None if the remedy has none, as with a configuration change.
+    """
     if remedy.action is Action.RESET:
         path = node.checkpoint
         if remedy.state_file:

@@ -225,7 +225,7 @@ def audit_cgroups(
 
 
 def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit]) -> Audit:
-    """Replace an audit whose errors may only be due to assuming the wrong kubelet version."""
+    """Audit again as other kubelet versions, and return the result with the fewest mismatches."""
     others = map(audit_with, other_versions(assumed.config, assumed.findings))
     better = [audit for audit in others if matches_better(audit.findings, assumed.findings)]
     if not better:
@@ -396,7 +396,7 @@ def _run_checks(node: AuditedNode, before: CgroupTree | None) -> Iterator[Findin
 
 
 def _event_findings(tree: CgroupTree, before: CgroupTree | None) -> Iterator[Finding]:
-    """Check the events since an earlier reading. Without one, check only the current pressure."""
+    """Check the events since the earlier reading, or only the pressure if there is none."""
     if before is not None:
         old = evolve(before, local_events=tree.local_events)
         deltas = event_deltas(old, tree)

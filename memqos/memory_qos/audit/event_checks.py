@@ -114,7 +114,7 @@ def event_findings(
     """Report throttling, limit hits, OOM kills and stalls at the cgroup responsible for each.
 
     Stalls are evaluated as the time stalled over the window. If the window's length is unknown,
-    the final 10-second average can show a problem, but never that there was none.
+    the final 10-second average is used, and a stall is never reported as negligible.
 
     Args:
         deltas: the result of `measure_events`.
@@ -174,7 +174,7 @@ def _final_avg10(delta: EventDelta) -> float:
 
 
 def _stall_level(delta: EventDelta) -> float:
-    """Return the stall percentage of the window, or of its last 10 seconds if that is higher."""
+    """Return the higher of two stall percentages: the whole window and its last 10 seconds."""
     recent = _final_avg10(delta)
     if delta.stall_seconds is not None:
         # The average decays slowly, so it can still reflect a stall from before the window.

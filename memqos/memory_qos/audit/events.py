@@ -31,7 +31,12 @@ _CAPTURE_SKEW_SECONDS = 60
 
 @frozen
 class Window:
-    """The times of two readings, in seconds since the epoch."""
+    """The interval between two readings.
+
+    Attributes:
+        start: The time of the first reading, in seconds since the epoch.
+        end: The time of the second reading.
+    """
 
     start: float
     end: float
@@ -140,12 +145,15 @@ class EventDelta:
 
 
 def measure_events(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventDelta]:
-    """Return each cgroup's events, stalls and usage between two readings, by path.
+    """Calculate each cgroup's events, stalls and usage between two readings.
 
     Args:
         before: The earlier reading, with memory.events, memory.events.local, memory.pressure and
             memory.current. Missing files yield None values.
         after: The later reading.
+
+    Returns:
+        The change in each cgroup, by path.
 
     Raises:
         InputError: The trees are empty or out of order, or a file is malformed.
@@ -185,7 +193,15 @@ def event_deltas(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventDel
 def pod_events(tree: CgroupTree) -> Mapping[str, int]:
     """Return the total event counts of a node's pods, including deleted pods.
 
-    The result is empty without a kubepods cgroup, or with the mount option memory_localevents.
+    Args:
+        tree: The node's cgroups, with memory.events.
+
+    Returns:
+        The counts by event name. Empty without a kubepods cgroup, or with the mount option
+        memory_localevents.
+
+    Raises:
+        InputError: memory.events is malformed.
     """
     roles = identify(cgroup.path for cgroup in tree.cgroups)
     for cgroup in tree.cgroups:

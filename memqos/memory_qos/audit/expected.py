@@ -73,7 +73,7 @@ class AuditedCgroup:
 
     @property
     def kind(self) -> str:
-        """``pod`` or ``container``, or the role for any other cgroup."""
+        """The kind of cgroup: ``pod``, ``container``, or a role such as ``kubepods``."""
         kind, colon, _ = self.role.partition(":")
         return kind if colon and kind in ("pod", "container") else self.role
 
@@ -267,7 +267,7 @@ def expect_plan(
 def expect_config(
     tree: CgroupTree, identities: Mapping[str, Identity], plan: Plan, *, rollback: bool
 ) -> list[AuditedCgroup]:
-    """Expect default values for disabled features. This does not require a pod list.
+    """Pair each cgroup with the values expected from the configuration alone, without pods.
 
     An administrator may protect a reserved cgroup that kubelet does not enforce, so such a cgroup
     is checked only for an explicit `rollback`.
@@ -301,7 +301,7 @@ def _files_by_kind(plan: Plan) -> Mapping[str, Mapping[str, str]]:
 def _expect_disabled(
     item: CgroupFiles, role: str, files_by_kind: Mapping[str, Mapping[str, str]], plan: Plan
 ) -> AuditedCgroup:
-    """Check only the files of a cgroup that belong to a disabled feature."""
+    """Expect default values in the files of disabled features, and skip all other files."""
     cgroup = _parse_cgroup(item, role, None, plan)
     written = files_by_kind.get(cgroup.kind, {})
     disabled: set[str] = set()

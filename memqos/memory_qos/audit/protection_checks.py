@@ -59,7 +59,7 @@ def _check_effective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Findi
 
 
 def _limiting_ancestor(cgroup: AuditedCgroup, file: str, claim: int, node: AuditedNode) -> str:
-    """Return the nearest ancestor whose protection is smaller than a claim, or else the parent."""
+    """Return the nearest ancestor that protects less than `claim` bytes. Default to the parent."""
     path = cgroup.parent
     while ancestor := node.by_path.get(path):
         if ancestor.sizes[file] < claim:
@@ -137,8 +137,8 @@ def _check_high(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
 def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
     """Check whether memory.min prevents reclaiming page cache when a limit is reached.
 
-    A cgroup's own memory.min does not apply at its own limit; its children's does. Without known
-    children, equal values are assumed to have that effect.
+    When a cgroup reaches its limit, only the memory.min of its children prevents reclaim. If the
+    children are unknown, the cgroup's own memory.min is checked instead.
     """
     minimum, limit = cgroup.sizes["memory.min"], cgroup.sizes["memory.max"]
     is_filled = _is_filled_by_children(cgroup, node)

@@ -28,6 +28,12 @@ class ThrottledPod:
 def throttled_pods(tree: CgroupTree) -> tuple[ThrottledPod, ...]:
     """Return the pods that have exceeded memory.high at least once.
 
+    Args:
+        tree: The node's cgroups, with memory.events and memory.pressure.
+
+    Returns:
+        The cumulative counters of each throttled pod.
+
     Raises:
         InputError: a memory.events or memory.pressure file is malformed.
     """

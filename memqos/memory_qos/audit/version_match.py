@@ -39,7 +39,7 @@ def other_versions(
 
 
 def matches_better(findings: Sequence[Finding], assumed: Sequence[Finding]) -> bool:
-    """Return whether a version resolves a value error in `assumed` and adds no mismatch."""
+    """Return whether `findings` has fewer value errors than `assumed`, and no new mismatches."""
     if any(item.prevents_startup for item in findings):
         return False
     remaining = _mismatches(findings)

@@ -47,7 +47,19 @@ class Change(StrEnum):
 
 @frozen(kw_only=True)
 class ContainerRates:
-    """The mean of a container's samples over its replicas. Unmeasured values are None."""
+    """A container's measurements, averaged over its replicas. Unmeasured values are None.
+
+    Attributes:
+        replicas: The number of replicas that were measured.
+        throttles_per_minute: How often a replica exceeded memory.high.
+        limit_hits_per_minute: How often a replica reached memory.max.
+        oom_kills_per_minute: How many processes the kernel killed in a replica.
+        stall_percent: The share of the window in which all tasks waited for memory.
+        usage_bytes: The usage at the end of the window.
+        request_bytes: The memory request; 0 if there is none.
+        limit_bytes: memory.max; 0 if it is unlimited.
+        partial: Whether any replica's counters cover only part of the window.
+    """
 
     replicas: int
     throttles_per_minute: float | None
@@ -67,7 +79,16 @@ class ContainerRates:
 
 @frozen(kw_only=True)
 class ContainerComparison:
-    """A container's rates in both windows. `caveats` lists any reasons not to compare them."""
+    """A container's rates in two measurements.
+
+    Attributes:
+        workload: The workload's ``namespace/name``.
+        container: The container's name.
+        earlier: The baseline rates, or None if the container was not in that measurement.
+        current: The current rates, or None if the container is gone.
+        change: Whether the container's behavior improved.
+        caveats: The reasons why the rates may not be comparable.
+    """
 
     workload: str
     container: str
@@ -79,7 +100,14 @@ class ContainerComparison:
 
 @frozen
 class QueryComparison:
-    """The mean of a named query over each window; None for a window without data."""
+    """An application metric, such as latency, in two measurements.
+
+    Attributes:
+        name: The name to display.
+        query: The PromQL expression.
+        earlier: The mean over the baseline window, or None without data.
+        current: The mean over the current window, or None without data.
+    """
 
     name: str
     query: str
@@ -89,7 +117,15 @@ class QueryComparison:
 
 @frozen(kw_only=True)
 class MeasurementComparison:
-    """Two windows side by side, with containers sorted by workload and name."""
+    """The result of `compare_measurements`.
+
+    Attributes:
+        earlier_window: The times of the baseline.
+        current_window: The times of the current measurement.
+        containers: The comparison of each container, sorted by workload and name.
+        queries: The application metrics.
+        skipped: The checks that lacked an input.
+    """
 
     earlier_window: Window
     current_window: Window
@@ -129,6 +165,9 @@ def compare_measurements(
         current: the measurement after the change.
         queries: application metrics, such as latency, to include in the result.
 
+    Returns:
+        Each container's rates in both windows, and whether they improved.
+
     Raises:
         InputError: a measurement has no window times.
     """
@@ -151,10 +190,16 @@ def compare_measurements(
 
 
 def require_window(measurement: Measurement) -> Window:
-    """Return a measurement's window.
+    """Check that a measurement has start and end times.
+
+    Args:
+        measurement: The measurement to check.
+
+    Returns:
+        The measurement's window.
 
     Raises:
-        InputError: it has none.
+        InputError: The times are unknown.
     """
     if measurement.window is None:
         raise InputError(

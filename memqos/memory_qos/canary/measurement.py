@@ -28,7 +28,7 @@ _SHORT_ID_LENGTH = 12
 
 @frozen(kw_only=True)
 class ContainerSample:
-    """One container of one pod during a window. Values that were not measured are None.
+    """A container's events and usage during a window. Unmeasured values are None.
 
     Attributes:
         workload: the workload's ``namespace/name``, or the pod's UID if it has no known name.
@@ -57,7 +57,7 @@ class ContainerSample:
 
 @frozen(kw_only=True)
 class Measurement:
-    """The containers of a node during a window.
+    """The memory events and usage of a node's containers during a time window.
 
     Attributes:
         window: the start and end, or None if the capture times are unknown.
@@ -88,6 +88,9 @@ def measure_workloads(
         names: the result of `name_cgroups` for the paths of both readings.
         pods: the node's pods, for their requests and owners.
         tops: report only the containers in these subtrees.
+
+    Returns:
+        One sample per container, and the node's memory pressure.
 
     Raises:
         InputError: a cgroup file is malformed, or the readings are in the wrong order.
@@ -152,7 +155,7 @@ def _current_containers(
 def _pod_samples(
     workload: str, pod: EventDelta, containers: Mapping[str, EventDelta], local_events: bool
 ) -> Iterator[ContainerSample]:
-    """Yield a pod's containers, including the events that only the pod's cgroup retains.
+    """Yield a sample for each container, and one for events counted only at the pod level.
 
     The counters of an OOM-killed container vanish with its cgroup, and a pod with one container
     usually reaches the pod's limit before the container's.
@@ -200,9 +203,10 @@ def _request(pod: Pod | None, name: str) -> int | None:
 def _node_stall_percent(
     root: EventDelta | None, pods: Iterable[EventDelta], window: Window | None
 ) -> float | None:
-    """Estimate the pressure that comes from the node, rather than from throttling and limits.
+    """Estimate node-level memory pressure, excluding stalls from throttling and limits.
 
-    Throttling raises the root's PSI too, which would make every comparison of it look unfair.
+    The root cgroup's PSI includes those stalls. Without this correction, enabling throttling would
+    look like a change in node load.
     """
     if window is None or root is None or root.stall_some_us is None:
         return None

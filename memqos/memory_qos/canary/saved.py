@@ -18,7 +18,14 @@ _MAX_EPOCH_SECONDS = 10**10
 
 
 def parse_measurement(data: bytes, source: str = "") -> Measurement:
-    """Parse an EventDeltas document in JSON or YAML. The result always has a window.
+    """Parse a saved EventDeltas document.
+
+    Args:
+        data: The document, as JSON or YAML.
+        source: The name of the file, for error messages.
+
+    Returns:
+        The measurement, which always has a window.
 
     Raises:
         InputError: the document has another kind, has no window times, or is malformed.

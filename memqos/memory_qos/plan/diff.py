@@ -19,7 +19,7 @@ from memqos.results import Advice, Step
 
 
 def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
-    """List the files that change when kubelet restarts with a new plan under running pods."""
+    """List the cgroup files that change when a running node switches to a new plan."""
     current = {cgroup.role: cgroup for cgroup in old.cgroups}
     proposed = {cgroup.role: cgroup for cgroup in new.cgroups}
     changes = []

@@ -154,7 +154,7 @@ def _check_reserved_hugepages(plan: Plan) -> Iterator[Finding]:
 def node_findings(
     plan: Plan, pods: Sequence[Pod], *, colocated: bool = False
 ) -> Iterator[Finding]:
-    """Check the node and its own cgroups; `colocated` places all pods on this node."""
+    """Check node-level settings and cgroups. With `colocated`, assume all pods run here."""
     yield from _check_platform(plan)
     yield from _check_ignored_settings(plan)
     yield from _check_cgroup_root(plan)

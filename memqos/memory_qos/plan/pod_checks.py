@@ -212,7 +212,7 @@ def _use_mebibytes(pod: Pod, container: Container) -> Advice:
 
 
 def _intended_bytes(nanos: int) -> int:
-    """Read both ``128`` and ``128m`` as 128Mi."""
+    """Guess the intended size of a mistyped quantity: ``128`` and ``128m`` both mean 128Mi."""
     if to_bytes(nanos) >= _MIB:
         return to_bytes(nanos)
     return to_bytes(nanos * 1000 if nanos % NANO else nanos) * _MIB

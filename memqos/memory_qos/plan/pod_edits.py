@@ -16,7 +16,10 @@ _MIB = 1 << 20
 
 
 def memory_field(container: str | None, section: str = "requests") -> str:
-    """Return the path of a container's memory request or limit; None means the pod level."""
+    """Return the field path of a memory request or limit.
+
+    If the container is None, return the path of the pod-level field.
+    """
     prefix = "" if container is None else f"containers[{container}]."
     return f"{prefix}resources.{section}.memory"
 
@@ -41,7 +44,7 @@ def scale_requests(pod: Pod, explanation: str, factor: float) -> Advice:
 
 
 def apply_edit(pod: Pod, edit: Edit) -> Pod:
-    """Return the pod that results from recreating it with an edit made by `edit_memory`."""
+    """Return a copy of a pod with an edit from `edit_memory` applied, as if it were recreated."""
 
     def edited(resources: Resources, container: str | None, section: str) -> Resources:
         quantity = edit.fields.get(memory_field(container, section))

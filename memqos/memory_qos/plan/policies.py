@@ -118,6 +118,9 @@ def compare_policies(
             is assumed to use its limit, or its request if it has no limit.
         recursive: Whether the mount option memory_recursiveprot is set.
 
+    Returns:
+        The bytes that each policy protects, by QoS class and reserved cgroup.
+
     Raises:
         InputError: There are no pods, or the kubelet version has no reservation policies.
     """
@@ -199,7 +202,7 @@ def _assumed_usage(tiered: Plan) -> Mapping[str, int]:
 
 
 def _request(cgroup: PlannedCgroup) -> int:
-    """Return the memory request of a cgroup that was planned with TieredReservation."""
+    """Return a cgroup's memory request, which TieredReservation writes to memory.min or low."""
     return max(parse_int(cgroup.files.get(file, "0")) for file in ("memory.min", "memory.low"))
 
 

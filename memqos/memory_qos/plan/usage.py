@@ -24,7 +24,16 @@ _MGLRU_WARNING = (
 def compare_policies_on_node(
     kubelet: KubeletConfig, node: NodeFacts, pods: Iterable[Pod], tree: CgroupTree
 ) -> PolicyComparison:
-    """Run `compare_policies` on the pods that are in `tree`, with their ``memory.current``.
+    """Run `compare_policies` with the memory usage measured on a node.
+
+    Args:
+        kubelet: The kubelet configuration.
+        node: Facts about the node.
+        pods: The pods to consider. Those without a cgroup in `tree` are skipped.
+        tree: The node's cgroups, with memory.current.
+
+    Returns:
+        The bytes that each policy protects, by QoS class and reserved cgroup.
 
     Raises:
         InputError: No pod is in the tree, or the kubelet version has no reservation policies.

@@ -35,7 +35,14 @@ class MemoryKind(StrEnum):
 
 @frozen
 class Consumer:
-    """The processes that share a name and an oom_score_adj, with their total RSS."""
+    """A group of processes with the same name and oom_score_adj.
+
+    Attributes:
+        name: The process name.
+        count: The number of processes.
+        rss_bytes: Their total resident memory.
+        oom_score_adj: Their OOM score adjustment, or None if it was not logged.
+    """
 
     name: str
     count: int
@@ -45,7 +52,7 @@ class Consumer:
 
 @frozen(kw_only=True)
 class MemoryAccount:
-    """The memory of a node, or of the cgroup that reached its limit.
+    """A breakdown of the memory usage of a node, or of the cgroup that reached its limit.
 
     Attributes:
         total_bytes: the node's usable memory or the cgroup's usage; None if it was not logged.
@@ -62,7 +69,7 @@ class MemoryAccount:
         return sum(self.breakdown.get(kind, 0) for kind in kinds)
 
     def share(self, size_bytes: int) -> float:
-        """Return a size as a fraction of the total, which defaults to all logged memory."""
+        """Return a size as a fraction of total memory, estimating the total if it is unknown."""
         process_bytes = sum(consumer.rss_bytes for consumer in self.consumers)
         total = self.total_bytes or max(sum(self.breakdown.values()), process_bytes)
         return min(size_bytes / total, 1.0) if total else 0.0

@@ -30,7 +30,7 @@ def is_api_object(document: object) -> bool:
 
 
 def parse_api_objects(documents: Iterable[Mapping[str, Any]]) -> list[OOMEvent]:
-    """Return the events in objects and lists. An eviction in a Pod and an Event counts once."""
+    """Return the OOM kills and evictions in Pods and Events, without duplicates."""
     from_pods: list[OOMEvent] = []
     from_events: list[OOMEvent] = []
     for document in documents:

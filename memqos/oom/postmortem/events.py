@@ -1,4 +1,4 @@
-"""Records of what a log states about an OOM event."""
+"""The data types for OOM events parsed from a log."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CONTAINER_ID = re.compile(r"[0-9a-f]{64}")
 
 
 class Killer(StrEnum):
-    """The component that reacted to the shortage."""
+    """The component that killed or evicted the victim."""
 
     KERNEL = "kernel"
     KUBELET = "kubelet"
@@ -92,7 +92,7 @@ class Task:
 
 @frozen
 class ContainerUsage:
-    """A container's usage and request, as the quantities in an eviction message."""
+    """A container's usage and request, as reported in an eviction message."""
 
     name: str
     usage: str

@@ -84,12 +84,12 @@ class Incident:
 
     @property
     def is_shared(self) -> bool:
-        """Whether unrelated workloads shared the memory that ran out."""
+        """Whether the exhausted memory was shared between workloads, as in a node-level OOM."""
         return self.cause in (KillCause.NODE, KillCause.PODS_LIMIT)
 
     @property
     def subject(self) -> str:
-        """The victim's container, pod, cgroup or process, as a noun phrase."""
+        """A description of the victim for messages: its container, pod, cgroup or process."""
         if self.container:
             return f"container {self.container}"
         if self.pod:

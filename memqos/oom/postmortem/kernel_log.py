@@ -99,7 +99,7 @@ class _Stage(Enum):
 
 @define
 class _Report:
-    """An event under construction."""
+    """An OOM report that is still being parsed."""
 
     event: OOMEvent
     stage: _Stage = _Stage.UNCONFIRMED
@@ -112,10 +112,9 @@ class _Report:
 
 
 class KernelLogParser:
-    """Collects the OOM reports of one node, line by line."""
+    """A line-by-line parser for the kernel OOM reports of one node."""
 
     def __init__(self) -> None:
-        """Start with no reports."""
         self._line = LogLine("")
         self._position = 0
         self._reports: list[_Report] = []
@@ -179,12 +178,12 @@ class KernelLogParser:
         return self._current
 
     def _open_report(self) -> _Report:
-        """Return the report to add statistics to. The kernel logs them before the victim."""
+        """Return the report that is being parsed, or start one if the last is complete."""
         has_victim = self._current.stage in (_Stage.VICTIM_CHOSEN, _Stage.FINISHED)
         return self._start() if has_victim else self._current
 
     def _advance(self, stage: _Stage, outcome: KillOutcome = KillOutcome.KILLED) -> _Report:
-        """Confirm that the open report describes an OOM event, and date it."""
+        """Move the current report to `stage`, and set its outcome and time if they are unset."""
         report = self._start() if self._current.stage is _Stage.UNRELATED else self._open_report()
         report.stage = stage
         if report.event.outcome is KillOutcome.UNKNOWN:
@@ -389,7 +388,7 @@ def _parse_process(match: Match[str], details: str = "") -> KilledProcess:
 
 
 def _infer_page_size(tasks: list[Task], pid: int, details: str) -> int | None:
-    """Derive the page size from the victim's virtual size, which is logged in pages and in kB."""
+    """Infer the page size by comparing the victim's virtual size in kB and in pages."""
     virtual_bytes = _parse_sizes(details).get("total-vm")
     pages = next((task.virtual_pages for task in tasks if task.pid == pid), 0)
     return next((size for size in _PAGE_SIZES if pages * size == virtual_bytes), None)

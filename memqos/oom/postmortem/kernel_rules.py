@@ -1,7 +1,6 @@
 """Diagnose a kill by the kernel's OOM killer.
 
-Each rule needs positive evidence, so removing lines from a log cannot make a different cause
-certain.
+Each rule requires positive evidence, so an incomplete log cannot prove the wrong cause.
 """
 
 from __future__ import annotations
@@ -145,7 +144,7 @@ def _dirty_pages(incident: Incident) -> Diagnosis | None:
 
 
 def _bystander(incident: Incident) -> Diagnosis | None:
-    """Match if the task table shows a much larger process outside the victim's container."""
+    """Detect a victim that was much smaller than a process in another container."""
     victim, consumers = incident.event.victim, incident.memory.consumers
     if victim is None or not consumers or incident.cause is KillCause.CONTAINER_LIMIT:
         return None
@@ -160,7 +159,7 @@ def _bystander(incident: Incident) -> Diagnosis | None:
 
 
 def _bystander_by_next_kill(incident: Incident) -> Diagnosis | None:
-    """Match if there is no task table, but the kernel soon killed a much larger process."""
+    """Detect a small victim from a much larger kill soon after, if the task table is missing."""
     victim = incident.event.victim
     if victim is None or not victim.rss_bytes or incident.memory.consumers:
         return None
@@ -178,7 +177,7 @@ def _bystander_by_next_kill(incident: Incident) -> Diagnosis | None:
 
 
 def _own_limit(incident: Incident) -> Diagnosis | None:
-    """Match if the workload's own processes filled its limit."""
+    """Detect a workload whose own processes used up its memory limit."""
     if incident.is_shared or not incident.event.by_limit:
         return None
     if _talos_service(incident) or _bystander(incident):
@@ -211,7 +210,7 @@ def _victim_filled_node(incident: Incident) -> Diagnosis | None:
 
 
 def _largest_without_victim(incident: Incident) -> Diagnosis | None:
-    """Match if one process filled the node, but the kernel panicked or the report ends early."""
+    """Detect one process that exhausted the node's memory, in a report that has no victim."""
     if incident.event.victim or not incident.is_shared or not incident.memory.consumers:
         return None
     largest = incident.memory.consumers[0]
@@ -229,7 +228,7 @@ def _lacks_tasks(incident: Incident) -> bool:
 
 
 def _overcommitted(incident: Incident) -> Diagnosis | None:
-    """Match if processes filled the node together, and none stands out."""
+    """Detect a node whose memory was exhausted by many processes rather than by one."""
     memory = incident.memory
     if not incident.is_shared or _lacks_tasks(incident) or incident.event.victim is None:
         return None
@@ -314,7 +313,7 @@ FACTOR_RULES = (_jvm_heap, _group_kill)
 
 
 def missing_statistics(incident: Incident) -> tuple[SkippedCheck, ...]:
-    """List the parts of the accounting that the kernel's report lacks."""
+    """List the memory statistics that are missing from the kernel's report."""
     checks = []
     if MemoryKind.UNEXPLAINED not in incident.memory.breakdown:
         checks.append("memory-breakdown")
@@ -325,7 +324,7 @@ def missing_statistics(incident: Incident) -> tuple[SkippedCheck, ...]:
 
 
 def explain_victim_choice(incident: Incident) -> str | None:
-    """Explain why the kernel chose a bystander, or return None if the victim was not one.
+    """Explain why the kernel killed a small process instead of the largest one, if it did.
 
     The kernel kills the process with the highest RSS plus oom_score_adj thousandths of the total
     memory (oom_badness in mm/oom_kill.c).
@@ -352,7 +351,7 @@ def explain_victim_choice(incident: Incident) -> str | None:
 
 
 def _victim_consumer(incident: Incident, victim: KilledProcess) -> Consumer:
-    """Return the victim together with its siblings in the task table."""
+    """Return the group of processes that has the victim's name and oom_score_adj."""
     task = next((task for task in incident.event.tasks if task.pid == victim.pid), victim)
     for consumer in incident.memory.consumers:
         if (consumer.name, consumer.oom_score_adj) == (task.name, task.oom_score_adj):

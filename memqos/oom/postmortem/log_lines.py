@@ -87,7 +87,7 @@ def parse_text_log(text: str) -> Iterator[LogLine]:
 
 
 def split_message(message: LogLine) -> Iterator[LogLine]:
-    """Yield every line of the kernel's statistics, and the first line of any other message."""
+    """Split multi-line kernel statistics into lines. Truncate other messages to one line."""
     if message.may_be_kernel and _STATISTICS.match(message.text):
         for text in _NEWLINE.split(message.text):
             yield evolve(message, text=text)
@@ -98,7 +98,7 @@ def split_message(message: LogLine) -> Iterator[LogLine]:
 
 
 def seconds_between(earlier: str, later: str) -> float | None:
-    """Return the time between two timestamps, or None unless both are uptimes or share a date."""
+    """Return the seconds between two log timestamps, or None if they are not comparable."""
     start, end = _split_timestamp(earlier), _split_timestamp(later)
     if start is None or end is None or start[0] != end[0]:
         return None
@@ -106,7 +106,7 @@ def seconds_between(earlier: str, later: str) -> float | None:
 
 
 def _split_timestamp(when: str) -> tuple[str, float] | None:
-    """Return the date, which is empty for an uptime, and the seconds since its start."""
+    """Split a timestamp into a date and seconds. An uptime has an empty date."""
     if re.fullmatch(r"[0-9]+\.[0-9]+", when):
         return "", float(when)
     match = _TIME_OF_DAY.search(when)
@@ -117,7 +117,7 @@ def _split_timestamp(when: str) -> tuple[str, float] | None:
 
 
 def _join_continuations(raw_lines: Iterable[str]) -> Iterator[LogLine]:
-    """Attach indented lines, and lines that a terminal wrapped, to their message."""
+    """Join indented and wrapped lines to the message that they continue."""
     message = LogLine("")
     continuations: list[str] = []
     message_indent = previous_width = 0

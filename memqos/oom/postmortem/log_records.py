@@ -118,7 +118,7 @@ def _is_record_list(value: object) -> bool:
 
 
 def _row_as_record(row: Sequence[object]) -> dict[str, str] | None:
-    """Convert a row of Loki or Azure Monitor, which starts with the time."""
+    """Convert a result row from Loki or Azure Monitor to a log record."""
     cells = [cell for cell in row if isinstance(cell, str)]
     if len(cells) < 2 or parse_timestamp(_format_time(cells[0])) is None:
         return None

@@ -39,7 +39,7 @@ _RUNTIME_ERROR = re.compile(r"MemoryError\b|heap out of memory|runtime: out of m
 
 @frozen
 class ParsedLog:
-    """The events of a log, oldest first, and the number of unparsed lines that mention a kill."""
+    """The OOM events in a log, and a count of the unrecognized lines that mention a kill."""
 
     events: tuple[OOMEvent, ...]
     unparsed_lines: int
@@ -99,7 +99,7 @@ def _is_newest_first(lines: Sequence[LogLine]) -> bool:
 
 
 def _require_conclusive(text: str, lines: Sequence[LogLine]) -> None:
-    """Raise InputError if a log without recognized events could still describe a kill."""
+    """Raise InputError if no events were found, but the input cannot rule out an OOM kill."""
     if _KILL_NOTICE.search(text):
         raise InputError(f"the input reports an OOM kill but not its cause; {_USE_KERNEL_LOG}")
     if _EXIT_137.search(text) and not any(line.program == "kernel" for line in lines):

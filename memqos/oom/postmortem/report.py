@@ -41,7 +41,7 @@ _MAX_NEXT_KILLS = 100  # Keeps the analysis linear in an OOM storm.
 
 @frozen(kw_only=True)
 class KillExplanation:
-    """One explained event.
+    """An OOM event with its diagnosis.
 
     Attributes:
         event: what the log states.
@@ -67,7 +67,11 @@ class KillExplanation:
 
 @frozen
 class KillGroup:
-    """The events, oldest first, that share a workload and a cause."""
+    """OOM events that have the same workload and cause.
+
+    Attributes:
+        events: The events, oldest first.
+    """
 
     events: tuple[KillExplanation, ...]
 
@@ -83,7 +87,7 @@ class KillGroup:
 
     @property
     def example(self) -> KillExplanation:
-        """The latest of the best-documented events."""
+        """The event with the most complete diagnosis. The latest event wins a tie."""
         return max(
             reversed(self.events),
             key=lambda item: (item.diagnoses[0].certain, len(item.diagnoses)),
@@ -114,6 +118,9 @@ def explain_oom(text: str, pods: Iterable[Pod] = ()) -> OOMReport:
         text: the kernel, kubelet or OOM handler log of one or more nodes, or Pods or Events as
             JSON or YAML.
         pods: pods from the API server, used for names and to explain the choice of Talos.
+
+    Returns:
+        Every event with its diagnosis, and the events grouped by workload and cause.
 
     Raises:
         InputError: the format is unsupported, or the input cannot show whether a kill occurred.

@@ -85,10 +85,9 @@ def parse_eviction_message(message: str) -> Eviction | None:
 
 
 class UserspaceLogParser:
-    """Collects the evictions and userspace kills of one node, line by line."""
+    """A line-by-line parser for the evictions and userspace OOM kills of one node."""
 
     def __init__(self) -> None:
-        """Start with no events."""
         self._events: list[OOMEvent] = []
         self._reclaimed_resource: str | None = None
         self._evicting_pod: str | None = None
@@ -113,7 +112,7 @@ class UserspaceLogParser:
         return event is not None
 
     def events(self) -> Iterator[OOMEvent]:
-        """Yield the events. Talos triggers count only if the log lacks their outcomes."""
+        """Yield the parsed events. Talos triggers are included only if no result was logged."""
         has_outcomes = any(
             event.killer is Killer.TALOS and event.outcome is not KillOutcome.UNKNOWN
             for event in self._events
@@ -140,7 +139,7 @@ class UserspaceLogParser:
         return None
 
     def _signal(self, killer: Killer, process: KilledProcess | None) -> OOMEvent | None:
-        """Return an event for the first signal; handlers repeat it until the process exits."""
+        """Return an event for a kill signal, ignoring repeated signals to the same process."""
         if process is None:
             return OOMEvent(killer=killer)
         if process in self._signaled:

@@ -115,7 +115,7 @@ def _talos(incident: Incident) -> Diagnosis:
 
 
 def _talos_by_class(incident: Incident, replay: Step, missing: MissingInput) -> Diagnosis:
-    """Explain the choice from the QoS class in the cgroup's path."""
+    """Explain why Talos chose the victim, using only the QoS class in its cgroup path."""
     advice = _set_limits(replay)
     if "/besteffort/" in incident.event.cgroup:
         evidence = _BEST_EFFORT

@@ -10,7 +10,7 @@ from memqos.adapters.cluster.api import APIClient
 
 
 def fetch(*responses: bytes) -> object:
-    """Fetch configz over connections that return these raw responses in turn."""
+    """Fetch configz from a fake server that returns these raw responses in order."""
     remaining = iter(responses)
 
     def connect(_timeout: float) -> HTTPConnection:

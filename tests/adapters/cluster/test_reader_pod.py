@@ -1,4 +1,4 @@
-"""Removing the reader pod from a snapshot."""
+"""Tests for removing the reader pod from a snapshot."""
 
 import io
 import tarfile

@@ -1,4 +1,4 @@
-"""Finding and reading snapshots and result documents."""
+"""Tests for finding and reading snapshots and result documents."""
 
 from __future__ import annotations
 

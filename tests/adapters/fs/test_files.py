@@ -126,7 +126,7 @@ def test_standard_input_has_the_size_limit(monkeypatch: pytest.MonkeyPatch) -> N
     ],
 )
 def test_command_waits_for_non_blocking_standard_input(arguments: tuple[str, ...]) -> None:
-    """Node.js, for example, passes a non-blocking pipe to its children."""
+    """Some parent processes, such as Node.js, pass a non-blocking pipe as standard input."""
     reader, writer = os.pipe()
     os.set_blocking(reader, False)
     with subprocess.Popen([PROGRAM, *arguments], stdin=reader, stderr=subprocess.PIPE) as process:

@@ -1,4 +1,4 @@
-"""The capture time of live and copied nodes."""
+"""Tests for determining when a node or a snapshot was read."""
 
 import pytest
 from pyfakefs.fake_filesystem import FakeFilesystem

@@ -120,7 +120,7 @@ def outcome(path: Path) -> str | None:
 
 
 def count_calls(monkeypatch: pytest.MonkeyPatch, path: Path) -> int:
-    """Count the system calls of a run without faults, and undo the run."""
+    """Count the system calls of a successful write, then restore the original file."""
     counter = FaultyOS(0, lambda: None)
     with monkeypatch.context() as patch:
         patch.setattr(state_file, "os", counter)
@@ -280,7 +280,9 @@ def test_partial_backup_is_removed_by_the_next_run(checkpoint: Path, tmp_path: P
         child = os.fork()
         if child == 0:
             with suppress(BaseException):
-                setattr(os, "fsync", lambda _: os.kill(os.getpid(), signal.SIGKILL))  # noqa: B010
+                pytest.MonkeyPatch().setattr(
+                    os, "fsync", lambda _: signal.raise_signal(signal.SIGKILL)
+                )
                 replace(checkpoint, backup_dir=backups)
             os._exit(0)
         os.waitpid(child, 0)
@@ -422,7 +424,7 @@ def test_keeps_the_selinux_context_or_fails(
 def test_write_on_a_live_node_is_guarded_by_default(
     commands: list[str], message: str, fs: FakeFilesystem
 ) -> None:
-    """Library callers get the guard too, even before kubelet has created its pods directory."""
+    """A running kubelet blocks library callers too, even without a pods directory."""
     path = Path("/var/lib/kubelet", NAME)
     fs.create_file(path, contents=OLD)
     for pid, command in enumerate(commands, 1):
@@ -446,7 +448,7 @@ def test_unreadable_process_blocks_the_write(fs: FakeFilesystem) -> None:
 def test_pod_named_kubelet_does_not_block_the_write(
     uid: int, checkpoint: Path, tmp_path: Path
 ) -> None:
-    """A process that exits while /proc is read does not block the write either."""
+    """The write ignores pod processes, and processes that exit while /proc is read."""
     checkpoint.with_name("pods").mkdir()
     add_process(tmp_path, 1, "systemd")
     add_process(tmp_path, 7, "kubelet", uid=uid, cgroup=POD_CGROUP)

@@ -46,7 +46,7 @@ START = "[Service]\nExecStart="
 def test_root_dir_of_stopped_kubelet_comes_from_files(
     files: dict[str, str], fs: FakeFilesystem
 ) -> None:
-    """Units and known files are used, and a pod's process is not."""
+    """The root directory comes from units and flag files, never from a pod's process."""
     add_process(Path("/"), 7, "kubelet", "--root-dir=/evil", cgroup=POD_CGROUP)
     for path, text in files.items():
         fs.create_file(path, contents=text)
@@ -100,7 +100,7 @@ def test_several_kubelets_must_agree_on_the_configuration() -> None:
 
 
 def test_config_flag_of_k3s_is_not_a_kubelet_flag() -> None:
-    """That file holds the join token, not a KubeletConfiguration."""
+    """The --config file of k3s holds the join token, not a KubeletConfiguration."""
     add_process(Path("/"), 7, "k3s", "server", "--config=/etc/k3s.yaml")
 
     assert read_process_flags(Host()) == {}

@@ -45,7 +45,7 @@ def test_snapshot_reads_like_its_host(tmp_path: Path, name: str) -> None:
 
 
 def make_tar(path: Path, *members: tuple[str, bytes | str]) -> Archive:
-    """Make an archive of (name, content) files and (name, link target) links, and open it."""
+    """Build and open a tar archive with the given files and links."""
     with tarfile.open(path, "w") as tar:
         for name, content in members:
             entry = tarfile.TarInfo(name)
@@ -181,7 +181,7 @@ def test_missing_compression_module_is_reported(
 
 
 def header(name: str, size: bytes, kind: bytes = b"0") -> bytes:
-    """Make a header block with a size field as given."""
+    """Build a tar header with the given raw size field."""
     block = bytearray(tarfile.TarInfo(name).tobuf(tarfile.GNU_FORMAT))
     block[124:136] = size.ljust(12, b"\0")
     block[156:157] = kind
@@ -238,7 +238,7 @@ HEADERS = {
 
 @pytest.mark.parametrize("kind", HEADERS)
 def test_oversized_header_is_rejected(kind: str, tmp_path: Path) -> None:
-    """Parsing such a header takes tarfile quadratic time."""
+    """Python's tarfile takes quadratic time to parse an oversized header."""
     path = tmp_path / "x.tar"
     path.write_bytes(HEADERS[kind] + header("x", b"0") + bytes(1024))
     with pytest.raises(HostIOError, match=r"too large for a snapshot: .*oversized headers"):

@@ -326,7 +326,7 @@ def test_earlier_snapshot_adds_throttling_findings(tmp_path: Path) -> None:
 
 
 def rolled_back(changes: Mapping[str, Mapping[str, object]] | None = None) -> Tree:
-    """Return the idle tree with its ancestors reset to 0, as by kubelet 1.37 with the gate off."""
+    """Return the idle tree after a kubelet 1.37 rollback, which resets only the ancestors."""
     zero = {"memory.min": 0, "memory.low": 0}
     reset = {"/kubepods.slice": zero, "/kubepods.slice/kubepods-burstable.slice": zero}
     return changed(captured("idle-systemd", "t0"), reset if changes is None else changes)
@@ -490,7 +490,10 @@ def test_partial_pod_list_does_not_flag_ancestor_totals(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("option", ["--capacity", "--node-file"])
 def test_known_capacity_enables_dependent_checks(option: str, tmp_path: Path) -> None:
-    """The capture's memory.max implies 1636Mi of capacity, but its memory.high implies 1536Mi."""
+    """Checks of memory.max and memory.high run once the node's capacity is known.
+
+    The captured values are inconsistent: memory.max implies 1636Mi, and memory.high 1536Mi.
+    """
     tree = capture(tmp_path, "idle-systemd", "t0")
     pods = pods_of("idle-systemd")
     file = tmp_path / "node.json"

@@ -37,7 +37,7 @@ def pods(*items: dict[str, Any]) -> bytes:
 
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
-    """Make a node whose one pod uses 500 MiB, with a factor of 0.9 in kubelet's configuration."""
+    """Create a node with a throttling factor of 0.9 and one pod that uses 500Mi."""
     slices = ["/kubepods.slice", "/kubepods-burstable.slice"]
     slices.append(f"/kubepods-burstable-pod{UID.replace('-', '_')}.slice")
     paths = ["/", *("".join(slices[:end]) for end in (1, 2, 3))]

@@ -182,7 +182,7 @@ def test_size_cell_uses_the_largest_unit(value: int | None, text: str) -> None:
 
 
 def node(pods: int) -> list[CgroupMemory]:
-    """Return an unprotected parent, and pods of 1, 2, ... MiB whose memory.min equals usage."""
+    """Build a tree with an unprotected parent and fully protected pods of increasing size."""
     inner = [
         CgroupMemory(f"/k/p{size:04}", size * MIB, size * MIB, 0) for size in range(1, pods + 1)
     ]
@@ -225,7 +225,7 @@ def test_plot_contains_its_labels_as_text(ending: str, tmp_path: Path) -> None:
 def test_plot_height_is_bounded(count: int, tmp_path: Path) -> None:
     protection = protect(node(count)[: count or 0], recursive=True, page_size=4096)
     draw(protection, str(tmp_path / "x.svg"), {})
-    height = ET.parse(tmp_path / "x.svg").getroot().get("height", "")  # noqa: S314
+    height = ET.parse(tmp_path / "x.svg").getroot().get("height", "")
 
     assert float(height.removesuffix("pt")) < 72 * 16
 

@@ -1,4 +1,4 @@
-"""The output and exit status of explain-oom."""
+"""Tests for ``memqos explain-oom``."""
 
 import json
 import re

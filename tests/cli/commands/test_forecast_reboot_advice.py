@@ -91,7 +91,7 @@ def corrupt(root: Path) -> None:
 
 
 def shrink_memory(root: Path) -> None:
-    """Write the checkpoint with twice the memory."""
+    """Simulate a memory loss by recording twice the node's memory in the checkpoint."""
     path = root / "sys/devices/system/node/node0/meminfo"
     text = path.read_text()
     path.write_text(text.replace("993060 kB", "1986120 kB"))

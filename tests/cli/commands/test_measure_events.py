@@ -1,7 +1,6 @@
 """Tests for ``memqos measure-events`` on captured and live cgroup trees."""
 
 import json
-import os
 import signal
 import subprocess
 import time
@@ -281,7 +280,7 @@ def test_watch_exits_3_if_the_tree_disappears(tmp_path: Path) -> None:
     with watch(root, "-o", "json") as process:
         assert process.stdout is not None
         process.stdout.readline()
-        os.rename(root / "sys/fs/cgroup", root / "gone")  # noqa: PTH104
+        (root / "sys/fs/cgroup").rename(root / "gone")
         deadline = time.monotonic() + 60
         while process.poll() is None and time.monotonic() < deadline:
             process.stdout.readline()

@@ -39,7 +39,7 @@ def capture(
     node_stall_seconds: int = 0,
     **activity: int,
 ) -> Path:
-    """Write a node with one pod. Each kill has replaced its containers' cgroups."""
+    """Write a snapshot of a node with one pod. OOM kills give its containers new cgroups."""
     uid = pod.encode().hex()[-32:]
     pod_cgroup = f"/sys/fs/cgroup/kubepods/pod{uid}"
     root_psi = counters(stall_seconds=node_stall_seconds)["memory.pressure"]

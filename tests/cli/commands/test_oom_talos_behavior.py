@@ -1,4 +1,4 @@
-"""The OOM commands follow the chosen Talos version, or give no verdict."""
+"""Tests that the OOM commands follow the selected Talos version."""
 
 import json
 from pathlib import Path

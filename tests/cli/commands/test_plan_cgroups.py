@@ -111,7 +111,7 @@ def manifests_of(case: Mapping[str, Any]) -> list[dict[str, Any]]:
     objects = []
     for manifest in inputs["manifests"]:
         if inputs["defaulting"] == "none" and manifest["kind"] == "Pod":
-            manifest = {**manifest, "spec": with_explicit_requests(manifest["spec"])}  # noqa: PLW2901
+            manifest = {**manifest, "spec": with_explicit_requests(manifest["spec"])}  # noqa: PLW2901 - a copy
         objects.append(manifest)
     objects += inputs.get("limitRanges", [])
     for name, runtime_class in inputs.get("runtimeClasses", {}).items():
@@ -277,7 +277,7 @@ REACHED = {
 
 
 def is_config_change(parameter: Any) -> bool:
-    """Return whether --diff supports a vector, which must not specify a runtime or a resize."""
+    """Return whether a vector changes only the configuration, so that --diff can test it."""
     inputs = parameter.values[0]["input"]
     resizes = any(event.startswith("resize ") for event in inputs["events"])
     return "runtime" not in inputs and not resizes

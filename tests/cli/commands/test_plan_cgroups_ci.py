@@ -74,7 +74,7 @@ def run(output: str, *options: str, manifests: str = "./my pods/100%.yaml") -> A
 
 @pytest.mark.usefixtures("workspace")
 def test_junit_fails_cases_with_errors_or_warnings() -> None:
-    root = ET.fromstring(run("junit").out)  # noqa: S314 - our own output
+    root = ET.fromstring(run("junit").out)
 
     (suite,) = root
     cases = {case.get("name"): case for case in suite}
@@ -102,7 +102,7 @@ def test_junit_fails_cases_with_errors_or_warnings() -> None:
 def test_junit_has_the_attributes_for_gitlab_and_jenkins(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(plan_cgroups, "now", iter([1e9, 1e9 + 2.5]).__next__)
 
-    (suite,) = ET.fromstring(run("junit").out)  # noqa: S314 - our own output
+    (suite,) = ET.fromstring(run("junit").out)
 
     assert [case.get("file") for case in suite] == ["kubelet.yaml", *3 * ["./my pods/100%.yaml"]]
     assert (suite.get("timestamp"), suite.get("time")) == ("2001-09-09T01:46:40", "2.500")
@@ -357,7 +357,7 @@ def test_hostile_file_names_are_escaped(output: str, tmp_path: Path) -> None:
     assert answer.code == 0
     assert "\x1b" not in answer.out
     if output == "junit":
-        names = [case.get("name") for case in ET.fromstring(answer.out).iter("testcase")]  # noqa: S314
+        names = [case.get("name") for case in ET.fromstring(answer.out).iter("testcase")]
         assert len(names) == 2
     elif output == "github":
         assert len(answer.out.splitlines()) == 2

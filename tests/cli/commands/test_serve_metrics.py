@@ -1,4 +1,4 @@
-"""memqos serve-metrics."""
+"""Tests for ``memqos serve-metrics``."""
 
 import subprocess
 from contextlib import closing

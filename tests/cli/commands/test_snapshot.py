@@ -211,7 +211,7 @@ def test_cgroup_results_match_the_node(name: str, tmp_path: Path) -> None:
 
 
 def test_cgroup_commands_succeed_on_the_fixture(tmp_path: Path) -> None:
-    """Otherwise, the previous test would only compare errors."""
+    """Ensure that `test_cgroup_results_match_the_node` compares results rather than errors."""
     root = make_cgroup_host(tmp_path / "host")
     for command in TREE_COMMANDS:
         code, fields = outcome(command, root)

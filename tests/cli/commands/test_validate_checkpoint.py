@@ -86,7 +86,7 @@ def machine_info(case: Case) -> dict[str, Any]:
 
 
 class QuotingDumper(yaml.SafeDumper):
-    """Quotes every string: PyYAML would leave `1e4` bare, which is a number to Kubernetes."""
+    """A YAML dumper that quotes all strings, because Kubernetes reads `1e4` as a number."""
 
     def represent_str(self, data: str) -> yaml.ScalarNode:
         """Represent a string in double quotes."""

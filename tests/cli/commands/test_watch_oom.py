@@ -726,7 +726,7 @@ def test_exception_is_logged_once_and_the_loop_continues(
     loop = Loop(FakeClock())
     loop.cycle = dict.fromkeys((1, 2), Mock(side_effect=error))
     loop.clock.events = {1: partial(signal.raise_signal, signal.SIGHUP)}
-    loop.reload = Mock(side_effect=error)  # type: ignore[method-assign]
+    loop.reload = Mock(side_effect=error)  # type: ignore[method-assign]  # a stub
     loop.run(5)
     assert len(loop.cycles) == 5
     lines = [line for line in capsys.readouterr().err.splitlines() if type(error).__name__ in line]

@@ -1,4 +1,4 @@
-"""Plot file formats, and the drift histogram."""
+"""Tests for the plot file formats and the drift histogram."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def drift_svg(summary: DriftReport) -> str:
 
 def svg_labels(svg: str) -> list[str]:
     """Return the text labels of an SVG."""
-    return ["".join(text.itertext()).strip() for text in ET.fromstring(svg).iter(f"{SVG}text")]  # noqa: S314
+    return ["".join(text.itertext()).strip() for text in ET.fromstring(svg).iter(f"{SVG}text")]
 
 
 # --- files ---------------------------------------------------------------------------------------
@@ -68,7 +68,7 @@ def svg_labels(svg: str) -> list[str]:
 
 def test_svg_is_valid_xml_with_selectable_text() -> None:
     svg = render_plot("a & b", draw)
-    root = ET.fromstring(svg)  # noqa: S314
+    root = ET.fromstring(svg)
 
     assert root.tag == f"{SVG}svg"
     assert (root.get("width"), root.get("role")) == ("675pt", "img")  # 675 / 72 * 96 = 900
@@ -79,7 +79,7 @@ def test_svg_is_valid_xml_with_selectable_text() -> None:
 
 
 def test_svg_has_a_description_and_a_dark_theme() -> None:
-    root = ET.fromstring(render_plot("t", draw, "two bars, 3 < 4"))  # noqa: S314
+    root = ET.fromstring(render_plot("t", draw, "two bars, 3 < 4"))
 
     assert root.findtext(f"{SVG}desc") == "two bars, 3 < 4"
     assert "prefers-color-scheme: dark" in (root.findtext(f"{SVG}style") or "")

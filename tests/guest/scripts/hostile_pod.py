@@ -1,7 +1,7 @@
-"""Run the node commands alone, and then next to pod processes named kubelet.
+"""Guest script: run the node commands with and without pod processes named kubelet.
 
-The processes share the host's PID and mount namespaces, so as root only their cgroup gives them
-away. The results are written as JSON to the file `answer`.
+The processes share the host's PID and mount namespaces, so only the cgroup distinguishes them from
+kubelet. The results are written as JSON to the file `answer`.
 """
 
 import json

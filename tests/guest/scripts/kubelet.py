@@ -35,7 +35,7 @@ DATABASE: ContainerAssignments = {
 
 
 def checkpoint(entries: ContainerAssignments, *, gained_bytes: int = 0) -> str:
-    """Return the checkpoint from before each NUMA node gained `gained_bytes`."""
+    """Build a checkpoint that records `gained_bytes` less memory than each NUMA node has."""
     machine, _ = read_machine(Host("/"))
     nodes = tuple(
         evolve(node, memory_bytes=node.memory_bytes - gained_bytes) for node in machine.nodes

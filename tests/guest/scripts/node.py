@@ -194,7 +194,7 @@ def serve(services: tuple[str, ...]) -> None:
 
 
 def starve(path: str) -> None:
-    """Start the hog in three containers of a pod: five processes."""
+    """Start a memory hog with five processes in three containers of a pod."""
     size = free_mib() - LEFT_MIB - SLOW_MIB
     growths = (("anon", str(size), "64", "100"), ("anon", str(SLOW_MIB), "1", "200"))
     script = "sleep 1001 & sleep 1002 & wait"

@@ -182,7 +182,7 @@ class Kubelet:
         return len(states) == sum(map(len, PODS.values())) and all(states)
 
     def wait(self) -> None:
-        """Wait until the pods run and the periodic task has seen them."""
+        """Wait until the pods are running and kubelet has updated the QoS cgroups."""
         try:
             wait_for("the pods", self.runs)
         except SystemExit as error:

@@ -120,7 +120,7 @@ def provoke(hog: str, watch: Watch) -> bool:
 
 
 def starving(name: str, *, dry_first: bool) -> dict[str, Any]:
-    """Apply memory pressure for an optional dry run and a kill, then observe recovery."""
+    """Exhaust memory until the watcher kills the hog, then check that services recover."""
     node = NODES[name]
     for number_, path in enumerate((*node.others, node.init)):
         run(path, "sleep", f"100{number_}")

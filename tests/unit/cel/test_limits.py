@@ -1,4 +1,4 @@
-"""Expressions designed to exhaust time, memory or the stack."""
+"""Tests with expressions that are designed to exhaust time, memory or the stack."""
 
 import gc
 import sys

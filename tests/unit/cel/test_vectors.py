@@ -1,4 +1,4 @@
-"""memqos returns cel-go's recorded results, or reports the expression as unsupported."""
+"""Compare memqos with results recorded from cel-go."""
 
 from typing import Any
 

@@ -104,7 +104,7 @@ def test_invalid_json_raises_a_one_line_error(text: bytes) -> None:
     ],
 )
 def test_syntax_error_has_a_column(text: bytes, message: str) -> None:
-    """A checkpoint is a single long line."""
+    """A line number alone would not help, because a checkpoint is a single line."""
     with pytest.raises(JSONSyntaxError) as caught:
         parse(text)
     assert caught.value.message == message

@@ -85,7 +85,7 @@ def test_unrelated_object_with_a_huge_key_raises() -> None:
 
 
 def typed(kind: str, **spec: Any) -> dict[str, Any]:
-    """Build an object of a kind."""
+    """Build an object with the given kind."""
     return {"kind": kind, "spec": spec}
 
 
@@ -156,6 +156,6 @@ def test_settings_at_a_fixed_path_are_read(document: dict[str, Any]) -> None:
     ],
 )
 def test_object_with_ambiguous_settings_raises(document: dict[str, Any], problem: str) -> None:
-    """A pool without settings counts as a pool, and user data can change anything."""
+    """Settings are ambiguous if only some node pools have them, or if user data is set."""
     with pytest.raises(InputError, match=f"{problem}.*configz"):
         read(document)

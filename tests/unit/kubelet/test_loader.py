@@ -416,7 +416,7 @@ SUPPORTED = {
 
 @pytest.mark.parametrize("name", SUPPORTED)
 def test_supported_text_yields_only_the_active_flags(name: str) -> None:
-    """Comments, replaced values and other flags' values are not settings."""
+    """Flags are ignored if they are commented out, overridden or inside another flag's value."""
     config = parse_kubelet(SUPPORTED[name])
     assert (config.kube_reserved, config.system_reserved) == ({"memory": "1Gi"}, {})
 
@@ -472,13 +472,13 @@ UNSUPPORTED = {
 
 @pytest.mark.parametrize("name", UNSUPPORTED)
 def test_unsupported_text_raises_and_names_configz(name: str) -> None:
-    """Input that does not determine the settings never yields a configuration."""
+    """Ambiguous input is rejected instead of producing a guessed configuration."""
     with pytest.raises(InputError, match="proxy/configz"):
         parse_kubelet(UNSUPPORTED[name])
 
 
 def test_parse_kubelet_accepts_mappings() -> None:
-    """A decoded document, with or without a kind, means the same as its text."""
+    """A mapping produces the same configuration as its text, with or without a kind."""
     for mapping in (TYPED, CONFIG, MappingProxyType({"kubeletconfig": MappingProxyType(CONFIG)})):
         assert parse_kubelet(mapping) == parse_kubelet(TEXT)
     with pytest.raises(InputError, match="kind 'Pod'"):

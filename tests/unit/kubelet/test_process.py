@@ -33,7 +33,7 @@ INIT = Process(pid=1, name="systemd")
     ids=str,
 )
 def test_system_kubelet_is_verified(changes: dict[str, Any]) -> None:
-    """Programs that embed kubelet count, and so does a kubelet in a system container."""
+    """Programs that embed kubelet are recognized, as is kubelet in a system container."""
     process = evolve(KUBELET, **changes)
 
     assert identify_kubelet([process]).verified == (process,)
@@ -56,7 +56,7 @@ def test_system_kubelet_is_verified(changes: dict[str, Any]) -> None:
     ],
 )
 def test_client_or_supervisor_is_not_a_candidate(command: str) -> None:
-    """Only a process that writes the checkpoint counts."""
+    """Only a process that can write the checkpoint is treated as kubelet."""
     assert identify_kubelet([evolve(KUBELET, argv=tuple(command.split()))]).candidates == ()
 
 
@@ -77,7 +77,7 @@ def test_client_or_supervisor_is_not_a_candidate(command: str) -> None:
     ids=str,
 )
 def test_impostor_is_not_a_candidate(changes: dict[str, Any]) -> None:
-    """Failing any one check is enough."""
+    """A process is ruled out if any one identity check fails."""
     assert identify_kubelet([evolve(KUBELET, **changes)]).candidates == ()
 
 

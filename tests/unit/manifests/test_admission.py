@@ -1,4 +1,4 @@
-"""Admission rules. tests/cluster/test_admission.py compares them with a real API server."""
+"""Tests for pod defaulting and validation. tests/cluster compares with a real API server."""
 
 import json
 from typing import Any

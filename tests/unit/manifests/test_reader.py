@@ -267,12 +267,12 @@ def test_chart_files_and_other_documents_are_not_manifests(data: object) -> None
     "data", [POD, [POD], {"web": POD}, {**POD, "kind": None}, {"apiVersion": "v1", "items": [POD]}]
 )
 def test_lists_and_broken_objects_are_manifests(data: object) -> None:
-    """A directory scan that skipped them would weaken a CI gate."""
+    """Skipping these files in a directory scan would let workloads bypass a CI gate."""
     assert is_manifest(data)
 
 
 def test_items_of_any_kind_are_read() -> None:
-    """Source: ``kubectl label --local`` 1.34.3 prints the pod."""
+    """Like kubectl 1.34.3, memqos reads the ``items`` of an object of any kind."""
     assert paths(read({"kind": "ConfigMap", "items": [POD]})) == ["Pod/default/p"]
 
 

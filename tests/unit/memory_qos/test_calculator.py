@@ -1,4 +1,4 @@
-"""container_memory, with values calculated from KEP-2570."""
+"""Tests for container_memory, with expected values calculated from KEP-2570."""
 
 from typing import Any
 

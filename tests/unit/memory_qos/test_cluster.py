@@ -1,4 +1,4 @@
-"""The status of a cluster."""
+"""Tests for the cluster status."""
 
 from typing import Any
 

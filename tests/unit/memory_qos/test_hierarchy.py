@@ -1,4 +1,4 @@
-"""Identify and name cgroups from their paths."""
+"""Tests for identifying and naming cgroups from their paths."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Configurations and manifests as text and mappings."""
+"""Tests for passing configurations and manifests as text or mappings."""
 
 import json
 from typing import Any

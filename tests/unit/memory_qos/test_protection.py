@@ -1,4 +1,4 @@
-"""Effective protection, compared with measurements from real kernels."""
+"""Tests for effective protection, including measurements from real kernels."""
 
 import pytest
 

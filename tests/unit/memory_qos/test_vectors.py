@@ -1,4 +1,4 @@
-"""The vectors in memoryqos.json that cannot be run through the CLI."""
+"""Run the vectors in memoryqos.json that cannot be run through the CLI."""
 
 import json
 from collections.abc import Mapping

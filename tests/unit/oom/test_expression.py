@@ -1,4 +1,4 @@
-"""Compiled expressions: clauses, variables, constants and error positions."""
+"""Tests for compiling OOM expressions."""
 
 import pytest
 

@@ -112,7 +112,7 @@ def _scale(report: DriftReport) -> tuple[int, int]:
 
 
 def _margin(limit: int) -> float:
-    """Return the gap in MiB between the histogram and the "none" and overflow bars."""
+    """Return the gap in MiB that separates the histogram from the bar on each side of it."""
     return limit / 25
 
 

@@ -8,14 +8,14 @@ from memqos_cli.output.screen import paragraph
 
 
 def verdict_message(message: str, assumption: DriftAssumption | None) -> str:
-    """Append a request for the kubelet version if the verdict depends on it."""
+    """Append a hint to pass --kubelet-version if the verdict depends on it."""
     if assumption is DriftAssumption.UNKNOWN_VERSION:
         return f"{message}. Pass --kubelet-version to check your release"
     return message
 
 
 def assumption_text(assumption: DriftAssumption | None) -> str:
-    """Format the KEP-6232 caveat that continues a verdict line."""
+    """Format the note that a verdict assumes KEP-6232."""
     if assumption is None:
         return ""
     return paragraph(sentence(verdict_message(assumption.message, assumption)), indent=2)

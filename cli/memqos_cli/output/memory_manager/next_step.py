@@ -110,7 +110,7 @@ def remedy_text(
 
 
 def config_text(fields: Mapping[str, object]) -> str:
-    """Format configuration fields for pasting, under the name of the file that they belong in."""
+    """Format configuration fields to copy, with a heading that names their file."""
     text = ""
     for edit in _locate_edits(fields, None, ""):
         text += paragraph(f"Set in {edit.target}:")

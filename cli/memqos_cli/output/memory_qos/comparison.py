@@ -83,7 +83,7 @@ def _name(item: ContainerComparison) -> str:
 
 
 def _container_table(containers: Sequence[ContainerComparison]) -> str:
-    """Put each name above its two rows, so that long names do not widen the table."""
+    """Format a table with a heading and two rows for each container."""
     if not containers:
         return ""
     ordered = sorted(containers, key=lambda item: item.change is Change.UNCHANGED)

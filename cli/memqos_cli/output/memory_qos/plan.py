@@ -110,7 +110,7 @@ def render(plan: Plan, sources: SourceMap | None, output: str, fail_on: Sequence
 
 
 def context_lines(plan: Plan) -> list[str]:
-    """Return the state and the skipped checks, for formats that cannot include them."""
+    """Return the Memory QoS state and the skipped checks as lines for standard error."""
     state = _state(plan) if plan.kubelet_starts else ""
     return (state + skipped_text(plan.skipped, PLAN_HINTS)).splitlines()
 

@@ -73,7 +73,7 @@ def protection_fields(item: EffectiveProtection) -> dict[str, Any]:
 def protection_text(
     cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayName], *, wide: bool
 ) -> str:
-    """Format the screen. In `cgroups`, parents must precede their children."""
+    """Format effective protection as text. In `cgroups`, parents must precede children."""
     if not cgroups:
         return verdict_line(True, "there are no cgroups below the reclaim root.")
     return sections(

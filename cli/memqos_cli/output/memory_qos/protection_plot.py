@@ -128,7 +128,7 @@ def _size(item: EffectiveProtection) -> int:
 
 
 def _select_largest(children: Mapping[str, list[EffectiveProtection]], max_rows: int) -> set[str]:
-    """Select the largest cgroups, never a child without its parent."""
+    """Select the largest cgroups, including their ancestors."""
     chosen: set[str] = set()
     heap = [(-_size(item), item.cgroup.path) for item in children.get("", ())]
     heapq.heapify(heap)
@@ -274,7 +274,7 @@ def _ticks(x_min: int, largest: int, *, logarithmic: bool) -> Iterator[int]:
 
 
 def _draw_stripe(axes: Axes, index: int, width: float) -> None:
-    """Shade a row transform the full width of the figure."""
+    """Shade a row across the full width of the figure."""
     from matplotlib.patches import Rectangle  # noqa: PLC0415 - optional dependency
 
     axes.add_patch(
@@ -343,7 +343,7 @@ def _draw_row(axes: Axes, index: int, row: Row, x_max: float, width: float) -> N
 
 def _legend(axes: Axes, *, has_ineffective: bool) -> None:
     from matplotlib.lines import Line2D  # noqa: PLC0415 - optional dependency
-    from matplotlib.patches import Patch  # noqa: PLC0415
+    from matplotlib.patches import Patch  # noqa: PLC0415 - optional dependency
 
     handles: list[Patch | Line2D] = [
         Patch(color=_USAGE_COLOR, label="usage"),

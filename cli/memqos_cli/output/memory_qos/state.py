@@ -20,7 +20,7 @@ def version_warnings(config: MemoryQOSConfig) -> list[str]:
 
 
 def state_fields(config: MemoryQOSConfig, cgroup_version: int) -> dict[str, Any]:
-    """Report whether each feature is on, and whether a setting or a default decided that."""
+    """Convert the Memory QoS state to JSON, including whether each setting is a default."""
     kubelet = config.kubelet
     gate_is_set = "MemoryQoS" in kubelet.feature_gates
     factor_is_set = policy_is_set = gate_is_set
@@ -36,7 +36,7 @@ def state_fields(config: MemoryQOSConfig, cgroup_version: int) -> dict[str, Any]
 
 
 def state_text(config: MemoryQOSConfig, cgroup_version: int, *, version_assumed: bool) -> str:
-    """Format the state, preceded by the reason if Memory QoS is inactive."""
+    """Format whether throttling and protection are on. If both are off, explain why."""
     state = state_fields(config, cgroup_version)
     throttling = _feature_text(str(config.factor), **state["throttling"])
     policy = config.policy if config.has_policy else "memory.min"

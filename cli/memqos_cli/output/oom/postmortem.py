@@ -147,7 +147,7 @@ def _generic_advice(item: KillExplanation, diagnosis: Diagnosis) -> Advice:
 
 
 def _group_texts(groups: Sequence[KillGroup]) -> Iterator[str]:
-    """Describe the largest groups, and any later group with a new cause."""
+    """Describe the largest groups, plus any smaller group whose cause is not yet shown."""
     shown_advice: dict[Advice, str] = {}
     shown_codes: set[DiagnosisCode] = set()
     hidden = 0

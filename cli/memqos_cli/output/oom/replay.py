@@ -127,7 +127,7 @@ def _metrics(values: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def replay_text(replays: Sequence[Replay], *, talos: str, is_wide: bool) -> str:
-    """Format one replay, or the current and the proposed configuration's replays."""
+    """Format one replay, or a comparison of the current and proposed configurations."""
     counts = [counted(len(replay.summary.fires), "time") for replay in replays]
     verdict = f"the trigger would fire {counts[0]}"
     titles = [""]

@@ -91,7 +91,7 @@ _VERBS: Mapping[str, str] = {
 
 @define(kw_only=True)
 class WatchOutputs:
-    """Reports each cycle to all enabled outputs.
+    """The enabled outputs of the watcher, which receive the result of each cycle.
 
     Attributes:
         start_ns: The monotonic time of the first tick. Recorded times are relative to it.
@@ -186,7 +186,7 @@ class WatchOutputs:
                 write_atomically(self.textfile, self.counters.render().encode(), sync=False)
 
     def warn_once(self, topic: str, problem: str | None) -> None:
-        """Log a problem, suppressing repeats within a topic. None resets the topic."""
+        """Log a problem unless it repeats the last one for its topic. None clears the topic."""
         if problem is None:
             self._problems.pop(topic, None)
         elif self._problems.get(topic) != problem:

@@ -1,4 +1,4 @@
-"""The screen layout that the Memory Manager commands share."""
+"""Tests for the screen layout of the Memory Manager commands."""
 
 import re
 from pathlib import Path

@@ -51,7 +51,7 @@ def rejected(text: str | bytes, minor: int = 38) -> LoadFailure:
 
 
 def v3(data: str, **extra: Any) -> str:
-    """Write a v3 file around `data`."""
+    """Build a v3 checkpoint with the given `data` field."""
     checksum = fnv1a(b"(string)" + data.encode())
     return json.dumps({"data": data, "dataChecksum": checksum} | extra)
 

@@ -1,4 +1,4 @@
-"""The throttling counters of pods."""
+"""Tests for finding throttled pods."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The verdicts of a comparison between two measurements."""
+"""Tests for comparing two measurements."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Planned values, and the conditions that trigger each plan finding."""
+"""Tests for planned cgroup values and plan findings."""
 
 from collections.abc import Mapping
 from typing import Any

@@ -1,4 +1,4 @@
-"""The protection that each reservation policy provides."""
+"""Tests for comparing reservation policies."""
 
 from typing import Any
 

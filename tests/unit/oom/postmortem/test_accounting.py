@@ -1,4 +1,4 @@
-"""Where the memory was."""
+"""Tests for the breakdown of memory usage in an OOM report."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Complete, filtered and rate-limited reports of old and new kernels."""
+"""Tests for parsing complete, filtered and rate-limited kernel OOM reports."""
 
 from contextlib import suppress
 

@@ -1,4 +1,4 @@
-"""The causes of kernel OOM kills."""
+"""Tests for diagnosing kernel OOM kills."""
 
 import pytest
 

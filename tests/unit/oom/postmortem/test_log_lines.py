@@ -1,4 +1,4 @@
-"""Line prefixes, wrapped lines, and text that imitates a prefix."""
+"""Tests for parsing log prefixes and wrapped lines, including forged prefixes."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""The exports of log services."""
+"""Tests for parsing the export formats of log services."""
 
 import json
 from typing import Any

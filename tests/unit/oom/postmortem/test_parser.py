@@ -1,4 +1,4 @@
-"""Input that is inconclusive, unsupported or hostile."""
+"""Tests for logs that are inconclusive, unsupported or hostile."""
 
 import json
 from contextlib import suppress

@@ -1,4 +1,4 @@
-"""Evictions, and kills by Talos and other userspace handlers."""
+"""Tests for diagnosing evictions and userspace OOM kills."""
 
 import json
 from typing import Any
