@@ -63,7 +63,7 @@ def _parse_page(page: str, text: str) -> list[CodeText]:
                 page=page,
                 meaning=meaning,
                 cause=fields["Cause"],
-                remedy=fields["Do"],
+                remedy=fields["Fix"],
                 example=fields["Example"],
                 source=_LINK.sub(r"\1", fields["Source"]),
             )
