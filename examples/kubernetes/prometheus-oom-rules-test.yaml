@@ -48,7 +48,7 @@ tests:
         alertname: MemqosOomHandlerActed
         exp_alerts: &none []
       - eval_time: 30m
-        alertname: MemqosOomHandlerKilledNobody
+        alertname: MemqosOomHandlerDidNotKill
         exp_alerts: *none
 
   - name: a trigger without a victim alerts
@@ -77,7 +77,7 @@ tests:
       - series: memqos_oom_actions_total{instance="long ago", outcome="failed"}
         values: 5x40
     promql_expr_test:
-      - expr: count by (instance) (ALERTS{alertname="MemqosOomHandlerKilledNobody"})
+      - expr: count by (instance) (ALERTS{alertname="MemqosOomHandlerDidNotKill"})
         eval_time: 12m
         exp_samples:
           - labels: '{instance="nobody"}'
@@ -90,7 +90,7 @@ tests:
             value: 1
     alert_rule_test:
       - eval_time: 25m
-        alertname: MemqosOomHandlerKilledNobody
+        alertname: MemqosOomHandlerDidNotKill
         exp_alerts: *none
 
   # "gone" is down, "stuck" responds but runs no cycles, "moved" is no longer a target, and "other"
@@ -182,7 +182,7 @@ tests:
       - series: memqos_oom_cycles_total{instance="half", outcome="no-fire"}
         values: 0+60x30
     promql_expr_test:
-      - expr: &blind count by (instance) (ALERTS{alertname="MemqosOomHandlerBlind", alertstate="firing"})
+      - expr: &blind count by (instance) (ALERTS{alertname="MemqosOomHandlerFailing", alertstate="firing"})
         eval_time: 5m
         exp_samples: []
       - expr: *blind

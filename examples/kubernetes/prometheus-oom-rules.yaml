@@ -16,7 +16,7 @@ groups:
             pod.
 
       # The outcomes dry-run and held-back are intentional, so they are excluded.
-      - alert: MemqosOomHandlerKilledNobody
+      - alert: MemqosOomHandlerDidNotKill
         expr: >-
           sum without (outcome)
           (increase(memqos_oom_actions_total{outcome=~"none|empty|gone|refused|failed"}[10m])) > 0
@@ -66,7 +66,7 @@ groups:
             The handler is short of CPU time or is waiting for memory or disk. Raise its resource
             requests, or increase sampleInterval.
 
-      - alert: MemqosOomHandlerBlind
+      - alert: MemqosOomHandlerFailing
         expr: >-
           sum without (outcome) (rate(memqos_oom_cycles_total{outcome=~".+-error"}[10m]))
           / sum without (outcome) (rate(memqos_oom_cycles_total[10m]))

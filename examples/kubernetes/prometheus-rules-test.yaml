@@ -15,10 +15,10 @@ tests:
         values: 1x30
     alert_rule_test:
       - eval_time: 14m
-        alertname: MemqosKubeletWouldRefuse
+        alertname: MemqosKubeletWillNotStart
         exp_alerts: []
       - eval_time: 15m
-        alertname: MemqosKubeletWouldRefuse
+        alertname: MemqosKubeletWillNotStart
         exp_alerts:
           - exp_labels:
               severity: critical
@@ -27,7 +27,7 @@ tests:
               summary: >-
                 kubelet on refused will fail at its next start.
               description: >-
-                The Memory Manager checkpoint does not match the node or the kubelet configuration.
+                A checkpoint does not match the node, or the kubelet configuration is invalid.
                 A running kubelet is not affected. Run memqos validate-checkpoint on the node for
                 the fix.
 
@@ -58,7 +58,7 @@ tests:
             value: 90596966
     alert_rule_test:
       - eval_time: 12h
-        alertname: MemqosDriftApproachesBound
+        alertname: MemqosDriftNearTolerance
         exp_alerts:
           - exp_labels:
               severity: warning
@@ -71,7 +71,7 @@ tests:
                 The drift exceeds 80% of the tolerance, so kubelet may fail to start after a
                 reboot. Run memqos forecast-reboot on the node.
       - eval_time: 1450m
-        alertname: MemqosDriftApproachesBound
+        alertname: MemqosDriftNearTolerance
         exp_alerts: []
 
   - name: an explicit tolerance overrides the derived one
@@ -84,7 +84,7 @@ tests:
       - series: kubelet_memory_manager_drift_tolerance_bytes{instance="explicit"}
         values: 10000000x10
     promql_expr_test:
-      - expr: count by (instance, numa_node) (ALERTS{alertname="MemqosDriftApproachesBound"})
+      - expr: count by (instance, numa_node) (ALERTS{alertname="MemqosDriftNearTolerance"})
         eval_time: 5m
         exp_samples:
           - labels: '{instance="explicit", numa_node="0"}'
@@ -100,7 +100,7 @@ tests:
       - series: memqos_numa_node_memory_drift_bytes{instance="unknown", numa_node="0"}
         values: -95000000x10
     promql_expr_test:
-      - expr: count by (instance, numa_node) (ALERTS{alertname="MemqosDriftApproachesBound"})
+      - expr: count by (instance, numa_node) (ALERTS{alertname="MemqosDriftNearTolerance"})
         eval_time: 5m
         exp_samples:
           - labels: '{instance="own", numa_node="0"}'

@@ -13,7 +13,7 @@ groups:
           kubelet_memory_manager_drift_tolerance_bytes > 0
           or memqos_kernel_image_bytes + 64 * 1024 * 1024
 
-      - alert: MemqosKubeletWouldRefuse
+      - alert: MemqosKubeletWillNotStart
         expr: memqos_kubelet_starts == 0
         for: 10m
         labels:
@@ -22,12 +22,12 @@ groups:
           summary: >-
             kubelet on {{ $labels.instance }} will fail at its next start.
           description: >-
-            The Memory Manager checkpoint does not match the node or the kubelet configuration. A
+            A checkpoint does not match the node, or the kubelet configuration is invalid. A
             running kubelet is not affected. Run memqos validate-checkpoint on the node for the
             fix.
 
       # Drift is visible only until the checkpoint is rebaselined, so look back over a day.
-      - alert: MemqosDriftApproachesBound
+      - alert: MemqosDriftNearTolerance
         expr: >-
           max_over_time(memqos:memory_drift_bytes[1d])
           > ignoring (numa_node) group_left ()

@@ -50,7 +50,7 @@ spec:
           }}).
         description: The OOM trigger fired. Check the watch-oom log or its --actions
           file for the selected pod.
-    - alert: MemqosOomHandlerKilledNobody
+    - alert: MemqosOomHandlerDidNotKill
       expr: sum without (outcome) (increase(memqos_oom_actions_total{outcome=~"none|empty|gone|refused|failed"}[10m]))
         > 0 unless sum without (outcome) (increase(memqos_oom_actions_total{outcome=~"killed|partly-killed"}[10m]))
         > 0
@@ -82,7 +82,7 @@ spec:
           humanizePercentage }} of its samples.
         description: The handler is short of CPU time or is waiting for memory or
           disk. Raise its resource requests, or increase sampleInterval.
-    - alert: MemqosOomHandlerBlind
+    - alert: MemqosOomHandlerFailing
       expr: sum without (outcome) (rate(memqos_oom_cycles_total{outcome=~".+-error"}[10m]))
         / sum without (outcome) (rate(memqos_oom_cycles_total[10m])) > 0.5
       for: 5m
@@ -144,17 +144,17 @@ spec:
     - record: memqos:memory_drift_bound_bytes
       expr: kubelet_memory_manager_drift_tolerance_bytes > 0 or memqos_kernel_image_bytes
         + 64 * 1024 * 1024
-    - alert: MemqosKubeletWouldRefuse
+    - alert: MemqosKubeletWillNotStart
       expr: memqos_kubelet_starts == 0
       for: 10m
       labels:
         severity: critical
       annotations:
         summary: kubelet on {{ $labels.instance }} will fail at its next start.
-        description: The Memory Manager checkpoint does not match the node or the
-          kubelet configuration. A running kubelet is not affected. Run memqos validate-checkpoint
+        description: A checkpoint does not match the node, or the kubelet configuration
+          is invalid. A running kubelet is not affected. Run memqos validate-checkpoint
           on the node for the fix.
-    - alert: MemqosDriftApproachesBound
+    - alert: MemqosDriftNearTolerance
       expr: max_over_time(memqos:memory_drift_bytes[1d]) > ignoring (numa_node) group_left
         () 0.8 * max_over_time(memqos:memory_drift_bound_bytes[1d])
       labels:
