@@ -1,4 +1,4 @@
-"""Run a command and convert its errors to a one-line message and an exit code."""
+"""Run a command and convert its errors to a short message and an exit code."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ from memqos._util import did_you_mean
 from memqos.errors import MemqosError, redact_urls
 from memqos_cli.exit_codes import BROKEN_PIPE, INTERRUPTED, OK, UNKNOWN, USAGE
 from memqos_cli.main import cli
-from memqos_cli.output.terminal import printable
+from memqos_cli.output.progress import progress_bar
+from memqos_cli.output.terminal import error_lines
 
 
 def invoke(command: click.Command, arguments: list[str], name: str, obj: object = None) -> int:
@@ -62,7 +63,8 @@ def _run(arguments: list[str], name: str, dispatch: Callable[[list[str], str], i
     if "\0" in "".join(arguments):  # only possible when called from Python
         return _fail("memqos: arguments must not contain NUL characters", USAGE)
     try:
-        code = dispatch(arguments, name)
+        with progress_bar():
+            code = dispatch(arguments, name)
         sys.stdout.flush()
     except click.UsageError as error:
         command = error.ctx.command_path if error.ctx else name
@@ -71,7 +73,7 @@ def _run(arguments: list[str], name: str, dispatch: Callable[[list[str], str], i
             return USAGE
         text = _suggest_choice(" ".join(error.format_message().split()))
         if isinstance(error, click.NoSuchOption) and error.option_name in ("-k", "--kustomize"):
-            text = f"-k is not supported; use: kubectl kustomize DIR | {command} -f -"
+            text = f"-k is not supported; use 'kubectl kustomize DIR | {command} -f -'"
         return _fail(f"{command}: {text} (see {command} --help)", USAGE)
     except (click.Abort, KeyboardInterrupt):
         return INTERRUPTED
@@ -107,7 +109,7 @@ def _suggest_choice(message: str) -> str:
 
 def _fail(line: str, code: int) -> int:
     with suppress(OSError):
-        sys.stderr.write(printable(redact_urls(line)) + "\n")
+        sys.stderr.write(error_lines(redact_urls(line)))
         sys.stderr.flush()
     return code
 

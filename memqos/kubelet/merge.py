@@ -49,6 +49,7 @@ class ConfigFragment:
         defaults: The distribution's defaults for fields that are not set otherwise.
         notes: Assumptions made during parsing.
         referenced_files: Other files that kubelet reads according to this source.
+        node_files: The files on a node that were merged, in order, relative to its root.
         root_dir: The value of ``--root-dir``, or None if it is not set.
         locate: Returns the line of a JSON path such as ``$.evictionHard``.
         is_merged: Whether drop-ins have been applied.
@@ -60,6 +61,7 @@ class ConfigFragment:
     defaults: Mapping[str, Any] = Factory(dict)
     notes: tuple[str, ...] = ()
     referenced_files: tuple[str, ...] = ()
+    node_files: tuple[str, ...] = ()
     root_dir: str | None = None
     locate: Callable[[str], int | None] | None = None
     is_merged: bool = False

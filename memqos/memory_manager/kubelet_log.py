@@ -221,8 +221,8 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
         unwrapped := _unwrap_lines(text)
     ) != text.strip():
         retry = _find_failure(unwrapped)
-        failure = retry if retry.cause else failure
-    cause, drifts, minor_version, host, messages, earlier_cause = failure
+        failure = retry._replace(line=failure.line) if retry.cause else failure
+    cause, drifts, minor_version, host, messages, earlier_cause, line = failure
     if cause is None:
         problem = f"the kubelet log {_describe_unrelated_log(text, messages)}"
         if earlier_cause is not None:
@@ -233,6 +233,7 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
         verdict=Verdict.ERROR if is_config_error else Verdict.REJECTED,
         reason=cause.reason,
         cause=cause,
+        log_line=line,
         drifts=tuple(drifts[node] for node in sorted(drifts)),
         skipped=(SkippedCheck("node-state", MissingInput.NUMA_TOPOLOGY),),
     )
@@ -255,6 +256,7 @@ class _LoggedFailure(NamedTuple):
     host: str | None
     messages: Sequence[str]
     earlier_cause: Difference | ConfigRejection | None = None
+    line: int | None = None
 
 
 def _find_failure(text: str) -> _LoggedFailure:
@@ -262,7 +264,9 @@ def _find_failure(text: str) -> _LoggedFailure:
     cause: Difference | ConfigRejection | None = None
     drifts: dict[int, NodeDrift] = {}
     minor_version = None
-    messages, host = _last_failures(text)
+    cause_text = None
+    lines = list(startup_lines(text))
+    messages, host = _last_failures(lines)
     last_start = _last_start(messages)
     if not any(map(_is_memory_failure, last_start)):
         return _LoggedFailure(None, {}, None, host, last_start, _last_cause(messages))
@@ -273,14 +277,17 @@ def _find_failure(text: str) -> _LoggedFailure:
         if line.startswith(BOOT_MARKERS):
             drifts = {}
         line_cause = _parse_difference(line) or _parse_error(line)
-        cause = line_cause or cause
+        if line_cause:
+            cause = line_cause
+            cause_text = line
         if isinstance(line_cause, Difference) and (drift := _drift(line_cause)):
             drifts[drift.numa_node] = drift
     if cause is None or cause.reason is not Reason.TOTAL_DIFFERS:
         drifts = {}
     if isinstance(cause, ConfigRejection) and _last_cause(last_start) is None:
         cause = None  # the last start got further than the one that logged it
-    return _LoggedFailure(cause, drifts, minor_version, host, messages)
+    number = max((number for number, line in lines if line == cause_text), default=None)
+    return _LoggedFailure(cause, drifts, minor_version, host, messages, line=number)
 
 
 def _last_start(messages: Sequence[str]) -> Sequence[str]:
@@ -342,13 +349,13 @@ def _unwrap_lines(text: str) -> str:
     return "".join(pieces).strip()
 
 
-def _last_failures(text: str) -> tuple[list[str], str | None]:
+def _last_failures(lines: Sequence[tuple[int, str]]) -> tuple[list[str], str | None]:
     """Return the messages since the last successful start, and the node name.
 
     Raises:
         InputError: The log covers several nodes.
     """
-    messages = list(startup_lines(text))
+    messages = [line for _, line in lines]
     times = [time[0] for line in messages if (time := _TIME.search(line))]
     steps = [before < after for before, after in zip(times, times[1:]) if before != after]
     if steps.count(False) > steps.count(True):  # the newest first, as with journalctl -r
@@ -384,7 +391,7 @@ def _describe_unrelated_log(text: str, messages: Sequence[str]) -> str:
             "run memqos reserve-memory with the pod's size on that node to list the "
             "blocking assignments"
         )
-    if any(_STARTED in line for line in startup_lines(text)):
+    if any(_STARTED in line for _, line in startup_lines(text)):
         return "shows that the last start succeeded"
     if re.search("(?m)\\S[>\N{HORIZONTAL ELLIPSIS}]$", text):
         return "has truncated lines; use journalctl -u kubelet --no-pager"

@@ -38,11 +38,11 @@ _TYPOGRAPHIC_QUOTES = str.maketrans("“”„", '"""')
 BOOT_MARKERS = ("-- Boot ", "-- Reboot")
 
 
-def startup_lines(text: str) -> Iterator[str]:
-    """Yield a log's lines as plain text. Strip unrelated messages down to their headers."""
+def startup_lines(text: str) -> Iterator[tuple[int, str]]:
+    """Yield each line's number and plain text. Strip unrelated messages down to their headers."""
     in_value = False
     follows_other_message = False
-    for raw_line in re.split("\r?\n", strip_colors(text)):
+    for number, raw_line in enumerate(re.split("\r?\n", strip_colors(text)), start=1):
         pretty = _PRETTY_MESSAGE.fullmatch(raw_line)
         line = _unwrap(str((pretty and _parse_json(pretty[1])) or raw_line)).rstrip("\n")
         prefix = _JOURNAL_PREFIX.match(line) if ": " in line else None
@@ -54,11 +54,11 @@ def startup_lines(text: str) -> Iterator[str]:
         in_value = line.endswith("=<")
         if header := _MESSAGE_START.search(line):
             follows_other_message = not _STARTUP_MESSAGE.match(line, header.end())
-            yield line[: header.end()] if follows_other_message else line
+            yield number, line[: header.end()] if follows_other_message else line
         elif _STARTUP_MESSAGE.match(body) or line.startswith(BOOT_MARKERS):
-            yield line
+            yield number, line
         elif not follows_other_message and not _POD_VALUE.search(line):
-            yield line  # an error that was copied without its header
+            yield number, line  # an error that was copied without its header
 
 
 def _is_value_line(body: str, *, in_value: bool, in_journal: bool) -> bool:

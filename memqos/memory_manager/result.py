@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from attrs import frozen
+from attrs import field, frozen
 
 from memqos._util import counted
 from memqos.memory_manager.assignments import AssignmentFailure
@@ -61,6 +61,7 @@ class ValidationResult:
         other_failures: The errors of the CPU and Topology Managers. They do not affect `verdict`.
         skipped: The checks that lacked an input.
         assumption: Why the verdict follows KEP-6232, or None for a released kubelet.
+        log_line: The line that reports the cause, if the result comes from a kubelet log.
     """
 
     verdict: Verdict
@@ -77,6 +78,7 @@ class ValidationResult:
     other_failures: tuple[StartupFailure, ...] = ()
     skipped: tuple[SkippedCheck, ...] = ()
     assumption: DriftAssumption | None = None
+    log_line: int | None = field(default=None, eq=False)
 
     @property
     def starts(self) -> bool:
@@ -87,6 +89,11 @@ class ValidationResult:
     def memory_checks_pass(self) -> bool:
         """Whether the startup checks pass, ignoring the CPU and Topology Managers."""
         return self.verdict in STARTING and self.excess is None
+
+    @property
+    def rejects_config(self) -> bool:
+        """Whether the Memory Manager's checks fail because of a kubelet setting."""
+        return self.excess is not None or isinstance(self.cause, ConfigRejection)
 
     @property
     def largest_drift_bytes(self) -> int:
@@ -177,14 +184,14 @@ def _message(decision: ValidationResult) -> str:
     if decision.verdict is Verdict.TOLERATED:
         worst = max(decision.drifts, key=lambda drift: abs(drift.drift_bytes), default=None)
         drifted = (
-            f"the largest drift is {worst.drift_bytes} bytes "
-            f"({format_change(worst.drift_bytes)}) on NUMA node {worst.numa_node}"
+            f"the largest drift is {format_change(worst.drift_bytes)}"
+            f" on NUMA node {worst.numa_node}"
             if worst is not None and worst.drift_bytes
-            else "no total drifted; only the distribution of assignments differs"
+            else "only the distribution of assignments differs"
         )
         return (
             f"the startup checks pass, and kubelet re-baselines the checkpoint: {drifted}, "
-            f"within the tolerance of {tolerance} bytes ({format_bytes(tolerance)})"
+            f"within the tolerance of {format_bytes(tolerance)}"
         )
     return f"kubelet refuses to start: {_describe_cause(decision, tolerance)}"
 
@@ -200,7 +207,9 @@ def _describe_cause(decision: ValidationResult, tolerance: int) -> str:
             text = f"the checkpoint is not valid JSON for kubelet: {cause.message}"
         return text + (f" ({cause.hint})" if cause.hint else "")
     if isinstance(cause, AssignmentFailure):
-        shortfall = f", {cause.missing_bytes} bytes short" if cause.missing_bytes else ""
+        shortfall = (
+            f", short by {format_bytes(cause.missing_bytes)}" if cause.missing_bytes else ""
+        )
         detail = f" ({cause.resource}{shortfall})" if cause.resource is not None else ""
         location = f" on NUMA node {cause.node}" if cause.node is not None else ""
         return cause.message + detail + location
@@ -220,18 +229,19 @@ def _describe_difference(difference: Difference, tolerance: int) -> str:
     if difference.reason is Reason.NODE_SET_DIFFERS:
         if isinstance(recorded, int):  # logs contain only the counts
             return (
-                f"the checkpoint has {counted(recorded, 'NUMA node')}, this machine has {expected}"
+                f"the checkpoint has {counted(recorded, 'NUMA node')}, "
+                f"but this machine has {expected}"
             )
         return (
-            f"the checkpoint has the NUMA nodes {_format_list(recorded)}, "
-            f"this machine has {_format_list(expected)}"
+            f"the checkpoint has NUMA nodes {_format_list(recorded)}, "
+            f"but this machine has {_format_list(expected)}"
         )
     if difference.reason is Reason.RESOURCE_SET_DIFFERS:
         if difference.resource is not None:
             return f"this machine has no {location}"
         if isinstance(recorded, int):
             resources = counted(recorded, "resource")
-            return f"the checkpoint has {resources} on {location}, this machine has {expected}"
+            return f"the checkpoint has {resources} on {location}, but this machine has {expected}"
         return (
             f"{location} has {_format_list(recorded)} in the checkpoint, "
             f"and {_format_list(expected)} on this machine"
@@ -243,9 +253,7 @@ def _describe_difference(difference: Difference, tolerance: int) -> str:
         )
     if difference.reason is Reason.DRIFT_EXCEEDS_BOUND:
         text = _describe_values(difference, location)
-        return (
-            f"{text}, which exceeds the tolerance of {tolerance} bytes ({format_bytes(tolerance)})"
-        )
+        return f"{text}, which exceeds the tolerance of {format_bytes(tolerance)}"
     return _describe_values(difference, location)
 
 
@@ -260,18 +268,21 @@ def _describe_values(difference: Difference, location: str) -> str:
     if not isinstance(recorded, int) or not isinstance(expected, int):
         return f"{field or 'the state'} of {location} differs"
     change = expected - recorded
-    if field == "total" and difference.node is not None and difference.resource is not None:
+    if field == "total":
+        node = "a NUMA node" if difference.node is None else f"NUMA node {difference.node}"
         direction = "less" if change < 0 else "more"
         return (
-            f"NUMA node {difference.node} has {format_bytes(abs(change))} {direction} "
-            f"{difference.resource} than the checkpoint records ({change:+d} bytes)"
+            f"{node} has {format_bytes(abs(change))} {direction} "
+            f"{difference.resource or 'memory'} than the checkpoint records"
         )
     if difference.reason in (Reason.GROUP_FREE_DIFFERS, Reason.GROUP_RESERVED_DIFFERS):
         field = f"the group's {field}"
-    amount = f"{change:+d}"
-    if difference.reason is not Reason.ASSIGNMENT_COUNT_DIFFERS:
-        amount += f" bytes, {format_change(change)}"
-    return f"{field} of {location} changed from {recorded} to {expected} ({amount})"
+    if difference.reason is Reason.ASSIGNMENT_COUNT_DIFFERS:
+        return f"{field} of {location} changed from {recorded} to {expected} ({change:+d})"
+    return (
+        f"{field} of {location} changed from {format_bytes(recorded)} "
+        f"to {format_bytes(expected)} ({format_change(change)})"
+    )
 
 
 def format_change(size_bytes: int) -> str:

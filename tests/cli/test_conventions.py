@@ -139,4 +139,4 @@ def test_kustomize_option_suggests_a_pipe(option: str) -> None:
     answer = memqos("plan-cgroups", option, "overlay")
 
     assert (answer.code, answer.out) == (2, "")
-    assert "use: kubectl kustomize DIR | memqos plan-cgroups -f -" in answer.err
+    assert "use 'kubectl kustomize DIR | memqos plan-cgroups -f -'" in answer.err

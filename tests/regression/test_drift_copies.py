@@ -57,7 +57,8 @@ def test_pasted_checkpoint_is_validated_but_never_written(
     validated = memqos("validate-checkpoint", copy, *options)
     written = memqos("rebaseline-checkpoint", copy, *options, "--write")
 
-    assert (validated.code, validated.out.split()[-1]) == (0, "exact")
+    assert validated.code == 0
+    assert "is an exact match" in validated.out
     assert "valid checksum and ignored the surrounding text" in validated.err
     assert (written.code, "a copy with other text" in written.err) == (2, True)
 
@@ -176,6 +177,7 @@ def test_machine_info_comes_from_the_last_start_in_a_log(tmp_path: Path) -> None
     (tmp_path / "cut").write_text(line[: line.index("{Id:1")])
     truncated = memqos("validate-checkpoint", STATE, "--machine-info", tmp_path / "cut")
 
-    assert (validated.code, validated.out.split()[-1]) == (0, "exact")
+    assert validated.code == 0
+    assert "is an exact match" in validated.out
     assert (refused.code, "logs from 2 machines" in refused.err) == (3, True)
     assert (truncated.code, "is truncated" in truncated.err) == (3, True)

@@ -26,6 +26,7 @@ from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.oom.config import config_fields, problems_text, valid_config_text
 from memqos_cli.output.oom.variables import names_text
+from memqos_cli.output.screen import file_location
 from memqos_cli.output.terminal import note, write
 
 
@@ -81,8 +82,8 @@ def _check(file: str, policy: Policy, fail_on: tuple[str, ...], output: str) -> 
     """Validate the file, print the result and return the exit code."""
     source = read_input(file)
     # With patches, a field's value may come from a different file.
-    lines = {} if policy.patches or file == "-" else field_lines(source)
-    locations = {field: f"{file}:{line}" for field, line in lines.items()}
+    lines = {} if policy.patches else field_lines(source)
+    locations = {field: file_location(file, line) for field, line in lines.items()}
     talos = policy.talos_label
     try:
         config = evolve(policy, config=file).parse(source)

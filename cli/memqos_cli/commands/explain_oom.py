@@ -49,5 +49,5 @@ def command(log: str, filenames: tuple[str, ...], output: str) -> None:
         report = explain_oom(text, pods)
     except InputError as error:
         raise error.locate(source=log) from None
-    write(render(report, output))
+    write(render(report, output, log))
     click.get_current_context().exit(OK if report.events else FAIL)

@@ -41,7 +41,8 @@ from memqos_cli.output.memory_manager.forecast import (
     forecast_fields,
     node_text,
 )
-from memqos_cli.output.terminal import note, progress, write
+from memqos_cli.output.progress import progress
+from memqos_cli.output.terminal import note, write
 
 
 @click.command(cls=GroupedCommand)

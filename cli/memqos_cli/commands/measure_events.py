@@ -38,7 +38,8 @@ from memqos_cli.options.comparison import ComparisonOptions, comparison_options
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.memory_qos.events import EventReport, render
 from memqos_cli.output.memory_qos.labels import display_names
-from memqos_cli.output.terminal import progress, write
+from memqos_cli.output.progress import progress
+from memqos_cli.output.terminal import write
 
 
 _SNAPSHOT_HINT = "compare two snapshots with --before and --after"

@@ -48,7 +48,8 @@ from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.memory_qos import plan as plan_report
 from memqos_cli.output.memory_qos.plan import CI_FORMATS
 from memqos_cli.output.memory_qos.state import version_warnings
-from memqos_cli.output.terminal import note, progress, write
+from memqos_cli.output.progress import progress, start_stage
+from memqos_cli.output.terminal import note, write
 
 
 _SCREEN_FORMATS = ("text", "wide", "tree")
@@ -164,6 +165,7 @@ def command(
     )
     for _ in progress(read_incrementally(filenames, reader), "Reading manifests"):
         pass
+    start_stage("Planning")
     facts = node.resolve(reader.nodes, pod_node=reader.pod_node)
     workloads = {workload.pod.path: workload for workload in reader.workloads(facts)}
     facts = evolve(facts, name=facts.name or reader.pod_node, cgroup_version=cgroup_version)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -36,6 +36,7 @@ from memqos_cli.options.oom import (
     policy_options,
     timed_guard_options,
 )
+from memqos_cli.options.pod_names import load_pod_names, pod_names_option
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.oom.replay import (
@@ -47,11 +48,13 @@ from memqos_cli.output.oom.replay import (
 )
 from memqos_cli.output.oom.replay_plot import draw
 from memqos_cli.output.plot import PlotFile
-from memqos_cli.output.terminal import note, progress, write
+from memqos_cli.output.progress import progress
+from memqos_cli.output.terminal import note, write
 
 
 @click.command(cls=GroupedCommand)
 @click.argument("recording", type=click.Path(readable=False, allow_dash=True))
+@pod_names_option
 @policy_options("config", "talos", "trigger", "ranking", "strict", "swap", "interval_ns")
 @file_option("--diff", help="A second OOMConfig to replay and compare.")
 @duration_option(
@@ -83,6 +86,7 @@ from memqos_cli.output.terminal import note, progress, write
 @debug_option
 def command(
     recording: str,
+    filenames: tuple[str, ...],
     policy: Policy,
     diff: str | None,
     time_since_trigger: int | None,
@@ -104,14 +108,15 @@ def command(
 
     \b
     Examples:
-      memqos replay-oom storm.jsonl.gz
+      memqos replay-oom storm.jsonl.gz -f pods.json
       memqos replay-oom storm.jsonl.gz --trigger 'memory_full_avg10 > 12.0' --plot storm.svg
       memqos replay-oom storm.jsonl.gz --config now.yaml --diff next.yaml
       talosctl get oomactions -o yaml | memqos replay-oom - --config oom.yaml
     """
-    require_one_stdin(recording, policy.config, diff, guarding.preferences)
+    require_one_stdin(recording, *filenames, policy.config, diff, guarding.preferences)
     if diff is not None and recording == "-":
         raise click.UsageError("--diff cannot read the recording from standard input; pass a file")
+    pod_names = load_pod_names(filenames)
     configs = [policy.require()]
     if diff is not None:
         other = evolve(policy, config=diff, trigger=None, ranking=None, strict=None)
@@ -132,7 +137,7 @@ def command(
         if isinstance(source, tuple):
             if plot is not None:
                 raise click.UsageError("--plot needs a recording, not an action log")
-            _replay_actions(source, configs, output, uses_defaults=policy == Policy())
+            _replay_actions(source, configs, pod_names, output, uses_defaults=policy == Policy())
             return
         keep_all = output in ("json", "yaml") or plot is not None
         try:
@@ -141,9 +146,9 @@ def command(
         except InputError as error:
             raise error.locate(source=recording) from None
     if plot is not None:
-        draw([result.steps for result in replays], plot)
+        draw([result.steps for result in replays], pod_names, plot)
     if output in ("text", "wide"):
-        write(replay_text(replays, talos=policy.talos_label, is_wide=output == "wide"))
+        write(replay_text(replays, pod_names, talos=policy.talos_label, is_wide=output == "wide"))
     else:
         fields = replay_fields(replays, metrics=metrics, summed=bool(sum_children))
         write(document.render("OOMReplay", fields, output))
@@ -153,6 +158,7 @@ def command(
 def _replay_actions(
     actions: Sequence[ActionRecord],
     configs: Sequence[OOMConfig],
+    pod_names: Mapping[str, str],
     output: str,
     *,
     uses_defaults: bool,
@@ -160,7 +166,7 @@ def _replay_actions(
     """Evaluate each configuration's trigger on the logged actions, and print the results."""
     results = [[evaluate_action(config, action) for config in configs] for action in actions]
     if output in ("text", "wide"):
-        write(actions_text(actions, results))
+        write(actions_text(actions, results, pod_names))
     else:
         fields = {"actions": list(map(action_fields, actions, results))}
         write(document.render("OOMActions", fields, output))

@@ -38,7 +38,8 @@ from memqos_cli.output.memory_manager.drift import (
 )
 from memqos_cli.output.memory_manager.drift_plot import save_drift_plot
 from memqos_cli.output.plot import PlotFile
-from memqos_cli.output.terminal import note, progress, write
+from memqos_cli.output.progress import progress
+from memqos_cli.output.terminal import note, write
 
 
 @click.command(cls=GroupedCommand)
@@ -128,7 +129,7 @@ def command(
         options = FleetOptions(kubelet_version=kubelet_version, drift_tolerance=drift_tolerance)
         inputs = chain.from_iterable(map(find_inputs, snapshots))
         results = read_fleet(inputs, options, jobs=jobs or available_cores())
-    fleet = LatestPerNode(results if output == "csv" else progress(results, "Reading nodes"))
+    fleet = LatestPerNode(progress(results, "Reading nodes"))
     outcomes = iter(fleet)
     if anonymous:
         key = os.urandom(16)

@@ -9,17 +9,15 @@ from typing import Any
 import click
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.manifests import read_manifests
 from memqos.adapters.node.cgroups import CGROUP_MOUNT, check_v2
+from memqos.adapters.node.checkpoint_reader import read_pod_names
 from memqos.adapters.oom.reader import read_attributes, read_oom_tree
 from memqos.errors import InputError
-from memqos.manifests import ManifestReader
 from memqos.oom import LintCode, lint_variables, select_victim_in_tree
 from memqos_cli.exit_codes import OK
 from memqos_cli.options.common import (
     cgroup_root_option,
     debug_option,
-    file_option,
     output_option,
     require_one_stdin,
     root_option,
@@ -32,6 +30,7 @@ from memqos_cli.options.oom import (
     policy_options,
     xattrs_option,
 )
+from memqos_cli.options.pod_names import load_pod_names, pod_names_option
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.oom.victim import selection_fields, selection_text
@@ -41,12 +40,7 @@ from memqos_cli.output.terminal import note, write
 @click.command(cls=GroupedCommand)
 @root_option
 @cgroup_root_option
-@file_option(
-    *("-f", "--filename", "filenames"),
-    multiple=True,
-    metavar="FILE|DIR|-",
-    help="A PodList, used to show pod names instead of UIDs; repeatable.",
-)
+@pod_names_option
 @layout_options
 @policy_options("config", "talos", "ranking", "strict", "swap")
 @guard_options
@@ -79,10 +73,7 @@ def command(
     if xattrs and cgroup_root is None and host.is_archive:
         raise click.UsageError("--xattrs does not work with a snapshot; run it on the node")
     guards = guarding.read()
-    reader = ManifestReader()
-    if filenames:
-        read_manifests(filenames, reader)
-    pod_names = {pod.uid: f"{pod.namespace}/{pod.name}" for pod in reader.running() if pod.uid}
+    pod_names = {**read_pod_names(host), **load_pod_names(filenames)}
     if cgroup_root is None:
         host.check()
     check_v2(host, root=cgroup_root)

@@ -16,6 +16,7 @@ from memqos_cli.options.common import duration_option
 from memqos_cli.options.kubelet import checkpoint_options
 from memqos_cli.options.listen import listen_option
 from memqos_cli.output.help import GroupedCommand
+from memqos_cli.output.progress import disable_progress
 from memqos_cli.output.terminal import note
 
 
@@ -51,6 +52,7 @@ def command(
       memqos serve-metrics
       memqos serve-metrics --root /host --listen 0.0.0.0:9811
     """
+    disable_progress()
     files = (options["checkpoint"], options["iomem"], options["machine_info"])
     if "-" in (*files, *options["kubelet_config"]):
         raise click.UsageError("standard input cannot be read repeatedly; pass a file")

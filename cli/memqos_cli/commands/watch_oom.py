@@ -44,6 +44,7 @@ from memqos_cli.options.watch import Destinations, Hooks, destination_options, h
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.oom.labels import with_hint
 from memqos_cli.output.oom.watch import WatchOutputs, announce
+from memqos_cli.output.progress import disable_progress
 from memqos_cli.output.terminal import note
 
 
@@ -193,6 +194,7 @@ def command(
       memqos watch-oom --preferences pods.txt --xattrs
       memqos watch-oom --config swap.yaml --swap-variables --record swap.jsonl
     """
+    disable_progress()
     inputs = ("--config", policy.config), ("--preferences", guarding.preferences)
     require_one_stdin(policy.config, guarding.preferences)
     require_distinct_files(*inputs, *destinations.files())

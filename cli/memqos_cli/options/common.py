@@ -21,6 +21,7 @@ from memqos.versions import (
     DEFAULT_KUBELET,
     parse_kubelet_version,
 )
+from memqos_cli.output.progress import disable_progress
 from memqos_cli.output.terminal import QUIET, VERBOSE, note
 
 
@@ -192,6 +193,12 @@ cgroup_root_option = click.option(
 )
 
 
+def _set_quiet(ctx: click.Context, _param: Any, is_quiet: bool) -> None:
+    ctx.meta[QUIET] = is_quiet
+    if is_quiet:
+        disable_progress()
+
+
 def _set_verbosity(ctx: click.Context, _param: Any, level: int) -> None:
     ctx.meta[VERBOSE] = level > 0
     if level > 1:
@@ -212,7 +219,8 @@ debug_option = combine(
         *("-q", "--quiet"),
         is_flag=True,
         expose_value=False,
-        callback=lambda ctx, _param, is_quiet: ctx.meta.update({QUIET: is_quiet}),
+        is_eager=True,
+        callback=_set_quiet,
         help="Hide notes and progress bars.",
     ),
     click.option(

@@ -20,6 +20,7 @@ from memqos.memory_qos import (
     require_window,
 )
 from memqos_cli.options.common import file_option, option_group
+from memqos_cli.output.progress import start_stage
 
 
 _NAMED_QUERY = re.compile(r"(\w[\w .%/-]*)=(?![=~])\s*(\S.*)", re.DOTALL)
@@ -79,6 +80,7 @@ class ComparisonOptions:
             return {}
         from memqos.adapters.fleet.prometheus import Prometheus  # Loading OpenSSL is slow.  # noqa: PLC0415
 
+        start_stage("Querying Prometheus", waits=True)
         server = Prometheus(url=self.prometheus, token_file=self.bearer_token_file)
         window = require_window(measurement)
         means = {}

@@ -219,7 +219,7 @@ class Policy:
             config = self.read()
         except (ConfigError, UnsupportedExpressionError) as error:
             for problem in error.problems:
-                click.echo(f"memqos: {printable(with_hint(str(problem)))}", err=True)
+                note(with_hint(str(problem)), always=True)
                 if isinstance(error, UnsupportedExpressionError):
                     click.echo("\n".join(map(printable, problem.excerpt.splitlines())), err=True)
             output = click.get_current_context().params.get("output", "text")

@@ -43,6 +43,12 @@ def labeled(label: str, text: str, width: int = 10) -> str:
     return color(prefix, bold=True) + paragraph(text, len(prefix)).lstrip(" ")
 
 
+def file_location(file: str, line: int | None) -> str:
+    """Format ``file:line``, or only the file if the line is unknown."""
+    name = "stdin" if file in ("-", "standard input") else file
+    return name if line is None else f"{name}:{line}"
+
+
 def finding_block(
     severity: str, code: str, subject: str, message: str, *, location: str | None = None
 ) -> str:
@@ -58,13 +64,18 @@ def finding_block(
     tag = f"{severity}[{code}]"
     prefix = f"{location}: " if location else ""
     heading = paragraph(f"{prefix}{tag} {subject}", hanging=4)
+    if location and subject and heading.count("\n") > 1:  # do not split the subject
+        heading = paragraph(f"{prefix}{tag}", hanging=4) + paragraph(subject, indent=4)
     return _color_tag(heading, tag, severity) + paragraph(message, indent=2)
 
 
-def finding_line(severity: str, code: str, message: str, indent: int = 0) -> str:
-    """Format ``severity[code] message`` as one paragraph."""
+def finding_line(
+    severity: str, code: str, message: str, indent: int = 0, *, location: str | None = None
+) -> str:
+    """Format ``location: severity[code] message`` as one paragraph."""
     tag = f"{severity}[{code}]"
-    return _color_tag(paragraph(f"{tag} {message}", indent, hanging=2), tag, severity)
+    prefix = f"{location}: " if location else ""
+    return _color_tag(paragraph(f"{prefix}{tag} {message}", indent, hanging=2), tag, severity)
 
 
 def _color_tag(text: str, tag: str, severity: str) -> str:

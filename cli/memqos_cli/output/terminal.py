@@ -1,18 +1,21 @@
-"""Terminal output: escaping, wrapping, tables, color and progress bars."""
+"""Terminal output: escaping, wrapping, tables and color."""
 
 from __future__ import annotations
 
 import errno
 import os
+import re
 import select
 import sys
 import textwrap
-from collections.abc import Collection, Iterable, Iterator, Sequence, Sized
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
-from time import gmtime, monotonic, strftime
-from typing import TextIO, TypeVar
+from time import gmtime, strftime
+from typing import TextIO
 
 import click
+
+from memqos_cli.output.progress import erase_progress
 
 
 #: Keys in ``click.Context.meta``, set by --quiet and --verbose.
@@ -21,8 +24,7 @@ VERBOSE = "memqos.verbose"
 
 WIDTH = 80
 _MAX_TEXT_LENGTH = 2000
-
-_Item = TypeVar("_Item")
+_UNBREAKABLE = r"(?<!\w)'[^']+'(?!\w)|\(see [\w -]+\)|memqos \w+-[\w-]+"
 
 
 def is_verbose() -> bool:
@@ -52,18 +54,19 @@ def escape(text: str) -> str:
 
 
 def note(text: str, *, always: bool = False) -> None:
-    """Write one line to standard error. --quiet hides it, unless `always` is set."""
+    """Write a message to standard error. --quiet hides it, unless `always` is set."""
     if not always and _is_set(QUIET):
         return
+    erase_progress()
     with suppress(OSError):  # a closed standard error must not cost the result
-        sys.stderr.write(f"memqos: {printable(text)}\n")
+        sys.stderr.write(error_lines(f"memqos: {text}"))
         sys.stderr.flush()
 
 
 def note_replaced(path: str) -> None:
     """Print a note if an existing file is about to be overwritten."""
     if os.path.isfile(path):
-        note(f"replaces {path}")
+        note(f"overwriting {path}")
 
 
 def offer(stream: TextIO, line: str) -> None:
@@ -97,6 +100,7 @@ def write(text: str) -> None:
 
 def write_bytes(data: bytes | memoryview) -> None:
     """Write binary data to standard output."""
+    erase_progress()
     sys.stdout.flush()
     sys.stdout.buffer.write(data)
     sys.stdout.buffer.flush()
@@ -113,31 +117,23 @@ def _is_terminal(stream: TextIO) -> bool:
     return stream.isatty() and os.environ.get("TERM") != "dumb"
 
 
-def progress(
-    items: Iterable[_Item], label: str, length: int | None = None, *, delay_seconds: float = 1
-) -> Iterator[_Item]:
-    """Yield the items. After a delay, show a progress bar if standard error is a terminal."""
-    if _is_set(QUIET) or not sys.stderr.isatty():
-        yield from items
-        return
-    if isinstance(items, Sized):
-        length = len(items)
-    remaining = iter(items)
-    show_at = monotonic() + delay_seconds
-    for done, item in enumerate(remaining, start=1):
-        yield item
-        if monotonic() >= show_at:
-            with click.progressbar(
-                remaining, length=length, label=label, show_pos=True, file=sys.stderr
-            ) as bar:
-                bar.update(done)
-                yield from bar
+def error_lines(text: str) -> str:
+    """Format a message for standard error: wrapped on a terminal, and one line in a pipe or log.
+
+    Paths and quoted commands are never split, so that they can be copied.
+    """
+    text = printable(text)
+    if not _is_terminal(sys.stderr):
+        return f"{text}\n"
+    # NUL can stand in for a space, because `printable` has escaped any real one.
+    text = re.sub(_UNBREAKABLE, lambda match: match[0].replace(" ", "\0"), text)
+    return _fill(text, _columns(sys.stderr), 0, 2).replace("\0", " ") + "\n"
 
 
-def _columns() -> int:
+def _columns(stream: TextIO) -> int:
     """Return the width to wrap text at: 80 columns, or fewer on a narrow terminal."""
     try:
-        return min(WIDTH, os.get_terminal_size(sys.stdout.fileno()).columns or WIDTH)
+        return min(WIDTH, os.get_terminal_size(stream.fileno()).columns or WIDTH)
     except (OSError, ValueError):  # not a terminal
         return WIDTH
 
@@ -149,9 +145,13 @@ def utc(time: float, pattern: str) -> str:
 
 def fill(text: str, first_indent: int, indent: int) -> str:
     """Escape and wrap text, with separate indents for the first line and the other lines."""
+    return _fill(printable(text), _columns(sys.stdout), first_indent, indent)
+
+
+def _fill(text: str, width: int, first_indent: int, indent: int) -> str:
     return textwrap.fill(
-        printable(text),
-        max(_columns(), indent + 20),
+        text,
+        max(width, indent + 20),
         initial_indent=" " * first_indent,
         subsequent_indent=" " * indent,
         break_long_words=False,

@@ -18,6 +18,7 @@ from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.configz import parse_configz
 from memqos.manifests import NodeFacts, parse_node
 from memqos_cli.options.hidden_pods import HiddenPods
+from memqos_cli.output.progress import start_stage
 from memqos_cli.output.terminal import note
 from memqos_cli.plugin.arguments import CONNECTION_OPTIONS, SELECTORS, PluginArguments
 
@@ -91,6 +92,7 @@ def fetch_inputs(
     image = _image(command, arguments)
     kubectl = Kubectl(arguments.forward((*CONNECTION_OPTIONS, "--namespace")))
     kubectl.connect()
+    start_stage("Querying the cluster", waits=True)
 
     def save(option: str | None, name: str, document: object) -> list[str]:
         if option is None or document is None:
@@ -210,6 +212,7 @@ def _read_node(
     timeout = arguments.pod_running_timeout
     # The cgroup commands work without a checkpoint, and the others without cgroups.
     snapshot_option = "--allow-incomplete" if inputs.reads_cgroups else "--no-cgroups"
+    start_stage("Running the reader pod", waits=True)
     with reader_pod(kubectl, node, image, [snapshot_option], note) as reader:
         try:
             reader.wait_until_running(timeout)

@@ -28,7 +28,8 @@ from memqos_cli.options.common import (
 from memqos_cli.output import document
 from memqos_cli.output.help import CONTEXT_SETTINGS, GroupedCommand
 from memqos_cli.output.memory_qos.cluster import status_fields, status_text
-from memqos_cli.output.terminal import is_verbose, note, progress, write
+from memqos_cli.output.progress import progress, start_stage
+from memqos_cli.output.terminal import is_verbose, note, write
 
 
 _EXIT_CODES: Final = {Health.OK: OK, Health.FAIL: FAIL, Health.UNKNOWN: UNKNOWN}
@@ -83,10 +84,12 @@ def command(
         by_name = f"metadata.name={node}"
         field_selector = f"{field_selector},{by_name}" if field_selector else by_name
     with open_proxy(kubectl) as api:
+        start_stage("Listing nodes", waits=True)
         nodes = list(map(parse_node, api.list("nodes", labels=selector, fields=field_selector)))
         if not nodes:
             raise InputError("no nodes found; check the context, --node and the selectors")
         configz = _fetch_configz(api, nodes, timeout_ns / 1e9)
+        start_stage("Checking pods", waits=True)
         evaluate = partial(
             cluster_status, proposal=proposal, fail_on=fail_on, use_annotations=not no_ignores
         )
@@ -115,4 +118,4 @@ def _fetch_configz(
 ) -> dict[str, object]:
     names = [node.name for node in nodes if node.name]
     responses = api.fetch_configz(names, concurrency=_CONCURRENCY, timeout=timeout)
-    return dict(progress(responses, "Querying kubelets", len(names), delay_seconds=0))
+    return dict(progress(responses, "Querying kubelets", len(names), immediately=True))

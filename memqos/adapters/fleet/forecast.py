@@ -59,6 +59,7 @@ class NodeForecast:
         forecast: The forecast, or None if there is an error.
         steps: The remedies to apply before the reboot.
         access: The paths and unit that those remedies act on.
+        checkpoint_path: The checkpoint's path, for display.
         error: Why there is no forecast.
         needs: The input that would resolve the error, if known.
         kubelet_version: The minor version whose rules were applied.
@@ -72,6 +73,7 @@ class NodeForecast:
     forecast: Forecast | None = None
     steps: tuple[Remedy, ...] = ()
     access: NodeAccess = field(factory=NodeAccess)
+    checkpoint_path: str = ""
     error: str | None = None
     needs: MissingInput | None = None
     kubelet_version: int | None = None
@@ -146,6 +148,7 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         ),
         kubelet_version=validation.minor_version,
         rebaselined=rebaselined,
+        checkpoint_path=inputs.checkpoint_path,
         pods=inputs.pod_names,
         warnings=(
             *validation.assumptions,

@@ -5,7 +5,8 @@ from __future__ import annotations
 import errno
 import json
 import os
-from collections.abc import Iterable, Iterator, Mapping
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import reduce
 from typing import Any, Union
 
@@ -21,7 +22,7 @@ from memqos.adapters.node.kubelet_flags import (
     read_rancher_unit_arguments,
     read_unit_flags,
 )
-from memqos.errors import HostIOError
+from memqos.errors import HostIOError, MemqosError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.flags import has_flag, parse_flags, split_flags
@@ -198,7 +199,13 @@ def _read_arguments(
     if config is not None:
         merged = apply_overlay(config, overrides)
         # Advice must edit the arguments, because they override the files.
-        overrides = evolve(overrides, flags={}, defaults=merged.document(), notes=merged.notes)
+        overrides = evolve(
+            overrides,
+            node_files=config.node_files,
+            flags={},
+            defaults=merged.document(),
+            notes=merged.notes,
+        )
     return evolve(overrides, is_partial=False)
 
 
@@ -235,5 +242,56 @@ def _list_if_directory(host: Host, path: str) -> list[str] | None:
         return None
 
 
-def _read_files(host: Host, paths: Iterable[str]) -> ConfigFragment | None:
-    return _merge(parse_fragment(host.read(source), host.display(source)) for source in paths)
+def _read_files(host: Host, paths: Sequence[str]) -> ConfigFragment | None:
+    config = _merge(parse_fragment(host.read(path), host.display(path)) for path in paths)
+    return config and evolve(config, node_files=tuple(paths))
+
+
+def locate_setting(keys: Iterable[str], names: Sequence[str], host: Host) -> str | None:
+    """Return the ``file:line`` of the first of `keys` that the configuration sets.
+
+    Args:
+        keys: KubeletConfiguration fields or feature gates, most relevant first.
+        names: The configuration files, as for `read_kubelet_config`.
+        host: The node to discover the configuration on if `names` is empty.
+
+    Returns:
+        The location. It has no line if no file sets a key, and is None if there is no file.
+    """
+    try:
+        texts, flags = _read_texts(names, host)
+    except MemqosError:  # a file changed after it was validated
+        return None
+    for key in keys:
+        flag = re.sub("([A-Z]+)", r"-\1", key).lower()
+        # Flags override fields, and later files override earlier ones.
+        if location := _find_last_key(flag, texts):
+            return location
+        if key in flags:
+            return "kubelet's flags"
+        if location := _find_last_key(key, texts):
+            return location
+    return next(iter(texts), None)
+
+
+def _read_texts(names: Sequence[str], host: Host) -> tuple[dict[str, str], Mapping[str, Any]]:
+    """Return the text of each configuration file, and the fields that a node's flags override."""
+    if names:
+        files = (file for name in names for file in _files(name) if os.path.isfile(file))
+        return {file: read_input(file).decode("utf-8", "replace") for file in files}, {}
+    source, config = find_node_config(host) or ("", ConfigFragment())
+    paths = list(config.node_files)
+    if source.startswith(root := host.display("")):
+        paths.append(source.removeprefix(root))
+    return {host.display(path): host.find_text(path) for path in paths}, config.flags
+
+
+def _find_last_key(key: str, texts: Mapping[str, str]) -> str | None:
+    pattern = re.compile(rf"""\b{re.escape(key)}["']?[:= ]""")
+    locations = [
+        f"{name}:{number}"
+        for name, text in texts.items()
+        for number, line in enumerate(text.split("\n"), start=1)
+        if pattern.search(line.partition("#")[0])
+    ]
+    return locations[-1] if locations else None

@@ -124,6 +124,7 @@ class OOMEvent:
         node: the node's name or address.
         when: the timestamp, in the log's own format.
         position: the sort key that restores the order of the log.
+        line: The line of the log that reports the event, if known.
         cgroup: the victim's cgroup.
         pod: the victim's validated ``namespace/name``.
         container: the victim's validated container name.
@@ -152,6 +153,7 @@ class OOMEvent:
     node: str = ""
     when: str = ""
     position: int = 0
+    line: int | None = field(default=None, eq=False)
     cgroup: str = ""
     pod: str | None = None
     container: str | None = None

@@ -22,6 +22,8 @@ class LogLine:
     node: str = ""
     when: str = ""
     program: str = ""
+    #: The line of the input on which the message starts, if known.
+    number: int | None = None
 
     @property
     def has_prefix(self) -> bool:
@@ -77,11 +79,11 @@ _MIN_WRAP_COLUMN = 79
 _TIME_OF_DAY = re.compile(r"([0-9]{2}):([0-9]{2}):([0-9]{2})")
 
 
-def parse_text_log(text: str) -> Iterator[LogLine]:
+def parse_text_log(text: str, first_line: int = 1) -> Iterator[LogLine]:
     """Yield the messages in the output of dmesg, journalctl, syslog, talosctl or a console."""
-    raw_lines = text.rstrip().split("\n")
-    if len(raw_lines) == 1 and _parse_line(text).may_be_kernel:
-        raw_lines = _LOST_NEWLINE.split(raw_lines[0])
+    raw_lines = list(enumerate(text.rstrip().split("\n"), start=first_line))
+    if len(raw_lines) == 1 and _parse_line(text, first_line).may_be_kernel:
+        raw_lines = [(first_line, raw) for raw in _LOST_NEWLINE.split(text.rstrip())]
     for message in _join_continuations(raw_lines):
         yield from split_message(message)
 
@@ -116,13 +118,13 @@ def _split_timestamp(when: str) -> tuple[str, float] | None:
     return when[: match.start()], hours * 3600 + minutes * 60 + seconds
 
 
-def _join_continuations(raw_lines: Iterable[str]) -> Iterator[LogLine]:
+def _join_continuations(raw_lines: Iterable[tuple[int, str]]) -> Iterator[LogLine]:
     """Join indented and wrapped lines to the message that they continue."""
     message = LogLine("")
     continuations: list[str] = []
     message_indent = previous_width = 0
-    for raw in raw_lines:
-        line = _parse_line(raw.rstrip())
+    for number, raw in raw_lines:
+        line = _parse_line(raw.rstrip(), number)
         indent = len(raw) - len(raw.lstrip())
         is_indented = indent > message_indent + 1 or raw.startswith("\t", message_indent)
         lacks_prefix = message.has_prefix and not line.has_prefix
@@ -147,11 +149,13 @@ def _complete(message: LogLine, continuations: list[str]) -> Iterator[LogLine]:
         yield message
 
 
-def _parse_line(raw: str) -> LogLine:
+def _parse_line(raw: str, number: int) -> LogLine:
     if kmsg := _KMSG_PREFIX.match(raw):
         is_kernel = parse_int(kmsg[1]) < _FIRST_USERSPACE_PRIORITY
         program = "kernel" if is_kernel else "user"
-        return LogLine(raw[kmsg.end() :], when=f"{kmsg[2]}.{kmsg[3]}", program=program)
+        return LogLine(
+            raw[kmsg.end() :], when=f"{kmsg[2]}.{kmsg[3]}", program=program, number=number
+        )
     node = when = program = ""
     text = _DECORATION.sub("", raw, count=1)
     if prefix := _DMESG_PREFIX.match(text) or _JOURNAL_PREFIX.match(text):
@@ -163,4 +167,4 @@ def _parse_line(raw: str) -> LogLine:
             when, text = when or uptime["when"], text[uptime.end() :]
     if not program and (header := KLOG_HEADER.match(text)):
         when, program = when or header["when"], "kubelet"
-    return LogLine(text, node, when, program)
+    return LogLine(text, node, when, program, number)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from memqos.errors import InputError
 from memqos.formats.terminal import strip_colors
@@ -55,8 +55,11 @@ def parse_log(text: str) -> ParsedLog:
     if _DESCRIBE_OUTPUT.search(text):
         raise InputError(f"kubectl describe output is not supported; {_USE_OBJECTS}")
     documents, remainder = parse_records(text)
-    records = [document for document in documents if not is_api_object(document)]
-    lines = [*extract_messages(records), *parse_text_log(remainder)]
+    record_lines = text.removesuffix(remainder).count("\n") + 1
+    lines = [
+        *_record_messages(documents, record_lines),
+        *parse_text_log(remainder, first_line=record_lines),
+    ]
     if _is_newest_first(lines):
         lines.reverse()
     log = _parse_lines(lines)
@@ -66,6 +69,15 @@ def parse_log(text: str) -> ParsedLog:
     if not events:
         _require_conclusive(text, lines)
     return ParsedLog(events, log.unparsed_lines)
+
+
+def _record_messages(documents: Sequence[object], line_count: int) -> Iterator[LogLine]:
+    """Yield the messages of structured records. Only JSON Lines records get line numbers."""
+    is_one_per_line = len(documents) == line_count
+    for number, document in enumerate(documents, start=1):
+        if not is_api_object(document):
+            for message in extract_messages(document):
+                yield evolve(message, number=number if is_one_per_line else None)
 
 
 def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
@@ -80,7 +92,8 @@ def _parse_lines(lines: Sequence[LogLine]) -> ParsedLog:
     events = [event for parser in kernel.values() for event in parser.events()]
     events += [event for parser in userspace.values() for event in parser.events()]
     events.sort(key=lambda event: event.position)
-    return ParsedLog(tuple(events), unparsed_lines)
+    located = (evolve(event, line=lines[event.position].number) for event in events)
+    return ParsedLog(tuple(located), unparsed_lines)
 
 
 def _is_newest_first(lines: Sequence[LogLine]) -> bool:

@@ -55,11 +55,11 @@ def test_invalid_expression_shows_a_hint_and_a_caret(tmp_path: Path) -> None:
     answer = memqos("check-oom-config", path)
     assert answer.code == 1
     assert "did you mean memory_full_avg10?" in unwrap(answer.out)
-    assert "\n | memory_ful_avg10 > 12.0\n | ^\n" in answer.out
+    assert "\n  | memory_ful_avg10 > 12.0\n  | ^\n" in answer.out
     path = config_file(tmp_path, triggerExpression="memory_full_avg10 > 12")
     answer = memqos("check-oom-config", path)
     assert "write a number with a decimal point, such as 12.0" in unwrap(answer.out)
-    assert " | memory_full_avg10 > 12\n | ..................^\n" in answer.out
+    assert " | memory_full_avg10 > 12\n  | ..................^\n" in answer.out
 
 
 @pytest.mark.parametrize(

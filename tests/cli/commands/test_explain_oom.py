@@ -132,7 +132,7 @@ def test_kills_with_three_different_causes_fit_on_one_screen() -> None:
 
     assert len(lines) <= 24
     for code in ("process-memory", "tmpfs", "hugepages"):
-        assert any(line.startswith(f"error[{code}] ") for line in lines)
+        assert any(f": error[{code}]" in line for line in lines)
 
 
 def test_repeated_node_ooms_show_the_memory_breakdown() -> None:

@@ -236,7 +236,7 @@ def test_v3_file_stays_readable_for_old_and_new_kubelets(root: Path) -> None:
         assert isinstance(loaded, LoadedCheckpoint)
         assert loaded.format is format_
     check = memqos("validate-checkpoint", "--root", root, "--kubelet-version", "1.36")
-    assert check.out.endswith("exact\n")
+    assert "is an exact match" in check.out
 
 
 def test_v3_file_with_contradictory_legacy_fields_is_refused(root: Path) -> None:

@@ -126,7 +126,7 @@ def test_unprintable_cgroup_name_is_escaped(tmp_path: Path, character: int, outp
     assert "kubepods/besteffort/pod" in answer.out
     svg = ET.parse(tmp_path / "r.svg").getroot()
     shown = chr(character).encode("unicode_escape").decode()
-    assert f"kills pod{shown} (" in "".join(svg.itertext())
+    assert f"would kill pod{shown} (" in "".join(svg.itertext())
 
 
 @pytest.mark.parametrize("ending", ["svg", "html"])
@@ -137,7 +137,7 @@ def test_plot_is_valid_svg_and_names_the_victim(tmp_path: Path, ending: str) -> 
     svg = text[text.index("<svg") : text.index("</svg>") + 6]
     ET.fromstring(svg)
     assert "OOM replay over 29 s: 2 triggers in 60 samples" in svg
-    assert "kills pod5f0c9a1e-0004" in svg
+    assert "would kill pod 5f0c9a1e-0004" in svg
     assert "clauses" in svg
     assert memqos("replay-oom", STORM, "--plot", tmp_path / "x.pdf").code == 2
 

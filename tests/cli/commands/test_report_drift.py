@@ -515,8 +515,8 @@ def test_plot_names_failing_nodes_and_leaves_the_output_unchanged(
     for label in (
         "Memory drift of 4 NUMA nodes in 3 snapshots",
         "0 exact, 1 tolerated, 1 rejected, 1 error",
-        "safety margin 64 MiB",
-        "auto tolerance 108.0 MiB",
+        "safety margin 64Mi",
+        "auto tolerance 108.0Mi",
         "exceeds auto tolerance: 1",
         "lost-dimm (-521.7Mi)",
     ):

@@ -87,7 +87,14 @@ def test_svg_has_a_description_and_a_dark_theme() -> None:
 
 def test_documented_plot_has_the_current_labels(tmp_path: Path) -> None:
     recordings = ROOT / "examples" / "recordings"
-    options = ("--diff", recordings / "node-pressure.yaml", "--plot", tmp_path / "p.svg")
+    options = (
+        "-f",
+        recordings / "pods.yaml",
+        "--diff",
+        recordings / "node-pressure.yaml",
+        "--plot",
+        tmp_path / "p.svg",
+    )
 
     assert memqos("replay-oom", recordings / "throttled.jsonl.gz", *options).code == 0
 
@@ -101,7 +108,7 @@ def test_axis_includes_a_threshold_far_above_the_pressure(tmp_path: Path) -> Non
 
     assert memqos("replay-oom", recording, *options).code == 0
 
-    assert {"the node > 75.0", "60", "80"} <= set(
+    assert {"whole node > 75.0", "60", "80"} <= set(
         svg_labels((tmp_path / "p.svg").read_text("utf-8"))
     )
 
@@ -112,8 +119,8 @@ def test_plot_without_pressure_shows_a_note_instead(tmp_path: Path) -> None:
     assert memqos("replay-oom", recording, "--plot", tmp_path / "p.svg").code == 0
 
     shown = svg_labels((tmp_path / "p.svg").read_text("utf-8"))
-    assert "available (GiB)" in shown
-    assert not {"full avg10 (%)", "stalled (% of time)", "Guaranteed"} & set(shown)
+    assert "available (Gi)" in shown
+    assert not {"PSI full avg10 (%)", "stalled (% of time)", "Guaranteed"} & set(shown)
     assert any("pressure is 0 throughout: System, Podruntime" in text for text in shown)
 
 
@@ -181,12 +188,12 @@ def test_drift_plot_labels_verdicts_limits_and_counts() -> None:
     for text in (
         "Memory drift of 6 NUMA nodes in 6 snapshots",
         "Checkpoint verdicts: 0 exact, 6 tolerated, 0 rejected, 0 error, 1 unreadable",
-        "safety margin 64 MiB",
-        "auto tolerance 108.0 MiB",
+        "safety margin 64Mi",
+        "auto tolerance 108.0Mi",
         "no drift: 2",
-        "within auto tolerance: 3 (2 MiB per bar)",
+        "within auto tolerance: 3 (2Mi per bar)",
         "exceeds auto tolerance: 1",
-        "Absolute drift (MiB); signed range -36.8 to +120.0",
+        "Absolute drift (Mi); signed range -36.8 to +120.0",
         "NUMA nodes",
         "none",
     ):
@@ -201,7 +208,7 @@ def test_drift_title_is_singular_for_one_node() -> None:
 
 
 def test_drift_above_twice_the_tolerance_goes_to_the_overflow_bar() -> None:
-    # Twice 108 MiB is 216, and the axis ends at the next labelled 32 MiB.
+    # Twice 108Mi is 216, and the axis ends at the next labelled 32Mi.
     labels = svg_labels(drift_svg(report_drift(results(1, 500, 5000), attention=0)))
 
     assert "≥ 224" in labels
@@ -212,21 +219,21 @@ def test_different_tolerances_are_labeled_as_a_range() -> None:
     outcomes = [*results(1), *results(1, bound_mib=116), *results(1, bound_mib=None)]
     labels = svg_labels(drift_svg(report_drift(outcomes, attention=0)))
 
-    assert "auto tolerance 108.0 to 116.0 MiB" in labels
-    assert "within auto tolerance: 3, 1 with unknown tolerance (4 MiB per bar)" in labels
+    assert "auto tolerance 108.0 to 116.0Mi" in labels
+    assert "within auto tolerance: 3, 1 with unknown tolerance (4Mi per bar)" in labels
 
 
 def test_tolerance_beyond_the_axis_is_labeled_at_the_edge() -> None:
     labels = svg_labels(drift_svg(report_drift(results(2000, bound_mib=4096), attention=0)))
 
-    assert "auto tolerance 4096.0 MiB →" in labels
+    assert "auto tolerance 4096.0Mi →" in labels
     assert "≥ 1024" in labels
 
 
 def test_unknown_tolerance_draws_only_the_safety_margin() -> None:
     labels = svg_labels(drift_svg(report_drift(results(1, bound_mib=None), attention=0)))
 
-    assert "safety margin 64 MiB" in labels
+    assert "safety margin 64Mi" in labels
     assert not any(text.startswith("auto tolerance") for text in labels)
 
 

@@ -1,9 +1,8 @@
-"""Tests for the shared screen layout and the progress bar."""
+"""Tests for the shared screen layout."""
 
 import pytest
 
 from memqos_cli.output.screen import finding_block, labeled, sections, summary_line, verdict_line
-from memqos_cli.output.terminal import progress
 
 
 def test_screen_has_a_verdict_findings_and_a_summary() -> None:
@@ -30,13 +29,3 @@ def test_finding_escapes_control_characters() -> None:
 @pytest.mark.usefixtures("capsys")
 def test_labeled_text_wraps_in_its_column_at_80() -> None:
     assert labeled("Cause", f"{'x' * 68} y z") == f"Cause:    {'x' * 68} y\n          z\n"
-
-
-@pytest.mark.parametrize("is_terminal", [True, False])
-def test_progress_yields_every_item_and_draws_only_on_a_terminal(
-    is_terminal: bool, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.setattr("sys.stderr.isatty", lambda: is_terminal)
-
-    assert list(progress("abc", "Reading", delay_seconds=0)) == ["a", "b", "c"]
-    assert ("3/3" in capsys.readouterr().err) == is_terminal

@@ -90,7 +90,7 @@ def test_node_set_mismatch_reports_node_counts() -> None:
         f'{HEAD}"Node states are different" lengthNode1=1 lengthNode2=4'
     ).decision
 
-    assert decision.message.endswith("the checkpoint has 1 NUMA node, this machine has 4")
+    assert decision.message.endswith("the checkpoint has 1 NUMA node, but this machine has 4")
 
 
 def test_json_logging_is_parsed_behind_any_prefix() -> None:

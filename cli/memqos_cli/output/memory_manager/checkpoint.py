@@ -29,15 +29,29 @@ from memqos_cli.output.memory_manager.formatting import (
     sentence,
     verdict_message,
 )
+from memqos_cli.output.memory_manager.location import remedy_location, result_location
 from memqos_cli.output.memory_manager.next_step import node_access, remedy_fields, remedy_text
 from memqos_cli.output.results import skipped_fields, skipped_text
-from memqos_cli.output.screen import finding_block, labeled, paragraph, sections, verdict_line
+from memqos_cli.output.screen import (
+    file_location,
+    finding_block,
+    labeled,
+    paragraph,
+    sections,
+    verdict_line,
+)
 from memqos_cli.output.terminal import is_verbose, table
 
 
 _DRIFT_REASONS = (Reason.TOTAL_DIFFERS, Reason.DRIFT_EXCEEDS_BOUND)
 _REFUSES = "kubelet refuses to start"
 _PASSES = "the startup checks pass"
+_OUTCOMES = {
+    Verdict.EXACT: "is an exact match",
+    Verdict.TOLERATED: "has drifted, which is tolerated",
+    Verdict.REJECTED: "is rejected",
+    Verdict.ERROR: "could not be compared",
+}
 
 
 def validation_fields(
@@ -155,20 +169,37 @@ def findings_text(inputs: NodeInputs, result: ValidationResult, remedy: Remedy) 
     node = node_access(inputs)
     problem = _memory_message(result)
     if remedy.action is Action.NOTHING:
-        return paragraph(problem) + remedy_text(remedy, node)
+        is_in_summary = result.reason is Reason.EQUAL
+        return ("" if is_in_summary else paragraph(problem)) + remedy_text(remedy, node)
 
     findings = []
     if not result.memory_checks_pass or result.order_dependent:
         severity = "warning" if result.memory_checks_pass else "error"
-        code = "reservation-exceeds-capacity" if result.excess else result.reason
-        text = finding_block(severity, code, _subject(inputs, result), problem)
+        text = finding_block(
+            severity,
+            _code(result),
+            _subject(inputs, result),
+            problem,
+            location=_location(inputs, result, remedy),
+        )
         if remedy.explanation.lower() not in problem.lower():
             text += paragraph(f"Cause: {sentence(remedy.explanation)}", indent=2, hanging=2)
         findings.append(text + remedy_text(remedy, node, log=inputs.log or "", indent=2))
     for check, fix in _other_remedies(inputs.validation, result).items():
-        text = finding_block("error", check, "", sentence(fix.explanation))
+        location = remedy_location(fix, inputs.checkpoint_path)
+        text = finding_block("error", check, "", sentence(fix.explanation), location=location)
         findings.append(text + remedy_text(fix, node, indent=2))
     return sections(*findings)
+
+
+def _code(result: ValidationResult) -> str:
+    return "reservation-exceeds-capacity" if result.excess else result.reason
+
+
+def _location(inputs: NodeInputs, result: ValidationResult, remedy: Remedy) -> str | None:
+    if inputs.log is None:
+        return result_location(result, [remedy], inputs.checkpoint_path)
+    return file_location(inputs.checkpoint_path, result.log_line)
 
 
 def _headline(result: ValidationResult) -> str:
@@ -197,32 +228,43 @@ def _memory_message(result: ValidationResult) -> str:
 
 
 def _subject(inputs: NodeInputs, result: ValidationResult) -> str:
-    """Name the pod or NUMA node that a failure concerns, or return an empty string."""
+    """Name the pod that a failure concerns, or return an empty string."""
     where = {key: str(value) for key, value in (result.where or {}).items()}
     if "pod" in where:
         pod = inputs.pod_names.get(where["pod"], where["pod"])
         return f"{pod}, container {where['container']}" if where.get("container") else pod
-    return f"NUMA node {where['node']}" if "node" in where else ""
+    return ""
 
 
 def _summary(inputs: NodeInputs, result: ValidationResult) -> str:
     validation = inputs.validation
-    if validation is None:
-        return labeled("kubelet log", inputs.checkpoint_path)
+    lines = ["Only the kubelet log was checked."]
+    if validation:
+        lines = [_checkpoint_summary(validation, result), _kubelet_summary(validation, result)]
+    if not result.memory_checks_pass:
+        lines.append(f"More: memqos explain {_code(result)}")
+    elif validation and validation.loaded:
+        lines.append(f"File: {inputs.checkpoint_path}")
+    return "".join(paragraph(line, hanging=2) for line in lines)
+
+
+def _kubelet_summary(validation: ValidationInput, result: ValidationResult) -> str:
     version = f"1.{validation.minor_version}"
     if result.assumption:
         version = "assumed to have KEP-6232"
     elif validation.version_assumed:
         version += " (assumed; override with --kubelet-version)"
-    facts = [("kubelet", f"{version}, policy {validation.settings.policy_name}")]
+    return f"kubelet {version}, policy {validation.settings.policy_name}."
+
+
+def _checkpoint_summary(validation: ValidationInput, result: ValidationResult) -> str:
     if validation.loaded is None:
-        facts.append(("Checkpoint", "none"))
-    else:
-        count = validation.loaded.assignments
-        assignments = "" if count is None else f"{counted(count, 'assignment')}, "
-        facts.append(("File", inputs.checkpoint_path))
-        facts.append(("Checkpoint", f"{assignments}verdict {result.verdict}"))
-    return "".join(labeled(label, text, width=12) for label, text in facts)
+        return "There is no checkpoint to compare."
+    if result.verdict is Verdict.EXACT and result.reason is not Reason.EQUAL:
+        return "The checkpoint has no state to compare, which counts as an exact match."
+    count = validation.loaded.assignments
+    assignments = "" if count is None else f" ({counted(count, 'memory assignment')})"
+    return f"The checkpoint{assignments} {_OUTCOMES[result.verdict]}."
 
 
 def _details(inputs: NodeInputs, result: ValidationResult, remedy: Remedy) -> str:
@@ -236,6 +278,10 @@ def _details(inputs: NodeInputs, result: ValidationResult, remedy: Remedy) -> st
         details.append(("Kernel image", f"{inputs.image.size_bytes} bytes"))
     if tolerance := result.tolerance:
         details.append(("Tolerance", f"{tolerance.bytes} bytes ({tolerance.source})"))
+    if (difference := result.difference) and isinstance(difference.recorded, int):
+        details.append(
+            ("Exact values", f"{difference.recorded} in the checkpoint, {difference.expected} now")
+        )
     if result.other_order:
         verdict, reason = result.other_order
         details.append(("Other order", f"{verdict} ({reason})"))

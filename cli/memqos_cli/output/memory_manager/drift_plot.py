@@ -49,7 +49,7 @@ def draw_drift(figure: Figure, report: DriftReport) -> None:
     axes = figure.add_subplot()
     axes.set_title(drift_title(report), loc="left", fontsize=13, fontweight="bold", pad=34)
     axes.text(0, 1.045, _subtitle(report), transform=axes.transAxes, fontsize=10.5, va="bottom")
-    label = "Absolute drift (MiB)"
+    label = "Absolute drift (Mi)"
     if report.drift_range is not None:
         low, high = (value / _MIB for value in report.drift_range)
         label += f"; signed range {low:+,.1f} to {high:+,.1f}"
@@ -139,7 +139,7 @@ def _draw_bars(axes: Axes, report: DriftReport, limit: int, step: int) -> float:
     else:
         axes.locator_params(axis="y", integer=True)
     width = step * 0.9
-    unit = f"{step} MiB per bar"
+    unit = f"{step}Mi per bar"
     unknown = f", {report.bound_unknown:,} with unknown tolerance" if report.bound_unknown else ""
     if report.unchanged:
         axes.bar(
@@ -191,7 +191,7 @@ def _tick_interval(limit: int) -> int:
 def _draw_limits(axes: Axes, report: DriftReport, limit: int, top: float) -> None:
     grace = KernelImage.GRACE_BYTES / _MIB
     axes.axvline(grace, color=INK, linewidth=1.2, linestyle=(0, (2, 2)))
-    _label(axes, f"safety margin {grace:g} MiB", (grace, top), left=True)
+    _label(axes, f"safety margin {grace:g}Mi", (grace, top), left=True)
     if report.bound_range is None:
         return
     low, high = (value / _MIB for value in report.bound_range)
@@ -201,9 +201,9 @@ def _draw_limits(axes: Axes, report: DriftReport, limit: int, top: float) -> Non
     for position in sorted({low, high}):
         axes.axvline(position, color=INK, linewidth=1.4)
     if high <= limit:
-        _label(axes, f"auto tolerance {text} MiB", (high, top), left=False)
+        _label(axes, f"auto tolerance {text}Mi", (high, top), left=False)
     else:
-        _label(axes, f"auto tolerance {text} MiB →", (limit, top), left=True)
+        _label(axes, f"auto tolerance {text}Mi →", (limit, top), left=True)
 
 
 def _label(axes: Axes, text: str, position: tuple[float, float], *, left: bool) -> None:

@@ -21,6 +21,7 @@ from memqos_cli.output.memory_manager.formatting import (
     sentence,
     verdict_message,
 )
+from memqos_cli.output.memory_manager.location import remedy_location, result_location
 from memqos_cli.output.memory_manager.next_step import remedy_fields, remedy_text
 from memqos_cli.output.results import HINTS, append_hint, skipped_fields, skipped_text
 from memqos_cli.output.screen import finding_block, paragraph, sections, verdict_line
@@ -233,7 +234,12 @@ def _finding(report: NodeForecast, forecast: Forecast, host: Host) -> str:
     message = evolve(forecast, decision=evolve(forecast.decision, assumption=None)).message
     if forecast.outcome is RebootOutcome.STARTS:
         return "" if forecast.placements else paragraph(sentence(message))
-    text = finding_block("error", forecast.outcome, "", sentence(message))
+    checkpoint = report.checkpoint_path
+    if forecast.decision.memory_checks_pass and report.steps:
+        location = remedy_location(report.steps[0], checkpoint, host)
+    else:
+        location = result_location(forecast.decision, report.steps, checkpoint, host)
+    text = finding_block("error", forecast.outcome, "", sentence(message), location=location)
     text += _unsatisfiable_text(forecast, report.pods)
     for remedy in report.steps:
         if not remedy.at_every_boot and remedy.explanation not in message:

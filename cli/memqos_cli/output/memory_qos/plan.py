@@ -18,7 +18,7 @@ from memqos_cli.output.memory_qos.findings import FindingsView
 from memqos_cli.output.memory_qos.labels import value_cell
 from memqos_cli.output.memory_qos.state import state_fields, state_text
 from memqos_cli.output.results import HINTS, advice_fields, skipped_fields, skipped_text
-from memqos_cli.output.screen import paragraph, sections
+from memqos_cli.output.screen import file_location, paragraph, sections
 from memqos_cli.output.terminal import printable, table
 
 
@@ -129,7 +129,7 @@ def _location(sources: SourceMap, finding: Finding) -> str | None:
     location = sources.locate(finding)
     if location is None:
         return None
-    return f"{'stdin' if location.file == '-' else location.file}:{location.line}"
+    return file_location(*location)
 
 
 def _workload_names(plan: Plan) -> dict[str, str]:

@@ -40,6 +40,7 @@ _INDENT = 0.0095
 _CHARACTER = 0.0064
 # Above this ratio of largest to smallest bar, a linear axis would hide the smallest.
 _LOG_SCALE_RATIO = 30
+_FILL_OPACITY = 0.5  # keeps the outline of the configured value visible
 _USAGE_COLOR = "#d9d9d9"
 _STRIPE_COLOR = "#f5f5f5"
 
@@ -308,7 +309,9 @@ def _draw_row(axes: Axes, index: int, row: Row, x_max: float, width: float) -> N
         (-0.17, BLUE, row.configured[0], row.effective[0]),
         (0.17, ORANGE, row.configured[1], row.effective[1]),
     ):
-        axes.barh(index + offset, min(effective, x_max), 0.24, color=shade, zorder=2)
+        axes.barh(
+            index + offset, min(effective, x_max), 0.24, color=shade, alpha=_FILL_OPACITY, zorder=2
+        )
         if configured:
             axes.barh(
                 index + offset,
@@ -348,9 +351,9 @@ def _legend(axes: Axes, *, has_ineffective: bool) -> None:
     handles: list[Patch | Line2D] = [
         Patch(color=_USAGE_COLOR, label="usage"),
         Patch(facecolor="none", edgecolor=BLUE, label="memory.min"),
-        Patch(color=BLUE, label="effective min"),
+        Patch(color=BLUE, alpha=_FILL_OPACITY, label="effective min"),
         Patch(facecolor="none", edgecolor=ORANGE, label="memory.low"),
-        Patch(color=ORANGE, label="effective low"),
+        Patch(color=ORANGE, alpha=_FILL_OPACITY, label="effective low"),
     ]
     if has_ineffective:
         handles.append(

@@ -84,5 +84,7 @@ def problems_text(
         message = with_hint(problem.message)
         location = locations.get(problem.field)
         block = finding_block("error", code, problem.position, message, location=location)
-        findings.append(block + "\n".join(map(printable, problem.excerpt.splitlines())))
+        findings.append(
+            block + "".join(f" {printable(line)}\n" for line in problem.excerpt.splitlines())
+        )
     return sections(verdict, *findings, summary_line(talos, ["error"] * len(findings)))

@@ -31,7 +31,14 @@ from memqos_cli.output.results import (
     skipped_fields,
     skipped_text,
 )
-from memqos_cli.output.screen import finding_line, paragraph, sections, verdict_line
+from memqos_cli.output.screen import (
+    file_location,
+    finding_block,
+    finding_line,
+    paragraph,
+    sections,
+    verdict_line,
+)
 from memqos_cli.output.terminal import table
 
 
@@ -52,18 +59,18 @@ _NODE_KINDS = (
 _DAY_AND_TIME = re.compile(r"([0-9]{2}-[0-9]{2}|[A-Z][a-z]{2} +[0-9]+|[0-9]{4})[T ]([0-9:]{8})")
 
 
-def render(report: OOMReport, output: str) -> str:
-    """Format a report as ``text``, ``wide``, ``json`` or ``yaml``."""
+def render(report: OOMReport, output: str, log: str) -> str:
+    """Format the report on the file `log` as ``text``, ``wide``, ``json`` or ``yaml``."""
     if output not in ("text", "wide"):
         return document.render("OOMKills", _report_fields(report), output)
     if not report.events:
         return verdict_line(False, "found no OOM kill in the log.")
     if output == "wide":
-        details = list(map(_event_text, report.events))
+        details = [_event_text(item, log) for item in report.events]
     elif len(report.groups) > 1 and len(report.events) >= _STORM_EVENTS:
-        details = ["".join(_storm_texts(report.groups))]
+        details = ["".join(_storm_texts(report.groups, log))]
     else:
-        details = list(_group_texts(report.groups))
+        details = list(_group_texts(report.groups, log))
     notes = _paragraph(f"Note: {' '.join(report.notes)}", 0) if report.notes else ""
     footer = notes + skipped_text(report.skipped, _HINTS)
     return sections(_verdict(report), _group_table(report.groups), *details, footer)
@@ -116,21 +123,22 @@ def _short_time(when: str) -> str:
     return " ".join(match.groups()) if match else when or "-"
 
 
-def _storm_texts(groups: Sequence[KillGroup]) -> Iterator[str]:
+def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
     """Describe each cause once, with the evidence for its most affected workloads."""
-    causes: dict[tuple[DiagnosisCode, Advice], dict[tuple[str, str], list[str]]] = {}
+    causes: dict[tuple[DiagnosisCode, Advice], dict[tuple[str, str], list[KillExplanation]]] = {}
     for group in groups:
         example = group.example
         for diagnosis in example.diagnoses:
             evidence = causes.setdefault((diagnosis.code, _generic_advice(example, diagnosis)), {})
             text = diagnosis.evidence + (" (Possible cause.)" if _is_possible(diagnosis) else "")
-            evidence.setdefault((diagnosis.severity, text), []).append(example.workload)
+            evidence.setdefault((diagnosis.severity, text), []).append(example)
     for (code, advice), evidence in causes.items():
-        for (severity, text), workloads in list(evidence.items())[:_LISTED_NAMES]:
-            names = ", ".join(workloads[:_LISTED_NAMES])
-            if len(workloads) > _LISTED_NAMES:
-                names += f" and {len(workloads) - _LISTED_NAMES} more"
-            yield finding_line(severity, code, f"{names}: {text}")
+        for (severity, text), examples in list(evidence.items())[:_LISTED_NAMES]:
+            names = ", ".join(item.workload for item in examples[:_LISTED_NAMES])
+            if len(examples) > _LISTED_NAMES:
+                names += f" and {len(examples) - _LISTED_NAMES} more"
+            location = file_location(log, examples[0].event.line)
+            yield finding_line(severity, code, f"{names}: {text}", location=location)
         yield advice_text(advice if len(causes) == 1 else evolve(advice, steps=()), 2)
     node_ooms = [group.example for group in groups if group.example.cause is KillCause.NODE]
     if node_ooms and len(causes) < _LISTED_NAMES:  # More causes already fill the screen.
@@ -146,7 +154,7 @@ def _generic_advice(item: KillExplanation, diagnosis: Diagnosis) -> Advice:
     return evolve(diagnosis.advice, explanation=text)
 
 
-def _group_texts(groups: Sequence[KillGroup]) -> Iterator[str]:
+def _group_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
     """Describe the largest groups, plus any smaller group whose cause is not yet shown."""
     shown_advice: dict[Advice, str] = {}
     shown_codes: set[DiagnosisCode] = set()
@@ -158,10 +166,10 @@ def _group_texts(groups: Sequence[KillGroup]) -> Iterator[str]:
             hidden += 1
             continue
         shown_codes |= codes
-        text = _paragraph(f"{_heading(group)}: {example.message}", 0)
+        text = _finding(example, _heading(group), log)
         text += _memory_text(example, is_wide=False)
         for diagnosis in example.diagnoses:
-            text += _evidence_text(diagnosis)
+            text += _evidence_text(example, diagnosis)
             if diagnosis.advice in shown_advice:
                 text += _paragraph(f"See the advice for {shown_advice[diagnosis.advice]}.")
             else:
@@ -188,10 +196,18 @@ def _heading(group: KillGroup) -> str:
     return heading
 
 
-def _event_text(item: KillExplanation) -> str:
+def _finding(item: KillExplanation, subject: str, log: str) -> str:
+    diagnosis = item.diagnoses[0]
+    location = file_location(log, item.event.line)
+    return finding_block(
+        diagnosis.severity, diagnosis.code, subject, item.message, location=location
+    )
+
+
+def _event_text(item: KillExplanation, log: str) -> str:
     event = item.event
     heading = " ".join(filter(None, (event.when, event.node, item.pod or item.workload)))
-    text = _paragraph(f"{heading}: {item.message}", 0)
+    text = _finding(item, heading, log)
     if event.cgroup:
         text += _paragraph(f"Cgroup: {event.cgroup}")
     if event.processes:
@@ -199,12 +215,14 @@ def _event_text(item: KillExplanation) -> str:
         text += _paragraph(f"Killed: {killed}")
     text += _memory_text(item, is_wide=True)
     for diagnosis in item.diagnoses:
-        text += _evidence_text(diagnosis) + advice_text(diagnosis.advice, 2)
+        text += _evidence_text(item, diagnosis) + advice_text(diagnosis.advice, 2)
     return text
 
 
-def _evidence_text(diagnosis: Diagnosis) -> str:
+def _evidence_text(item: KillExplanation, diagnosis: Diagnosis) -> str:
     label = "Possible cause: " if _is_possible(diagnosis) else ""
+    if diagnosis is item.diagnoses[0]:  # its code is in the heading
+        return _paragraph((label or "Cause: ") + diagnosis.evidence)
     return finding_line(diagnosis.severity, diagnosis.code, label + diagnosis.evidence, indent=2)
 
 

@@ -126,7 +126,9 @@ def _metrics(values: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def replay_text(replays: Sequence[Replay], *, talos: str, is_wide: bool) -> str:
+def replay_text(
+    replays: Sequence[Replay], pod_names: Mapping[str, str], *, talos: str, is_wide: bool
+) -> str:
     """Format one replay, or a comparison of the current and proposed configurations."""
     counts = [counted(len(replay.summary.fires), "time") for replay in replays]
     verdict = f"the trigger would fire {counts[0]}"
@@ -144,14 +146,14 @@ def replay_text(replays: Sequence[Replay], *, talos: str, is_wide: bool) -> str:
     return sections(
         verdict_line(True, f"{verdict}."),
         *(
-            title + _replay_section(replay, is_wide=is_wide)
+            title + _replay_section(replay, pod_names, is_wide=is_wide)
             for title, replay in zip(titles, replays)
         ),
-        paragraph(f"{talos}. Measured: {'; '.join(cgroups)}", hanging=2),
+        paragraph(f"{talos}. Cgroups: {'; '.join(cgroups)}", hanging=2),
     )
 
 
-def _replay_section(replay: Replay, *, is_wide: bool) -> str:
+def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bool) -> str:
     fired = [step for step in replay.steps if step.fired]
     errors = Counter(step.error for step in replay.steps if step.error)
     notes = [f"skipped {counted(count, 'sample')}: {error}" for error, count in errors.items()]
@@ -161,20 +163,21 @@ def _replay_section(replay: Replay, *, is_wide: bool) -> str:
     first_by_clauses: dict[tuple[str, ...], Step] = {}
     for step in fired:
         first_by_clauses.setdefault(step.true_clauses, step)
+    detailed = fired if is_wide else first_by_clauses.values()
     return sections(
-        _trigger_table(fired, is_wide=is_wide) if fired else "",
-        *map(_step_text, fired if is_wide else first_by_clauses.values()),
+        _trigger_table(fired, pod_names, is_wide=is_wide) if fired else "",
+        *(_step_text(step, pod_names) for step in detailed),
         notes_text([*notes, *summary.notes]) + f"{counted(summary.steps, 'sample')}: {outcomes}",
     )
 
 
-def _trigger_table(steps: Sequence[Step], *, is_wide: bool) -> str:
+def _trigger_table(steps: Sequence[Step], pod_names: Mapping[str, str], *, is_wide: bool) -> str:
     rows = []
     for step in steps:
         victim = step.selection.victim if step.selection else None
         name = "no eligible pod"
         if victim is not None:
-            name = victim.path if is_wide else cgroup_label(victim.path, {})
+            name = victim.path if is_wide else cgroup_label(victim.path, pod_names)
             if step.is_held_back:
                 name += " (not killed)"
         score = score_label(victim.score if victim else None, exact=is_wide)
@@ -188,13 +191,13 @@ def _time(step: Step) -> str:
     return utc(step.time, "%Y-%m-%d %H:%M:%S UTC")
 
 
-def _step_text(step: Step) -> str:
+def _step_text(step: Step, pod_names: Mapping[str, str]) -> str:
     text = f"Trigger clauses at {_time(step)}:\n{_clause_lines(step)}"
     exempt = step.spared
     if exempt is not None and exempt.memory_current:
         usage = size_label(exempt.memory_current)
         text += paragraph(
-            f"Largest exempt candidate: {cgroup_label(exempt.path, {})} ({usage})", 2
+            f"Largest exempt candidate: {cgroup_label(exempt.path, pod_names)} ({usage})", 2
         )
     return text
 
@@ -229,20 +232,27 @@ def action_fields(action: ActionRecord, verdicts: Sequence[Cycle]) -> dict[str, 
     }
 
 
-def actions_text(actions: Sequence[ActionRecord], results: Sequence[Sequence[Cycle]]) -> str:
+def actions_text(
+    actions: Sequence[ActionRecord],
+    results: Sequence[Sequence[Cycle]],
+    pod_names: Mapping[str, str],
+) -> str:
     """Format logged actions with the clauses and variables of each configuration's trigger."""
     fired = sum(cycles[0].outcome is CycleOutcome.FIRE for cycles in results)
     failures = sum(any(cycle.error for cycle in cycles) for cycles in results)
     verdict = f"the trigger would fire for {fired} of {counted(len(actions), 'logged action')}."
     if failures:
         verdict += f" Evaluation failed for {counted(failures, 'action')}."
-    return sections(verdict_line(True, verdict), *map(_action_text, actions, results))
+    details = (_action_text(action, cycles, pod_names) for action, cycles in zip(actions, results))
+    return sections(verdict_line(True, verdict), *details)
 
 
-def _action_text(action: ActionRecord, cycles: Sequence[Cycle]) -> str:
+def _action_text(
+    action: ActionRecord, cycles: Sequence[Cycle], pod_names: Mapping[str, str]
+) -> str:
     victim = ", ".join(action.processes[:3]) or "no process"
     if action.path:
-        victim = cgroup_label(action.path, {}, full_uid=True)
+        victim = cgroup_label(action.path, pod_names, full_uid=True)
     outcome = "no eligible pod" if action.outcome == "none" else f"{action.outcome} {victim}"
     node = "" if action.node is None else f" on {action.node}"
     text = paragraph(

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from attrs import evolve
 
 from memqos._util import counted
 from memqos.oom import OOMClass, Step
-from memqos_cli.output.oom.labels import class_label, size_label
+from memqos_cli.output.oom.labels import cgroup_label, class_label, size_label
 from memqos_cli.output.plot import BLUE, GRAY, INK, ORANGE, VERMILION, save_plot
 from memqos_cli.output.terminal import printable, utc
 
@@ -34,11 +34,11 @@ _MAX_CLAUSE_LENGTH = 110
 # The names and colors of the current and the proposed configuration.
 _NAMES = ("A", "B")
 _TRIGGER_COLORS = (INK, BLUE)
-_AVERAGE = "full avg10 (%)"
+_AVERAGE = "PSI full avg10 (%)"
 _LIMIT = re.compile(r"(?:qos_)?memory_full_avg10(?:\[(\w+)\])?\s*>=?\s*([0-9.]+)")
 
 
-def draw(replays: Sequence[list[Step]], path: str) -> None:
+def draw(replays: Sequence[list[Step]], pod_names: Mapping[str, str], path: str) -> None:
     """Plot one replay, or two replays of the same recording, to a file.
 
     Raises:
@@ -57,7 +57,7 @@ def draw(replays: Sequence[list[Step]], path: str) -> None:
         f"{counts} in {counted(len(steps), 'sample')}"
     )
     caption = [
-        f"{name}{number}  {_describe_trigger(step)}"
+        f"Trigger {name}{number} {_describe_trigger(step, pod_names)}"
         for name, replay in zip(names, fires)
         for number, step in enumerate(replay[:_MAX_LISTED], 1)
     ]
@@ -109,7 +109,7 @@ def _pressures(steps: Sequence[Step]) -> dict[str, list[_Line]]:
             for oom_class in reversed(OOMClass)
         ]
 
-    node = _Line("the node", INK, [sample["memory_full_avg10"] for sample in values])
+    node = _Line("whole node", INK, [sample["memory_full_avg10"] for sample in values])
     return {
         _AVERAGE: [*class_series("qos_memory_full_avg10", 1.0), node],
         "stalled (% of time)": class_series("d_qos_memory_full_total", 1e4),
@@ -138,7 +138,7 @@ def _draw_panels(
     times = [step.seconds for step in measured[0]]
     for axes, (label, lines) in zip(rows, panels.items()):
         for line in lines:
-            width = 1.2 if line.name == "the node" else 1.8
+            width = 1.2 if line.name == "whole node" else 1.8
             (drawn,) = axes.plot(times, line.values, color=line.color, linewidth=width)
             legend.setdefault(line.name, drawn)
         axes.set_ylabel(label)
@@ -158,14 +158,14 @@ def _draw_panels(
         axes = rows[len(panels)]
         times = [step.seconds for step in with_meminfo]
         axes.plot(times, [(step.available_bytes or 0) / _GIB for step in with_meminfo], color=INK)
-        axes.set_ylabel("available (GiB)")
+        axes.set_ylabel("available (Gi)")
     for axes in rows:
         for step in steps:
             if step.error is not None:
                 axes.axvspan(step.seconds - 0.25, step.seconds + 0.25, color=GRAY, alpha=0.3)
     for number, replay in enumerate(measured):
         clause_axes, name = rows[len(rows) - len(measured) + number], _names(replays)[number]
-        _draw_clauses(clause_axes, replay, f"{name} clauses".strip())
+        _draw_clauses(clause_axes, replay, f"{name} true clauses".strip())
         _draw_triggers(rows, clause_axes, replays[number], number, name)
     for axes in rows[: -len(measured)]:
         # Keep the thresholds visible. y1 is -inf for an empty panel.
@@ -176,7 +176,7 @@ def _draw_panels(
         zero = steps[0].time - steps[0].seconds
         unit = f"seconds and UTC time, starting on {utc(steps[0].time, '%Y-%m-%d')}"
         rows[-1].xaxis.set_major_formatter(lambda x, _: f"{x:g}\n{utc(zero + x, '%H:%M:%S')}")
-    rows[-1].set_xlabel("\n".join([unit, *caption]), loc="left", fontsize=9)
+    rows[-1].set_xlabel("\n".join([unit, "", *caption]), loc="left", fontsize=9)
 
 
 def _draw_triggers(
@@ -188,6 +188,7 @@ def _draw_triggers(
         for axes in rows:
             axes.axvline(
                 step.seconds,
+                alpha=0.35,  # clause labels must stay readable where the line crosses them
                 color=_TRIGGER_COLORS[number],
                 linestyle=("--", ":")[number],
                 linewidth=1.2,
@@ -218,7 +219,7 @@ def _draw_thresholds(axes: Axes, steps: list[Step], name: str) -> None:
             limit = float(match[2])
             axes.axhline(limit, color=GRAY, linestyle=(0, (6, 2)), linewidth=1.2)
             axes.annotate(
-                f"{name and f'{name}: '}{match[1] or 'the node'} > {match[2]}",
+                f"{name and f'{name}: '}{match[1] or 'whole node'} > {match[2]}",
                 (0.0, limit),
                 xycoords=("axes fraction", "data"),
                 xytext=(3, 0),
@@ -260,7 +261,7 @@ def _draw_clauses(axes: Axes, steps: list[Step], label: str) -> None:
     axes.set_ylabel(label)
 
 
-def _describe_trigger(step: Step) -> str:
+def _describe_trigger(step: Step, pod_names: Mapping[str, str]) -> str:
     victim = step.victim
     when = f"at {step.seconds:.1f} s"
     if step.time is not None:
@@ -268,7 +269,7 @@ def _describe_trigger(step: Step) -> str:
     if victim is None:
         return f"{when} no pod is eligible"
     candidate = victim.candidate
-    name = printable(candidate.path.rpartition("/")[2])
+    name = printable(cgroup_label(candidate.path, pod_names, full_uid=True))
     name = name if len(name) <= 60 else f"{name[:40]}…{name[-19:]}"
     usage = size_label(candidate.memory_current)
-    return f"{when} kills {name} ({class_label(candidate.oom_class)}, {usage})"
+    return f"{when} would kill {name} ({class_label(candidate.oom_class)}, {usage})"

@@ -1,0 +1,24 @@
+"""The ``-f`` option of commands that use a pod list only for its names."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from memqos.adapters.manifests import read_manifests
+from memqos.manifests import ManifestReader
+from memqos_cli.options.common import file_option
+
+
+pod_names_option = file_option(
+    *("-f", "--filename", "filenames"),
+    multiple=True,
+    metavar="FILE|DIR|-",
+    help="A PodList, used to show pod names instead of UIDs. Repeatable.",
+)
+
+
+def load_pod_names(filenames: Sequence[str]) -> dict[str, str]:
+    """Read ``namespace/name`` by pod UID from pod lists."""
+    reader = ManifestReader()
+    read_manifests(filenames, reader)
+    return {pod.uid: f"{pod.namespace}/{pod.name}" for pod in reader.running() if pod.uid}

@@ -1,0 +1,42 @@
+"""Find the ``file:line`` that a checkpoint or forecast finding points to."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from pathlib import PurePath
+
+import click
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.kubelet_config import locate_setting
+from memqos.memory_manager import Remedy, ValidationResult
+from memqos_cli.output.screen import file_location
+
+
+#: Matches the name of a field or feature gate in a message.
+_CAMEL_CASE = r"\b[A-Z]?[a-z]+[A-Z]\w*"
+
+
+def result_location(
+    result: ValidationResult, remedies: Iterable[Remedy], checkpoint: str, host: Host | None = None
+) -> str | None:
+    """Point to the setting that kubelet rejects, or else to the checkpoint's single line."""
+    if not result.rejects_config:
+        return file_location(checkpoint, 1)
+    edited = [name for remedy in remedies for name in remedy.fields]
+    return _setting_location([*re.findall(_CAMEL_CASE, result.message), *edited], host)
+
+
+def remedy_location(remedy: Remedy, checkpoint: str, host: Host | None = None) -> str | None:
+    """Point to the state file or the setting that a remedy changes."""
+    if remedy.state_file:
+        return f"{PurePath(checkpoint).with_name(remedy.state_file)}:1"
+    return (
+        _setting_location(remedy.fields, host) if remedy.fields else file_location(checkpoint, 1)
+    )
+
+
+def _setting_location(keys: Iterable[str], host: Host | None) -> str | None:
+    params = click.get_current_context().params
+    return locate_setting(keys, params["kubelet_config"], host or params["host"])

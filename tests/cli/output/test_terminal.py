@@ -1,0 +1,135 @@
+"""Tests for progress bars and wrapped messages on a pseudoterminal."""
+
+import fcntl
+import os
+import select
+import struct
+import subprocess
+import sys
+import termios
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+import pytest
+
+from tests.support.examples import EXAMPLES
+from tests.support.program import memqos
+
+
+ERASE = "\r\x1b[K"
+PODS = "worker-1/pods.json"
+# Runs memqos with almost no delay before the bar. One function stays busy until stdin is closed.
+SLOW_MEMQOS = """
+import pkgutil, select, sys
+from unittest.mock import patch
+from memqos_cli.output import progress
+from memqos_cli.run import run
+
+target, *arguments = sys.argv[1:]
+original = pkgutil.resolve_name(target)
+
+def slow(*args, **kwargs):
+    while not select.select([0], [], [], 0)[0]:
+        sum(range(10000))
+    return original(*args, **kwargs)
+
+progress.DELAY_SECONDS = 0.01
+with patch(target, slow):
+    sys.exit(run(arguments))
+"""
+
+
+@contextmanager
+def on_terminal(
+    *arguments: str, columns: int = 80
+) -> Iterator[tuple["subprocess.Popen[bytes]", int]]:
+    """Start Python on a pseudoterminal. Yield the process and the descriptor of its screen."""
+    screen, terminal = os.openpty()
+    fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 24, columns, 0, 0))
+    with subprocess.Popen(
+        [sys.executable, *arguments],
+        stdin=subprocess.PIPE,
+        stdout=terminal,
+        stderr=terminal,
+        cwd=EXAMPLES,
+        env=os.environ | {"TERM": "xterm", "NO_COLOR": "1"},
+    ) as process:
+        os.close(terminal)
+        try:
+            yield process, screen
+        finally:
+            process.kill()
+            os.close(screen)
+
+
+def read(screen: int, until: str | None = None) -> str:
+    """Read until a text appears or the process exits."""
+    data = b""
+    with suppress(OSError):  # Linux reports the exit as EIO
+        while until is None or until.encode() not in data:
+            assert select.select([screen], [], [], 120)[0], data
+            data += os.read(screen, 4096)
+    return data.decode().replace("\r\n", "\n")
+
+
+@pytest.mark.parametrize(
+    ("function", "command", "label"),
+    [
+        ("memqos.manifests.reader.parse_workload", f"plan-cgroups {PODS}", "Reading manifests"),
+        ("memqos_cli.commands.plan_cgroups.plan_cgroups", f"plan-cgroups {PODS}", "Planning"),
+        ("memqos.oom.postmortem.report.parse_log", "explain-oom dmesg.txt", "Working"),
+    ],
+)
+def test_slow_step_shows_a_bar_that_leaves_no_trace(
+    function: str, command: str, label: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(EXAMPLES)
+    with on_terminal("-c", SLOW_MEMQOS, function, *command.split()) as (process, screen):
+        text = read(screen, until=f"{label}  [")
+        assert process.stdin is not None
+        process.stdin.close()
+        text += read(screen)
+
+    visible = "\n".join(line.rpartition(ERASE)[2] for line in text.split("\n"))
+    piped = memqos(*command.split())
+    assert f"{ERASE}{label}  [" in text
+    assert visible.split() == (piped.out + piped.err).split()
+    assert ERASE not in piped.err
+
+
+@pytest.mark.parametrize("arguments", [[], ["-q"]])
+def test_bar_counts_items_unless_quiet(arguments: list[str]) -> None:
+    script = """
+import click, sys
+from memqos_cli.options.common import debug_option
+from memqos_cli.output.progress import progress, progress_bar
+
+@click.command()
+@debug_option
+def command():
+    print(*progress("ab", "Reading", immediately=True))
+
+with progress_bar():
+    command()
+"""
+    with on_terminal("-c", script, *arguments) as (_, screen):
+        text = read(screen)
+
+    assert "a b\n" in text
+    assert ("Reading  [##########----------]  1/2" in text) == (not arguments)
+
+
+@pytest.mark.parametrize("columns", [60, 200])
+def test_usage_error_wraps_without_splitting_commands(columns: int) -> None:
+    with on_terminal("-m", "memqos_cli", "plan-cgroups", "-k", columns=columns) as (_, screen):
+        text = read(screen).rpartition(ERASE)[2]
+
+    assert max(map(len, text.splitlines())) <= min(columns, 80)
+    assert "'kubectl kustomize DIR | memqos plan-cgroups -f -'" in text
+    assert "(see memqos plan-cgroups --help)" in text
+
+
+def test_error_keeps_a_long_path_on_one_line() -> None:
+    path = "no-such-directory/" * 6 + "dmesg.txt"
+    with on_terminal("-m", "memqos_cli", "explain-oom", path) as (_, screen):
+        assert f"{path}:\n  No such file" in read(screen)

@@ -1,0 +1,179 @@
+"""Tests that every command follows the shared screen layout on the examples."""
+
+import json
+import re
+import shutil
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from memqos_cli.main import COMMANDS
+from tests.support.examples import EXAMPLES, STATIC_CONFIG
+from tests.support.program import memqos
+
+
+NODE = "--root worker-1/before.tar.gz"
+PLAN = "-f ci/pods.yaml --capacity 64Gi --kubelet-config ci/kubelet-next.yaml"
+SCREENS = {
+    f"audit-cgroups {NODE} -f worker-1/pods.json": "OK",
+    "audit-cgroups --root worker-1/rolled-back.tar.gz --rollback": "FAIL",
+    "check-oom-config recordings/node-pressure.yaml": "OK",
+    "check-oom-config recordings/node-pressure.yaml --fail-on warning": "FAIL",
+    f"compare-policies {PLAN}": "OK",
+    f"derive-tolerance {NODE}": "OK",
+    f"effective-protection {NODE}": "OK",
+    "explain-oom dmesg.txt": "OK",
+    f"forecast-reboot {NODE}": "FAIL",
+    f"forecast-reboot {NODE} --rebaselined": "OK",
+    "forecast-reboot nodes": "FAIL",
+    "list-killable -f worker-1/pods.json": "OK",
+    "list-killable -f worker-1/pods.json --protect shop/*": "FAIL",
+    "measure-events --before worker-1/before.tar.gz --after worker-1/after.tar.gz": "FAIL",
+    f"plan-cgroups {PLAN} --diff ci/kubelet.yaml": "OK",
+    f"plan-cgroups {PLAN} --fail-on warning": "FAIL",
+    "rebaseline-checkpoint --root worker-1/rebooted": "OK",
+    "rebaseline-checkpoint --root nodes/lost-dimm": "FAIL",
+    "record-boot --root before-reboot": "OK",
+    "replay-oom recordings/storm.jsonl.gz -f recordings/pods.yaml": "OK",
+    "report-drift nodes --jobs 1": "FAIL",
+    "report-drift worker-1/before.tar.gz missing.tar.gz --jobs 1": "UNKNOWN",
+    f"reserve-memory {NODE}": "OK",
+    f"reserve-memory {NODE} --pod-size 2560Mi": "FAIL",
+    f"select-victim {NODE}": "OK",
+    "snapshot copy.tar --root worker-1/rebooted": "OK",
+    f"validate-checkpoint {NODE}": "OK",
+    "validate-checkpoint --root kep-6232": "OK",
+    "validate-checkpoint --root worker-1/rebooted": "FAIL",
+    "validate-checkpoint --root nodes/lost-dimm": "FAIL",
+    "validate-checkpoint worker-1/kubelet.log": "FAIL",
+    "watch-oom --root unpacked --once": "OK",
+}
+WITHOUT_VERDICT = {"completion", "explain", "help", "schema", "serve-metrics", "version"}
+COMMAND_TO_COPY = re.compile(r" {4,}(sudo|kubectl|memqos|mv|echo|systemctl) ")
+CHECKPOINT = "var/lib/kubelet/memory_manager_state"
+
+
+@pytest.fixture(scope="module")
+def examples(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    copy = tmp_path_factory.mktemp("layout") / "examples"
+    shutil.copytree(EXAMPLES, copy)
+    with tarfile.open(copy / "worker-1/before.tar.gz") as archive:
+        for member in archive:
+            if content := archive.extractfile(member):
+                path = copy / "unpacked" / member.name
+                path.parent.mkdir(parents=True, exist_ok=True)
+                path.write_bytes(content.read())
+    boot_id = copy / "before-reboot/proc/sys/kernel/random/boot_id"
+    boot_id.parent.mkdir(parents=True)
+    boot_id.write_text("5f0c9a1e-0001-4b6d-9c3a-0d2e6f7a0001\n")
+    (copy / "before-reboot/proc/sys/kernel/osrelease").write_text("6.1.0\n")
+    return copy
+
+
+@pytest.fixture(autouse=True)
+def _in_examples(examples: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(examples)
+
+
+def locations(*arguments: str | Path) -> list[str]:
+    """Run memqos and return the location of each finding."""
+    return re.findall(r"^(\S+):\s+(?:error|warning)\[", memqos(*arguments).out, re.MULTILINE)
+
+
+def line_at(location: str) -> str:
+    file, _, number = location.rpartition(":")
+    return Path(file).read_text().split("\n")[int(number) - 1]
+
+
+def test_every_command_with_a_verdict_is_covered() -> None:
+    assert {command.split()[0] for command in SCREENS} == COMMANDS.keys() - WITHOUT_VERDICT
+
+
+@pytest.mark.parametrize(("command", "verdict"), SCREENS.items())
+def test_screen_starts_with_the_exit_codes_verdict_and_fits_80_columns(
+    command: str, verdict: str
+) -> None:
+    answer = memqos(*command.split())
+
+    lines = [line for line in answer.out.splitlines() if not COMMAND_TO_COPY.match(line)]
+    assert answer.out.startswith(f"{verdict}: "), answer
+    assert answer.code == {"OK": 0, "FAIL": 1, "UNKNOWN": 3}[verdict]
+    assert [line for line in lines if len(line) > 80] == []
+    assert [line for line in lines if re.search(r"\b\d{7,}\b", line)] == []  # exact bytes
+
+
+@pytest.mark.parametrize(
+    "command",
+    [f"select-victim {NODE}", "replay-oom recordings/storm.jsonl.gz -f recordings/pods.yaml"],
+)
+def test_victim_is_shown_by_pod_name(command: str) -> None:
+    text = memqos(*command.split()).out
+
+    assert "shop/report" in text
+    assert not re.search("pod ?[0-9a-f]{8}", text)
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "forecast-reboot"])
+def test_checkpoint_finding_points_to_the_checkpoint(command: str) -> None:
+    assert locations(command, "--root", "nodes/corrupt") == [f"nodes/corrupt/{CHECKPOINT}:1"]
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "forecast-reboot"])
+@pytest.mark.parametrize(
+    ("old", "new", "line"),
+    [
+        ("Static", "static", 3),
+        ("150Mi", "160Mi", 5),
+        (
+            "reservedMemory:",
+            "featureGates:\n  NoSuchGate: true\n# NoSuchGate: no\nreservedMemory:",
+            6,
+        ),
+    ],
+)
+def test_rejected_setting_points_to_its_line(
+    command: str, old: str, new: str, line: int, tmp_path: Path
+) -> None:
+    node = shutil.copytree("nodes/drifted", tmp_path / "node")
+    config = tmp_path / "node/var/lib/kubelet/config.yaml"
+    config.write_text(STATIC_CONFIG.replace(old, new))
+
+    assert locations(command, "--root", node) == [f"{config}:{line}"]
+
+
+@pytest.mark.parametrize(
+    "override",
+    [
+        "kind: KubeletConfiguration\nmemoryManagerPolicy: static\n",
+        "--v=2\n--memory-manager-policy=static\n",
+    ],
+)
+def test_overridden_setting_points_to_the_override(override: str, tmp_path: Path) -> None:
+    (tmp_path / "base").write_text(STATIC_CONFIG)
+    (tmp_path / "override").write_text(override)
+    options = [f"--kubelet-config={tmp_path / name}" for name in ("base", "override")]
+
+    assert locations("validate-checkpoint", "--root=nodes/drifted", *options) == [
+        f"{tmp_path}/override:2"
+    ]
+
+
+def test_kubelet_log_finding_points_to_the_mismatch() -> None:
+    (location,) = locations("validate-checkpoint", "worker-1/kubelet.log")
+
+    assert "TotalMemSize" in line_at(location)
+
+
+@pytest.mark.parametrize("is_json", [False, True])
+def test_oom_finding_points_to_the_kill(is_json: bool, tmp_path: Path) -> None:
+    lines = Path("dmesg.txt").read_text().splitlines()
+    log = tmp_path / "log"
+    log.write_text(
+        "".join(f"{json.dumps({'MESSAGE': line}) if is_json else line}\n" for line in lines)
+    )
+
+    first, second = map(line_at, locations("explain-oom", log))
+
+    assert "task=sidecar," in first
+    assert "task=backup-agent," in second
