@@ -1,12 +1,14 @@
 """Tests for explain, help, version and completion, and for the code reference."""
 
+import re
 from collections.abc import Iterable
 
 import pytest
 from click.shell_completion import ShellComplete
 
-from memqos import __version__
+from memqos import __version__, plan_cgroups
 from memqos.adapters.package_data import CodeText, code_texts
+from memqos.manifests import NodeFacts
 from memqos.memory_manager.other_managers import CPU_STATE_CHECK, NUMA_LIMIT_CHECK
 from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 from memqos.memory_manager.reboot.forecast import RebootOutcome
@@ -84,6 +86,29 @@ def test_oom_warning_example_triggers_that_warning(text: CodeText) -> None:
         config = parse_config(example)
 
     assert text.code in {warning.code for warning in lint_config(config)}
+
+
+def example_config(text: CodeText) -> str:
+    """Return the KubeletConfiguration fields that an example quotes, as YAML."""
+    fields = re.findall(r"`(\w+): (.*?)`", text.example)
+    pod_fields = {"limits", "requests", "resources", "runtimeClassName", "spec"}
+    return "".join(f"{name}: {value}\n" for name, value in fields if name not in pod_fields)
+
+
+PLAN_ENTRIES = page_entries("memory-qos-plan") + page_entries("memory-qos-refusals")
+
+
+@pytest.mark.parametrize(
+    "text", [text for text in PLAN_ENTRIES if example_config(text)], ids=lambda text: text.code
+)
+def test_kubelet_config_example_triggers_that_finding(text: CodeText) -> None:
+    header = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
+    version = "1.36" if "1.36" in text.example else "1.37"
+    node = NodeFacts(capacity_bytes=4 << 30)
+
+    plan = plan_cgroups(header + example_config(text), node, kubelet_version=version)
+
+    assert text.code in {code for finding in plan.findings for code in finding.codes}
 
 
 def test_explain_prints_all_sections_and_ignores_case() -> None:
