@@ -1,6 +1,7 @@
 """Parse and format Kubernetes quantities (``resource.Quantity``).
 
-The grammar is that of apimachinery, quirks included: ``Mi`` is zero, and ``1K`` is invalid.
+The parser matches apimachinery. For example, a suffix without digits is zero, and ``1K`` is
+invalid.
 """
 
 from __future__ import annotations
@@ -167,7 +168,7 @@ def _scale(suffix: str) -> tuple[int, int, QuantityFormat] | None:
 
 
 def _nanos(integer: str, fraction: str, binary_exponent: int, decimal_exponent: int) -> int:
-    """Scale digits to 10^-9 units, without building huge integers for hostile input."""
+    """Convert a number's digits and exponents to 10^-9 units, capping very large values."""
     digits = (integer + fraction).lstrip("0")
     if not digits:
         return 0

@@ -112,14 +112,14 @@ def first_kubelet(feature: Feature) -> int:
 
 
 def kubelet_has(minor: int, feature: Feature) -> bool:
-    """Return whether kubelet 1.`minor` has a feature."""
+    """Return whether a kubelet minor version has a feature."""
     return minor >= _INTRODUCED_IN[feature]
 
 
 def may_have_kep_6232(minor: int | None) -> bool:
-    """Return whether a kubelet could implement drift tolerance. None is an unknown version.
+    """Return whether a kubelet could implement the drift tolerance of KEP-6232.
 
-    No version in the table implements it.
+    No verified release does, so this is true only for a newer or unknown (None) version.
     """
     return minor is None or minor > NEWEST_KUBELET
 

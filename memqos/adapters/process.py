@@ -45,7 +45,7 @@ class SignalClock:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Restore the handlers, or ignore further signals if the process is exiting."""
+        """Restore the signal handlers. If the process is exiting, ignore signals instead."""
         for number, handler in self._old_handlers.items():
             signal.signal(number, handler if self._pending_exit is None else signal.SIG_IGN)
         signal.set_wakeup_fd(self._old_wakeup_fd)

@@ -1,4 +1,4 @@
-"""Map findings to lines in manifests, Helm or kustomize sources, and the kubelet config."""
+"""Map findings to source lines in manifests, Helm charts, kustomizations and kubelet config."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ class SourceMap:
         )
 
     def _resolve(self, name: str) -> str:
-        """Resolve a source path against the root, with or without Helm's leading chart name."""
+        """Find a source file under the root, also trying its path without the Helm chart name."""
         candidates = [os.path.normpath(os.path.join(self.root, name))]
         candidates.append(os.path.normpath(os.path.join(self.root, name.partition("/")[2])))
         return next((path for path in candidates if os.path.isfile(path)), candidates[0])

@@ -242,7 +242,7 @@ class Checker:
                 raise CompileError(f"expected type 'bool' but found '{actual}'", offset, hint)
 
     def _require_stable_order(self, call: Call) -> None:
-        """Reject indexing or comparing a list built from a map: Go iterates in random order."""
+        """Reject expressions that depend on the order of map keys, which is random in Go."""
         if self._last_map_loop >= call.args[0].meta.start_pos:
             raise UnsupportedError("relying on the order of a map", call.offset)
 

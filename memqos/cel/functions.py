@@ -28,7 +28,7 @@ _UNIT_NS = {"Hours": 3600 * 10**9, "Minutes": 60 * 10**9, "Seconds": 10**9, "Mil
 
 
 def propagate_errors(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Adapt a function to celpy, which passes errors around as values."""
+    """Wrap a function so that it returns errors as values, as celpy expects."""
 
     def wrapper(*args: Any) -> Any:
         for arg in args:
@@ -43,7 +43,7 @@ def propagate_errors(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _arithmetic(operation: Callable[[Any, Any], Any], left: Any, right: Any) -> Any:
-    """Apply celpy's operator, but reject mixed types and keep the result's type."""
+    """Apply an arithmetic operator. Both operands must have the same type."""
     cls = type(left)
     if cls is not type(right):
         raise CELEvalError("no such overload")

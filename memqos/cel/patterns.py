@@ -1,4 +1,4 @@
-"""Regular expressions for ``matches()``. Go's regexp and RE2 share nearly all their syntax."""
+"""Implement CEL's ``matches()`` with RE2, whose syntax is nearly identical to Go's."""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ class Source:
     """A parsed expression.
 
     Attributes:
-        text: as written.
+        text: The original expression.
         code: the text with strings and comments blanked out; offsets are the same.
         tree: celpy's syntax tree.
     """
@@ -78,7 +78,7 @@ class Source:
         return CompileError(message, offset, hints.for_syntax(self.text, offset, message))
 
     def _simplify(self) -> None:
-        """Drop the nodes that only encode precedence, and fill in missing positions."""
+        """Remove redundant grammar nodes from a syntax tree, and fill in missing positions."""
         booleans = re.finditer(r"\b(?:true|false)\b", self.code)  # celpy loses their positions
         for node in self.tree.iter_subtrees_topdown():  # type: ignore[no-untyped-call]  # in lark
             if node.data == "literal" and node.meta.start_pos is None:
@@ -173,7 +173,7 @@ def elements(node: Node) -> list[Node]:
 
 
 def _mask(match: re.Match[str]) -> str:
-    """Blank out a comment or a string; reject strings that celpy reads differently."""
+    """Blank out a comment or string literal. Reject literals that celpy would misread."""
     text, offset = match[0], match.start()
     if text.startswith("//"):
         return " " * len(text)

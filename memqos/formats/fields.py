@@ -46,7 +46,7 @@ def is_field_name(key: object) -> bool:
 
 
 def redact(value: str) -> str:
-    """Redact long multi-word values, which can contain secrets from misindented lines."""
+    """Hide a long multi-word value in an error message, because it could contain a secret."""
     is_safe = len(value) <= 8 or re.fullmatch(r"[\w.,+%-]{1,40}", value)
     return value if is_safe else "***"
 

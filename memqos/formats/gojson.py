@@ -74,7 +74,7 @@ _FOLD = str.maketrans({"\u017f": "s", "\u212a": "k"})
 
 
 def fold(name: str) -> str:
-    """Fold a field name as Go does to match struct fields regardless of case."""
+    """Normalize a field name for case-insensitive matching, as Go does."""
     return (name if name.isascii() else name.translate(_FOLD)).lower()
 
 

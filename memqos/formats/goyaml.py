@@ -170,7 +170,7 @@ class YAMLDocument:
         return value
 
     def _count_expansion(self, value: Any, depth: int, line: int) -> None:
-        """Apply the size and depth limits to an aliased value, as if it were written out."""
+        """Check that expanding a YAML alias stays within the size and depth limits."""
         self.alias_bytes += _VALUE_BYTES
         if isinstance(value, str):
             self.alias_bytes += len(value.encode("utf-8", "replace"))

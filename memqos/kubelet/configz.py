@@ -13,7 +13,7 @@ from memqos.versions import Feature, kubelet_has
 
 
 def parse_configz(response: object, minor_version: int | None) -> ConfigFragment:
-    """Parse the decoded /configz response of kubelet 1.`minor_version`.
+    """Parse a kubelet's decoded /configz response.
 
     The response does not distinguish defaults from explicit values. A memoryThrottlingFactor that
     equals the version's default is treated as unset, with a note.

@@ -37,7 +37,7 @@ class FeatureGates:
 def resolve_gates(
     configured: Mapping[str, bool], minor_version: int, *, kep_6232: bool = False
 ) -> FeatureGates:
-    """Apply ``featureGates`` to the defaults of kubelet 1.`minor_version`.
+    """Apply ``featureGates`` to the defaults of a kubelet version.
 
     An unlisted version uses the nearest table, and accepts any gate that could exist in it.
     With `kep_6232`, the kubelet is assumed to have `DRIFT_TOLERANCE_GATE`.
@@ -95,10 +95,10 @@ def _dependency_errors(on: frozenset[str], known: Mapping[str, str]) -> Iterator
 
 
 def repair_gates(configured: Mapping[str, bool], minor_version: int) -> dict[str, bool]:
-    """Correct misspelled gates, and drop those that kubelet 1.`minor_version` rejects.
+    """Correct misspelled gates, and remove those that the kubelet version rejects.
 
-    In a conflict, a disabled gate wins over the gates that depend on it, so that the repair does
-    not undo a rollback.
+    If a gate depends on a disabled gate, remove the dependent one. Enabling the dependency could
+    undo a deliberate rollback.
     """
     candidates = {}
     for name, value in configured.items():

@@ -181,7 +181,7 @@ def _extract_config_map(config_map: Field, keys: Sequence[str]) -> Iterator[Conf
 
 
 def _combine(configs: Sequence[ConfigFragment]) -> ConfigFragment:
-    """Apply one set of flags to one configuration, as in a kubeadm file."""
+    """Merge a file's KubeletConfiguration with any kubelet flags in the same file."""
     parts = [config for config in configs if config.fields is not None]
     if len(parts) > 1:
         raise InputError(f"{len(parts)} KubeletConfigurations or node pools; pass only one")
@@ -191,7 +191,7 @@ def _combine(configs: Sequence[ConfigFragment]) -> ConfigFragment:
 
 
 def _describe(documents: Sequence[Document]) -> str:
-    """Describe input that has no kubelet settings, without quoting its values."""
+    """Describe an unsupported input for an error message, without revealing its values."""
     if not documents:
         return "empty"
     data = documents[0].data

@@ -159,7 +159,7 @@ def merge_fragments(fragments: Sequence[ConfigFragment]) -> ConfigFragment:
 
 
 def _serialized(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the fields as kubelet serializes them before it applies drop-ins.
+    """Return the fields as they are when kubelet starts to apply drop-ins.
 
     The default eviction thresholds are filled in. Empty lists are dropped, so they revert to their
     defaults.

@@ -26,7 +26,7 @@ _HUGEPAGES = "hugepages-"
 
 
 def reservation_error(resource: str, amount: str, minor_version: int) -> str | None:
-    """Return why kubelet 1.`minor_version` rejects one reserved amount, or None if it is valid."""
+    """Return kubelet's error for one reserved amount, or None if the amount is valid."""
     is_hugepages = resource.startswith(_HUGEPAGES)
     if is_hugepages and not kubelet_has(minor_version, Feature.RESERVED_HUGEPAGES):
         first = first_kubelet(Feature.RESERVED_HUGEPAGES)

@@ -37,7 +37,7 @@ class Unit:
         variables: the environment of the service.
         environment_files: the paths in ``EnvironmentFile``.
         invalid_lines: the numbers of the lines that are not unit syntax. systemd skips them.
-        is_drop_in: whether the text resets an ``ExecStart`` that it does not contain.
+        is_drop_in: Whether the text is a drop-in without its main unit.
     """
 
     arguments: tuple[str, ...]
@@ -57,8 +57,8 @@ def parse_unit(text: str, environment: str | None = None) -> Unit | None:
 
     Args:
         text: the unit.
-        environment: the content of its environment files, or None if they were not read. An
-            unset ``${NAME}`` is empty, but stays unexpanded if an unread file could set it.
+        environment: the content of its environment files, or None if they were not read. Variables
+            that an unread file could set are not expanded.
 
     Returns:
         The unit, or None if it sets neither a command nor an environment.

@@ -1,7 +1,7 @@
 """Parse kubelet settings that are not YAML or JSON: command lines, units, env files and TOML.
 
-The first line that is not a comment selects the format. The rest of the file must then follow
-that format, so a shell script is rejected instead of searched for flags.
+The first line that is not a comment selects the format. The entire file must then be in that
+format. Shell scripts are rejected.
 """
 
 from __future__ import annotations

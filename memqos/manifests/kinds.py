@@ -108,7 +108,7 @@ def nearest_kind(kind: str, group: str | None) -> str | None:
 
 
 def resembles_manifest(content: bytes) -> bool:
-    """Return whether a file that cannot be parsed has a key that is typical of manifests."""
+    """Return whether an unparsable file looks like a Kubernetes manifest."""
     return (
         re.search(rb"""(?m)^[^#\n]*?\b(?:apiVersion|kind|containers)["']?[ \t]*:""", content)
         is not None

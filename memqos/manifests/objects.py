@@ -62,7 +62,7 @@ def iterate_objects(data: object, path: str = "$", depth: int = 0) -> Iterator[A
 
 
 def is_manifest(data: object) -> bool:
-    """Return whether a document is meant to contain Kubernetes objects, even invalid ones."""
+    """Return whether a document looks like a Kubernetes manifest, even an invalid one."""
     if isinstance(data, list):
         return any(map(_looks_like_object, data))
     if isinstance(data, dict) and _is_jsonnet_output(data):
@@ -131,7 +131,7 @@ def _parse_object(data: object, path: str) -> APIObject:
 
 
 def _infer_kind(body: Mapping[str, object]) -> str | None:
-    """Infer the kind of a stored object that client-go serialized without one."""
+    """Infer the kind of an object from its fields, because client-go can omit ``kind``."""
     # kubectl prints kind and metadata after the items, so a list without both is truncated.
     if isinstance(body.get("items"), list) and "metadata" in body:
         return "List"

@@ -98,7 +98,7 @@ class Resize:
 
     @property
     def in_progress(self) -> bool:
-        """Whether kubelet may have written only some of the new values."""
+        """Whether kubelet is applying the resize, so that cgroups may be partly updated."""
         return ResizeState.IN_PROGRESS in dict(self.states)
 
 

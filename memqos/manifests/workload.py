@@ -77,7 +77,7 @@ def replicate(workloads: Sequence[Workload]) -> list[Pod]:
 def split_custom_resource(item: APIObject) -> list[APIObject]:
     """Return one object per pod template in a supported custom resource.
 
-    A resource that is already in a cluster yields none, because its real pods can be listed.
+    A resource exported from a cluster is skipped, because its actual pods can be listed instead.
     """
     if item.group not in GROUPS_WITH_TEMPLATES or "uid" in item.metadata:
         return []

@@ -46,8 +46,8 @@ class Admission:
         message: the placement, or why there is none.
         numa_nodes: where its memory is pinned; empty if it is rejected or not pinned.
         rejection: None if it is admitted.
-        blocked_by: the assignments on the NUMA nodes that could otherwise hold it. Empty if it
-            would be rejected on an idle machine too.
+        blocked_by: The assignments that prevent admission. Empty if the container would not fit on
+            an empty machine either.
         assumptions: the limits of this prediction.
     """
 
@@ -222,7 +222,10 @@ def _affinity(nodes: Iterable[NUMAUsage]) -> _Affinity:
 
 
 def _respects_groups(nodes: tuple[NUMAUsage, ...]) -> bool:
-    """Return whether each NUMA node is unused or already grouped with exactly these nodes."""
+    """Return whether a set of NUMA nodes is compatible with the existing NUMA groups.
+
+    Each node must be unused, or already belong to a group with exactly these nodes.
+    """
     affinity = _affinity(nodes)
     return all(affinity == set(node.group) for node in nodes if node.group)
 

@@ -152,7 +152,7 @@ def _overlapping_groups(groups: set[tuple[int, ...]]) -> set[tuple[int, ...]]:
 
 
 class AppliedAssignments(NamedTuple):
-    """A machine state with the assignments applied, and the assignments that did not fit."""
+    """The result of `apply_assignments`: the new state, and any assignments that did not fit."""
 
     state: MachineState
     unsatisfiable: tuple[AssignmentFailure, ...]

@@ -178,7 +178,7 @@ def config_warnings(config: KubeletConfig) -> list[str]:
 
 
 def placeholder_machine(config: KubeletConfig | None) -> Machine:
-    """Return an oversized machine, for validating a configuration without a real node."""
+    """Return a very large fake machine, for validating a configuration without a node."""
     node_ids = {item.numa_node for item in config.reserved_memory} if config else set()
     size_bytes = 1 << 50
     nodes = (NUMANode(node_id, size_bytes, None) for node_id in sorted(node_ids or {0}))

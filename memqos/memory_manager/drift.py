@@ -296,7 +296,7 @@ def _compare_sums(
 
 
 def _group_sum(state: MachineState, cells: Cells, resource: str, field: str) -> int | None:
-    """Sum a field over a NUMA group modulo 2^64. Return None if kubelet would panic."""
+    """Sum a field over a NUMA group with uint64 wraparound. None means a kubelet panic."""
     total = 0
     for node_id in cells:
         table = memory_map(state.get(node_id)).get(resource)

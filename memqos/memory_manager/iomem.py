@@ -84,7 +84,7 @@ class KernelImage:
 
     @property
     def is_inconclusive(self) -> bool:
-        """Whether the text lacks addresses that kubelet, running as root, would see."""
+        """Whether the size is unknown only because the text was redacted or truncated."""
         return self.is_incomplete or (
             self.status is ImageStatus.HIDDEN and not any(segment.end for segment in self.segments)
         )

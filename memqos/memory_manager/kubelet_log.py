@@ -413,9 +413,10 @@ def _drift(difference: Difference) -> NodeDrift | None:
 
 
 def _drift_without_node(cause: Difference | ConfigRejection) -> int | None:
-    """Return the drift from a kubelet 1.37 message, which names no NUMA node or resource.
+    """Parse the drift from a kubelet 1.37 message, which omits the NUMA node and resource.
 
-    Return None for a multiple of the hugepage size, because the page count may have changed.
+    Return None if the drift is a multiple of the hugepage size, because the cause could then be a
+    changed hugepage count.
     """
     if not isinstance(cause, Difference) or (cause.node, cause.resource) != (None, None):
         return None

@@ -1,4 +1,4 @@
-"""Detect startup failures of the CPU and Topology Managers, which affect the same nodes.
+"""Detect CPU Manager and Topology Manager errors that prevent kubelet from starting.
 
 Source: ``validateState`` in ``cpumanager/policy_static.go``, and ``NewManager`` in
 ``topologymanager/topology_manager.go``. The checksum of ``cpu_manager_state`` is not verified.
@@ -132,7 +132,7 @@ def check_cpu_state(
 def _check_without_config(
     state: _CPUState, online: frozenset[int] | None
 ) -> StartupFailure | SkippedCheck:
-    """Check only for removed CPUs. Unrecorded CPUs may be due to strict-cpu-reservation."""
+    """Check the CPU state without a configuration. Only removed CPUs can be detected."""
     recorded = state.shared | state.assigned
     if state.policy == "static" and online is not None and not recorded <= online:
         return _changed_cpus(recorded, online)

@@ -600,10 +600,10 @@ def _require_complete_config(inputs: ValidationInput) -> None:
 
 
 def require_matching_machine(inputs: ValidationInput) -> None:
-    """Raise MissingInputError if the checks fail because of the machine's NUMA nodes.
+    """Raise MissingInputError if the checkpoint does not match the machine's NUMA nodes.
 
-    Call this for a machine on which kubelet has never run, such as a laptop. A mismatch there
-    means that the checkpoint belongs to a different node, and says nothing about that node.
+    Call this when memqos runs on a machine that is not a node, such as a laptop. A mismatch there
+    only shows that the checkpoint came from a different machine.
     """
     _require_complete_config(inputs)
     result = evaluate(inputs)
@@ -616,7 +616,7 @@ def require_matching_machine(inputs: ValidationInput) -> None:
 
 
 def _require_hugepages(inputs: ValidationInput, result: ValidationResult) -> None:
-    """Raise UnknownAnswerError if the rejection could be due to uncollected hugepage counts."""
+    """Raise UnknownAnswerError if the verdict depends on unknown hugepage counts."""
     if result.reason not in (Reason.RESOURCE_SET_DIFFERS, Reason.ASSIGNMENT_RESOURCE_MISSING):
         return
     for node in inputs.machine.nodes:

@@ -170,7 +170,7 @@ def _is_throttled(
 
 
 def _protection(request: int, policy: Policy, qos: QOSClass, minor_version: int) -> dict[str, int]:
-    """Return the file that protects the request of a pod or container, with its value."""
+    """Return the memory.min or memory.low value that protects a memory request."""
     if not request:
         return {}
     if not kubelet_has(minor_version, Feature.RESERVATION_POLICY):

@@ -238,7 +238,7 @@ def _distribute(
 
 
 def _limiter(parent: _Pages, inherited: _Effective, field: str) -> str:
-    """Return the cgroup that limits a parent's protection: the parent or one of its ancestors."""
+    """Return the cgroup whose setting limits the protection available to a parent's children."""
     if inherited.limited_by is None or inherited.pages >= getattr(parent, field):
         return parent.path
     return inherited.limited_by

@@ -81,7 +81,7 @@ class Cycle:
 
 
 def initial_cycle(last_trigger_ns: int | None = None) -> Cycle:
-    """Return a placeholder to pass as `before` to the first `run_cycle`."""
+    """Return the initial state to pass to the first call of `run_cycle`."""
     state = HandlerState(last_trigger_ns=last_trigger_ns)
     return Cycle(outcome=CycleOutcome.NO_FIRE, values={}, state=state)
 

@@ -313,7 +313,7 @@ def _cool_down(branch: Sequence[CompiledExpression]) -> int | None:
 
 
 def _test_candidates() -> Iterator[Candidate]:
-    """Yield test cgroups for each class: typical, at peak usage, at the limit, and unreadable."""
+    """Yield sample cgroups of each class, with typical and edge-case memory values."""
     for current, peak, limit in (
         (TYPICAL_BYTES, 2 * TYPICAL_BYTES, None),
         (LARGE_BYTES, LARGE_BYTES, None),

@@ -148,7 +148,7 @@ def trigger_inputs(
 
 
 def is_blind(names: frozenset[str], tree: Tree) -> bool:
-    """Return whether the named variables need PSI, but no cgroup has a ``memory.pressure``."""
+    """Return whether the trigger needs PSI, but no cgroup has a ``memory.pressure`` file."""
     return _needs_psi(names) and not any(_PRESSURE in files for files in tree.values())
 
 
@@ -158,7 +158,7 @@ def _needs_psi(names: frozenset[str]) -> bool:
 
 
 def derivative_baseline(variables: Variables) -> Tree:
-    """Validate a sample and return the baseline for the next sample's derivatives.
+    """Validate a sample, and return the values that the next cycle uses to calculate rates.
 
     Talos keeps the values of removed cgroups forever. memqos prunes them to bound its memory.
 

@@ -115,7 +115,7 @@ def _question(case: Case) -> dict[str, Any]:
 
 
 def compare_admission(minor: int) -> int:
-    """Record the answers of kubelet 1.`minor`, and return how many differ from those of memqos."""
+    """Record a kubelet version's admission decisions, and count the differences from memqos."""
     output = subprocess.check_output(
         [build_admission(minor)],
         input="".join(f"{json.dumps(_question(case))}\n" for case in cases()),

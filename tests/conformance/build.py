@@ -48,7 +48,7 @@ class UnavailableError(Exception):
 
 
 def build(minor: int) -> Path:
-    """Build the oracle for kubelet 1.``minor`` if needed, and return its path.
+    """Build the oracle for a kubelet minor version if needed, and return its path.
 
     Raises:
         UnavailableError: Go or a required module is missing.
@@ -102,7 +102,7 @@ def _compile(release: str, contents: dict[Path, str], program: Path) -> None:
 
 
 def build_admission(minor: int) -> Path:
-    """Build the program that admits pods as kubelet 1.`minor` does, and return its path.
+    """Build the pod admission oracle for a kubelet minor version, and return its path.
 
     Raises:
         UnavailableError: Go or a required module is missing.

@@ -9,7 +9,7 @@ import click
 
 
 class HiddenPods(NamedTuple):
-    """A set of pods, identified both by ``Pod/namespace/name`` and by UID."""
+    """The pods to omit from the output, by ``Pod/namespace/name`` and by UID."""
 
     names: frozenset[str] = frozenset()
     uids: frozenset[str] = frozenset()

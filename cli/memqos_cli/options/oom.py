@@ -286,5 +286,5 @@ _OPTIONS: dict[str, Callable[[Any], Any]] = {
 
 
 def policy_options(*names: str) -> Callable[[Command], Command]:
-    """Add the options for the named `Policy` fields, and pass them to the command as `policy`."""
+    """Add the options for the given `Policy` fields. The command receives one `policy`."""
     return option_group("policy", Policy, {name: _OPTIONS[name] for name in names})

@@ -1,6 +1,6 @@
 """Separate the plugin's options from those of the command that it runs.
 
-click cannot do this: with unknown options ignored, it would find ``-n`` inside ``-ojson``.
+This needs a custom parser, because click would read the last letter of ``-ojson`` as ``-n``.
 """
 
 from __future__ import annotations

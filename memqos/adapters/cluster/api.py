@@ -36,7 +36,7 @@ class APIClient:
 
     Attributes:
         connect: returns a new connection, given a timeout in seconds.
-        headers: sent with every request.
+        headers: The HTTP headers to send with every request.
     """
 
     connect: Callable[[float], HTTPConnection]

@@ -31,7 +31,7 @@ class Kubectl:
         return ["kubectl", *self.options, *arguments]
 
     def connect(self) -> None:
-        """Check that the API server responds, and let a credential plugin prompt the user."""
+        """Check the connection to the API server. A credential plugin may prompt the user."""
         if self.run("get", "--raw=/version", stderr=None).returncode:
             raise HostIOError("kubectl", "cannot connect to the cluster; check your kubeconfig")
 
@@ -43,7 +43,7 @@ class Kubectl:
         """Run kubectl and return its standard output.
 
         Raises:
-            HostIOError: kubectl failed; the message is kubectl's.
+            HostIOError: kubectl failed. The error contains its message.
         """
         result = self.run(*arguments, **process_options)
         if result.returncode:

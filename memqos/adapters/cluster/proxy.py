@@ -1,4 +1,4 @@
-"""Reach the API server through one ``kubectl proxy`` instead of one kubectl per request."""
+"""Access the API server through ``kubectl proxy``, to avoid starting kubectl per request."""
 
 from __future__ import annotations
 
@@ -42,7 +42,9 @@ class _UnixConnection(HTTPConnection):
 
 @contextmanager
 def open_proxy(kubectl: Kubectl) -> Iterator[APIClient]:
-    """Run a read-only proxy for nodes, pods and configz, on a socket private to this user.
+    """Start a read-only ``kubectl proxy`` on a private Unix socket, and yield a client.
+
+    The proxy allows access only to nodes, pods and /configz.
 
     Raises:
         HostIOError: the cluster is unreachable, or the proxy does not start.

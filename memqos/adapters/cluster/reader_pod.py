@@ -69,10 +69,10 @@ class ReaderPod:
         return archive
 
     def wait_until_deleted(self) -> None:
-        """Wait briefly for the deletion to finish.
+        """Wait briefly for the pod's deletion to finish.
 
-        Otherwise kubelet still counts this pod when the next reader pod starts, and an audit
-        would report the sums of the parent cgroups as wrong.
+        Until then, kubelet counts the pod in the parent cgroups' totals, which the next audit
+        would report as wrong.
         """
         deadline = time.monotonic() + _DELETION_TIMEOUT_SECONDS
         while time.monotonic() < deadline and self.kubectl.run("get", "pod", self.name).stdout:
@@ -155,7 +155,7 @@ def _require_permissions(kubectl: Kubectl) -> None:
 
 
 def _run_to_completion(kubectl: Kubectl, arguments: Sequence[str], stdin: bytes = b"") -> bytes:
-    """Defer Ctrl-C during a call, so that pod creation and deletion run to completion."""
+    """Run kubectl with Ctrl-C deferred, so that pod creation or deletion is not interrupted."""
     signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
     previous = signal.pthread_sigmask(signal.SIG_BLOCK, signals)
     try:

@@ -235,7 +235,7 @@ def _read_document(item: ResultDocument, name: str) -> NodeOutcome:
 
 
 class HasBootIDs(Protocol):
-    """A result whose node is identified by its boot IDs."""
+    """The protocol for results that identify their node by its boot IDs."""
 
     @property
     def boot_ids(self) -> Sequence[str]:

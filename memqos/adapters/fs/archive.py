@@ -73,7 +73,7 @@ class ArchiveLimits:
         self._memory_bytes = self._entries = 0
 
     def add_entry(self, name: str, content: str | bytes = b"") -> None:
-        """Account for an entry; raise TooLargeError if that exceeds a limit."""
+        """Count an entry toward the limits, and raise TooLargeError if one is exceeded."""
         # Not len(): one wide character makes Python use four bytes for every character.
         self._memory_bytes += sys.getsizeof(name) + sys.getsizeof(content) + _ENTRY_OVERHEAD
         self._entries += 1
@@ -120,7 +120,7 @@ class _ForwardReader:
 
     @contextmanager
     def content(self) -> Iterator[None]:
-        """Suspend the header limits while a member's content is read, then reset them."""
+        """Disable the header size limits while the content of an archive member is read."""
         self._header_bytes = None
         yield
         self._header_bytes = self._header_lines = 0

@@ -29,7 +29,7 @@ class Host:
         self.root = os.fspath(root)
 
     def display(self, path: str) -> str:
-        """Return the path as the user would type it."""
+        """Return the path to show in messages, including the root."""
         return os.path.join(self.root, path)
 
     def check(self) -> None:
@@ -91,9 +91,9 @@ class Host:
         return os.path.islink(self._resolve_parent(path))
 
     def writable_path(self, path: str) -> str | None:
-        """Return the local path at which to replace a file, or None in an archive.
+        """Return the local path for replacing a file, or None if the host is an archive.
 
-        Only the parent directory is resolved, so that the writer can reject a symbolic link.
+        A symbolic link in the last component is not resolved, so that the writer can reject it.
         """
         return self._resolve_parent(path)
 

@@ -188,7 +188,7 @@ def _read_files(
     location: str,
     unreadable: Callable[[str, HostIOError], None],
 ) -> Mapping[str, str]:
-    """Read files relative to an open directory, which saves a path lookup per file."""
+    """Read a cgroup's files through its directory descriptor, which is faster than by path."""
     contents = {}
     for name in names:
         try:
@@ -310,7 +310,7 @@ def _mount_point(host: Host) -> str:
 
 
 def require_cgroups(cgroups: Iterable[CgroupFiles], location: str) -> None:
-    """Check that a directory walk found real cgroups.
+    """Check that a directory tree contains cgroups, rather than ordinary directories.
 
     Raises:
         HostIOError: No directory has a requested file or a kubepods name.

@@ -281,7 +281,7 @@ def read_own_checkpoint(host: Host) -> bytes | None:
     """Read the checkpoint in kubelet's root directory, or return None if it is missing.
 
     Raises:
-        HostIOError: it cannot be read.
+        HostIOError: The checkpoint cannot be read.
     """
     location = locate_checkpoint(find_root_dir(host))
     return read_checkpoint(host, location=location, directory_required=False)
@@ -328,7 +328,7 @@ def _check_checkpoint(
 def _check_local_machine(
     host: Host, checkpoint: str | None, machine_info: str | None, inputs: ValidationInput
 ) -> tuple[str, ...]:
-    """Return a warning if a copied checkpoint is compared with the machine that runs memqos."""
+    """Warn if a copied checkpoint is being validated against the local machine."""
     if checkpoint is None or machine_info is not None or host.root != "/":
         return ()
     default_dir = os.path.dirname(CHECKPOINT)

@@ -272,7 +272,7 @@ def _open_directory(directory: str) -> Iterator[int]:
 
 @contextmanager
 def _locked(directory: str, path: str) -> Iterator[int]:
-    """Lock the directory itself, so that a killed run leaves no lock file."""
+    """Lock the checkpoint's directory. Unlike a lock file, this leaves nothing behind."""
     with ExitStack() as stack:
         with _wrap_errors(directory):
             descriptor = stack.enter_context(_open_directory(directory))

@@ -112,7 +112,9 @@ def _files(name: str) -> Iterator[str]:
 
 
 def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
-    """Discover kubelet's configuration from its process, its unit, or known paths, in that order.
+    """Find kubelet's configuration on a node.
+
+    The search order is the running process, the systemd unit, and the default paths.
 
     Returns:
         The source, for messages, and the configuration; None if there is none.

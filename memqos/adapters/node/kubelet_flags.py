@@ -1,4 +1,4 @@
-"""Find the flags that a node's kubelet runs with, or will be started with."""
+"""Find kubelet's flags in its running process or its service definition."""
 
 from __future__ import annotations
 

@@ -78,7 +78,7 @@ def _run(command: str, seconds: float, victim: str, outcome: str) -> str | None:
 
 
 def _prepare_child() -> None:
-    """Drop the hook's inherited OOM protection, and let it adopt its orphaned descendants."""
+    """Reset the hook's oom_score_adj and make it a subreaper. Runs before exec."""
     raise_oom_score()
     _LIBC.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 

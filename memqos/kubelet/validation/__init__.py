@@ -25,7 +25,7 @@ __all__ = ["ConfigError", "memory_manager_errors", "validate_config"]
 def validate_config(
     config: KubeletConfig, minor_version: int, *, kep_6232: bool = False
 ) -> tuple[ConfigError, ...]:
-    """Return the errors that stop kubelet 1.`minor_version` on any machine.
+    """Return the configuration errors that prevent kubelet from starting on any machine.
 
     If there are none, kubelet goes on to the checks of `memory_manager_errors`. With `kep_6232`,
     kubelet is assumed to know that KEP's feature gate.

@@ -54,7 +54,7 @@ def eviction_errors(config: KubeletConfig) -> Iterator[ConfigError]:
 def _field_errors(
     field: str, values: Mapping[str, str], check: Callable[[str], None], fallback: str
 ) -> Iterator[ConfigError]:
-    """Validate a map of signals. `fallback` replaces a memory value that cannot be corrected."""
+    """Validate one eviction field. The fix uses `fallback` for an invalid memory value."""
     problems = []
     repaired = {}
     for name, text in values.items():

@@ -50,7 +50,7 @@ ALPHA_FACTOR = 0.9
 def gate_errors(
     config: KubeletConfig, errors: tuple[str, ...], minor_version: int
 ) -> Iterator[ConfigError]:
-    """Yield the errors of ``featureGates``. The fix also covers fields that need those gates."""
+    """Validate ``featureGates``. Each fix also corrects the fields that depend on the gates."""
     gates = repair_gates(config.feature_gates, minor_version)
     fields: dict[str, object] = {"featureGates": gates}
     for error in gated_field_errors(evolve(config, feature_gates=gates), minor_version):

@@ -1,6 +1,7 @@
-"""The checkpoint checksum: FNV-1a over go-spew's ``%#v`` dump of the content.
+"""Calculate the checksum of a Memory Manager checkpoint.
 
-Source: kubelet checkpointmanager and go-spew 1.1.1, checked against both.
+kubelet prints the checkpoint struct with go-spew's ``%#v`` and hashes that text with FNV-1a.
+Source: kubelet's checkpointmanager package and go-spew 1.1.1.
 """
 
 from __future__ import annotations
@@ -49,12 +50,12 @@ def content_checksums(content: CheckpointContent, struct_name: str = STRUCT_NAME
 
 
 def data_checksum(data: str) -> int:
-    """Return v3's ``dataChecksum`` of the decoded ``data`` string."""
+    """Calculate the ``dataChecksum`` field of a v3 checkpoint from its ``data`` string."""
     return fnv1a_32(b"(string)" + data.encode())
 
 
 class Dump(NamedTuple):
-    """The text to hash: a common prefix and one suffix per format."""
+    """The text that kubelet hashes, split into a common prefix and the v1 and v2 endings."""
 
     common: str
     v1_end: str
@@ -62,7 +63,7 @@ class Dump(NamedTuple):
 
 
 def dump(content: CheckpointContent, struct_name: str = STRUCT_NAME) -> Dump:
-    """Render go-spew's ``%#v`` of a pointer to the checkpoint struct."""
+    """Format a checkpoint exactly as go-spew's ``%#v`` does."""
     writer = _Writer()
     writer.text(f"(*state.{struct_name}){{PolicyName:")
     writer.scalar("string", content.policy_name)

@@ -44,8 +44,8 @@ class DriftReport:
             of n times `BUCKET_BYTES`. The last bucket starts at `OVERFLOW_BYTES`.
         histogram_over_bound: The same, for NUMA nodes that exceed their automatic tolerance.
         unchanged: The number of NUMA nodes without drift.
-        grace_used_bytes: The largest part of the safety margin that a tolerated drift or a
-            recorded reboot used, or None without data.
+        grace_used_bytes: The most that any node used of the 64Mi safety margin, or None without
+            data.
         bound_unknown: The number of NUMA nodes whose automatic tolerance is unknown.
         drift_range: The lowest and highest signed drift in bytes, or None without data.
         bound_range: The lowest and highest automatic tolerance in bytes, or None without data.
@@ -221,10 +221,10 @@ class _Smallest(Generic[Item]):
 
 
 def _attention_key(result: NodeResult) -> tuple[int, Fraction, str, str]:
-    """Sort failing nodes first, then unknown, then order-dependent, then all others.
+    """Return the sort key that lists the most urgent nodes first.
 
-    Within each class, sort by the fraction of the tolerance used. An unknown tolerance counts as
-    its minimum, the safety margin.
+    The order is failing, unknown, order-dependent, and then all others. Ties are sorted by the
+    fraction of the tolerance used, assuming 64Mi for an unknown tolerance.
     """
     tolerance_used = Fraction(
         result.worst_bytes, result.auto_bound_bytes or KernelImage.GRACE_BYTES

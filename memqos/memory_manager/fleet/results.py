@@ -232,7 +232,7 @@ def what_if(
 def select_latest(last_boots: Mapping[int, str], earlier_boots: Iterable[str]) -> set[int]:
     """Select the latest snapshot of each node.
 
-    A snapshot is outdated if another one lists its last boot as an earlier boot. Of several
+    A snapshot is outdated if another one shows that its node has rebooted since. Of several
     snapshots from the same boot, the last one is selected.
 
     Args:

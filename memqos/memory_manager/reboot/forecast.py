@@ -94,8 +94,8 @@ def _forecast_placement(
 ) -> Placement:
     """Forecast a boot that loads the kernel on `numa_node`.
 
-    The exact memory sizes are unpredictable. The checkpoint is validated at the middle and both
-    ends of their range, and at the sizes closest to the recorded ones.
+    The exact memory sizes are unpredictable, so the checkpoint is validated for several: the
+    lowest, middle and highest sizes, and those closest to the checkpoint.
     """
     recorded = memory_totals(inputs.stored_state)
     middle = {node.numa_node: (node.lowest_bytes + node.highest_bytes) // 2 for node in memory}
@@ -226,7 +226,7 @@ def _advise(
 
 
 class ImageSource(StrEnum):
-    """The source of the estimate of the kernel's memory footprint.
+    """How the kernel's memory footprint was estimated.
 
     Attributes:
         MEASURED: An earlier boot that loaded the same kernel on a different NUMA node.

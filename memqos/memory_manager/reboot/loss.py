@@ -1,4 +1,4 @@
-"""Detect cumulative memory loss that stays within the tolerance on each boot."""
+"""Detect memory that is lost gradually, in steps that each stay within the tolerance."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def memory_loss_warnings(
 
 
 def cumulative_loss(totals: Sequence[int], image: KernelImage | None) -> int:
-    """Return the bytes lost over several boots, or 0 if the automatic tolerance covers them.
+    """Return the total bytes lost over several boots, or 0 if that is within the tolerance.
 
     A re-baseline compares only with the previous boot, so it accepts any series of small losses.
     A loss in a single step is not reported here, because checkpoint validation reports it.

@@ -101,7 +101,7 @@ class Remedy:
         state_file: For `RESET`, the file's name if it is not the Memory Manager's.
         tolerance: For `REBASELINE`, the tolerance to use if the automatic one is too small.
         at_every_boot: For `REBASELINE`, whether the remedy concerns future boots.
-        needs_recheck: Whether running as root on the node would show more.
+        needs_recheck: Whether the user should repeat the check as root on the node.
     """
 
     action: Action
@@ -360,7 +360,7 @@ def _lost_assignment(cause: object) -> str:
 
 
 def _assignments_differ(inputs: ValidationInput) -> Remedy:
-    """Recommend toggling PodLevelResourceManagers if that makes the assignments match."""
+    """Choose a remedy for mismatched assignments. Toggling PodLevelResourceManagers may help."""
     enabled = inputs.settings.pod_level_gate
     explanation = "the assignments of the pods do not add up to the recorded machine state"
     if inputs.content.pod_entries:

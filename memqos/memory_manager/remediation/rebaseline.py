@@ -127,9 +127,10 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
 def _load_original_format(
     inputs: ValidationInput, checkpoint: LoadedCheckpoint
 ) -> LoadedCheckpoint | None:
-    """Load the checkpoint in its original format. Return None for an inconsistent v3 file.
+    """Load the checkpoint in the format that it was written in.
 
-    1.36 and earlier read a v3 file through its v1 copy.
+    kubelet 1.36 and earlier read only the v1 copy inside a v3 file. Return None if that copy
+    disagrees with the v3 data.
     """
     if kubelet_has(inputs.minor_version, Feature.CHECKPOINT_V3):
         return checkpoint

@@ -28,11 +28,11 @@ class NodeAccess:
 
     Attributes:
         checkpoint: the path of ``memory_manager_state``.
-        local_copy: the copy of that file that `options` select, if the inputs were collected.
+        local_copy: The path of the checkpoint in a local snapshot, or None on a live node.
         unit: the systemd unit that runs kubelet, None if unknown.
-        is_local: whether that unit runs on the machine where the commands will be typed.
+        is_local: Whether memqos is running on the node itself.
         needs_root: whether changing the checkpoint requires root.
-        recheck_helps: False if running as root on the node would read the same inputs again.
+        recheck_helps: Whether running again as root on the node could provide more data.
         program: the argument list that runs memqos.
         options: the arguments that select this node's inputs.
     """

@@ -64,7 +64,7 @@ class AuditedCgroup:
         return parent_of(self.path)
 
     def is_stale(self, file: str) -> bool:
-        """Return whether a file is set although it should have the kernel's default."""
+        """Return whether a file has a leftover value instead of the kernel's default."""
         if self.desired is None or file in self.unchecked:
             return False
         default = KERNEL_DEFAULTS[file]
@@ -291,7 +291,7 @@ def expect_config(
 
 
 def _files_by_kind(plan: Plan) -> Mapping[str, Mapping[str, str]]:
-    """Return the files that kubelet writes even for a pod without requests or limits."""
+    """Return the files that kubelet always writes, for each kind of cgroup."""
     pod = Pod(kind="Pod", namespace="", name="", containers=(Container("", ContainerRole.APP),))
     *node_cgroups, pod_cgroup, container_cgroup = plan_files(plan.config, plan.node, [pod]).cgroups
     files = {cgroup.role: cgroup.files for cgroup in node_cgroups}

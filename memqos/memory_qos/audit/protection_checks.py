@@ -90,7 +90,7 @@ def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
 
 
 def _required_writes(path: str, file: str, node: AuditedNode) -> Iterator[tuple[str, int]]:
-    """Yield the writes that protect a cgroup and its underprotected ancestors."""
+    """Yield the (file, bytes) writes that raise the protection of a cgroup and its ancestors."""
     needed = node.claims[path, file]
     yield node.file(path, file), needed
     while (cgroup := node.by_path.get(path)) and cgroup.parent in node.by_path:

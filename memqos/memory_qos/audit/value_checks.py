@@ -166,7 +166,7 @@ def _recreate(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
 
 
 def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNode) -> Finding:
-    """Report a stale value in a file that kubelet does not set."""
+    """Report a value that is left over from an earlier kubelet configuration."""
     reset = write_file(node.file(cgroup.path, file), KERNEL_DEFAULTS[file])
     size = actual if actual == "max" else format_bytes(cgroup.sizes[file])
     finding = partial(

@@ -1,4 +1,4 @@
-"""Distinguish incorrect cgroup values from those of a different kubelet version."""
+"""Detect cgroup values that look wrong only because the wrong kubelet version was assumed."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _MISMATCH_CODES = STALE_CODES | {
 def other_versions(
     config: MemoryQOSConfig, findings: Sequence[Finding]
 ) -> Iterator[MemoryQOSConfig]:
-    """Yield the settings of each version that might explain the value errors, oldest first."""
+    """Yield the settings of other kubelet versions that could have written these values."""
     if not config.version_assumed or not _mismatches(_errors(findings)):
         return
     # Only a kubelet that has memoryReservationPolicy writes memory.low.

@@ -284,7 +284,7 @@ def _classify(earlier: ContainerRates, current: ContainerRates) -> Change:
 def _account_for_throttling(
     containers: Sequence[ContainerComparison],
 ) -> Iterator[ContainerComparison]:
-    """Turn an improvement into a trade-off if any container of the workload is throttled more."""
+    """Change a BETTER result to TRADE_OFF if throttling increased anywhere in the workload."""
     throttled = {
         item.workload
         for item in containers

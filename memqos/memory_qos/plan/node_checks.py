@@ -327,9 +327,9 @@ def _check_reserved_cgroup(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Findin
 
 
 def _requests_on_one_node(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> int:
-    """Return the largest total of memory requests that must share a node, in bytes.
+    """Return the highest total memory request that a single node must hold, in bytes.
 
-    The scheduler spreads unbound pods, so each of them only has to fit by itself.
+    Unscheduled pods can run on different nodes, so their requests are not added together.
     """
     requests = [to_bytes(pod_request(pod, dra=plan.config.dra_memory)) for pod in pods]
     if colocated:

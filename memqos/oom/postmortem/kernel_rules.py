@@ -56,7 +56,7 @@ def _by_share(
     advice: Advice,
     detail: str = "",
 ) -> Diagnosis | None:
-    """Return a diagnosis if `holder` used a large enough share of the memory."""
+    """Return a diagnosis if `size_bytes` is a large enough share of total memory to matter."""
     share = incident.memory.share(size_bytes)
     if share <= POSSIBLE_SHARE:
         return None
@@ -220,7 +220,7 @@ def _largest_without_victim(incident: Incident) -> Diagnosis | None:
 
 
 def _lacks_tasks(incident: Incident) -> bool:
-    """Return whether the task table is missing, or so short that it could omit the cause."""
+    """Return whether the task table is missing or appears to be incomplete."""
     memory = incident.memory
     listed_bytes = sum(consumer.rss_bytes for consumer in memory.consumers)
     unlisted_bytes = memory.size_of(MemoryKind.ANON) - listed_bytes
@@ -360,7 +360,7 @@ def _victim_consumer(incident: Incident, victim: KilledProcess) -> Consumer:
 
 
 def _private_bytes(incident: Incident, consumer: Consumer) -> int:
-    """Cap a consumer's RSS at all anonymous memory, because RSS also counts shared pages."""
+    """Estimate a process group's private memory: its RSS, capped at total anonymous memory."""
     event = incident.event
     if "active_anon" not in event.node_pages and "anon" not in event.cgroup_stats:
         return consumer.rss_bytes

@@ -27,7 +27,7 @@ class LogLine:
 
     @property
     def has_prefix(self) -> bool:
-        """Whether the line starts like a log line."""
+        """Whether the line has a log prefix, such as a timestamp."""
         return bool(self.node or self.when or self.program)
 
     @property

@@ -100,7 +100,7 @@ _COLLECT_LOG = run("", "journalctl", "-k", "--no-pager", needs_root=True)
 
 
 def limit_other_process(name: str) -> Advice:
-    """Advise limiting the process that used the memory, instead of changing the victim."""
+    """Advise limiting the process that used the memory, which was not the victim."""
     return fix(
         f"Reduce or limit the memory of {name}: MemoryMax= for a systemd unit, "
         "resources.limits.memory for a pod."

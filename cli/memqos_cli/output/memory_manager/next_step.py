@@ -81,7 +81,7 @@ def remedy_fields(remedy: Remedy, node: NodeAccess) -> dict[str, Any]:
 
 
 def _one_line(remedy: Remedy, advice: Advice) -> str | None:
-    """Chain the commands of all steps, so that a script cannot skip the drain.
+    """Join the commands of all steps into one command line, including the drain.
 
     Return None if there is no command, or if a step edits the configuration.
     """
@@ -130,7 +130,7 @@ def _yaml_lines(fields: Mapping[str, object]) -> list[str]:
 
 
 def _locate_edits(fields: Mapping[str, object], host: Host | None, log: str) -> list[Edit]:
-    """Split fields between the configuration file and the flags, which override the file.
+    """Decide whether each field must be set in the configuration file or as a flag.
 
     Args:
         fields: the fields to set.

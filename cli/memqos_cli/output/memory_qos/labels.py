@@ -37,7 +37,7 @@ class DisplayName(NamedTuple):
 
 
 def display_names(names: CgroupNames) -> dict[str, DisplayName]:
-    """Name each pod and container cgroup by path. Short IDs replace unknown names."""
+    """Map cgroup paths to pod and container names, using short IDs for unknown names."""
     by_path = {}
     for path, identity in names.identities.items():
         if identity.uid is None or not identity.role:

@@ -140,7 +140,7 @@ def _workload_names(plan: Plan) -> dict[str, str]:
 
 
 def _workload_table(plan: Plan) -> str:
-    """Format a row for each container, and for each pod that differs from its containers."""
+    """Format a row for each container. A pod gets a row if its values are not their sum."""
     has_swap = any(cgroup.files.get(_SWAP_FILE, "0") != "0" for cgroup in plan.cgroups)
     files = (*_MAIN_FILES, _SWAP_FILE) if has_swap or plan.node.swap_bytes else _MAIN_FILES
     names = _workload_names(plan)

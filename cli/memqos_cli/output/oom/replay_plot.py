@@ -81,7 +81,7 @@ def _names(replays: Sequence[list[Step]]) -> tuple[str, ...]:
 
 
 def _use_wall_clock(steps: list[Step]) -> list[Step]:
-    """Use wall-clock time if it was recorded, because a restarted watcher counts from 0."""
+    """Switch to wall-clock time if it was recorded, because restarts reset monotonic time."""
     dates = [step.time for step in steps if step.time is not None]
     if len(dates) < len(steps):
         return [evolve(step, time=None) for step in steps]
@@ -212,7 +212,7 @@ def _draw_triggers(
 
 
 def _draw_thresholds(axes: Axes, steps: list[Step], name: str) -> None:
-    """Draw the threshold of each clause that compares a plotted average with a constant."""
+    """Draw a horizontal line for each pressure threshold in the trigger."""
     for clause in steps[0].clauses if steps else ():
         match = _LIMIT.fullmatch(clause.text.strip())
         if match:
