@@ -11,15 +11,19 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
+    from memqos.formats.api_fields import FieldValidation
     from memqos.manifests.node import NodeFacts, parse_node, resolve_node
+    from memqos.manifests.pod import Pod
     from memqos.manifests.reader import ManifestReader, Manifests, parse_manifests
     from memqos.manifests.workload import Workload, replicate
 
 
 __all__ = [
+    "FieldValidation",
     "ManifestReader",
     "Manifests",
     "NodeFacts",
+    "Pod",
     "Workload",
     "parse_manifests",
     "parse_node",
@@ -32,7 +36,8 @@ if not TYPE_CHECKING:
         __name__,
         {
             "node": "resolve_node NodeFacts parse_node",
-            "reader": "ManifestReader Manifests parse_manifests",
+            "reader": "FieldValidation ManifestReader Manifests parse_manifests",
             "workload": "Workload replicate",
+            "pod": "Pod",
         },
     )

@@ -83,7 +83,7 @@ def find_killable(config: OOMConfig, pods: Iterable[Pod]) -> tuple[KillablePod, 
     require_type(config, OOMConfig, "config")
     results = [_evaluate_pod(pod, config) for pod in pods if pod.active]
     if not results:
-        raise InputError("there are no active pods to check")
+        raise InputError("no active pods to check")
     classes = sorted({item.oom_class for item in results if item.eligible})
     if not config.strict:
         return tuple(

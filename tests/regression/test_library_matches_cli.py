@@ -1,103 +1,208 @@
-"""The library and validate-checkpoint give the same verdict and advice for the same input."""
+"""The library and the CLI give the same verdict and advice for every example and regression case.
 
+The command lines come from the cases and the guides. A command or an option that has no
+counterpart in tests/support/library_calls.py fails these tests.
+"""
+
+import ast
+import io
 import json
+import os
 import re
+import shlex
 import shutil
+import subprocess
+from importlib import import_module
 from pathlib import Path
+from typing import Any
+from unittest.mock import patch
 
 import pytest
 from attrs import evolve
 
-from memqos import (
-    ValidationInput,
-    ValidationResult,
-    parse_iomem,
-    parse_kubelet,
-    validate_checkpoint,
-)
+from memqos import ValidationInput, parse_iomem, parse_kubelet, validate_checkpoint
 from memqos.adapters import read_validation_input
-from memqos.adapters.fs.roots import open_host
-from memqos.adapters.node.checkpoint_reader import read_node_inputs
 from memqos.errors import MemqosError
-from memqos.memory_manager import (
-    Remedy,
-    advise,
-    evaluate,
-    explain_log,
-    forecast_reboot,
-    rebaseline,
-)
+from memqos.memory_manager import advise, evaluate, forecast_reboot, rebaseline
 from memqos.results import MissingInput, MissingInputError
-from tests.support.program import memqos
+from memqos_cli.main import cli
+from tests.support import library_calls
+from tests.support.examples import EXAMPLES, commands
+from tests.support.program import Answer, memqos
+from tests.support.screens import PAGES, ROOT, check_screens, code_blocks
 
 
-ROOT = Path(__file__).parents[2]
 STATE = "var/lib/kubelet/memory_manager_state"
-EXAMPLES = sorted(path.parents[3] for path in ROOT.glob(f"examples/**/{STATE}"))
-CASES = [
-    pytest.param(case.parent, step["run"][1:], step.get("stdin"), id=f"{case.parent.name}-{index}")
-    for case in sorted(ROOT.glob("tests/data/reports/*/*/case.json"))
-    for index, step in enumerate(json.loads(case.read_bytes())["steps"])
-    if step["run"][0] == "validate-checkpoint"
-]
+NODES = sorted(path.parents[3] for path in EXAMPLES.glob(f"**/{STATE}"))
+CASES = sorted(path.parent for path in ROOT.glob("tests/data/reports/**/case.json"))
+#: These print reference text, collect data or run as daemons.
+WITHOUT_VERDICT = {
+    "completion",
+    "explain",
+    "help",
+    "record-boot",
+    "schema",
+    "serve-metrics",
+    "snapshot",
+    "version",
+    "watch-oom",
+}
+DISPLAY_OPTIONS = {"o", "v", "metrics", "plot"}
+#: The commands to run on each kind of file in examples/.
+EXAMPLE_COMMANDS = {
+    "validate-checkpoint --root": NODES,
+    "rebaseline-checkpoint --root": NODES,
+    "forecast-reboot --root": NODES,
+    "audit-cgroups --root": sorted(EXAMPLES.rglob("*.tar.gz")),
+    "replay-oom": sorted(EXAMPLES.rglob("*.jsonl.gz")),
+}
 
 
-def assert_cli_agrees(arguments: list[str], result: ValidationResult, remedy: Remedy) -> None:
-    answer = memqos("validate-checkpoint", *arguments, "-o", "json")
-    document = answer.json
-    assert answer.code == (0 if result.starts else 1)
-    assert (document["verdict"], document["reason"]) == (result.verdict, result.reason)
-    assert document["next"]["action"] == remedy.action
-    assert document["next"]["explanation"] == remedy.explanation
-    assert (document["next"]["kubeletConfiguration"] or {}) == remedy.fields
+def call_library(arguments: list[str], stdin: bytes) -> library_calls.Expected:
+    """Call the counterpart of a command, with its options as keyword arguments."""
+    paths = []
+    options: dict[str, str | bool] = {}
+    name = None
+    for word in arguments[1:]:
+        if word.startswith("-") and word != "-":
+            name = word.lstrip("-").replace("-", "_")
+            assert name not in options, f"{word} is repeated"
+            options[name] = True
+        elif name is None:
+            paths.append(word)
+        else:
+            options[name] = word
+            name = None
+    options = {name: value for name, value in options.items() if name not in DISPLAY_OPTIONS}
+    with patch("sys.stdin", io.TextIOWrapper(io.BytesIO(stdin))):
+        return library_calls.COMMANDS[arguments[0]](*paths, **options)
 
 
-def call_library(arguments: list[str]) -> tuple[ValidationResult, Remedy]:
-    """Translate command-line arguments into library calls."""
-    if not arguments[0].startswith("-"):
-        arguments = ["checkpoint", *arguments]
-    options = dict(zip(arguments[::2], arguments[1::2], strict=True))
-    config = options.get("--kubelet-config")
-    node = read_node_inputs(
-        open_host(options.get("--root", "/")),
-        checkpoint=options.get("checkpoint"),
-        kubelet_config=[config] if config else [],
-        machine_info=options.get("--machine-info"),
-        iomem=options.get("--iomem"),
-        drift_tolerance=options.get("--drift-tolerance"),
-    )
-    if node.validation is None:
-        diagnosis = explain_log(node.log or "", node.image)
-        return diagnosis.decision, diagnosis.advice
-    result = validate_checkpoint(node.validation)
-    return result, advise(node.validation, result)
+def assert_contains(actual: Any, expected: Any, path: str = "$") -> None:
+    """Compare JSON values, ignoring extra keys. Expected keys may be in snake case."""
+    if isinstance(expected, dict):
+        for name, value in expected.items():
+            key = name if name in actual else re.sub(r"_(.)", lambda match: match[1].upper(), name)
+            assert_contains(actual[key], value, f"{path}.{key}")
+    elif isinstance(expected, list | tuple):
+        assert len(actual) == len(expected), path
+        for index, value in enumerate(expected):
+            assert_contains(actual[index], value, f"{path}[{index}]")
+    else:
+        assert actual == expected, path
 
 
-@pytest.mark.parametrize("node", EXAMPLES, ids=lambda node: node.name)
-def test_example_built_from_plain_data_matches_the_cli(node: Path) -> None:
+def compare(arguments: list[str], stdin: bytes = b"") -> Answer:
+    """Assert that the library agrees with a command, and return the command's result."""
+    if arguments[0] in WITHOUT_VERDICT or "--list" in arguments:
+        return memqos(*arguments)
+    problem = ""
+    try:
+        passed, fields = call_library(arguments, stdin)
+    except MemqosError as error:
+        problem = str(error).partition(";")[0]  # the fix can name an option
+        passed, fields = None, {}
+    answer = memqos(*arguments, "-o", "json", stdin=stdin)
+    assert "".join(problem.split()) in "".join(answer.err.split())
+    assert answer.code == {True: 0, False: 1, None: 3}[passed], (arguments, answer.err)
+    assert_contains(json.loads(answer.out or "{}"), fields)
+    return answer
+
+
+@pytest.fixture
+def examples(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Work in a directory that has a copy of examples/, and return that copy."""
+    monkeypatch.chdir(tmp_path)
+    return shutil.copytree(EXAMPLES, tmp_path / "examples")
+
+
+@pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
+def test_regression_case_gets_the_same_answer(case: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(case)
+    for step in json.loads(Path("case.json").read_bytes())["steps"]:
+        compare(step["run"], Path(step["stdin"]).read_bytes() if "stdin" in step else b"")
+
+
+@pytest.mark.usefixtures("examples")
+@pytest.mark.parametrize(
+    "page", [page for page in PAGES if code_blocks(page, "console")], ids=lambda page: page.name
+)
+def test_documented_commands_get_the_same_answer(page: Path) -> None:
+    def run(line: str) -> None:
+        program, *arguments = shlex.split(line)
+        if program == "cd":
+            os.chdir(arguments[0])
+        elif program == "memqos" and ">" in arguments:
+            Path(arguments[-1]).write_text(compare(arguments[:-2]).out)
+        elif program == "memqos":
+            assert compare(arguments).code != 3
+        elif program != "kubectl":  # tests/cluster runs the plugin
+            subprocess.run(["sh", "-c", line], check=True)
+
+    check_screens(page, run)
+
+
+def test_demo_gets_the_same_answers(examples: Path) -> None:
+    os.chdir(examples)
+    for arguments in commands(Path("demo.sh").read_text()):
+        assert compare(arguments).code != 3
+
+
+@pytest.mark.parametrize("command", EXAMPLE_COMMANDS)
+def test_example_files_get_the_same_answer(command: str) -> None:
+    exit_codes = {
+        compare([*command.split(), str(path)]).code for path in EXAMPLE_COMMANDS[command]
+    }
+    assert exit_codes & {0, 1}
+
+
+@pytest.mark.parametrize("node", NODES, ids=lambda node: node.name)
+def test_node_built_from_plain_data_gets_the_same_answer(node: Path) -> None:
     inputs = ValidationInput(
         machine=read_validation_input(node).machine,
         checkpoint=(node / STATE).read_bytes(),
         kernel_image=parse_iomem((node / "proc/iomem").read_text()),
-        config=parse_kubelet((node / "var/lib/kubelet/config.yaml").read_text()),
+        config=(node / "var/lib/kubelet/config.yaml").read_text(),
     )
     result = validate_checkpoint(inputs)
-    assert_cli_agrees(["--root", str(node)], result, advise(inputs, result))
+    expected = {
+        "reason": result.reason,
+        "next": {"explanation": advise(inputs, result).explanation},
+    }
+    assert_contains(memqos("validate-checkpoint", "--root", node, "-o", "json").json, expected)
 
 
-@pytest.mark.parametrize(("directory", "arguments", "stdin"), CASES)
-def test_regression_case_matches_the_cli(
-    directory: Path, arguments: list[str], stdin: str, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("line", "exit_code"),
+    [
+        ("validate-checkpoint --root fleet/empty", 3),
+        ("validate-checkpoint --root fleet/empty --first-start", 0),
+        ("forecast-reboot --root fleet/empty", 3),
+        ("report-drift fleet", 3),
+        ("rebaseline-checkpoint --root no-iomem --drift-tolerance auto", 3),
+        ("plan-cgroups service.yaml", 3),
+        ("compare-policies -f service.yaml", 3),
+        ("list-killable -f service.yaml", 3),
+    ],
+)
+def test_missing_input_gets_the_same_answer(
+    line: str, exit_code: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.chdir(directory)
-    arguments = [stdin if argument == "-" else argument for argument in arguments]
-    answer = memqos("validate-checkpoint", *arguments)
-    if answer.code != 3:
-        assert_cli_agrees(arguments, *call_library(arguments))
-        return
-    with pytest.raises(MemqosError) as raised:
-        call_library(arguments)
-    assert re.sub(r"\s", "", str(raised.value)) in re.sub(r"\s", "", answer.err)
+    monkeypatch.chdir(tmp_path)
+    node = EXAMPLES / "worker-1/rebooted"
+    shutil.copytree(node, "fleet/empty", ignore=shutil.ignore_patterns("*_state", "config.yaml"))
+    shutil.copytree(node, "no-iomem", ignore=shutil.ignore_patterns("iomem"))
+    Path("service.yaml").write_text("apiVersion: v1\nkind: Service\nmetadata: {name: web}\n")
+
+    assert compare(line.split()).code == exit_code
+
+
+def test_ignore_rule_gets_the_same_answer(examples: Path) -> None:
+    os.chdir(examples / "ci")
+    line = "plan-cgroups pods.yaml --kubelet-config kubelet-next.yaml --fail-on min-equals-max"
+    assert compare(line.split()).code == 1
+    Path(".memqos.yaml").write_text("ignore: [{code: min-equals-max, reason: no page cache}]")
+    assert compare(line.split()).code == 0
 
 
 def test_partial_configuration_gets_no_verdict_from_library_or_cli() -> None:
@@ -122,15 +227,17 @@ def test_partial_configuration_gets_no_verdict_from_library_or_cli() -> None:
         forecast_reboot(inputs, ())
 
 
-def test_node_without_checkpoint_or_configuration_needs_first_start(tmp_path: Path) -> None:
-    node = tmp_path / "node"
-    ignore = shutil.ignore_patterns("memory_manager_state", "config.yaml")
-    shutil.copytree(ROOT / "examples/kep-6232", node, ignore=ignore)
-    inputs = read_validation_input(node)
+def test_every_command_with_a_verdict_has_a_library_counterpart() -> None:
+    names = set(cli.list_commands(cli.make_context("memqos", ["version"])))
+    assert names - WITHOUT_VERDICT == library_calls.COMMANDS.keys()
 
-    assert memqos("validate-checkpoint", "--root", node).code == 3
-    with pytest.raises(MissingInputError, match="no checkpoint and no kubelet configuration"):
-        validate_checkpoint(inputs)
-    result = validate_checkpoint(inputs, first_start=True)
-    assert result.starts
-    assert_cli_agrees(["--root", str(node), "--first-start"], result, advise(inputs, result))
+
+def test_counterparts_import_only_the_public_api_and_adapters() -> None:
+    source = Path(library_calls.__file__).read_text()
+    assert "memqos_cli" not in source
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.ImportFrom) and re.match(
+            r"memqos\.(?!adapters)", node.module or ""
+        ):
+            public_names = import_module(str(node.module)).__all__
+            assert {alias.name for alias in node.names} <= set(public_names)

@@ -62,7 +62,8 @@ def command(
     try:
         pods = find_killable(config, specs)
     except InputError as error:  # the reader can explain why there are no pods
-        raise InputError(next(reader.notes(), error.message), source=filenames[0]) from None
+        reason = next(reader.notes())
+        raise InputError(f"{error}: {reason}", source=filenames[0]) from None
     nodes = {spec.path: spec.node for spec in specs if spec.node}
     violations = [pod for pod in pods if pod.violates(protect)]
     if is_text:

@@ -17,8 +17,8 @@ from memqos.adapters.fleet.reader import (
     find_inputs,
     read_fleet,
 )
-from memqos.memory_manager import DriftReport, NodeFailure, NodeResult, report_drift
-from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
+from memqos.memory_manager import NodeFailure, NodeResult, report_drift
+from memqos_cli.exit_codes import BY_VERDICT, UNKNOWN
 from memqos_cli.options.common import (
     debug_option,
     kubelet_version_option,
@@ -149,16 +149,10 @@ def command(
         write(document.render("DriftReport", report_fields(report, nodes), output))
     if drift_tolerance is not None and any(map(_is_result_file, snapshots)):
         notes.append("--drift-tolerance has no effect on saved results; pass snapshots instead")
-    code = _exit_code(report)
+    code = BY_VERDICT[report.passed]
     for text in notes[:1] if code == UNKNOWN else notes:  # exit code 3 has a single error line
         note(text)
     click.get_current_context().exit(code)
-
-
-def _exit_code(report: DriftReport) -> int:
-    if report.refused:
-        return FAIL
-    return OK if report.is_complete else UNKNOWN
 
 
 def _tee(

@@ -34,12 +34,6 @@ from memqos_cli.output.results import append_hint
 from memqos_cli.output.terminal import note, write
 
 
-_NOTHING_CHECKED = (
-    "no such file, and no kubelet configuration was found, so all checks were skipped; pass "
-    "CHECKPOINT or --kubelet-config"
-)
-
-
 @click.command(cls=CheckpointCommand)
 @checkpoint_options
 @output_option("wide", "prometheus")
@@ -69,10 +63,11 @@ def command(output: str, textfile: str | None, **options: Any) -> None:
 
     try:
         result, remedy = _validate(inputs, first_start=options["first_start"])
-    except NothingCheckedError:
+    except NothingCheckedError as error:
         if textfile is not None:
             write_atomically(textfile, b"")  # do not leave an earlier verdict
-        raise InputError(_NOTHING_CHECKED, source=inputs.checkpoint_path) from None
+        message = f"{error}; pass CHECKPOINT or --kubelet-config"
+        raise InputError(message, source=inputs.checkpoint_path) from None
 
     if textfile is not None:
         write_atomically(textfile, validation_metrics(inputs, result, scenarios).encode())

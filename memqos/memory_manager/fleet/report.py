@@ -86,6 +86,13 @@ class DriftReport:
         return sum(self.verdicts.values()) + sum(self.unknown.values())
 
     @property
+    def passed(self) -> bool | None:
+        """Whether kubelet starts on every node. None if none fails, but a verdict is missing."""
+        if self.refused:
+            return False
+        return True if self.results and self.is_complete else None
+
+    @property
     def is_complete(self) -> bool:
         """Whether every input produced a verdict."""
         return not self.failures and not any(self.unknown.values())

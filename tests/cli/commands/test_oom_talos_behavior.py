@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.examples import EXAMPLES
 from tests.support.program import Answer, memqos
 
 
@@ -157,3 +158,16 @@ def test_ranking_that_reads_path_rejects_talosctl_table(ranking: str) -> None:
     answer = memqos("select-victim", "--root", "-", "--ranking", ranking, stdin=TABLE.read_bytes())
     assert (answer.code, answer.out) == (3, "")
     assert "UIDs" in answer.err
+
+
+@pytest.mark.parametrize(("literal", "count"), [("postgres", 1), ("besteffort", 0)])
+def test_name_in_path_gets_the_same_warning_from_both_commands(literal: str, count: int) -> None:
+    ranking = f'path.contains("{literal}") ? 0.0 : 1.0'
+    config = {"apiVersion": "v1alpha1", "kind": "OOMConfig", "cgroupRankingExpression": ranking}
+    for arguments in (
+        ("select-victim", "--root", EXAMPLES / "worker-1/after.tar.gz"),
+        ("list-killable", "-f", EXAMPLES / "worker-1/pods.json"),
+    ):
+        answer = memqos(*arguments, "--config", "-", stdin=json.dumps(config).encode())
+        assert answer.code == 0
+        assert answer.err.count(f"warning: '{literal}' cannot identify a pod") == count

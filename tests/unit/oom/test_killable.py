@@ -80,4 +80,4 @@ def test_disabled_trigger_makes_no_pod_killable() -> None:
 
 def test_finished_pods_are_omitted() -> None:
     done = {**pod("a", container()), "status": {"phase": "Succeeded"}}
-    assert [item.name for item in evaluate(done, pod("b", container()))] == ["default/b"]
+    assert [item.name for item in evaluate(done, pod("b", container()))] == ["ns/b"]
