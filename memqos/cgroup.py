@@ -15,8 +15,13 @@ from typing import TypeVar
 from attrs import evolve, frozen
 
 from memqos._util import parse_int
-from memqos.errors import InputError
+from memqos.errors import (
+    InputError,
+    require_items,
+)
 
+
+__all__ = ["CgroupFiles", "CgroupTree", "Pressure", "PressureLine"]
 
 Value = TypeVar("Value")
 
@@ -86,6 +91,9 @@ class CgroupTree:
     page_size: int | None = None
     captured_at: float | None = None
     mount: str = MOUNT
+
+    def __attrs_post_init__(self) -> None:
+        require_items(self.cgroups, CgroupFiles, "cgroups")
 
     def ordered(self) -> CgroupTree:
         """Return the tree with parents before their children.

@@ -111,6 +111,27 @@ def require_optional(value: object, expected: type[object], name: str) -> None:
         require_type(value, expected, name)
 
 
+def require_flags(**flags: object) -> None:
+    """Raise TypeError unless each argument is a bool. The string "false" would count as true."""
+    for name, value in flags.items():
+        require_type(value, bool, name)
+
+
+def require_items(values: object, expected: type[object], name: str) -> None:
+    """Raise TypeError unless an argument is a tuple or list of items of the expected type."""
+    if not isinstance(values, (tuple, list)):
+        raise TypeError(f"{name} is of type {type(values).__name__}; expected tuple")
+    for value in values:
+        require_type(value, expected, f"an item of {name}")
+
+
+def require_page_size(page_size: int) -> None:
+    """Raise TypeError unless a page size is an integer, and InputError unless a power of two."""
+    require_unsigned(page_size, "page_size")
+    if not page_size or page_size & (page_size - 1):
+        raise InputError(f"page_size must be a power of two, not {page_size}")
+
+
 def require_unsigned(value: object, name: str) -> None:
     """Check that an argument is an unsigned 64-bit integer.
 

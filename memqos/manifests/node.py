@@ -8,7 +8,12 @@ from collections.abc import Mapping, Sequence
 from attrs import asdict, evolve, frozen
 
 from memqos._util import parse_int
-from memqos.errors import InputError, require_optional, require_unsigned
+from memqos.errors import (
+    InputError,
+    require_optional,
+    require_page_size,
+    require_unsigned,
+)
 from memqos.formats import fields
 from memqos.manifests.names import parse_name
 
@@ -49,6 +54,9 @@ class NodeFacts:
         for name in ("capacity_bytes", "hugepage_bytes", "swap_bytes"):
             if (size := getattr(self, name)) is not None:
                 require_unsigned(size, name)
+        require_page_size(self.page_size)
+        if self.cgroup_version not in (1, 2):
+            raise InputError(f"cgroup_version must be 1 or 2, not {self.cgroup_version!r}")
 
     @property
     def minor_version(self) -> int | None:

@@ -9,7 +9,7 @@ from typing import Any
 from attrs import Factory, define, evolve, frozen
 
 from memqos._util import counted
-from memqos.errors import InputError
+from memqos.errors import InputError, require_optional
 from memqos.formats import fields
 from memqos.formats.api_fields import FieldValidation, has_known_field, has_type, unknown_fields
 from memqos.formats.documents import Document, parse_documents, wrap_mapping
@@ -72,6 +72,7 @@ def parse_manifests(
     Raises:
         InputError: A document is invalid, or the API server would reject a pod's resources.
     """
+    require_optional(node, str, "node")
     reader = ManifestReader()
     reader.add_all(text)
     pods = tuple([workload.pod for workload in reader.workloads(NodeFacts(name=node))])

@@ -8,7 +8,12 @@ from typing import ClassVar
 from attrs import frozen
 
 from memqos._util import StrEnum, parse_int
-from memqos.errors import InputError, require_type
+from memqos.errors import (
+    InputError,
+    require_items,
+    require_optional,
+    require_type,
+)
 
 
 # Kernel images are tens of MiB. A span above this limit indicates a stray entry.
@@ -76,6 +81,15 @@ class KernelImage:
     is_incomplete: bool = False
     parts_bytes: int | None = None
     crash_kernel_bytes: int = 0
+
+    def __attrs_post_init__(self) -> None:
+        require_type(self.status, ImageStatus, "status")
+        require_items(self.segments, Segment, "segments")
+        for name in ("size_bytes", "parts_bytes", "crash_kernel_bytes"):
+            size = getattr(self, name)
+            require_optional(size, int, name)
+            if size is not None and size < 0:
+                raise InputError(f"{name} must not be negative")
 
     @property
     def tolerance_bytes(self) -> int | None:

@@ -8,7 +8,12 @@ from collections.abc import Mapping
 from attrs import frozen
 
 from memqos._util import parse_int
-from memqos.errors import InputError
+from memqos.errors import (
+    InputError,
+    require_flags,
+    require_items,
+    require_unsigned,
+)
 from memqos.formats import fields
 from memqos.memory_manager.state import MEMORY, UINT64, MachineState, MemoryTable, NUMANodeState
 from memqos.quantity import bytes_quantity
@@ -37,6 +42,10 @@ class Hugepages:
     page_size_kib: int
     pages: int
 
+    def __attrs_post_init__(self) -> None:
+        require_unsigned(self.page_size_kib, "page_size_kib")
+        require_unsigned(self.pages, "pages")
+
     @property
     def resource(self) -> str:
         """The resource name, such as ``hugepages-2Mi``."""
@@ -64,6 +73,13 @@ class NUMANode:
     hugepages: tuple[Hugepages, ...] | None
     has_cpus: bool = True
 
+    def __attrs_post_init__(self) -> None:
+        require_unsigned(self.id, "id")
+        require_unsigned(self.memory_bytes, "memory_bytes")
+        require_flags(has_cpus=self.has_cpus)
+        if self.hugepages is not None:
+            require_items(self.hugepages, Hugepages, "hugepages")
+
 
 @frozen
 class Machine:
@@ -76,6 +92,12 @@ class Machine:
 
     nodes: tuple[NUMANode, ...]
     capacity_bytes: int
+
+    def __attrs_post_init__(self) -> None:
+        require_items(self.nodes, NUMANode, "nodes")
+        require_unsigned(self.capacity_bytes, "capacity_bytes")
+        if len({node.id for node in self.nodes}) != len(self.nodes):
+            raise InputError("nodes must have distinct IDs")
 
     @property
     def hugepages_bytes(self) -> dict[str, int] | None:

@@ -13,7 +13,13 @@ from typing import Any
 
 from attrs import evolve, field, frozen
 
-from memqos.errors import require_optional, require_type, require_unsigned
+from memqos.errors import (
+    require_flags,
+    require_items,
+    require_optional,
+    require_type,
+    require_unsigned,
+)
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import resolve_gates
 from memqos.kubelet.loader import parse_kubelet
@@ -135,6 +141,8 @@ class ValidationInput:
         require_optional(self.cpu_checkpoint, bytes, "cpu_checkpoint")
         require_optional(self.online_cpus, frozenset, "online_cpus")
         require_unsigned(self.minor_version, "minor_version")
+        require_flags(machine_known=self.machine_known)
+        require_items(self.missing_inputs, MissingInput, "missing_inputs")
         require_type(self.feature_gates, Mapping, "feature_gates")
         for name, enabled in self.feature_gates.items():
             require_type(name, str, "a key of feature_gates")
@@ -288,6 +296,7 @@ def validate_checkpoint(inputs: ValidationInput, *, first_start: bool = False) -
     <Reason.CHECKPOINT_INVALID_JSON: 'checkpoint_invalid_json'>
     """
     require_type(inputs, ValidationInput, "inputs")
+    require_flags(first_start=first_start)
     _require_complete_config(inputs)
     result = evaluate(inputs)
     if result.starts and not inputs.has_input and not first_start:

@@ -14,7 +14,7 @@ from typing import TypeVar
 from attrs import frozen
 
 from memqos._util import StrEnum, parse_int
-from memqos.errors import InputError, require_type
+from memqos.errors import InputError, require_page_size, require_type
 from memqos.kubelet.config import eviction_threshold_bytes
 from memqos.kubelet.validation.features import ALPHA_FACTOR, GATED_POLICIES, Policy
 from memqos.manifests import NodeFacts
@@ -136,8 +136,7 @@ def container_memory(
         dra_request_bytes=dra_request_bytes,
         dra_limit_bytes=dra_limit_bytes,
     )
-    if not page_size or page_size & (page_size - 1):
-        raise InputError(f"page_size must be a power of two, not {page_size}")
+    require_page_size(page_size)
     limit = limit_bytes or 0
     request = limit if request_bytes is None else request_bytes
     if 0 < limit < request:

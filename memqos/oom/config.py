@@ -12,7 +12,13 @@ from attrs import Factory, evolve, frozen
 
 from memqos._util import StrEnum, nearest
 from memqos.cel import CompileError, UnsupportedError
-from memqos.errors import InputError
+from memqos.errors import (
+    InputError,
+    require_flags,
+    require_optional,
+    require_type,
+    require_unsigned,
+)
 from memqos.formats import fields
 from memqos.formats.duration import parse_duration
 from memqos.oom.config_loader import (
@@ -119,6 +125,9 @@ class OOMConfig:
                 "trigger and ranking must be compiled expressions; "
                 "call memqos.oom.parse_config(trigger=..., ranking=...)"
             )
+        require_flags(strict=self.strict, swap=self.swap)
+        require_unsigned(self.interval_ns, "interval_ns")
+        require_type(self.talos, TalosRules, "talos")
 
     @property
     def kills_zero_scores(self) -> bool:
@@ -151,7 +160,8 @@ def parse_config(
 
     Args:
         source: YAML or JSON text, a mapping, or a list of documents. Accepts an OOMConfig, a
-            machine configuration, or talosctl output. None selects the defaults.
+            machine configuration, or talosctl output. None selects the defaults. A mapping of
+            OOMConfig fields needs no ``kind`` or ``apiVersion``.
         patches: OOMConfig patches, applied in order. An omitted expression is reset.
         trigger: overrides ``triggerExpression``.
         ranking: overrides ``cgroupRankingExpression``.
@@ -170,6 +180,10 @@ def parse_config(
             or the Talos version is malformed.
         MissingDependencyError: celpy is not installed, as in the zipapp.
     """
+    require_optional(source, Iterable, "source")
+    require_type(patches, Iterable, "patches")
+    for name, text in (("trigger", trigger), ("ranking", ranking), ("talos", talos)):
+        require_optional(text, str, name)
     rules = TalosRules() if talos is None else talos_rules(talos)
     documents = [] if source is None else find_configs(source)
     document, reset_fields, notes = apply_patches(documents[:1], patches)

@@ -89,7 +89,13 @@ def _documents(source: str | bytes | Iterable[object]) -> list[object]:
     if isinstance(source, bytes):
         documents = parse_documents(source, "", raw_keys=EXPRESSIONS, hint=_FORMAT_HINT)
         return [document.data for document in documents]
-    return [source] if isinstance(source, Mapping) else list(source)
+    if not isinstance(source, Mapping):
+        return list(source)
+    # A mapping comes from Python code, not from a file that Talos must accept.
+    is_policy = not source or any(name in source for name in _POLICY_FIELDS)
+    if is_policy and "kind" not in source:
+        return [{"apiVersion": "v1alpha1", "kind": KIND, **source}]
+    return [dict(source)]
 
 
 def _resource(document: object) -> tuple[str, str, object] | None:

@@ -1,11 +1,15 @@
-"""Tests that warnings and per-node errors name the option that resolves them."""
+"""The CLI names the option that resolves a problem. The library never does."""
 
+import ast
+import re
 from pathlib import Path
 
+from memqos.kubelet.flags import FLAGS
 from tests.support.program import memqos
 
 
-NODE = Path(__file__).parents[2] / "examples/kep-6232"
+ROOT = Path(__file__).parents[2]
+NODE = ROOT / "examples/kep-6232"
 
 
 def test_checkpoint_compared_with_this_machine_suggests_root(tmp_path: Path) -> None:
@@ -32,3 +36,26 @@ def test_forecast_with_partial_configuration_suggests_kubelet_config(tmp_path: P
     answer = memqos("forecast-reboot", NODE, "--kubelet-config", flags)
     assert answer.code == 3
     assert "Pass --kubelet-config." in " ".join(answer.err.split())
+
+
+def string_literals(directory: str) -> list[str]:
+    """Return the strings in a package's source code, excluding docstrings."""
+    trees = [ast.parse(path.read_bytes()) for path in (ROOT / directory).rglob("*.py")]
+    nodes = [node for tree in trees for node in ast.walk(tree)]
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    values = [
+        node.value for node in nodes if isinstance(node, ast.Constant) and node not in docstrings
+    ]
+    return [value for value in values if isinstance(value, str)]
+
+
+def test_no_library_message_names_a_memqos_option() -> None:
+    option = re.compile(r"(?<![\w-])--[a-z][a-z-]+")
+    declarations = [part for text in string_literals("cli") for part in text.split("/")]
+    kubelet_flags = {f"--{name}" for name in (*FLAGS, "config")}
+    own_options = set(filter(option.fullmatch, declarations)) - kubelet_flags
+    assert {"--iomem", "--pod-running-timeout"} <= own_options
+
+    # Other strings are patterns, or single arguments of a command to run.
+    messages = [text for text in string_literals("memqos") if " " in text and text[0] != "^"]
+    assert [text for text in messages if own_options.intersection(option.findall(text))] == []

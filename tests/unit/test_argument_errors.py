@@ -1,21 +1,26 @@
 """The top-level API rejects invalid arguments with a message that names them."""
 
+import inspect
 from functools import partial
 from typing import Any
 
 import pytest
+from attrs import evolve
 
 import memqos
 from memqos.cgroup import CgroupTree
 from memqos.errors import InputError
 from memqos.manifests import NodeFacts
-from memqos.memory_manager import Machine, NUMANode
+from memqos.memory_manager import Hugepages, Machine, NUMANode
+from memqos.oom import parse_config
 
 
 MACHINE = Machine((NUMANode(0, memory_bytes=8 << 30, hugepages=()),), capacity_bytes=8 << 30)
 validation_input = partial(
     memqos.ValidationInput, machine=MACHINE, checkpoint=None, kernel_image=None, config=None
 )
+machine = partial(evolve, MACHINE)
+numa_node = partial(evolve, MACHINE.nodes[0])
 plan = partial(memqos.plan_cgroups, {})
 audit = partial(memqos.audit_cgroups, CgroupTree(cgroups=()))
 
@@ -29,6 +34,12 @@ audit = partial(memqos.audit_cgroups, CgroupTree(cgroups=()))
         (validation_input, {"minor_version": "1.37"}, "^minor_version is of type str"),
         (validation_input, {"online_cpus": "0-3"}, "^online_cpus is of type str"),
         (validation_input, {"feature_gates": {"MemoryQoS": "false"}}, "expected bool$"),
+        (numa_node, {"memory_bytes": "8Gi"}, "^memory_bytes is of type str"),
+        (numa_node, {"hugepages": {2048: 1}}, "^hugepages is of type dict"),
+        (machine, {"nodes": [8 << 30]}, "^an item of nodes is of type int"),
+        (CgroupTree, {"cgroups": {"/": {}}}, "^cgroups is of type dict"),
+        (parse_config, {"talos": 1.13}, "^talos is of type float"),
+        (parse_config, {"strict": "false"}, "^strict is of type str"),
         (NodeFacts, {"capacity_bytes": "64Gi"}, "^capacity_bytes is of type str"),
         (NodeFacts, {"kubelet_version": 1.37}, "^kubelet_version is of type float"),
         (plan, {"pods": ["kind: Pod"]}, "must hold mappings"),
@@ -52,6 +63,14 @@ def test_wrong_type_raises_type_error(
     [
         (validation_input, "minor_version", -1),
         (NodeFacts, "capacity_bytes", -1),
+        (NodeFacts, "page_size", 0),
+        (NodeFacts, "cgroup_version", 3),
+        (numa_node, "id", -1),
+        (numa_node, "memory_bytes", 2**64),
+        (machine, "nodes", MACHINE.nodes * 2),
+        (partial(Hugepages, 2048), "pages", -1),
+        (partial(evolve, memqos.parse_iomem("")), "size_bytes", -1),
+        (parse_config, "interval_ns", -1),
         (plan, "driver", "docker"),
     ],
 )
@@ -64,3 +83,38 @@ def test_compare_drift_without_numa_nodes_raises_input_error() -> None:
     with pytest.raises(InputError, match="both empty; pass at least one NUMA node"):
         memqos.compare_drift({}, {})
     assert memqos.compare_drift({}, {0: 4096}).added_nodes == (0,)
+
+
+#: The required arguments of each exported function and input record.
+VALID_ARGUMENTS: dict[str, dict[str, Any]] = {
+    "Candidate": {"path": "a", "oom_class": "Burstable"},
+    "ValidationInput": validation_input.keywords,
+    "audit_cgroups": {"tree": CgroupTree()},
+    "compare_drift": {"recorded": {0: 1}, "current": {0: 1}},
+    "container_memory": {"qos_class": "Burstable", "request_bytes": 4096},
+    "parse_iomem": {"text": ""},
+    "parse_kubelet": {"text": {}},
+    "parse_manifests": {"text": []},
+    "plan_cgroups": {"kubelet": {}},
+    "select_victim": {"candidates": []},
+    "validate_checkpoint": {"inputs": validation_input(checkpoint=b"{")},
+}
+RETURNED_RECORDS = {"DriftResult", "KernelImage", "OOMConfig", "ValidationResult"}
+
+
+@pytest.mark.parametrize("name", sorted({*memqos.__all__} - RETURNED_RECORDS - {"__version__"}))
+def test_every_parameter_rejects_an_arbitrary_object_by_name(name: str) -> None:
+    function = partial(getattr(memqos, name), **VALID_ARGUMENTS[name])
+    function()
+    for parameter in inspect.signature(function).parameters:
+        with pytest.raises((TypeError, InputError), match=rf"\b{parameter}\b"):
+            function(**{parameter: object()})
+
+
+def test_oom_mapping_needs_no_kind_but_rejects_unknown_fields() -> None:
+    candidates = [memqos.Candidate("a", "Burstable", 900), memqos.Candidate("b", "BestEffort", 1)]
+    config = {"strictCgroupClassOrdering": False}
+    assert memqos.select_victim(candidates, {}).victim.path == "b"
+    assert memqos.select_victim(candidates, config).victim.path == "a"
+    with pytest.raises(InputError, match="did you mean sampleInterval"):
+        memqos.select_victim(candidates, {**config, "sampleIntervall": "1s"})

@@ -11,7 +11,13 @@ from collections.abc import Sequence
 from attrs import evolve, frozen
 
 from memqos._util import StrEnum
-from memqos.errors import InputError
+from memqos.errors import (
+    InputError,
+    require_flags,
+    require_items,
+    require_optional,
+    require_type,
+)
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager.assignments import (
     AppliedAssignments,
@@ -350,6 +356,10 @@ def forecast_reboot(
     >>> forecast_reboot(inputs, ()).outcome
     <RebootOutcome.STAYS_DOWN: 'stays-down'>
     """
+    require_type(inputs, ValidationInput, "inputs")
+    require_items(boots, Boot, "boots")
+    require_optional(next_image_bytes, int, "next_image_bytes")
+    require_flags(rebaselined=rebaselined)
     if next_image_bytes is not None and not (
         _IMAGE_SIZES.lowest <= next_image_bytes <= _IMAGE_SIZES.highest
     ):

@@ -9,7 +9,12 @@ from attrs import evolve, field, frozen
 
 from memqos._util import counted
 from memqos.cgroup import DEFAULT_PAGE_SIZE, MAX, CgroupTree, is_below, parse_pressure
-from memqos.errors import InputError, require_optional, require_type
+from memqos.errors import (
+    InputError,
+    require_flags,
+    require_optional,
+    require_type,
+)
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
@@ -183,6 +188,9 @@ def audit_cgroups(
     """
     require_type(tree, CgroupTree, "tree")
     require_optional(before, CgroupTree, "before")
+    require_flags(rollback=rollback)
+    if reread is not None and not callable(reread):
+        raise TypeError(f"reread is of type {type(reread).__name__}; expected a function")
     if node is None:
         node = NodeFacts(page_size=tree.page_size or DEFAULT_PAGE_SIZE, swap_bytes=tree.swap_bytes)
     require_type(node, NodeFacts, "node")

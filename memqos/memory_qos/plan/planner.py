@@ -6,7 +6,10 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from memqos.errors import InputError
+from memqos.errors import (
+    InputError,
+    require_flags,
+)
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.calculator import plan_files
@@ -63,6 +66,7 @@ def plan_cgroups(
         '268435456'
     """
     kubelet = as_config(kubelet)
+    require_flags(colocated=colocated, allow_empty=allow_empty)
     if driver not in (None, *Driver):
         raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
     requested_version = known_minor_version(kubelet_version)
