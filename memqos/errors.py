@@ -27,6 +27,8 @@ def redact_urls(text: str) -> str:
     >>> redact_urls("https://admin:secret@example.com/api?token=secret")
     'https://***@example.com/api?***'
     """
+    if "://" not in text:
+        return text
     text = re.sub(r"://\S{1,4096}@", "://***@", text)
     return re.sub(r"(://[^\s?]{1,2048}\?)\S*[^\s:'\"]", r"\1***", text)
 

@@ -6,7 +6,7 @@ Source: component-base/featuregate. hack/generate_gate_table.py extracts the dat
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from functools import cache
+from functools import cache, lru_cache
 
 from attrs import frozen
 
@@ -42,6 +42,14 @@ def resolve_gates(
     An unlisted version uses the nearest table, and accepts any gate that could exist in it.
     With `kep_6232`, the kubelet is assumed to have `DRIFT_TOLERANCE_GATE`.
     """
+    return _resolve_gates(tuple(configured.items()), minor_version, kep_6232=kep_6232)
+
+
+@lru_cache(maxsize=64)  # many checks need the gates, and the nodes of a fleet share them
+def _resolve_gates(
+    settings: tuple[tuple[str, bool], ...], minor_version: int, *, kep_6232: bool
+) -> FeatureGates:
+    configured = dict(settings)
     known = _gates(minor_version)
     values = {name: "+" in marks for name, marks in known.items()}
     for name, stage in _STAGE_GATES.items():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import posixpath
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
 from memqos.adapters.fs.host import Host
@@ -72,7 +72,17 @@ def read_unit_flags(host: Host, name: str) -> Flags:
     return split_flags(unit.text) if unit else {}
 
 
-def _read_unit(host: Host, name: str) -> Unit | None:
+def _read_units(host: Host, names: Iterable[str]) -> Iterator[tuple[str, Unit]]:
+    """Yield the name and contents of each installed unit."""
+    directories = list(filter(host.exists, _UNIT_DIRECTORIES))
+    for name in names:
+        if unit := _read_unit(host, name, directories):
+            yield name, unit
+
+
+def _read_unit(
+    host: Host, name: str, directories: Sequence[str] = _UNIT_DIRECTORIES
+) -> Unit | None:
     def read(path: str) -> str:
         try:
             return host.read_text(path)
@@ -84,7 +94,7 @@ def _read_unit(host: Host, name: str) -> Unit | None:
 
     main_file = ""
     drop_ins: dict[str, str] = {}
-    for directory in _UNIT_DIRECTORIES:
+    for directory in directories:
         path = f"{directory}/{name}.service"
         main_file = read(path) or main_file
         if host.exists(f"{path}.d"):
@@ -103,20 +113,20 @@ def _read_unit(host: Host, name: str) -> Unit | None:
 
 def find_rancher_config(host: Host, distribution: str) -> str:
     """Return the path of the k3s or RKE2 configuration file, honoring the unit's override."""
-    for name in _RANCHER_UNITS:
-        if name.startswith(distribution) and (unit := _read_unit(host, name)):
-            flags = split_flags(unit.text)
-            if paths := flags.get("config") or flags.get("c"):
-                return paths[-1].lstrip("/")
-            if path := unit.variables.get(f"{distribution.upper()}_CONFIG_FILE"):
-                return path.lstrip("/")
+    names = [name for name in _RANCHER_UNITS if name.startswith(distribution)]
+    for _, unit in _read_units(host, names):
+        flags = split_flags(unit.text)
+        if paths := flags.get("config") or flags.get("c"):
+            return paths[-1].lstrip("/")
+        if path := unit.variables.get(f"{distribution.upper()}_CONFIG_FILE"):
+            return path.lstrip("/")
     return f"etc/rancher/{distribution}/config.yaml"
 
 
 def read_rancher_unit_arguments(host: Host) -> tuple[str, list[str]]:
     """Find ``--kubelet-arg`` in a k3s or RKE2 unit. Return the unit's path and the values."""
-    for name in _RANCHER_UNITS:
-        if arguments := read_unit_flags(host, name).get("kubelet-arg"):
+    for name, unit in _read_units(host, _RANCHER_UNITS):
+        if arguments := split_flags(unit.text).get("kubelet-arg"):
             return _display_unit(host, name), arguments
     return "", []
 
@@ -139,7 +149,10 @@ def read_rancher_file_arguments(host: Host, config_file: str) -> list[str]:
 
 def read_k0s_flags(host: Host) -> Flags:
     """Return the flags in the k0s unit, including those in ``--kubelet-extra-args``."""
-    return read_unit_flags(host, "k0sworker") or read_unit_flags(host, "k0scontroller")
+    for _, unit in _read_units(host, ("k0sworker", "k0scontroller")):
+        if flags := split_flags(unit.text):
+            return flags
+    return {}
 
 
 def find_root_dir(host: Host, configured: str | None = None) -> str:
