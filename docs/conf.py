@@ -17,12 +17,14 @@ GENERATED = HERE / "generated"
 PUBLIC_MODULES = (
     "memqos",
     "memqos.adapters",
+    "memqos.cgroup",
     "memqos.errors",
     "memqos.kubelet",
     "memqos.manifests",
     "memqos.memory_manager",
     "memqos.memory_qos",
     "memqos.oom",
+    "memqos.quantity",
     "memqos.results",
 )
 

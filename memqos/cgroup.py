@@ -31,8 +31,6 @@ MOUNT = "/sys/fs/cgroup"
 MGLRU = "sys/kernel/mm/lru_gen/enabled"
 #: The numeric value of ``max``.
 MAX = 2**63 - 1
-#: The page size that is assumed if the node's is unknown.
-DEFAULT_PAGE_SIZE = 4096
 
 
 @frozen
@@ -237,12 +235,6 @@ def parse_pressure(text: str) -> Pressure:
 
 
 _PRESSURE = r"([a-z]+)((?: [a-z0-9_]+=[0-9.]{1,20})+)"
-
-
-def meminfo_bytes(text: str, name: str) -> int | None:
-    """Return a ``/proc/meminfo`` value such as MemAvailable in bytes, or None if absent."""
-    match = re.search(rf"^{name}:\s+([0-9]{{1,15}}) kB$", text, re.MULTILINE)
-    return None if match is None else parse_int(match[1]) * 1024
 
 
 def has_mglru(text: str) -> bool | None:

@@ -12,8 +12,9 @@ from typing import NamedTuple
 
 from attrs import frozen
 
-from memqos.cgroup import DEFAULT_PAGE_SIZE, MAX, CgroupFiles, CgroupTree, parent_of, parse_size
+from memqos.cgroup import MAX, CgroupFiles, CgroupTree, parent_of, parse_size
 from memqos.errors import InputError, require_type
+from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 
 
 @frozen

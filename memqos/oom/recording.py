@@ -11,9 +11,10 @@ from typing import Any, NamedTuple
 from attrs import frozen
 
 from memqos._util import counted
-from memqos.cgroup import MGLRU, MOUNT, has_mglru, meminfo_bytes
+from memqos.cgroup import MGLRU, MOUNT, has_mglru
 from memqos.errors import InputError, require_type
 from memqos.formats import fields
+from memqos.formats.meminfo import meminfo_bytes
 from memqos.oom.candidates import NO_GUARDS, Guards, guarded_candidates
 from memqos.oom.config import OOMConfig
 from memqos.oom.expression import CompiledExpression

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from attrs import Factory, field, frozen
 
 from memqos._util import parse_int
-from memqos.cgroup import meminfo_bytes
+from memqos.formats.meminfo import meminfo_bytes
 from memqos.oom.layout import CgroupSelector, Members, OOMClass, Tree
 
 

@@ -52,8 +52,8 @@ def string_literals(directory: str) -> list[str]:
 def test_no_library_message_names_a_memqos_option() -> None:
     option = re.compile(r"(?<![\w-])--[a-z][a-z-]+")
     declarations = [part for text in string_literals("cli") for part in text.split("/")]
-    kubelet_flags = {f"--{name}" for name in (*FLAGS, "config")}
-    own_options = set(filter(option.fullmatch, declarations)) - kubelet_flags
+    other_programs = {f"--{name}" for name in (*FLAGS, "config", "raw")}  # kubelet and kubectl
+    own_options = set(filter(option.fullmatch, declarations)) - other_programs
     assert {"--iomem", "--pod-running-timeout"} <= own_options
 
     # Other strings are patterns, or single arguments of a command to run.

@@ -9,7 +9,7 @@ import pytest
 from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.cgroups import read_page_size
+from memqos.adapters.node.page_size import read_page_size
 from memqos.memory_qos import Finding, FindingCode, Severity
 from memqos.memory_qos.advice import no_action, pod_command
 from tests.cli.commands.test_audit_cgroups import audit, pod_list, pods_of, rolled_back

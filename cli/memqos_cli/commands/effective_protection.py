@@ -9,7 +9,8 @@ from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cgroups import PROTECTION_FILES, check_v2, read_cgroups
-from memqos.cgroup import DEFAULT_PAGE_SIZE, is_below
+from memqos.cgroup import is_below
+from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.memory_qos import effective_protection
 from memqos_cli.exit_codes import OK
 from memqos_cli.options.cgroup import (

@@ -12,10 +12,10 @@ from memqos._util import parse_int
 from memqos.adapters.fs.files import write_atomically
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
-from memqos.adapters.node.cgroups import read_page_size
 from memqos.adapters.node.memory import read_kernel, read_machine
-from memqos.cgroup import DEFAULT_PAGE_SIZE
+from memqos.adapters.node.page_size import read_page_size
 from memqos.errors import HostIOError, MemqosError
+from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.memory_manager import parse_iomem
 from memqos.memory_manager.reboot.history import (
     MAX_BOOTS,

@@ -14,16 +14,10 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.capture_time import read_capture_time
 from memqos.adapters.node.kubelet_version import read_kubelet_version
-from memqos.cgroup import (
-    DEFAULT_PAGE_SIZE,
-    MGLRU,
-    MOUNT,
-    CgroupFiles,
-    CgroupTree,
-    has_mglru,
-    meminfo_bytes,
-)
+from memqos.adapters.node.page_size import read_page_size
+from memqos.cgroup import MGLRU, MOUNT, CgroupFiles, CgroupTree, has_mglru
 from memqos.errors import HostIOError
+from memqos.formats.meminfo import DEFAULT_PAGE_SIZE, meminfo_bytes
 from memqos.results import MissingFileError, MissingInput
 
 
@@ -37,8 +31,6 @@ CGROUP_MOUNT = "sys/fs/cgroup"
 CGROUP_MARKERS = ("cgroup.controllers", "memory/cgroup.procs", "unified/cgroup.controllers")
 #: PID 1 has the host's mount table. Our own is the fallback.
 MOUNT_TABLES = ("proc/1/mounts", "proc/mounts")
-#: Its first KernelPageSize line has the page size. Snapshots store only that line.
-SMAPS = "proc/self/smaps"
 #: The entries in these directories are named after pods and containers.
 LOG_DIRECTORIES = ("var/log/pods", "var/log/containers")
 
@@ -451,13 +443,6 @@ def read_facts(host: Host) -> NodeFacts:
 def read_meminfo(host: Host, name: str) -> int | None:
     """Read a ``/proc/meminfo`` field, such as SwapTotal, in bytes; return None if it is absent."""
     return meminfo_bytes(host.find_text("proc/meminfo"), name)
-
-
-def read_page_size(host: Host) -> int | None:
-    """Read the node's page size in bytes; return None if a copy does not record it."""
-    if not host.is_archive and os.path.ismount(host.resolve("proc")):
-        return os.sysconf("SC_PAGE_SIZE")
-    return meminfo_bytes(host.find_text(SMAPS), "KernelPageSize") or None
 
 
 def read_mglru(host: Host) -> bool | None:

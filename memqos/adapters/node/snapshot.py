@@ -33,11 +33,9 @@ from memqos.adapters.node.cgroups import (
     CGROUP_MOUNT,
     LOG_DIRECTORIES,
     MOUNT_TABLES,
-    SMAPS,
     TREE_FILES,
     read_mglru,
     read_mount,
-    read_page_size,
     read_tree,
 )
 from memqos.adapters.node.cpus import ONLINE_CPUS, read_cpu_checkpoint
@@ -60,6 +58,7 @@ from memqos.adapters.node.memory import (
     read_kernel,
     read_machine,
 )
+from memqos.adapters.node.page_size import SMAPS, read_page_size
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.kubelet.config import FIELDS
 from memqos.memory_manager import parse_iomem

@@ -20,8 +20,9 @@ from memqos.adapters.oom.kill import (
     open_target,
 )
 from memqos.adapters.oom.reader import list_layout_cgroups, read_attributes, read_layout
-from memqos.cgroup import MGLRU, MOUNT, has_mglru, meminfo_bytes
+from memqos.cgroup import MGLRU, MOUNT, has_mglru
 from memqos.errors import HostIOError, InputError
+from memqos.formats.meminfo import meminfo_bytes
 from memqos.oom.action_log import ActionOutcome, ActionRecord, trigger_context
 from memqos.oom.candidates import Guards, guarded_candidates, unknown_uid_warnings
 from memqos.oom.config import OOMConfig

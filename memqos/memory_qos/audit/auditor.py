@@ -8,13 +8,14 @@ from functools import partial
 from attrs import evolve, field, frozen
 
 from memqos._util import counted
-from memqos.cgroup import DEFAULT_PAGE_SIZE, MAX, CgroupTree, is_below, parse_pressure
+from memqos.cgroup import MAX, CgroupTree, is_below, parse_pressure
 from memqos.errors import (
     InputError,
     require_flags,
     require_optional,
     require_type,
 )
+from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod

@@ -8,7 +8,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from attrs import frozen
 
 from memqos._util import counted
-from memqos.cgroup import DEFAULT_PAGE_SIZE, MAX, MOUNT, is_below, parent_of
+from memqos.cgroup import MAX, MOUNT, is_below, parent_of
+from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.memory_qos.advice import fix, no_action, workaround, write_file
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.duplicates import merge_findings
