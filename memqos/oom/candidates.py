@@ -153,6 +153,12 @@ class Guards:
     own: frozenset[str] = frozenset()
     available_bytes: int | None = None
 
+    def inhibit_kill(self, available_bytes: int | None) -> bool:
+        """Return whether MemAvailable is high enough to skip a kill. An unknown value is not."""
+        if self.available_bytes is None or available_bytes is None:
+            return False
+        return available_bytes >= self.available_bytes
+
 
 NO_GUARDS: Final = Guards()
 

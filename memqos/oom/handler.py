@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from attrs import Factory, evolve, frozen
 
 from memqos._util import StrEnum
 from memqos.cel import EvaluationError
+from memqos.cgroup import has_mglru
 from memqos.oom.candidates import find_candidates
 from memqos.oom.config import OOMConfig
 from memqos.oom.expression import CompiledExpression
 from memqos.oom.layout import Layout, Members, Tree, children, detect_layout, expand_selectors
+from memqos.oom.talos_versions import DEFAULT_TRIGGER
 from memqos.oom.variables import NEVER_NS, CollectError, Variables, derivative_baseline, is_blind
 from memqos.oom.victim import Candidate, Selection, select_victim
 
@@ -204,3 +206,12 @@ def next_tick(tick_ns: int, interval_ns: int, now_ns: int) -> tuple[int, int]:
     due = tick_ns + interval_ns
     dropped = max(0, (now_ns - due) // interval_ns)
     return due + dropped * interval_ns, dropped
+
+
+def mglru_warnings(config: OOMConfig, lru_gen: str) -> Iterator[str]:
+    """Warn if the trigger may never fire, given the text of ``/sys/kernel/mm/lru_gen/enabled``."""
+    if config.trigger.text == DEFAULT_TRIGGER and has_mglru(lru_gen):
+        yield (
+            "the multi-generational LRU is on: the kernel may not count refaults in system "
+            "services as stalls, so the default trigger may never fire"
+        )

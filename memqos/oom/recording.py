@@ -259,7 +259,7 @@ def replay(
         )
         if cycle.outcome is CycleOutcome.FIRE and sample.acted is not None:
             cycle = cycle.acted(round(sample.acted * 1e9))
-        step = _make_step(config, sample, cycle, detected, guards.available_bytes)
+        step = _make_step(config, sample, cycle, detected, guards)
         if follow_kills and step.victim is not None:
             killed.add(step.victim.candidate.path.removeprefix(f"{MOUNT}/"))
         yield step
@@ -288,7 +288,7 @@ def _redetect_layout(
 
 
 def _make_step(
-    config: OOMConfig, sample: Sample, cycle: Cycle, detected: _DetectedLayout, floor: int | None
+    config: OOMConfig, sample: Sample, cycle: Cycle, detected: _DetectedLayout, guards: Guards
 ) -> Step:
     meminfo = sample.proc.get("proc/meminfo", "")
     available = meminfo_bytes(meminfo, "MemAvailable")
@@ -300,7 +300,7 @@ def _make_step(
         outcome=cycle.outcome,
         trigger=config.trigger,
         selection=cycle.selection,
-        is_held_back=floor is not None and available is not None and available >= floor,
+        is_held_back=guards.inhibit_kill(available),
         error=cycle.error,
         values=cycle.values,
         available_bytes=available,

@@ -20,15 +20,21 @@ from memqos.adapters.oom.kill import (
     open_target,
 )
 from memqos.adapters.oom.reader import list_layout_cgroups, read_attributes, read_layout
-from memqos.cgroup import MGLRU, MOUNT, has_mglru
+from memqos.cgroup import MGLRU, MOUNT
 from memqos.errors import HostIOError, InputError
 from memqos.formats.meminfo import meminfo_bytes
 from memqos.oom.action_log import ActionOutcome, ActionRecord, trigger_context
 from memqos.oom.candidates import Guards, guarded_candidates, unknown_uid_warnings
 from memqos.oom.config import OOMConfig
-from memqos.oom.handler import Cycle, CycleOutcome, initial_cycle, next_tick, run_cycle
+from memqos.oom.handler import (
+    Cycle,
+    CycleOutcome,
+    initial_cycle,
+    mglru_warnings,
+    next_tick,
+    run_cycle,
+)
 from memqos.oom.layout import CgroupSelector, Layout, Tree, missing_cgroup_warnings
-from memqos.oom.talos_versions import DEFAULT_TRIGGER
 from memqos.oom.variables import trigger_inputs
 from memqos.oom.victim import Candidate, ScoredCandidate, Selection, select_victim
 
@@ -36,10 +42,6 @@ from memqos.oom.victim import Candidate, ScoredCandidate, Selection, select_vict
 _MEMINFO = "proc/meminfo"
 #: The /proc and /sys files in a recording, keyed by their path relative to the root.
 PATHS: Final = {name: f"/{name}" for name in (_MEMINFO, MGLRU)}
-_MGLRU_IS_ON = (
-    "the multi-generational LRU is on: the kernel may not count refaults in system services as "
-    "stalls, so the default trigger may never fire"
-)
 # How many victims to try in one cycle if they keep disappearing before the kill.
 _MAX_ATTEMPTS = 10
 
@@ -121,9 +123,7 @@ class Watcher:
         """Yield a warning for each condition that makes the trigger or a guard ineffective."""
         tree = {path: {"": ""} for path in list_layout_cgroups(self.mount)}
         yield from missing_cgroup_warnings(self.layout, tree, self.config.trigger.keys)
-        is_default = self.config.trigger.text == DEFAULT_TRIGGER
-        if is_default and has_mglru(self._read_proc(MGLRU).get(MGLRU, "")):
-            yield _MGLRU_IS_ON
+        yield from mglru_warnings(self.config, self._read_proc(MGLRU).get(MGLRU, ""))
         if self.guards.available_bytes is not None and self._available_bytes() is None:
             yield "cannot read MemAvailable; the available-memory threshold is ignored"
         yield from self.missing_pod_warnings()
@@ -243,7 +243,7 @@ class Watcher:
             path=victim.candidate.path,
             oom_class=victim.candidate.oom_class,
         )
-        if self._has_enough_memory():
+        if self.guards.inhibit_kill(self._available_bytes()):
             return evolve(record, outcome=ActionOutcome.HELD_BACK)
         if not self.kill:
             return evolve(record, outcome=ActionOutcome.DRY_RUN)
@@ -272,13 +272,6 @@ class Watcher:
         if self.after is not None:
             self.after(path, str(report.outcome))
         return report
-
-    def _has_enough_memory(self) -> bool:
-        threshold = self.guards.available_bytes
-        if threshold is None:
-            return False
-        available = self._available_bytes()
-        return available is not None and available >= threshold
 
     def _available_bytes(self) -> int | None:
         return meminfo_bytes(self._read_proc(_MEMINFO).get(_MEMINFO, ""), "MemAvailable")
