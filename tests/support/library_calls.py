@@ -21,6 +21,7 @@ from memqos.adapters import (
     read_oom_tree,
     read_recording,
 )
+from memqos.adapters.fleet.reader import Snapshot, find_inputs
 from memqos.adapters.fs.files import decode_log, read_input
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.manifests import read_manifests
@@ -211,8 +212,10 @@ def _reserve_memory(*, root: str, pod_size: str | None = None, **options: Any) -
     }
 
 
-def _report_drift(directory: str, **options: Any) -> Expected:
-    roots = sorted(map(str, Path(directory).iterdir()))
+def _report_drift(*paths: str, **options: Any) -> Expected:
+    roots = [
+        item.path for path in paths for item in find_inputs(path) if isinstance(item, Snapshot)
+    ]
     nodes = [
         memory_manager.node_result(root, _validation_input(root=root, **options)) for root in roots
     ]
@@ -293,7 +296,7 @@ def _audit_cgroups(
         audit.findings, _suppressions(pods or (), baseline), _cgroup_names(root, pods, tree).labels
     )
     fields = {
-        "findings": _findings(findings),
+        "findings": _findings(memory_qos.expand_findings(findings)),
         "skippedChecks": _rows(audit.skipped, "check needs"),
     }
     return evolve(audit, findings=findings).passes(fail_on.split(",")), fields

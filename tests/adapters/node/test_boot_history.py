@@ -5,6 +5,8 @@ import stat
 from pathlib import Path
 
 import pytest
+from pyfakefs.fake_filesystem import FakeFilesystem
+from pyfakefs.helpers import set_uid
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
@@ -127,3 +129,14 @@ def test_snapshot_without_a_record_or_boot_id_has_no_boots(root: Path) -> None:
     shutil.rmtree(root / "proc/sys/kernel/random")
 
     assert read_boots(Host(str(root))) == BootRecord((), None)
+
+
+def test_record_that_only_root_can_read_gives_a_warning(fs: FakeFilesystem) -> None:
+    set_uid(0)
+    fs.create_file("/var/lib/memqos/boots.jsonl", st_mode=stat.S_IFREG | 0o600)
+    set_uid(1000)
+
+    record = read_boots()
+
+    assert record.boots == ()
+    assert "Permission denied" in str(record.warning)
