@@ -30,6 +30,7 @@ from memqos.memory_qos.suppressions import (
 )
 from memqos.memory_qos.updates import When
 from memqos.memory_qos.verdict import failing_findings
+from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import kubelet_warning
 
 
@@ -134,6 +135,7 @@ class NodeStatus:
         proposed: None without a proposal, or if kubelet would reject it.
         findings: for the proposed state if there is a proposal, else for the current one.
         ignored: the number of findings that ``memqos/ignore`` annotations suppress.
+        skipped: The checks whose input the API does not provide.
     """
 
     node: NodeFacts
@@ -145,6 +147,7 @@ class NodeStatus:
     proposed: NodeChange | None = None
     findings: tuple[Finding, ...] = ()
     ignored: int = 0
+    skipped: tuple[SkippedCheck, ...] = ()
 
 
 @frozen(kw_only=True)
@@ -316,10 +319,12 @@ def _evaluate_node(
             kubelet = patched.parse("proposal", FieldValidation.IGNORE)
             proposed = plan_cgroups(kubelet, node, pods, kubelet_version=proposal.minor_version)
             plan = compare_plans(plan, proposed)
-            result = evolve(result, proposed=_change(plan))
+            result = evolve(result, proposed=_change(plan, proposal))
     except InputError as error:
         return evolve(unknown, reason=str(error))
-    return evolve(result, findings=plan.findings)
+    # The pod list is complete, even if it is empty.
+    skipped = tuple(item for item in plan.skipped if item.needs is not MissingInput.PODS)
+    return evolve(result, findings=plan.findings, skipped=skipped)
 
 
 def _apply_annotations(result: NodeStatus, workloads: Iterable[Workload]) -> NodeStatus:
@@ -340,11 +345,14 @@ def _plan_running_node(config: ConfigFragment, node: NodeFacts, pods: Sequence[P
     return plan
 
 
-def _change(plan: Plan) -> NodeChange | None:
+def _change(plan: Plan, proposal: Proposal) -> NodeChange | None:
     if not plan.kubelet_starts:
         return None
+    settings = _settings(plan.config)
+    if proposal.patch.get("memoryThrottlingFactor") is not None:
+        settings = evolve(settings, factor_is_old_default=False)
     return NodeChange(
-        settings=_settings(plan.config),
+        settings=settings,
         protection=_protection(plan),
         changed_values=Counter(change.when for change in plan.changes or ()),
     )
@@ -446,7 +454,10 @@ def _assumptions(results: Sequence[NodeStatus], proposal: Proposal | None) -> tu
     if proposal is None:
         return tuple(assumptions)
     if proposal.patch:
-        assumptions.append("Fields that the proposal omits keep their values; null removes one.")
+        assumptions.append(
+            "The proposal is merged into each node's configuration. Omitted fields keep their "
+            "values, and null removes a field."
+        )
     is_ambiguous = any(node.settings and node.settings.factor_is_old_default for node in results)
     if is_ambiguous and proposal.minor_version and "memoryThrottlingFactor" not in proposal.patch:
         assumptions.append(

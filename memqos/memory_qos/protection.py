@@ -35,6 +35,23 @@ class CgroupMemory:
 
 
 @frozen
+class Shortfall:
+    """A setting that protects less memory than it should.
+
+    Attributes:
+        setting: ``min`` or ``low``.
+        claimed: The bytes that it should protect.
+        effective: The bytes that it does protect.
+        limited_by: The path of the ancestor that limits it, if known.
+    """
+
+    setting: str
+    claimed: int
+    effective: int
+    limited_by: str | None
+
+
+@frozen
 class EffectiveProtection:
     """The protection that the kernel applies to a cgroup during reclaim, in bytes.
 
@@ -56,6 +73,18 @@ class EffectiveProtection:
     low_limited_by: str | None
     claimed_min: int = 0
     claimed_low: int = 0
+
+    @property
+    def shortfalls(self) -> tuple[Shortfall, ...]:
+        """The settings that an ancestor limits."""
+        return tuple(
+            Shortfall(setting, claimed, effective, limited_by)
+            for setting, claimed, effective, limited_by in (
+                ("min", self.claimed_min, self.effective_min, self.min_limited_by),
+                ("low", self.claimed_low, self.effective_low, self.low_limited_by),
+            )
+            if effective is not None and effective < claimed
+        )
 
 
 def effective_protection(
@@ -92,6 +121,8 @@ def effective_protection(
     cgroups = [_parse_memory(cgroup) for cgroup in tree.cgroups if cgroup.path != "/"]
     if reclaim_root != "/" and reclaim_root not in {cgroup.path for cgroup in cgroups}:
         raise InputError("there is no such cgroup", source=reclaim_root)
+    if all(cgroup.usage is None for cgroup in cgroups):
+        raise InputError("no cgroup below the root has memory.current; pass the node's whole tree")
     return protect(
         cgroups,
         recursive=tree.recursive is not False,

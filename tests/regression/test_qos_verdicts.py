@@ -286,7 +286,7 @@ def test_audit_shows_usage_and_settings_per_container(tmp_path: Path) -> None:
     answer = audit(tree, pods=pods_of("idle-systemd"), config={})
 
     rows = [line.split() for line in answer.out.splitlines()]
-    assert ["default/b1", "b1", "50Mi", "-", "128Mi*", "243.2Mi*", "256Mi"] in rows
+    assert ["default/b1", "b1", "50Mi", "-", "128Mi*", "243.2Mi*", "256Mi", "stale"] in rows
 
 
 @pytest.mark.parametrize(

@@ -11,8 +11,13 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cgroups import PROTECTION_FILES, check_v2, read_cgroups
 from memqos.cgroup import is_below
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
-from memqos.memory_qos import effective_protection
-from memqos_cli.exit_codes import OK
+from memqos.memory_qos import (
+    FindingCode,
+    effective_protection,
+    failing_findings,
+    shortfall_findings,
+)
+from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.cgroup import (
     PAGE_SIZE_ASSUMED,
     SelectorOptions,
@@ -22,6 +27,7 @@ from memqos_cli.options.cgroup import (
 from memqos_cli.options.common import (
     cgroup_root_option,
     debug_option,
+    fail_on_option,
     output_option,
     page_size_option,
     require_one_stdin,
@@ -29,8 +35,13 @@ from memqos_cli.options.common import (
 )
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
+from memqos_cli.output.memory_qos.findings import FindingsView
 from memqos_cli.output.memory_qos.labels import display_names
-from memqos_cli.output.memory_qos.protection import protection_fields, protection_text
+from memqos_cli.output.memory_qos.protection import (
+    finding_fields,
+    protection_fields,
+    protection_text,
+)
 from memqos_cli.output.memory_qos.protection_plot import draw
 from memqos_cli.output.plot import PlotFile
 from memqos_cli.output.terminal import note, write
@@ -49,6 +60,7 @@ from memqos_cli.output.terminal import note, write
 @selector_options
 @page_size_option
 @recursiveprot_option
+@fail_on_option([FindingCode.INEFFECTIVE_ANCESTOR])
 @output_option("wide")
 @click.option(
     "--plot",
@@ -64,14 +76,15 @@ def command(
     selection: SelectorOptions,
     page_size: int | None,
     recursive: bool | None,
+    fail_on: tuple[str, ...],
     output: str,
     plot: str | None,
 ) -> None:
     """Show how much memory.min and memory.low protect, and which ancestor limits them.
 
     A cgroup never gets more protection than its ancestors have. memqos uses the kernel's formula.
-    --pod, --container and --pid show one subtree and its ancestors. This command only reports;
-    use audit-cgroups to fail on ineffective protection.
+    --pod, --container and --pid show one subtree and its ancestors. Exits 1 if a pod's protection
+    has no effect, or if a finding matches --fail-on.
 
     \b
     Examples:
@@ -102,10 +115,14 @@ def command(
             if is_below(item.cgroup.path, subtrees)
             or any(is_below(subtree, [item.cgroup.path]) for subtree in subtrees)
         )
+    if not cgroups:
+        raise click.UsageError("the selected cgroups are not below --reclaim-root")
+    findings = shortfall_findings(tree, cgroups)
     if plot is not None:
         draw(cgroups, plot, display_names(names))
     if output in ("text", "wide"):
-        write(protection_text(cgroups, display_names(names), wide=output == "wide"))
+        view = FindingsView(findings, fail_on, display_names(names), wide=output == "wide")
+        write(protection_text(cgroups, view))
     else:
         fields: dict[str, Any] = {
             "reclaimRoot": reclaim_root,
@@ -113,8 +130,9 @@ def command(
             "memoryRecursiveprot": tree.recursive,
             "assumptions": assumptions,
             "cgroups": [protection_fields(item) for item in cgroups],
+            "findings": [finding_fields(finding) for finding in findings],
         }
         write(document.render("EffectiveProtection", fields, output))
     for text in assumptions:
         note(text)
-    click.get_current_context().exit(OK)
+    click.get_current_context().exit(FAIL if failing_findings(findings, fail_on) else OK)

@@ -91,7 +91,11 @@ _NO_PODS = (
     default=False,
     help="Plan every replica on the node, or one pod for each workload.  [default: per workload]",
 )
-@file_option("--diff", help="Show the changes under this proposed kubelet configuration.")
+@file_option(
+    "--diff",
+    help="Preview this kubelet configuration in place of the current one. Omitted fields "
+    "return to their defaults.",
+)
 @click.option(
     "--diff-version",
     type=KubeletVersion(),
@@ -204,6 +208,8 @@ def command(
         notes += [*plan_report.context_lines(plan), *_source_notes(sources)]
     else:
         write(plan_report.render(plan, sources if has_locations else None, output, fail_on))
+    if diff is not None:
+        notes.append("--diff replaces the whole configuration; omitted fields use defaults")
     if output == "table":
         notes += plan_report.context_lines(plan)
         notes += [f"found {finding.code}; use -o wide for details" for finding in failures]

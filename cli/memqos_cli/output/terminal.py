@@ -170,8 +170,10 @@ def table(
     """Format a table in kubectl's style. Columns with an index in `figures` are right-aligned."""
     lines = [tuple(header), *(tuple(printable(cell) for cell in row) for row in rows)]
     widths = [max(map(len, column)) for column in zip(*lines)]
+    spare_per_gap = (WIDTH - sum(widths)) // max(len(widths) - 1, 1)
+    gap = "  " if spare_per_gap == 2 else "   "  # Narrow the gaps only if that makes it fit.
     return "".join(
-        "   ".join(
+        gap.join(
             cell.rjust(width) if column in figures else cell.ljust(width)
             for column, (cell, width) in enumerate(zip(line, widths))
         ).rstrip()

@@ -41,7 +41,11 @@ _CONCURRENCY: Final = 16
 @click.option("--node", metavar="NAME", help="Select one node by name.")
 @click.option("-l", "--selector", default="", help="Select nodes by label, such as pool=batch.")
 @click.option("--field-selector", default="", help="Select nodes by field, such as metadata.name.")
-@file_option("--diff", help="Preview this KubeletConfiguration patch on every node.")
+@file_option(
+    "--diff",
+    help="Preview this kubelet configuration, merged into each node's own. Unlike in "
+    "plan-cgroups, omitted fields keep their values; null removes a field.",
+)
 @click.option("--diff-version", type=KubeletVersion(), help="Preview this kubelet version.")
 @fail_on_option(PLAN_CODES)
 @click.option("--no-ignores", is_flag=True, help="Disregard memqos/ignore annotations.")

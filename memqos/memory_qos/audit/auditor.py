@@ -20,7 +20,12 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.audit.event_checks import event_findings
-from memqos.memory_qos.audit.events import CounterSample, event_delta, event_deltas
+from memqos.memory_qos.audit.events import (
+    CounterSample,
+    event_delta,
+    event_deltas,
+    measurement_window,
+)
 from memqos.memory_qos.audit.expected import (
     AuditedNode,
     audited_node,
@@ -103,6 +108,11 @@ class Audit:
     has_config: bool = False
     version_assumed: bool = False
     rollback: bool = False
+
+    @property
+    def is_preview(self) -> bool:
+        """Whether this predicts a rollback, because Memory QoS is still on."""
+        return self.rollback and (self.config.protects or self.config.throttles)
 
     def passes(self, fail_on: Collection[str] = ("error",)) -> bool | None:
         """Return whether no finding fails the audit, or None if too many checks were skipped.
@@ -294,6 +304,8 @@ def _audit(
     is_preview = rollback and (config.protects or config.throttles)
     if is_preview:
         notes.append("the kubelet configuration still has Memory QoS on; previewing a rollback")
+    elif rollback and not has_config:
+        notes.append("assuming that the MemoryQoS gate is off, which affects what a resize clears")
     plan = validate_and_calculate(
         _turned_off(config) if is_preview else config, node, node_pods, driver
     )
@@ -321,7 +333,7 @@ def _audit(
             audited,
             has_config=has_config,
             has_pods=pods is not None,
-            has_before=before is not None,
+            before=before,
         )
     has_kubepods = any(item.role == KUBEPODS for item in identities.values())
     if not has_kubepods:
@@ -361,7 +373,7 @@ def _containers(node: AuditedNode) -> Iterator[AuditedContainer]:
 
 
 def _skipped_checks(
-    node: AuditedNode, *, has_config: bool, has_pods: bool, has_before: bool
+    node: AuditedNode, *, has_config: bool, has_pods: bool, before: CgroupTree | None
 ) -> Iterator[SkippedCheck]:
     if not has_config:
         yield SkippedCheck("stale-values", MissingInput.KUBELET_CONFIG)
@@ -378,8 +390,12 @@ def _skipped_checks(
             yield SkippedCheck("memory-high-without-limit", MissingInput.NODE_CAPACITY)
     if node.plan.node.kernel_version is None:
         yield SkippedCheck("kernel-livelock", MissingInput.KERNEL_VERSION)
-    if not has_before:
+    if before is None:
         yield SkippedCheck("memory-events", MissingInput.EARLIER_SNAPSHOT)
+    elif measurement_window(before, node.tree) is None:
+        yield SkippedCheck("stall-percentage", MissingInput.CAPTURE_TIME)
+    if not any("memory.pressure" in cgroup.files for cgroup in node.tree.cgroups):
+        yield SkippedCheck("stalls", MissingInput.PRESSURE)
 
 
 def _turned_off(config: MemoryQOSConfig) -> MemoryQOSConfig:

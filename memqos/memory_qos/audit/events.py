@@ -27,6 +27,7 @@ from memqos.memory_qos.model import KUBEPODS
 
 # Copying a large tree takes time, so a stall can be somewhat longer than the recorded window.
 _CAPTURE_SKEW_SECONDS = 60
+_COUNTER_FILES = frozenset({"memory.events", "memory.events.local", "memory.pressure"})
 
 
 @frozen
@@ -169,10 +170,10 @@ def measure_events(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventD
     """
     require_type(before, CgroupTree, "before")
     require_type(after, CgroupTree, "after")
-    deltas = event_deltas(before, after)
-    if not deltas:
-        raise InputError("no cgroup has memory.events, memory.pressure or memory.current")
-    return deltas
+    cgroups = (*before.cgroups, *after.cgroups)
+    if all(_COUNTER_FILES.isdisjoint(cgroup.files) for cgroup in cgroups):
+        raise InputError("no cgroup has memory.events or memory.pressure")
+    return event_deltas(before, after)
 
 
 def event_deltas(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventDelta]:

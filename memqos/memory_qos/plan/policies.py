@@ -13,7 +13,7 @@ from memqos.kubelet.validation.features import GATED_POLICIES, Policy
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod, QOSClass
 from memqos.memory_qos.calculator import plan_files
-from memqos.memory_qos.config import known_minor_version
+from memqos.memory_qos.config import known_minor_version, resolve_config
 from memqos.memory_qos.findings import Finding, FindingCode
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, Plan, PlannedCgroup
@@ -83,6 +83,7 @@ class PolicyComparison:
 
     Attributes:
         minor_version: The kubelet minor version.
+        version_assumed: Whether that is the default version instead of the node's.
         effects: One entry per policy. Empty if kubelet does not start.
         throttled: The containers and pods whose usage exceeds memory.high, under any policy.
         startup_errors: The reasons why kubelet does not start.
@@ -91,6 +92,7 @@ class PolicyComparison:
     """
 
     minor_version: int
+    version_assumed: bool = False
     effects: tuple[PolicyEffect, ...] = ()
     throttled: tuple[str, ...] = ()
     startup_errors: tuple[Finding, ...] = ()
@@ -140,12 +142,16 @@ def compare_policies(
         raise InputError(
             f"kubelet 1.{minor_version} has no memoryReservationPolicy; use 1.{first} or later"
         )
+    is_enabled = resolve_config(kubelet, minor_version=known_version).enabled
     gates = {**kubelet.feature_gates, "MemoryQoS": True}
     kubelet = evolve(kubelet, memory_reservation_policy=Policy.TIERED, feature_gates=gates)
     tiered = plan_cgroups(kubelet, node, pods, kubelet_version=known_version)
     if not tiered.kubelet_starts:
         return PolicyComparison(
-            minor_version=minor_version, startup_errors=tiered.findings, skipped=tiered.skipped
+            minor_version=minor_version,
+            version_assumed=known_version is None,
+            startup_errors=tiered.findings,
+            skipped=tiered.skipped,
         )
     root_findings = [
         item for item in tiered.findings if item.code is FindingCode.CGROUP_ROOT_UNPROTECTED
@@ -171,10 +177,13 @@ def compare_policies(
         if used.get(cgroup.role, 0) > parse_int(cgroup.files.get("memory.high", str(MAX)))
     )
     notes = [*inputs.notes, *tiered.config.warnings, *(item.message for item in root_findings)]
+    if not is_enabled:
+        notes.append("assuming that you enable the MemoryQoS feature gate, which is off")
     if usage is None and any(not pod.node for pod in pods):
         notes.append("assuming one pod of each workload runs on the same node")
     return PolicyComparison(
         minor_version=minor_version,
+        version_assumed=known_version is None,
         effects=tuple(effects),
         throttled=tuple(throttled),
         skipped=tuple(item for item in tiered.skipped if item.needs is MissingInput.NODE_CAPACITY),

@@ -834,3 +834,42 @@ def test_root_without_cgroups_exits_3(tmp_path: Path) -> None:
 
     assert answer.code == 3
     assert "no cgroup2 mount and no cgroup tree" in answer.err
+
+
+@pytest.mark.parametrize(
+    ("config", "expected"),
+    [(TIERED, ["error", "ok", "warning"]), (OFF, ["stale", "stale", "stale"])],
+)
+def test_status_column_summarizes_each_container_and_its_pod(
+    config: Any, expected: list[str], tmp_path: Path
+) -> None:
+    lines = audit(damaged(tmp_path), pods=pods_of("idle-systemd"), config=config).out.splitlines()
+    status = {line.split()[1]: line.split()[-1] for line in lines if line.startswith("default/")}
+
+    assert [status[name] for name in ("b1", "e1", "g1")] == expected
+
+
+def test_fail_on_a_code_still_fails_for_other_errors(tmp_path: Path) -> None:
+    answer = audit(damaged(tmp_path), "--fail-on", "stale-high")
+
+    assert (answer.code, answer.out[:5]) == (1, "FAIL:")
+
+
+def test_rollback_states_a_preview_or_an_assumed_gate(tmp_path: Path) -> None:
+    root = capture(tmp_path, "idle-systemd", "t0")
+
+    assert audit(root, "--rollback", config=TIERED).out.startswith("FAIL: a rollback would leave")
+    assert "assuming that the MemoryQoS gate is off" in audit(root, "--rollback").err
+
+
+def test_long_stall_without_events_or_capture_times_is_reported(tmp_path: Path) -> None:
+    line = "full avg10=0.00 avg60=0.00 avg300=0.00 total={}\n"
+    before, after = (
+        write_tree(tmp_path / str(total), {"/kubepods": {"memory.pressure": line.format(total)}})
+        for total in (0, 600_000_000)
+    )
+
+    answer = audit(after, "--before", before, "-o", "json")
+
+    assert reported(answer) == {("pressure", "warning", "/kubepods", None)}
+    assert "stall-percentage" in [item["check"] for item in answer.json["skippedChecks"]]

@@ -45,7 +45,8 @@ def test_effective_values_match_vector(case: Any, tmp_path: Path) -> None:
     )  # fmt: skip
     protection = {item["path"]: item for item in answer.json["cgroups"]}
 
-    assert (answer.code, answer.err) == (0, "")
+    severities = {finding["severity"] for finding in answer.json["findings"]}
+    assert (answer.code, answer.err) == (int("error" in severities), "")
     assert {
         path: {"emin": protection[path]["effectiveMin"], "elow": protection[path]["effectiveLow"]}
         for path in case["expect"]
@@ -66,14 +67,15 @@ def test_ineffective_settings_name_the_limiting_ancestor(tmp_path: Path) -> None
     answer = memqos("effective-protection", "--cgroup-root", tmp_path)
     lines = answer.out.splitlines()
 
-    assert answer.code == 0
+    assert (answer.code, lines[0]) == (1, "FAIL: found 2 problems (ineffective-ancestor).")
     assert max(map(len, lines)) <= 80
     rows = {line.split()[0]: line.split()[2:] for line in lines if line}
     assert rows["pod5f0c9a1e…0001"][:2] == ["256Mi", "0*"]
     assert rows["pod5f0c9a1e…0002"][3] == "0*"
-    assert "* memory.min has no effect in 2 cgroups: limited by /kubepods.slice" in lines
-    assert "  /kubepods.slice/kubepods-burstable.slice" in lines
-    assert lines[-1] == "Parent cgroups limit 4 settings: 4 ineffective, 0 reduced."
+    text = " ".join(answer.out.split())
+    assert "because /kubepods.slice limits it" in text
+    assert "because /kubepods.slice/kubepods-burstable.slice limits it" in text
+    assert lines[-1].endswith(" cgroups, 2 errors, 0 warnings")
     assert "mount options are unknown" in answer.err
 
 
@@ -83,7 +85,22 @@ def test_healthy_tree_has_no_markers(tmp_path: Path) -> None:
     )
 
     assert "*" not in answer.out
-    assert answer.out.endswith("No protection is limited by a parent cgroup.\n")
+    assert (answer.code, answer.out.splitlines()[0]) == (0, "OK: no errors or warnings.")
+
+
+@pytest.mark.parametrize(("parent", "protected"), [("/kubepods", 4096), ("/system.slice", 0)])
+@pytest.mark.parametrize(
+    ("threshold", "code", "verdict"), [("error", 0, "OK"), ("warning", 1, "FAIL")]
+)
+def test_reduced_or_host_protection_is_a_warning(
+    parent: str, protected: int, threshold: str, code: int, verdict: str, tmp_path: Path
+) -> None:
+    files = {"memory.current": "8192", "memory.min": "8192"}
+    write_tree(tmp_path, {parent: files | {"memory.min": str(protected)}, f"{parent}/poda": files})
+
+    answer = memqos("effective-protection", "--cgroup-root", tmp_path, "--fail-on", threshold)
+
+    assert (answer.code, answer.out.partition(":")[0]) == (code, verdict)
 
 
 def test_pod_option_keeps_ancestors_and_values(tmp_path: Path) -> None:
@@ -211,7 +228,7 @@ def test_plot_contains_its_labels_as_text(ending: str, tmp_path: Path) -> None:
     answer = memqos("effective-protection", "--cgroup-root", tmp_path / "tree", "--plot", file)
     text = file.read_text("utf-8")
 
-    assert answer.code == 0
+    assert answer.code == 1
     assert answer.out.startswith("OK: ")
     for words in (
         "Memory protection of 11 cgroups",

@@ -169,3 +169,23 @@ def test_rejected_proposal_fails_at_any_threshold() -> None:
     status = evaluate(TIERED, proposal=Proposal(patch={"memoryThrottlingFactor": 2}), fail_on=[])
 
     assert (status.health, status.nodes[0].proposed) == (Health.FAIL, None)
+
+
+def test_check_that_needs_the_nodes_files_is_listed_as_skipped() -> None:
+    reserved = [{"numaNode": 0, "limits": {"memory": "100Mi"}}]
+    status = evaluate({"memoryManagerPolicy": "Static", "reservedMemory": reserved})
+
+    assert status.health is Health.OK
+    assert "reserved-memory-nodes" in [
+        item["check"] for item in node_json(status)["skippedChecks"]
+    ]
+    assert "reserved-memory-nodes (1 node)" in status_text(status, wide=False, verbose=False)
+
+
+def test_factor_that_a_proposal_sets_is_not_marked_as_an_old_default() -> None:
+    status = evaluate({"maxPods": 9}, proposal=Proposal(patch={"memoryThrottlingFactor": 0.9}))
+
+    text = status_text(status, wide=False, verbose=False)
+    assert "0.9*" not in text
+    assert "Memory QoS is inactive" in text
+    assert "merged into each node's configuration" in text

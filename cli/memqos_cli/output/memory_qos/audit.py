@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.cgroup import CgroupTree
+from memqos.cgroup import CgroupTree, parent_of
 from memqos.memory_qos import (
     ACTIVE_STALE_CODES,
     STALE_CODES,
     Audit,
     Finding,
+    Severity,
     When,
+    expand_findings,
     failing_findings,
 )
 from memqos_cli.output import document
@@ -90,14 +93,7 @@ def rollback_text(audit: Audit, tree: CgroupTree, view: FindingsView) -> str:
     """Format each stale value, whether it is active, and the event that clears it."""
     stale = [finding for finding in audit.findings if finding.code in STALE_CODES]
     active = sum(finding.code in ACTIVE_STALE_CODES for finding in stale)
-    if active:
-        verdict = verdict_line(False, f"the rollback left {counted(active, 'active value')}.")
-    elif failing_findings(audit.findings, view.fail_on):
-        verdict = view.verdict()
-    elif audit.skipped:
-        verdict = verdict_line(None, "the rollback could not be verified.")
-    else:
-        verdict = verdict_line(True, "no stale value is active.")
+    verdict = _rollback_verdict(audit, view, active)
     fix = ""
     if stale and not is_verbose():
         view = evolve(
@@ -121,6 +117,20 @@ def rollback_text(audit: Audit, tree: CgroupTree, view: FindingsView) -> str:
     )
 
 
+def _rollback_verdict(audit: Audit, view: FindingsView, active: int) -> str:
+    outcome = "a rollback would leave" if audit.is_preview else "the rollback left"
+    passed = audit.passes(view.fail_on)
+    if passed is None:
+        return verdict_line(None, "the rollback could not be verified.")
+    if active:
+        return verdict_line(False, f"{outcome} {counted(active, 'active value')}.")
+    if failing_findings(audit.findings, [Severity.WARNING, *view.fail_on]):
+        return view.verdict()
+    if audit.is_preview:
+        return verdict_line(True, f"{outcome} no active value.")
+    return verdict_line(True, "no stale value is active.")
+
+
 def _state(audit: Audit, tree: CgroupTree) -> str:
     if audit.has_config:
         return state_text(audit.config, tree.version, version_assumed=audit.version_assumed)
@@ -131,6 +141,9 @@ def _container_table(audit: Audit, view: FindingsView) -> str:
     if not audit.containers:
         return ""
     stale = {(finding.path, finding.file) for finding in audit.findings if finding.cleared_by}
+    by_path = defaultdict(list)
+    for finding in expand_findings(audit.findings):
+        by_path[finding.path].append(finding)
     rows = []
     for container in audit.containers:
         name = view.names.get(container.path, DisplayName("-", short_name(container.path)))
@@ -143,10 +156,21 @@ def _container_table(audit: Audit, view: FindingsView) -> str:
         ):
             marker = "*" if (container.path, file) in stale else ""
             row.append(size_cell(size, exact=view.wide) + marker)
+        row.append(_status([*by_path[container.path], *by_path[parent_of(container.path)]]))
         rows.append([*row, container.path] if view.wide else row)
-    header = ["POD", "CONTAINER", "USAGE", "MIN", "LOW", "HIGH", "MAX"]
+    header = ["POD", "CONTAINER", "USAGE", "MIN", "LOW", "HIGH", "MAX", "STATUS"]
     text = table([*header, "PATH"] if view.wide else header, sorted(rows), figures=range(2, 7))
     return text + ("* Left over from a previous configuration." if stale else "")
+
+
+def _status(findings: Sequence[Finding]) -> str:
+    """Summarize the findings of a container and its pod in one word. Codes would not fit."""
+    severities = {finding.severity for finding in findings if not finding.cleared_by}
+    if Severity.ERROR in severities:
+        return "error"
+    if any(finding.cleared_by for finding in findings):
+        return "stale"
+    return "warning" if Severity.WARNING in severities else "ok"
 
 
 def _stale_table(stale: Sequence[Finding], view: FindingsView) -> str:

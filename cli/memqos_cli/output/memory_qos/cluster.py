@@ -7,6 +7,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from attrs import evolve
+
 from memqos._util import counted
 from memqos.memory_qos import (
     ClusterStatus,
@@ -19,10 +21,10 @@ from memqos.memory_qos import (
     Severity,
     When,
 )
-from memqos.quantity import format_bytes
+from memqos.results import MissingInput
 from memqos_cli.output.document import pick
 from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, symptoms_text
-from memqos_cli.output.results import advice_fields, advice_text
+from memqos_cli.output.results import advice_fields, advice_text, skipped_fields, skipped_text
 from memqos_cli.output.screen import finding_block, paragraph, sections, summary_line, verdict_line
 from memqos_cli.output.terminal import table
 
@@ -31,6 +33,12 @@ _MAX_NAMES: Final = 3
 _MAX_GROUPS_PER_CODE: Final = 10
 _COLUMNS: Final = ("NODE", "KUBELET", "KERNEL", "FACTOR", "POLICY", "MANAGER", "PROTECTED")
 _WIDE_COLUMNS: Final = ("PODS", "MIN", "LOW", "ALLOCATABLE", "SWAP", "RUNTIME", "STATUS")
+_HINTS: Final = {
+    **dict.fromkeys(MissingInput, "Needs the node's files; run validate-checkpoint on the node."),
+    MissingInput.KERNEL_VERSION: "Needs status.nodeInfo.kernelVersion in the Node object.",
+    MissingInput.SWAP_CAPACITY: "Needs status.nodeInfo.swap in the Node object.",
+    MissingInput.VALID_KUBELET_CONFIG: "Correct the proposed configuration, and run again.",
+}
 _PASSED: Final = {Health.OK: True, Health.FAIL: False, Health.UNKNOWN: None}
 
 
@@ -45,7 +53,7 @@ def status_text(status: ClusterStatus, *, wide: bool, verbose: bool) -> str:
         *_unchecked_nodes(status),
         *_findings(status, verbose=verbose),
         _differences(status, wide=wide),
-        _paragraphs(*status.assumptions) + _summary(status, verbose=verbose),
+        _paragraphs(*status.assumptions) + _skipped(status) + _summary(status, verbose=verbose),
     )
 
 
@@ -87,7 +95,7 @@ def _row(status: NodeStatus, *, wide: bool) -> list[str]:
         if protection := status.protection:
             totals = (protection.min_bytes, protection.low_bytes, protection.allocatable_bytes)
         row.append("-" if status.pods is None else str(status.pods))
-        row += ["-" if size is None else format_bytes(size) for size in totals]
+        row += ["-" if size is None else str(size) for size in totals]
         row.append(status.settings.swap_behavior if status.settings else "-")
         row += [node.runtime or "-", status.health]
     return [*row, _findings_cell(status)]
@@ -126,6 +134,11 @@ def _legend(status: ClusterStatus) -> Iterator[str]:
     policies = {each.memory_reservation_policy for each in settings}
     if any(each.factor_is_old_default for each in settings):
         yield "*: 0.9 was the default before 1.37, so it might not have been set explicitly."
+    if any(
+        each.memory_throttling_factor is None and each.memory_reservation_policy == "None"
+        for each in settings
+    ):
+        yield "With FACTOR off and POLICY None, Memory QoS is inactive even if its gate is on."
     if "TieredReservation" in policies:
         yield "Tiered: TieredReservation protects requests with memory.min and memory.low."
     if "Legacy" in policies:
@@ -170,7 +183,9 @@ def _findings(status: ClusterStatus, *, verbose: bool) -> Iterator[str]:
     """Format the findings. Unless `verbose`, show one per code and list its other workloads."""
     by_code = defaultdict(list)
     for group in _shown_groups(status, verbose=verbose):
-        by_code[group.example.severity, group.example.code].append(group)
+        finding = group.example
+        reason = finding.message if finding.code in ALWAYS_SHOWN else None
+        by_code[finding.severity, finding.code, reason].append(group)
     for groups in by_code.values():
         if verbose:
             yield from map(_details, groups)
@@ -213,6 +228,15 @@ def _differences(status: ClusterStatus, *, wide: bool) -> str:
     return f"Nodes that differ from the rest:\n{table(header, rows)}"
 
 
+def _skipped(status: ClusterStatus) -> str:
+    counts = Counter(check for node in status.nodes for check in node.skipped)
+    checks = (
+        evolve(item, check=f"{item.check} ({counted(count, 'node')})")
+        for item, count in counts.items()
+    )
+    return skipped_text(checks, _HINTS)
+
+
 def _summary(status: ClusterStatus, *, verbose: bool) -> str:
     scope = f"{counted(sum(node.pods or 0 for node in status.nodes), 'pod')} checked"
     if ignored := sum(node.ignored for node in status.nodes):
@@ -243,6 +267,7 @@ def _node_fields(status: NodeStatus) -> dict[str, Any]:
         **pick(status, "reason pods ignored"),
         **_state_fields(status.settings, status.protection),
         "proposed": proposed,
+        "skippedChecks": skipped_fields(status.skipped, _HINTS),
         "findings": dict(Counter(finding.code for finding in status.findings)),
     }
 

@@ -17,6 +17,7 @@ from memqos_cli.output.terminal import table
 def comparison_fields(comparison: PolicyComparison) -> dict[str, Any]:
     """Convert a comparison to JSON."""
     return {
+        "kubeletVersionAssumed": comparison.version_assumed,
         "policies": [
             {
                 "policy": effect.policy,
@@ -47,10 +48,9 @@ def comparison_text(
     skipped = skipped_text(comparison.skipped)
     if comparison.startup_errors:
         findings = FindingsView(comparison.startup_errors)
-        return sections(findings.verdict(), findings.details(), skipped)
-    verdict = (
-        f"compared {len(comparison.effects)} policies for kubelet 1.{comparison.minor_version}."
-    )
+        return sections(findings.verdict(), findings.details(), skipped + findings.summary(""))
+    version = f"1.{comparison.minor_version}{' (assumed)' if comparison.version_assumed else ''}"
+    verdict = f"compared {len(comparison.effects)} policies for kubelet {version}."
     throttled = ""
     if comparison.throttled:
         label = "Throttled" if measured else "Throttled before reaching the limit"
@@ -60,7 +60,8 @@ def comparison_text(
     return sections(
         verdict_line(True, verdict),
         _table(comparison, measured=measured, wide=wide),
-        _totals(comparison, capacity_bytes) + throttled + skipped,
+        throttled,
+        skipped + _totals(comparison, capacity_bytes),
     )
 
 
@@ -91,4 +92,4 @@ def _totals(comparison: PolicyComparison, capacity_bytes: int | None) -> str:
         if capacity_bytes is not None and effect.hard_bytes > capacity_bytes:
             text += " These pods do not fit on one node."
         lines.append(paragraph(text, hanging=2))
-    return "".join(lines)
+    return "".join(lines) or "No policy prevents the kernel from reclaiming memory."

@@ -2,55 +2,30 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 from memqos._util import counted
-from memqos.memory_qos import EffectiveProtection
+from memqos.memory_qos import EffectiveProtection, Finding
 from memqos_cli.output import document
-from memqos_cli.output.memory_qos.labels import DisplayName, leaf_name, short_path, size_cell
-from memqos_cli.output.screen import paragraph, sections, verdict_line
+from memqos_cli.output.memory_qos.findings import FindingsView
+from memqos_cli.output.memory_qos.labels import DisplayName, leaf_name, size_cell
+from memqos_cli.output.results import advice_fields
+from memqos_cli.output.screen import sections
 from memqos_cli.output.terminal import color, table
 
 
 _HEADER = ("CGROUP", "USAGE", "MIN", "EFF. MIN", "LOW", "EFF. LOW")
 
 
-class Shortfall(NamedTuple):
-    """A setting that protects less memory than it should.
-
-    Attributes:
-        setting: ``min`` or ``low``.
-        effective: The remaining protection in bytes.
-        limited_by: The path of the ancestor that limits it, if known.
-    """
-
-    setting: str
-    effective: int
-    limited_by: str | None
-
-
-def shortfalls(item: EffectiveProtection) -> list[Shortfall]:
-    """Return the settings of a cgroup that an ancestor limits."""
-    return [
-        Shortfall(setting, effective, limited_by)
-        for setting, claimed, effective, limited_by in (
-            ("min", item.claimed_min, item.effective_min, item.min_limited_by),
-            ("low", item.claimed_low, item.effective_low, item.low_limited_by),
-        )
-        if effective is not None and effective < claimed
-    ]
-
-
 def is_ineffective(item: EffectiveProtection) -> bool:
     """Return whether a cgroup has a setting that protects nothing."""
-    return any(shortfall.effective == 0 for shortfall in shortfalls(item))
+    return any(shortfall.effective == 0 for shortfall in item.shortfalls)
 
 
 def protection_summary(cgroups: Sequence[EffectiveProtection]) -> str:
     """Return a sentence that counts the ineffective and the reduced settings."""
-    limited = [shortfall for item in cgroups for shortfall in shortfalls(item)]
+    limited = [shortfall for item in cgroups for shortfall in item.shortfalls]
     if not limited:
         return "No protection is limited by a parent cgroup."
     ineffective = sum(shortfall.effective == 0 for shortfall in limited)
@@ -70,17 +45,25 @@ def protection_fields(item: EffectiveProtection) -> dict[str, Any]:
     }
 
 
-def protection_text(
-    cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayName], *, wide: bool
-) -> str:
+def finding_fields(finding: Finding) -> dict[str, Any]:
+    """Convert a finding about limited protection to JSON."""
+    return {
+        **document.pick(finding, "code severity message path file ancestor"),
+        "symptoms": [
+            document.pick(item, "code severity message path") for item in finding.symptoms
+        ],
+        "next": advice_fields(finding.advice),
+    }
+
+
+def protection_text(cgroups: Sequence[EffectiveProtection], view: FindingsView) -> str:
     """Format effective protection as text. In `cgroups`, parents must precede children."""
-    if not cgroups:
-        return verdict_line(True, "there are no cgroups below the reclaim root.")
+    footnote = "\n* Limited by an ancestor." if view.findings else ""
     return sections(
-        verdict_line(True, f"calculated the protection of {counted(len(cgroups), 'cgroup')}."),
-        _table(cgroups, names, wide=wide),
-        _causes(cgroups, names),
-        protection_summary(cgroups),
+        view.verdict(),
+        _table(cgroups, view.names, wide=view.wide) + footnote,
+        view.details(),
+        view.summary(counted(len(cgroups), "cgroup")),
     )
 
 
@@ -92,7 +75,7 @@ def _table(
     for item in cgroups:
         cgroup = item.cgroup
         indent = "  " * (cgroup.path.count("/") - top_depth)
-        markers = {shortfall.setting: "*" for shortfall in shortfalls(item)}
+        markers = {shortfall.setting: "*" for shortfall in item.shortfalls}
         rows.append(
             (
                 cgroup.path if wide else indent + leaf_name(cgroup.path, names),
@@ -108,24 +91,6 @@ def _table(
 
 
 def _highlight(line: str, item: EffectiveProtection) -> str:
-    if not shortfalls(item):
+    if not item.shortfalls:
         return line
     return color(line, "red" if is_ineffective(item) else "yellow")
-
-
-def _causes(cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayName]) -> str:
-    """Format one footnote for each limiting ancestor and setting."""
-    counts = Counter(
-        (shortfall.limited_by, shortfall.setting, shortfall.effective > 0)
-        for item in cgroups
-        for shortfall in shortfalls(item)
-    )
-    footnotes = []
-    for (path, setting, is_partial), count in counts.items():
-        ancestor = "an ancestor" if path is None else names.get(path) or short_path(path)
-        effect = "is reduced" if is_partial else "has no effect"
-        text = f"* memory.{setting} {effect} in {counted(count, 'cgroup')}: limited by {ancestor}"
-        footnotes.append(paragraph(text, hanging=2))
-    if footnotes:
-        footnotes.append("Run 'memqos audit-cgroups' to see how to fix this.")
-    return "".join(footnotes)

@@ -9,13 +9,11 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from memqos._util import counted
 from memqos.cgroup import MAX, parent_of
-from memqos.memory_qos import EffectiveProtection
+from memqos.memory_qos import EffectiveProtection, Shortfall
 from memqos_cli.output.memory_qos.labels import DisplayName, leaf_name, size_cell
 from memqos_cli.output.memory_qos.protection import (
-    Shortfall,
     is_ineffective,
     protection_summary,
-    shortfalls,
 )
 from memqos_cli.output.plot import BLUE, INK, ORANGE, VERMILION, save_plot
 
@@ -149,7 +147,7 @@ def _row(item: EffectiveProtection, depth: int, names: Mapping[str, DisplayName]
         usage=cgroup.usage or 0,
         configured=(cgroup.min, cgroup.low),
         effective=(item.effective_min or 0, item.effective_low or 0),
-        note="; ".join(_describe(shortfall, names) for shortfall in shortfalls(item)),
+        note="; ".join(_describe(shortfall, names) for shortfall in item.shortfalls),
         is_ineffective=is_ineffective(item),
     )
 
