@@ -168,7 +168,7 @@ def test_importing_the_library_loads_no_heavy_dependency() -> None:
         (["forecast-reboot", "--root", NODE], {"multiprocessing", "tarfile"}),
         (
             ["validate-checkpoint", "--root", NODE],
-            {"celpy", "difflib", "hashlib", "prometheus_client", "tarfile"},
+            {"celpy", "difflib", "hashlib", "pathlib", "prometheus_client", "tarfile"},
         ),
         (["audit-cgroups", "--cgroup-root", CGROUPS], {"tarfile", "yaml"}),
     ],

@@ -10,8 +10,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Sequence
-
-from attrs import frozen
+from typing import NamedTuple
 
 
 #: Programs that embed kubelet, and the subcommands that start it.
@@ -31,8 +30,7 @@ _POD_CGROUP = re.compile(
 )
 
 
-@frozen(kw_only=True)
-class Process:
+class Process(NamedTuple):
     """A process, as described by the files in ``/proc/PID``.
 
     Attributes:
@@ -52,8 +50,7 @@ class Process:
     is_readable: bool = True
 
 
-@frozen(kw_only=True)
-class KubeletProcesses:
+class KubeletProcesses(NamedTuple):
     """The result of looking for kubelet among processes.
 
     Attributes:

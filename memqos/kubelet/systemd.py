@@ -8,9 +8,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final
-
-from attrs import frozen
+from typing import Final, NamedTuple
 
 from memqos.errors import InputError
 from memqos.kubelet.flags import MAX_COMMAND_LENGTH, split_flags, split_words
@@ -28,8 +26,7 @@ _ENVIRONMENT_ENTRY: Final = r"""(?x)
 """
 
 
-@frozen
-class Unit:
+class Unit(NamedTuple):
     """The settings of a service that determine its command line.
 
     Attributes:

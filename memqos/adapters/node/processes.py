@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import errno
 
-from attrs import evolve
-
 from memqos._util import parse_int
 from memqos.adapters.fs.host import Host
 from memqos.errors import HostIOError
@@ -40,4 +38,4 @@ def _read_process(host: Host, pid: int) -> Process:
     name = read("comm").rstrip("\n")
     cmdline = read("cmdline")
     argv = tuple(cmdline.split("\0")) if cmdline else ()
-    return evolve(process, name=name, argv=argv, is_readable=not errors)
+    return process._replace(name=name, argv=argv, is_readable=not errors)

@@ -172,7 +172,7 @@ def _with_memory(inputs: ValidationInput, sizes: dict[int, int]) -> Machine:
     machine = inputs.machine
     nodes = tuple(evolve(node, memory_bytes=sizes[node.id]) for node in machine.nodes)
     change = sum(sizes.values()) - sum(node.memory_bytes for node in machine.nodes)
-    return Machine(nodes, machine.capacity_bytes + change)
+    return Machine(nodes, max(0, machine.capacity_bytes + change))
 
 
 def _find_unsatisfiable(

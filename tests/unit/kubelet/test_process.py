@@ -3,7 +3,6 @@
 from typing import Any
 
 import pytest
-from attrs import evolve
 
 from memqos.kubelet.process import Process, identify_kubelet
 
@@ -34,7 +33,7 @@ INIT = Process(pid=1, name="systemd")
 )
 def test_system_kubelet_is_verified(changes: dict[str, Any]) -> None:
     """Programs that embed kubelet are recognized, as is kubelet in a system container."""
-    process = evolve(KUBELET, **changes)
+    process = KUBELET._replace(**changes)
 
     assert identify_kubelet([process]).verified == (process,)
 
@@ -57,7 +56,7 @@ def test_system_kubelet_is_verified(changes: dict[str, Any]) -> None:
 )
 def test_client_or_supervisor_is_not_a_candidate(command: str) -> None:
     """Only a process that can write the checkpoint is treated as kubelet."""
-    assert identify_kubelet([evolve(KUBELET, argv=tuple(command.split()))]).candidates == ()
+    assert identify_kubelet([KUBELET._replace(argv=tuple(command.split()))]).candidates == ()
 
 
 @pytest.mark.parametrize(
@@ -78,13 +77,13 @@ def test_client_or_supervisor_is_not_a_candidate(command: str) -> None:
 )
 def test_impostor_is_not_a_candidate(changes: dict[str, Any]) -> None:
     """A process is ruled out if any one identity check fails."""
-    assert identify_kubelet([evolve(KUBELET, **changes)]).candidates == ()
+    assert identify_kubelet([KUBELET._replace(**changes)]).candidates == ()
 
 
 @pytest.mark.parametrize("changes", [{"status": ""}, {"status": "Uid:\t0\n"}, {"cgroup": ""}])
 def test_unknown_identity_is_an_unverified_candidate(changes: dict[str, Any]) -> None:
     """The process blocks a write, but its arguments are not trusted."""
-    process = evolve(KUBELET, **changes)
+    process = KUBELET._replace(**changes)
 
     result = identify_kubelet([process])
 
@@ -100,7 +99,7 @@ def test_unknown_identity_is_an_unverified_candidate(changes: dict[str, Any]) ->
         ([Process(pid=1, name="sh")], False),
         ([Process(pid=4711, name="systemd")], False),
         ([INIT, Process(pid=7, is_readable=False)], False),
-        ([evolve(INIT, cgroup="0::/kubepods/pod1/a\n")], False),
+        ([INIT._replace(cgroup="0::/kubepods/pod1/a\n")], False),
     ],
 )
 def test_process_list_is_complete_only_on_a_host(

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Iterable
-from pathlib import PurePath
 
 import click
 
@@ -31,7 +31,7 @@ def result_location(
 def remedy_location(remedy: Remedy, checkpoint: str, host: Host | None = None) -> str | None:
     """Point to the state file or the setting that a remedy changes."""
     if remedy.state_file:
-        return f"{PurePath(checkpoint).with_name(remedy.state_file)}:1"
+        return f"{posixpath.join(posixpath.dirname(checkpoint), remedy.state_file)}:1"
     return (
         _setting_location(remedy.fields, host) if remedy.fields else file_location(checkpoint, 1)
     )
