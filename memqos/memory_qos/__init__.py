@@ -25,7 +25,7 @@ from memqos._util import load_on_demand
 
 
 if TYPE_CHECKING:
-    from memqos.memory_qos.audit.auditor import Audit, audit_cgroups
+    from memqos.memory_qos.audit.auditor import Audit, AuditedContainer, audit_cgroups
     from memqos.memory_qos.audit.event_checks import event_findings
     from memqos.memory_qos.audit.events import (
         CgroupState,
@@ -93,6 +93,7 @@ __all__ = [
     "PLAN_CODES",
     "STALE_CODES",
     "Audit",
+    "AuditedContainer",
     "CgroupNames",
     "CgroupState",
     "Change",
@@ -163,7 +164,7 @@ if not TYPE_CHECKING:  # A type checker would accept any name from __getattr__.
         __name__,
         {
             "calculator": "ContainerMemory container_memory",
-            "audit.auditor": "Audit audit_cgroups",
+            "audit.auditor": "Audit AuditedContainer audit_cgroups",
             "audit.throttling": "ThrottledPod throttled_pods",
             "cluster": "ClusterStatus FindingGroup Health NodeChange NodeProtection NodeSettings "
             "NodeStatus Proposal SettingDifference cluster_status",

@@ -122,7 +122,9 @@ def effective_protection(
     if reclaim_root != "/" and reclaim_root not in {cgroup.path for cgroup in cgroups}:
         raise InputError("there is no such cgroup", source=reclaim_root)
     if all(cgroup.usage is None for cgroup in cgroups):
-        raise InputError("no cgroup below the root has memory.current; pass the node's whole tree")
+        raise InputError(
+            "no child cgroup has memory.current; pass the node's tree, not a container's own"
+        )
     return protect(
         cgroups,
         recursive=tree.recursive is not False,

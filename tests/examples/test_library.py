@@ -120,5 +120,5 @@ def test_copied_cgroups_with_new_inodes_are_not_treated_as_recreated(tmp_path: P
     deltas = memory_qos.measure_events(before, after)
 
     assert {delta.state for delta in deltas.values()} == {CgroupState.SAME}
-    codes = {finding.code for finding in memory_qos.audit_cgroups(after, before=before).findings}
-    assert FindingCode.THROTTLED in codes
+    findings = memory_qos.audit_cgroups(after, before=before).findings
+    assert any(FindingCode.THROTTLED in finding.codes for finding in findings)

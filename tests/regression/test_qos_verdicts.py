@@ -396,3 +396,31 @@ def test_side_effects_of_one_pod_are_not_reused_for_a_different_one() -> None:
 
     effects = [item["next"]["sideEffects"] for item in findings(answer, "min-equals-max")]
     assert ["The pod can be swapped out." in item for item in effects] == [True, False]
+
+
+@pytest.mark.parametrize("output", ["sarif", "junit", "github"])
+def test_oversized_pod_is_reported_once_in_ci_formats(output: str) -> None:
+    answer = plan(TIERED, [workload()], "--capacity=1Gi", output=output)
+
+    assert answer.code == 1
+    assert "protection-exceeds-allocatable" in answer.out
+    assert "request-above-allocatable" not in answer.out
+
+
+def test_baseline_accepts_the_symptoms_of_its_findings() -> None:
+    options = ("--capacity=1Gi", "--fail-on=request-above-allocatable")
+    first = plan(TIERED, [workload()], *options)
+    Path("baseline.json").write_text(first.out)
+
+    second = plan(TIERED, [workload()], *options, "--baseline=baseline.json")
+
+    assert (first.code, second.code, second.json["warnings"]) == (1, 0, [])
+
+
+def test_container_restart_is_not_said_to_update_the_pod_cgroup() -> None:
+    Path("next.json").write_text(json.dumps({"kind": "KubeletConfiguration", **TIERED}))
+
+    answer = plan({}, [workload()], "--kubelet-version=1.38", "--diff=next.json", output="text")
+
+    (section,) = [text for text in answer.out.split("\n\n") if "(pod)" in text]
+    assert section.startswith("Applied when the pod is recreated or its memory is resized:")

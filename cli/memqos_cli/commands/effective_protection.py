@@ -60,7 +60,7 @@ from memqos_cli.output.terminal import note, write
 @selector_options
 @page_size_option
 @recursiveprot_option
-@fail_on_option([FindingCode.INEFFECTIVE_ANCESTOR])
+@fail_on_option(FindingCode)
 @output_option("wide")
 @click.option(
     "--plot",

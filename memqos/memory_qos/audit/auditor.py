@@ -382,7 +382,8 @@ def _skipped_checks(
         yield SkippedCheck("pod-values", MissingInput.PODS)
     elif node.has_config and any(item.kind == "pod" and not item.pod for item in node.cgroups):
         yield SkippedCheck("unlisted-pod-values", MissingInput.PODS)
-    if any(pod.resize and pod.resize.in_progress for pod in node.pods.values()):
+    if node.is_resizing:
+        yield SkippedCheck("protection-totals", MissingInput.FINISHED_RESIZE)
         yield SkippedCheck("resizing-pod-values", MissingInput.FINISHED_RESIZE)
     if node.plan.node.capacity_bytes is None:
         yield SkippedCheck("node-allocatable", MissingInput.NODE_CAPACITY)

@@ -95,6 +95,8 @@ class AuditedNode:
         protected: The effective protection under node-wide pressure, by path.
         pods: The listed pods, by ``Kind/namespace/name``.
         has_config: Whether the values can be compared with the plan's configuration.
+        is_resizing: Whether a resize is in progress. kubelet updates the node's totals before the
+            pod, so they can be smaller than the protection that the pods claim.
     """
 
     tree: CgroupTree
@@ -106,6 +108,7 @@ class AuditedNode:
     protected: Mapping[str, EffectiveProtection]
     pods: Mapping[str, Pod]
     has_config: bool
+    is_resizing: bool
 
     def runtime(self, cgroup: AuditedCgroup) -> str | None:
         """Return the name of a cgroup's container runtime, or None if it is unknown."""
@@ -131,6 +134,7 @@ def audited_node(
 ) -> AuditedNode:
     """Index the cgroups and calculate their effective protection."""
     all_cgroups = tuple(cgroups)
+    pods = tuple(pods)
     children: dict[str, list[AuditedCgroup]] = {}
     claims: Counter[tuple[str, str]] = Counter()
     for cgroup in all_cgroups:
@@ -158,6 +162,7 @@ def audited_node(
         cgroups=all_cgroups,
         pods={pod.path: pod for pod in pods},
         has_config=has_config,
+        is_resizing=any(pod.resize and pod.resize.in_progress for pod in pods),
         by_path={cgroup.path: cgroup for cgroup in all_cgroups},
         children=children,
         claims=claims,

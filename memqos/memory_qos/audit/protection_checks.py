@@ -38,7 +38,8 @@ def _check_effective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Findi
         is_min = file == "memory.min"
         effective = protection.effective_min if is_min else protection.effective_low
         claim = protection.claimed_min if is_min else protection.claimed_low
-        if effective is None or effective >= claim or (unplanned and effective):
+        may_be_reduced = unplanned or (node.is_resizing and cgroup.pod is not None)
+        if effective is None or effective >= claim or (may_be_reduced and effective):
             continue
         ancestor = _limiting_ancestor(cgroup, file, claim, node)
         available = node.by_path[ancestor].sizes[file] if ancestor in node.by_path else 0
@@ -59,13 +60,16 @@ def _check_effective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Findi
 
 
 def _limiting_ancestor(cgroup: AuditedCgroup, file: str, claim: int, node: AuditedNode) -> str:
-    """Return the nearest ancestor that protects less than `claim` bytes. Default to the parent."""
+    """Return the nearest ancestor that cannot cover a claim, or else an overcommitted one."""
+    overcommitted = None
     path = cgroup.parent
     while ancestor := node.by_path.get(path):
         if ancestor.sizes[file] < claim:
             return path
+        if overcommitted is None and ancestor.sizes[file] < node.claims[path, file]:
+            overcommitted = path
         path = ancestor.parent
-    return cgroup.parent
+    return overcommitted or cgroup.parent
 
 
 def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
@@ -160,6 +164,7 @@ def _check_min_equals_max(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[
         advice = _lower_min(cgroup, node)
     yield Finding(
         code=FindingCode.MIN_EQUALS_MAX,
+        cause=(cgroup.path, "memory.min") if cgroup.is_stale("memory.min") else None,
         severity=severity,
         path=cgroup.path,
         file="memory.min",
@@ -206,6 +211,8 @@ def _burstable_effects(node: AuditedNode) -> Iterator[str]:
 
 
 def _check_overcommit(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
+    if node.is_resizing and cgroup.role in (KUBEPODS, BURSTABLE):
+        return
     for file in PROTECTION:
         setting = cgroup.sizes[file]
         claimed = node.claims[cgroup.path, file]

@@ -16,7 +16,7 @@ from memqos.memory_qos.model import (
     KUBE_RESERVED,
     SYSTEM_RESERVED,
 )
-from memqos.memory_qos.updates import describe_event, update_event
+from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
 from memqos.results import Advice, Command, Step
 
@@ -99,16 +99,22 @@ def _wrong_value(
     expected_text, actual_text = _format_difference(file, expected, actual)
     if is_default:
         actual_text += " (the kernel's default)"
+    cause = (cgroup.path, file)
+    advice = _correct_value(cgroup, file, expected, node)
+    uses_docker = cgroup.kind == "container" and node.runtime(cgroup) == "docker"
+    if is_default and uses_docker and file != "memory.max":
+        cause = ("node", "runtime")
+        advice = _replace_docker(node)
     return Finding(
         code=FindingCode.VALUE_MISSING if is_default else FindingCode.VALUE_DIFFERS,
-        cause=(cgroup.path, file),
+        cause=cause,
         severity=Severity.ERROR,
         path=cgroup.path,
         file=file,
         expected=expected,
         actual=actual,
         message=f"{file} is {actual_text}, but should be {expected_text}.",
-        advice=_correct_value(cgroup, file, expected, node),
+        advice=advice,
     )
 
 
@@ -122,15 +128,17 @@ def _format_difference(file: str, *values: str) -> tuple[str, ...]:
     return quantities if len(set(quantities)) == len(quantities) else values
 
 
+def _replace_docker(node: AuditedNode) -> Advice:
+    return while_drained(
+        "Change the runtime. cri-dockerd drops kubelet's cgroup v2 values, even for new "
+        "containers (Mirantis/cri-dockerd#343).",
+        node.plan.node.name,
+        Step("Switch kubelet to containerd."),
+    )
+
+
 def _correct_value(cgroup: AuditedCgroup, file: str, expected: str, node: AuditedNode) -> Advice:
     runtime = node.runtime(cgroup)
-    if cgroup.kind == "container" and runtime == "docker" and file != "memory.max":
-        return while_drained(
-            "Change the runtime. cri-dockerd drops kubelet's cgroup v2 values, even for new "
-            "containers (Mirantis/cri-dockerd#343).",
-            node.plan.node.name,
-            Step("Switch kubelet to containerd."),
-        )
     if file in _LIMITS and not _is_safe_limit(cgroup, file, parse_size(expected)):
         return _recreate(cgroup, node)
     if cgroup.kind == "container":
@@ -187,13 +195,16 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
     event = update_event(
         cgroup.kind, file, is_written=is_written, minor_version=node.plan.config.minor_version
     )
-    when = describe_event(event, node.runtime(cgroup))
+    alternative = f"Otherwise it is cleared {describe_event(event, node.runtime(cgroup))}."
+    if event is When.NEVER:
+        alternative = "kubelet does not clear it."
     return finding(
         code=code,
         severity=severity,
         message=f"{file} ({size}) is left from an earlier configuration and {effect}.",
-        advice=fix(f"Reset the value now. Otherwise it is cleared {when}.", reset),
+        advice=fix(f"Reset the value now. {alternative}", reset),
         cleared_by=event,
+        cause=(cgroup.path, file),
     )
 
 
@@ -207,7 +218,7 @@ def _stale_protection(
         return (
             FindingCode.STALE_PROTECTION_EFFECTIVE,
             severity,
-            f"still protects {format_bytes(effective)}",
+            f"still protects {format_bytes(min(effective, cgroup.sizes[file]))}",
         )
     effect = (
         "applies only at its pod's own limit" if cgroup.kind == "container" else "has no effect"

@@ -29,7 +29,10 @@ def other_versions(
     if not config.version_assumed or not _mismatches(_errors(findings)):
         return
     # Only a kubelet that has memoryReservationPolicy writes memory.low.
-    has_low = any(item.code in STALE_CODES and item.file == "memory.low" for item in findings)
+    has_low = any(
+        item.code in STALE_CODES and item.file == "memory.low"
+        for item in expand_findings(findings)
+    )
     for minor_version in sorted(VERIFIED_KUBELETS.keys() - {config.minor_version}):
         other = resolve_config(config.kubelet, minor_version=minor_version)
         # An older kubelet ignores the policy, but missing values alone do not suggest one.
@@ -62,7 +65,7 @@ def possibly_stale(
     reported = _mismatches(matched)
     stale = [
         item
-        for item in assumed
+        for item in expand_findings(assumed)
         if item.code in ACTIVE_STALE_CODES and (item.path, item.file) not in reported
     ]
     files = ", ".join(sorted({item.file or "" for item in stale}))
@@ -84,7 +87,7 @@ def count_mismatches(findings: Iterable[Finding]) -> int:
 
 
 def _errors(findings: Iterable[Finding]) -> Iterator[Finding]:
-    return (item for item in findings if item.severity is Severity.ERROR)
+    return (item for item in expand_findings(findings) if item.severity is Severity.ERROR)
 
 
 def _mismatches(findings: Iterable[Finding]) -> set[tuple[str | None, str | None]]:

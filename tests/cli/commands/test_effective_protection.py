@@ -229,7 +229,7 @@ def test_plot_contains_its_labels_as_text(ending: str, tmp_path: Path) -> None:
     text = file.read_text("utf-8")
 
     assert answer.code == 1
-    assert answer.out.startswith("OK: ")
+    assert answer.out.startswith("FAIL: ")
     for words in (
         "Memory protection of 11 cgroups",
         "min limited to 0 by kubepods.slice",

@@ -14,7 +14,9 @@ from memqos.memory_qos import (
     ACTIVE_STALE_CODES,
     STALE_CODES,
     Audit,
+    AuditedContainer,
     Finding,
+    FindingCode,
     Severity,
     When,
     expand_findings,
@@ -91,13 +93,16 @@ def audit_text(audit: Audit, tree: CgroupTree, view: FindingsView) -> str:
 
 def rollback_text(audit: Audit, tree: CgroupTree, view: FindingsView) -> str:
     """Format each stale value, whether it is active, and the event that clears it."""
-    stale = [finding for finding in audit.findings if finding.code in STALE_CODES]
+    stale = [item for item in expand_findings(audit.findings) if item.code in STALE_CODES]
     active = sum(finding.code in ACTIVE_STALE_CODES for finding in stale)
     verdict = _rollback_verdict(audit, view, active)
     fix = ""
     if stale and not is_verbose():
         view = evolve(
-            view, findings=[item for item in view.findings if item.code not in STALE_CODES]
+            view,
+            findings=[
+                item for item in expand_findings(view.findings) if item.code not in STALE_CODES
+            ],
         )
         fix = labeled(
             "Fix",
@@ -140,12 +145,12 @@ def _state(audit: Audit, tree: CgroupTree) -> str:
 def _container_table(audit: Audit, view: FindingsView) -> str:
     if not audit.containers:
         return ""
-    stale = {(finding.path, finding.file) for finding in audit.findings if finding.cleared_by}
-    by_path = defaultdict(list)
-    for finding in expand_findings(audit.findings):
-        by_path[finding.path].append(finding)
+    findings = list(expand_findings(audit.findings))
+    stale = {(finding.path, finding.file) for finding in findings if finding.cleared_by}
+    by_container = _findings_by_container(audit.containers, findings)
+    containers = audit.containers if view.wide else _without_sandboxes(audit.containers, view)
     rows = []
-    for container in audit.containers:
+    for container in containers:
         name = view.names.get(container.path, DisplayName("-", short_name(container.path)))
         row = [name.pod, name.container or "-", size_cell(container.usage, exact=view.wide)]
         for file, size in (
@@ -156,11 +161,43 @@ def _container_table(audit: Audit, view: FindingsView) -> str:
         ):
             marker = "*" if (container.path, file) in stale else ""
             row.append(size_cell(size, exact=view.wide) + marker)
-        row.append(_status([*by_path[container.path], *by_path[parent_of(container.path)]]))
+        row.append(_status(by_container[container.path]))
         rows.append([*row, container.path] if view.wide else row)
     header = ["POD", "CONTAINER", "USAGE", "MIN", "LOW", "HIGH", "MAX", "STATUS"]
     text = table([*header, "PATH"] if view.wide else header, sorted(rows), figures=range(2, 7))
     return text + ("* Left over from a previous configuration." if stale else "")
+
+
+def _without_sandboxes(
+    containers: Sequence[AuditedContainer], view: FindingsView
+) -> Sequence[AuditedContainer]:
+    """Omit containers without a name or settings, if their pod has a named container."""
+    named = {path for path, name in view.names.items() if name.container and not name.is_id}
+    named_pods = set(map(parent_of, named))
+    return [
+        item
+        for item in containers
+        if item.path in named
+        or parent_of(item.path) not in named_pods
+        or any((item.min, item.low, item.high, item.max))
+    ]
+
+
+def _findings_by_container(
+    containers: Sequence[AuditedContainer], findings: Sequence[Finding]
+) -> dict[str, list[Finding]]:
+    """Return the findings about each container, the cgroups inside it, and its pod."""
+    in_cgroup = defaultdict(list)
+    in_subtree = defaultdict(list)
+    for finding in findings:
+        path = finding.path
+        in_cgroup[path].append(finding)
+        while path:
+            in_subtree[path].append(finding)
+            path = parent_of(path)
+    return {
+        item.path: in_subtree[item.path] + in_cgroup[parent_of(item.path)] for item in containers
+    }
 
 
 def _status(findings: Sequence[Finding]) -> str:
@@ -170,7 +207,10 @@ def _status(findings: Sequence[Finding]) -> str:
         return "error"
     if any(finding.cleared_by for finding in findings):
         return "stale"
-    return "warning" if Severity.WARNING in severities else "ok"
+    if Severity.WARNING in severities:
+        return "warning"
+    is_resizing = any(finding.code is FindingCode.RESIZE_IN_PROGRESS for finding in findings)
+    return "resizing" if is_resizing else "ok"
 
 
 def _stale_table(stale: Sequence[Finding], view: FindingsView) -> str:

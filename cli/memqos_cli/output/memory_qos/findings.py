@@ -111,7 +111,10 @@ class FindingsView:
     def _symptoms(self, finding: Finding) -> str:
         if not is_verbose():
             return symptoms_text(finding)
-        lines = (f"Same cause: {item.code} in {self._subject(item)}." for item in finding.symptoms)
+        lines = (
+            f"Same cause: {_symptom_name(item, finding)} in {self._subject(item)}."
+            for item in finding.symptoms
+        )
         return "".join(paragraph(line, indent=2, hanging=2) for line in lines)
 
     def _subject(self, finding: Finding) -> str:
@@ -124,12 +127,17 @@ class FindingsView:
 
 def symptoms_text(finding: Finding) -> str:
     """Format a line that names the other findings with the same cause, if there are any."""
-    counts = Counter(item.code for item in finding.symptoms)
+    counts = Counter(_symptom_name(item, finding) for item in finding.symptoms)
     names = [
-        code if count == 1 and code is not finding.code else f"{code} ({count} more)"
-        for code, count in counts.items()
+        name if count == 1 and name != finding.code else f"{name} ({count} more)"
+        for name, count in counts.items()
     ]
     return paragraph(f"Same cause: {', '.join(names)}.", indent=2, hanging=2) if names else ""
+
+
+def _symptom_name(symptom: Finding, main: Finding) -> str:
+    is_other_file = symptom.file not in (None, main.file)
+    return f"{symptom.code} for {symptom.file}" if is_other_file else symptom.code
 
 
 def _by_severity(findings: Iterable[Finding]) -> list[Finding]:

@@ -30,6 +30,7 @@ class DisplayName(NamedTuple):
 
     pod: str
     container: str | None = None
+    is_id: bool = False  # The container's name is unknown.
 
     def __str__(self) -> str:
         """Format the name as ``shop/db, container postgres``."""
@@ -46,7 +47,7 @@ def display_names(names: CgroupNames) -> dict[str, DisplayName]:
         container = None
         if container_id := identity.container_id:
             container = names.containers.get(container_id, container_id[:_CONTAINER_ID_LENGTH])
-        by_path[path] = DisplayName(pod, container)
+        by_path[path] = DisplayName(pod, container, is_id=container_id not in names.containers)
     return by_path
 
 
@@ -59,7 +60,7 @@ def leaf_name(path: str, names: Mapping[str, DisplayName]) -> str:
 def row_name(path: str, names: Mapping[str, DisplayName]) -> str:
     """Return the name of a cgroup in a flat table, such as ``shop/db postgres``."""
     name = names.get(path)
-    return short_name(path) if name is None else " ".join(filter(None, name))
+    return short_name(path) if name is None else " ".join(filter(None, (name.pod, name.container)))
 
 
 def short_path(path: str) -> str:
