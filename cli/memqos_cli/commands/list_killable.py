@@ -62,7 +62,7 @@ def command(
     try:
         pods = find_killable(config, specs)
     except InputError as error:  # the reader can explain why there are no pods
-        reason = next(reader.notes())
+        reason = next(reader.notes(), "pass pods or workloads")
         raise InputError(f"{error}: {reason}", source=filenames[0]) from None
     nodes = {spec.path: spec.node for spec in specs if spec.node}
     violations = [pod for pod in pods if pod.violates(protect)]

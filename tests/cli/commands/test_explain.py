@@ -34,7 +34,7 @@ def prevents_startup(code: FindingCode) -> bool:
 
 
 EXPLANATIONS = code_texts()
-EXITS = [str(code) for name, code in vars(exit_codes).items() if name.isupper()]
+EXITS = [str(code) for code in vars(exit_codes).values() if isinstance(code, int)]
 PAGES: dict[str, Iterable[str]] = {
     "exit-status": EXITS,
     "memory-manager": [*Verdict, *Reason, CPU_STATE_CHECK, NUMA_LIMIT_CHECK, *UnknownReason],
