@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
@@ -20,6 +19,7 @@ from memqos.adapters.node.kubelet_config import find_node_config
 from memqos.adapters.node.kubelet_flags import read_recorded_root_dir
 from memqos.adapters.node.memory import KUBELET_CONFIG
 from memqos.errors import MemqosError
+from memqos.kubelet.edits import config_source_in_log, locate_edits
 from memqos.kubelet.loader import parse_fragment
 from memqos.kubelet.merge import ConfigFragment
 from memqos.memory_manager import Action, NodeAccess, Remedy, plan_steps
@@ -32,8 +32,6 @@ from memqos_cli.output.terminal import escape
 
 #: The directories that are in sudo's PATH on every distribution.
 _SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
-#: Matches log lines of k3s and RKE2, which configure kubelet with flags.
-_RANCHER_LOG_LINE = r"(?<!\S)(k3s|rke2)\[[0-9]+\]: |\"kubelet exited: "
 _NOT_FORWARDED = ("output", "textfile", "drift_tolerance", "backup_dir")
 
 
@@ -130,7 +128,7 @@ def _yaml_lines(fields: Mapping[str, object]) -> list[str]:
 
 
 def _locate_edits(fields: Mapping[str, object], host: Host | None, log: str) -> list[Edit]:
-    """Decide whether each field must be set in the configuration file or as a flag.
+    """Read kubelet's configuration, and return the edits that set the fields.
 
     Args:
         fields: the fields to set.
@@ -138,12 +136,7 @@ def _locate_edits(fields: Mapping[str, object], host: Host | None, log: str) -> 
         log: kubelet's log, if that was the input.
     """
     source, config = _find_config(host, log)
-    if config is not None and config.fields is None:
-        return [Edit(source, fields, as_flags=True)]
-    in_flags = {name: value for name, value in fields.items() if config and name in config.flags}
-    in_file = {name: value for name, value in fields.items() if name not in in_flags}
-    edits = [Edit(source, in_file), Edit("kubelet's flags", in_flags, as_flags=True)]
-    return [edit for edit in edits if edit.fields]
+    return locate_edits(fields, config, source)
 
 
 def _find_config(host: Host | None, log: str) -> tuple[str, ConfigFragment | None]:
@@ -152,9 +145,8 @@ def _find_config(host: Host | None, log: str) -> tuple[str, ConfigFragment | Non
     names = params["kubelet_config"]
     host = host or params["host"]
     if not names:
-        if program := re.search(_RANCHER_LOG_LINE, log):
-            name = program[1] or "k3s"
-            return f"kubelet-arg of /etc/rancher/{name}/config.yaml", ConfigFragment()
+        if source := config_source_in_log(log):
+            return source, ConfigFragment()
         on_node = f"/{KUBELET_CONFIG}" if host.is_archive else host.display(KUBELET_CONFIG)
         return find_node_config(host) or (on_node, None)
     with suppress(MemqosError):  # a directory, or standard input that was already read
