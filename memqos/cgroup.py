@@ -230,7 +230,7 @@ def parse_pressure(text: str) -> Pressure:
                 parse_int(fields["total"]),
             )
         except (KeyError, ValueError):
-            raise InputError(f"expected a line of PSI, found {line[:60]!r}") from None
+            raise InputError(f"expected a line of PSI data, found {line[:60]!r}") from None
     return Pressure(lines.get("some"), lines.get("full"))
 
 

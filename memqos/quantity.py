@@ -143,18 +143,6 @@ def format_bytes(size: int) -> str:
     return str(size)
 
 
-def mebibytes(value: int, *, sign: bool = False) -> str:
-    """Format a size as bytes, KiB, MiB or GiB. With `sign`, a positive size gets a plus sign."""
-    prefix = "+" if sign and value > 0 else ""
-    if 0 < abs(value) < 1024:
-        return f"{prefix}{value} bytes"
-    if abs(value) < 1024 * 1024:
-        return f"{prefix}{value / 1024:.4g} KiB"
-    if abs(value) < 1024**3:
-        return f"{prefix}{value / 1024**2:.2f} MiB"
-    return f"{prefix}{value / 1024**3:.2f} GiB"
-
-
 def _scale(suffix: str) -> tuple[int, int, QuantityFormat] | None:
     """Return a suffix's binary exponent, decimal exponent and notation, or None if unknown."""
     if suffix in _BINARY_SUFFIXES:

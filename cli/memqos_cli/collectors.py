@@ -41,7 +41,7 @@ class NodeCollectors:
         """Update the kubelet version, which can change without restarting this pod."""
         node = parse_node(in_cluster_client().get_node(node_name, _API_TIMEOUT_SECONDS))
         if node.minor_version is None:
-            raise InputError("the Node has no kubelet version", source=node_name)
+            raise InputError("the Node object does not report a kubelet version", source=node_name)
         self.options["kubelet_version"] = node.minor_version
         return ""
 

@@ -74,7 +74,7 @@ def _run(arguments: list[str], name: str, dispatch: Callable[[list[str], str], i
         text = _suggest_choice(" ".join(error.format_message().split()))
         if isinstance(error, click.NoSuchOption) and error.option_name in ("-k", "--kustomize"):
             text = f"-k is not supported; use 'kubectl kustomize DIR | {command} -f -'"
-        return _fail(f"{command}: {text} (see {command} --help)", USAGE)
+        return _fail(f"{command}: {text.removesuffix('.')} (see {command} --help)", USAGE)
     except (click.Abort, KeyboardInterrupt):
         return INTERRUPTED
     except BrokenPipeError:

@@ -298,7 +298,7 @@ class Checker:
         if matching and _is_supported(call.name, args):
             return matching[0] if len(matching) == 1 else DYN
         if matching:
-            hint = "write 8.0 instead of 8 next to 0.5"
+            hint = "do not mix integers and decimals; write 8.0 instead of 8"
             raise UnsupportedError(f"mixed number types in '{name}'", call.offset, hint)
         known = {known_name.name.lstrip(".") for known_name in self._signatures}
         if name not in known:

@@ -22,7 +22,7 @@ _CHUNK_BYTES = 1 << 16
 _MAX_LEADING_WHITESPACE = 256 * _CHUNK_BYTES
 _MAX_PATH_LENGTH = 4096
 _SYNTAX_HINTS = {
-    "mapping values are not allowed in this context": "quote text that has a colon and a space",
+    "mapping values are not allowed in this context": "quote any value that contains ': '",
     "found character that cannot start any token": (
         "indent with spaces, not tabs, and quote text that begins with @, % or `"
     ),

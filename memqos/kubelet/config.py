@@ -208,7 +208,7 @@ def parse_kubelet_config(
         unknown = []
     driver = _string(config, "cgroupDriver")
     if driver not in ("", "systemd", "cgroupfs"):
-        raise InputError("the value is neither systemd nor cgroupfs", path="$.cgroupDriver")
+        raise InputError("expected systemd or cgroupfs", path="$.cgroupDriver")
     eviction = config.get("evictionHard")
     enforced = config.get("enforceNodeAllocatable")
     if enforced is None:

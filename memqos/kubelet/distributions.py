@@ -267,7 +267,7 @@ def _openshift(document: Field) -> ConfigFragment | None:
         return None
     notes = []
     if document.get("spec", "autoSizingReserved").value is True:
-        notes.append("OpenShift sets systemReserved by the size of the node; assuming none")
+        notes.append("OpenShift sets systemReserved by node size; assuming no reservation")
     return _node_pool("KubeletConfig", _config(config, notes=tuple(notes)))
 
 

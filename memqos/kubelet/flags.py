@@ -41,7 +41,7 @@ _BOOLEAN_FLAG: Final = (
 
 def _boolean(text: str) -> bool:
     if text not in _BOOLEANS:
-        raise InputError("the value is neither true nor false")
+        raise InputError("expected true or false")
     return _BOOLEANS[text]
 
 
@@ -81,7 +81,7 @@ def _gates(text: str) -> dict[str, bool]:
     gates = _pairs(text, "GATE=true|false")
     for name, value in gates.items():
         if value not in _BOOLEANS:
-            raise InputError(f"{name} is neither true nor false")
+            raise InputError(f"{name} must be true or false")
     return {name: _BOOLEANS[value] for name, value in gates.items()}
 
 
@@ -169,7 +169,7 @@ def split_command(text: str) -> list[str]:
             word = _unquote(token)
             starts_command = bool(words) and previous == "\n" and not word.startswith("-")
             if starts_command or _has_shell_operator(token):
-                raise InputError("several commands; shell scripts are not supported")
+                raise InputError("found several commands; shell scripts are not supported")
             words.append(word)
         previous = token
     return words

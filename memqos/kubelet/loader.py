@@ -143,7 +143,10 @@ def _select(configs: list[ConfigFragment], config_maps: Sequence[Field]) -> Conf
         keys = _KUBELET_KEYS if configs else _KUBELET_KEYS + _GENERIC_KEYS
         configs += [config for item in config_maps for config in _extract_config_map(item, keys)]
     elif any(item.get("data", "kubelet").value for item in config_maps):
-        note = "ignored a ConfigMap with the key kubelet, since the file has another configuration"
+        note = (
+            "ignored a ConfigMap with a kubelet key, "
+            "because the file contains another kubelet configuration"
+        )
         configs = [evolve(config, notes=(*config.notes, note)) for config in configs]
     if all(config.is_partial and not config.fields and not config.flags for config in configs):
         # Node pools without settings say nothing about kubelet.

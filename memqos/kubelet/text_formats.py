@@ -137,7 +137,7 @@ def _parse_unit(text: str) -> ConfigFragment:
     else:
         config = _parse_arguments(unit.arguments)
     if unit.is_drop_in:
-        note = "assuming that no other file of the unit sets variables; see 'systemctl cat'"
+        note = "assuming that no other unit file sets variables; check with 'systemctl cat'"
         config = evolve(config, notes=(*config.notes, note))
     return evolve(
         config,

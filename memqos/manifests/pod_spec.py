@@ -32,8 +32,8 @@ from memqos.manifests.resource_lists import Requirements, ResourceList, is_hugep
 
 
 NULL_AMOUNT_HINT = (
-    "an amount without a value (null) is read as 0, as by kubectl create and server-side apply; "
-    "client-side apply drops it, so set a value or remove the key"
+    "an amount without a value (null) is read as 0, although client-side apply "
+    "would drop it; set a value or remove the key"
 )
 #: The API server rounds every amount up to a thousandth, which is this many 10^-9 units.
 _MILLI = 10**6

@@ -145,7 +145,9 @@ class ManifestReader:
             is_single = isinstance(text, (Mapping, bytes)) or not isinstance(text, Iterable)
             objects: list[Any] = [text] if is_single else list(text)
             if any(isinstance(item, str) for item in objects):
-                raise TypeError("a list of manifests must hold mappings; join texts with ---")
+                raise TypeError(
+                    "a list of manifests must contain mappings; join YAML strings with --- instead"
+                )
             documents = [
                 wrap_mapping(item)._replace(number=number)
                 for number, item in enumerate(objects, 1)
@@ -221,8 +223,8 @@ class ManifestReader:
             yield f"skipped {counted(count, 'object')}: {reason}"
         if has_totals and self._node.name is None and len(self.pod_nodes) > 1:
             yield (
-                f"the pods run on {len(self.pod_nodes)} nodes but are planned as if on one; "
-                "select one node"
+                f"the pods run on {len(self.pod_nodes)} nodes but are planned as if they shared "
+                "one; select one node"
             )
         yield from self._admission_notes()
 
@@ -295,7 +297,7 @@ class ManifestReader:
     def _skip_reason(self, workload: Workload, replaced_by_pods: set[str]) -> str | None:
         pod = workload.pod
         if not pod.active:
-            return "finished, scaled to zero, or for Windows"
+            return "finished, scaled to zero, or Windows-only"
         if pod.node is not None and self._node.name not in (None, pod.node):
             return f"pods on other nodes, not on {self._node.name}"
         if pod.path in replaced_by_pods:

@@ -180,7 +180,7 @@ def _decide(allocation: Allocation, requests: Mapping[str, int], policy: str) ->
         message = f"The request needs {preferred_width} NUMA nodes, but {policy} allows only one."
         return Admission(message=message, rejection=rejection)
     if not free_enough:
-        message = "Other containers hold the memory that the request needs."
+        message = "Too little memory is free, because other containers hold it."
     elif len(free_enough[0]) > max_width:
         message = (
             f"The free memory is spread over {len(free_enough[0])} NUMA nodes, but {policy} "
@@ -188,8 +188,8 @@ def _decide(allocation: Allocation, requests: Mapping[str, int], policy: str) ->
         )
     else:
         message = (
-            "Enough memory is free, but not within one NUMA group. A NUMA node that holds an "
-            "assignment cannot join or leave a group."
+            "Enough memory is free, but not within one NUMA group. "
+            "kubelet cannot regroup NUMA nodes that already hold an assignment."
         )
     candidate_ids = {
         node.id for nodes in large_enough if len(nodes) == preferred_width for node in nodes
@@ -253,5 +253,5 @@ def _admit_best_effort(hints: list[_Affinity], resource_count: int) -> Admission
 def _admit(affinity: _Affinity) -> Admission:
     numa_nodes = tuple(sorted(affinity))
     noun = "NUMA node" if len(numa_nodes) == 1 else "NUMA nodes"
-    message = f"It fits on {noun} {', '.join(map(str, numa_nodes))}."
+    message = f"The pod fits on {noun} {', '.join(map(str, numa_nodes))}."
     return Admission(message=message, numa_nodes=numa_nodes)

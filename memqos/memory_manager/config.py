@@ -55,7 +55,7 @@ class DriftAssumption(StrEnum):
         subject = "This what-if" if self is DriftAssumption.WHAT_IF else "This verdict"
         return (
             f"{subject} assumes a kubelet with KEP-6232; releases up to 1.{NEWEST_KUBELET} "
-            "reject its feature gate and compare exactly"
+            "reject its feature gate and tolerate no drift"
         )
 
 

@@ -115,8 +115,8 @@ class KernelImage:
             )
         if self.status is ImageStatus.ABSENT:
             return (
-                "no entry for the kernel image. Except on POWER, this means that the copy"
-                f" is truncated; {_HOW_TO_COPY}"
+                "no entry for the kernel image, so the copy is truncated (unless the machine "
+                f"is IBM POWER); {_HOW_TO_COPY}"
             )
         if self.status is ImageStatus.HIDDEN:
             return (

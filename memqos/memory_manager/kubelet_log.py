@@ -242,7 +242,7 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
         decision = evolve(decision, skipped=skipped)
     changes = (drift.drift_bytes for drift in decision.drifts)
     drift_bytes = max(changes, key=abs, default=_drift_without_node(cause))
-    advice = _advice(cause, drift_bytes, image, host or "that node")
+    advice = _advice(cause, drift_bytes, image, host or "the affected node")
     if is_crash_kernel_loss(decision.drifts, image):
         advice = evolve(advice, explanation=explain_drift(decision.drifts, image))
     advice = evolve(advice, needs_recheck=advice.action is Action.LOOK)
@@ -394,7 +394,7 @@ def _describe_unrelated_log(text: str, messages: Sequence[str]) -> str:
     if any(_STARTED in line for _, line in startup_lines(text)):
         return "shows that the last start succeeded"
     if re.search("(?m)\\S[>\N{HORIZONTAL ELLIPSIS}]$", text):
-        return "has truncated lines; use journalctl -u kubelet --no-pager"
+        return "has truncated lines; use 'journalctl -u kubelet --no-pager'"
     return "contains no Memory Manager error"
 
 
@@ -504,13 +504,16 @@ def _advice(
     moved = format_change(drift_bytes)
     if tolerance is None:
         text = (
-            f"a moved kernel image may explain {moved}, but confirming that requires "
-            "/proc/iomem. The re-baseline checks it before writing"
+            f"a moved kernel image may explain the change of {moved}. "
+            "The re-baseline confirms this with /proc/iomem before it writes"
         )
     elif abs(drift_bytes) <= tolerance - KernelImage.GRACE_BYTES + BOOT_NOISE_BYTES:
-        text = f"a moved kernel image may explain {moved}; a log does not show every NUMA node"
+        text = (
+            f"a moved kernel image may explain the change of {moved}, "
+            "but a log does not show every NUMA node"
+        )
     else:
-        text = f"{moved} exceeds the kernel image, and the cause is unknown"
+        text = f"the change of {moved} exceeds the kernel image size, and the cause is unknown"
     return Remedy(action=Action.REBASELINE, explanation=f"{text}. Apply the fix on {node}")
 
 
@@ -544,8 +547,8 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
         )
     if "no such file or directory" in cause.message:
         text = (
-            f"{node} has no configuration for kubelet; kubeadm init or kubeadm join writes it, "
-            "and kubelet restarts until then"
+            f"{node} has no configuration for kubelet; kubeadm init or kubeadm join creates "
+            "it. kubelet keeps restarting until then"
         )
         return Remedy(action=Action.CONFIGURE, explanation=text)
     if gate := re.match(r"(?:unrecognized|cannot set) feature gate:? (\w+)", cause.message):

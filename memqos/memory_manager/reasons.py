@@ -77,9 +77,9 @@ class UnknownReason(StrEnum):
     def message(self) -> str:
         """A short description for reports."""
         return {
-            UnknownReason.KERNEL_IMAGE: "collected without /proc/iomem (not root?)",
+            UnknownReason.KERNEL_IMAGE: "collected without /proc/iomem, which requires root",
             UnknownReason.HUGEPAGES: "incomplete copy of /sys/devices/system/node",
-            UnknownReason.SILENT: "has stopped reporting (down since its reboot?)",
+            UnknownReason.SILENT: "has stopped reporting and may be down",
         }[self]
 
 

@@ -61,8 +61,8 @@ def disable_throttling(explanation: str, config: MemoryQOSConfig) -> Advice:
     if "featureGates" in fields:
         side_effects.append(
             f"kubelet 1.{config.minor_version} can only disable all of Memory QoS, so "
-            "protection ends too. An enforced reserved cgroup keeps only its limit "
-            "(reserved-limited)."
+            "protection ends too. System and kubelet reservations lose their protection and keep "
+            "only their limit (reserved-limited)."
         )
     return configure(explanation, *side_effects, **fields)
 
@@ -73,8 +73,8 @@ def enable_cgroup_v2(node: str | None) -> Advice:
     reboot = Step("Reboot with this kernel parameter:", edit=edit)
     advice = while_drained("Switch the node to cgroup v2.", node, reboot)
     effect = (
-        "Memory QoS takes effect as configured, including on enforced reserved cgroups "
-        "(reserved-protected). Plan for cgroup v2 first."
+        "Memory QoS then applies to pods and enforced reservations (reserved-protected). "
+        "Preview the values for cgroup v2 first."
     )
     return evolve(advice, side_effects=(*advice.side_effects, effect))
 

@@ -461,7 +461,7 @@ def _assumptions(results: Sequence[NodeStatus], proposal: Proposal | None) -> tu
     is_ambiguous = any(node.settings and node.settings.factor_is_old_default for node in results)
     if is_ambiguous and proposal.minor_version and "memoryThrottlingFactor" not in proposal.patch:
         assumptions.append(
-            "Before 1.37, a factor of 0.9 is assumed to be the default, which 1.37 removes. If "
-            "you set it explicitly, 1.37 throttles: add it to the proposal to see the effect."
+            "A factor of 0.9 is assumed to be the old default, which 1.37 removes. "
+            "If you set 0.9 explicitly, add it to the proposal."
         )
     return tuple(assumptions)

@@ -126,7 +126,7 @@ def parse_ignore_rules(entries: object, source: str) -> tuple[IgnoreRule, ...]:
 
 def _parse_entry(entry: Mapping[str, str], source: str) -> IgnoreRule:
     if unknown := entry.keys() - {"code", "object", "reason"}:
-        raise InputError(f"{min(unknown)!r} is not one of code, object and reason")
+        raise InputError(f"{min(unknown)!r} is not a valid key; expected code, object or reason")
     return _rule(entry.get("code", ""), entry.get("reason", ""), source, entry.get("object", "*"))
 
 
@@ -223,7 +223,7 @@ def _rule(code: str, reason: str, source: str, pattern: str = "*") -> IgnoreRule
     code = code.strip()
     if code not in _CODES:
         hint = did_you_mean(code, _CODES) or "see the list of finding codes"
-        raise InputError(f"{code[:64]!r} is not the code of a finding; {hint}")
+        raise InputError(f"{code[:64]!r} is not a finding code; {hint}")
     if not reason.strip():
         raise InputError(f"{code} is ignored without a reason; add one")
     return IgnoreRule(code=code, reason=reason.strip(), source=source, pattern=pattern)

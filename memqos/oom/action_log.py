@@ -173,7 +173,7 @@ def parse_actions(source: str | bytes) -> tuple[ActionRecord, ...]:
     ):
         if isinstance(document.data, str):
             raise InputError(
-                "table output is incomplete; expected talosctl get oomactions -o yaml"
+                "table output is incomplete; pass the output of 'talosctl get oomactions -o yaml'"
             )
         try:
             actions.append(_parse_action(fields.mapping(document.data, "$")))

@@ -257,8 +257,9 @@ def select_victim_in_tree(
     require_type(tree, Mapping, "tree")
     if "path" in config.ranking.names and not has_real_paths:
         raise InputError(
-            "the ranking reads path, but the talosctl table shows pod names where the real paths "
-            "have UIDs; pass a snapshot or the output of 'grep -r . /sys/fs/cgroup' instead"
+            "the ranking reads path, which contains pod UIDs, but the talosctl table shows only "
+            "pod names; pass a snapshot or the output of 'grep -r . "
+            "/sys/fs/cgroup' instead"
         )
     node_layout = layout(tree)
     candidates = guarded_candidates(tree, node_layout, guards, attributes)

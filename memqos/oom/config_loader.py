@@ -174,7 +174,7 @@ def field_lines(source: bytes) -> dict[str, int]:
     """
     lines: dict[str, list[int]] = {}
     for number, line in enumerate(source.split(b"\n"), start=1):
-        if key := re.match(rb'\s*"?(\w+)"?:', line):
+        for key in re.finditer(rb'(?:^|[{,])\s*"?(\w+)"?:', line):
             lines.setdefault(key[1].decode(), []).append(number)
     return {key: numbers[0] for key, numbers in lines.items() if len(numbers) == 1}
 

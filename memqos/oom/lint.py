@@ -71,7 +71,8 @@ class LintCode(StrEnum):
 _FIXES = {
     LintCode.NO_COOL_DOWN: 'Add && time_since_trigger > duration("5s").',
     LintCode.SHORT_COOL_DOWN: "Wait at least 2s between triggers, preferably 5s.",
-    LintCode.NO_GROWTH_TERM: "Require a rising d_* variable, or wait 10s between triggers.",
+    LintCode.NO_GROWTH_TERM: "Also require rising pressure (a d_* variable above 0), "
+    "or wait 10s between triggers.",
     LintCode.ROOT_PRESSURE: "Trigger on the qos_* variables of the System and Podruntime classes.",
     LintCode.TRUE_ON_ZERO: "Reverse the comparison, or require a total above 0.",
     LintCode.NEVER_FIRES: "Check the thresholds, and write class names without quotes.",
@@ -80,8 +81,9 @@ _FIXES = {
     LintCode.RANKING_CONSTANT: "Rank pods by class and memory_current.",
     LintCode.RANKING_FAILS: "Use .orValue(0u) for optional values, and handle all five classes.",
     LintCode.SCORE_INFINITE: "Make sure that the divisor cannot be 0.",
-    LintCode.KILLS_NOTHING: "Return a positive score for the pods that may be killed.",
-    LintCode.KILLS_LIMITED: "To exempt them, write memory_max.hasValue() ? 0.0 : SCORE.",
+    LintCode.KILLS_NOTHING: "Return a positive score for the pods that the handler may kill.",
+    LintCode.KILLS_LIMITED: "To exempt pods with a limit, "
+    "write memory_max.hasValue() ? 0.0 : SCORE.",
     LintCode.KILLS_SYSTEM: "Return 0.0 for the Podruntime and System classes.",
     LintCode.PEAK_ONLY: "Use memory_peak.or(memory_current).",
     LintCode.INTERVAL_EXTREME: "Set sampleInterval to 500ms.",

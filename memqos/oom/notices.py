@@ -12,8 +12,13 @@ class Notice(StrEnum):
     """
 
     AMBIGUOUS_LAYOUT = "the cgroup layout is ambiguous"
-    NO_RUNTIME_CGROUP = "found no container runtime or kubelet cgroup, so class Podruntime is 0"
-    NO_SYSTEM_CGROUP = "found no cgroup for system services, so class System is 0"
+    NO_RUNTIME_CGROUP = (
+        "found no container runtime or kubelet cgroup, "
+        "so the Podruntime class has no pressure data"
+    )
+    NO_SYSTEM_CGROUP = (
+        "found no cgroup for system services, so the System class has no pressure data"
+    )
     NO_SWAP_VARIABLES = "Talos has no swap variables"
     PRESSURE_TOO_LOW = "the pressure stayed below the trigger's thresholds"
     REPEATED_VICTIM = "selected a pod that would already have been killed"

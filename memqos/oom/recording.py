@@ -357,9 +357,11 @@ class ReplaySummary:
 
 # Why a trigger stays quiet on a starved node, by whether MGLRU is enabled (None if unknown).
 _QUIET_REASONS = {
-    True: "MGLRU is on, so only refaults of active pages count as stalls",
+    True: "MGLRU is on, so the kernel can underreport stalls (it counts only refaults of active "
+    "pages)",
     False: Notice.PRESSURE_TOO_LOW.value,
-    None: "if MGLRU is on, only refaults of active pages count as stalls",
+    None: "if MGLRU is on, the kernel can underreport stalls (it counts only refaults of active "
+    "pages)",
 }
 
 

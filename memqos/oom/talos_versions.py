@@ -68,7 +68,7 @@ class TalosRules:
         if self.warning:
             yield self.warning
         if not self.has_class_ordering:
-            yield "this Talos version has no strictCgroupClassOrdering, so only scores count"
+            yield "this Talos version has no strictCgroupClassOrdering, so it ranks by score alone"
         if not self.spares_zero_scores:
             when = " and strictCgroupClassOrdering is false" if self.has_class_ordering else ""
             yield (

@@ -166,7 +166,7 @@ def derivative_baseline(variables: Variables) -> Tree:
         CollectError: A pressure file is incomplete, or the interval is not positive.
     """
     if variables.interval_ns <= 0:
-        raise CollectError("the sample interval is not positive", variables.previous)
+        raise CollectError("the sample interval must be positive", variables.previous)
     baseline = dict(variables.previous)
     for path in ("", *(path for path, _ in variables.members)):
         files = variables.tree.get(path, {})

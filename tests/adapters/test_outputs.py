@@ -100,7 +100,7 @@ def test_snapshot_rejects_a_world_writable_directory(tmp_path: Path) -> None:
     target = tmp_path / "node"
     target.mkdir()
     target.chmod(0o777)
-    with pytest.raises(HostIOError, match="others can write to the directory"):
+    with pytest.raises(HostIOError, match="other users can write to the directory"):
         save_snapshot(SNAPSHOT, str(target))
     assert list(target.iterdir()) == []
 

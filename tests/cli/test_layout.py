@@ -177,3 +177,14 @@ def test_oom_finding_points_to_the_kill(is_json: bool, tmp_path: Path) -> None:
 
     assert "task=sidecar," in first
     assert "task=backup-agent," in second
+
+
+def test_oom_config_finding_points_to_the_patch_that_sets_the_field(tmp_path: Path) -> None:
+    patch = tmp_path / "patch.json"
+    patch.write_text(
+        '{"apiVersion": "v1alpha1",\n"kind": "OOMConfig", "triggerExpression": "typo"}'
+    )
+    command = ("check-oom-config", "recordings/node-pressure.yaml")
+
+    assert locations(*command) == ["recordings/node-pressure.yaml:4"]
+    assert locations(*command, "--config-patch", patch) == [f"{patch}:2"]

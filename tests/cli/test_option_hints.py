@@ -17,7 +17,7 @@ def test_checkpoint_compared_with_this_machine_suggests_root(tmp_path: Path) -> 
     checkpoint = tmp_path / "memory_manager_state"
     checkpoint.write_text("{")
     answer = memqos("validate-checkpoint", checkpoint, "--memory-manager-policy", "None")
-    assert "this machine. Pass the checkpoint's node with --root" in answer.err
+    assert "its node. Specify the node that wrote the checkpoint with --root" in answer.err
 
 
 def test_machine_info_without_iomem_suggests_iomem_on_stderr_only() -> None:

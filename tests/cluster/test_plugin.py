@@ -258,7 +258,7 @@ def test_plan_without_all_pods_reports_unknown_totals(cluster: ControlPlane) -> 
         answer = plugin(cluster, "plan-cgroups -n shop --node node-1", user="restricted")
 
     assert (answer.code, answer.out) == (3, "")
-    assert "totals are unknown" in answer.err
+    assert "cannot calculate node totals" in answer.err
     assert "cannot read the running kubelet configuration" in answer.err
 
 

@@ -161,7 +161,7 @@ def test_watcher_logs_no_unexpected_message(watch: dict[str, Any]) -> None:
         r"|cgroup layout changed from cgroupfs to systemd"
         r"|reloaded the configuration"
         r"|no pods found: .*|found no .*, so class .*"  # before there are any
-        r"|a cycle took longer than the interval, and missed [0-9]+ ticks?)"
+        r"|a cycle took longer than the sample interval and missed [0-9]+ ticks?)"
     )
     assert [
         line for line in watch["log"].splitlines() if not expected_message.fullmatch(line)

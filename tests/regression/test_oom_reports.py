@@ -148,7 +148,7 @@ def test_talosctl_table_works_for_select_victim_but_not_for_audit() -> None:
     }
     assert result["notes"] == []
     answer = memqos("select-victim", "--root", "-", stdin=table.replace("MemMax", "").encode())
-    assert (answer.code, "run talosctl cgroups --preset memory" in answer.err) == (3, True)
+    assert (answer.code, "'talosctl cgroups --preset memory'" in answer.err) == (3, True)
     answer = memqos("audit-cgroups", "--root", REPORTS / "talosctl-cgroups.txt")
     assert (answer.code, "talosctl rounds sizes" in answer.err) == (3, True)
 

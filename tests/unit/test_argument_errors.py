@@ -42,7 +42,7 @@ audit = partial(memqos.audit_cgroups, CgroupTree(cgroups=()))
         (parse_config, {"strict": "false"}, "^strict is of type str"),
         (NodeFacts, {"capacity_bytes": "64Gi"}, "^capacity_bytes is of type str"),
         (NodeFacts, {"kubelet_version": 1.37}, "^kubelet_version is of type float"),
-        (plan, {"pods": ["kind: Pod"]}, "must hold mappings"),
+        (plan, {"pods": ["kind: Pod"]}, "must contain mappings"),
         (plan, {"pods": memqos.parse_manifests([])}, "pass its pods attribute"),
         (audit, {"before": "before.tar.gz"}, "^before is of type str"),
         (memqos.parse_manifests, {"text": None}, "^text is of type NoneType"),

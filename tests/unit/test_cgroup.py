@@ -75,5 +75,5 @@ def test_missing_pressure_line_is_none() -> None:
     ],
 )
 def test_parse_pressure_rejects_malformed_lines(text: str) -> None:
-    with pytest.raises(InputError, match="expected a line of PSI"):
+    with pytest.raises(InputError, match="expected a line of PSI data"):
         parse_pressure(text)

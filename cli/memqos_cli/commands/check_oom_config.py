@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
 import click
 from attrs import evolve
 
@@ -21,7 +25,7 @@ from memqos_cli.options.common import (
     output_option,
     require_one_stdin,
 )
-from memqos_cli.options.oom import Policy, policy_options
+from memqos_cli.options.oom import Policy, is_inline_patch, policy_options
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.oom.config import config_fields, problems_text, valid_config_text
@@ -81,9 +85,7 @@ def command(
 def _check(file: str, policy: Policy, fail_on: tuple[str, ...], output: str) -> int:
     """Validate the file, print the result and return the exit code."""
     source = read_input(file)
-    # With patches, a field's value may come from a different file.
-    lines = {} if policy.patches else field_lines(source)
-    locations = {field: file_location(file, line) for field, line in lines.items()}
+    locations = _field_locations(file, source, policy.patches)
     talos = policy.talos_label
     try:
         config = evolve(policy, config=file).parse(source)
@@ -106,3 +108,21 @@ def _check(file: str, policy: Policy, fail_on: tuple[str, ...], output: str) -> 
     else:
         write(document.render("OOMConfigCheck", config_fields(config, warnings), output))
     return OK if passed else FAIL
+
+
+def _field_locations(file: str, source: bytes, patches: Sequence[str]) -> dict[str, str]:
+    """Map each field to its ``file:line`` in the last input that sets it."""
+    inputs = [(file, source)]
+    for patch in patches:
+        path = patch.removeprefix("@")
+        if is_inline_patch(patch):
+            inputs.append(("--config-patch", os.fsencode(patch)))
+        elif Path(path).is_file():
+            inputs.append((path, read_input(path)))
+        else:  # a pipe cannot be read twice, and may override any earlier field
+            inputs.clear()
+    return {
+        field: file_location(name, line)
+        for name, content in inputs
+        for field, line in field_lines(content).items()
+    }

@@ -74,7 +74,7 @@ def _text(image: KernelImage, source: str, *, wide: bool) -> str:
     return sections(
         verdict_line(True, f"the automatic drift tolerance is {size(image.tolerance_bytes)}."),
         table(("SEGMENT", "START", "END", "SIZE"), rows, figures=(3,)),
-        f"{size(image.size_bytes)} kernel image + {size(image.GRACE_BYTES)} safety margin",
+        f"{size(image.size_bytes)} kernel image (including gaps) + {size(image.GRACE_BYTES)} safety margin",
     )
 
 
@@ -84,5 +84,5 @@ def _failure_text(image: KernelImage, source: str) -> str:
     elif image.status == "hidden":
         reason = f"The addresses of the kernel image are hidden in {source}."
     else:
-        reason = f"{source} has no entry for the kernel image, so kubelet would compare exactly."
+        reason = f"{source} has no entry for the kernel image, so no drift can be tolerated."
     return verdict_line(False, "cannot calculate the drift tolerance.") + paragraph(reason, 2)

@@ -55,7 +55,7 @@ from memqos_cli.output.terminal import note, write
     default="/",
     show_default=True,
     metavar="PATH",
-    help="Assume that this cgroup has reached its limit. / means node-wide pressure.",
+    help="Simulate reclaim at this cgroup's limit. Use '/' for node-wide pressure.",
 )
 @selector_options
 @page_size_option
@@ -80,7 +80,7 @@ def command(
     output: str,
     plot: str | None,
 ) -> None:
-    """Show how much memory.min and memory.low protect, and which ancestor limits them.
+    """Show the effective memory.min and memory.low, and the ancestors that limit them.
 
     A cgroup never gets more protection than its ancestors have. memqos uses the kernel's formula.
     --pod, --container and --pid show one subtree and its ancestors. Exits 1 if a pod's protection

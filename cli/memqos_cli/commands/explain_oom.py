@@ -22,7 +22,7 @@ from memqos_cli.output.terminal import write
     *("-f", "--filename", "filenames"),
     multiple=True,
     metavar="FILE|DIR|-",
-    help="A PodList, used for pod names and to explain Talos kills; repeatable.",
+    help="A PodList, used for pod names and to explain Talos kills. Repeatable.",
 )
 @output_option("wide")
 @debug_option

@@ -30,7 +30,7 @@ from memqos_cli.output.terminal import note, write
     "--protect",
     multiple=True,
     metavar="NAMESPACE/NAME",
-    help="Exit 1 if a matching pod could be killed. Supports * and ? wildcards; repeatable.",
+    help="Exit 1 if a matching pod could be killed. Supports * and ? wildcards. Repeatable.",
 )
 @output_option("wide")
 @debug_option

@@ -53,7 +53,9 @@ from memqos_cli.output.terminal import note, write
 
 
 _SCREEN_FORMATS = ("text", "wide", "tree")
-_DEFAULTS = KubeletConfig(notes=("no --kubelet-config: kubelet's defaults are assumed",))
+_DEFAULTS = KubeletConfig(
+    notes=("kubelet's defaults are assumed; pass --kubelet-config to use your settings",)
+)
 _NO_PODS = (
     "the manifests define no pods to check; render them with 'helm template' or 'kustomize build' "
     "and pipe the result into '-f -', or pass --allow-empty"
@@ -157,7 +159,8 @@ def command(
     filenames = (*paths, *filenames)
     if not filenames and not kubelet_config:
         raise click.UsageError(
-            "pass manifests with -f, a configuration with --kubelet-config, or both"
+            "nothing to plan; pass manifests with -f, a configuration with --kubelet-config, "
+            "or both"
         )
     require_one_stdin(*filenames, *kubelet_config, node.file, diff)
 
@@ -223,7 +226,7 @@ def _version_notes(plan: Plan, options: NodeOptions) -> Iterator[str]:
     reported = plan.node.kubelet_version
     if options.kubelet_version is None and reported is not None:
         if plan.node.minor_version:
-            yield f"kubelet {reported}, as the node reports"
+            yield f"the node reports kubelet {reported}"
         else:
             yield f"cannot parse the node's kubelet version {reported}; pass --kubelet-version"
     yield from version_warnings(plan.config)

@@ -56,7 +56,9 @@ from memqos_cli.output.terminal import note, write
     help="Replace the file. Without this option, only show the changes.",
 )
 @click.option(
-    "--backup-dir", metavar="DIR", help="Directory for the backup.  [default: the checkpoint's]"
+    "--backup-dir",
+    metavar="DIR",
+    help="Directory for the backup.  [default: next to the checkpoint]",
 )
 @click.option("--no-backup", is_flag=True, help="Do not save a backup.")
 @click.option("--force", is_flag=True, help="Write even if kubelet may be running.")
@@ -102,8 +104,8 @@ def command(
         )
     if do_write and path is None:
         raise click.UsageError(
-            "--write cannot change an archive, or a copy with other text in it; run this on the "
-            "node, or on the unpacked files"
+            "--write cannot change an archive or a file with extra text; "
+            "run the command on the node, or on the unpacked files"
         )
     update = rebaseline(validation)
     outcome = WriteResult(refusal=update.refusal)
@@ -203,4 +205,4 @@ def _clean_up(path: str, backup_dir: str | None) -> None:
     try:
         remove_leftovers(path, backup_dir=backup_dir)
     except HostIOError as error:
-        note(f"cannot remove a temporary file of an earlier run: {error}")
+        note(f"cannot remove a temporary file left by an earlier run: {error}")

@@ -81,7 +81,12 @@ from memqos_cli.output.terminal import note, write
     help="Maximum number of samples in the recording.",
 )
 @click.option("--metrics", is_flag=True, help="Include all trigger variables in JSON and YAML.")
-@click.option("--plot", type=PlotFile(), metavar="FILE.svg|.html|.png", help="Draw the timeline.")
+@click.option(
+    "--plot",
+    type=PlotFile(),
+    metavar="FILE.svg|.html|.png",
+    help="Also save a plot of the timeline. Requires matplotlib.",
+)
 @output_option("wide")
 @debug_option
 def command(

@@ -58,7 +58,8 @@ def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int]
     type=click.IntRange(0),
     multiple=True,
     metavar="N",
-    help="Reserve on this NUMA node; repeatable.  [default: split evenly over those with CPUs]",
+    help="Reserve on this NUMA node. Repeatable. "
+    " [default: split evenly across NUMA nodes with CPUs]",
 )
 @click.option(
     "--pod-size",

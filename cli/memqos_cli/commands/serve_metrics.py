@@ -36,7 +36,7 @@ _MAX_COLLECTION_NS: Final = 120 * 10**9
     "--node",
     "node_name",
     metavar="NAME",
-    help="In a pod: read the kubelet version from this Node, using the service account.",
+    help="Read the kubelet version from this Node, using the pod's service account.",
 )
 @checkpoint_options
 def command(

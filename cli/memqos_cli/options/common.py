@@ -108,7 +108,7 @@ def _check_tolerance(_ctx: Any, _param: Any, value: str | None) -> str | None:
 _DRIFT_TOLERANCE: dict[str, Any] = {
     "metavar": "auto|off|QUANTITY",
     "help": "Simulate a kubelet with KEP-6232 and this memory-drift-tolerance. "
-    "When rebaselining, this is the largest drift to accept.",
+    "For a re-baseline, this is the largest drift to accept.",
 }
 #: Accepts any value, so that the command can report how kubelet rejects an invalid one.
 drift_tolerance_option = click.option("--drift-tolerance", **_DRIFT_TOLERANCE)
@@ -143,8 +143,7 @@ manifests_option = file_option(
     multiple=True,
     required=True,
     metavar="FILE|DIR|-",
-    help="Manifests or a PodList, in YAML or JSON. Directories are read recursively. "
-    "Can be repeated.",
+    help="Manifests or a PodList, in YAML or JSON. Directories are read recursively. Repeatable.",
 )
 
 kubelet_config_option = file_option(
@@ -210,7 +209,7 @@ def _log_opened_file(event: str, arguments: tuple[Any, ...]) -> None:
     if event != "open" or not isinstance(path := arguments[0], str):
         return
     if not path.startswith((sys.prefix, sys.base_prefix)) and not path.endswith(".pyc"):
-        note(f"opens {path}")
+        note(f"opening {path}")
 
 
 #: The options that every command accepts.
@@ -246,7 +245,7 @@ def fail_on_option(codes: Iterable[str]) -> Callable[[Command], Command]:
         show_default=True,
         metavar="CODE|SEVERITY",
         help="Also exit 1 for findings with this code, or at or above this severity "
-        "(info, warning). Errors always exit 1. Can be repeated.",
+        "(info, warning). Errors always exit 1. Repeatable.",
     )
 
 

@@ -107,7 +107,7 @@ comparison_options = option_group(
             multiple=True,
             metavar="NAME=PROMQL",
             callback=_parse_queries,
-            help="With --diff: show this query's mean over both windows; repeatable.",
+            help="With --diff: show this query's mean over both windows. Repeatable.",
         ),
         "bearer_token_file": file_option(
             "--bearer-token-file", help="A file with the token for Prometheus."

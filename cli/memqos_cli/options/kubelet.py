@@ -87,12 +87,12 @@ checkpoint_options = combine(
     kubelet_config_option,
     click.option(
         "--memory-manager-policy",
-        **_flag("None, Static or BestEffort.", metavar="POLICY"),
+        **_flag("The Memory Manager policy: None, Static or BestEffort.", metavar="POLICY"),
     ),
     click.option(
         "--reserved-memory",
         **_flag(
-            "Same as the kubelet flag; repeatable.",
+            "Same as the kubelet flag. Repeatable.",
             metavar="NODE:RESOURCE=QUANTITY[,...][;...]",
             repeatable=True,
         ),
@@ -101,7 +101,7 @@ checkpoint_options = combine(
     click.option(
         "--feature-gates",
         **_flag(
-            "Same as the kubelet flag; repeatable.",
+            "Same as the kubelet flag. Repeatable.",
             metavar="GATE=true|false[,...]",
             repeatable=True,
         ),
@@ -159,4 +159,4 @@ def note_missing_inputs(inputs: NodeInputs) -> None:
     """Print the options that would supply the inputs missing from a snapshot."""
     if inputs.validation is not None and inputs.validation.missing_inputs:
         hints = " ".join(HINTS[name] for name in inputs.validation.missing_inputs)
-        note(f"this result is based on assumptions. {hints}")
+        note(f"some node files are missing, so this result is based on assumptions. {hints}")

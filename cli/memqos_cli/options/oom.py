@@ -93,7 +93,7 @@ _GUARDS = {
         multiple=True,
         metavar="UID",
         callback=_parse_uids,
-        help="Never kill this pod; repeatable.",
+        help="Never kill this pod. Repeatable.",
     ),
     "preferences": file_option(
         "--preferences",
@@ -152,7 +152,7 @@ layout_options = option_group(
             multiple=True,
             metavar="PATH",
             callback=_parse_cgroup_paths,
-            help="A cgroup of kubelet or the container runtime; repeatable.  [default: detected]",
+            help="A cgroup of kubelet or the container runtime. Repeatable.  [default: detected]",
         ),
         "system": click.option(
             "--system-cgroup",
@@ -160,7 +160,7 @@ layout_options = option_group(
             multiple=True,
             metavar="PATH",
             callback=_parse_cgroup_paths,
-            help="A cgroup of system services; repeatable.  [default: detected]",
+            help="A cgroup of system services. Repeatable.  [default: detected]",
         ),
     },
 )
@@ -203,7 +203,7 @@ class Policy:
         del arguments["config"]
         # Like talosctl, accept either @FILE or an inline patch.
         arguments["patches"] = [
-            patch if patch[:1] in "{[" or "\n" in patch else read_input(patch.removeprefix("@"))
+            patch if is_inline_patch(patch) else read_input(patch.removeprefix("@"))
             for patch in self.patches
         ]
         try:
@@ -233,6 +233,11 @@ class Policy:
         return config
 
 
+def is_inline_patch(patch: str) -> bool:
+    """Return whether a --config-patch value is the patch itself rather than a file name."""
+    return patch[:1] in "{[" or "\n" in patch
+
+
 def _validate_talos_version(_ctx: Any, _param: Any, value: str | None) -> str | None:
     if value is not None:
         try:
@@ -252,8 +257,8 @@ _OPTIONS: dict[str, Callable[[Any], Any]] = {
         "--config-patch",
         "patches",
         multiple=True,
-        help="An OOMConfig patch, as a file or as text. As on Talos, an expression that it omits "
-        "is reset to the default.  Repeatable.",
+        help="An OOMConfig patch, as a file or as text. Talos resets any expression that a patch "
+        "omits to its default.  Repeatable.",
     ),
     "talos": click.option(
         "--talos-version",

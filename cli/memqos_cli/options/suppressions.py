@@ -29,7 +29,7 @@ suppression_options = combine(
         "--baseline",
         type=click.Path(readable=False),
         metavar="FILE",
-        help="Suppress the findings in this earlier -o json output.",
+        help="Ignore the findings listed in this file, saved earlier with -o json.",
     ),
     click.option(
         "--no-ignores",

@@ -126,13 +126,13 @@ hook_options = option_group(
             "--before-kill",
             metavar="COMMAND",
             callback=_validate_command,
-            help="Run before each kill, with the cgroup's path in $MEMQOS_VICTIM.",
+            help="A command to run before each kill, with the cgroup's path in $MEMQOS_VICTIM.",
         ),
         "after_kill": click.option(
             "--after-kill",
             metavar="COMMAND",
             callback=_validate_command,
-            help="Run after each kill, with $MEMQOS_VICTIM and $MEMQOS_OUTCOME set.",
+            help="A command to run after each kill, with $MEMQOS_VICTIM and $MEMQOS_OUTCOME set.",
         ),
         "hook_timeout": duration_option(
             "--hook-timeout",

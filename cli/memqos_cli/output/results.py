@@ -28,21 +28,22 @@ from memqos_cli.output.terminal import color, escape, fill
 
 #: How to supply each input. A command with different options passes ``HINTS | {...}``.
 HINTS: Final = {
-    MissingInput.CAPTURE_TIME: "Needs two snapshots of the node, taken at different times.",
+    MissingInput.CAPTURE_TIME: "Pass two snapshots of the node, taken at different times.",
     MissingInput.CEL_ENGINE: "Needs cel-python: use the wheel, the binary or the image.",
     MissingInput.CGROUP_ROOT: "Pass the directory with --cgroup-root.",
     MissingInput.CHECKPOINT: "Pass the node's memory_manager_state file.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass the file that kubelet reads with "
     "--kubelet-config, or the missing flags, such as --memory-manager-policy.",
     MissingInput.EXISTING_CHECKPOINT: "Use --first-start to validate without a checkpoint.",
-    MissingInput.MATCHING_MACHINE: "Pass the checkpoint's node with --root or --machine-info.",
+    MissingInput.MATCHING_MACHINE: "Specify the node that wrote the checkpoint with --root or "
+    "--machine-info.",
     MissingInput.CPU_CHECKPOINT: "Needs the node's cpu_manager_state file.",
     MissingInput.CPU_TOPOLOGY: "Needs the node's /sys/devices/system/cpu/online.",
     MissingInput.HIGHER_SAMPLE_LIMIT: "Increase --max-samples.",
     MissingInput.HIGHER_SIZE_LIMIT: "Increase --max-size.",
     MissingInput.IOMEM: "Run as root, or pass the node's /proc/iomem with --iomem.",
-    MissingInput.KERNEL_REPORT: "Pass the unfiltered kernel log. The kernel omits some reports "
-    "when kills are frequent, and the task table if vm.oom_dump_tasks is 0.",
+    MissingInput.KERNEL_REPORT: "Pass the unfiltered kernel log. The kernel skips reports when "
+    "kills are frequent. It omits the task table if vm.oom_dump_tasks is 0.",
     MissingInput.KUBELET_CONFIG: "Pass --kubelet-config.",
     MissingInput.KUBELET_VERSION: "Pass --kubelet-version.",
     MissingInput.NODE_CAPACITY: "Pass --capacity or --node-file.",
@@ -100,7 +101,10 @@ def advice_text(advice: Advice, indent: int = 0) -> str:
     is_numbered = len(advice.steps) > 1 and all(step.description for step in advice.steps)
     for number, step in enumerate(advice.steps, start=1):
         lines += _step_lines(step, f"{number}. " if is_numbered else "", indent + 2)
-    lines += [_paragraph(f"Caution: {effect}", indent) for effect in advice.side_effects]
+    if advice.side_effects:
+        first, *others = advice.side_effects
+        lines.append(_paragraph(f"Caution: {first}", indent))
+        lines += [_paragraph(effect, indent + 2, hanging=0) for effect in others]
     return "".join(f"{line}\n" for line in lines)
 
 

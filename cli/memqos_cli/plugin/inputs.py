@@ -130,7 +130,7 @@ def fetch_inputs(
         hidden = _unselected(kubectl, arguments, name, pods)
         options.append("--allow-empty")
     elif arguments.forward(SELECTORS):
-        note(f"{command} covers all pods on {name}; selectors only choose the node")
+        note(f"{command} covers all pods on {name}; selectors are used only to find the node")
     options += save(inputs.pods, "pods", _pod_list(pods))
     return options, HiddenPods.from_objects(hidden)
 
@@ -180,7 +180,7 @@ def _pods_on_node(kubectl: Kubectl, node: str) -> list[Any]:
     try:
         return _get_pods(kubectl, "--all-namespaces", f"--field-selector=spec.nodeName={node}")
     except HostIOError as error:
-        message = f"totals are unknown without the pods of all namespaces: {error}"
+        message = f"cannot calculate node totals without listing pods in all namespaces: {error}"
         raise HostIOError(f"node {node}", message) from None
 
 

@@ -48,7 +48,7 @@ _CONCURRENCY: Final = 16
 )
 @click.option("--diff-version", type=KubeletVersion(), help="Preview this kubelet version.")
 @fail_on_option(PLAN_CODES)
-@click.option("--no-ignores", is_flag=True, help="Disregard memqos/ignore annotations.")
+@click.option("--no-ignores", is_flag=True, help="Disable the memqos/ignore annotations.")
 @duration_option(
     "--timeout",
     "timeout_ns",

@@ -104,7 +104,7 @@ class APIClient:
                 _seconds_until(deadline)  # the socket's timeout does not stop a slow sender
                 body += chunk
                 if len(body) > max_bytes:
-                    raise HTTPException("the response is too large")
+                    raise HTTPException("the API server's response is too large")
             return response.status, body
 
 

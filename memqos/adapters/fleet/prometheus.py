@@ -69,7 +69,11 @@ class Prometheus:
         )
         samples = {name: self.evaluate(text) for name, text in query.expressions().items()}
         if not samples["decision"] and not samples["silent"]:
-            raise HostIOError(self.url, "no matching node exports checkpoint metrics")
+            raise HostIOError(
+                self.url,
+                "no matching node exports checkpoint metrics; "
+                "check the selector and the scrape targets",
+            )
         return parse_metrics(query, samples)
 
     def evaluate(self, expression: str) -> list[Sample]:
@@ -109,7 +113,7 @@ class Prometheus:
         try:
             yield
         except (KeyError, TypeError, ValueError, IndexError, AttributeError):
-            raise HostIOError(self.url, "not a Prometheus API response") from None
+            raise HostIOError(self.url, "not a Prometheus API response; check the URL") from None
 
     def _query(self, endpoint: str, parameters: dict[str, str]) -> Any:
         response = self._post(endpoint, urlencode(parameters).encode())
@@ -124,7 +128,7 @@ class Prometheus:
             text = "invalid Prometheus URL; expected one such as http://HOST:9090"
             if "@" in self.url:  # a malformed URL can have a password anywhere
                 raise HostIOError(
-                    "Prometheus URL", "credentials are not supported; use a token file"
+                    "Prometheus URL", "credentials are not supported in the URL; use a token file"
                 )
             raise HostIOError(self.url, text)
         request = Request(f"{self.url.rstrip('/')}/api/v1/{endpoint}", data=form)  # noqa: S310  # see above
@@ -152,7 +156,7 @@ class Prometheus:
         try:
             return json.loads(data)
         except (ValueError, RecursionError):
-            raise HostIOError(self.url, "not a Prometheus API response") from None
+            raise HostIOError(self.url, "not a Prometheus API response; check the URL") from None
 
     def _read(self, response: Any) -> bytes:
         deadline = time.monotonic() + _DEADLINE_SECONDS

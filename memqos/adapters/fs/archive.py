@@ -172,7 +172,7 @@ class Archive(Host):
             with ExitStack() as stack:
                 file = _ForwardReader(_open_decompressed(root, stack))
                 tar = stack.enter_context(tarfile.TarFile(fileobj=file, mode="r"))  # type: ignore[arg-type]  # only read, seek and tell are used
-                problem = "the archive is damaged or incomplete"
+                problem = "the archive is damaged or incomplete; copy it again"
                 self._read(tar, file)
                 with file.content():
                     self._check_end(tar, file)

@@ -138,7 +138,9 @@ def open_file(path: str) -> BinaryIO:
 def _open(path: str, *, pipes: bool = False) -> int:
     """Open a regular file. If `pipes` is set, also accept a pipe such as ``<(command)``."""
     if "://" in path:
-        raise HostIOError(path, "is a URL; pipe it: curl -s URL | memqos … -")
+        raise HostIOError(
+            path, "is a URL; download the file first, or pipe it from curl and pass '-'"
+        )
     try:
         # Opening a FIFO for reading would wait for a writer.
         descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC | os.O_NOCTTY)

@@ -59,7 +59,9 @@ def _open_file_root(name: str) -> Host:
     if b"\0" in head or not (table or re.search(_LISTING_LINE, head)):
         return Archive(name)
     if table and b"MemMax" not in table[0]:
-        raise HostIOError(name, "lacks MemMax: run talosctl cgroups --preset memory")
+        raise HostIOError(
+            name, "the table lacks MemMax; use the output of 'talosctl cgroups --preset memory'"
+        )
     text = decode_log(read_input(name, limit=_MAX_STREAM_BYTES), name)
     listing = Listing(name, table_to_listing(text) if table else text)
     listing.is_rounded = table is not None

@@ -259,7 +259,9 @@ def read_cgroups(
     mount = read_mount(host, root=root)
     if mount.version is None:
         _reject_bare_tree(host)
-        raise HostIOError(host.display(CGROUP_MOUNT), "no cgroup2 mount and no cgroup tree")
+        raise HostIOError(
+            host.display(CGROUP_MOUNT), "no cgroup2 mount or saved cgroup tree found"
+        )
     cgroups: tuple[CgroupFiles, ...] = ()
     if mount.version == 2:
         cgroups = tuple(
@@ -459,4 +461,6 @@ def cgroup_of(host: Host, pid: int) -> str:
     for line in host.read_text(f"proc/{pid}/cgroup").splitlines():
         if line.startswith("0::/"):
             return line[3:].rstrip("/") or "/"
-    raise HostIOError(host.display(f"proc/{pid}/cgroup"), "no cgroup v2 line")
+    raise HostIOError(
+        host.display(f"proc/{pid}/cgroup"), "the process is not in a cgroup v2 hierarchy"
+    )

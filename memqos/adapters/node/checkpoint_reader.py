@@ -64,7 +64,7 @@ _DISTRIBUTION_UNITS = (
     "microshift",
     "snap.microk8s.daemon-kubelite",
 )
-_LOCAL_MACHINE = "the checkpoint is compared with this machine"
+_LOCAL_MACHINE = "the checkpoint is compared with this machine, which may not be its node"
 _NO_IOMEM = "the kernel image size is unknown without the node's /proc/iomem"
 #: The input that resolves a warning in `NodeInputs.warnings`.
 WARNING_NEEDS = {

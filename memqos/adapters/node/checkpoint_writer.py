@@ -144,7 +144,7 @@ def _require_stopped_kubelet(host: Host, path: str) -> None:
     if is_live and not kubelet.is_complete:
         raise KubeletRunningError(
             host.display("proc"),
-            "cannot see whether a kubelet is running, because processes are hidden",
+            "cannot tell whether a kubelet is running, because processes are hidden",
         )
 
 
@@ -282,7 +282,9 @@ def _locked(directory: str, path: str) -> Iterator[int]:
         except HostIOError as error:
             if error.errno != errno.EWOULDBLOCK:
                 raise
-            raise StateFileError(path, "another memqos process is re-baselining it") from None
+            raise StateFileError(
+                path, "another memqos process is re-baselining it; wait for it to finish"
+            ) from None
         yield descriptor
 
 
@@ -312,7 +314,7 @@ def _check_unchanged(path: str, name: str, dir_fd: int, expected: bytes) -> _Fil
         with suppress(OSError):  # no data was written to this descriptor
             os.close(descriptor)
     if content != expected:
-        raise StateFileError(path, "has changed since it was read")
+        raise StateFileError(path, "has changed since it was read; run the command again")
     return _FileMetadata(status, attributes)
 
 

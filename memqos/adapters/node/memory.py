@@ -97,8 +97,8 @@ def _suggest_location(host: Host) -> str:
             if host.exists(f"{inner}/{directory}"):
                 return f"the node's files are below {inner}/; pass that directory"
     if host.root == "/":
-        return "has a kubelet run here?"
-    return "has a kubelet run here? Use 'memqos snapshot' to copy all required files"
+        return "check that kubelet has run on this node"
+    return "check that kubelet has run on this node, and copy it with 'memqos snapshot'"
 
 
 def read_image(host: Host) -> KernelImage:
@@ -168,7 +168,7 @@ def _read_node(host: Host, node_id: int, path: str, warnings: list[str]) -> NUMA
         if error.errno in (errno.EACCES, errno.EPERM):
             raise
         if not host.exists(path):
-            warnings.append(f"NUMA node {node_id} vanished while it was read")
+            warnings.append(f"NUMA node {node_id} disappeared while it was being read")
             return None
         warnings.append(f"{error}; kubelet counts NUMA node {node_id} as 0 bytes")
         meminfo = "MemTotal: 0 kB"

@@ -221,7 +221,7 @@ def _add_cgroups(host: Host, snapshot: Snapshot) -> None:
     version = read_mount(host).version
     if version is None:
         location = host.display(CGROUP_MOUNT)
-        snapshot.missing.append(f"{location}: no cgroup2 mount and no cgroup tree")
+        snapshot.missing.append(f"{location}: no cgroup2 mount or saved cgroup tree found")
     if version == 2:
         if capture_time := encode_capture_time(host):
             snapshot.files[CAPTURE_TIME] = capture_time
@@ -306,7 +306,9 @@ def _locked(target: str) -> Iterator[tuple[str, bool]]:
     try:
         status = os.fstat(descriptor)
         if status.st_uid != os.geteuid() or status.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
-            raise HostIOError(target, "others can write to the directory; pass a new one")
+            raise HostIOError(
+                target, "other users can write to the directory; pass a new directory"
+            )
         has_lock = True
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -323,7 +325,7 @@ def _clear(target: str, location: str, *, has_lock: bool) -> None:
     """Remove leftovers of interrupted runs, then verify that the directory is empty."""
     names = os.listdir(location)
     if names and not (has_lock and all(name.startswith(_STAGING_PREFIX) for name in names)):
-        raise HostIOError(target, "the directory is not empty")
+        raise HostIOError(target, "the directory is not empty; pass a new directory")
     for name in names:
         rmtree(os.path.join(location, name))
 

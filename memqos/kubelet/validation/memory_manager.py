@@ -20,8 +20,8 @@ NO_RESERVED_MEMORY = "[memorymanager] you should specify the system reserved mem
 
 _MEMORY = "memory"
 _INVALIDATES_CHECKPOINT = (
-    "A node whose Memory Manager checkpoint has different settings must be drained, and its "
-    "checkpoint reset."
+    "If a node's Memory Manager checkpoint has different settings, "
+    "drain the node and reset the checkpoint."
 )
 
 

@@ -168,7 +168,7 @@ def _load_v3(decoded: Decoded) -> LoadedCheckpoint | LoadFailure:
     if decoded.data_checksum != computed:
         return fail(
             LoadFailureKind.V3_CORRUPTED,
-            f"dataChecksum is {decoded.data_checksum}, the data hashes to {computed}",
+            f"dataChecksum is {decoded.data_checksum}, but the data hashes to {computed}",
             ChecksumStatus.INVALID,
         )
     return LoadedCheckpoint(
@@ -198,13 +198,13 @@ def _load_v1(
     else:
         return LoadFailure(
             kind=LoadFailureKind.CORRUPTED,
-            message=f"the checksum is {decoded.checksum}, the content hashes to {computed}",
+            message=f"the checksum is {decoded.checksum}, but the content hashes to {computed}",
             format=Format.V2 if has_pod_entries else Format.V1,
             checksum_status=ChecksumStatus.INVALID,
             policy_name=content.policy_name,
             hint=(
-                "the checksum comes from a 1.36 kubelet that hashed format v1 under a "
-                "different type name; other kubelets reject it"
+                "a 1.36 kubelet wrote this checksum with an incompatible type name, "
+                "so other versions reject it"
             )
             if has_v1_name()
             else None,

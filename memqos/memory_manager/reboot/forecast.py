@@ -325,7 +325,7 @@ class Forecast:
                 "memqos on the node as root, or take a new snapshot there"
             )
         if uncertain:
-            return "kubelet does not start if its memory changes by a single page"
+            return "kubelet does not start if a NUMA node's memory changes by a single page"
         return "the startup checks pass, wherever the kernel is loaded"
 
 

@@ -10,7 +10,7 @@ from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.reboot.history import Boot
 from memqos.memory_manager.state import memory_totals
 from memqos.memory_manager.validate import ValidationInput
-from memqos.quantity import mebibytes
+from memqos.quantity import format_bytes
 
 
 #: Total memory varies slightly between boots, even with the same hardware and kernel.
@@ -41,7 +41,7 @@ def memory_loss_warnings(
     if not loss:
         return ()
     warning = (
-        f"the node has lost {mebibytes(loss)} of memory in total over several boots; "
+        f"the node has lost {format_bytes(loss)} of memory in total over several boots; "
         "check for failing memory and for new kernel or firmware reservations"
     )
     return (warning,)

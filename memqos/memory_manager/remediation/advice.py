@@ -184,9 +184,9 @@ def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remed
         fields = repair_config(inputs)
         return Remedy(action=Action.CONFIGURE, explanation=decision.excess, fields=fields)
     if decision.memory_checks_pass:
-        text = "Other causes of a failed start are not checked."
+        text = "Other causes of startup failure are not checked."
         if decision.verdict is Verdict.TOLERATED:
-            text += " A kubelet without this tolerance needs a re-baseline."
+            text += " Without this tolerance, the checkpoint needs a re-baseline."
         elif decision.expected is not None and decision.tolerance and not decision.tolerance.bytes:
             text += " Before a reboot, run memqos forecast-reboot."
         return Remedy(action=Action.NOTHING, explanation=text)
@@ -327,8 +327,8 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
     if cause.resource == MEMORY and auto_bytes is None and not is_broken and not too_large:
         return Remedy(
             action=Action.LOOK,
-            explanation="the cause of the drift is not known without the kernel image's "
-            "addresses in /proc/iomem",
+            explanation="the cause of the drift is not known, "
+            "because the kernel image size could not be read from /proc/iomem",
             needs_recheck=True,
         )
     return _reset(inputs, _describe_difference(cause, too_large))
@@ -341,8 +341,9 @@ def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> str | No
     if abs(drift_bytes) <= limit_bytes:
         return None
     return (
-        f"{format_change(drift_bytes)} is more than a moved kernel image explains "
-        f"({format_bytes(limit_bytes)}): check whether memory was added, removed or has failed"
+        f"the change of {format_change(drift_bytes)} is more than a moved kernel image explains "
+        f"({format_bytes(limit_bytes)}). Check whether memory was added, was removed, "
+        "or has failed"
     )
 
 
@@ -397,7 +398,7 @@ def _describe_difference(cause: Difference, too_large: str | None) -> str:
             f"wrote the checkpoint{undo_hint}"
         )
     if cause.reason is Reason.KUBELET_WOULD_PANIC:
-        return f"the checkpoint has a missing entry for NUMA node {cause.node}"
+        return f"the checkpoint is missing an entry for NUMA node {cause.node}"
     if too_large:
         return too_large
     if cause.field is not None:

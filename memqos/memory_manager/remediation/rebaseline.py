@@ -100,15 +100,16 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
         or state is None
         or not isinstance(loaded, LoadedCheckpoint)
     ):
-        message = f"the verdict is {decision.verdict} ({decision.reason})"
+        message = (
+            "only drift within the tolerance can be repaired, "
+            f"but the verdict is {decision.verdict} ({decision.reason})"
+        )
         if decision.tolerance and decision.tolerance.source is ToleranceSource.UNDERIVABLE:
-            message += (
-                ", and the size of the kernel image, which may explain the drift, is not known"
-            )
+            message += ". The size of the kernel image is not known, so no drift can be accepted"
         return refuse(message)
     original = _load_original_format(inputs, loaded)
     if original is None:
-        return refuse("this is a v3 file whose data contradicts the copy that older kubelets read")
+        return refuse("the two copies of the state in this v3 checkpoint contradict each other")
     exact = evolve(settings, policy_options={})
     content = evolve(loaded.content, machine_state=state)
     verification = check_memory_manager(

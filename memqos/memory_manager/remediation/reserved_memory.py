@@ -132,7 +132,8 @@ def reserve_memory(
     for numa_node in numa_nodes:
         if numa_node not in node_ids:
             raise InputError(
-                f"there is no NUMA node {numa_node}, only {', '.join(map(str, node_ids))}"
+                f"there is no NUMA node {numa_node}; "
+                f"the machine has only {', '.join(map(str, node_ids))}"
             )
     image_bytes = _DEFAULT_IMAGE_BYTES if image_bytes is None else image_bytes
     fields = _changed_fields(config, reservations)

@@ -71,7 +71,7 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
         summary = "Let kubelet write a new state file."
         steps = list(_reset_steps(remedy, node))
         if remedy.needs_drain:
-            effects += ("All pods are evicted, and get new assignments when they are recreated.",)
+            effects += ("All pods are evicted. Recreated pods get new assignments.",)
         else:
             summary += " No pod is pinned, so the node needs no drain."
     elif remedy.at_every_boot:

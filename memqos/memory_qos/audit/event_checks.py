@@ -219,7 +219,7 @@ def _check_throttling(cgroup: _Cgroup) -> Iterator[Finding]:
     reached_limit = any(map(cgroup.count, ("max", "oom", "oom_kill")))
     if level > PRESSURE_LIVELOCK and not reached_limit:
         livelock = (
-            f"{message} The cgroup never reached its limit, so no OOM kill ends such a stall."
+            f"{message} The cgroup never reached its limit, so no OOM kill will end the stall."
         )
         yield cgroup.finding(
             FindingCode.LIVELOCK_SUSPECTED, livelock, level, advice, cgroup.throttling_cause

@@ -78,8 +78,8 @@ def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
     role = "" if cgroup is None else cgroup.role
     if role in (KUBEPODS, BURSTABLE) and not node.has_config:
         return fix(
-            "Audit again with the kubelet configuration. After a rollback, these values are "
-            "only stale; otherwise kubelet has failed to protect the parent."
+            "Audit again with the kubelet configuration. Either the values are stale after a "
+            "rollback, or kubelet has failed to protect the parent."
         )
     if role == KUBEPODS and file == "memory.low" and not node.plan.config.is_beta:
         cause = "kubelet 1.37 and later protect it (kubernetes/kubernetes#140267)."

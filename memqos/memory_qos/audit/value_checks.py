@@ -148,7 +148,9 @@ def _correct_value(cgroup: AuditedCgroup, file: str, expected: str, node: Audite
     elif cgroup.kind == "pod":
         lasting_fix = "To have kubelet apply it, recreate the pod."
     else:
-        lasting_fix = "If it reverts, check the kubelet log, and look for another writer."
+        lasting_fix = (
+            "If it reverts, check the kubelet log, and look for another program that writes it."
+        )
     return workaround(
         f"Write the value directly. {lasting_fix}",
         write_file(node.file(cgroup.path, file), expected),

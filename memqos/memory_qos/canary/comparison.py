@@ -203,7 +203,7 @@ def require_window(measurement: Measurement) -> Window:
     """
     if measurement.window is None:
         raise InputError(
-            "the captures have no window times, so rates cannot be compared; "
+            "the measurements have no window times (start and end), so rates cannot be compared; "
             "use two snapshots taken at different times"
         )
     return measurement.window

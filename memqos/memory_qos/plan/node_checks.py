@@ -261,7 +261,7 @@ def _check_pods_enforced(plan: Plan) -> Iterator[Finding]:
         "and pods can use the reserved memory.",
         configure(
             "Enforce node allocatable on pods.",
-            "Pods are evicted or OOM-killed when together they exceed node allocatable.",
+            "Pods are evicted or OOM-killed if their total usage exceeds node allocatable.",
             enforceNodeAllocatable=["pods", *keys],
         ),
     )

@@ -231,7 +231,7 @@ def _check_throttling(
             else FindingCode.BESTEFFORT_THROTTLED,
             message=f"The container has no limit and is throttled at {format_bytes(high)}, "
             f"{plan.config.factor:.0%} of node allocatable memory.",
-            advice=no_action("Throttling starts only if the container uses that much."),
+            advice=no_action("The container is not throttled below that usage."),
         )
     request = to_bytes(container.requests.memory)
     if _NEAR_LIMIT * limit <= request < limit:

@@ -37,7 +37,7 @@ def resize_findings(pod: Pod) -> Iterator[Finding]:
         else:
             code, status = FindingCode.RESIZE_IN_PROGRESS, "in progress"
             advice = no_action(
-                "kubelet keeps trying. A lower limit applies once usage is below it."
+                "kubelet keeps retrying. A reduced limit takes effect when usage drops below it."
             )
         message = f"A resize is {status} ({changes}). The current values are shown."
         if kubelet_message:

@@ -106,7 +106,7 @@ def _numa_exhausted(incident: Incident) -> Diagnosis | None:
 def _hugepages(incident: Incident) -> Diagnosis | None:
     size = incident.memory.size_of(MemoryKind.HUGEPAGES)
     idle = format_bytes(incident.event.free_hugepages_bytes)
-    detail = f"Ordinary allocations cannot use the pool, of which {idle} was idle."
+    detail = f"{idle} of the pool was idle, but ordinary allocations cannot use it."
     return _by_share(
         incident, DiagnosisCode.HUGEPAGES, size, "Hugepages", remedies.HUGEPAGES, detail
     )
@@ -261,8 +261,8 @@ def _jvm_heap(incident: Incident) -> Diagnosis | None:
     return Diagnosis(
         code=DiagnosisCode.JVM_HEAP,
         certain=False,
-        evidence="The JVM's maximum heap may exceed the available memory. Older JDKs miss the "
-        "limit on cgroup v2 and size the heap from the node's memory.",
+        evidence="The JVM's maximum heap may exceed the available memory. Older JDKs do not "
+        "detect the limit on cgroup v2 and size the heap from the node's memory.",
         advice=remedies.JVM_HEAP,
     )
 

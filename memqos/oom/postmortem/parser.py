@@ -19,7 +19,7 @@ from memqos.oom.postmortem.userspace_log import UserspaceLogParser
 
 
 _USE_KERNEL_LOG = "pass the node's kernel log (dmesg or journalctl -k, as root)"
-_USE_OBJECTS = "pass the output of kubectl get pods -o yaml"
+_USE_OBJECTS = "pass the output of 'kubectl get pods -o yaml'"
 _ORDER_SAMPLE_SIZE = 1000
 _DESCRIBE_OUTPUT = re.compile(r"^Name: {2,99}\S+\r?\n(?:Namespace|Roles|Labels): ", re.MULTILINE)
 _KILL_PHRASE = re.compile(
@@ -117,7 +117,8 @@ def _require_conclusive(text: str, lines: Sequence[LogLine]) -> None:
         raise InputError(f"the input reports an OOM kill but not its cause; {_USE_KERNEL_LOG}")
     if _EXIT_137.search(text) and not any(line.program == "kernel" for line in lines):
         raise InputError(
-            f"exit code 137 follows any SIGKILL, even after a failed probe; {_USE_KERNEL_LOG}"
+            "exit code 137 can come from any SIGKILL, for example after a failed probe; "
+            f"{_USE_KERNEL_LOG}"
         )
     if any(line.has_prefix for line in lines):
         return

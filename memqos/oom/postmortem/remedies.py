@@ -44,7 +44,7 @@ HUGEPAGES = fix(
     side_effect="With the Static memory manager policy, kubelet rejects its old checkpoint.",
 )
 POD_TMPFS = fix(
-    "Keep the files in memory-backed emptyDir volumes and /dev/shm below the limit.",
+    "Keep the total size of memory-backed emptyDir volumes and /dev/shm below the limit.",
     Step("Set sizeLimit on the emptyDir well below the memory limit, or move it to disk."),
     Step("Delete the pod to free the existing files."),
     side_effect="The files are lost, and writes beyond sizeLimit fail.",
@@ -83,7 +83,7 @@ TALOS_SERVICE = fix(
     "the service and report the log to the Talos project."
 )
 NOTHING_KILLABLE = fix(
-    "Stop the protected process or give it more memory, and keep oom_score_adj above -1000 for "
+    "Stop the protected process or give it more memory. Keep oom_score_adj above -1000 for "
     "processes that can grow."
 )
 SYSRQ = fix("Find the program that writes f to /proc/sysrq-trigger, such as a watchdog or a test.")
@@ -93,8 +93,8 @@ OVERCOMMITTED = fix(
     side_effect="Fewer pods fit on the node.",
 )
 COLLECT_STATISTICS = fix(
-    "Collect /proc/meminfo and the cgroup's memory.stat while usage is high, and check for locked "
-    "memory and for a memory.min that prevents reclaim."
+    "Collect /proc/meminfo and the cgroup's memory.stat while usage is high. "
+    "Check for locked memory, or a memory.min that prevents reclaim."
 )
 _COLLECT_LOG = run("", "journalctl", "-k", "--no-pager", needs_root=True)
 
@@ -102,8 +102,8 @@ _COLLECT_LOG = run("", "journalctl", "-k", "--no-pager", needs_root=True)
 def limit_other_process(name: str) -> Advice:
     """Advise limiting the process that used the memory, which was not the victim."""
     return fix(
-        f"Reduce or limit the memory of {name}: MemoryMax= for a systemd unit, "
-        "resources.limits.memory for a pod."
+        f"Reduce or limit the memory of {name}. Use MemoryMax= for a systemd unit, "
+        "or resources.limits.memory for a pod."
     )
 
 

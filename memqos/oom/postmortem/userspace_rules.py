@@ -57,12 +57,12 @@ def _eviction(incident: Incident, eviction: Eviction) -> Diagnosis:
     if eviction.reason and eviction.reason.startswith("The node"):
         evidence = f"The pod was rejected before it started: {eviction.reason}."
         advice = fix(
-            "Relieve the pressure on the node. MemoryPressure rejects only BestEffort pods, so "
-            "a request also avoids it."
+            "Relieve the pressure on the node. Alternatively, "
+            "set a memory request: MemoryPressure rejects only BestEffort pods."
         )
     elif eviction.reason:
         evidence = f"{eviction.reason}."
-        advice = fix("Raise that storage limit, or make the pod write less.")
+        advice = fix("Raise the pod's storage limit, or reduce the data that it writes.")
     elif eviction.resource == "memory":
         usages = [
             f"Container {container.name} used {container.usage} and requests {container.request}."
@@ -82,7 +82,7 @@ def _eviction(incident: Incident, eviction: Eviction) -> Diagnosis:
             code=DiagnosisCode.UNDETERMINED,
             certain=False,
             evidence="The log does not name the resource.",
-            advice=fix("Collect the pod's status, and analyze it.", get_pod),
+            advice=fix("Pass the pod's status to memqos explain-oom.", get_pod),
         )
     return Diagnosis(code=DiagnosisCode.EVICTION, evidence=evidence, advice=advice)
 

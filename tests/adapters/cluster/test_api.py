@@ -33,7 +33,7 @@ def test_throttled_request_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     [
         (b"200\r\n\r\n<html>", "the response is not valid JSON"),
         (b"200\r\n\r\n" + b"[" * 100_000, "the response is not valid JSON"),
-        (b"200\r\n\r\n" + bytes(5 << 20), "the response is too large"),
+        (b"200\r\n\r\n" + bytes(5 << 20), "the API server's response is too large"),
         (b"405\r\n\r\nDebug endpoints are disabled.", "HTTP 405 Debug endpoints are disabled."),
     ],
     ids=["html", "nested", "large", "disabled"],

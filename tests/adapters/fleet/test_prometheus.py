@@ -107,10 +107,13 @@ FAILURE = b'{"status":"error","errorType":"bad_data","error":"1:3: parse error"}
         ((400, {}, FAILURE), "bad_data: 1:3: parse error"),
         ((502, {}, b"<html>"), "HTTP status 502 Bad Gateway"),
         ((401, {}, b""), "HTTP status 401 Unauthorized"),
-        ((200, {}, b"<html>"), "not a Prometheus API response"),
-        ((200, {}, vector_response()[:40]), "not a Prometheus API response"),
-        ((200, {}, b"[]"), "not a Prometheus API response"),
-        ((200, {}, vector_response(data={"result": 7})), "not a Prometheus API response"),
+        ((200, {}, b"<html>"), "not a Prometheus API response; check the URL"),
+        ((200, {}, vector_response()[:40]), "not a Prometheus API response; check the URL"),
+        ((200, {}, b"[]"), "not a Prometheus API response; check the URL"),
+        (
+            (200, {}, vector_response(data={"result": 7})),
+            "not a Prometheus API response; check the URL",
+        ),
         (
             (200, {}, vector_response(warnings=["store 2 is down"])),
             "incomplete response: store 2 is down",

@@ -258,7 +258,7 @@ def test_process_cgroup_comes_from_the_v2_line() -> None:
 
     assert [cgroup_of(Host(), pid) for pid in (1, 2)] == ["/kubepods/a", "/"]
     write_tree(Path("/"), {"/proc/3": {"cgroup": "4:memory:/x\n"}})
-    for pid, message in ((3, "no cgroup v2 line"), (4, "proc/4/cgroup")):
+    for pid, message in ((3, "the process is not in a cgroup v2 hierarchy"), (4, "proc/4/cgroup")):
         with pytest.raises(HostIOError, match=message):
             cgroup_of(Host(), pid)
 

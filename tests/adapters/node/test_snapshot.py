@@ -449,7 +449,7 @@ def test_save_keeps_unrelated_files_and_those_of_a_concurrent_run(tmp_path: Path
     finally:
         os.close(descriptor)
     (tmp_path / "file").touch()
-    with pytest.raises(HostIOError, match="the directory is not empty"):
+    with pytest.raises(HostIOError, match="the directory is not empty; pass a new directory"):
         save_snapshot(snapshot, str(tmp_path))
     assert sorted(entry.name for entry in tmp_path.iterdir()) == [".memqos-x", "file"]
 
@@ -465,7 +465,7 @@ def test_save_without_lock_support_skips_the_cleanup(
     snapshot = take_snapshot(Host(str(EXAMPLES / "drifted")))
     save_snapshot(snapshot, str(tmp_path / "node"))
     (tmp_path / "other/.memqos-x").mkdir(parents=True)
-    with pytest.raises(HostIOError, match="the directory is not empty"):
+    with pytest.raises(HostIOError, match="the directory is not empty; pass a new directory"):
         save_snapshot(snapshot, str(tmp_path / "other"))
 
 

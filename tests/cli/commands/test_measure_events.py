@@ -357,4 +357,4 @@ def test_measuring_a_copied_tree_exits_2(tmp_path: Path) -> None:
     answer = memqos("measure-events", "--root", live(tmp_path))
 
     assert (answer.code, answer.out) == (2, "")
-    assert "sys/fs/cgroup is a copy; compare two snapshots with --before and --after" in answer.err
+    assert "sys/fs/cgroup is a copy, not a live cgroup mount; compare two snapshots" in answer.err

@@ -185,7 +185,7 @@ def test_matching_checkpoint_exits_0_on_a_read_only_file_system(
     (root / "var/lib/kubelet/.memory_manager_state.memqos").touch()
     answer = memqos(*command)
     assert (answer.code, answer.out.split(".")[0]) == (0, "OK: nothing to re-baseline")
-    assert "cannot remove a temporary file of an earlier run" in answer.err
+    assert "cannot remove a temporary file left by an earlier run" in answer.err
     assert "Read-only file system" in answer.err
 
 
@@ -206,7 +206,7 @@ def test_refusal_goes_to_stderr_with_json_output(root: Path) -> None:
     answer = memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json")
     assert (answer.code, answer.json["written"], answer.json["verdict"]) == (1, False, "tolerated")
     assert answer.err.startswith("memqos: refused: ")
-    assert "cannot see whether a kubelet is running" in answer.err
+    assert "cannot tell whether a kubelet is running" in answer.err
 
 
 def test_missing_backup_directory_is_named(root: Path) -> None:

@@ -257,14 +257,16 @@ def test_verdict_is_unknown_without_kernel_addresses(iomem: str | None, tmp_path
 
     report = answer.json
     assert answer.code == 3
-    assert answer.err == "memqos: 1 of 1 node: collected without /proc/iomem (not root?)\n"
+    assert (
+        answer.err == "memqos: 1 of 1 node: collected without /proc/iomem, which requires root\n"
+    )
     assert (report["refused"], sum(report["verdicts"].values())) == (0, 0)
     assert report["unknown"]["kernel_image_not_collected"] == 1
     (only,) = report["nodes"]
     assert (only["verdict"], only["kubeletStarts"], only["toleranceBytes"]) == (None, None, None)
     assert only["driftPerNode"] == {"0": -DRIFTED, "1": DRIFTED}
     assert (
-        "Unknown for 1 of 1 node: collected without /proc/iomem (not root?)"
+        "Unknown for 1 of 1 node: collected without /proc/iomem, which requires root"
         in memqos(COMMAND, node).out
     )
 

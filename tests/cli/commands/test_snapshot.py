@@ -470,7 +470,7 @@ def test_json_lists_saved_and_missing_files(tmp_path: Path) -> None:
     assert answer.json["files"] == names
     assert (answer.code, answer.json["missing"]) == (
         0,
-        [f"{DRIFTED}/sys/fs/cgroup: no cgroup2 mount and no cgroup tree"],
+        [f"{DRIFTED}/sys/fs/cgroup: no cgroup2 mount or saved cgroup tree found"],
     )
 
 

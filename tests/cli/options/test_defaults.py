@@ -75,9 +75,12 @@ def test_command_line_overrides_environment_which_overrides_file(
         ("ignore: [{code: oom}]", "oom is ignored without a reason"),
         (
             "ignore: [{code: oomm, reason: x}]",
-            "'oomm' is not the code of a finding; did you mean oom?",
+            "'oomm' is not a finding code; did you mean oom?",
         ),
-        ("ignore: [{cod: oom, reason: x}]", "'cod' is not one of code, object and reason"),
+        (
+            "ignore: [{cod: oom, reason: x}]",
+            "'cod' is not a valid key; expected code, object or reason",
+        ),
     ],
 )
 def test_invalid_settings_file_exits_3(directory: Path, text: str, message: str) -> None:

@@ -212,7 +212,7 @@ def test_silent_nodes_are_reported_unless_their_target_was_removed(url: str) -> 
         "well": "drift_within_bound",
     }
     assert (answer.code, answer.json["unknown"]["silent"]) == (3, 2)
-    assert "has stopped reporting (down since its reboot?)" in answer.err
+    assert "has stopped reporting and may be down" in answer.err
     recent = run_report(url, 'cluster="silent"', "--range", "1h", "-o", "json")
     assert recent.json["unknown"]["silent"] == 1
 

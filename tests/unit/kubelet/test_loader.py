@@ -370,7 +370,7 @@ def test_file_after_flags_is_not_treated_as_a_drop_in() -> None:
 
 def test_openshift_auto_sizing_adds_a_note() -> None:
     text = b"kind: KubeletConfig\nspec: {autoSizingReserved: true, kubeletConfig: {maxPods: 9}}"
-    assert "by the size of the node" in " ".join(parse_fragment(text, "f").notes)
+    assert "by node size" in " ".join(parse_fragment(text, "f").notes)
 
 
 VARIABLE = "[Service]\nEnvironment=A=" + "a" * 60_000 + "\nExecStart=kubelet "

@@ -147,7 +147,7 @@ def test_stored_zero_replica_workloads_and_windows_pods_are_skipped() -> None:
     reader = read(old, new, *windows)
 
     assert paths(reader) == ["Deployment/default/new"]
-    note = "skipped 3 objects: finished, scaled to zero, or for Windows"
+    note = "skipped 3 objects: finished, scaled to zero, or Windows-only"
     assert note in reader.notes()
 
 

@@ -153,7 +153,7 @@ def test_upgrade_drops_only_a_factor_that_may_be_the_default(
 
     assert node_json(status)["proposed"]["settings"]["memoryThrottlingFactor"] == expected
     assert ("throttling-dropped" in node_json(status)["findings"]) == (expected is None)
-    assert ("assumed to be the default" in status.assumptions[-1]) == (expected is None)
+    assert ("assumed to be the old default" in status.assumptions[-1]) == (expected is None)
 
 
 def test_patch_removes_null_fields_and_keeps_the_others() -> None:

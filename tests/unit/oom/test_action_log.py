@@ -124,5 +124,5 @@ def test_non_utf8_process_name_survives_a_round_trip() -> None:
 
 def test_talosctl_table_is_rejected() -> None:
     table = "NODE NAMESPACE TYPE ID VERSION\n192.0.2.1 runtime OOMAction 3 1\n"
-    with pytest.raises(InputError, match="expected talosctl get oomactions -o yaml"):
+    with pytest.raises(InputError, match="pass the output of 'talosctl get oomactions -o yaml'"):
         parse_actions(table)

@@ -25,7 +25,7 @@ from memqos_cli.output.memory_manager.location import remedy_location, result_lo
 from memqos_cli.output.memory_manager.next_step import remedy_fields, remedy_text
 from memqos_cli.output.results import HINTS, append_hint, skipped_fields, skipped_text
 from memqos_cli.output.screen import finding_block, paragraph, sections, verdict_line
-from memqos_cli.output.terminal import table
+from memqos_cli.output.terminal import color, table
 
 
 #: The KUBELET column, worst outcome first. None is a node without a forecast.
@@ -125,14 +125,17 @@ def fleet_text(reports: Sequence[NodeForecast], *, wide: bool) -> str:
     ]
     assumptions = dict.fromkeys(forecast.decision.assumption for forecast in forecasts)
     findings = [
-        f"Fix {number} ({counted(fixes[text], 'node')}): {text}"
+        (f"Fix {number} ({counted(fixes[text], 'node')}):", text)
         for text, number in numbers.items()
     ]
-    findings += [f"Unknown: {_named_error(report)}" for report in reports if report.error]
+    findings += [("Unknown:", _named_error(report)) for report in reports if report.error]
     return sections(
         _fleet_verdict(reports) + "".join(map(assumption_text, assumptions)),
         table(("NODE", "KUBELET", "RISK", "FIX", "MESSAGE" if wide else ""), rows, figures=(2,)),
-        "".join(paragraph(text, hanging=2) for text in findings),
+        "".join(
+            paragraph(f"{label} {text}", hanging=2).replace(label, color(label, bold=True), 1)
+            for label, text in findings
+        ),
         _fleet_summary(forecasts),
     )
 

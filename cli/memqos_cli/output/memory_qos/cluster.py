@@ -144,7 +144,7 @@ def _legend(status: ClusterStatus) -> Iterator[str]:
     if "Legacy" in policies:
         yield "Legacy: Before 1.36, Memory QoS protects all requests with memory.min."
     if any(each.memory_manager_policy == "Static" for each in settings):
-        yield "Static: The Memory Manager is exposed to reboot drift; see forecast-reboot."
+        yield "Static: kubelet may fail to start after a reboot. Run forecast-reboot."
 
 
 def _proposal_table(status: ClusterStatus, *, wide: bool) -> str:

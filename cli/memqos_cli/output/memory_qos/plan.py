@@ -185,7 +185,10 @@ def _node_table(plan: Plan) -> str:
 
 
 def _cells(values: Mapping[str, str], files: Iterable[str]) -> list[str]:
-    return [value_cell(values.get(file)) for file in files]
+    """Format the values. A protection of 0 is the kernel's default, so it appears as unset."""
+    defaults = {("memory.min", "0"), ("memory.low", "0")}
+    shown = dict(values.items() - defaults)
+    return [value_cell(shown.get(file)) for file in files]
 
 
 def _titles(files: Iterable[str]) -> list[str]:

@@ -37,12 +37,13 @@ from memqos_cli.output.screen import (
     finding_line,
     paragraph,
     sections,
+    summary_line,
     verdict_line,
 )
 from memqos_cli.output.terminal import table
 
 
-_HINTS = HINTS | {MissingInput.PODS: "Pass the output of kubectl get pods -A -o json with -f."}
+_HINTS = HINTS | {MissingInput.PODS: "Pass the output of 'kubectl get pods -A -o json' with -f."}
 _DETAILED_GROUPS = 5
 # From this many events in several groups, the default output is condensed to one screen.
 _STORM_EVENTS = 20
@@ -72,7 +73,9 @@ def render(report: OOMReport, output: str, log: str) -> str:
     else:
         details = list(_group_texts(report.groups, log))
     notes = _paragraph(f"Note: {' '.join(report.notes)}", 0) if report.notes else ""
-    footer = notes + skipped_text(report.skipped, _HINTS)
+    severities = [item.severity for group in report.groups for item in group.example.diagnoses]
+    summary = summary_line(counted(len(report.events), "event"), severities)
+    footer = notes + skipped_text(report.skipped, _HINTS) + summary
     return sections(_verdict(report), _group_table(report.groups), *details, footer)
 
 

@@ -165,7 +165,7 @@ def _draw_panels(
                 axes.axvspan(step.seconds - 0.25, step.seconds + 0.25, color=GRAY, alpha=0.3)
     for number, replay in enumerate(measured):
         clause_axes, name = rows[len(rows) - len(measured) + number], _names(replays)[number]
-        _draw_clauses(clause_axes, replay, f"{name} true clauses".strip())
+        _draw_clauses(clause_axes, replay, f"true clauses ({name})" if name else "true clauses")
         _draw_triggers(rows, clause_axes, replays[number], number, name)
     for axes in rows[: -len(measured)]:
         # Keep the thresholds visible. y1 is -inf for an empty panel.
@@ -188,7 +188,7 @@ def _draw_triggers(
         for axes in rows:
             axes.axvline(
                 step.seconds,
-                alpha=0.35,  # clause labels must stay readable where the line crosses them
+                alpha=0.35 if axes is clause_axes else 1,  # keep the clause labels readable
                 color=_TRIGGER_COLORS[number],
                 linestyle=("--", ":")[number],
                 linewidth=1.2,

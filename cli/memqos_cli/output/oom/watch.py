@@ -175,7 +175,8 @@ class WatchOutputs:
         if seconds >= self._next_late_warning:
             self._next_late_warning = seconds + _LATE_WARNING_SECONDS
             announce(
-                f"a cycle took longer than the interval, and missed {counted(missed, 'tick')}"
+                "a cycle took longer than the sample interval and missed "
+                f"{counted(missed, 'tick')}"
             )
 
     def write_textfile(self) -> None:

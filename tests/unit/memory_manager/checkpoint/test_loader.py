@@ -137,8 +137,8 @@ def test_checksum_with_the_v1_type_name_is_rejected_with_a_hint() -> None:
     )
 
     hint = rejected(text % 366612212).hint or ""
-    assert hint.startswith("the checksum comes from a 1.36 kubelet")
-    assert hint.endswith("other kubelets reject it")
+    assert hint.startswith("a 1.36 kubelet wrote this checksum")
+    assert hint.endswith("other versions reject it")
     assert rejected(text % 366612213).hint is None
 
 
@@ -240,11 +240,11 @@ def test_corruption_reports_format_policy_and_checksums() -> None:
     for text, format_ in ((encode_v1(WITHOUT_PODS), Format.V1), (encode_v2(WITH_POD), Format.V2)):
         document = json.loads(text)
         failure = rejected(json.dumps(document | {"checksum": 1}))
-        assert failure.message.startswith("the checksum is 1, the content hashes to ")
+        assert failure.message.startswith("the checksum is 1, but the content hashes to ")
         assert (failure.format, failure.policy_name) == (format_, "Static")
         assert failure.checksum_status is ChecksumStatus.INVALID
     failure = rejected(json.dumps({"data": "{}", "dataChecksum": 1}))
-    assert failure.message == f"dataChecksum is 1, the data hashes to {fnv1a(b'(string){}')}"
+    assert failure.message == f"dataChecksum is 1, but the data hashes to {fnv1a(b'(string){}')}"
     assert (failure.format, failure.checksum_status) == (Format.V3, ChecksumStatus.INVALID)
 
 

@@ -69,14 +69,17 @@ def test_eviction_is_reported_once_with_its_reason(lines: list[str], evidence: s
 @pytest.mark.parametrize(
     ("reason", "advice"),
     [
-        ('Usage of EmptyDir volume "cache" exceeds the limit "1Gi"', "Raise that storage limit"),
+        (
+            'Usage of EmptyDir volume "cache" exceeds the limit "1Gi"',
+            "Raise the pod's storage limit",
+        ),
         (
             'Container web exceeded its local ephemeral storage limit "1Gi"',
-            "Raise that storage limit",
+            "Raise the pod's storage limit",
         ),
         (
             "Pod ephemeral local storage usage exceeds the total limit of containers 1Gi",
-            "Raise that storage limit",
+            "Raise the pod's storage limit",
         ),
         ("The node had condition: [MemoryPressure]", "only BestEffort pods"),
     ],
