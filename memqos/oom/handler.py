@@ -212,6 +212,6 @@ def mglru_warnings(config: OOMConfig, lru_gen: str) -> Iterator[str]:
     """Warn if the trigger may never fire, given the text of ``/sys/kernel/mm/lru_gen/enabled``."""
     if config.trigger.text == DEFAULT_TRIGGER and has_mglru(lru_gen):
         yield (
-            "the multi-generational LRU is on: the kernel may not count refaults in system "
-            "services as stalls, so the default trigger may never fire"
+            "the multi-generational LRU is on and can hide stalls in system services, "
+            "so the default trigger may never fire"
         )

@@ -140,3 +140,11 @@ def test_kustomize_option_suggests_a_pipe(option: str) -> None:
 
     assert (answer.code, answer.out) == (2, "")
     assert "use 'kubectl kustomize DIR | memqos plan-cgroups -f -'" in answer.err
+
+
+@pytest.mark.parametrize("name", ["audit-cgroups", "effective-protection", "select-victim"])
+def test_snapshot_argument_is_the_same_as_root(name: str) -> None:
+    snapshot = ROOT / "examples/worker-1/before.tar.gz"
+
+    assert memqos(name, snapshot) == memqos(name, "--root", snapshot)
+    assert memqos(name, snapshot, "--root", snapshot).code == 2

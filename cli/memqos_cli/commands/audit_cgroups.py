@@ -33,7 +33,7 @@ from memqos_cli.options.common import (
     kubelet_config_option,
     output_option,
     require_one_stdin,
-    root_option,
+    snapshot_options,
     validate_option,
 )
 from memqos_cli.options.hidden_pods import hidden_pods
@@ -54,7 +54,7 @@ from memqos_cli.output.terminal import note, write
 
 
 @click.command(cls=GroupedCommand)
-@root_option
+@snapshot_options
 @cgroup_root_option
 @kubelet_config_option
 @selector_options
@@ -96,6 +96,8 @@ def command(
     conflicting values and memory pressure. With -f, also compares each value with the one that
     kubelet should have set. Never changes a cgroup. Exits 1 if a finding matches --fail-on and,
     with --rollback, while a stale value is active.
+
+    SNAPSHOT is the same as --root. The default is the local node.
 
     \b
     Examples:

@@ -74,7 +74,8 @@ def _text(image: KernelImage, source: str, *, wide: bool) -> str:
     return sections(
         verdict_line(True, f"the automatic drift tolerance is {size(image.tolerance_bytes)}."),
         table(("SEGMENT", "START", "END", "SIZE"), rows, figures=(3,)),
-        f"{size(image.size_bytes)} kernel image (including gaps) + {size(image.GRACE_BYTES)} safety margin",
+        f"{size(image.size_bytes)} kernel image (including gaps) + "
+        f"{size(image.GRACE_BYTES)} safety margin",
     )
 
 

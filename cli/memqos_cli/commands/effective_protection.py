@@ -31,7 +31,7 @@ from memqos_cli.options.common import (
     output_option,
     page_size_option,
     require_one_stdin,
-    root_option,
+    snapshot_options,
 )
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
@@ -48,7 +48,7 @@ from memqos_cli.output.terminal import note, write
 
 
 @click.command(cls=GroupedCommand)
-@root_option
+@snapshot_options
 @cgroup_root_option
 @click.option(
     "--reclaim-root",
@@ -85,6 +85,8 @@ def command(
     A cgroup never gets more protection than its ancestors have. memqos uses the kernel's formula.
     --pod, --container and --pid show one subtree and its ancestors. Exits 1 if a pod's protection
     has no effect, or if a finding matches --fail-on.
+
+    SNAPSHOT is the same as --root. The default is the local node.
 
     \b
     Examples:

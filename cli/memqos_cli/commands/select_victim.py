@@ -20,7 +20,7 @@ from memqos_cli.options.common import (
     debug_option,
     output_option,
     require_one_stdin,
-    root_option,
+    snapshot_options,
 )
 from memqos_cli.options.oom import (
     GuardOptions,
@@ -38,7 +38,7 @@ from memqos_cli.output.terminal import note, write
 
 
 @click.command(cls=GroupedCommand)
-@root_option
+@snapshot_options
 @cgroup_root_option
 @pod_names_option
 @layout_options
@@ -60,6 +60,8 @@ def command(
     """Show which pod the OOM handler would kill now.
 
     Ranks the node's cgroups as Talos does when its trigger fires. Does not kill anything.
+
+    SNAPSHOT is the same as --root. The default is the local node.
 
     \b
     Examples:

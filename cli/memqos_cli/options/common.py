@@ -126,6 +126,20 @@ root_option = click.option(
 )
 
 
+def snapshot_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Accept the node as --root or as a SNAPSHOT argument, and pass it as ``host``."""
+
+    @click.argument("snapshot", type=_HostType(), required=False, metavar="[SNAPSHOT]")
+    @root_option
+    @wraps(command)
+    def wrapper(*, snapshot: Host | None, host: Host, **options: Any) -> None:
+        if snapshot is not None and host.root != "/":
+            raise click.UsageError("--root and SNAPSHOT cannot be used together")
+        command(host=snapshot or host, **options)
+
+    return wrapper
+
+
 def live_root_option(instead: str = "") -> Callable[[Command], Command]:
     """Create a --root option that rejects snapshots. `instead` is appended to that error."""
     return click.option(

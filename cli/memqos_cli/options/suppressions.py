@@ -62,12 +62,12 @@ def load_suppressions(
 
 def report_suppressed(suppressed: Sequence[SuppressedFinding]) -> None:
     """Print how many findings were suppressed, and why."""
+    counts = Counter(item.rule for item in suppressed)
     if suppressed:
-        note(f"{counted(len(suppressed), 'finding')} suppressed", always=True)
-    for rule, count in Counter(item.rule for item in suppressed).items():
-        if rule is None:
-            note(f"ignored {counted(count, 'finding')} listed in the baseline")
-        else:
+        baseline = f" ({counts[None]} listed in the baseline)" if counts[None] else ""
+        note(f"{counted(len(suppressed), 'finding')} suppressed{baseline}", always=True)
+    for rule, count in counts.items():
+        if rule is not None:
             note(f"ignored {count} {rule.code}: {rule.reason} ({rule.source})")
 
 

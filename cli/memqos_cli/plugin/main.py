@@ -121,6 +121,8 @@ def _check_syntax(name: str, options: list[str]) -> None:
     if command := cli.get_command(click.Context(cli), name):
         context = click.Context(command, info_name=f"{_NAME} {name}", **cli.context_settings)
         values, _, params = command.make_parser(context).parse_args(list(options))
+        if isinstance(values.get("snapshot"), str):
+            context.fail("the node is read from the cluster; select it with --node")
         for param in params:
             if conflicts := {"--root", "--cgroup-root", "--node-file"}.intersection(param.opts):
                 context.fail(f"the node is read from the cluster; remove {conflicts.pop()}")

@@ -301,7 +301,7 @@ def _histogram(report: DriftReport) -> str:
 def _statistics(report: DriftReport) -> str:
     facts = []
     if report.drift_range is not None:
-        span = " to ".join(map(format_change, report.drift_range))
+        span = " to ".join(map(format_change, sorted(set(report.drift_range))))
         facts.append(("Drift", f"{span} on {counted(report.numa_nodes, 'NUMA node')}"))
     tolerance = []
     if report.bound_range is not None:
@@ -342,6 +342,11 @@ def _summary(report: DriftReport) -> str:
     ]
     if report.refused:
         lines.append("To see the fix for a node, run memqos validate-checkpoint on it.")
-    counts = ", ".join(f"{report.verdicts.get(verdict, 0):,} {verdict}" for verdict in Verdict)
-    lines.append(f"{counted(report.results, 'node')}: {counts}")
+    counts = ", ".join(
+        f"{report.verdicts.get(verdict, 0):,} {verdict}"
+        for verdict in Verdict
+        if verdict is not Verdict.ERROR
+    )
+    errors = counted(report.verdicts.get(Verdict.ERROR, 0), "error")
+    lines.append(f"{counted(report.results, 'node')}: {counts}, {errors}")
     return "".join(paragraph(line, hanging=2) for line in lines)

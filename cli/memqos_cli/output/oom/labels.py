@@ -60,7 +60,9 @@ def cgroup_label(path: str, pod_names: Mapping[str, str], *, full_uid: bool = Fa
     if uid is not None:
         return pod_names.get(uid) or f"pod {uid if full_uid else uid[:_SHORT_UID_LENGTH]}"
     if "kubepods" in path:
-        return path.rpartition("/")[2]
+        name = path.rpartition("/")[2]
+        # A tree from talosctl has namespace_name in place of the UID.
+        return name.replace("_", "/") if name.count("_") == 1 else name
     return path.removeprefix(f"{MOUNT}/")
 
 
