@@ -116,7 +116,7 @@ def test_quiet_hides_notes_but_not_results_or_errors() -> None:
 def test_double_verbose_lists_opened_files() -> None:
     result = run_program("validate-checkpoint", "-vv", "--root", DRIFTED)
 
-    assert f"memqos: opens {DRIFTED}/proc/iomem\n" in result.stderr
+    assert f"memqos: opening {DRIFTED}/proc/iomem\n" in result.stderr
     assert ".pyc" not in result.stderr
 
 

@@ -64,7 +64,8 @@ def finding_block(
     tag = f"{severity}[{code}]"
     prefix = f"{location}: " if location else ""
     heading = paragraph(f"{prefix}{tag} {subject}", hanging=4)
-    if location and subject and heading.count("\n") > 1:  # do not split the subject
+    first_line, *rest = heading.splitlines()
+    if location and rest and tag in first_line:  # move the whole subject instead of splitting it
         heading = paragraph(f"{prefix}{tag}", hanging=4) + paragraph(subject, indent=4)
     return _color_tag(heading, tag, severity) + paragraph(message, indent=2)
 

@@ -151,7 +151,7 @@ def test_invalid_config_reports_each_error_with_its_position(tmp_path: Path) -> 
 def test_warnings_exit_0_by_default(tmp_path: Path) -> None:
     answer = memqos("check-oom-config", config_file(tmp_path, triggerExpression="true"))
     assert answer.code == 0
-    assert "warning[trigger-constant] triggerExpression" in answer.out
+    assert "warning[trigger-constant] triggerExpression" in unwrap(answer.out)
 
 
 @pytest.mark.parametrize(

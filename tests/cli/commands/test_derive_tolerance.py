@@ -95,7 +95,7 @@ def test_truncated_iomem_gives_no_tolerance(
 
     assert (answer.code, answer.json["toleranceBytes"]) == (1, None)
     assert message in answer.err
-    assert ("exactly" in memqos(COMMAND, "--iomem", tmp_path / "iomem").out) == is_exact
+    assert ("tolerated" in memqos(COMMAND, "--iomem", tmp_path / "iomem").out) == is_exact
 
 
 def test_iomem_from_two_machines_exits_3(tmp_path: Path) -> None:

@@ -108,8 +108,8 @@ def test_dry_run_lists_the_changes_and_writes_nothing(root: Path) -> None:
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        (["--drift-tolerance", "36Mi"], "The verdict is rejected (drift_exceeds_bound)"),
-        (["--memory-manager-policy", "None"], "The verdict is error"),
+        (["--drift-tolerance", "36Mi"], "the verdict is rejected (drift_exceeds_bound)"),
+        (["--memory-manager-policy", "None"], "the verdict is error"),
     ],
 )
 def test_checkpoint_that_is_not_tolerated_is_left_unchanged(
@@ -118,7 +118,7 @@ def test_checkpoint_that_is_not_tolerated_is_left_unchanged(
     before = (root / STATE).read_bytes()
     answer = memqos("rebaseline-checkpoint", "--root", root, "--write", "--force", *options)
     assert answer.code == 1
-    assert message in answer.out
+    assert message in " ".join(answer.out.split())
     assert (root / STATE).read_bytes() == before
 
 
@@ -256,7 +256,7 @@ def test_v3_file_with_contradictory_legacy_fields_is_refused(root: Path) -> None
     (root / "var/lib/kubelet/config.yaml").unlink()
     answer = memqos("rebaseline-checkpoint", "--root", root, *options, "--write", "--force")
     assert answer.code == 1
-    assert "contradicts" in answer.out or "The verdict is" in answer.out
+    assert "contradict" in answer.out or "the verdict is" in answer.out
 
 
 def test_write_is_reported_on_stderr_when_stdout_fails(root: Path) -> None:

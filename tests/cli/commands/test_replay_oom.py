@@ -154,7 +154,7 @@ def test_wall_clock_times_survive_a_watcher_restart(tmp_path: Path) -> None:
     assert [step["time"] for step in steps] == [1e9, 1e9 + 5, 1e9 + 20]
     svg = (tmp_path / "r.svg").read_text("utf-8")
     assert "OOM replay over 20 s" in svg
-    assert "3  at 20.0 s, 01:47:00, no pod is eligible" in svg
+    assert "Trigger 3 at 20.0 s, 01:47:00, no pod is eligible" in svg
     assert "2001-09-09" in svg
 
 

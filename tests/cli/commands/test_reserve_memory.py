@@ -65,7 +65,7 @@ def test_pod_size_works_with_machine_info_alone(size: str, code: int, nodes: lis
 @pytest.mark.parametrize(
     ("arguments", "code", "message"),
     [
-        (("--numa-node", "7"), 3, "there is no NUMA node 7, only 0, 1"),
+        (("--numa-node", "7"), 3, "there is no NUMA node 7; the machine has only 0, 1"),
         (("--pod-size", "0"), 2, "0 is not the size of a pod"),
         (("--system-reserved", "memory=x"), 2, "x"),
         (("--machine-info", "/nowhere"), 3, "/nowhere: No such file or directory"),

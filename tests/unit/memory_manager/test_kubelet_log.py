@@ -349,7 +349,7 @@ def test_missing_configuration_file_points_to_kubeadm() -> None:
         '"command failed" err="failed to load kubelet config file, path: /k, error: failed '
         'to read kubelet config file \\"/k\\", error: open /k: no such file or directory"'
     )
-    assert "kubeadm join writes it" in explain_log(HEAD + line, None).advice.explanation
+    assert "kubeadm join creates it" in explain_log(HEAD + line, None).advice.explanation
 
 
 def test_checkpoint_containing_log_phrases_is_not_a_log() -> None:
