@@ -37,7 +37,7 @@ def _check(item: EffectiveProtection, *, is_managed: bool) -> Iterator[Finding]:
     for shortfall in item.shortfalls:
         file = f"memory.{shortfall.setting}"
         ancestor = shortfall.limited_by or parent_of(item.cgroup.path)
-        advice = fix(f"Raise that ancestor's {file} to the total of its children's.")
+        advice = fix(f"Raise the ancestor's {file} to the sum of its children's values.")
         if is_managed:
             advice = fix(
                 "Run 'memqos audit-cgroups' with the kubelet configuration. It shows whether to "

@@ -47,7 +47,8 @@ SCREENS = {
     "validate-checkpoint --root worker-1/rebooted": "FAIL",
     "validate-checkpoint --root nodes/lost-dimm": "FAIL",
     "validate-checkpoint worker-1/kubelet.log": "FAIL",
-    "watch-oom --root unpacked --once": "OK",
+    "watch-oom --root unpacked --once --config recordings/node-pressure.yaml": "OK",
+    "watch-oom --root unpacked --once": "UNKNOWN",  # this node has no system cgroups
 }
 WITHOUT_VERDICT = {"completion", "explain", "help", "schema", "serve-metrics", "version"}
 COMMAND_TO_COPY = re.compile(r" {4,}(sudo|kubectl|memqos|mv|echo|systemctl) ")

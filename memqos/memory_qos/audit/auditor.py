@@ -303,7 +303,7 @@ def _audit(
     driver = Driver.SYSTEMD if is_systemd else Driver.CGROUPFS
     is_preview = rollback and (config.protects or config.throttles)
     if is_preview:
-        notes.append("the kubelet configuration still has Memory QoS on; previewing a rollback")
+        notes.append("the kubelet configuration still enables Memory QoS; previewing a rollback")
     elif rollback and not has_config:
         notes.append("assuming that the MemoryQoS gate is off, which affects what a resize clears")
     plan = validate_and_calculate(

@@ -203,7 +203,7 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
     return finding(
         code=code,
         severity=severity,
-        message=f"{file} ({size}) is left from an earlier configuration and {effect}.",
+        message=f"{file} ({size}) is left over from an earlier configuration and {effect}.",
         advice=fix(f"Reset the value now. {alternative}", reset),
         cleared_by=event,
         cause=(cgroup.path, file),

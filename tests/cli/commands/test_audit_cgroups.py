@@ -833,7 +833,7 @@ def test_root_without_cgroups_exits_3(tmp_path: Path) -> None:
     answer = memqos("audit-cgroups", "--root", tmp_path)
 
     assert answer.code == 3
-    assert "no cgroup2 mount and no cgroup tree" in answer.err
+    assert "no cgroup2 mount or saved cgroup tree found" in answer.err
 
 
 @pytest.mark.parametrize(

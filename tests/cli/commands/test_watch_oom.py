@@ -597,7 +597,8 @@ def test_action_log_does_not_overwrite_an_unrelated_file(
 
 
 NO_PRESSURE = (
-    "memqos: memory.pressure is missing, so stalls cannot be detected; enable PSI (psi=1)\n"
+    "memqos: memory.pressure is missing, so stalls cannot be detected; "
+    "enable PSI (psi=1), and check that the trigger's cgroups exist\n"
 )
 STALLED = "memory_full_avg10 > 99.0"
 

@@ -82,7 +82,10 @@ class Counters:
 _TEXTFILE_SECONDS = 5
 # A slow node misses ticks continuously, so the warning is rate-limited.
 _LATE_WARNING_SECONDS = 10
-_NO_PRESSURE = "memory.pressure is missing, so stalls cannot be detected; enable PSI (psi=1)"
+_NO_PRESSURE = (
+    "memory.pressure is missing, so stalls cannot be detected; enable PSI (psi=1), "
+    "and check that the trigger's cgroups exist"
+)
 _VERBS: Mapping[str, str] = {
     ActionOutcome.DRY_RUN: "would kill",
     ActionOutcome.HELD_BACK: "enough memory is available; not killing",
