@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 
-from attrs import frozen
+from attrs import field, frozen
 
 from memqos._util import StrEnum, parse_int
 from memqos.errors import QuantityError
@@ -49,11 +49,14 @@ class Quantity:
         format: the notation of the original text.
         saturated: whether a decimal value above 2^63-1 was clamped. kubelet's behavior is
             undefined for such values, so callers should warn.
+        is_written_as_fraction: Whether the text has a fraction that Go keeps, as in ``1.5Gi`` or
+            ``1000m`` but not ``1.5G``. Go's AsInt64 fails for those even if the value is whole.
     """
 
     nanos: int
     format: QuantityFormat = QuantityFormat.DECIMAL
     saturated: bool = False
+    is_written_as_fraction: bool = field(default=False, eq=False, repr=False)
 
     @property
     def value(self) -> int:
@@ -107,7 +110,8 @@ def parse_quantity(text: str) -> Quantity:
     if nanos > MAX_INT64 * NANO:
         nanos = MAX_INT64 * NANO
         saturated = format_ is not QuantityFormat.BINARY
-    return Quantity(-nanos if sign == "-" else nanos, format_, saturated)
+    is_fraction = len(fraction) > decimal_exponent
+    return Quantity(-nanos if sign == "-" else nanos, format_, saturated, is_fraction)
 
 
 def _hint(text: str) -> str:

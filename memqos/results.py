@@ -130,6 +130,7 @@ class MissingInput(StrEnum):
 
     CAPTURE_TIME = "capture-time"
     CEL_ENGINE = "cel-engine"
+    CGROUP_DRIVER = "cgroup-driver"
     CGROUP_ROOT = "cgroup-root"
     CHECKPOINT = "checkpoint"
     CPU_CHECKPOINT = "cpu-checkpoint"
@@ -155,7 +156,9 @@ class MissingInput(StrEnum):
     EARLIER_SNAPSHOT = "earlier-snapshot"
     FINISHED_RESIZE = "finished-resize"
     KERNEL_VERSION = "kernel-version"
+    RESERVED_CPUS = "reserved-cpus"
     SWAP_CAPACITY = "swap-capacity"
+    SWAP_DEVICES = "swap-devices"
     VALID_KUBELET_CONFIG = "valid-kubelet-config"
 
 

@@ -36,6 +36,7 @@ class Feature(Enum):
     QOS_CGROUP_RESET = "both protection files of the QoS class cgroups are reset"
     REQUEST_RESIZE = "a resize of only the requests updates the pod cgroup"
     RESERVED_HUGEPAGES = "systemReserved and kubeReserved accept hugepages"
+    NUMA_SCORING = "the Topology Manager has alpha options that score NUMA nodes"
     OUT_OF_MEMORY_REASON = "the Memory Manager rejects pods with the reason OutOfmemory"
     POD_LEVEL_SWAP = "a pod with pod-level resources gets memory.swap.max"
     ZERO_LIMIT_IS_UNSET = "a container limit of 0 prevents a default pod-level limit"
@@ -74,6 +75,7 @@ _KUBELET_VERSIONS = {
             Feature.QOS_CGROUP_RESET,
             Feature.REQUEST_RESIZE,
             Feature.RESERVED_HUGEPAGES,
+            Feature.NUMA_SCORING,
             Feature.OUT_OF_MEMORY_REASON,
             Feature.POD_LEVEL_SWAP,
             Feature.ZERO_LIMIT_IS_UNSET,

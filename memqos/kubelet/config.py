@@ -80,6 +80,16 @@ class MemoryReservation:
     numa_node: int
     limits: Mapping[str, Quantity]
 
+    @property
+    def has_fraction(self) -> bool:
+        """Whether an amount is written with a fraction, such as ``1.5Gi``."""
+        return any(amount.is_written_as_fraction for amount in self.limits.values())
+
+    def document(self) -> dict[str, object]:
+        """Return the entry as plain data, with quantities in canonical form."""
+        limits = {resource: str(amount) for resource, amount in self.limits.items()}
+        return {"numaNode": self.numa_node, "limits": limits}
+
 
 @frozen(kw_only=True)
 class KubeletConfig:
@@ -312,14 +322,19 @@ def eviction_threshold_bytes(threshold: str | None, capacity_bytes: int) -> int:
         if quantity.nanos < 0:
             raise QuantityError(f"the eviction threshold {threshold} is negative")
         return quantity.value
-    number = threshold.rstrip("%")
-    if len(number) > 40 or not re.fullmatch(_PERCENT, number):
-        raise InputError(f"{fields.redact(threshold)!r} is not a percentage")
-    percent = _float32(max(-_MAX_PERCENT, min(float(number), _MAX_PERCENT)))
-    share = _float32(percent / 100)
+    share = parse_percentage(threshold)
     if not 0 <= share <= 1:
         raise InputError(f"the eviction threshold {threshold} is not between 0% and 100%")
     return int(float(capacity_bytes) * share)
+
+
+def parse_percentage(text: str) -> float:
+    """Convert text such as ``5%`` to a float32 fraction; raise InputError if it is malformed."""
+    number = text.rstrip("%")
+    if len(number) > 40 or not re.fullmatch(_PERCENT, number):
+        raise InputError(f"{fields.redact(text)!r} is not a percentage")
+    percent = _float32(max(-_MAX_PERCENT, min(float(number), _MAX_PERCENT)))
+    return _float32(percent / 100)
 
 
 def reservation_bytes(amounts: Mapping[str, str]) -> int:

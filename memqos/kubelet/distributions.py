@@ -26,7 +26,7 @@ from memqos.kubelet.flags import (
     split_words,
     typed_fields,
 )
-from memqos.kubelet.merge import API_VERSION, KIND, ConfigFragment, merge_fragments
+from memqos.kubelet.merge import API_VERSION, KIND, ConfigFragment, merge_fragments, reserialize
 
 
 EKS_NOTE: Final = "EKS sets kubeReserved by instance type; assuming none unless it is specified"
@@ -127,7 +127,10 @@ def parse_rancher_arguments(arguments: object) -> ConfigFragment:
     files = config_paths(values)
     return ConfigFragment(
         flags=flags,
-        defaults={"evictionHard": {"imagefs.available": "5%", "nodefs.available": "5%"}},
+        defaults={
+            "evictionHard": {"imagefs.available": "5%", "nodefs.available": "5%"},
+            "failSwapOn": False,
+        },
         notes=(_NO_THRESHOLD_NOTE.format("k3s and RKE2"),),
         referenced_files=files,
         root_dir=root_dir_flag(values),
@@ -268,7 +271,7 @@ def _openshift(document: Field) -> ConfigFragment | None:
     notes = []
     if document.get("spec", "autoSizingReserved").value is True:
         notes.append("OpenShift sets systemReserved by node size; assuming no reservation")
-    return _node_pool("KubeletConfig", _config(config, notes=tuple(notes)))
+    return _node_pool("KubeletConfig", reserialize(_config(config, notes=tuple(notes))))
 
 
 def _openshift_machine_config(document: Field) -> None:
@@ -474,13 +477,14 @@ def _talos_machine_config(document: Field) -> ConfigFragment | None:
         return None
     reserved = "512Mi" if document.get("machine", "type").value == "controlplane" else "384Mi"
     note = f"Talos' default systemReserved of {reserved} is assumed if none is set"
-    return _config(
+    config = _config(
         kubelet.get("extraConfig"),
         flags=_flags(kubelet.get("extraArgs")).flags,
-        defaults={"systemReserved": {"memory": reserved}},
+        defaults={"systemReserved": {"memory": reserved}, "failSwapOn": False},
         notes=(note, *_unknown_field_notes("machine.kubelet", kubelet)),
         is_partial=not is_complete,
     )
+    return reserialize(config)
 
 
 def _talos_resource(document: Field) -> ConfigFragment | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from memqos.kubelet.flags import flag_name
 from memqos.kubelet.merge import ConfigFragment
 from memqos.results import Edit
 
@@ -24,10 +25,15 @@ def locate_edits(
         source: The name of its file.
     """
     if config is not None and config.fields is None:
-        return [Edit(source, fields, as_flags=True)]
-    in_flags = {name: value for name, value in fields.items() if config and name in config.flags}
+        file, flags = "kubelet's configuration file", source
+        in_flags = {name: value for name, value in fields.items() if flag_name(name)}
+    else:
+        file, flags = source, "kubelet's flags"
+        in_flags = {
+            name: value for name, value in fields.items() if config and name in config.flags
+        }
     in_file = {name: value for name, value in fields.items() if name not in in_flags}
-    edits = [Edit(source, in_file), Edit("kubelet's flags", in_flags, as_flags=True)]
+    edits = [Edit(file, in_file), Edit(flags, in_flags, as_flags=True)]
     return [edit for edit in edits if edit.fields]
 
 

@@ -366,15 +366,26 @@ def typed_fields(fields: Mapping[str, Any]) -> dict[str, Any]:
     return typed
 
 
-def format_flag(name: str, value: Any) -> str:
-    """Format a KubeletConfiguration field as the equivalent kubelet flag."""
-    if isinstance(value, list):
+def flag_name(field: str) -> str | None:
+    """Return the flag that sets a KubeletConfiguration field, or None if there is none."""
+    return next((flag for flag, (name, _) in FLAGS.items() if name == field), None)
+
+
+def format_flag(field: str, value: Any) -> str:
+    """Format a field that has a `flag_name` as that flag. None becomes an empty value."""
+    if value is None:
+        text = ""
+    elif field == "reservedMemory":
         nodes = [(item["numaNode"], item["limits"].items()) for item in value]
-        value = ";".join(f"{node}:{_format_pairs(limits, '=')}" for node, limits in nodes)
-    elif isinstance(value, dict):
-        value = _format_pairs(value.items(), "<" if name == "evictionHard" else "=")
-    flag = re.sub("([A-Z])", r"-\1", name).lower()
-    return f"{flag}={value}"
+        text = ";".join(f"{node}:{_format_pairs(limits, '=')}" for node, limits in nodes)
+    elif isinstance(value, list):
+        text = ",".join(value)
+    elif isinstance(value, Mapping):
+        sign = "<" if field in ("evictionHard", "evictionSoft") else "="
+        text = _format_pairs(value.items(), sign)
+    else:
+        text = str(value).lower() if isinstance(value, bool) else value
+    return f"{flag_name(field)}={text}"
 
 
 def _format_pairs(items: Iterable[tuple[str, object]], sign: str) -> str:
@@ -382,3 +393,16 @@ def _format_pairs(items: Iterable[tuple[str, object]], sign: str) -> str:
         f"{key}{sign}{str(value).lower() if isinstance(value, bool) else value}"
         for key, value in items
     )
+
+
+def node_name(flags: Mapping[str, list[str]], hostname: str) -> str | None:
+    """Return the name that kubelet registers its Node with, or None if `flags` do not show it.
+
+    >>> node_name({"kubeconfig": ["/etc/kubernetes/kubelet.conf"]}, "Worker-1")
+    'worker-1'
+    """
+    # A wrapper such as k3s, or an in-tree cloud provider, chooses the name itself.
+    if "kubeconfig" not in flags or flags.get("cloud-provider", [""])[-1] not in ("", "external"):
+        return None
+    name = flags.get("hostname-override", [""])[-1] or hostname
+    return name.strip().lower() or None

@@ -158,6 +158,25 @@ def merge_fragments(fragments: Sequence[ConfigFragment]) -> ConfigFragment:
     return reduce(apply_overlay, fragments)
 
 
+def reserialize(config: ConfigFragment) -> ConfigFragment:
+    """Return a configuration that a Go program has decoded and written again.
+
+    That turns ``1.5Gi`` in ``reservedMemory``, which kubelet rejects, into ``1536Mi``.
+    """
+    return evolve(config, fields=config.fields and _canonical_amounts(config.fields))
+
+
+def _canonical_amounts(fields: Mapping[str, Any]) -> Mapping[str, Any]:
+    try:
+        config = parse_kubelet_config({"reservedMemory": fields.get("reservedMemory")})
+    except InputError:  # parsing the complete configuration reports this error
+        return fields
+    entries = config.reserved_memory
+    if not any(entry.has_fraction for entry in entries):
+        return fields
+    return {**fields, "reservedMemory": [entry.document() for entry in entries]}
+
+
 def _serialized(fields: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields as they are when kubelet starts to apply drop-ins.
 
@@ -167,7 +186,7 @@ def _serialized(fields: Mapping[str, Any]) -> dict[str, Any]:
     hard = fields.get("evictionHard")
     if hard is None or fields.get("mergeDefaultEvictionSettings") is True:
         hard = {**DEFAULT_EVICTION_HARD, **mapping(hard, "$.evictionHard")}
-    kept = {name: value for name, value in fields.items() if value != []}
+    kept = {name: value for name, value in _canonical_amounts(fields).items() if value != []}
     return {**kept, "evictionHard": hard}
 
 

@@ -105,8 +105,11 @@ def allocatable_reservation(
             quantity = _quantity(f"{name}Reserved.memory", amounts["memory"])
             nanos += quantity.nanos
             format_ = quantity.format
-    threshold = eviction_threshold_bytes(config.memory_available, capacity_bytes)
-    nanos += bytes_quantity(threshold).nanos
+    threshold = config.memory_available or "0"
+    if threshold.endswith("%"):
+        nanos += bytes_quantity(eviction_threshold_bytes(threshold, capacity_bytes)).nanos
+    else:
+        nanos += parse_quantity(threshold).nanos
     reservation = {"memory": Quantity(nanos, format_)} if nanos else {}
     for resource, amount in reserved_hugepages(config).items():
         if hugepages is None or resource in hugepages:  # kubelet skips sizes that the node lacks.

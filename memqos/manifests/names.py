@@ -37,3 +37,8 @@ def is_object_name(name: str) -> bool:
 def is_pod_reference(reference: str) -> bool:
     """Return whether a string is a valid ``name`` or ``namespace/name``."""
     return all(map(is_object_name, reference.split("/", 1)))
+
+
+def node_argument(name: str | None) -> str:
+    """Return a node's name for a kubectl command, or a placeholder if it is unknown or invalid."""
+    return name if name and is_object_name(name) else "NODE"

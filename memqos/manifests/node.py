@@ -28,6 +28,7 @@ class NodeFacts:
         hugepage_bytes: The memory in hugepages of all sizes.
         hugepages_by_size: Pairs of a resource name, such as ``hugepages-2Mi``, and bytes.
         swap_bytes: The swap capacity.
+        runs_with_swap: Whether a running kubelet reported that swap, and thus tolerates it.
         kernel: The kernel release, such as ``6.1.0-44-amd64``.
         kubelet_version: The version that kubelet reports, such as ``v1.36.2``.
         runtime: The container runtime, such as ``containerd://2.1.4``.
@@ -41,6 +42,7 @@ class NodeFacts:
     hugepage_bytes: int | None = None
     hugepages_by_size: tuple[tuple[str, int], ...] | None = None
     swap_bytes: int | None = None
+    runs_with_swap: bool = False
     kernel: str | None = None
     kubelet_version: str | None = None
     runtime: str | None = None
@@ -110,6 +112,7 @@ def parse_node(document: object, path: str = "$") -> NodeFacts:
         hugepage_bytes=sum(sizes.values()) if sizes else None,
         hugepages_by_size=tuple(sizes.items()) or None,
         swap_bytes=swap_bytes,
+        runs_with_swap=bool(swap_bytes),
         kernel=text(info, "kernelVersion"),
         kubelet_version=text(info, "kubeletVersion"),
         runtime=text(info, "containerRuntimeVersion"),

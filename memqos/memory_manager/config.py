@@ -1,4 +1,4 @@
-"""Resolve and validate the Memory Manager's part of the kubelet configuration."""
+"""Resolve the Memory Manager's part of the kubelet configuration."""
 
 from __future__ import annotations
 
@@ -15,19 +15,18 @@ from memqos.kubelet.config import (
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.reservations import (
     allocatable_reservation,
-    reservation_error,
 )
 from memqos.kubelet.validation import validate_config
-from memqos.kubelet.validation.memory_manager import NO_RESERVED_MEMORY, totals_error
+from memqos.kubelet.validation.memory_manager import static_policy_error
+from memqos.kubelet.validation.node import capacity_errors
+from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE, option_error
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
 from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
-from memqos.memory_manager.state import MEMORY, memory_map
+from memqos.memory_manager.state import memory_map
 from memqos.quantity import (
     Quantity,
-    bytes_quantity,
-    format_bytes,
     parse_quantity,
 )
 from memqos.versions import (
@@ -37,7 +36,6 @@ from memqos.versions import (
 )
 
 
-DRIFT_TOLERANCE = "memory-drift-tolerance"
 GATE = DRIFT_TOLERANCE_GATE
 POD_LEVEL_GATE = "PodLevelResourceManagers"
 
@@ -109,6 +107,7 @@ def settings_from_config(
     minor_version: int,
     drift_tolerance: str | None = None,
     kep_6232: bool = False,
+    machine_known: bool = True,
 ) -> MemoryManagerConfig:
     """Resolve the Memory Manager's settings from a kubelet configuration.
 
@@ -118,6 +117,7 @@ def settings_from_config(
         minor_version: The kubelet version, such as 37 for 1.37.
         drift_tolerance: A ``memory-drift-tolerance`` to simulate on any kubelet version.
         kep_6232: Whether to assume that kubelet implements KEP-6232.
+        machine_known: False if `machine` is a placeholder.
     """
     gates = resolve_gates(config.feature_gates, minor_version, kep_6232=kep_6232)
     options = dict(config.memory_manager_policy_options) if kep_6232 else {}
@@ -126,7 +126,8 @@ def settings_from_config(
     reserved: SystemReserved | ConfigRejection
     try:
         rejection = _first_config_error(config, minor_version, kep_6232=kep_6232)
-        reservation = node_reservation(config, machine)
+        is_sum_known = machine_known or not config.has_relative_threshold
+        reservation = node_reservation(config, machine) if is_sum_known else None
         reserved = check_reserved_memory(config.reserved_memory, reservation, machine)
     except (InputError, QuantityError) as error:
         rejection = ConfigRejection(Reason.CONFIG_INVALID, str(error))
@@ -205,19 +206,6 @@ def _first_config_error(
     return ConfigRejection(Reason.CONFIG_INVALID, errors[0].message) if errors else None
 
 
-def check_reservations(config: KubeletConfig, minor_version: int) -> ConfigRejection | None:
-    """Return kubelet's first error in ``systemReserved`` and ``kubeReserved``."""
-    fields = {"systemReserved": config.system_reserved, "kubeReserved": config.kube_reserved}
-    for name, amounts in fields.items():
-        for resource, amount in amounts.items():
-            if error := reservation_error(resource, amount, minor_version):
-                return ConfigRejection(Reason.CONFIG_INVALID, f"{error} ({name})")
-    return None
-
-
-# --- reserved memory -----------------------------------------------------------------------------
-
-
 def node_reservation(config: KubeletConfig, machine: Machine) -> Mapping[str, Quantity]:
     """Sum systemReserved, kubeReserved and the hard eviction threshold by resource.
 
@@ -232,61 +220,36 @@ def excess_reservation(config: KubeletConfig, machine: Machine) -> str | None:
 
     kubelet runs this check after the Memory Manager has started.
     """
+    errors = capacity_errors(config, machine.capacity_bytes, machine.hugepages_bytes)
     try:
-        reservation = node_reservation(config, machine)
+        return next((error.message for error in errors), None)
     except InputError:  # configuration validation reports this error
         return None
-    for resource, capacity in (machine.hugepages_bytes or {}).items():
-        if resource in reservation and reservation[resource].value > capacity:
-            return (
-                f"systemReserved and kubeReserved reserve {reservation[resource]} of {resource}, "
-                f"but the node has {bytes_quantity(capacity)}"
-            )
-    reserved = reservation.get(MEMORY)
-    if reserved is None or reserved.value <= machine.capacity_bytes:
-        return None
-    return (
-        "systemReserved, kubeReserved and evictionHard reserve "
-        f"{format_bytes(reserved.value)}, but the node has "
-        f"{format_bytes(machine.capacity_bytes)}"
-    )
 
 
 def check_reserved_memory(
     reserved_memory: tuple[MemoryReservation, ...],
-    reservation: Mapping[str, Quantity],
+    reservation: Mapping[str, Quantity] | None,
     machine: Machine,
 ) -> SystemReserved | ConfigRejection:
     """Validate ``reservedMemory`` for the Static policy, in kubelet's order.
 
     Args:
         reserved_memory: The configured entries.
-        reservation: The required sum for each resource, from `node_reservation`.
+        reservation: The required sum for each resource, from `node_reservation`; None if unknown.
         machine: The available NUMA nodes.
 
     Returns:
         The reserved bytes by NUMA node and resource, or the first error.
     """
     node_ids = {node.id for node in machine.nodes}
-    for item in reserved_memory:
-        if item.numa_node not in node_ids:
-            return ConfigRejection(
-                Reason.RESERVED_MEMORY_UNKNOWN_NODE,
-                "the reserved memory configuration references a NUMA node "
-                f"{item.numa_node} that does not exist on this machine",
-            )
-    if message := totals_error(reserved_memory, reservation):
-        return ConfigRejection(Reason.RESERVED_MEMORY_MISMATCH, message)
+    if error := static_policy_error(reserved_memory, reservation, node_ids):
+        return ConfigRejection(Reason(error.reason), error.message)
     reserved: dict[int, dict[str, int]] = {}
     for item in reserved_memory:
         for resource, quantity in item.limits.items():
             reserved.setdefault(item.numa_node, {})[resource] = quantity.value
-    if sum(amounts.get(MEMORY, 0) for amounts in reserved.values()) <= 0:
-        return ConfigRejection(Reason.NO_SYSTEM_RESERVED_MEMORY, NO_RESERVED_MEMORY)
     return reserved
-
-
-# --- memory-drift-tolerance ----------------------------------------------------------------------
 
 
 class ToleranceSource(StrEnum):
@@ -324,19 +287,11 @@ def resolve_tolerance(
         gate: Whether MemoryManagerDriftTolerance is enabled.
         image: The kernel image, or None if it is unknown.
     """
-    unknown = sorted(name for name in options if name != DRIFT_TOLERANCE)
-    if unknown:
-        return ConfigRejection(
-            Reason.OPTION_UNKNOWN, f'unknown Memory Manager Policy option: "{unknown[0]}"'
-        )
+    if error := option_error("Static", options, gate=gate):
+        return ConfigRejection(Reason(error.reason), error.message)
     text = options.get(DRIFT_TOLERANCE)
     if text is None:
         return Tolerance(0, ToleranceSource.UNSET)
-    if not gate:
-        return ConfigRejection(
-            Reason.OPTION_REQUIRES_GATE,
-            f'memory manager policy option "{DRIFT_TOLERANCE}" requires the {GATE} feature gate',
-        )
     if text == "off":
         return Tolerance(0, ToleranceSource.OFF)
     if text == "auto":
@@ -344,22 +299,5 @@ def resolve_tolerance(
         if tolerance_bytes is None:
             return Tolerance(0, ToleranceSource.UNDERIVABLE)
         return Tolerance(tolerance_bytes, ToleranceSource.KERNEL_IMAGE)
-    try:
-        quantity = parse_quantity(text)
-    except QuantityError as error:
-        return ConfigRejection(
-            Reason.OPTION_BAD_VALUE,
-            f'bad value for option "{DRIFT_TOLERANCE}": {error.message}; '
-            'expected "auto", "off" or a quantity',
-        )
-    if quantity.nanos < 0:
-        return ConfigRejection(
-            Reason.OPTION_NEGATIVE,
-            f'bad value for option "{DRIFT_TOLERANCE}": the quantity {text} is negative',
-        )
-    if quantity.nanos == 0:
-        return ConfigRejection(
-            Reason.OPTION_BAD_VALUE,
-            f'bad value for option "{DRIFT_TOLERANCE}": the quantity {text} is zero; use "off"',
-        )
+    quantity = parse_quantity(text)
     return Tolerance(quantity.value, ToleranceSource.EXPLICIT, quantity.saturated)

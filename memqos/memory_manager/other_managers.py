@@ -1,35 +1,31 @@
-"""Detect CPU Manager and Topology Manager errors that prevent kubelet from starting.
+"""Detect startup failures of the CPU, Topology and Container Managers.
 
-Source: ``validateState`` in ``cpumanager/policy_static.go``, and ``NewManager`` in
-``topologymanager/topology_manager.go``. The checksum of ``cpu_manager_state`` is not verified.
+Source: ``validateState`` in ``cpumanager/policy_static.go``. The rules for the configuration are
+in `memqos.kubelet.validation`.
 """
 
 from __future__ import annotations
 
-import json
-import re
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
-from memqos._util import parse_int
 from memqos.errors import InputError
-from memqos.formats import fields
+from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.validation import ConfigError
+from memqos.kubelet.validation.cpu_manager import cpu_manager_error
+from memqos.kubelet.validation.node import SWAP_CHECK, active_swap_error, systemd_driver_errors
+from memqos.kubelet.validation.topology import DEFAULT_NUMA_LIMIT, numa_limit_error
+from memqos.memory_manager.checkpoint.cpu import CPUState, parse_cpu_state
 from memqos.quantity import Quantity, parse_quantity
 from memqos.results import MissingInput, SkippedCheck
-from memqos.versions import Feature, kubelet_has
 
 
 CPU_CHECKPOINT: Final = "cpu_manager_state"
 CPU_STATE_CHECK: Final = "cpu-manager-state"
 NUMA_LIMIT_CHECK: Final = "numa-node-limit"
-
-_LIMIT_OPTION: Final = "max-allowable-numa-nodes"
-_DEFAULT_LIMIT: Final = 8
-_CPU_RANGE = re.compile(r"([0-9]{1,4})(?:-([0-9]{1,4}))?")  # Linux supports 8,192 CPUs
-_MAX_CPU_RANGES: Final = 8192
 
 
 @frozen
@@ -37,37 +33,16 @@ class StartupFailure:
     """A CPU Manager or Topology Manager error that prevents kubelet from starting.
 
     Attributes:
-        check: ``cpu-manager-state`` or ``numa-node-limit``.
-        message: what is wrong.
-        fields: the KubeletConfiguration fields that fix it; empty if the state file is stale.
+        check: The name of the check, such as ``cpu-manager-state`` or ``numa-node-limit``.
+        message: The problem.
+        fields: The KubeletConfiguration fields that fix it; empty if the state file is stale.
+        side_effects: What else those fields change.
     """
 
     check: str
     message: str
     fields: Mapping[str, object] = field(factory=dict)
-
-
-@frozen
-class _CPUState:
-    policy: str
-    shared: frozenset[int]
-    assigned: frozenset[int]
-
-
-def parse_cpu_list(text: str) -> frozenset[int]:
-    """Parse a Linux CPU list such as ``0-3,8``.
-
-    Raises:
-        InputError: the text is not a CPU list.
-    """
-    cpus: set[int] = set()
-    parts = {part.strip() for part in text.split(",")} - {""}
-    for part in parts:
-        match = _CPU_RANGE.fullmatch(part)
-        if match is None or len(parts) > _MAX_CPU_RANGES:
-            raise InputError("expected a CPU list such as 0-3,8")
-        cpus.update(range(parse_int(match[1]), parse_int(match[2] or match[1]) + 1))
-    return frozenset(cpus)
+    side_effects: tuple[str, ...] = ()
 
 
 def check_numa_limit(
@@ -76,94 +51,138 @@ def check_numa_limit(
     """Check the number of NUMA nodes against the Topology Manager's limit."""
     if config is None or (config.is_partial and config.topology_manager_policy == "none"):
         skipped = SkippedCheck(NUMA_LIMIT_CHECK, MissingInput.KUBELET_CONFIG)
-        return skipped if node_count > _DEFAULT_LIMIT else None
-    if config.topology_manager_policy == "none":
+        return skipped if node_count > DEFAULT_NUMA_LIMIT else None
+    error = numa_limit_error(config, minor_version, node_count)
+    return _failure(NUMA_LIMIT_CHECK, error) if error else None
+
+
+def check_swap(
+    config: KubeletConfig | None, *, has_swap: bool | None
+) -> StartupFailure | SkippedCheck | None:
+    """Check ``failSwapOn``. `has_swap` is None if the node may have swap."""
+    if has_swap is False or (config is not None and not config.fail_swap_on):
         return None
-    is_configurable = kubelet_has(minor_version, Feature.NUMA_LIMIT_OPTION)
-    options = config.topology_manager_policy_options if is_configurable else {}
-    limit = options.get(_LIMIT_OPTION, str(_DEFAULT_LIMIT))
-    if not re.fullmatch(r"\+?[0-9]{1,18}", limit) or parse_int(limit) < _DEFAULT_LIMIT:
-        message = f"{_LIMIT_OPTION} must be an integer of at least {_DEFAULT_LIMIT}"
-    elif node_count > parse_int(limit):
-        message = (
-            f"this machine has {node_count} NUMA nodes, but the Topology Manager allows {limit} "
-            f"({_LIMIT_OPTION})"
-        )
-    else:
+    if has_swap is None:
+        return SkippedCheck(SWAP_CHECK, MissingInput.SWAP_DEVICES)
+    if config is not None and (error := active_swap_error(config)):
+        return _failure(SWAP_CHECK, error)
+    return SkippedCheck(SWAP_CHECK, MissingInput.KUBELET_CONFIG)
+
+
+def check_reserved_cgroups(config: KubeletConfig | None) -> StartupFailure | SkippedCheck | None:
+    """Check that the cgroup driver can enforce the reservations."""
+    if config is None or config.cgroup_driver == "cgroupfs":
         return None
-    if not is_configurable:
-        return StartupFailure(NUMA_LIMIT_CHECK, message, {"topologyManagerPolicy": "none"})
-    raised = {**options, _LIMIT_OPTION: str(max(node_count, _DEFAULT_LIMIT))}
-    return StartupFailure(NUMA_LIMIT_CHECK, message, {"topologyManagerPolicyOptions": raised})
+    error = next(systemd_driver_errors(config), None)
+    if error is None:
+        return None
+    if not config.cgroup_driver:
+        return SkippedCheck(error.code, MissingInput.CGROUP_DRIVER)
+    return _failure(error.code, error)
 
 
 def check_cpu_state(
-    config: KubeletConfig | None, checkpoint: bytes | None, online_cpus: frozenset[int] | None
+    config: KubeletConfig | None,
+    checkpoint: bytes | None,
+    online_cpus: frozenset[int] | None,
+    *,
+    minor_version: int,
+    pod_level_gate: bool,
 ) -> StartupFailure | SkippedCheck | None:
-    """Check that ``cpu_manager_state`` matches the configured policy and the online CPUs.
-
-    Raises:
-        InputError: the configured CPU reservation cannot be parsed.
-    """
+    """Check that ``cpu_manager_state`` is intact and matches the policy and the online CPUs."""
+    if config is not None and (error := cpu_manager_error(config, online_cpus)):
+        return _failure(CPU_STATE_CHECK, error)
     # Text before the JSON comes from the tool that copied the file.
     if checkpoint is None or checkpoint.lstrip(b"\0 \r\n")[:1] not in b"{":
         return SkippedCheck(CPU_STATE_CHECK, MissingInput.CPU_CHECKPOINT)
     try:
-        state = _parse_cpu_state(checkpoint)
-    except (InputError, ValueError, RecursionError):
+        state = parse_cpu_state(checkpoint, minor_version)
+    except InputError:
         return _stale("is corrupted")
+    if pod_level_gate and state.shared:
+        state = evolve(state, assigned=state.assigned | (state.pod_assigned - state.shared))
     if config is None or (config.is_partial and config.cpu_manager_policy == "none"):
-        return _check_without_config(state, online_cpus)
-    if config.cpu_manager_policy not in ("none", "static"):
-        message = "cpuManagerPolicy must be none or static"
-        return StartupFailure(CPU_STATE_CHECK, message, {"cpuManagerPolicy": state.policy})
-    if state.policy != config.cpu_manager_policy:
-        return _stale(
-            f"was written with the policy {state.policy}, but cpuManagerPolicy is now "
-            f"{config.cpu_manager_policy}"
-        )
-    if state.policy != "static" or not (state.shared or state.assigned):
-        return None
-    if online_cpus is None:
-        return SkippedCheck(CPU_STATE_CHECK, MissingInput.CPU_TOPOLOGY)
-    return _compare_cpus(state, config, online_cpus)
+        outcome = _check_without_config(state, online_cpus)
+    else:
+        outcome = _check_with_config(state, config, online_cpus)
+    if isinstance(outcome, StartupFailure) or state.has_valid_checksum:
+        return outcome
+    return _stale("is corrupted: its checksum does not match its contents")
 
 
 def _check_without_config(
-    state: _CPUState, online: frozenset[int] | None
-) -> StartupFailure | SkippedCheck:
-    """Check the CPU state without a configuration. Only removed CPUs can be detected."""
+    state: CPUState, online: frozenset[int] | None
+) -> StartupFailure | SkippedCheck | None:
+    """Check only for removed CPUs. Unrecorded CPUs may be due to strict-cpu-reservation."""
     recorded = state.shared | state.assigned
     if state.policy == "static" and online is not None and not recorded <= online:
         return _changed_cpus(recorded, online)
     return SkippedCheck(CPU_STATE_CHECK, MissingInput.KUBELET_CONFIG)
 
 
-def _compare_cpus(
-    state: _CPUState, config: KubeletConfig, online: frozenset[int]
+def _check_with_config(
+    state: CPUState, config: KubeletConfig, online: frozenset[int] | None
+) -> StartupFailure | SkippedCheck | None:
+    if state.policy != config.cpu_manager_policy:
+        return _stale(
+            f"was written with the policy {state.policy}, but cpuManagerPolicy is now "
+            f"{config.cpu_manager_policy}"
+        )
+    if state.policy != "static":
+        return None
+    if not state.shared:
+        return _stale("has assignments, but no shared CPUs") if state.assigned else None
+    if overlap := state.shared & state.assigned:
+        return _stale(f"lists CPUs {format_cpu_list(overlap)} as both shared and exclusive")
+    if online is None:
+        return SkippedCheck(CPU_STATE_CHECK, MissingInput.CPU_TOPOLOGY)
+    if config.reserved_system_cpus:
+        return _compare_reserved_cpus(state, config, online)
+    return _compare_cpu_count(state, config, online)
+
+
+def _compare_reserved_cpus(
+    state: CPUState, config: KubeletConfig, online: frozenset[int]
 ) -> StartupFailure | None:
     recorded = state.shared | state.assigned
-    try:
-        reserved = parse_cpu_list(config.reserved_system_cpus)
-    except InputError as error:
-        raise InputError(error.message, path="$.reservedSystemCPUs") from None
-    option = config.cpu_manager_policy_options.get("strict-cpu-reservation", "")
-    is_strict = option.lower() in ("1", "t", "true")
-    if is_strict and not reserved:
-        # kubelet picks the CPUs by core topology, so only their number is known.
-        count = _reserved_cpu_count(config)
-        if recorded <= online and len(online - recorded) == count:
-            return None
-        return _stale(
-            f"records CPUs {_format_cpus(recorded)}, but CPUs {_format_cpus(online)} are online "
-            f"and strict-cpu-reservation excludes {count}"
-        )
-    available = online - reserved if is_strict else online
+    reserved = parse_cpu_list(config.reserved_system_cpus)
+    available = online - reserved if _is_strict(config) else online
     if recorded != available:
         return _changed_cpus(recorded, available)
-    if overlap := reserved & state.assigned:
-        return _stale(f"assigns CPUs {_format_cpus(overlap)}, which are now in reservedSystemCPUs")
+    if overlap := format_cpu_list(reserved & state.assigned):
+        return _stale(f"assigns CPUs {overlap}, which are now in reservedSystemCPUs")
     return None
+
+
+def _compare_cpu_count(
+    state: CPUState, config: KubeletConfig, online: frozenset[int]
+) -> StartupFailure | SkippedCheck | None:
+    """Check a reserved amount. kubelet picks those CPUs by core topology, which is unknown."""
+    recorded = state.shared | state.assigned
+    try:
+        count = _reserved_cpu_count(config)
+    except InputError:
+        return SkippedCheck(CPU_STATE_CHECK, MissingInput.VALID_KUBELET_CONFIG)
+    if _is_strict(config):
+        if not recorded <= online or len(online - recorded) != count:
+            return _stale(
+                f"records CPUs {format_cpu_list(recorded)}, but CPUs {format_cpu_list(online)} "
+                f"are online and strict-cpu-reservation excludes {count}"
+            )
+    elif recorded != online:
+        return _changed_cpus(recorded, online)
+    elif count > len(state.shared):
+        return _stale(
+            f"shares only CPUs {format_cpu_list(state.shared)}, but {count} are reserved"
+        )
+    if state.shared == online:
+        return None
+    return SkippedCheck("reserved-cpus", MissingInput.RESERVED_CPUS)
+
+
+def _is_strict(config: KubeletConfig) -> bool:
+    option = config.cpu_manager_policy_options.get("strict-cpu-reservation", "")
+    return option.lower() in ("1", "t", "true")
 
 
 def _reserved_cpu_count(config: KubeletConfig) -> int:
@@ -172,27 +191,10 @@ def _reserved_cpu_count(config: KubeletConfig) -> int:
     return Quantity(nanos).value  # rounds up, as kubelet does
 
 
-def _parse_cpu_state(checkpoint: bytes) -> _CPUState:
-    document = fields.mapping(json.loads(checkpoint), "$")
-    if document.get("data"):  # since 1.37, the other fields are only a copy for older versions
-        document = fields.mapping(json.loads(fields.string(document["data"], "$.data")), "$.data")
-    cpu_lists = [
-        cpu_list
-        for name in ("entries", "podEntries")
-        for entry in fields.mapping(document.get(name), f"$.{name}").values()
-        for cpu_list in fields.mapping(entry, f"$.{name}").values()
-        if isinstance(cpu_list, str)
-    ]
-    return _CPUState(
-        policy=fields.string(document.get("policyName"), "$.policyName"),
-        shared=parse_cpu_list(fields.string(document.get("defaultCpuSet", ""), "$.defaultCpuSet")),
-        assigned=parse_cpu_list(",".join(cpu_lists)),
-    )
-
-
 def _changed_cpus(recorded: Iterable[int], available: Iterable[int]) -> StartupFailure:
     return _stale(
-        f"records CPUs {_format_cpus(recorded)}, but CPUs {_format_cpus(available)} are available"
+        f"records CPUs {format_cpu_list(recorded)}, but CPUs {format_cpu_list(available)} are "
+        "available"
     )
 
 
@@ -200,11 +202,5 @@ def _stale(problem: str) -> StartupFailure:
     return StartupFailure(CPU_STATE_CHECK, f"{CPU_CHECKPOINT} {problem}")
 
 
-def _format_cpus(cpus: Iterable[int]) -> str:
-    ranges: list[list[int]] = []
-    for cpu in sorted(cpus):
-        if ranges and ranges[-1][1] == cpu - 1:
-            ranges[-1][1] = cpu
-        else:
-            ranges.append([cpu, cpu])
-    return ",".join(str(first) if first == last else f"{first}-{last}" for first, last in ranges)
+def _failure(check: str, error: ConfigError) -> StartupFailure:
+    return StartupFailure(check, error.message, error.fields, error.side_effects)

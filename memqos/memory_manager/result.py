@@ -58,7 +58,7 @@ class ValidationResult:
         order_dependent: Whether the verdict may depend on kubelet's random pod order.
         other_order: The verdict and reason for a pod order with a different verdict, if found.
         excess: An error message if the reservations exceed the node's capacity.
-        other_failures: The errors of the CPU and Topology Managers. They do not affect `verdict`.
+        other_failures: The errors outside the Memory Manager. They do not affect `verdict`.
         skipped: The checks that lacked an input.
         assumption: Why the verdict follows KEP-6232, or None for a released kubelet.
         log_line: The line that reports the cause, if the result comes from a kubelet log.
@@ -87,7 +87,7 @@ class ValidationResult:
 
     @property
     def memory_checks_pass(self) -> bool:
-        """Whether the startup checks pass, ignoring the CPU and Topology Managers."""
+        """Whether the startup checks pass, ignoring `other_failures`."""
         return self.verdict in STARTING and self.excess is None
 
     @property

@@ -24,6 +24,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.feature_gates import resolve_gates
 from memqos.kubelet.loader import parse_kubelet
 from memqos.kubelet.validation.memory_manager import policy_error
+from memqos.kubelet.validation.policy_options import option_error
 from memqos.memory_manager.assignments import (
     Assignment,
     AssignmentFailure,
@@ -55,6 +56,8 @@ from memqos.memory_manager.other_managers import (
     StartupFailure,
     check_cpu_state,
     check_numa_limit,
+    check_reserved_cgroups,
+    check_swap,
 )
 from memqos.memory_manager.reasons import ConfigRejection, Reason, UnknownReason, Verdict
 from memqos.memory_manager.result import CORRUPT, STARTING, NodeDrift, ValidationResult
@@ -116,6 +119,7 @@ class ValidationInput:
         drift_tolerance: A ``memory-drift-tolerance`` to simulate on any kubelet version.
         cpu_checkpoint: The contents of ``cpu_manager_state``, or None if unknown.
         online_cpus: The IDs of the online CPUs, or None if unknown.
+        has_swap: Whether the node has active swap. None lists that check as skipped.
         machine_known: False if `machine` is a placeholder for checking a configuration alone.
         missing_inputs: The inputs that were assumed because a copy of the node lacks them. If
             there are any, `advise` never recommends removing the checkpoint.
@@ -130,6 +134,7 @@ class ValidationInput:
     drift_tolerance: str | None = None
     cpu_checkpoint: bytes | None = None
     online_cpus: frozenset[int] | None = None
+    has_swap: bool | None = False
     machine_known: bool = True
     missing_inputs: tuple[MissingInput, ...] = ()
 
@@ -140,6 +145,7 @@ class ValidationInput:
         require_optional(self.drift_tolerance, str, "drift_tolerance")
         require_optional(self.cpu_checkpoint, bytes, "cpu_checkpoint")
         require_optional(self.online_cpus, frozenset, "online_cpus")
+        require_optional(self.has_swap, bool, "has_swap")
         require_unsigned(self.minor_version, "minor_version")
         require_flags(machine_known=self.machine_known)
         require_items(self.missing_inputs, MissingInput, "missing_inputs")
@@ -238,6 +244,7 @@ class ValidationInput:
             minor_version=self.minor_version,
             drift_tolerance=self.drift_tolerance,
             kep_6232=self.drift_assumption is not None,
+            machine_known=self.machine_known,
         )
 
     @property
@@ -287,7 +294,6 @@ def validate_checkpoint(inputs: ValidationInput, *, first_start: bool = False) -
     Raises:
         MissingInputError: The verdict depends on unknown configuration fields or node data,
             or there is nothing to validate.
-        InputError: The configured CPU reservation cannot be parsed.
 
     >>> node = NUMANode(0, memory_bytes=8 << 30, hugepages=())
     >>> machine = Machine((node,), capacity_bytes=8 << 30)
@@ -331,12 +337,18 @@ def evaluate(
     assumption = inputs.drift_assumption if settings is None else None
     settings = settings or inputs.settings
     machine = machine or inputs.machine
-    if _sum_needs_machine(inputs, settings):
-        settings = evolve(settings, system_reserved={})
     result = check_memory_manager(settings, machine, inputs.loaded, inputs.kernel_image)
     other_checks = (
         check_numa_limit(inputs.config, len(machine.nodes), inputs.minor_version),
-        check_cpu_state(inputs.config, inputs.cpu_checkpoint, inputs.online_cpus),
+        check_cpu_state(
+            inputs.config,
+            inputs.cpu_checkpoint,
+            inputs.online_cpus,
+            minor_version=inputs.minor_version,
+            pod_level_gate=settings.pod_level_gate,
+        ),
+        check_swap(inputs.config, has_swap=inputs.has_swap),
+        check_reserved_cgroups(inputs.config),
     )
     other_skipped = [check for check in other_checks if isinstance(check, SkippedCheck)]
     result = evolve(
@@ -406,12 +418,9 @@ def _check_policy(settings: MemoryManagerConfig) -> ConfigRejection | None:
     error = policy_error(name)
     if error and name != "BestEffort":
         return ConfigRejection(Reason.UNKNOWN_POLICY, error)
-    if name != "Static" and settings.policy_options:
-        options = " ".join(sorted(settings.policy_options))
-        return ConfigRejection(
-            Reason.OPTION_UNSUPPORTED_FOR_POLICY,
-            f'policy "{name}" does not support policy options: {options}',
-        )
+    unsupported = option_error(name, settings.policy_options, gate=settings.drift_tolerance_gate)
+    if name != "Static" and unsupported:
+        return ConfigRejection(Reason(unsupported.reason), unsupported.message)
     return ConfigRejection(Reason.POLICY_UNAVAILABLE, error) if error else None
 
 
@@ -554,21 +563,13 @@ def _node_drifts(stored: MachineState, current: MachineState) -> tuple[NodeDrift
     return tuple(NodeDrift(node, drift, recorded[node]) for node, drift in drifts.items())
 
 
-def _sum_needs_machine(inputs: ValidationInput, settings: MemoryManagerConfig) -> bool:
-    """Return whether reservedMemory cannot be checked because the node's capacity is unknown."""
-    if inputs.machine_known or inputs.config is None or not inputs.config.reserved_memory:
-        return False
-    threshold = inputs.config.memory_available or ""
-    is_relative = threshold.endswith("%") and threshold not in ("0%", "100%")
-    return is_relative and isinstance(settings.system_reserved, ConfigRejection)
-
-
 def _skipped_checks(inputs: ValidationInput, result: ValidationResult) -> Iterator[SkippedCheck]:
     if inputs.config is None:
         yield SkippedCheck("configuration", MissingInput.KUBELET_CONFIG)
     if inputs.checkpoint is None:
         yield SkippedCheck("memory-manager-state", MissingInput.CHECKPOINT)
-    if _sum_needs_machine(inputs, inputs.settings):
+    is_relative = inputs.config is not None and inputs.config.has_relative_threshold
+    if is_relative and inputs.settings.policy_name == "Static" and not inputs.machine_known:
         yield SkippedCheck("reserved-memory-sum", MissingInput.NUMA_TOPOLOGY)
     if not inputs.machine_known:
         for check in ("reservation-fits-machine", NUMA_LIMIT_CHECK):

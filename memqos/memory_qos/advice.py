@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from attrs import evolve
 
 from memqos.cgroup import MOUNT
-from memqos.manifests.names import is_object_name
+from memqos.manifests.names import is_object_name, node_argument
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.results import (
     KERNEL_COMMAND_LINE,
@@ -81,7 +81,7 @@ def enable_cgroup_v2(node: str | None) -> Advice:
 
 def while_drained(explanation: str, node: str | None, *steps: Step) -> Advice:
     """Build a fix that drains the node before `steps`, and uncordons it afterward."""
-    name = node if node and is_object_name(node) else "NODE"
+    name = node_argument(node)
     drain = Step("Drain the node.", Command(("kubectl", "drain", name, "--ignore-daemonsets")))
     # No command: a script that chains the commands would uncordon before the manual steps.
     uncordon = Step("Uncordon the node.")

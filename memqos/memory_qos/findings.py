@@ -38,7 +38,6 @@ class FindingCode(StrEnum):
     THROTTLED_WITHOUT_SWAP = "throttled-without-swap"
     SWAP_REFUSED = "swap-refused"
     CGROUP_ROOT_SLICE = "cgroup-root-slice"
-    CGROUP_ROOT_UNDERSCORE = "cgroup-root-underscore"
     CGROUP_ROOT_UNPROTECTED = "cgroup-root-unprotected"
     PODS_NOT_ENFORCED = "pods-not-enforced"
     RESERVED_LIMITED = "reserved-limited"
@@ -167,7 +166,7 @@ class Finding:
     @property
     def prevents_startup(self) -> bool:
         """Whether the problem prevents kubelet from starting."""
-        return self.code in _STARTUP_ERRORS
+        return self.code in _STARTUP_ERRORS and self.severity is Severity.ERROR
 
     @property
     def codes(self) -> tuple[FindingCode, ...]:
@@ -183,8 +182,8 @@ class Finding:
 _STARTUP_ERRORS = frozenset(
     {
         FindingCode.RESERVATION_EXCEEDS_CAPACITY,
-        FindingCode.CGROUP_ROOT_UNDERSCORE,
         FindingCode.RESERVED_SERVICE,
+        FindingCode.SWAP_REFUSED,
         FindingCode.GATE_INVALID,
         FindingCode.FACTOR_RANGE,
         FindingCode.FACTOR_GATE_OFF,

@@ -11,7 +11,7 @@ from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod, QOSClass
 from memqos.memory_qos.config import MemoryQOSConfig
 from memqos.memory_qos.duplicates import merge_findings
-from memqos.memory_qos.findings import Finding
+from memqos.memory_qos.findings import Finding, FindingCode
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.updates import When
 from memqos.results import SkippedCheck
@@ -158,6 +158,12 @@ class Plan:
     def kubelet_starts(self) -> bool:
         """Whether kubelet accepts the configuration on this node."""
         return not any(finding.prevents_startup for finding in self.findings)
+
+    @property
+    def has_values(self) -> bool:
+        """Whether values were calculated. ``failSwapOn`` stops kubelet, but affects no value."""
+        errors = {finding.code for finding in self.findings if finding.prevents_startup}
+        return errors <= {FindingCode.SWAP_REFUSED}
 
     @property
     def lacks_pods(self) -> bool:

@@ -26,6 +26,7 @@ from itertools import chain
 
 from memqos.errors import MemqosError
 from memqos.versions import VERIFIED_KUBELETS
+from tests.conformance import manager_cases
 from tests.conformance.advice import memory_manager_advice, memory_qos_advice
 from tests.conformance.build import (
     UnavailableError,
@@ -51,6 +52,11 @@ _RANDOM: dict[str, Callable[[Random, int], Question]] = {
     "start": random_start,
     "cgroups": random_cgroups,
     "configuration": random_configuration,
+}
+_RANDOM_MANAGERS = {
+    "managers": manager_cases.random_managers,
+    "numa-limit": manager_cases.random_numa_limit,
+    "cpu-state": manager_cases.random_cpu_state,
 }
 
 
@@ -121,7 +127,8 @@ def questions(minor: int, seed: int, count: int) -> Iterator[tuple[str, Question
     """Yield the named queries for one kubelet version."""
     yield from of_vectors(minor)
     yield from of_boots(minor)
-    for kind, make in _RANDOM.items():
+    generators = _RANDOM | (_RANDOM_MANAGERS if minor >= manager_cases.FIRST_MINOR else {})
+    for kind, make in generators.items():
         chance = Random(f"{seed} {kind} {minor}")
         for number in range(count):
             yield f"{kind}/{number}", make(chance, minor)

@@ -20,9 +20,11 @@ from memqos.adapters.fs.archive import Archive, Listing
 from memqos.adapters.oom.reader import read_history
 from memqos.formats import compression as gzipped
 from memqos.formats import documents, duration, gojson
+from memqos.formats.cpu_list import parse_cpu_list
 from memqos.kubelet import flags as kubelet_flags
 from memqos.kubelet import loader as kubelet
 from memqos.manifests.node import parse_node
+from memqos.memory_manager.checkpoint.cpu import parse_cpu_state
 from memqos.memory_manager.checkpoint.loader import load
 from memqos.memory_manager.fleet.results import parse_validation
 from memqos.memory_manager.machine import (
@@ -232,6 +234,16 @@ TARGETS = (
         lambda data: [load(data, minor_version=minor) for minor in (35, 36, 37)],
         files(
             f"{NODES}var/lib/kubelet/memory_manager_state", "tests/data/reports/drift/*state.json"
+        ),
+    ),
+    Target("cpu-list", text(parse_cpu_list), words("0-3,8", "0", "0-8191,1-2")),
+    Target(
+        "cpu-state",
+        lambda data: [parse_cpu_state(data, minor_version) for minor_version in (36, 37)],
+        words(
+            '{"policyName":"static","defaultCpuSet":"0-3","entries":{"a":{"app":"4"}},'
+            '"podEntries":{"a":{"cpuSet":"4-5"}},"checksum":1}',
+            r'{"data":"{\"policyName\":\"static\",\"defaultCpuSet\":\"0-3\"}","dataChecksum":1}',
         ),
     ),
     Target(

@@ -57,6 +57,31 @@ def findings(answer: Answer, code: str) -> list[Any]:
     return [finding for finding in answer.json[key] if finding["code"] == code]
 
 
+def test_swap_fails_a_complete_configuration_that_does_not_allow_it() -> None:
+    capacity = "--capacity=memory=8Gi,swap=1Gi"
+    unknown = memqos("plan-cgroups", "-", capacity, "-o", "json", stdin=pod_list(workload()))
+
+    assert plan({}, None, capacity).code == 1
+    assert plan(SWAP, None, capacity).code == 0
+    assert unknown.code == 0
+    assert "swap-refused" in [item["check"] for item in unknown.json["skippedChecks"]]
+
+
+def test_swap_of_a_running_node_fails_only_if_a_change_stops_allowing_it() -> None:
+    status = {"capacity": {"memory": "8Gi"}, "nodeInfo": {"swap": {"capacity": 1 << 30}}}
+    objects = [{"kind": "Node", "metadata": {"name": "a"}, "status": status}, workload()]
+    Path("next.yaml").write_text("kind: KubeletConfiguration\n")
+
+    unchanged = plan({}, objects, "--diff=next.yaml")
+    changed_plan = plan(SWAP, objects, "--diff=next.yaml")
+
+    assert (unchanged.code, findings(unchanged, "swap-refused")[0]["severity"]) == (0, "warning")
+    assert (changed_plan.code, findings(changed_plan, "swap-refused")[0]["severity"]) == (
+        1,
+        "error",
+    )
+
+
 @pytest.mark.parametrize(
     ("kind", "nodes", "options", "exit_code"),
     [

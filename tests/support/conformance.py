@@ -14,6 +14,7 @@ from memqos.kubelet.merge import apply_overlay
 from memqos.manifests import NodeFacts
 from memqos.manifests.admission import default_requests
 from memqos.manifests.pod_spec import parse_pod
+from memqos.memory_manager import Machine, NUMANode, ValidationInput, validate_checkpoint
 from memqos.memory_manager.checkpoint.encoder import machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.config import MemoryManagerConfig, check_reserved_memory
@@ -41,6 +42,8 @@ def memqos_answer(question: Question, minor: int) -> Answer | None:
             return _cgroups(question, minor)
         case "configuration":
             return _configuration(question, minor)
+        case "managers":
+            return _managers(question, minor)
     raise ValueError(question["kind"])
 
 
@@ -50,6 +53,8 @@ def kubelet_answer(question: Question, answer: Mapping[str, Any]) -> Answer:
     match question["kind"]:
         case "load":
             return {"loads": not refused}
+        case "managers":
+            return {"starts": not refused}
         case "start" if refused:
             return {"starts": False}
         case "start":
@@ -153,6 +158,22 @@ def _start(question: Question, minor: int) -> Answer | None:
     return {"starts": True, "state": machine_state_document(decision.state_after) or {}}
 
 
+def _managers(question: Question, minor: int) -> Answer:
+    sizes = [question["capacity"]] + [0] * (question["numa_nodes"] - 1)
+    nodes = tuple(NUMANode(node_id, size, ()) for node_id, size in enumerate(sizes))
+    checkpoint = question["cpu_checkpoint"]
+    inputs = ValidationInput(
+        machine=Machine(nodes, question["capacity"]),
+        checkpoint=None,
+        kernel_image=None,
+        config=parse_kubelet_config(json.loads(question["files"]["kubelet.json"])),
+        minor_version=minor,
+        cpu_checkpoint=None if checkpoint is None else checkpoint.encode(),
+        online_cpus=frozenset(range(question["cpus"])),
+    )
+    return {"starts": validate_checkpoint(inputs).starts}
+
+
 def plan_question(question: Question, minor: int) -> Plan:
     """Plan the node of a ``cgroups`` question."""
     hugepages = question.get("hugepages")
@@ -162,6 +183,7 @@ def plan_question(question: Question, minor: int) -> Plan:
         hugepage_bytes=hugepages,
         hugepages_by_size=(("hugepages-2Mi", hugepages),) if hugepages else None,
         swap_bytes=question["swap_capacity"] if question["swap_controller"] else None,
+        runs_with_swap=True,  # the oracle does not read /proc/swaps
     )
     pods = [
         default_requests(

@@ -10,9 +10,9 @@ from typing import Any, TypeAlias
 import pytest
 
 from memqos.kubelet.config import MemoryReservation
+from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.config import (
-    DRIFT_TOLERANCE,
     GATE,
     MemoryManagerConfig,
     check_reserved_memory,

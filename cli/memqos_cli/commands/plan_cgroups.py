@@ -54,7 +54,8 @@ from memqos_cli.output.terminal import note, write
 
 _SCREEN_FORMATS = ("text", "wide", "tree")
 _DEFAULTS = KubeletConfig(
-    notes=("kubelet's defaults are assumed; pass --kubelet-config to use your settings",)
+    notes=("kubelet's defaults are assumed; pass --kubelet-config to use your settings",),
+    is_partial=True,
 )
 _NO_PODS = (
     "the manifests define no pods to check; render them with 'helm template' or 'kustomize build' "

@@ -30,6 +30,7 @@ from memqos_cli.output.terminal import color, escape, fill
 HINTS: Final = {
     MissingInput.CAPTURE_TIME: "Pass two snapshots of the node, taken at different times.",
     MissingInput.CEL_ENGINE: "Needs cel-python: use the wheel, the binary or the image.",
+    MissingInput.CGROUP_DRIVER: "Needs cgroupDriver in the kubelet configuration.",
     MissingInput.CGROUP_ROOT: "Pass the directory with --cgroup-root.",
     MissingInput.CHECKPOINT: "Pass the node's memory_manager_state file.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass the file that kubelet reads with "
@@ -59,6 +60,8 @@ HINTS: Final = {
     MissingInput.FINISHED_RESIZE: "Run again after the resize has finished.",
     MissingInput.KERNEL_VERSION: "Pass --kernel or --node-file.",
     MissingInput.SWAP_CAPACITY: "Add swap=QUANTITY to --capacity.",
+    MissingInput.SWAP_DEVICES: "Needs the node's /proc/swaps.",
+    MissingInput.RESERVED_CPUS: "Needs reservedSystemCPUs in the kubelet configuration.",
     MissingInput.VALID_KUBELET_CONFIG: "Correct the kubelet configuration, and run again.",
 }
 _LABELS: Final = {

@@ -13,7 +13,12 @@ from attrs import frozen
 
 from memqos._util import counted
 from memqos.adapters.cluster.kubectl import Kubectl
-from memqos.adapters.cluster.reader_pod import PodStartTimeoutError, reader_pod, remove_pod
+from memqos.adapters.cluster.reader_pod import (
+    PodStartTimeoutError,
+    reader_pod,
+    record_node_name,
+    remove_pod,
+)
 from memqos.errors import HostIOError, MemqosError
 from memqos.kubelet.configz import parse_configz
 from memqos.manifests import NodeFacts, parse_node
@@ -225,7 +230,7 @@ def _read_node(
         # kubelet has added the reader's request to its parent cgroups, so the audit must count it.
         return snapshot, pods, [pod for pod in pods if pod["metadata"]["uid"] == reader.uid]
     others = [pod for pod in pods if pod["metadata"]["uid"] != reader.uid]
-    return remove_pod(snapshot, reader.uid), others, []
+    return record_node_name(remove_pod(snapshot, reader.uid), node), others, []
 
 
 def _require_live_kubelet(node: Any) -> None:

@@ -15,6 +15,7 @@ from typing import Any, Final
 from attrs import frozen
 
 from memqos.adapters.cluster.kubectl import Kubectl, last_line
+from memqos.adapters.node.node_name import NODE_NAME_RECORD
 from memqos.errors import HostIOError
 
 
@@ -136,6 +137,18 @@ def remove_pod(snapshot: bytes, uid: str) -> bytes:
                     target.addfile(member, source.extractfile(member))
     except tarfile.TarError as error:
         raise HostIOError("snapshot", str(error)) from None
+    return output.getvalue()
+
+
+def record_node_name(snapshot: bytes, node: str) -> bytes:
+    """Add the Node's name, which the reader pod cannot see, to an archive from `remove_pod`."""
+    content = f"{node}\n".encode()
+    record = tarfile.TarInfo(NODE_NAME_RECORD)
+    record.size = len(content)
+    output = io.BytesIO(snapshot)
+    with tarfile.open(fileobj=output, mode="a") as archive:
+        if NODE_NAME_RECORD not in archive.getnames():
+            archive.addfile(record, io.BytesIO(content))
     return output.getvalue()
 
 

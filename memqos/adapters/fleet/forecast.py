@@ -144,7 +144,10 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
         forecast=forecast,
         steps=steps,
         access=NodeAccess(
-            checkpoint=inputs.node_checkpoint, unit=inputs.unit, is_local=host.root == "/"
+            name=inputs.node_name,
+            checkpoint=inputs.node_checkpoint,
+            unit=inputs.unit,
+            is_local=host.root == "/",
         ),
         kubelet_version=validation.minor_version,
         rebaselined=rebaselined,

@@ -36,7 +36,9 @@ from memqos.adapters.node.memory import (
     read_machine,
 )
 from memqos.adapters.node.memory_loss import check_memory_loss
+from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.node.processes import find_kubelet
+from memqos.adapters.node.swap import has_swap
 from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.config import KubeletConfig
@@ -83,6 +85,7 @@ class NodeInputs(NamedTuple):
         checkpoint_path: The path to display.
         checkpoint_file: The file that a re-baseline replaces, or None if there is no such file.
         node_checkpoint: The absolute path of the checkpoint on its node.
+        node_name: The name of the Node object, if known.
         unit: kubelet's systemd unit, if known.
         pod_names: The known ``namespace/name`` of each pod, by UID.
         version_source: A description of how the kubelet version was determined.
@@ -95,6 +98,7 @@ class NodeInputs(NamedTuple):
     checkpoint_path: str
     checkpoint_file: str | None
     node_checkpoint: str
+    node_name: str | None
     unit: str | None
     pod_names: Mapping[str, str]
     version_source: str
@@ -166,6 +170,8 @@ def read_node_inputs(
     # A log or a MachineInfo file usually comes from a different machine.
     is_remote = host.root == "/" and (is_log or machine_info is not None)
     image, image_warning = _read_image(host, iomem, is_remote=is_remote)
+    # A copied checkpoint may belong to a different node than this machine.
+    is_own = host.root != "/" or _is_live(host, checkpoint, root_dir)
     inputs = NodeInputs(
         validation=None,
         log=decode_log(data or b"", path) if is_log else None,
@@ -173,6 +179,7 @@ def read_node_inputs(
         checkpoint_path=path,
         checkpoint_file=file,
         node_checkpoint="/" + locate_checkpoint(read_recorded_root_dir(host) or root_dir),
+        node_name=read_node_name(host) if is_own and not is_remote else None,
         unit=None if is_remote else find_unit(host),
         pod_names=read_pod_names(host),
         version_source="",
@@ -206,6 +213,7 @@ def read_node_inputs(
         minor_version=minor_version,
         drift_tolerance=drift_tolerance,
         missing_inputs=_missing_inputs(host, config, minor_version),
+        has_swap=is_node and is_own and not is_remote and has_swap(host),
         machine_known=machine is not None,
     )
     if machine_info is None:
@@ -290,7 +298,12 @@ def read_own_checkpoint(host: Host) -> bytes | None:
 def read_node_access(host: Host) -> NodeAccess:
     """Find the checkpoint's path on the node, and the unit that runs kubelet."""
     location = locate_checkpoint(read_recorded_root_dir(host) or find_root_dir(host))
-    return NodeAccess(checkpoint=f"/{location}", unit=find_unit(host), is_local=host.root == "/")
+    return NodeAccess(
+        name=read_node_name(host),
+        checkpoint=f"/{location}",
+        unit=find_unit(host),
+        is_local=host.root == "/",
+    )
 
 
 def read_pod_names(host: Host) -> Mapping[str, str]:

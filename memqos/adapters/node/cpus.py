@@ -8,7 +8,8 @@ from collections.abc import Iterable
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.memory import CHECKPOINT_LIMIT
 from memqos.errors import HostIOError, InputError
-from memqos.memory_manager.other_managers import CPU_CHECKPOINT, parse_cpu_list
+from memqos.formats.cpu_list import parse_cpu_list
+from memqos.memory_manager.other_managers import CPU_CHECKPOINT
 
 
 ONLINE_CPUS = "sys/devices/system/cpu/online"
@@ -31,7 +32,8 @@ def read_online_cpus(host: Host, numa_nodes: Iterable[int]) -> frozenset[int] | 
         cpu_lists = [host.find_text(path) for path in paths]
     if not all(cpu_lists):
         return None
+    ranges = filter(None, (text.strip() for text in cpu_lists))
     try:
-        return parse_cpu_list(",".join(cpu_lists)) or None
+        return parse_cpu_list(",".join(ranges)) or None
     except InputError:
         return None

@@ -27,7 +27,7 @@ from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.flags import has_flag, parse_flags, split_flags
 from memqos.kubelet.loader import parse_fragment
-from memqos.kubelet.merge import ConfigFragment, apply_overlay
+from memqos.kubelet.merge import ConfigFragment, apply_overlay, reserialize
 
 
 StrPath = Union[str, "os.PathLike[str]"]
@@ -177,6 +177,8 @@ def _read_command(host: Host, flags: Mapping[str, list[str]]) -> tuple[str, Conf
     overrides = ConfigFragment(flags=parse_flags(flags))
     if config is None:
         return "kubelet's command line", overrides
+    if directories and paths == files:  # kubelet merges even an empty directory
+        config = reserialize(config)
     return host.display(paths[-1]), apply_overlay(config, overrides)  # the last file wins
 
 

@@ -58,7 +58,9 @@ from memqos.adapters.node.memory import (
     read_kernel,
     read_machine,
 )
+from memqos.adapters.node.node_name import NODE_NAME_RECORD, read_node_name
 from memqos.adapters.node.page_size import SMAPS, read_page_size
+from memqos.adapters.node.swap import SWAPS
 from memqos.errors import HostIOError, InputError, MemqosError
 from memqos.kubelet.config import FIELDS
 from memqos.memory_manager import parse_iomem
@@ -134,6 +136,9 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
     _add_checkpoint(host, snapshot)
     _add_kubelet(host, snapshot)
     read_kernel(recorder)  # optional, like the reads below
+    recorder.find_text(SWAPS)
+    if node_name := read_node_name(host):
+        snapshot.files[NODE_NAME_RECORD] = f"{node_name}\n".encode()
     if page_size := read_page_size(host):
         snapshot.files[SMAPS] = f"KernelPageSize: {page_size // 1024} kB\n".encode()
     if cgroups:

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
+
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.feature_gates import resolve_gates
+from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.validation.allocatable import (
     enforce_errors,
     qos_reserved_errors,
     reservation_errors,
 )
+from memqos.kubelet.validation.cpu_manager import cpu_manager_error
 from memqos.kubelet.validation.error import ConfigError
 from memqos.kubelet.validation.eviction import eviction_errors
 from memqos.kubelet.validation.features import gate_errors, gated_field_errors, swap_errors
@@ -16,10 +19,12 @@ from memqos.kubelet.validation.memory_manager import (
     memory_manager_errors,
     reserved_memory_errors,
 )
-from memqos.kubelet.validation.topology import topology_errors
+from memqos.kubelet.validation.node import capacity_errors
+from memqos.kubelet.validation.policy_options import policy_option_errors
+from memqos.kubelet.validation.topology import numa_limit_error, topology_errors
 
 
-__all__ = ["ConfigError", "memory_manager_errors", "validate_config"]
+__all__ = ["ConfigError", "manager_errors", "validate_config"]
 
 
 def validate_config(
@@ -27,7 +32,7 @@ def validate_config(
 ) -> tuple[ConfigError, ...]:
     """Return the configuration errors that prevent kubelet from starting on any machine.
 
-    If there are none, kubelet goes on to the checks of `memory_manager_errors`. With `kep_6232`,
+    If there are none, kubelet goes on to the checks of `manager_errors`. With `kep_6232`,
     kubelet is assumed to know that KEP's feature gate.
 
     >>> [error.code for error in validate_config(KubeletConfig(memory_throttling_factor=90), 37)]
@@ -48,3 +53,28 @@ def validate_config(
         *topology_errors(config, gates.on, minor_version),
         *qos_reserved_errors(config),
     )
+
+
+def manager_errors(
+    config: KubeletConfig,
+    minor_version: int,
+    *,
+    capacity_bytes: int | None = None,
+    hugepages: Mapping[str, int] | None = None,
+    kep_6232: bool = False,
+) -> Iterator[ConfigError]:
+    """Yield the errors of kubelet's resource managers that do not depend on the NUMA topology.
+
+    Args:
+        config: A configuration that `validate_config` accepts.
+        minor_version: The kubelet version, such as 37 for 1.37.
+        capacity_bytes: The node's memory, or None if it is unknown.
+        hugepages: The node's bytes of hugepages by resource name, or None if they are unknown.
+        kep_6232: Whether to assume that kubelet implements KEP-6232.
+    """
+    yield from filter(None, (numa_limit_error(config, minor_version), cpu_manager_error(config)))
+    yield from memory_manager_errors(config, capacity_bytes, hugepages)
+    if kep_6232 and config.memory_manager_policy in ("None", "Static"):
+        gates = resolve_gates(config.feature_gates, minor_version, kep_6232=True).on
+        yield from policy_option_errors(config, gate=DRIFT_TOLERANCE_GATE in gates)
+    yield from capacity_errors(config, capacity_bytes, hugepages)

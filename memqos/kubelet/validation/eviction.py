@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator, Mapping
 
 from memqos._util import nearest
@@ -13,6 +12,7 @@ from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
     eviction_threshold_bytes,
+    parse_percentage,
 )
 from memqos.kubelet.validation.error import ConfigError, reject
 from memqos.quantity import nearest_quantity
@@ -96,7 +96,7 @@ def _check_period(text: str) -> None:
 
 
 def _check_reclaim(text: str) -> None:
-    if not re.fullmatch(r"[0-9]+(\.[0-9]*)?%", text):
+    if not text.endswith("%"):
         eviction_threshold_bytes(text, 0)
-    elif float(text[:-1]) == 0:
+    elif parse_percentage(text) <= 0:
         raise InputError(f"the minimum reclaim {text} must be positive")

@@ -12,11 +12,9 @@ from memqos.kubelet.config import (
     eviction_threshold_bytes,
 )
 from memqos.kubelet.reservations import allocatable_reservation
-from memqos.kubelet.validation.error import ConfigError, reject
+from memqos.kubelet.validation.error import ConfigError, ManagerError, reject
 from memqos.quantity import Quantity, bytes_quantity, parse_quantity
 
-
-NO_RESERVED_MEMORY = "[memorymanager] you should specify the system reserved memory"
 
 _MEMORY = "memory"
 _INVALIDATES_CHECKPOINT = (
@@ -32,7 +30,36 @@ def policy_error(policy: str) -> str | None:
     return None if policy in ("None", "Static") else f'unknown policy: "{redact(policy)}"'
 
 
-def totals_error(
+def static_policy_error(
+    reserved_memory: Sequence[MemoryReservation],
+    reservation: Mapping[str, Quantity] | None,
+    numa_nodes: Collection[int] | None = None,
+) -> ManagerError | None:
+    """Return the Static policy's first error in ``reservedMemory``, or None.
+
+    Args:
+        reserved_memory: The configured entries.
+        reservation: The `allocatable_reservation`, or None if it is unknown.
+        numa_nodes: The IDs of the machine's NUMA nodes, or None if they are unknown.
+    """
+    for item in reserved_memory:
+        if numa_nodes is not None and item.numa_node not in numa_nodes:
+            return ManagerError(
+                "reserved_memory_unknown_node",
+                "the reserved memory configuration references a NUMA node "
+                f"{item.numa_node} that does not exist on this machine",
+            )
+    if reservation is not None and (message := _totals_error(reserved_memory, reservation)):
+        return ManagerError("reserved_memory_mismatch", message)
+    if message := _fraction_error(reserved_memory):
+        return ManagerError("reserved_memory_mismatch", message)
+    if sum(item.limits[_MEMORY].value for item in reserved_memory if _MEMORY in item.limits) <= 0:
+        message = "[memorymanager] you should specify the system reserved memory"
+        return ManagerError("no_system_reserved_memory", message)
+    return None
+
+
+def _totals_error(
     reserved_memory: Sequence[MemoryReservation], reservation: Mapping[str, Quantity]
 ) -> str | None:
     """Return why ``reservedMemory`` does not match the `allocatable_reservation`, or None."""
@@ -50,12 +77,17 @@ def totals_error(
                 f'the total amount "{total}" of type "{resource}" is not equal to the value '
                 f'"{expected}" determined by Node Allocatable feature'
             )
+    return None
+
+
+def _fraction_error(reserved_memory: Sequence[MemoryReservation]) -> str | None:
     for item in reserved_memory:
         for resource, quantity in item.limits.items():
-            if not quantity.is_integer:
+            if quantity.is_written_as_fraction or not quantity.is_integer:
                 return (
                     f"could not covert a variable of type Quantity to int64: {resource} "
-                    f"{quantity} on NUMA node {item.numa_node} is not a whole number of bytes"
+                    f"on NUMA node {item.numa_node} must be written as a whole number, such as "
+                    f"{bytes_quantity(quantity.value)}"
                 )
     return None
 
@@ -77,29 +109,31 @@ def memory_manager_errors(
         yield ConfigError(
             "manager-policy-invalid",
             f"memoryManagerPolicy: {message}",
-            {"memoryManagerPolicy": "Static" if config.reserved_memory else "None"},
+            {"memoryManagerPolicy": _nearest_policy(config)},
             side_effects=(_INVALIDATES_CHECKPOINT,),
         )
     is_relative = config.has_relative_threshold
-    if policy != "Static" or config.unspecified_fields or (is_relative and capacity_bytes is None):
+    if policy != "Static" or config.unspecified_fields:
         return
     capacity = capacity_bytes or 0
     reservation = allocatable_reservation(config, capacity, hugepages)
-    message = totals_error(config.reserved_memory, reservation)
-    if message is None and _MEMORY in reservation:
+    is_known = capacity_bytes is not None or not is_relative
+    error = static_policy_error(config.reserved_memory, reservation if is_known else None)
+    if error is None:
         return
-    fields = _whole_reservations(config)
-    if _MEMORY not in reservation:
+    fields = whole_reservations(config)
+    if _MEMORY not in reservation and not is_relative:
         fields["systemReserved"] = {**config.system_reserved, _MEMORY: "100Mi"}
     if is_relative:  # A percentage changes with MemTotal, so no fixed total keeps matching it.
-        threshold = bytes_quantity(eviction_threshold_bytes(config.memory_available, capacity))
+        threshold_bytes = eviction_threshold_bytes(config.memory_available, capacity)
+        threshold = bytes_quantity(threshold_bytes) if threshold_bytes else "100Mi"
         fields["evictionHard"] = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(threshold)}
     reservation = allocatable_reservation(config.with_fields(fields), capacity, hugepages)
     yield ConfigError(
         "reserved-memory-invalid",
-        f"reservedMemory: {message or NO_RESERVED_MEMORY}",
+        f"reservedMemory: {error.message}",
         {**fields, "reservedMemory": _matching_entries(config.reserved_memory, reservation)},
-        "Make reservedMemory add up to systemReserved, kubeReserved and evictionHard.",
+        "Reserve whole amounts that add up to systemReserved, kubeReserved and evictionHard.",
         (_INVALIDATES_CHECKPOINT,),
     )
 
@@ -125,11 +159,18 @@ def reserved_memory_errors(config: KubeletConfig) -> Iterator[ConfigError]:
         )
 
 
+def _nearest_policy(config: KubeletConfig) -> str:
+    policy = config.memory_manager_policy.capitalize()
+    if policy_error(policy) is None:
+        return policy
+    return "Static" if config.reserved_memory else "None"
+
+
 def _is_memory(resource: str) -> bool:
     return resource == _MEMORY or resource.startswith("hugepages-")
 
 
-def _whole_reservations(config: KubeletConfig) -> dict[str, object]:
+def whole_reservations(config: KubeletConfig) -> dict[str, object]:
     """Round fractional byte amounts, such as 1.1Gi, up to whole bytes."""
     fields: dict[str, object] = {}
     for name, amounts in (
@@ -139,6 +180,10 @@ def _whole_reservations(config: KubeletConfig) -> dict[str, object]:
         quantity = parse_quantity(amounts.get(_MEMORY, "0"))
         if not quantity.is_integer:
             fields[name] = {**amounts, _MEMORY: str(bytes_quantity(quantity.value))}
+    threshold = config.memory_available or "0"
+    if not threshold.endswith("%") and not parse_quantity(threshold).is_integer:
+        rounded = bytes_quantity(parse_quantity(threshold).value)
+        fields["evictionHard"] = {**(config.eviction_hard or {}), MEMORY_AVAILABLE: str(rounded)}
     return fields
 
 

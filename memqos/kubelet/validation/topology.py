@@ -1,4 +1,4 @@
-"""Validate the Topology Manager's settings (NewPolicyOptions in kubelet)."""
+"""Validate the Topology Manager's settings (NewPolicyOptions and NewManager in kubelet)."""
 
 from __future__ import annotations
 
@@ -9,22 +9,31 @@ from memqos._util import nearest, parse_int
 from memqos.formats.fields import redact
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation.error import INVALID, ConfigError, reject
-from memqos.versions import NEWEST_KUBELET
+from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
 
+
+DEFAULT_NUMA_LIMIT = 8
 
 _CODE = "manager-policy-invalid"
 _POLICIES = ("none", "best-effort", "restricted", "single-numa-node")
 _SCOPES = ("container", "pod")
+_STRATEGIES = ("none", "most-allocated", "least-allocated")
+_OPTIONS_GATE = "TopologyManagerPolicyOptions"
+_ALPHA_GATE = "TopologyManagerPolicyAlphaOptions"
 _CLOSEST_OPTION = "prefer-closest-numa-nodes"
 _LIMIT_OPTION = "max-allowable-numa-nodes"
-_MIN_NUMA_LIMIT = 8
+_STRATEGY_OPTION = "numa-allocation-strategy"
+_WEIGHTS_OPTION = "numa-score-weights"
 _GO_BOOLEAN = "[01tTfF]|true|True|TRUE|false|False|FALSE"
+_EXTENDED_RESOURCE = r"(?!requests\.|.*kubernetes\.io/)[a-z0-9][a-z0-9.-]*/[A-Za-z0-9][\w.-]*"
+_SCORED_RESOURCE = f"cpu|memory|hugepages-.*|{_EXTENDED_RESOURCE}"
+_WEIGHT = r"\+?0*([0-9]{1,2}|100)|-0+"
 
 
 def topology_errors(
     config: KubeletConfig, gates: Collection[str], minor_version: int
 ) -> Iterator[ConfigError]:
-    """Validate the policy, the scope and the policy options. Alpha options are not validated."""
+    """Validate the policy, the scope and all policy options except the NUMA node limit."""
     for field, value, choices in (
         ("topologyManagerPolicy", config.topology_manager_policy, _POLICIES),
         ("topologyManagerScope", config.topology_manager_scope, _SCOPES),
@@ -34,31 +43,77 @@ def topology_errors(
             yield ConfigError(
                 _CODE, message, {field: nearest(value.lower(), choices) or choices[0]}
             )
+    options = config.topology_manager_policy_options
+    if options and config.feature_gates.get(_OPTIONS_GATE) is False:
+        message = f"topologyManagerPolicyOptions requires the feature gate {_OPTIONS_GATE}"
+        yield reject(_CODE, message, featureGates={**config.feature_gates, _OPTIONS_GATE: True})
     if config.topology_manager_policy == "none":
         return
-    may_have_others = (
-        "TopologyManagerPolicyAlphaOptions" in gates or minor_version > NEWEST_KUBELET
-    )
     problems = []
     valid = {}
-    for name, value in config.topology_manager_policy_options.items():
-        if name == _CLOSEST_OPTION and not re.fullmatch(_GO_BOOLEAN, value):
-            problems.append(f"{name} must be true or false")
-        elif name in (_CLOSEST_OPTION, _LIMIT_OPTION) or may_have_others:
-            valid[name] = value
+    for name, value in options.items():
+        if problem := _option_problem(name, value, gates, minor_version):
+            problems.append(problem)
         else:
-            problems.append(f'"{redact(name)}" is unknown, or requires a disabled feature gate')
+            valid[name] = value
     if problems:
         message = f"topologyManagerPolicyOptions: {'; '.join(problems)}"
         yield reject(_CODE, message, topologyManagerPolicyOptions=valid or None)
 
 
-def numa_limit_errors(config: KubeletConfig) -> Iterator[ConfigError]:
-    """Validate ``max-allowable-numa-nodes`` for a machine whose NUMA nodes are unknown."""
-    options = dict(config.topology_manager_policy_options)
-    limit = options.pop(_LIMIT_OPTION, None)
-    if limit is None or config.topology_manager_policy == "none":
-        return
-    if not re.fullmatch(r"\+?[0-9]{1,18}", limit) or parse_int(limit) < _MIN_NUMA_LIMIT:
-        message = f"{_LIMIT_OPTION} must be an integer of at least {_MIN_NUMA_LIMIT}"
-        yield reject(_CODE, message, topologyManagerPolicyOptions=options or None)
+def numa_limit_error(
+    config: KubeletConfig, minor_version: int, node_count: int = 1
+) -> ConfigError | None:
+    """Validate ``max-allowable-numa-nodes``, and check that it allows `node_count` NUMA nodes."""
+    if config.topology_manager_policy == "none":
+        return None
+    is_configurable = kubelet_has(minor_version, Feature.NUMA_LIMIT_OPTION)
+    options = config.topology_manager_policy_options if is_configurable else {}
+    limit = options.get(_LIMIT_OPTION, str(DEFAULT_NUMA_LIMIT))
+    if not re.fullmatch(r"\+?[0-9]{1,18}", limit) or parse_int(limit) < DEFAULT_NUMA_LIMIT:
+        message = f"{_LIMIT_OPTION} must be an integer of at least {DEFAULT_NUMA_LIMIT}"
+    elif node_count > parse_int(limit):
+        message = (
+            f"this machine has {node_count} NUMA nodes, but the Topology Manager allows {limit} "
+            f"({_LIMIT_OPTION})"
+        )
+    else:
+        return None
+    if not is_configurable:
+        return reject(_CODE, message, topologyManagerPolicy="none")
+    raised = {**options, _LIMIT_OPTION: str(max(node_count, DEFAULT_NUMA_LIMIT))}
+    side_effects: tuple[str, ...] = ()
+    if node_count > DEFAULT_NUMA_LIMIT:
+        side_effects = ("With more than 8 NUMA nodes, pod admission can be slow.",)
+    fields = {"topologyManagerPolicyOptions": raised}
+    return ConfigError(_CODE, message, fields, side_effects=side_effects)
+
+
+def _option_problem(
+    name: str, value: str, gates: Collection[str], minor_version: int
+) -> str | None:
+    if name == _LIMIT_OPTION:
+        return None
+    if name == _CLOSEST_OPTION:
+        return None if re.fullmatch(_GO_BOOLEAN, value) else f"{name} must be true or false"
+    if minor_version > NEWEST_KUBELET:
+        return None
+    is_alpha = name in (_STRATEGY_OPTION, _WEIGHTS_OPTION)
+    if not is_alpha or not kubelet_has(minor_version, Feature.NUMA_SCORING):
+        return f'"{redact(name)}" is unknown to kubelet 1.{minor_version}'
+    if _ALPHA_GATE not in gates:
+        return f"{name} requires the feature gate {_ALPHA_GATE}"
+    if name == _STRATEGY_OPTION and value not in _STRATEGIES:
+        return f"{name} must be one of: {', '.join(_STRATEGIES)}"
+    if name == _WEIGHTS_OPTION and not _are_weights(value):
+        return f"{name} must list distinct resources with weights from 0 to 100, such as cpu=3"
+    return None
+
+
+def _are_weights(text: str) -> bool:
+    entries = [entry.partition("=") for entry in text.split(",") if entry.strip()]
+    weights = {resource.strip(): weight.strip() for resource, _, weight in entries}
+    return len(weights) == len(entries) and all(
+        re.fullmatch(_SCORED_RESOURCE, resource) and re.fullmatch(_WEIGHT, weight)
+        for resource, weight in weights.items()
+    )

@@ -8,7 +8,7 @@ from fractions import Fraction
 from heapq import nsmallest
 from typing import Any, ClassVar, Generic, TypeVar
 
-from attrs import asdict, define, field, frozen
+from attrs import asdict, astuple, define, field, frozen
 
 from memqos.memory_manager.config import DriftAssumption
 from memqos.memory_manager.fleet.results import NodeFailure, NodeOutcome, NodeResult
@@ -163,7 +163,7 @@ def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> Dri
         failures=totals["failures"],
         order_dependent=totals["order_dependent"],
         assumed=totals["assumed"],
-        skipped=dict(skipped),
+        skipped={item: skipped[item] for item in sorted(skipped, key=astuple)},
         drift_assumptions={reason: totals[reason] for reason in DriftAssumption if totals[reason]},
         newest_kubelet=totals["kubelet"],
         reboots=totals["reboots"],

@@ -49,7 +49,7 @@ class NodeResult:
         auto_bound_bytes: The automatic tolerance, if known.
         order_dependent: Whether a different pod order changes the verdict.
         assumed: Whether the kubelet configuration was assumed.
-        skipped: The checks that lacked an input. Empty for documents and metrics.
+        skipped: The checks that lacked an input.
         drift_assumption: Why the verdict follows KEP-6232, if it does.
         kubelet_version: The minor version, such as 37 for 1.37, if known.
         kernel_release: The output of ``uname -r``, if known.
@@ -296,8 +296,26 @@ def parse_validation(document: object, name: str) -> NodeResult:
         auto_bound_bytes=None if image is None else image + KernelImage.GRACE_BYTES,
         order_dependent=boolean(data.get("orderDependent", False), "$.orderDependent"),
         assumed=bool(items(data.get("assumptions"), "$.assumptions")),
+        skipped=tuple(_parse_skipped(data.get("skippedChecks"))),
         kubelet_version=_minor_version(data.get("kubeletVersion")),
     )
+
+
+def _parse_skipped(checks: object) -> Iterator[SkippedCheck]:
+    for index, item in enumerate(items(checks, "$.skippedChecks")):
+        path = f"$.skippedChecks[{index}]"
+        try:
+            yield _skipped_check(mapping(item, path))
+        except (KeyError, ValueError):
+            raise InputError("expected a check name and a known input", path=path) from None
+
+
+def _skipped_check(fields: Mapping[str, object]) -> SkippedCheck:
+    """Parse the fields or labels ``check`` and ``needs``; raise KeyError or ValueError."""
+    check = str(fields["check"])
+    if not re.fullmatch(r"[a-z0-9-]{1,63}", check):
+        raise ValueError("invalid check name")
+    return SkippedCheck(check, MissingInput(str(fields["needs"])))
 
 
 def _minor_version(version: object) -> int | None:
@@ -358,6 +376,7 @@ class NodeQuery:
         return {
             "decision": f'memqos_checkpoint_decision{{drift_tolerance="{option}"{extra}}}',
             "info": info,
+            "skipped": f"memqos_checkpoint_skipped_check{selector}",
             "drift": f"memqos_numa_node_memory_drift_bytes{selector}",
             "image": f"memqos_kernel_image_bytes{selector}",
             # The join excludes kubelet's own metric of the same name.
@@ -453,6 +472,7 @@ def _result(option: str | None, name: str, metrics: Mapping[str, Sequence[Sample
         auto_bound_bytes=bound,
         order_dependent=labels["order_dependent"] == "true",
         assumed=info.get("configuration") == "assumed",
+        skipped=tuple(_skipped_check(sample.labels) for sample in metrics["skipped"]),
         kubelet_version=_applied_version(info.get("kubelet")),
         kernel_release=info.get("kernel"),
         reboots=next((int(sample.value) for sample in metrics["reboots"]), 0),

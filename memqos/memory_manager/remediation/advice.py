@@ -10,16 +10,17 @@ from attrs import evolve, field, frozen
 from memqos._util import StrEnum
 from memqos.errors import require_type
 from memqos.kubelet.feature_gates import describe_gate_repair
+from memqos.kubelet.validation.error import UNPINNED
+from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.assignments import AssignmentFailure
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
-from memqos.memory_manager.config import DRIFT_TOLERANCE, POD_LEVEL_GATE
+from memqos.memory_manager.config import POD_LEVEL_GATE
 from memqos.memory_manager.drift import Difference
 from memqos.memory_manager.drift_cause import explain_drift, is_crash_kernel_loss
 from memqos.memory_manager.iomem import ImageStatus, KernelImage
 from memqos.memory_manager.other_managers import CPU_CHECKPOINT, StartupFailure
 from memqos.memory_manager.reasons import Reason, Verdict
 from memqos.memory_manager.remediation.config_fixes import (
-    UNPINNED,
     describe_side_effects,
     explain_reservation,
     loses_pinning,
@@ -148,7 +149,7 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
 
 
 def advise_failure(inputs: ValidationInput, failure: StartupFailure) -> Remedy:
-    """Recommend a remedy for a failure of the CPU or Topology Manager.
+    """Recommend a remedy for a failure outside the Memory Manager.
 
     Args:
         inputs: The node that was validated.
@@ -165,7 +166,7 @@ def advise_failure(inputs: ValidationInput, failure: StartupFailure) -> Remedy:
         action=Action.CONFIGURE,
         explanation=failure.message,
         fields=failure.fields,
-        side_effects=describe_side_effects(inputs, failure.fields),
+        side_effects=(*failure.side_effects, *describe_side_effects(inputs, failure.fields)),
     )
 
 
@@ -256,11 +257,10 @@ def _configure(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     fields = repair_config(inputs)
     explanation = "kubelet rejects its configuration before it reads the checkpoint"
     policy = fields.get("memoryManagerPolicy")
-    threshold = (inputs.config and inputs.config.memory_available) or ""
-    if not inputs.machine_known and threshold.endswith("%"):
-        # Corrected amounts cannot be calculated without the capacity.
-        return Remedy(action=Action.CONFIGURE, explanation=explanation)
-    if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and inputs.config is not None:
+    is_sum_known = inputs.machine_known or not (
+        inputs.config and inputs.config.has_relative_threshold
+    )
+    if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and inputs.config and is_sum_known:
         explanation = explain_reservation(inputs.config, inputs.machine)
     elif decision.reason is Reason.UNKNOWN_POLICY and policy:
         explanation += f' (did you mean "{policy}"?)'

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import Any
 
 from attrs import evolve
 
-from memqos._util import nearest, parse_int
 from memqos.kubelet.config import (
     MEMORY_AVAILABLE,
     KubeletConfig,
@@ -18,13 +16,13 @@ from memqos.kubelet.config import (
 )
 from memqos.kubelet.reservations import reserved_hugepages, without_reservation
 from memqos.kubelet.validation import validate_config
+from memqos.kubelet.validation.error import describe_changes
+from memqos.kubelet.validation.memory_manager import memory_manager_errors, whole_reservations
+from memqos.kubelet.validation.policy_options import repair_options
 from memqos.memory_manager.config import (
-    DRIFT_TOLERANCE,
-    GATE,
     excess_reservation,
     node_reservation,
     recorded_reservations,
-    resolve_tolerance,
     settings_from_config,
 )
 from memqos.memory_manager.machine import Machine, SystemReserved
@@ -37,15 +35,8 @@ from memqos.versions import Feature, kubelet_has
 
 # The same as kubelet's default hard eviction threshold.
 _DEFAULT_RESERVATION = "100Mi"
-
-UNPINNED = "The memory of Guaranteed pods is no longer pinned to NUMA nodes."
-_ALLOCATABLE_CHANGES = "The node's allocatable resources change."
-_SIDE_EFFECTS = {
-    "systemReserved": _ALLOCATABLE_CHANGES,
-    "kubeReserved": _ALLOCATABLE_CHANGES,
-    "evictionHard": "The threshold at which kubelet evicts pods changes.",
-    "topologyManagerPolicyOptions": "With more than 8 NUMA nodes, pod admission can be slow.",
-}
+# Correcting one error can reveal another.
+_VALIDATION_STAGES = 3
 
 
 def loses_pinning(inputs: ValidationInput, policy: str) -> bool:
@@ -59,20 +50,19 @@ def describe_side_effects(
     """Describe the side effects of setting `fields`, including any remaining failure."""
     if inputs.config is None:
         return ()
-    effects = [_SIDE_EFFECTS[name] for name in fields if name in _SIDE_EFFECTS]
-    if fields.get("topologyManagerPolicy") == "none":
-        effects.append("CPUs, memory and devices are no longer aligned to NUMA nodes.")
-    if fields.get("memoryManagerPolicy") == "None":
-        effects.append(UNPINNED)
+    effects = list(describe_changes(fields))
     gates = {} if "featureGates" in fields else inputs.feature_gates
     fixed = evolve(inputs, config=inputs.config.with_fields(fields), feature_gates=gates)
     decision = evaluate(fixed)
+    failures = [failure.check for failure in decision.other_failures]
     if not decision.memory_checks_pass:
+        failures.insert(0, "reservation-exceeds-capacity" if decision.excess else decision.reason)
+    if failures:
         effects.append(
-            f"kubelet will still fail, with {decision.reason}. Run this check again for the "
-            "next step."
+            f"kubelet will still fail, with {' and '.join(failures)}. Run this check again for "
+            "the next step."
         )
-    return tuple(dict.fromkeys(effects))
+    return tuple(effects)
 
 
 def repair_config(inputs: ValidationInput) -> dict[str, object]:
@@ -88,9 +78,10 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
     fixed = evolve(config, feature_gates=inputs.gates)
     corrections: dict[str, object] = {}
     has_kep = inputs.configured_assumption is not None
-    for error in validate_config(fixed, inputs.minor_version, kep_6232=has_kep):
-        corrections.update(error.fields)
-    fixed = fixed.with_fields(corrections)
+    for _ in range(_VALIDATION_STAGES):
+        for error in validate_config(fixed, inputs.minor_version, kep_6232=has_kep):
+            corrections.update(error.fields)
+        fixed = fixed.with_fields(corrections)
     for repair in (
         _fix_policy,
         _fix_options,
@@ -105,6 +96,8 @@ def repair_config(inputs: ValidationInput) -> dict[str, object]:
         return {}
     before = _fields(config)
     after = _fields(fixed)
+    if any(item.has_fraction for item in config.reserved_memory):
+        corrections["reservedMemory"] = after["reservedMemory"]
     return corrections | {name: value for name, value in after.items() if value != before[name]}
 
 
@@ -116,10 +109,7 @@ def _fields(config: KubeletConfig) -> dict[str, object]:
         "systemReserved": dict(config.system_reserved),
         "kubeReserved": dict(config.kube_reserved),
         "evictionHard": dict(config.eviction_hard or {}),
-        "reservedMemory": [
-            {"numaNode": item.numa_node, "limits": {k: str(v) for k, v in item.limits.items()}}
-            for item in config.reserved_memory
-        ],
+        "reservedMemory": [item.document() for item in config.reserved_memory],
     }
 
 
@@ -132,28 +122,9 @@ def _fix_policy(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig
 
 
 def _fix_options(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    configured = config.memory_manager_policy_options
-    key = nearest(DRIFT_TOLERANCE, configured)  # the key may be misspelled
-    value = configured[key] if key else None
     if inputs.configured_assumption is None:
         return config
-    # Never enable the gate: it would stop every released kubelet.
-    has_gate = config.feature_gates.get(GATE, False)
-    if value is None or not has_gate or config.memory_manager_policy != "Static":
-        return evolve(config, memory_manager_policy_options={})
-    options = {DRIFT_TOLERANCE: value}
-    if isinstance(resolve_tolerance(options, gate=True, image=None), ConfigRejection):
-        options = {DRIFT_TOLERANCE: _nearest_tolerance(value)}
-    return evolve(config, memory_manager_policy_options=options)
-
-
-def _nearest_tolerance(value: str) -> str:
-    """Correct an invalid tolerance. Zero becomes ``off``, and unknown text becomes ``auto``."""
-    text = value.strip().lower()
-    size = re.fullmatch(r"(\d+)\s*([kmgt])i?b?", text)
-    if size and parse_int(size[1]):
-        return f"{size[1]}{size[2].upper()}i"
-    return "off" if text == "off" or not text.strip("+-.0kmgtib ") else "auto"
+    return evolve(config, memory_manager_policy_options=repair_options(config))
 
 
 def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
@@ -170,6 +141,8 @@ def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> Kubelet
             kube_reserved=fields.get("kubeReserved", config.kube_reserved),
             eviction_hard=fields.get("evictionHard", config.eviction_hard),
         )
+    if config.memory_manager_policy == "Static":
+        config = config.with_fields(whole_reservations(config))
     reserves_memory = MEMORY in node_reservation(config, inputs.machine)
     if config.memory_manager_policy == "Static" and not reserves_memory:
         config = evolve(
@@ -259,6 +232,9 @@ def _fix_reserved_memory(inputs: ValidationInput, config: KubeletConfig) -> Kube
             config, inputs.machine, minor_version=inputs.minor_version, kep_6232=True
         )
         return config if settings.config_rejection is None else evolve(config, reserved_memory=())
+    if config.has_relative_threshold and not inputs.machine_known:
+        error = next(memory_manager_errors(config, None), None)
+        return config.with_fields(error.fields) if error else config
     nodes = [node.id for node in inputs.machine.nodes]
     required = node_reservation(config, inputs.machine)[MEMORY].value
     shares = dict.fromkeys(nodes, 0)

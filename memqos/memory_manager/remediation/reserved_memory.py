@@ -11,8 +11,9 @@ from attrs import evolve, frozen
 from memqos.errors import InputError
 from memqos.kubelet.config import MEMORY_AVAILABLE, KubeletConfig, eviction_threshold_bytes
 from memqos.kubelet.merge import DEFAULT_EVICTION_HARD
+from memqos.kubelet.validation.allocatable import reservation_errors
 from memqos.memory_manager.checkpoint.loader import LoadFailure
-from memqos.memory_manager.config import check_reservations, excess_reservation, node_reservation
+from memqos.memory_manager.config import excess_reservation, node_reservation
 from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved, default_state
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.remediation.advice import Action, Remedy
@@ -161,14 +162,10 @@ def reserve_memory(
     current = {} if numa_nodes else _valid_shares(config, required, headroom)
     shares = current or _distribute(required, headroom)
     fields["reservedMemory"] = [
-        {
-            "numaNode": entry.numa_node,
-            "limits": {resource: str(size) for resource, size in entry.limits.items()},
-        }
-        for entry in build_reserved_memory(config, machine, shares, {})
+        entry.document() for entry in build_reserved_memory(config, machine, shares, {})
     ]
     refusal = None
-    invalid = check_reservations(config, minor_version)
+    invalid = next(reservation_errors(config, minor_version), None)
     if invalid is not None:
         refusal = invalid.message
     elif not required:

@@ -7,18 +7,13 @@ from collections.abc import Iterator
 
 from attrs import frozen
 
+from memqos.manifests.names import node_argument
 from memqos.memory_manager.remediation.advice import Action, Remedy
 from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, Command, Edit, Step
 
 
 # While kubelet is down, nothing confirms that a pod is deleted, and a plain drain waits forever.
-_DRAIN = Step(
-    "Drain the node.",
-    Command(
-        ("kubectl", "drain", "NODE", "--ignore-daemonsets", "--skip-wait-for-delete-timeout=60")
-    ),
-)
-_UNCORDON = Step("Uncordon the node.", Command(("kubectl", "uncordon", "NODE")))
+_DRAIN_OPTIONS = ("--ignore-daemonsets", "--skip-wait-for-delete-timeout=60")
 _ENABLE_UNIT = Step("For future boots, enable memqos-rebaseline.service (examples/systemd).")
 
 
@@ -27,6 +22,7 @@ class NodeAccess:
     """The paths and privileges needed to build commands for a node.
 
     Attributes:
+        name: The name of the Node object, or None if it is unknown.
         checkpoint: the path of ``memory_manager_state``.
         local_copy: The path of the checkpoint in a local snapshot, or None on a live node.
         unit: the systemd unit that runs kubelet, None if unknown.
@@ -37,6 +33,7 @@ class NodeAccess:
         options: the arguments that select this node's inputs.
     """
 
+    name: str | None = None
     checkpoint: str = "/var/lib/kubelet/memory_manager_state"
     local_copy: str | None = None
     unit: str | None = None
@@ -114,15 +111,16 @@ def main_command(remedy: Remedy, node: NodeAccess) -> Command | None:
 
 
 def _reset_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
+    name = node_argument(node.name)
     if remedy.needs_drain:
-        yield _DRAIN
+        yield Step("Drain the node.", Command(("kubectl", "drain", name, *_DRAIN_OPTIONS)))
     yield _control("stop", node)
     if remedy.fields:
         yield _edit(remedy)
     yield Step("Move the state file aside.", main_command(remedy, node))
     yield _control("start", node)
     if remedy.needs_drain:
-        yield _UNCORDON
+        yield Step("Uncordon the node.", Command(("kubectl", "uncordon", name)))
 
 
 def _edit(remedy: Remedy) -> Step:

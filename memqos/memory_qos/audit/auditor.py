@@ -307,7 +307,7 @@ def _audit(
     elif rollback and not has_config:
         notes.append("assuming that the MemoryQoS gate is off, which affects what a resize clears")
     plan = validate_and_calculate(
-        _turned_off(config) if is_preview else config, node, node_pods, driver
+        _turned_off(config) if is_preview else config, node, node_pods, driver, is_running=True
     )
     # A kubelet cannot be running with a configuration that it rejects.
     is_comparable = (has_config or rollback) and plan.kubelet_starts

@@ -5,12 +5,18 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
+from attrs import evolve
+
 from memqos._util import parse_int
-from memqos.kubelet.config import smaller_reservations
-from memqos.kubelet.reservations import reserved_hugepages, without_reservation
-from memqos.kubelet.validation import memory_manager_errors
+from memqos.kubelet.validation import ConfigError, manager_errors
+from memqos.kubelet.validation.error import describe_changes
 from memqos.kubelet.validation.features import DRA_GATE
-from memqos.kubelet.validation.topology import numa_limit_errors
+from memqos.kubelet.validation.node import (
+    active_swap_error,
+    cgroup_v1_errors,
+    requires_cgroup_v2,
+    systemd_driver_errors,
+)
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod, pod_request, to_bytes
 from memqos.memory_qos.advice import (
@@ -28,12 +34,10 @@ from memqos.memory_qos.plan.pod_checks import fits_node
 from memqos.memory_qos.plan.swap_checks import stall_findings, unused_swap_findings
 from memqos.quantity import format_bytes
 from memqos.results import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step
-from memqos.versions import Feature, kubelet_has
 
 
 # Alpha feature gates whose cgroups and values are not modeled.
 _NOT_PLANNED = ("QOSReserved", DRA_GATE, "NodeSystemPartition")
-_INVALID_AMOUNTS = (FindingCode.RESERVATION_INVALID, FindingCode.EVICTION_INVALID)
 _FIRST_KERNEL = (5, 9)  # memory.high can livelock on older kernels (commit b3ff92916af3)
 
 
@@ -55,100 +59,57 @@ def kernel_livelock(node: NodeFacts, severity: Severity) -> Finding | None:
     )
 
 
-def startup_errors(plan: Plan) -> Iterator[Finding]:
-    """Yield the reasons why kubelet does not start on this node."""
-    yield from _config_errors(plan)
-    minor_version = plan.config.minor_version
-    requires_v2 = plan.config.kubelet.fail_cgroup_v1
-    if requires_v2 is None:
-        requires_v2 = kubelet_has(minor_version, Feature.FAIL_CGROUP_V1)
-    if plan.node.cgroup_version == 1 and requires_v2:
+def startup_errors(plan: Plan, *, is_running: bool) -> Iterator[Finding]:
+    """Yield the reasons why kubelet does not start on this node, except `swap_rejection`.
+
+    A kubelet that `is_running` has evidently accepted its memoryManagerPolicyOptions.
+    """
+    config, node = plan.config, plan.node
+    errors = config.errors or manager_errors(
+        config.kubelet,
+        config.minor_version,
+        capacity_bytes=node.capacity_bytes,
+        hugepages=dict(node.hugepages_by_size or ()) or None,
+        kep_6232=config.may_have_kep_6232 and not is_running,
+    )
+    yield from map(_rejection, errors)
+    if node.cgroup_version == 1 and requires_cgroup_v2(config.kubelet, config.minor_version):
         yield _finding(
             FindingCode.CGROUP_V1_REFUSED,
             Severity.ERROR,
-            f"kubelet 1.{minor_version} does not start on cgroup v1 unless failCgroupV1 is false.",
-            enable_cgroup_v2(plan.node.name),
+            f"kubelet 1.{config.minor_version} does not start on cgroup v1 unless failCgroupV1 "
+            "is false.",
+            enable_cgroup_v2(node.name),
         )
-    elif plan.node.cgroup_version == 1 and plan.config.kubelet.single_process_oom_kill is False:
-        yield _finding(
-            FindingCode.CGROUP_V1_REFUSED,
-            Severity.ERROR,
-            "kubelet does not start on cgroup v1 if singleProcessOOMKill is false.",
-            configure("Remove the field.", singleProcessOOMKill=None),
-        )
-    reservation, capacity = plan.allocatable.reservation, plan.node.capacity_bytes
-    is_valid = not any(error.code in _INVALID_AMOUNTS for error in plan.config.errors)
-    if is_valid and reservation is not None and capacity is not None and reservation > capacity:
-        yield _finding(
-            FindingCode.RESERVATION_EXCEEDS_CAPACITY,
-            Severity.ERROR,
-            f"kubelet refuses to start: {format_bytes(reservation)} is reserved, but the node "
-            f"has {format_bytes(capacity)}.",
-            configure(
-                "Lower the reservations.", **smaller_reservations(plan.config.kubelet, capacity)
-            ),
-        )
-    if plan.driver is not Driver.SYSTEMD:
+    elif node.cgroup_version == 1:
+        yield from map(_rejection, cgroup_v1_errors(config.kubelet))
+    if plan.driver is Driver.SYSTEMD:
+        yield from map(_rejection, systemd_driver_errors(config.kubelet))
+
+
+def swap_rejection(plan: Plan, *, may_have_flag: bool) -> Iterator[Finding]:
+    """Check ``failSwapOn``. The finding is only a warning if a flag may override the field."""
+    error = active_swap_error(plan.config.kubelet)
+    if error is None or not plan.node.swap_bytes:
         return
-    root = _cgroup_root(plan)
-    if "_" in root:
-        yield _finding(
-            FindingCode.CGROUP_ROOT_UNDERSCORE,
-            Severity.ERROR,
-            f"kubelet panics with the systemd driver because cgroupRoot {root} has an underscore.",
-            configure(
-                "Use a hyphen. kubelet turns it into an underscore in the slice name.",
-                cgroupRoot=root.replace("_", "-"),
-            ),
+    finding = _rejection(error)
+    if may_have_flag:
+        message = (
+            "The Node reports swap, but failSwapOn is true in this configuration. kubelet starts "
+            "with it only if the flag --fail-swap-on=false overrides the field."
         )
-    for cgroup in _reserved_cgroups(plan):
-        if cgroup.path.endswith(".service.slice"):
-            yield _finding(
-                FindingCode.RESERVED_SERVICE,
-                Severity.ERROR,
-                f"kubelet refuses to start: the {cgroup.role} cgroup {cgroup.path} does not "
-                "exist. The systemd driver requires a slice, not a service.",
-                configure(
-                    "Stop enforcing this reservation, or name an existing slice.",
-                    enforceNodeAllocatable=_enforced_without(plan, cgroup.role),
-                ),
-            )
+        finding = evolve(finding, severity=Severity.WARNING, message=message)
+    yield finding
 
 
-def _config_errors(plan: Plan) -> Iterator[Finding]:
-    errors = plan.config.errors
-    if not errors:
-        yield from _check_reserved_hugepages(plan)
-        hugepages = dict(plan.node.hugepages_by_size or ()) or None
-        errors = (
-            *numa_limit_errors(plan.config.kubelet),
-            *memory_manager_errors(plan.config.kubelet, plan.node.capacity_bytes, hugepages),
-        )
-    for error in errors:
-        yield _finding(
-            FindingCode(error.code),
-            Severity.ERROR,
-            f"kubelet refuses to start: {error.message}",
-            configure(error.fix, *error.side_effects, **error.fields),
-        )
-
-
-def _check_reserved_hugepages(plan: Plan) -> Iterator[Finding]:
-    reserved = reserved_hugepages(plan.config.kubelet)
-    for resource, capacity in plan.node.hugepages_by_size or ():
-        if reserved.get(resource, 0) > capacity:
-            repaired = without_reservation(plan.config.kubelet, resource)
-            yield _finding(
-                FindingCode.RESERVATION_EXCEEDS_CAPACITY,
-                Severity.ERROR,
-                f"kubelet refuses to start: {format_bytes(reserved[resource])} of {resource} is "
-                f"reserved, but the node has {format_bytes(capacity)}.",
-                configure(
-                    "Allocate more hugepages, or remove the reservation.",
-                    systemReserved=repaired.system_reserved,
-                    kubeReserved=repaired.kube_reserved,
-                ),
-            )
+def _rejection(error: ConfigError) -> Finding:
+    side_effects = (*describe_changes(error.fields), *error.side_effects)
+    return _finding(
+        FindingCode(error.code),
+        Severity.ERROR,
+        f"kubelet refuses to start: {error.message}",
+        configure(error.fix, *side_effects, **error.fields),
+    )
 
 
 def node_findings(
@@ -186,14 +147,6 @@ def _finding(code: FindingCode, severity: Severity, message: str, advice: Advice
     return Finding(code=code, severity=severity, message=message, advice=advice)
 
 
-def _enforced_without(plan: Plan, role: str, instead: str | None = None) -> list[str]:
-    """Return ``enforceNodeAllocatable`` with one key removed or replaced."""
-    keys = [
-        instead if key == role else key for key in plan.config.kubelet.enforce_node_allocatable
-    ]
-    return [key for key in keys if key is not None] or ["none"]
-
-
 def _cgroup_root(plan: Plan) -> str:
     return plan.config.kubelet.cgroup_root.rstrip("/")
 
@@ -213,14 +166,7 @@ def _check_platform(plan: Plan) -> Iterator[Finding]:
         livelock = kernel_livelock(node, Severity.WARNING if config.throttles else Severity.INFO)
         if livelock is not None:
             yield livelock
-    if node.swap_bytes and config.kubelet.fail_swap_on:
-        yield _finding(
-            FindingCode.SWAP_REFUSED,
-            Severity.WARNING,
-            "The node has swap, so kubelet starts only if failSwapOn is false in its "
-            "configuration or flags.",
-            configure("Allow kubelet to start with swap.", failSwapOn=False),
-        )
+    yield from swap_rejection(plan, may_have_flag=node.runs_with_swap)
 
 
 def _check_ignored_settings(plan: Plan) -> Iterator[Finding]:
@@ -295,10 +241,14 @@ def _move_root(plan: Plan, explanation: str, root: str) -> Advice:
 
 
 def _check_reserved_cgroup(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Finding]:
+    keys = [
+        f"{key}-compressible" if key == cgroup.role else key
+        for key in plan.config.kubelet.enforce_node_allocatable
+    ]
     advice = configure(
         "Enforce only the CPU reservation.",
         f"kubelet stops managing the memory of {cgroup.path}, and does not reset its values.",
-        enforceNodeAllocatable=_enforced_without(plan, cgroup.role, f"{cgroup.role}-compressible"),
+        enforceNodeAllocatable=keys,
     )
     limit = format_bytes(parse_int(cgroup.files["memory.max"]))
     if "memory.min" not in cgroup.files:

@@ -10,19 +10,20 @@ from memqos.errors import (
     InputError,
     require_flags,
 )
+from memqos.kubelet.validation.node import SWAP_CHECK
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.calculator import plan_files
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
-from memqos.memory_qos.findings import Finding
+from memqos.memory_qos.findings import Finding, FindingCode
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_plan
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver
 from memqos.memory_qos.plan.diff import change_findings, changes_between
-from memqos.memory_qos.plan.node_checks import node_findings, startup_errors
+from memqos.memory_qos.plan.node_checks import node_findings, startup_errors, swap_rejection
 from memqos.memory_qos.plan.pod_checks import pod_findings
 from memqos.memory_qos.plan.side_effects import SideEffectCache, with_side_effects
-from memqos.results import MissingInput, MissingInputError, SkippedCheck
+from memqos.results import KUBELET_CONFIGURATION, MissingInput, MissingInputError, SkippedCheck
 
 
 def plan_cgroups(
@@ -77,31 +78,79 @@ def plan_cgroups(
         raise InputError(f"node {node.name} runs Windows, which has no cgroups")
     config = resolve_config(kubelet, minor_version=requested_version or node.minor_version)
     driver = Driver(driver or kubelet.cgroup_driver or Driver.SYSTEMD)
-    plan = validate_and_calculate(config, node, active, driver)
+    plan = _checked_plan(config, node, active, driver, colocated=colocated)
+    findings = tuple(
+        _preview_fix(item, plan, active, colocated=colocated) for item in plan.findings
+    )
     plan = evolve(
-        plan, pods=active, version_assumed=config.version_assumed, notes=(*kubelet.notes, *notes)
+        plan,
+        findings=findings,
+        pods=active,
+        version_assumed=config.version_assumed,
+        notes=(*kubelet.notes, *notes),
     )
     if has_manifests and not allow_empty and plan.lacks_pods:
         raise MissingInputError(
             MissingInput.PODS, "the manifests define no pods; render them, or set allow_empty"
         )
+    return plan
+
+
+def _checked_plan(
+    config: MemoryQOSConfig,
+    node: NodeFacts,
+    pods: Sequence[Pod],
+    driver: Driver,
+    *,
+    colocated: bool,
+) -> Plan:
+    plan = validate_and_calculate(config, node, pods, driver)
     if not plan.kubelet_starts:
         return plan
-    findings = (*node_findings(plan, active, colocated=colocated), *_check_pods(plan, active))
+    findings = (*node_findings(plan, pods, colocated=colocated), *_check_pods(plan, pods))
     return evolve(
         plan,
         findings=findings,
-        skipped=tuple(_skipped_checks(plan, active, colocated=colocated)),
+        skipped=tuple(_skipped_checks(plan, pods, colocated=colocated)),
     )
 
 
+def _preview_fix(finding: Finding, plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Finding:
+    """Add the findings that a node-wide problem hides to the side effects of its fix."""
+    if not finding.prevents_startup and finding.code is not FindingCode.CGROUP_V1:
+        return finding
+    (edit,) = finding.advice.edits
+    kubelet, node = plan.config.kubelet, plan.node
+    if edit.target == KUBELET_CONFIGURATION:
+        kubelet = kubelet.with_fields(edit.fields)
+    else:  # the only other fix is a kernel parameter
+        node = evolve(node, cgroup_version=2)
+    version = None if plan.config.version_assumed else plan.config.minor_version
+    try:
+        config = resolve_config(kubelet, minor_version=version)
+    except InputError:  # the fix enables Memory QoS on an unsupported version
+        return finding
+    fixed = _checked_plan(config, node, pods, plan.driver, colocated=colocated)
+    known = {item.message for item in plan.findings}
+    codes = sorted({item.code for item in fixed.findings if item.message not in known})
+    if not codes:
+        return finding
+    effects = (*finding.advice.side_effects, f"The fix reveals new findings: {', '.join(codes)}.")
+    return evolve(finding, advice=evolve(finding.advice, side_effects=effects))
+
+
 def validate_and_calculate(
-    config: MemoryQOSConfig, node: NodeFacts, pods: Iterable[Pod], driver: Driver
+    config: MemoryQOSConfig,
+    node: NodeFacts,
+    pods: Iterable[Pod],
+    driver: Driver,
+    *,
+    is_running: bool = False,
 ) -> Plan:
     """Calculate the cgroup values, or return a plan that lists only kubelet's startup errors."""
     # A rejected value, such as an infinite factor, must not reach the formulas for pods.
     empty = plan_files(config, node, (), driver)
-    if reasons := tuple(startup_errors(empty)):
+    if reasons := tuple(startup_errors(empty, is_running=is_running)):
         skipped = SkippedCheck("cgroup-values", MissingInput.VALID_KUBELET_CONFIG)
         return evolve(empty, cgroups=(), findings=reasons, skipped=(skipped,))
     return plan_files(config, node, pods, driver)
@@ -134,10 +183,7 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
             yield SkippedCheck("memory-high-without-limit", MissingInput.NODE_CAPACITY)
     if config.throttles and node.kernel_version is None:
         yield SkippedCheck("kernel-livelock", MissingInput.KERNEL_VERSION)
-    if config.allows_swap and not config.kubelet.fail_swap_on and node.swap_bytes is None:
-        yield SkippedCheck("swap-limits", MissingInput.SWAP_CAPACITY)
-        if config.throttles:
-            yield SkippedCheck("throttled-without-swap", MissingInput.SWAP_CAPACITY)
+    yield from _skipped_swap_checks(config, node)
     if config.kubelet.memory_manager_policy == "Static":
         yield SkippedCheck("reserved-memory-nodes", MissingInput.NUMA_TOPOLOGY)
         if config.kubelet.unspecified_fields:
@@ -149,6 +195,20 @@ def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iter
         yield SkippedCheck("node-totals", MissingInput.POD_PLACEMENT)
 
 
+def _skipped_swap_checks(config: MemoryQOSConfig, node: NodeFacts) -> Iterator[SkippedCheck]:
+    kubelet = config.kubelet
+    if node.swap_bytes and kubelet.fail_swap_on and kubelet.is_partial:
+        yield SkippedCheck(SWAP_CHECK, MissingInput.KUBELET_CONFIG)
+    if node.swap_bytes is not None or not config.allows_swap:
+        return
+    if kubelet.fail_swap_on:
+        yield SkippedCheck(SWAP_CHECK, MissingInput.SWAP_CAPACITY)
+        return
+    yield SkippedCheck("swap-limits", MissingInput.SWAP_CAPACITY)
+    if config.throttles:
+        yield SkippedCheck("throttled-without-swap", MissingInput.SWAP_CAPACITY)
+
+
 def compare_plans(current: Plan, proposed: Plan) -> Plan:
     """Determine which values change, and when, if a running node switches to a new plan.
 
@@ -158,16 +218,21 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
 
     Returns:
         The proposed plan with `changes` set, and with findings about stale values added.
-        `changes` is None if kubelet rejects either configuration.
+        `changes` is None unless both plans have values; see `Plan.has_values`.
     """
-    if not current.kubelet_starts:
+    if not current.has_values:
         errors = tuple(
             evolve(finding, message=f"With the current configuration, {finding.message}")
             for finding in current.findings
         )
         return evolve(proposed, findings=(*errors, *proposed.findings))
-    if not proposed.kubelet_starts:
+    if not proposed.has_values:
         return proposed
+    if not current.config.kubelet.fail_swap_on:
+        # The current configuration explains why kubelet runs with swap, so no flag is implied.
+        others = [item for item in proposed.findings if item.code is not FindingCode.SWAP_REFUSED]
+        swap = swap_rejection(proposed, may_have_flag=False)
+        proposed = evolve(proposed, findings=(*swap, *others))
     changes = changes_between(current, proposed)
     findings = (*change_findings(current, proposed, changes), *proposed.findings)
     return evolve(proposed, changes=changes, findings=findings)

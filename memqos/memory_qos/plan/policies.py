@@ -145,6 +145,7 @@ def compare_policies(
     is_enabled = resolve_config(kubelet, minor_version=known_version).enabled
     gates = {**kubelet.feature_gates, "MemoryQoS": True}
     kubelet = evolve(kubelet, memory_reservation_policy=Policy.TIERED, feature_gates=gates)
+    kubelet = evolve(kubelet, fail_swap_on=False)  # swap does not affect protection
     tiered = plan_cgroups(kubelet, node, pods, kubelet_version=known_version)
     if not tiered.kubelet_starts:
         return PolicyComparison(

@@ -2,10 +2,13 @@
 
 import io
 import tarfile
+from pathlib import Path
 
 import pytest
 
-from memqos.adapters.cluster.reader_pod import remove_pod
+from memqos.adapters.cluster.reader_pod import record_node_name, remove_pod
+from memqos.adapters.fs.roots import open_host
+from memqos.adapters.node.node_name import read_node_name
 
 
 @pytest.mark.parametrize("cgroup", ["pod12-34", "kubepods-burstable-pod12_34.slice"])
@@ -17,3 +20,13 @@ def test_remove_pod_handles_both_cgroup_drivers(cgroup: str) -> None:
 
     with tarfile.open(fileobj=io.BytesIO(remove_pod(snapshot.getvalue(), "12-34"))) as archive:
         assert archive.getnames() == ["pod56-78/memory.min"]
+
+
+def test_recorded_node_name_is_read_from_the_snapshot(tmp_path: Path) -> None:
+    snapshot = io.BytesIO()
+    with tarfile.open(fileobj=snapshot, mode="w") as archive:
+        archive.addfile(tarfile.TarInfo("proc/meminfo"))
+    path = tmp_path / "node.tar"
+    path.write_bytes(record_node_name(snapshot.getvalue(), "worker-1"))
+
+    assert read_node_name(open_host(path)) == "worker-1"

@@ -133,6 +133,75 @@ def test_memory_options_alone_do_not_imply_a_cpu_policy(tmp_path: Path) -> None:
     assert [item["check"] for item in result["skippedChecks"]] == ["cpu-manager-state"]
 
 
+def test_cpu_state_edited_by_hand_fails_its_checksum(tmp_path: Path) -> None:
+    root = copy_node("cpu-state", tmp_path)
+    state = root / KUBELET / "cpu_manager_state"
+    state.write_text(state.read_text().replace("0-3", "0-7"))
+    for version in ("1.35", "1.37"):
+        answer = memqos(
+            "validate-checkpoint", "--root", root, "--kubelet-version", version, "-o", "json"
+        )
+        assert "checksum does not match" in answer.json["otherFailures"][0]["message"]
+
+
+@pytest.mark.parametrize(("name", "drained"), [("worker-7", "worker-7"), ("--all", "NODE")])
+def test_drain_step_names_the_node_of_a_snapshot(name: str, drained: str, tmp_path: Path) -> None:
+    root = copy_node("cpu-state", tmp_path)
+    (root / "etc/systemd/system").mkdir(parents=True)
+    (root / "etc/systemd/system/kubelet.service").write_text(
+        f"[Service]\nExecStart=/bin/kubelet --kubeconfig=/a --hostname-override={name}\n"
+    )
+    memqos("snapshot", "--root", root, tmp_path / "node.tar")
+    for command in ("validate-checkpoint", "forecast-reboot"):
+        answer = memqos(command, "--root", tmp_path / "node.tar")
+        assert f"kubectl drain {drained} " in answer.out
+        assert f"kubectl uncordon {drained}\n" in answer.out
+
+
+SWAPS_HEADER = "Filename Type Size Used Priority\n"
+ACTIVE_SWAP = SWAPS_HEADER + "/swap.img file 1024 0 -2\n"
+
+
+@pytest.mark.parametrize(
+    ("swaps", "fields", "exit_code", "needs"),
+    [
+        (ACTIVE_SWAP, {}, 1, None),
+        (ACTIVE_SWAP, {"failSwapOn": False}, 0, None),
+        (ACTIVE_SWAP, None, 0, "kubelet-config"),
+        (SWAPS_HEADER, {}, 0, None),
+        (None, {}, 0, "swap-devices"),
+    ],
+)
+def test_swap_fails_only_with_a_swap_device_and_a_known_configuration(
+    swaps: str | None, fields: Any, exit_code: int, needs: str | None, tmp_path: Path
+) -> None:
+    root = copy_node("admission", tmp_path, **fields or {})
+    meminfo = root / "proc/meminfo"
+    meminfo.write_text(meminfo.read_text() + "SwapTotal: 1024 kB\n")
+    if swaps is not None:
+        (root / "proc/swaps").write_text(swaps)
+    if fields is None:
+        (root / KUBELET / "config.yaml").unlink()
+    memqos("snapshot", "--root", root, tmp_path / "node.tar")
+
+    for answer in (validate(root), validate(tmp_path / "node.tar")):
+        skipped = {item["check"]: item["needs"] for item in answer.json["skippedChecks"]}
+        assert (answer.code, skipped.get("swap-refused")) == (exit_code, needs)
+    resize(root, -1)
+    assert memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json").json["written"]
+
+
+def test_skipped_checks_survive_in_saved_results_and_metrics(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path)
+    (root / KUBELET / "cpu_manager_state").unlink()
+
+    report = memqos("report-drift", "-", stdin=validate(root).out.encode())
+    metrics = memqos("validate-checkpoint", "--root", root, "-o", "prometheus")
+
+    assert "Skipped on 1 node: cpu-manager-state" in report.out
+    assert 'skipped_check{check="cpu-manager-state",needs="cpu-checkpoint"} 1' in metrics.out
+
+
 def test_numa_limit_does_not_apply_without_a_topology_policy(tmp_path: Path) -> None:
     assert validate(copy_node("many-numa-nodes", tmp_path, topologyManagerPolicy="none")).code == 0
 

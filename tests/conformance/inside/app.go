@@ -87,3 +87,6 @@ func BuildNodeConfig(config *kubeletconfig.KubeletConfiguration) (node cm.NodeCo
 	node.HardEvictionThresholds, err = eviction.ParseThresholdConfig([]string{}, config.EvictionHard, nil, nil, nil)
 	return node, err
 }
+
+// GetReservedCPUs validates reservedSystemCPUs for a machine.
+var GetReservedCPUs = getReservedCPUs

@@ -126,3 +126,9 @@ func RecordCgroupWrites(config NodeConfig, capacity v1.ResourceList, swap int64,
 	}
 	return result, manager.GetNodeAllocatableAbsolute(), nil
 }
+
+// AllocatableReservation returns the reservation that kubelet passes to its resource managers.
+func AllocatableReservation(config NodeConfig, capacity v1.ResourceList) v1.ResourceList {
+	manager := &containerManagerImpl{NodeConfig: config, capacity: capacity}
+	return manager.GetNodeAllocatableReservation()
+}

@@ -16,6 +16,7 @@ type Question struct {
 	MemoryManagerQuestion
 	ConfigurationQuestion
 	CgroupsQuestion
+	ManagersQuestion // from 1.37
 }
 
 // Answer holds kubelet's result or error.
@@ -49,6 +50,8 @@ func answer(question Question, resetGates func()) (result Answer) {
 		return question.cgroups(dir)
 	case "resize": // from 1.37
 		return question.resize(dir) // from 1.37
+	case "managers": // from 1.37
+		return question.managers(dir) // from 1.37
 	case "gates":
 		return gateList()
 	}

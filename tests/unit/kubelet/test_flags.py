@@ -3,7 +3,7 @@
 import pytest
 
 from memqos.errors import InputError
-from memqos.kubelet.flags import parse_flags, split_flags
+from memqos.kubelet.flags import format_flag, parse_flags, split_flags
 
 
 def test_repeated_reserved_memory_flag_adds_numa_nodes() -> None:
@@ -78,3 +78,19 @@ def test_empty_list_flag_is_an_empty_list() -> None:
 
 def test_empty_item_in_a_map_flag_is_skipped() -> None:
     assert parse_flags({"feature-gates": ["A=true,"]}) == {"featureGates": {"A": True}}
+
+
+@pytest.mark.parametrize(
+    ("field", "value", "flag"),
+    [
+        ("enforceNodeAllocatable", ["pods", "none"], "enforce-node-allocatable=pods,none"),
+        ("evictionSoft", {"memory.available": "1Gi"}, "eviction-soft=memory.available<1Gi"),
+        ("failSwapOn", False, "fail-swap-on=false"),
+        ("reservedSystemCPUs", "0-1", "reserved-cpus=0-1"),
+        ("qosReserved", None, "qos-reserved="),
+    ],
+)
+def test_format_flag_uses_the_name_and_syntax_of_kubelet(
+    field: str, value: object, flag: str
+) -> None:
+    assert format_flag(field, value) == flag

@@ -29,6 +29,7 @@ def test_parse_node_returns_capacity_swap_and_kernel() -> None:
         capacity_bytes=16384,
         hugepage_bytes=2 << 20,
         hugepages_by_size=(("hugepages-2Mi", 2 << 20), ("hugepages-1Gi", 0)),
+        runs_with_swap=True,
         swap_bytes=4096,
         kernel="6.1.0",
     )

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from memqos.kubelet.config import parse_kubelet_config
+from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager import Machine, NUMANode
 from memqos.memory_manager.config import (
-    DRIFT_TOLERANCE,
     Tolerance,
     ToleranceSource,
     resolve_tolerance,

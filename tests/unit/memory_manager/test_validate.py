@@ -8,10 +8,10 @@ import pytest
 from attrs import astuple, evolve
 
 from memqos import ValidationInput, validate_checkpoint
+from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.checkpoint.encoder import encode_v3, machine_state_document
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.config import (
-    DRIFT_TOLERANCE,
     MemoryManagerConfig,
     Tolerance,
     ToleranceSource,

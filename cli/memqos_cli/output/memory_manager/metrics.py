@@ -36,6 +36,7 @@ def validation_metrics(
     size = inputs.image.size_bytes if inputs.image else None
     node = results.get("configured")
     move = node.largest_move_bytes if node else None
+    skipped = node.skipped if node else ()
     gauges += [
         gauge(
             "memqos_numa_node_memory_drift_bytes",
@@ -51,6 +52,11 @@ def validation_metrics(
             "memqos_checkpoint_decision",
             "Checkpoint verdict and reason, for the configured and for what-if drift tolerances.",
             tuple((_decision_labels(option, result), 1) for option, result in results.items()),
+        ),
+        gauge(
+            "memqos_checkpoint_skipped_check",
+            "1 for each startup check that was skipped, with the input that it needs.",
+            tuple(({"check": item.check, "needs": item.needs}, 1) for item in skipped),
         ),
         gauge(
             "memqos_node_info",

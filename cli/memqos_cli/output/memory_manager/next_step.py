@@ -48,12 +48,15 @@ def node_access(inputs: NodeInputs) -> NodeAccess:
     """Return the paths and privileges that suggested commands must use."""
     path = inputs.checkpoint_file
     if inputs.log is not None or path is None:  # the commands are for another machine
-        return NodeAccess(checkpoint=inputs.node_checkpoint, unit=inputs.unit)
+        return NodeAccess(
+            name=inputs.node_name, checkpoint=inputs.node_checkpoint, unit=inputs.unit
+        )
     is_hidden = inputs.image is not None and inputs.image.status == "hidden"
     needs_root = is_hidden or not os.access(os.path.dirname(path) or ".", os.W_OK)
     host = click.get_current_context().params["host"]
     is_collected = read_recorded_root_dir(host) is not None
     return NodeAccess(
+        name=inputs.node_name,
         checkpoint=inputs.node_checkpoint if is_collected else path,
         local_copy=path if is_collected else None,
         unit=inputs.unit,

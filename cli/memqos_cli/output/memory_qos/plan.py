@@ -41,7 +41,7 @@ def _fields(plan: Plan) -> dict[str, Any]:
     fields: dict[str, Any] = {
         "kubeletVersion": f"1.{config.minor_version}",
         "kubeletVersionAssumed": plan.version_assumed,
-        "state": state_fields(config, plan.node.cgroup_version) if plan.kubelet_starts else None,
+        "state": state_fields(config, plan.node.cgroup_version) if plan.has_values else None,
         "skippedChecks": skipped_fields(plan.skipped, PLAN_HINTS),
         "memoryQoS": config.enabled,
         "memoryThrottlingFactor": config.factor,
@@ -89,7 +89,7 @@ def render(plan: Plan, sources: SourceMap | None, output: str, fail_on: Sequence
     locate = partial(_location, sources) if sources else None
     findings = FindingsView(plan.findings, fail_on, locate=locate)
     skipped = skipped_text(plan.skipped, PLAN_HINTS)
-    if not plan.kubelet_starts:
+    if not plan.has_values:
         summary = findings.summary("Nothing planned")
         return sections(findings.verdict(), findings.details(), skipped + summary)
     if output == "table":
@@ -111,7 +111,7 @@ def render(plan: Plan, sources: SourceMap | None, output: str, fail_on: Sequence
 
 def context_lines(plan: Plan) -> list[str]:
     """Return the Memory QoS state and the skipped checks as lines for standard error."""
-    state = _state(plan) if plan.kubelet_starts else ""
+    state = _state(plan) if plan.has_values else ""
     return (state + skipped_text(plan.skipped, PLAN_HINTS)).splitlines()
 
 

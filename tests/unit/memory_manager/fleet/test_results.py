@@ -58,3 +58,11 @@ def test_invalid_metrics_give_a_failure_that_names_the_node(
     assert isinstance(failure, NodeFailure)
     assert failure.message.startswith("n: ")
     assert words in failure.message
+
+
+def test_skipped_check_metric_becomes_a_skipped_check() -> None:
+    labels = {"instance": "n", "check": "drift-cause", "needs": "iomem"}
+    result = parse_node(decision=[Sample(DECISION, 1)], skipped=[Sample(labels, 1)])
+
+    assert isinstance(result, NodeResult)
+    assert [(item.check, item.needs) for item in result.skipped] == [("drift-cause", "iomem")]

@@ -4,6 +4,7 @@ import json
 from collections import Counter
 from collections.abc import Mapping
 from pathlib import Path
+from random import Random
 from typing import Any
 
 import pytest
@@ -12,15 +13,19 @@ from memqos.memory_qos import Plan, compare_plans
 from memqos.memory_qos.advice import write_file
 from memqos.results import Advice, AdviceType
 from memqos_cli.output.results import command_line
+from tests.conformance.manager_cases import random_settings
 from tests.unit.memory_qos.plan.test_planner import (
     CASES,
     CHANGES,
     FACTOR,
+    GUARANTEED,
     REFUSED,
     SMALL,
+    SWAP,
     SYSTEM,
     TIERED,
     planned,
+    pod,
 )
 
 
@@ -112,46 +117,66 @@ def plan_of(settings: Any, inputs: Mapping[str, Any]) -> Plan:
     return planned(settings, *inputs.get("pods", ()), **options)
 
 
-def codes(settings: Any, inputs: Mapping[str, Any]) -> list[str]:
-    """Return the finding codes of a plan."""
-    return [str(item.code) for item in plan_of(settings, inputs).findings]
+def check_fixes(settings: Any, inputs: Mapping[str, Any]) -> set[str]:
+    """Apply each fix by itself and check its effects. Return the codes that were fixed."""
+    before = plan_of(settings, inputs)
+    old_codes = Counter(item.code for item in before.findings)
+    fixed: set[str] = set()
+    for finding in before.findings:
+        if not finding.advice.steps:
+            is_manual = finding.code == "protection-exceeds-allocatable"
+            assert is_manual or finding.advice.type is AdviceType.NO_ACTION
+            continue
+        after = plan_of(*follow(finding.advice, settings, inputs))
+        new_codes = Counter(item.code for item in after.findings)
+        changes: list[object] = list(new_codes - old_codes)
+        if before.has_values:
+            assert after.has_values, (finding.code, settings)
+            assert new_codes[finding.code] < old_codes[finding.code], (finding.code, settings)
+            changes += {item.qos for item in after.cgroups} - {item.qos for item in before.cgroups}
+        else:  # kubelet validates in stages, and a later stage can use the same code
+            assert finding.message not in [item.message for item in after.findings], settings
+        for change in changes:
+            assert str(change) in " ".join(finding.advice.side_effects), (finding.code, settings)
+        fixed.add(finding.code)
+    return fixed
 
 
+def check_rejection_is_fixed(settings: Any, inputs: Mapping[str, Any]) -> None:
+    """Apply the first fix until kubelet starts, checking all fixes on the way."""
+    for _ in range(6):
+        plan = plan_of(settings, inputs)
+        if plan.kubelet_starts:
+            return
+        assert check_fixes(settings, inputs) == {item.code for item in plan.findings}
+        settings, inputs = follow(plan.findings[0].advice, settings, inputs)
+    pytest.fail(f"kubelet still rejects {settings}")
+
+
+# test_every_plan_code_has_a_test_case ensures that CASES, REFUSED and CHANGES cover all codes.
 @pytest.mark.parametrize("case", CASES)
 def test_fix_removes_its_finding_and_announces_every_change(case: Any) -> None:
-    """Each case also runs with other features enabled, to expose more side effects."""
+    """Each case also runs with other features and with pods, to expose more side effects."""
     base, inputs = case[2]
-    for extra in ({}, FACTOR, TIERED | FACTOR, TIERED | FACTOR | SYSTEM):
-        settings = extra | base
-        before = plan_of(settings, inputs)
-        for finding in before.findings:
-            if not finding.advice.steps:
-                is_manual = finding.code == "protection-exceeds-allocatable"
-                assert is_manual or finding.advice.type is AdviceType.NO_ACTION
-                continue
-            after = plan_of(*follow(finding.advice, settings, inputs))
-            old_codes = Counter(item.code for item in before.findings)
-            new_codes = Counter(item.code for item in after.findings)
-            assert new_codes[finding.code] < old_codes[finding.code]
-            # A rejected configuration lists all other checks as skipped instead.
-            if before.kubelet_starts:
-                classes = {item.qos for item in after.cgroups} - {
-                    item.qos for item in before.cgroups
-                }
-                for change in (*(new_codes - old_codes), *classes):
-                    assert str(change) in " ".join(finding.advice.side_effects), finding.code
+    for extra in ({}, FACTOR, TIERED | FACTOR, TIERED | FACTOR | SYSTEM, FACTOR | SWAP):
+        for workload in (SMALL, pod(GUARANTEED)):
+            check_fixes(extra | base, {"pods": [workload]} | inputs)
 
 
 @pytest.mark.parametrize("settings", [settings for settings, codes in REFUSED if codes])
 def test_fixes_make_a_rejected_configuration_valid(settings: Any) -> None:
-    inputs: dict[str, Any] = {"pods": [SMALL]}
-    for _ in codes(settings, inputs):
-        plan = planned(settings, SMALL)
-        if plan.kubelet_starts:
-            break
-        settings, inputs = follow(plan.findings[0].advice, settings, inputs)
-        assert plan.findings[0].code not in codes(settings, inputs)
-    assert planned(settings, SMALL).kubelet_starts
+    for extra in ({}, TIERED | FACTOR):
+        check_rejection_is_fixed(extra | settings, {"pods": [SMALL]})
+
+
+def test_fixes_make_random_configurations_valid() -> None:
+    rng = Random(1)
+    for _ in range(300):
+        node = {
+            "minor_version": rng.choice((37, 38)),
+            "capacity_bytes": rng.choice((None, 16 << 30)),
+        }
+        check_rejection_is_fixed(random_settings(rng), {"pods": [SMALL], **node})
 
 
 @pytest.mark.parametrize(

@@ -96,9 +96,12 @@ CASES: list[Any] = [
         ({}, {"cgroup_version": 1, "minor_version": 35}),
         ({}, {"cgroup_version": 1, "minor_version": 34}),
     ),
+    ("cgroup-v1-refused", "error", (V1 | SWAP, {"cgroup_version": 1}), (V1 | SWAP, {})),
+    ("cgroup-v1-refused", "error", (V1 | {"singleProcessOOMKill": False}, {"cgroup_version": 1})),
+    ("swap-refused", "warning", ({}, {"swap_bytes": 1, "runs_with_swap": True})),
     (
         "swap-refused",
-        "warning",
+        "error",
         ({}, {"swap_bytes": 1}),
         ({"failSwapOn": False}, {"swap_bytes": 1}),
         ({}, {"swap_bytes": 0}),
@@ -178,12 +181,6 @@ CASES: list[Any] = [
         (TIERED | {"cgroupRoot": "/kubelet"}, {}),
         ({"cgroupRoot": "/kubelet"}, {}),
         (TIERED, {}),
-    ),
-    (
-        "cgroup-root-underscore",
-        "error",
-        ({"cgroupRoot": "/my_root"}, {}),
-        ({"cgroupRoot": "/my_root"}, {"driver": Driver.CGROUPFS}),
     ),
     (
         "pods-not-enforced",
@@ -546,6 +543,13 @@ REFUSED: list[Any] = [
     (
         {"enforceNodeAllocatable": ["system-reserved"], "systemReservedCgroup": "/system.slice"},
         ["enforce-nothing-reserved"],
+    ),
+    ({"cgroupRoot": "/my_root"}, []),
+    ({"cpuManagerPolicy": "None"}, ["manager-policy-invalid"]),
+    ({"reservedSystemCPUs": "0, 1"}, ["reservation-invalid"]),
+    (
+        STATIC | {"reservedMemory": [{"limits": {"memory": "100.0Mi"}}]},
+        ["reserved-memory-invalid"],
     ),
     ({"cgroupsPerQOS": False}, ["enforce-needs-cgroups-per-qos"]),
     ({"cgroupsPerQOS": False, "enforceNodeAllocatable": []}, []),

@@ -1,0 +1,25 @@
+"""Find the name that kubelet registers its Node with."""
+
+from __future__ import annotations
+
+from memqos.adapters.fs.host import Host
+from memqos.adapters.node.kubelet_flags import read_process_flags, read_unit_flags
+from memqos.errors import MemqosError
+from memqos.kubelet.flags import node_name
+
+
+#: The file in which a snapshot records the name.
+NODE_NAME_RECORD = "memqos/node-name"
+
+
+def read_node_name(host: Host) -> str | None:
+    """Read the Node's name from a snapshot or from kubelet's flags; None if it is uncertain."""
+    if host.root != "/" and (recorded := host.find_text(NODE_NAME_RECORD).strip()):
+        return recorded
+    try:
+        flags = read_process_flags(host) or read_unit_flags(host, "kubelet")
+    except MemqosError:
+        return None
+    # In a container, this file shows the container's hostname, even in the node's /proc.
+    is_on_host = host.root == "/" and host.exists("run/systemd/system")
+    return node_name(flags, host.find_text("proc/sys/kernel/hostname") if is_on_host else "")

@@ -1,0 +1,46 @@
+"""Validate the CPU Manager settings that its checkpoint is compared with."""
+
+from __future__ import annotations
+
+from memqos.errors import InputError
+from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
+from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.validation.error import ConfigError, reject
+
+
+def cpu_manager_error(
+    config: KubeletConfig, online_cpus: frozenset[int] | None = None
+) -> ConfigError | None:
+    """Return the first error in ``cpuManagerPolicy`` and ``reservedSystemCPUs``, or None."""
+    policy = config.cpu_manager_policy
+    if policy not in ("none", "static"):
+        return reject(
+            "manager-policy-invalid",
+            "cpuManagerPolicy must be none or static",
+            cpuManagerPolicy="static" if policy.lower().startswith("s") else "none",
+        )
+    try:
+        reserved = parse_cpu_list(config.reserved_system_cpus)
+    except InputError as error:
+        return reject(
+            "reservation-invalid",
+            f"reservedSystemCPUs: {error.message}",
+            reservedSystemCPUs=_nearest_cpu_list(config.reserved_system_cpus),
+        )
+    if online_cpus and not reserved <= online_cpus:
+        return reject(
+            "reservation-invalid",
+            f"reservedSystemCPUs includes {format_cpu_list(reserved - online_cpus)}, but only "
+            f"CPUs {format_cpu_list(online_cpus)} are online",
+            reservedSystemCPUs=format_cpu_list(reserved & online_cpus or [min(online_cpus)]),
+        )
+    return None
+
+
+def _nearest_cpu_list(text: str) -> str:
+    """Correct the separators of a CPU list, or else return the first CPU."""
+    cpu_list = ",".join(text.replace(",", " ").split())
+    try:
+        return format_cpu_list(parse_cpu_list(cpu_list) or [0])
+    except InputError:
+        return "0"

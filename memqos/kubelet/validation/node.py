@@ -1,0 +1,108 @@
+"""Validate the settings that kubelet accepts only on some nodes.
+
+Source: validateKubeletOSConfiguration, NewContainerManager and validateNodeAllocatable in kubelet.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from memqos.kubelet.config import KubeletConfig, smaller_reservations
+from memqos.kubelet.reservations import (
+    allocatable_reservation,
+    reserved_hugepages,
+    without_reservation,
+)
+from memqos.kubelet.validation.error import ConfigError, reject
+from memqos.kubelet.validation.features import LIMITED_SWAP, WORKLOAD_SWAP
+from memqos.quantity import bytes_quantity, format_bytes
+from memqos.versions import Feature, kubelet_has
+
+
+SWAP_CHECK = "swap-refused"
+
+
+def capacity_errors(
+    config: KubeletConfig, capacity_bytes: int | None, hugepages: Mapping[str, int] | None
+) -> Iterator[ConfigError]:
+    """Check that the reservations fit the node's memory and its bytes of each hugepage size.
+
+    Raises:
+        InputError: An amount is not a quantity.
+    """
+    code = "reservation-exceeds-capacity"
+    reserved = reserved_hugepages(config)
+    for resource, capacity in (hugepages or {}).items():
+        if reserved.get(resource, 0) > capacity:
+            fixed = without_reservation(config, resource)
+            yield ConfigError(
+                code,
+                f"systemReserved and kubeReserved reserve {bytes_quantity(reserved[resource])} of "
+                f"{resource}, but the node has {bytes_quantity(capacity)}",
+                {"systemReserved": fixed.system_reserved, "kubeReserved": fixed.kube_reserved},
+                "Allocate more hugepages, or remove the reservation.",
+            )
+    if capacity_bytes is None:
+        return
+    memory = allocatable_reservation(config, capacity_bytes, hugepages).get("memory")
+    if memory is not None and memory.value > capacity_bytes:
+        yield ConfigError(
+            code,
+            f"systemReserved, kubeReserved and evictionHard reserve {format_bytes(memory.value)}, "
+            f"but the node has {format_bytes(capacity_bytes)}",
+            smaller_reservations(config, capacity_bytes),
+            "Lower the reservations.",
+        )
+
+
+def active_swap_error(config: KubeletConfig) -> ConfigError | None:
+    """Return why kubelet does not start on a node with swap, or None.
+
+    A partial configuration is never rejected, because its unknown part may set ``failSwapOn``.
+    """
+    if not config.fail_swap_on or config.is_partial:
+        return None
+    return ConfigError(
+        SWAP_CHECK,
+        "the node has swap, but failSwapOn is true (the default)",
+        {"failSwapOn": False},
+        "Allow kubelet to start with swap, or turn swap off.",
+        ("Swap stays on, so system daemons can be swapped out.",),
+    )
+
+
+def requires_cgroup_v2(config: KubeletConfig, minor_version: int) -> bool:
+    """Return the effective value of ``failCgroupV1``."""
+    if config.fail_cgroup_v1 is None:
+        return kubelet_has(minor_version, Feature.FAIL_CGROUP_V1)
+    return config.fail_cgroup_v1
+
+
+def cgroup_v1_errors(config: KubeletConfig) -> Iterator[ConfigError]:
+    """Yield an error for each setting that requires cgroup v2."""
+    code = "cgroup-v1-refused"
+    if config.single_process_oom_kill is False:
+        message = "singleProcessOOMKill must not be false on cgroup v1"
+        yield reject(code, message, singleProcessOOMKill=None)
+    if config.swap_behavior in (LIMITED_SWAP, WORKLOAD_SWAP):
+        message = f"{config.swap_behavior} is not supported on cgroup v1"
+        yield reject(code, message, memorySwap={"swapBehavior": "NoSwap"})
+
+
+def systemd_driver_errors(config: KubeletConfig) -> Iterator[ConfigError]:
+    """Check that each enforced reservation names a cgroup that the systemd driver can find."""
+    keys = config.enforce_node_allocatable
+    for key, cgroup in (
+        ("system-reserved", config.system_reserved_cgroup),
+        ("kube-reserved", config.kube_reserved_cgroup),
+    ):
+        others = [name for name in keys if not name.startswith(key)]
+        unit = cgroup.rstrip("/").rpartition("/")[2]
+        if len(others) < len(keys) and unit.endswith(".service"):
+            yield ConfigError(
+                "reserved-service",
+                f"the {key} cgroup {unit}.slice does not exist; the systemd driver requires a "
+                "slice, not a service",
+                {"enforceNodeAllocatable": others or ["none"]},
+                "Stop enforcing this reservation, or name an existing slice.",
+            )

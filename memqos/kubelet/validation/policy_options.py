@@ -1,0 +1,86 @@
+"""Validate ``memoryManagerPolicyOptions`` as KEP-6232 specifies. Released kubelets ignore them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+
+from memqos._util import nearest, parse_int
+from memqos.errors import QuantityError
+from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
+from memqos.kubelet.validation.error import ConfigError, ManagerError
+from memqos.quantity import parse_quantity
+
+
+DRIFT_TOLERANCE = "memory-drift-tolerance"
+
+
+def option_error(policy: str, options: Mapping[str, str], *, gate: bool) -> ManagerError | None:
+    """Return the first error in a policy's options. `gate` is MemoryManagerDriftTolerance."""
+    if not options:
+        return None
+    if policy != "Static":
+        return ManagerError(
+            "option_unsupported_for_policy",
+            f'policy "{policy}" does not support policy options: {" ".join(sorted(options))}',
+        )
+    if unknown := sorted(options.keys() - {DRIFT_TOLERANCE}):
+        message = f'unknown Memory Manager Policy option: "{unknown[0]}"'
+        return ManagerError("option_unknown", message)
+    if not gate:
+        return ManagerError(
+            "option_requires_gate",
+            f'memory manager policy option "{DRIFT_TOLERANCE}" requires the '
+            f"{DRIFT_TOLERANCE_GATE} feature gate",
+        )
+    return _tolerance_error(options[DRIFT_TOLERANCE])
+
+
+def policy_option_errors(config: KubeletConfig, *, gate: bool) -> Iterator[ConfigError]:
+    """Yield the `option_error` of a configuration, with its correction."""
+    options = config.memory_manager_policy_options
+    if error := option_error(config.memory_manager_policy, options, gate=gate):
+        yield ConfigError(
+            "manager-policy-invalid",
+            f"memoryManagerPolicyOptions: {error.message}",
+            {"memoryManagerPolicyOptions": repair_options(config) or None},
+        )
+
+
+def repair_options(config: KubeletConfig) -> dict[str, str]:
+    """Return the valid options that are closest to the configured ones."""
+    options = config.memory_manager_policy_options
+    name = nearest(DRIFT_TOLERANCE, options)  # the name may be misspelled
+    # Never enable the gate: it would stop every released kubelet.
+    has_gate = config.feature_gates.get(DRIFT_TOLERANCE_GATE, False)
+    if not name or not has_gate or config.memory_manager_policy != "Static":
+        return {}
+    value = options[name]
+    return {DRIFT_TOLERANCE: _nearest_tolerance(value) if _tolerance_error(value) else value}
+
+
+def _tolerance_error(text: str) -> ManagerError | None:
+    if text in ("off", "auto"):
+        return None
+    prefix = f'bad value for option "{DRIFT_TOLERANCE}"'
+    try:
+        quantity = parse_quantity(text)
+    except QuantityError as error:
+        message = f'{prefix}: {error.message}; expected "auto", "off" or a quantity'
+        return ManagerError("option_bad_value", message)
+    if quantity.nanos < 0:
+        return ManagerError("option_negative", f"{prefix}: the quantity {text} is negative")
+    if quantity.nanos == 0:
+        message = f'{prefix}: the quantity {text} is zero; use "off"'
+        return ManagerError("option_bad_value", message)
+    return None
+
+
+def _nearest_tolerance(value: str) -> str:
+    """Correct an invalid tolerance. Zero becomes ``off``, and unknown text becomes ``auto``."""
+    text = value.strip().lower()
+    size = re.fullmatch(r"(\d+)\s*([kmgt])i?b?", text)
+    if size and parse_int(size[1]):
+        return f"{size[1]}{size[2].upper()}i"
+    return "off" if text == "off" or not text.strip("+-.0kmgtib ") else "auto"
