@@ -56,7 +56,7 @@ def configure(explanation: str, /, *side_effects: str, **fields: object) -> Advi
 
 def disable_throttling(explanation: str, config: MemoryQOSConfig) -> Advice:
     """Build a fix that stops kubelet from setting memory.high."""
-    fields = config.unthrottled()
+    fields = config.no_throttling_fields()
     side_effects = ["Running containers keep their memory.high until they restart."]
     if "featureGates" in fields:
         side_effects.append(

@@ -15,7 +15,13 @@ from memqos.oom.config import OOMConfig
 from memqos.oom.expression import CompiledExpression
 from memqos.oom.layout import Layout, Members, Tree, children, detect_layout, expand_selectors
 from memqos.oom.talos_versions import DEFAULT_TRIGGER
-from memqos.oom.variables import NEVER_NS, CollectError, Variables, derivative_baseline, is_blind
+from memqos.oom.variables import (
+    NEVER_NS,
+    CollectError,
+    Variables,
+    derivative_baseline,
+    is_psi_missing,
+)
 from memqos.oom.victim import Candidate, Selection, select_victim
 
 
@@ -63,7 +69,7 @@ class Cycle:
         clauses: The value of each clause. Set only by `evaluate_action`.
         selection: The victim selection, if the trigger fired.
         error: The error message, if the cycle failed.
-        is_blind: Whether the trigger needs PSI, but no cgroup provides it.
+        is_psi_missing: Whether the trigger needs PSI, but no cgroup provides it.
         trigger: The evaluated trigger.
         state: The state for the next cycle.
     """
@@ -73,7 +79,7 @@ class Cycle:
     clauses: tuple[ClauseValue, ...] = ()
     selection: Selection | None = None
     error: str | None = None
-    is_blind: bool = False
+    is_psi_missing: bool = False
     trigger: CompiledExpression | None = None
     state: HandlerState = HandlerState()
 
@@ -151,7 +157,7 @@ def run_cycle(
     cycle = Cycle(
         outcome=CycleOutcome.NO_FIRE,
         values=values,
-        is_blind=is_blind(config.trigger.names, tree),
+        is_psi_missing=is_psi_missing(config.trigger.names, tree),
         trigger=config.trigger,
         state=state,
     )

@@ -43,18 +43,19 @@ class CgroupSelector:
     Attributes:
         path: The cgroup, relative to the mount.
         oom_class: The class of the selected cgroups.
-        each: Whether to select the direct children instead of the cgroup itself.
-        only: If set, select only the children whose names match this pattern.
-        skip: If set, omit the children whose names match this pattern.
-        unless: If set, select the cgroup itself unless a child's name matches this pattern.
+        select_children: Whether to select the direct children instead of the cgroup itself.
+        include: If set, select only the children whose names match this pattern.
+        exclude: If set, omit the children whose names match this pattern.
+        split_on: If set, select the children only if one matches this pattern. Otherwise, select
+            the cgroup itself.
     """
 
     path: str
     oom_class: OOMClass
-    each: bool = False
-    only: str | None = None
-    skip: str | None = None
-    unless: str | None = None
+    select_children: bool = False
+    include: str | None = None
+    exclude: str | None = None
+    split_on: str | None = None
 
 
 @frozen(kw_only=True)
@@ -138,8 +139,8 @@ def detect_layout(
     guaranteed = CgroupSelector(
         root,
         OOMClass.GUARANTEED,
-        each=True,
-        skip="|".join(re.escape(qos_name) for qos_name in qos_names),
+        select_children=True,
+        exclude="|".join(re.escape(qos_name) for qos_name in qos_names),
     )
     services = _service_selectors(name, paths, root, runtime, system)
     metrics = (
@@ -152,11 +153,11 @@ def detect_layout(
         name=name,
         metrics=tuple(_apply_summing(selector, summed) for selector in metrics),
         candidates=(
-            CgroupSelector(besteffort, OOMClass.BESTEFFORT, each=True),
-            CgroupSelector(burstable, OOMClass.BURSTABLE, each=True),
+            CgroupSelector(besteffort, OOMClass.BESTEFFORT, select_children=True),
+            CgroupSelector(burstable, OOMClass.BURSTABLE, select_children=True),
             guaranteed,
             *(
-                evolve(selector, each=True, unless=None)
+                evolve(selector, select_children=True, split_on=None)
                 for selector in reversed(services)
                 if not _is_unit(selector.path) and selector.path != "init"
             ),
@@ -236,22 +237,36 @@ def _service_selectors(
         # The slice's own pressure would include any runtime unit inside it.
         selectors.append(
             CgroupSelector(
-                path, OOMClass.SYSTEM, each=True, skip=runtime_pattern, unless=runtime_pattern
+                path,
+                OOMClass.SYSTEM,
+                select_children=True,
+                exclude=runtime_pattern,
+                split_on=runtime_pattern,
             )
         )
         selectors.append(
-            CgroupSelector(path, OOMClass.PODRUNTIME, each=True, only=runtime_pattern)
+            CgroupSelector(
+                path, OOMClass.PODRUNTIME, select_children=True, include=runtime_pattern
+            )
         )
     for path in runtime:
         parent, _, unit = path.rpartition("/")
         if _is_unit(path):
             if parent not in system:
-                only = re.escape(unit)
-                selectors.append(CgroupSelector(parent, OOMClass.PODRUNTIME, each=True, only=only))
+                pattern = re.escape(unit)
+                selectors.append(
+                    CgroupSelector(
+                        parent, OOMClass.PODRUNTIME, select_children=True, include=pattern
+                    )
+                )
         elif pods.startswith(f"{path}/"):
-            selectors.append(CgroupSelector(path, OOMClass.PODRUNTIME, each=True, only=_RUNTIME))
+            selectors.append(
+                CgroupSelector(path, OOMClass.PODRUNTIME, select_children=True, include=_RUNTIME)
+            )
         else:
-            selectors.append(CgroupSelector(path, OOMClass.PODRUNTIME, each=True, unless=_RUNTIME))
+            selectors.append(
+                CgroupSelector(path, OOMClass.PODRUNTIME, select_children=True, split_on=_RUNTIME)
+            )
     return tuple(selectors)
 
 
@@ -267,8 +282,12 @@ def _is_unit(path: str) -> bool:
 def _apply_summing(selector: CgroupSelector, summed: bool | None) -> CgroupSelector:
     """Apply the `summed` argument of `detect_layout` to a selector."""
     if summed is True and not _is_unit(selector.path) and selector.path != "init":
-        return evolve(selector, each=True, unless=None)
-    return evolve(selector, each=False) if summed is False and selector.unless else selector
+        return evolve(selector, select_children=True, split_on=None)
+    return (
+        evolve(selector, select_children=False)
+        if summed is False and selector.split_on
+        else selector
+    )
 
 
 def children(directories: Collection[str]) -> Mapping[str, list[str]]:
@@ -318,17 +337,19 @@ def _selects_parent(
     selector: CgroupSelector, child_names: Mapping[str, list[str]], tree: Tree | None
 ) -> bool:
     """Return whether a selector selects its own cgroup instead of the children."""
-    if not selector.each:
+    if not selector.select_children:
         return True
-    if selector.unless is None or (tree is not None and not tree.get(selector.path)):
+    if selector.split_on is None or (tree is not None and not tree.get(selector.path)):
         return False
-    return not any(_matches(selector.unless, name) for name in child_names.get(selector.path, ()))
+    return not any(
+        _matches(selector.split_on, name) for name in child_names.get(selector.path, ())
+    )
 
 
 def _selects_child(selector: CgroupSelector, name: str) -> bool:
-    if selector.only is not None and not _matches(selector.only, name):
+    if selector.include is not None and not _matches(selector.include, name):
         return False
-    return selector.skip is None or not _matches(selector.skip, name)
+    return selector.exclude is None or not _matches(selector.exclude, name)
 
 
 @lru_cache(maxsize=4096)  # Every cycle matches the same names.
@@ -347,7 +368,7 @@ def class_sources(layout: Layout, tree: Tree) -> dict[OOMClass, tuple[str, ...]]
         elif names := [
             name for name in child_names.get(selector.path, ()) if _selects_child(selector, name)
         ]:
-            named = names if selector.only is not None else ["*"]
+            named = names if selector.include is not None else ["*"]
             sources[selector.oom_class] += [f"{selector.path}/{name}" for name in named]
     return {oom_class: tuple(paths) for oom_class, paths in sources.items()}
 

@@ -86,7 +86,7 @@ class Step:
         layout: The assignment of cgroups to classes.
         sources: The cgroups that were read for each class.
         warnings: Warnings about missing cgroups.
-        is_blind: Whether the trigger needs PSI, but no cgroup provides it.
+        is_psi_missing: Whether the trigger needs PSI, but no cgroup provides it.
         has_mglru: Whether the multi-generational LRU is enabled, if recorded.
     """
 
@@ -104,7 +104,7 @@ class Step:
     layout: Layout
     sources: Mapping[OOMClass, tuple[str, ...]]
     warnings: tuple[str, ...]
-    is_blind: bool
+    is_psi_missing: bool
     has_mglru: bool | None
 
     @property
@@ -308,7 +308,7 @@ def _make_step(
         layout=detected.layout,
         sources=detected.sources,
         warnings=detected.warnings,
-        is_blind=cycle.is_blind,
+        is_psi_missing=cycle.is_psi_missing,
         has_mglru=has_mglru(sample.proc.get(MGLRU, "")),
     )
 
@@ -388,7 +388,7 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
         intervals.append(step.seconds - previous_seconds)
         previous_seconds = step.seconds
         outcomes[str(step.outcome)] += 1
-        lacks_psi = lacks_psi and step.is_blind
+        lacks_psi = lacks_psi and step.is_psi_missing
         if step.fired:
             fires.append(step)
         share = _share_available(step)

@@ -147,7 +147,7 @@ def trigger_inputs(
     )
 
 
-def is_blind(names: frozenset[str], tree: Tree) -> bool:
+def is_psi_missing(names: frozenset[str], tree: Tree) -> bool:
     """Return whether the trigger needs PSI, but no cgroup has a ``memory.pressure`` file."""
     return _needs_psi(names) and not any(_PRESSURE in files for files in tree.values())
 

@@ -137,7 +137,7 @@ def test_only_audited_modules_write_files() -> None:
     }
     assert writers == {
         "files.py",
-        "recorder.py",  # appends to what `open_own` opens
+        "recorder.py",  # appends to what `open_state_file` opens
         "checkpoint_writer.py",  # keeps owner, mode and attributes of the checkpoint
         "snapshot.py",  # fills a directory that only memqos can write to
         "kill.py",  # cgroup.kill

@@ -87,7 +87,7 @@ def memory_qos_advice(chance: Random, minor: int) -> Iterator[Question]:
     yield question
     config = plan.config
     # Audits, rollbacks and event reports build their advice from these.
-    switches = config.turned_off(), config.protecting(), config.unthrottled(), config.unprotected()
+    switches = config.rollback_fields(), config.no_throttling_fields()
     for fields in (*_suggestions(plan), *switches):
         yield _edit_question(question, fields)
 

@@ -241,7 +241,7 @@ def test_diff_reports_when_memory_min_is_cleared(
 
 
 def test_rollback_from_hard_drops_the_policy_and_its_gate() -> None:
-    assert plan("Hard").config.turned_off() == {
+    assert plan("Hard").config.rollback_fields() == {
         "featureGates": {"MemoryQoS": False},
         "memoryReservationPolicy": None,
     }

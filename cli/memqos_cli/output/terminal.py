@@ -69,7 +69,7 @@ def note_replaced(path: str) -> None:
         note(f"overwriting {path}")
 
 
-def offer(stream: TextIO, line: str) -> None:
+def write_nonblocking(stream: TextIO, line: str) -> None:
     """Write a line without blocking, truncated to the size of an atomic pipe write.
 
     Raises:

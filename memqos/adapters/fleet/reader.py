@@ -253,11 +253,11 @@ class LatestPerNode(Generic[Node]):
 
     Attributes:
         nodes: The results to filter.
-        left_out: The number of outdated snapshots skipped so far.
+        skipped_count: The number of outdated snapshots skipped so far.
     """
 
     nodes: Iterable[Node]
-    left_out: int = 0
+    skipped_count: int = 0
 
     def __iter__(self) -> Iterator[Node]:
         count = 0
@@ -277,7 +277,7 @@ class LatestPerNode(Generic[Node]):
                 if position in latest or not node.boot_ids:
                     yield node
                 else:
-                    self.left_out += 1
+                    self.skipped_count += 1
 
     def _read_spool(self, spool: IO[bytes], count: int) -> Iterator[Node]:
         spool.seek(0)
@@ -287,9 +287,9 @@ class LatestPerNode(Generic[Node]):
     @property
     def warnings(self) -> tuple[str, ...]:
         """A warning about skipped snapshots, if there were any."""
-        if not self.left_out:
+        if not self.skipped_count:
             return ()
-        return (f"skipped {counted(self.left_out, 'snapshot')} superseded by newer ones",)
+        return (f"skipped {counted(self.skipped_count, 'snapshot')} superseded by newer ones",)
 
 
 # Parallel reading

@@ -95,9 +95,9 @@ def standard_input() -> BinaryIO:
     return sys.stdin.buffer
 
 
-def read_own(path: str) -> bytes:
-    """Read a state file of memqos, with the ownership checks of `open_own`."""
-    return _read(open_own(path, os.O_RDONLY), path, MAX_INPUT_BYTES)
+def read_state_file(path: str) -> bytes:
+    """Read a state file of memqos, with the ownership checks of `open_state_file`."""
+    return _read(open_state_file(path, os.O_RDONLY), path, MAX_INPUT_BYTES)
 
 
 def read_file(path: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
@@ -220,7 +220,7 @@ def atomic_writer(path: str, *, mode: int = 0o644, sync: bool = True) -> Iterato
             raise
 
 
-def open_own(path: str, flags: int) -> int:
+def open_state_file(path: str, flags: int) -> int:
     """Open a file that memqos reuses across runs, and return its descriptor.
 
     Args:

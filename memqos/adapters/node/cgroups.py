@@ -233,7 +233,7 @@ def read_cgroups(
     names: Collection[str] = frozenset({*AUDIT_FILES, *EVENT_FILES}),
     *,
     root: str | os.PathLike[str] | None = None,
-    tops: Iterable[str] = ("/",),
+    subtrees: Iterable[str] = ("/",),
 ) -> CgroupTree:
     """Read a cgroup tree, its mount options and the node's memory settings.
 
@@ -241,7 +241,7 @@ def read_cgroups(
         host: The node's root directory or snapshot; this machine by default.
         names: The files to read; by default, all that `memqos.memory_qos` uses.
         root: A directory with a cgroup tree to read instead of the node's.
-        tops: The subtrees to read.
+        subtrees: The subtrees to read.
 
     Returns:
         The tree. On a cgroup v1 node it contains no cgroups.
@@ -265,7 +265,7 @@ def read_cgroups(
     cgroups: tuple[CgroupFiles, ...] = ()
     if mount.version == 2:
         cgroups = tuple(
-            cgroup for top in tops for cgroup in read_tree(host, names, root=root, top=top)
+            cgroup for top in subtrees for cgroup in read_tree(host, names, root=root, top=top)
         )
         location = root or host.display(CGROUP_MOUNT)
         _reject_empty_files(cgroups, location)

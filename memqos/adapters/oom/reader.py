@@ -125,7 +125,7 @@ def read_layout(
         inodes: If provided, receives each cgroup's inode before its files are read.
         root: Whether to include the root cgroup.
     """
-    parents = {selector.path for selector in selectors if selector.each}
+    parents = {selector.path for selector in selectors if selector.select_children}
     children = tuple((path, _list_children(f"{mount}/{path}")) for path in parents)
     tree = {"": _read_files(mount, names)} if root else {}
     for path in _members(selectors, children):

@@ -6,7 +6,12 @@ import errno
 import json
 import os
 
-from memqos.adapters.fs.files import host_io_error, open_own, read_own, write_atomically
+from memqos.adapters.fs.files import (
+    host_io_error,
+    open_state_file,
+    read_state_file,
+    write_atomically,
+)
 from memqos.errors import HostIOError, InputError
 from memqos.oom.action_log import ActionRecord, append_record, parse_log
 from memqos.oom.recording import Sample
@@ -87,7 +92,7 @@ class Recorder:
             return False
 
     def _open(self) -> int:
-        descriptor = open_own(self._path, os.O_RDWR | os.O_APPEND | os.O_CREAT)
+        descriptor = open_state_file(self._path, os.O_RDWR | os.O_APPEND | os.O_CREAT)
         try:
             if not _LINE_PREFIX.startswith(os.pread(descriptor, len(_LINE_PREFIX), 0)):
                 os.close(descriptor)
@@ -140,7 +145,7 @@ class ActionLog:
 
 def _read_existing_log(path: str) -> tuple[str, ...]:
     try:
-        return parse_log(read_own(path).decode("utf-8", "replace"))
+        return parse_log(read_state_file(path).decode("utf-8", "replace"))
     except HostIOError as error:
         if error.errno == errno.ENOENT and os.path.isdir(os.path.dirname(path) or "."):
             return ()

@@ -92,7 +92,7 @@ class Watcher:
         record: Whether to read everything that a replay needs, or only the trigger's inputs.
         paths: The local path of each file in `PATHS`.
         clock: Returns the monotonic time, in nanoseconds.
-        calendar: Returns the time in seconds since the epoch.
+        wall_clock: Returns the time in seconds since the epoch.
         before: Called with the victim's path before a kill.
         after: Called with the victim's path and the outcome after a kill.
     """
@@ -106,7 +106,7 @@ class Watcher:
     record: bool = False
     paths: Mapping[str, str] = PATHS
     clock: Callable[[], int] = time.monotonic_ns
-    calendar: Callable[[], float] = time.time
+    wall_clock: Callable[[], float] = time.time
     before: Callable[[str], None] | None = None
     after: Callable[[str, str], None] | None = None
     layout: Layout = field(init=False)
@@ -146,7 +146,7 @@ class Watcher:
     def observe(self) -> Observation:
         """Read the metrics and evaluate the policy. Pass the result to `act`."""
         now = self.clock()
-        wall_time = self.calendar()
+        wall_time = self.wall_clock()
         if not self.layout.has_pods:
             self._detect_layout()
         tree = self._read_metrics()
@@ -217,7 +217,7 @@ class Watcher:
     def _act(self, cycle: Cycle, selection: Selection) -> ActionRecord:
         record = ActionRecord(
             id=self._actions,
-            time=self.calendar(),
+            time=self.wall_clock(),
             outcome=ActionOutcome.NONE,
             trigger_context=trigger_context(cycle.values, self.config.trigger),
         )

@@ -163,7 +163,7 @@ def _evaluate_on(inputs: ValidationInput, machine: Machine, *, tolerant: bool) -
 
 def _settings(inputs: ValidationInput, machine: Machine) -> MemoryManagerConfig:
     """Return the Memory Manager settings, recalculated for the capacity of `machine`."""
-    is_relative = inputs.config and (inputs.config.memory_available or "").endswith("%")
+    is_relative = inputs.config and inputs.config.has_relative_threshold
     return evolve(inputs, machine=machine).settings if is_relative else inputs.settings
 
 
@@ -390,13 +390,11 @@ def forecast_reboot(
         next_size = Span(next_image_bytes * 3 // 4, next_image_bytes)
         source = ImageSource.GIVEN
         inputs = evolve(inputs, kernel_image=_image(next_image_bytes))
+    can_move = image_node is None or not boots or boots[-1].image_moves
     weights = {
         node.id: node.memory_bytes + (occupied.highest if node.id == image_node else 0)
         for node in inputs.machine.nodes
-        if node.id == image_node
-        or (
-            node.memory_bytes > next_size.highest and (image_node is None or boots[-1].image_moves)
-        )
+        if node.id == image_node or (node.memory_bytes > next_size.highest and can_move)
     }
 
     def memory_after(node: NUMANode, target: int) -> MemoryForecast:

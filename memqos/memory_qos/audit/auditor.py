@@ -401,7 +401,7 @@ def _skipped_checks(
 
 def _turned_off(config: MemoryQOSConfig) -> MemoryQOSConfig:
     """Return the configuration with Memory QoS disabled, to preview a rollback."""
-    kubelet = config.kubelet.with_fields(config.turned_off())
+    kubelet = config.kubelet.with_fields(config.rollback_fields())
     return resolve_config(
         kubelet, minor_version=None if config.version_assumed else config.minor_version
     )

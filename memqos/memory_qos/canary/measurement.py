@@ -78,7 +78,7 @@ def measure_workloads(
     after: CgroupTree,
     names: CgroupNames,
     pods: Iterable[Pod] = (),
-    tops: Collection[str] = ("/",),
+    subtrees: Collection[str] = ("/",),
 ) -> Measurement:
     """Summarize what happened to each container between two readings of a node's cgroups.
 
@@ -87,7 +87,7 @@ def measure_workloads(
         after: the later reading.
         names: the result of `name_cgroups` for the paths of both readings.
         pods: the node's pods, for their requests and owners.
-        tops: report only the containers in these subtrees.
+        subtrees: report only the containers in these subtrees.
 
     Returns:
         One sample per container, and the node's memory pressure.
@@ -116,7 +116,7 @@ def measure_workloads(
         samples += [
             evolve(sample, request_bytes=_request(manifest, sample.container))
             for sample in _pod_samples(workload, deltas[pod_path], containers, after.local_events)
-            if is_below(paths.get(sample.container, pod_path), tops)
+            if is_below(paths.get(sample.container, pod_path), subtrees)
         ]
     skipped = []
     if window is None:

@@ -313,7 +313,7 @@ def test_only_the_newest_snapshot_of_each_node_is_kept(
     nodes = LatestPerNode([node_result(name, *ids) for name, ids in boots.items()])
 
     assert [node.name for node in nodes] == kept
-    assert nodes.left_out == len(boots) - len(kept)
+    assert nodes.skipped_count == len(boots) - len(kept)
 
 
 def test_results_without_boot_ids_are_streamed() -> None:

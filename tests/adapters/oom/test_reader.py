@@ -25,10 +25,10 @@ def test_layout_read_includes_only_selected_cgroups_and_the_root(tmp_path: Path)
     (tmp_path / "memory.current").write_text("9\n")
     (tmp_path / "system/link").symlink_to("a")
     parts = (
-        CgroupSelector("system", OOMClass.SYSTEM, each=True, skip="b"),
+        CgroupSelector("system", OOMClass.SYSTEM, select_children=True, exclude="b"),
         CgroupSelector("kubepods", OOMClass.GUARANTEED),
         CgroupSelector("gone", OOMClass.GUARANTEED),
-        CgroupSelector("gone", OOMClass.GUARANTEED, each=True),
+        CgroupSelector("gone", OOMClass.GUARANTEED, select_children=True),
     )
     assert read_layout(str(tmp_path), parts, ("memory.current", "memory.max")) == {
         "": {"memory.current": "9\n"},

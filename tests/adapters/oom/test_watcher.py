@@ -197,7 +197,7 @@ def test_replay_and_nonrecording_watcher_match_a_recording_watcher(
     recording, plain = make_watcher(mount, TRIGGER), make_watcher(mount, TRIGGER)
     recording.record = True
     recording.clock = plain.clock = lambda: now
-    recording.calendar = lambda: 1e9 + now / SECOND
+    recording.wall_clock = lambda: 1e9 + now / SECOND
     path = str(tmp_path / "recording.jsonl")
     outputs = WatchOutputs(start_ns=now, stdout_only=False, recorder=Recorder(path, limit=1 << 30))
     observations = []

@@ -676,7 +676,7 @@ class Loop:
         """Run a cycle."""
         self.cycles.append((self.clock.now - self.start) / 1e6)
         self.cycle.get(len(self.cycles) - 1, bool)()
-        cycle = Mock(error=None, outcome="no-fire", is_blind=False)
+        cycle = Mock(error=None, outcome="no-fire", is_psi_missing=False)
         times = {"restarts": False, "last_trigger_ns": None, "acted_ns": None}
         return Mock(fired=False, action=None, time_ns=self.clock.now, cycle=cycle, **times)
 

@@ -143,8 +143,8 @@ def measure(name: str, rest: int, longest: int, attempts: int) -> dict[str, Any]
         watcher.wait(20)
     except subprocess.TimeoutExpired:
         watcher.kill()
-    tops = {path.partition("/")[0] for path in (NODE.hog, *NODE.services, NODE.init)}
-    clear(*tops)
+    subtrees = {path.partition("/")[0] for path in (NODE.hog, *NODE.services, NODE.init)}
+    clear(*subtrees)
     wait_for(lambda: available_mib() > 500)
     return answer
 

@@ -157,9 +157,9 @@ def free_mib() -> int:
     return (kib - number("/proc/meminfo", "Shmem:") - reserve) // 1024
 
 
-def clear(*tops: str) -> None:
+def clear(*subtrees: str) -> None:
     """Kill and remove everything below some cgroups."""
-    for top in tops:
+    for top in subtrees:
         (MOUNT / top / "cgroup.kill").write_text("1")
         wait_until_empty(top)
         directories = [file.parent for file in (MOUNT / top).rglob("cgroup.procs")]

@@ -20,7 +20,7 @@ from memqos.oom import ActionOutcome, ActionRecord, Cycle, CycleOutcome, Sample
 from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
 from memqos_cli.output.prometheus import counter, render
 from memqos_cli.output.screen import verdict_line
-from memqos_cli.output.terminal import offer, printable
+from memqos_cli.output.terminal import printable, write_nonblocking
 
 
 def _zeros(names: Iterable[str]) -> Counter[str]:
@@ -116,7 +116,7 @@ class WatchOutputs:
         """Count and record a cycle. Write errors, such as a full disk, are only logged."""
         self.counters.add(observation.cycle, observation.action)
         self.warn_once(
-            "cycle", _NO_PRESSURE if observation.cycle.is_blind else observation.cycle.error
+            "cycle", _NO_PRESSURE if observation.cycle.is_psi_missing else observation.cycle.error
         )
         seconds = self._seconds(observation.time_ns)
         if self.recorder is not None:
@@ -163,7 +163,7 @@ class WatchOutputs:
     def _print(self, text: str) -> None:
         with self._warn_on_write_error("output"):
             try:
-                offer(sys.stdout, text)
+                write_nonblocking(sys.stdout, text)
             except BrokenPipeError:
                 if self.stdout_only:
                     raise
@@ -213,7 +213,7 @@ class WatchOutputs:
 def announce(text: str) -> None:
     """Write one line to standard error without blocking."""
     with suppress(OSError):
-        offer(sys.stderr, f"memqos: {printable(text)}\n")
+        write_nonblocking(sys.stderr, f"memqos: {printable(text)}\n")
 
 
 def _format_action(action: ActionRecord) -> str:
