@@ -7,7 +7,7 @@ import re
 import signal
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from threading import Event
 from typing import Any
@@ -207,12 +207,15 @@ def test_proxy_does_not_outlive_a_killed_plugin(
 
 def test_status_shows_progress_on_a_terminal(cluster: ControlPlane) -> None:
     screen, terminal = pty.openpty()
-    with running(cluster, "status", stderr=terminal) as process:
+    with running(cluster, "status", stderr=terminal, TERM="xterm") as process:
+        os.close(terminal)
+        text = b""
+        with os.fdopen(screen, "rb", buffering=0) as output, suppress(OSError):  # EIO at exit
+            while chunk := output.read(4096):
+                text += chunk
         process.wait(300)
-    os.close(terminal)
 
-    with os.fdopen(screen, "rb", buffering=0) as output:
-        assert b"3/3" in output.read(4096)
+    assert b"3/3" in text
 
 
 def test_proxy_lists_every_page_and_no_other_resource(

@@ -119,7 +119,7 @@ def test_node_that_disappears_is_omitted_with_a_warning(root: Path) -> None:
     machine, warnings = read_machine(Host())
 
     assert [node.id for node in machine.nodes] == [0]
-    assert "vanished" in warnings[0]
+    assert "disappeared" in warnings[0]
 
 
 def test_hugepages_are_unknown_unless_sys_kernel_mm_was_copied(root: Path) -> None:
