@@ -114,7 +114,7 @@ def require_optional(value: object, expected: type[object], name: str) -> None:
 
 
 def require_flags(**flags: object) -> None:
-    """Raise TypeError unless each argument is a bool. The string "false" would count as true."""
+    """Raise TypeError unless each argument is a bool."""
     for name, value in flags.items():
         require_type(value, bool, name)
 
@@ -128,7 +128,12 @@ def require_items(values: object, expected: type[object], name: str) -> None:
 
 
 def require_page_size(page_size: int) -> None:
-    """Raise TypeError unless a page size is an integer, and InputError unless a power of two."""
+    """Check that a page size is valid.
+
+    Raises:
+        TypeError: The size is not an integer.
+        InputError: The size is not a power of two.
+    """
     require_unsigned(page_size, "page_size")
     if not page_size or page_size & (page_size - 1):
         raise InputError(f"page_size must be a power of two, not {page_size}")

@@ -93,7 +93,7 @@ class MetricsCache:
     """A cache of each collector's latest metrics. A failed collector's metrics are dropped.
 
     Attributes:
-        collectors: by name, in the order in which they run.
+        collectors: The collectors by name, in the order in which they run.
         now_ns: a monotonic clock.
         max_age_ns: output older than this counts as failed, because its collector hangs.
     """

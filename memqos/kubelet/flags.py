@@ -372,7 +372,7 @@ def flag_name(field: str) -> str | None:
 
 
 def format_flag(field: str, value: Any) -> str:
-    """Format a field that has a `flag_name` as that flag. None becomes an empty value."""
+    """Format a KubeletConfiguration field as a kubelet flag. None becomes an empty value."""
     if value is None:
         text = ""
     elif field == "reservedMemory":

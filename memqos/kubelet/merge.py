@@ -159,9 +159,9 @@ def merge_fragments(fragments: Sequence[ConfigFragment]) -> ConfigFragment:
 
 
 def reserialize(config: ConfigFragment) -> ConfigFragment:
-    """Return a configuration that a Go program has decoded and written again.
+    """Normalize a configuration's quantities, as decoding and encoding it in Go does.
 
-    That turns ``1.5Gi`` in ``reservedMemory``, which kubelet rejects, into ``1536Mi``.
+    This matters for ``reservedMemory``: kubelet rejects ``1.5Gi``, but accepts ``1536Mi``.
     """
     return evolve(config, fields=config.fields and _canonical_amounts(config.fields))
 

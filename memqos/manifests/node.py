@@ -28,7 +28,7 @@ class NodeFacts:
         hugepage_bytes: The memory in hugepages of all sizes.
         hugepages_by_size: Pairs of a resource name, such as ``hugepages-2Mi``, and bytes.
         swap_bytes: The swap capacity.
-        runs_with_swap: Whether a running kubelet reported that swap, and thus tolerates it.
+        runs_with_swap: Whether kubelet is known to be running with swap enabled.
         kernel: The kernel release, such as ``6.1.0-44-amd64``.
         kubelet_version: The version that kubelet reports, such as ``v1.36.2``.
         runtime: The container runtime, such as ``containerd://2.1.4``.

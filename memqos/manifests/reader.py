@@ -188,7 +188,7 @@ class ManifestReader:
         return tuple(default_requests(pod) for pod in pods if _is_stored(pod))
 
     def require_running(self, source: str) -> tuple[Pod, ...]:
-        """Return the running pods. Raise InputError if `source` has only other objects."""
+        """Return the running pods. Raise InputError if there are objects, but no such pods."""
         pods = self.running()
         if self.objects and not pods:
             raise InputError(

@@ -157,7 +157,7 @@ def _compare_reserved_cpus(
 def _compare_cpu_count(
     state: CPUState, config: KubeletConfig, online: frozenset[int]
 ) -> StartupFailure | SkippedCheck | None:
-    """Check a reserved amount. kubelet picks those CPUs by core topology, which is unknown."""
+    """Check only the number of reserved CPUs, because their IDs depend on the core topology."""
     recorded = state.shared | state.assigned
     try:
         count = _reserved_cpu_count(config)

@@ -67,12 +67,13 @@ class NodeSettings:
     """The effective memory settings of a kubelet.
 
     Attributes:
-        kubelet_version: such as ``1.37``.
+        kubelet_version: The version, such as ``1.37``.
         memory_throttling_factor: None if throttling is off.
-        factor_is_old_default: the configured factor is 0.9, the default before 1.37. configz
+        factor_is_old_default: Whether the configured factor is 0.9, the default before 1.37.
+            configz
             does not show whether it was set explicitly.
         memory_reservation_policy: the policy in effect, or ``Legacy``.
-        memory_manager_policy: only ``Static`` is exposed to drift across reboots.
+        memory_manager_policy: The Memory Manager policy. Drift affects only ``Static``.
         swap_behavior: ``NoSwap`` or ``LimitedSwap``.
     """
 
@@ -132,8 +133,9 @@ class NodeStatus:
         settings: the current settings.
         protection: the current protection.
         pods: the number of pods that have not finished.
-        proposed: None without a proposal, or if kubelet would reject it.
-        findings: for the proposed state if there is a proposal, else for the current one.
+        proposed: The state after the proposal. None without a proposal, or if kubelet would reject
+            it.
+        findings: The findings for the proposed state, or without a proposal, the current state.
         ignored: the number of findings that ``memqos/ignore`` annotations suppress.
         skipped: The checks whose input the API does not provide.
     """
@@ -189,9 +191,9 @@ class ClusterStatus:
     """The result of `cluster_status`.
 
     Attributes:
-        nodes: sorted by name.
-        findings: the most severe first, then by workload.
-        differences: between the nodes' current settings.
+        nodes: The status of each node, sorted by name.
+        findings: The grouped findings, sorted by severity and then by workload.
+        differences: The current settings that differ between nodes.
         assumptions: facts that were assumed because the API does not report them.
         proposal: the change that was evaluated, if any.
         fail_on: the codes and severities that fail a node.
@@ -236,7 +238,7 @@ def cluster_status(
         pods: the v1 Pod objects of all namespaces, or the error that prevented listing them.
             They are iterated once and not kept.
         proposal: a configuration change or upgrade to evaluate.
-        fail_on: the finding codes and minimum severities that fail a node. Errors always do.
+        fail_on: the finding codes and minimum severities that fail a node. Errors always fail it.
         use_annotations: whether a pod's ``memqos/ignore`` annotation suppresses its findings.
 
     Returns:

@@ -38,7 +38,14 @@ def merge_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
 
 
 def expand_findings(findings: Iterable[Finding]) -> Iterator[Finding]:
-    """Yield each finding and each of its symptoms separately, to select them by cgroup or code."""
+    """Flatten merged findings, so that they can be filtered by cgroup or code.
+
+    Args:
+        findings: The findings of a plan, an audit or a measurement.
+
+    Yields:
+        Each finding and each of its symptoms, as separate findings.
+    """
     for finding in findings:
         yield evolve(finding, symptoms=()) if finding.symptoms else finding
         yield from finding.symptoms

@@ -161,13 +161,16 @@ class Plan:
 
     @property
     def has_values(self) -> bool:
-        """Whether values were calculated. ``failSwapOn`` stops kubelet, but affects no value."""
+        """Whether the plan has cgroup values.
+
+        Startup errors prevent the calculation, except for a ``failSwapOn`` error.
+        """
         errors = {finding.code for finding in self.findings if finding.prevents_startup}
         return errors <= {FindingCode.SWAP_REFUSED}
 
     @property
     def lacks_pods(self) -> bool:
-        """Whether there were no pods to check, and no startup error decides the verdict."""
+        """Whether the plan is inconclusive because it has no pods to check."""
         return self.kubelet_starts and not self.pods
 
     @property

@@ -16,14 +16,15 @@ from memqos.quantity import format_bytes
 def shortfall_findings(
     tree: CgroupTree, cgroups: Iterable[EffectiveProtection]
 ) -> tuple[Finding, ...]:
-    """Return one finding for each ancestor and setting that limits protection.
-
-    As in `audit_cgroups` without a configuration, it is an error if the protection of a cgroup
-    that kubelet manages has no effect at all. Any other shortfall is a warning.
+    """Report protection that is reduced or canceled by an ancestor cgroup.
 
     Args:
         tree: The node's cgroups.
-        cgroups: The result of `effective_protection` for that tree, or a part of it.
+        cgroups: Some or all results of `effective_protection` for that tree.
+
+    Returns:
+        One finding per limiting ancestor and setting. It is an error if a cgroup managed by
+        kubelet loses all of its protection, and a warning otherwise.
     """
     identities = identify(cgroup.path for cgroup in tree.ordered().cgroups)
     return merge_findings(

@@ -77,10 +77,10 @@ def apply_suppressions(
     """Split findings into active and suppressed ones.
 
     A finding that prevents kubelet from starting is always active. Symptoms are matched
-    separately, so that a rule for one pod or code cannot hide a problem from another.
+    separately, so that a rule for one pod or code does not suppress the others.
 
     Args:
-        findings: from a plan or an audit.
+        findings: The findings of a plan or an audit.
         suppressions: the rules and the baseline.
         labels: ``namespace/pod`` or ``namespace/pod container`` by cgroup path, for an audit.
 

@@ -52,6 +52,9 @@ def describe_event(event: When, runtime: str | None, *, is_pod: bool = False) ->
         event: The event that applies the value.
         runtime: The container runtime, or None if it is unknown.
         is_pod: Whether the value is in a pod's cgroup, which a container restart does not update.
+
+    Returns:
+        A phrase that completes "The value changes ...".
     """
     if event is When.RESIZE and is_pod:
         return "when the pod is recreated or its memory is resized"

@@ -154,7 +154,7 @@ class Guards:
     available_bytes: int | None = None
 
     def inhibit_kill(self, available_bytes: int | None) -> bool:
-        """Return whether MemAvailable is high enough to skip a kill. An unknown value is not."""
+        """Return whether MemAvailable is known and high enough to skip a kill."""
         if self.available_bytes is None or available_bytes is None:
             return False
         return available_bytes >= self.available_bytes

@@ -215,7 +215,7 @@ def next_tick(tick_ns: int, interval_ns: int, now_ns: int) -> tuple[int, int]:
 
 
 def mglru_warnings(config: OOMConfig, lru_gen: str) -> Iterator[str]:
-    """Warn if the trigger may never fire, given the text of ``/sys/kernel/mm/lru_gen/enabled``."""
+    """Warn if the multi-generational LRU could keep the trigger from firing."""
     if config.trigger.text == DEFAULT_TRIGGER and has_mglru(lru_gen):
         yield (
             "the multi-generational LRU is on and can hide stalls in system services, "

@@ -63,7 +63,7 @@ class KillablePod:
         return fnmatchcase(self.name, pattern)
 
     def violates(self, protected: Iterable[str]) -> bool:
-        """Return whether the pod matches a protected pattern, and is not known to be safe."""
+        """Return whether the pod must be protected, but can or might be killed."""
         return self.eligible is not False and any(map(self.matches, protected))
 
 

@@ -111,7 +111,7 @@ class LintWarning:
     fix: str
 
     def matches(self, fail_on: Collection[str]) -> bool:
-        """Return whether `fail_on` has this code, or a minimum severity that includes warnings."""
+        """Return whether this warning matches a code or minimum severity in `fail_on`."""
         return not {"warning", "info", self.code}.isdisjoint(fail_on)
 
 

@@ -58,7 +58,7 @@ _RESIZED = {
 
 
 def record(minor: int) -> None:
-    """Resize each pod under each configuration, and save what kubelet 1.`minor` writes."""
+    """Resize each pod under each configuration, and save the values that kubelet writes."""
     oracle = Oracle(minor)
     header = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
     lines = []

@@ -1,4 +1,4 @@
-"""The progress bar that any slow command shows if standard error is a terminal.
+"""Show a progress bar during slow commands, if standard error is a terminal.
 
 A timer signal draws the bar, so the library needs no callbacks. By default, the timer counts CPU
 time. This keeps the bar from overwriting a password prompt in ``sudo dmesg | memqos ...``.
@@ -34,7 +34,7 @@ class _Bar:
         self.total: int | None = None
 
     def schedule(self, timer: int | None) -> None:
-        """Redraw on one of the ``signal.ITIMER_*`` timers, or on none."""
+        """Select the ``signal.ITIMER_*`` timer that redraws the bar. None stops redrawing."""
         if not self.is_enabled:
             return
         delay = _REFRESH_SECONDS if self.is_visible else DELAY_SECONDS
@@ -54,7 +54,7 @@ class _Bar:
         self.show(f"{self.label}  [{cells:-<{_BAR_WIDTH}}]{count}  {elapsed:.0f}s")
 
     def show(self, line: str) -> None:
-        """Replace the terminal's current line. A signal handler cannot use buffered streams."""
+        """Replace the terminal's current line. Writes are unbuffered, for signal safety."""
         if line or self.is_visible:
             self.is_visible = bool(line)
             with suppress(OSError):
@@ -80,7 +80,7 @@ def progress_bar() -> Iterator[None]:
 
 
 def start_stage(label: str, total: int | None = None, *, waits: bool = False) -> None:
-    """Name the work that follows. Set `waits` if it takes time without using the CPU."""
+    """Set the progress bar's label. Set `waits` if the next step waits instead of using CPU."""
     _bar.label = label
     _bar.done = 0
     _bar.total = total
@@ -104,7 +104,7 @@ def progress(
 
 
 def erase_progress() -> None:
-    """Clear the line for other output. The bar returns if slow work follows."""
+    """Erase the progress bar before other output. It reappears if the command stays busy."""
     _bar.schedule(None)
     _bar.show("")
     _bar.schedule(signal.ITIMER_VIRTUAL)

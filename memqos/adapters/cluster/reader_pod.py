@@ -141,7 +141,7 @@ def remove_pod(snapshot: bytes, uid: str) -> bytes:
 
 
 def record_node_name(snapshot: bytes, node: str) -> bytes:
-    """Add the Node's name, which the reader pod cannot see, to an archive from `remove_pod`."""
+    """Add the node's name to a snapshot archive, because the reader pod cannot detect it."""
     content = f"{node}\n".encode()
     record = tarfile.TarInfo(NODE_NAME_RECORD)
     record.size = len(content)

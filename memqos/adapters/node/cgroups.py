@@ -241,7 +241,7 @@ def read_cgroups(
         host: The node's root directory or snapshot; this machine by default.
         names: The files to read; by default, all that `memqos.memory_qos` uses.
         root: A directory with a cgroup tree to read instead of the node's.
-        subtrees: The subtrees to read.
+        subtrees: The paths of the cgroups to read, with their descendants.
 
     Returns:
         The tree. On a cgroup v1 node it contains no cgroups.

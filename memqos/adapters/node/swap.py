@@ -11,10 +11,10 @@ SWAPS = "proc/swaps"
 
 
 def has_swap(host: Host) -> bool | None:
-    """Return whether ``/proc/swaps`` lists a device, which is the test that kubelet uses.
+    """Return whether the node has active swap, based on ``/proc/swaps`` as in kubelet.
 
-    Return None if only ``/proc/meminfo`` shows swap. A view of the node that lacks
-    ``/proc/swaps`` also lacks kubelet's flags, which can allow swap.
+    Return None if that file is unavailable but ``/proc/meminfo`` shows swap. kubelet's flags are
+    then unavailable too, and they could allow swap.
     """
     if host.exists(SWAPS):
         return len(host.find_text(SWAPS).strip().splitlines()) > 1

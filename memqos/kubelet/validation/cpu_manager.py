@@ -1,4 +1,4 @@
-"""Validate the CPU Manager settings that its checkpoint is compared with."""
+"""Validate the CPU Manager's policy and reserved CPUs."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def cpu_manager_error(
 
 
 def _nearest_cpu_list(text: str) -> str:
-    """Correct the separators of a CPU list, or else return the first CPU."""
+    """Suggest a correction for a malformed CPU list, falling back to the first CPU."""
     cpu_list = ",".join(text.replace(",", " ").split())
     try:
         return format_cpu_list(parse_cpu_list(cpu_list) or [0])

@@ -25,11 +25,7 @@ SWAP_CHECK = "swap-refused"
 def capacity_errors(
     config: KubeletConfig, capacity_bytes: int | None, hugepages: Mapping[str, int] | None
 ) -> Iterator[ConfigError]:
-    """Check that the reservations fit the node's memory and its bytes of each hugepage size.
-
-    Raises:
-        InputError: An amount is not a quantity.
-    """
+    """Check that the memory and hugepage reservations do not exceed the node's capacity."""
     code = "reservation-exceeds-capacity"
     reserved = reserved_hugepages(config)
     for resource, capacity in (hugepages or {}).items():

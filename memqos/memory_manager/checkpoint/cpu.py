@@ -43,7 +43,7 @@ class CPUState:
 
 
 def parse_cpu_state(checkpoint: bytes, minor_version: int) -> CPUState:
-    """Parse the part of the file that kubelet 1.`minor_version` reads.
+    """Parse ``cpu_manager_state`` as the given kubelet version does.
 
     Raises:
         InputError: The file is malformed.
@@ -62,7 +62,7 @@ def parse_cpu_state(checkpoint: bytes, minor_version: int) -> CPUState:
 
 
 def legacy_checksum(document: Mapping[str, object], *, has_pods: bool, suffix: str = "") -> int:
-    """Calculate the checksum of format v2, or of v3 if `has_pods`, from go-spew's dump."""
+    """Calculate the checksum of a v2 file, or of a v3 file if `has_pods` is set."""
     entries = {pod: _dump_map(cpus) for pod, cpus in _entries(document, "entries").items()}
     dump = (
         f"(*state.{_STRUCT_NAME}{suffix}){{PolicyName:(string){_string(document, 'policyName')} "

@@ -28,6 +28,9 @@ def memory_loss_warnings(
         inputs: The node in its current state.
         boots: The boot history, oldest first.
         backups: The contents of earlier checkpoints, oldest first.
+
+    Returns:
+        One warning if the total loss exceeds the automatic tolerance, otherwise none.
     """
     boot_totals = [sum(boot.memory_bytes.values()) for boot in boots]
     states = [evolve(inputs, checkpoint=backup).stored_state for backup in backups]

@@ -1,4 +1,4 @@
-"""Choose between the current reservation and a new one, and test a pod against it."""
+"""Plan a ``reservedMemory`` setting, and check whether a pod would be admitted with it."""
 
 from __future__ import annotations
 
@@ -73,6 +73,9 @@ def plan_reservation(
         numa_nodes: The NUMA nodes to reserve on. Defaults to all nodes with CPUs.
         requests: The bytes that a Guaranteed pod's only container requests, by resource name.
         pod_names: The ``namespace/name`` of each pod, by UID.
+
+    Returns:
+        The reservation, how to roll it out, and the admission decision for `requests`.
 
     Raises:
         InputError: An amount or a NUMA node is invalid, or the checkpoint cannot be loaded.

@@ -111,11 +111,11 @@ class Audit:
 
     @property
     def is_preview(self) -> bool:
-        """Whether this predicts a rollback, because Memory QoS is still on."""
+        """Whether this is a rollback audit of a node that still has Memory QoS enabled."""
         return self.rollback and (self.config.protects or self.config.throttles)
 
     def passes(self, fail_on: Collection[str] = ("error",)) -> bool | None:
-        """Return whether no finding fails the audit, or None if too many checks were skipped.
+        """Return whether the audit passes, or None if too many checks were skipped.
 
         A rollback passes only if every check ran. See `failing_findings` for `fail_on`.
         """

@@ -71,12 +71,15 @@ class _Cgroup:
 
     @property
     def throttling_cause(self) -> tuple[str, str]:
-        """The cause of the findings about its memory.high."""
+        """The `Finding.cause` for findings about this cgroup's memory.high."""
         return self.path, "throttling"
 
     @property
     def limit_cause(self) -> tuple[str, str]:
-        """The cause of the findings about its memory.max. A pod and its container can share it."""
+        """The `Finding.cause` for findings about this cgroup's memory.max.
+
+        A pod and its container can have the same cause.
+        """
         if self.delta.limit in (None, MAX):
             return self.path, "limit"
         owners = [item for item in self.lineage() if item.delta.limit == self.delta.limit]
@@ -84,7 +87,7 @@ class _Cgroup:
 
     @property
     def temporary(self) -> str:
-        """A sentence that says how long a manual write lasts."""
+        """A note that explains how long a manual change to this cgroup lasts."""
         event = "the container restarts" if self.in_pod else "the node reboots"
         return f"The command's effect ends when {event}."
 
@@ -121,6 +124,9 @@ def event_findings(
         deltas: the result of `measure_events`.
         mount: the directory of the tree, for suggested commands.
         subtrees: Report only these cgroups and their descendants. The cause can be above them.
+
+    Yields:
+        The findings, each with its cgroup path and advice.
     """
     findings = _check_tree(deltas, mount)
     yield from merge_findings(item for item in findings if is_below(item.path or "/", subtrees))

@@ -37,7 +37,7 @@ def cgroup_v1(tree: CgroupTree, node_name: str | None) -> Finding:
 def environment_findings(
     node: AuditedNode, cgroup_findings: Iterable[Finding]
 ) -> Iterator[Finding]:
-    """Check the node as a whole, taking the findings about its cgroups into account."""
+    """Check the node's cgroup driver, kernel, mount options and total protection."""
     codes = {code for finding in cgroup_findings for code in finding.codes}
     yield from _check_driver(node)
     if livelock := kernel_livelock(node.plan.node, _livelock_severity(node, codes)):

@@ -60,7 +60,10 @@ def _check_effective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Findi
 
 
 def _limiting_ancestor(cgroup: AuditedCgroup, file: str, claim: int, node: AuditedNode) -> str:
-    """Return the nearest ancestor that cannot cover a claim, or else an overcommitted one."""
+    """Return the ancestor that limits a cgroup's protection.
+
+    This is the nearest one whose own protection is too small or, failing that, is overcommitted.
+    """
     overcommitted = None
     path = cgroup.parent
     while ancestor := node.by_path.get(path):

@@ -53,7 +53,7 @@ def matches_better(findings: Sequence[Finding], assumed: Sequence[Finding]) -> b
 def possibly_stale(
     assumed: Sequence[Finding], matched: Sequence[Finding], versions: str
 ) -> Iterator[Finding]:
-    """Warn about stale values that a matching version explains.
+    """Warn about values that are either stale or written by an older kubelet version.
 
     The values left by a rollback can be exactly those that an older kubelet writes by default.
 

@@ -139,12 +139,16 @@ def measurement_passes(
     comparison: MeasurementComparison | None = None,
     fail_on: Collection[str] = ("error",),
 ) -> bool | None:
-    """Return whether no finding fails a measurement, or None if no containers could be compared.
+    """Decide whether a measurement passes.
 
     Args:
         findings: The result of `event_findings`.
         comparison: The comparison with an earlier measurement, if any.
         fail_on: Finding codes and minimum severities; see `failing_findings`.
+
+    Returns:
+        False if a finding fails the check, None if no containers could be compared, otherwise
+        True.
     """
     if failing_findings(findings, fail_on):
         return False

@@ -62,7 +62,7 @@ def kernel_livelock(node: NodeFacts, severity: Severity) -> Finding | None:
 def startup_errors(plan: Plan, *, is_running: bool) -> Iterator[Finding]:
     """Yield the reasons why kubelet does not start on this node, except `swap_rejection`.
 
-    A kubelet that `is_running` has evidently accepted its memoryManagerPolicyOptions.
+    If `is_running` is set, memoryManagerPolicyOptions is assumed to be valid.
     """
     config, node = plan.config, plan.node
     errors = config.errors or manager_errors(

@@ -116,7 +116,7 @@ def _checked_plan(
 
 
 def _preview_fix(finding: Finding, plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Finding:
-    """Add the findings that a node-wide problem hides to the side effects of its fix."""
+    """Simulate a node-level fix, and list any new findings as its side effects."""
     if not finding.prevents_startup and finding.code is not FindingCode.CGROUP_V1:
         return finding
     (edit,) = finding.advice.edits

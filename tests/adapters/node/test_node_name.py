@@ -1,4 +1,4 @@
-"""Finding the name of the Node."""
+"""Tests for finding the name of the Node."""
 
 import pytest
 from pyfakefs.fake_filesystem import FakeFilesystem

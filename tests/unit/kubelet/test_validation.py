@@ -119,7 +119,7 @@ def test_every_configuration_reason_has_an_applied_fix() -> None:
 
 
 def test_fraction_in_reserved_memory_is_accepted_only_after_a_merge() -> None:
-    """Kubelet 1.37.2 and 1.38.0-rc.0 gave both verdicts."""
+    """Both results were verified against kubelet 1.37.2 and 1.38.0-rc.0."""
     base = parse_fragment(
         b"kind: KubeletConfiguration\nmemoryManagerPolicy: Static\n"
         b"evictionHard: {memory.available: 1.5Gi}\n"

@@ -1,4 +1,4 @@
-"""Results report each problem once."""
+"""Tests that each problem is reported once."""
 
 from typing import Any
 

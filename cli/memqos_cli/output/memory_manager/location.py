@@ -21,7 +21,7 @@ _CAMEL_CASE = r"\b[A-Z]?[a-z]+[A-Z]\w*"
 def result_location(
     result: ValidationResult, remedies: Iterable[Remedy], checkpoint: str, host: Host | None = None
 ) -> str | None:
-    """Point to the setting that kubelet rejects, or else to the checkpoint's single line."""
+    """Return the ``file:line`` of the rejected setting, falling back to the checkpoint."""
     if not result.rejects_config:
         return file_location(checkpoint, 1)
     edited = [name for remedy in remedies for name in remedy.fields]
@@ -29,7 +29,7 @@ def result_location(
 
 
 def remedy_location(remedy: Remedy, checkpoint: str, host: Host | None = None) -> str | None:
-    """Point to the state file or the setting that a remedy changes."""
+    """Return the ``file:line`` of the state file or setting that a remedy changes."""
     if remedy.state_file:
         return f"{posixpath.join(posixpath.dirname(checkpoint), remedy.state_file)}:1"
     return (

@@ -171,7 +171,7 @@ def _container_table(audit: Audit, view: FindingsView) -> str:
 def _without_sandboxes(
     containers: Sequence[AuditedContainer], view: FindingsView
 ) -> Sequence[AuditedContainer]:
-    """Omit containers without a name or settings, if their pod has a named container."""
+    """Omit pause containers, which have neither a known name nor memory settings."""
     named = {path for path, name in view.names.items() if name.container and not name.is_id}
     named_pods = set(map(parent_of, named))
     return [
@@ -201,7 +201,7 @@ def _findings_by_container(
 
 
 def _status(findings: Sequence[Finding]) -> str:
-    """Summarize the findings of a container and its pod in one word. Codes would not fit."""
+    """Summarize the findings of a container and its pod in one word, for the STATUS column."""
     severities = {finding.severity for finding in findings if not finding.cleared_by}
     if Severity.ERROR in severities:
         return "error"

@@ -61,7 +61,7 @@ _DAY_AND_TIME = re.compile(r"([0-9]{2}-[0-9]{2}|[A-Z][a-z]{2} +[0-9]+|[0-9]{4})[
 
 
 def render(report: OOMReport, output: str, log: str) -> str:
-    """Format the report on the file `log` as ``text``, ``wide``, ``json`` or ``yaml``."""
+    """Format a report as ``text``, ``wide``, ``json`` or ``yaml``. `log` is the input's name."""
     if output not in ("text", "wide"):
         return document.render("OOMKills", _report_fields(report), output)
     if not report.events:
