@@ -67,16 +67,16 @@ class CgroupTree:
     """The cgroups of a node at one point in time, with the properties of their mount.
 
     Attributes:
-        cgroups: the cgroups, including all ancestors. The root, ``/``, is optional.
+        cgroups: The cgroups, including all ancestors. The root, ``/``, is optional.
         version: 1 or 2. With cgroup v1, `cgroups` is empty.
-        hybrid: whether cgroup v1 and v2 are both mounted.
-        recursive: whether the mount option memory_recursiveprot is set; None if unknown.
-        local_events: whether the mount option memory_localevents is set.
-        mglru: whether the multi-generational LRU is enabled; None if unknown.
-        swap_bytes: the node's swap capacity; None if unknown.
-        page_size: the node's page size in bytes, None if unknown.
-        captured_at: when it was read, in seconds since the epoch; None if unknown.
-        mount: the mount point, for use in suggested commands.
+        hybrid: Whether cgroup v1 and v2 are both mounted.
+        recursive: Whether the mount option memory_recursiveprot is set; None if unknown.
+        local_events: Whether the mount option memory_localevents is set.
+        mglru: Whether the multi-generational LRU is enabled; None if unknown.
+        swap_bytes: The node's swap capacity; None if unknown.
+        page_size: The node's page size in bytes, None if unknown.
+        captured_at: When it was read, in seconds since the epoch; None if unknown.
+        mount: The mount point, for use in suggested commands.
     """
 
     cgroups: tuple[CgroupFiles, ...] = ()
@@ -97,7 +97,7 @@ class CgroupTree:
         """Return the tree with parents before their children.
 
         Raises:
-            InputError: a parent is missing.
+            InputError: A parent is missing.
         """
         seen = {"/"}
         for cgroup in self.cgroups:
@@ -181,7 +181,7 @@ def parse_flat(text: str) -> Mapping[str, int]:
     """Parse a flat-keyed file such as ``memory.events`` or ``memory.stat``.
 
     Raises:
-        InputError: a line is not a key and a number.
+        InputError: A line is not a key and a number.
     """
     values = {}
     for line in text.splitlines():

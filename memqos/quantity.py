@@ -45,9 +45,9 @@ class Quantity:
     """An exact quantity.
 
     Attributes:
-        nanos: the value in 10^-9 units; anything finer was rounded away from zero.
-        format: the notation of the original text.
-        saturated: whether a decimal value above 2^63-1 was clamped. kubelet's behavior is
+        nanos: The value in 10^-9 units; anything finer was rounded away from zero.
+        format: The notation of the original text.
+        saturated: Whether a decimal value above 2^63-1 was clamped. kubelet's behavior is
             undefined for such values, so callers should warn.
         is_written_as_fraction: Whether the text has a fraction that Go keeps, as in ``1.5Gi`` or
             ``1000m`` but not ``1.5G``. Go's AsInt64 fails for those even if the value is whole.
@@ -87,7 +87,7 @@ def parse_quantity(text: str) -> Quantity:
     """Parse a quantity as apimachinery's ``resource.ParseQuantity`` does.
 
     Raises:
-        QuantityError: the text is malformed, or its suffix is unknown.
+        QuantityError: The text is malformed, or its suffix is unknown.
     """
     match = re.fullmatch(_QUANTITY, text)
     if match is None or not text:

@@ -100,7 +100,7 @@ def parse_kubelet_version(text: str) -> int:
     """Return the minor number of a version such as ``1.37`` or ``v1.36.2+k3s1``.
 
     Raises:
-        InputError: the text is not a kubelet version.
+        InputError: The text is not a kubelet version.
     """
     match = re.fullmatch(r"v?1\.([0-9]{1,3})(?:\.[0-9]{1,3})?(?:[-+].*)?", text)
     if match is None:
@@ -171,7 +171,7 @@ def parse_talos_version(text: str) -> TalosVersion:
     """Parse a version such as ``v1.13.4``. ``1.13`` means its latest patch release.
 
     Raises:
-        InputError: the text is not a version, or the version has no OOM handler.
+        InputError: The text is not a version, or the version has no OOM handler.
     """
     match = re.fullmatch(r"v?1\.([0-9]{1,3})(?:\.([0-9]{1,3}))?(?:-.+)?", text)
     if match is None or parse_int(match[1]) < OLDEST_TALOS:

@@ -32,7 +32,7 @@ class NodeCollectors:
     """The metric collectors for one node. Each returns the Prometheus text format.
 
     Attributes:
-        options: the values of `checkpoint_options`.
+        options: The values of `checkpoint_options`.
     """
 
     options: dict[str, Any]
@@ -94,8 +94,8 @@ class MetricsCache:
 
     Attributes:
         collectors: The collectors by name, in the order in which they run.
-        now_ns: a monotonic clock.
-        max_age_ns: output older than this counts as failed, because its collector hangs.
+        now_ns: A monotonic clock.
+        max_age_ns: Output older than this counts as failed, because its collector hangs.
     """
 
     collectors: Mapping[str, Callable[[], str]]

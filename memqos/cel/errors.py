@@ -20,7 +20,7 @@ class CompileError(MemqosError):
 
     Attributes:
         offset: 0-based position of the error in the expression.
-        hint: a suggested correction, or an empty string.
+        hint: A suggested correction, or an empty string.
     """
 
     def __init__(self, message: str, offset: int, hint: str = "") -> None:

@@ -47,7 +47,7 @@ class Program:
     """A checked expression or subexpression, ready to run.
 
     Attributes:
-        variables: the types of the variables it reads, by name.
+        variables: The types of the variables it reads, by name.
     """
 
     def __init__(self, tree: Node, environment: Environment) -> None:

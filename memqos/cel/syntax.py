@@ -43,7 +43,7 @@ class Source:
 
     Attributes:
         text: The original expression.
-        code: the text with strings and comments blanked out; offsets are the same.
+        code: The text with strings and comments blanked out; offsets are the same.
         tree: celpy's syntax tree.
     """
 

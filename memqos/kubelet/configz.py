@@ -19,7 +19,7 @@ def parse_configz(response: object, minor_version: int | None) -> ConfigFragment
     equals the version's default is treated as unset, with a note.
 
     Raises:
-        InputError: the response contains no configuration.
+        InputError: The response contains no configuration.
     """
     body = response.get("kubeletconfig") if isinstance(response, Mapping) else None
     if not body:

@@ -54,10 +54,10 @@ class Field:
     """A value in a document, with its position for error messages.
 
     Attributes:
-        value: plain data; None if the field is absent.
-        path: its JSON path.
-        locate: returns the line number of a JSON path.
-        is_embedded: the document is a string inside another document.
+        value: Plain data; None if the field is absent.
+        path: Its JSON path.
+        locate: Returns the line number of a JSON path.
+        is_embedded: The document is a string inside another document.
     """
 
     value: Any
@@ -101,7 +101,7 @@ def extract(document: Field) -> ConfigFragment | None:
     """Return the kubelet settings in a document, or None if it is unrelated to kubelet.
 
     Raises:
-        InputError: the settings are invalid, differ between node pools, or may be overridden.
+        InputError: The settings are invalid, differ between node pools, or may be overridden.
     """
     if not isinstance(document.value, dict):
         return None

@@ -148,7 +148,7 @@ def split_words(text: str) -> list[str]:
     """Split text at unquoted whitespace and remove the quotes. Nothing is expanded.
 
     Raises:
-        InputError: the text is too long for a command line, or a quote is not closed.
+        InputError: The text is too long for a command line, or a quote is not closed.
     """
     return [_unquote(token) for token in _tokens(text) if token not in ("\n", "\\\n")]
 
@@ -157,7 +157,7 @@ def split_command(text: str) -> list[str]:
     """Split one shell command into words. Further lines may only hold comments or more flags.
 
     Raises:
-        InputError: there are several commands, or `split_words` would fail.
+        InputError: There are several commands, or `split_words` would fail.
     """
     words: list[str] = []
     previous = ""
@@ -213,10 +213,10 @@ def split_flags(text: str) -> dict[str, list[str]]:
     The flags inside ``--kubelet-extra-args`` are included. Other arguments are skipped.
 
     Args:
-        text: the content of ``/proc/PID/cmdline``, or a quoted command line.
+        text: The content of ``/proc/PID/cmdline``, or a quoted command line.
 
     Raises:
-        InputError: see `split_words`.
+        InputError: See `split_words`.
     """
     flags, _ = _group_flags(text.split("\0") if "\0" in text else split_words(text))
     extra_flags, _ = _group_flags(split_words(flags.get("kubelet-extra-args", [""])[-1]))

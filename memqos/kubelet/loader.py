@@ -57,15 +57,15 @@ def parse_kubelet(text: str | Mapping[str, Any]) -> KubeletConfig:
     0.9
 
     Args:
-        text: the content of a file, or a decoded document. A mapping of KubeletConfiguration
+        text: The content of a file, or a decoded document. A mapping of KubeletConfiguration
             fields does not need a ``kind``.
 
     Returns:
         The effective configuration. Its `notes` list the assumptions.
 
     Raises:
-        InputError: the format is not supported, or a field is invalid.
-        TypeError: the argument is neither a string nor a mapping.
+        InputError: The format is not supported, or a field is invalid.
+        TypeError: The argument is neither a string nor a mapping.
     """
     if isinstance(text, str):
         return parse_fragment(text.encode("utf-8", "replace"), "text").parse("text")
@@ -80,11 +80,11 @@ def parse_fragment(data: bytes, source: str) -> ConfigFragment:
     """Return the kubelet settings in a file, ready to be merged with those of other files.
 
     Args:
-        data: the content of the file.
-        source: its name, for error messages.
+        data: The content of the file.
+        source: Its name, for error messages.
 
     Raises:
-        InputError: the format is not supported, or the file does not determine one configuration.
+        InputError: The format is not supported, or the file does not determine one configuration.
     """
     try:
         config = _parse(data, source)

@@ -79,7 +79,7 @@ def reserved_hugepages(config: KubeletConfig) -> dict[str, int]:
     """Sum the hugepages in ``systemReserved`` and ``kubeReserved``, in bytes by resource name.
 
     Raises:
-        InputError: an amount is not a quantity.
+        InputError: An amount is not a quantity.
     """
     totals: dict[str, int] = {}
     for resource, amount in (*config.system_reserved.items(), *config.kube_reserved.items()):
@@ -96,7 +96,7 @@ def allocatable_reservation(
     `hugepages` has the node's hugepage resource names, or is None if they are unknown.
 
     Raises:
-        InputError: an amount is not a quantity.
+        InputError: An amount is not a quantity.
     """
     nanos = 0
     format_ = QuantityFormat.BINARY

@@ -30,10 +30,10 @@ class Unit(NamedTuple):
     """The settings of a service that determine its command line.
 
     Attributes:
-        arguments: the last ``ExecStart`` with variables expanded; empty if there is none.
-        variables: the environment of the service.
-        environment_files: the paths in ``EnvironmentFile``.
-        invalid_lines: the numbers of the lines that are not unit syntax. systemd skips them.
+        arguments: The last ``ExecStart`` with variables expanded; empty if there is none.
+        variables: The environment of the service.
+        environment_files: The paths in ``EnvironmentFile``.
+        invalid_lines: The numbers of the lines that are not unit syntax. systemd skips them.
         is_drop_in: Whether the text is a drop-in without its main unit.
     """
 
@@ -53,15 +53,15 @@ def parse_unit(text: str, environment: str | None = None) -> Unit | None:
     """Parse a unit followed by its drop-ins, as ``systemctl cat`` prints them.
 
     Args:
-        text: the unit.
-        environment: the content of its environment files, or None if they were not read. Variables
+        text: The unit.
+        environment: The content of its environment files, or None if they were not read. Variables
             that an unread file could set are not expanded.
 
     Returns:
         The unit, or None if it sets neither a command nor an environment.
 
     Raises:
-        InputError: a quote is not closed, or the command line is too long.
+        InputError: A quote is not closed, or the command line is too long.
     """
     settings, invalid_lines = _service_settings(text)
     if not any(settings.values()):
@@ -90,8 +90,8 @@ def parse_environment(text: str, *, strict: bool = False) -> dict[str, str]:
     """Parse ``NAME=VALUE`` lines. The last assignment to a name wins.
 
     Args:
-        text: the environment file.
-        strict: reject other lines, which systemd skips, and accept ``export``. Use this for a
+        text: The environment file.
+        strict: Reject other lines, which systemd skips, and accept ``export``. Use this for a
             file that could be a shell script.
 
     Raises:

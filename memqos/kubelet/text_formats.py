@@ -43,7 +43,7 @@ def parse_text(text: str) -> ConfigFragment | None:
     """Parse one of the text formats, or return None if the text is in none of them.
 
     Raises:
-        InputError: the text is a script, or does not follow the format that it starts in.
+        InputError: The text is a script, or does not follow the format that it starts in.
     """
     if text.startswith("#!"):
         raise InputError("shell scripts are not supported")

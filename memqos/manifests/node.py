@@ -84,7 +84,7 @@ def parse_node(document: object, path: str = "$") -> NodeFacts:
         The node's facts, with sizes in bytes.
 
     Raises:
-        InputError: a field has the wrong type, or a quantity is malformed or negative.
+        InputError: A field has the wrong type, or a quantity is malformed or negative.
     """
     node = fields.mapping(document, path)
     meta = fields.mapping(node.get("metadata"), f"{path}.metadata")

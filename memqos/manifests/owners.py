@@ -38,8 +38,8 @@ def workload_name(pod: str, owner: str | None = None) -> str:
     """Return a ``namespace/name`` that is stable across a pod's replicas and replacements.
 
     Args:
-        pod: the pod's ``namespace/name``.
-        owner: the result of `owner_name`. Without it, the generated suffix or the StatefulSet
+        pod: The pod's ``namespace/name``.
+        owner: The result of `owner_name`. Without it, the generated suffix or the StatefulSet
             ordinal is removed from the pod's name.
 
     Example:

@@ -107,34 +107,34 @@ class Pod:
     """One pod, or the template of a workload.
 
     Attributes:
-        kind: the manifest's kind, such as ``Pod`` or ``Deployment``.
-        namespace: its namespace.
-        name: its name.
-        owner: the name of the workload that controls the pod, if any.
+        kind: The manifest's kind, such as ``Pod`` or ``Deployment``.
+        namespace: Its namespace.
+        name: Its name.
+        owner: The name of the workload that controls the pod, if any.
         node: ``spec.nodeName``, None before it is scheduled.
-        node_selector: the (label, value) pairs of ``spec.nodeSelector``.
-        uid: the UID in the pod's cgroup name; None before the pod is created. For a static pod,
+        node_selector: The (label, value) pairs of ``spec.nodeSelector``.
+        uid: The UID in the pod's cgroup name; None before the pod is created. For a static pod,
             this is kubelet's hash and not the UID of the mirror pod.
-        containers: app, init, sidecar and ephemeral containers, in the order of the manifest.
-        requests: pod-level requests, None without pod-level resources.
-        limits: pod-level limits, None without pod-level resources.
-        swap_limit_bytes: pod-level ``limits.swap``, or None.
-        has_pids_limit: whether pod-level ``limits.pids`` is set.
-        dra: the total of ``status.extraNodeAllocatableResources``.
+        containers: App, init, sidecar and ephemeral containers, in the order of the manifest.
+        requests: Pod-level requests, None without pod-level resources.
+        limits: Pod-level limits, None without pod-level resources.
+        swap_limit_bytes: Pod-level ``limits.swap``, or None.
+        has_pids_limit: Whether pod-level ``limits.pids`` is set.
+        dra: The total of ``status.extraNodeAllocatableResources``.
         overhead: RuntimeClass overhead.
         runtime_class: ``spec.runtimeClassName``.
         status_qos: ``status.qosClass``, which overrides the computed class.
         active: False if the pod has no cgroup, for example because it has terminated.
-        critical: whether the pod is static or has system priority. Such pods never swap.
-        resize: an unfinished resize; the pod's own amounts are then those of its status.
-        runtime: the prefix of the container IDs, such as ``containerd``; None if unknown.
+        critical: Whether the pod is static or has system priority. Such pods never swap.
+        resize: An unfinished resize; the pod's own amounts are then those of its status.
+        runtime: The prefix of the container IDs, such as ``containerd``; None if unknown.
         container_ids: (name, ID) pairs of running containers, without the runtime prefix.
         ended_ids: (name, ID) pairs of terminated containers.
-        ignore: the content of the ``memqos/ignore`` annotations, or None.
-        hugepage_requests: pod-level hugepage requests.
-        hugepage_limits: pod-level hugepage limits.
+        ignore: The content of the ``memqos/ignore`` annotations, or None.
+        hugepage_requests: Pod-level hugepage requests.
+        hugepage_limits: Pod-level hugepage limits.
         has_empty_resources: ``spec.resources`` is present, but has no requests or limits.
-        has_null_amount: a request or limit has no value, and was read as 0.
+        has_null_amount: A request or limit has no value, and was read as 0.
     """
 
     kind: str
@@ -180,9 +180,9 @@ def pod_request(pod: Pod, *, pod_level: bool = True, dra: bool = False) -> int:
     """Return the effective memory request in 10^-9 bytes, including the pod overhead.
 
     Args:
-        pod: the pod.
-        pod_level: whether the PodLevelResources gate is enabled.
-        dra: add the memory of devices. A pod-level amount already includes it.
+        pod: The pod.
+        pod_level: Whether the PodLevelResources gate is enabled.
+        dra: Add the memory of devices. A pod-level amount already includes it.
     """
     total = largest_phase(pod.containers, requests=True) + (pod.dra.request if dra else 0)
     if pod_level and pod.requests is not None and pod.requests.memory is not None:

@@ -43,12 +43,12 @@ class Admission:
     """kubelet's decision on one container.
 
     Attributes:
-        message: the placement, or why there is none.
-        numa_nodes: where its memory is pinned; empty if it is rejected or not pinned.
+        message: The placement, or why there is none.
+        numa_nodes: Where its memory is pinned; empty if it is rejected or not pinned.
         rejection: None if it is admitted.
         blocked_by: The assignments that prevent admission. Empty if the container would not fit on
             an empty machine either.
-        assumptions: the limits of this prediction.
+        assumptions: The limits of this prediction.
     """
 
     message: str
@@ -73,7 +73,7 @@ def parse_requests(text: str) -> dict[str, int]:
         The requested bytes, by resource name.
 
     Raises:
-        InputError: an amount is not positive, or a resource is unknown, repeated or missing.
+        InputError: An amount is not positive, or a resource is unknown, repeated or missing.
 
     >>> parse_requests("1Gi,hugepages-2048Ki=4Mi")
     {'memory': 1073741824, 'hugepages-2Mi': 4194304}
@@ -110,16 +110,16 @@ def admit_container(
     Source: ``GetTopologyHints`` and ``Allocate`` in kubelet's ``policy_static.go``.
 
     Args:
-        allocation: the current assignments, from `summarize_allocation`.
-        requests: bytes of ``memory`` and, optionally, of each ``hugepages-SIZE``.
-        config: supplies the Topology Manager policy; None assumes the policy ``none``.
-        minor_version: the kubelet version, such as 37 for 1.37.
+        allocation: The current assignments, from `summarize_allocation`.
+        requests: Bytes of ``memory`` and, optionally, of each ``hugepages-SIZE``.
+        config: Supplies the Topology Manager policy; None assumes the policy ``none``.
+        minor_version: The kubelet version, such as 37 for 1.37.
 
     Returns:
         The NUMA nodes that the container is pinned to, or the reason for its rejection.
 
     Raises:
-        InputError: no memory is requested, the policy is unknown, or more than 16 NUMA nodes
+        InputError: No memory is requested, the policy is unknown, or more than 16 NUMA nodes
             have memory.
     """
     policy = config.topology_manager_policy if config else "none"

@@ -15,12 +15,12 @@ class Holding:
     """An assignment of memory or hugepages to a container.
 
     Attributes:
-        pod_uid: the pod's UID.
-        pod: its ``namespace/name``, None if unknown.
-        container: the container's name, None for a pod-level assignment.
+        pod_uid: The pod's UID.
+        pod: Its ``namespace/name``, None if unknown.
+        container: The container's name, None for a pod-level assignment.
         resource: ``memory`` or ``hugepages-SIZE``.
-        size_bytes: the amount, across all of `numa_nodes`.
-        numa_nodes: the NUMA nodes that it is pinned to.
+        size_bytes: The amount, across all of `numa_nodes`.
+        numa_nodes: The NUMA nodes that it is pinned to.
     """
 
     pod_uid: str
@@ -36,10 +36,10 @@ class NUMAUsage:
     """The Memory Manager's accounting of one NUMA node.
 
     Attributes:
-        id: the NUMA node.
-        group: the NUMA nodes that its assignments span; empty if it has no assignment.
-        allocatable_bytes: the capacity for Guaranteed pods, by resource.
-        free_bytes: the unassigned capacity, by resource.
+        id: The NUMA node.
+        group: The NUMA nodes that its assignments span; empty if it has no assignment.
+        allocatable_bytes: The capacity for Guaranteed pods, by resource.
+        free_bytes: The unassigned capacity, by resource.
     """
 
     id: int
@@ -72,7 +72,7 @@ def summarize_allocation(
     """List the assignments and free memory that a checkpoint records.
 
     Args:
-        content: the decoded checkpoint.
+        content: The decoded checkpoint.
         pod_names: ``namespace/name`` by pod UID, as far as known.
 
     Returns:

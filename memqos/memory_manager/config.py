@@ -210,7 +210,7 @@ def node_reservation(config: KubeletConfig, machine: Machine) -> Mapping[str, Qu
     """Sum systemReserved, kubeReserved and the hard eviction threshold by resource.
 
     Raises:
-        InputError: an amount is not a quantity.
+        InputError: An amount is not a quantity.
     """
     return allocatable_reservation(config, machine.capacity_bytes, machine.hugepages_bytes)
 

@@ -115,7 +115,7 @@ def parse_mem_total(text: str) -> int:
     """Read MemTotal in bytes from ``nodeN/meminfo`` or ``/proc/meminfo``.
 
     Raises:
-        InputError: there is no MemTotal line.
+        InputError: There is no MemTotal line.
     """
     match = re.search(_MEM_TOTAL, text)
     if match is None or len(match[1]) > 20:

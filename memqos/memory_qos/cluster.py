@@ -55,7 +55,7 @@ class Proposal:
     Attributes:
         patch: KubeletConfiguration fields, merged over each node's own as a drop-in file is.
             A value of None removes the field.
-        minor_version: the kubelet minor version to upgrade to; None keeps each node's version.
+        minor_version: The kubelet minor version to upgrade to; None keeps each node's version.
     """
 
     patch: Mapping[str, Any] = field(factory=dict)
@@ -72,7 +72,7 @@ class NodeSettings:
         factor_is_old_default: Whether the configured factor is 0.9, the default before 1.37.
             configz
             does not show whether it was set explicitly.
-        memory_reservation_policy: the policy in effect, or ``Legacy``.
+        memory_reservation_policy: The policy in effect, or ``Legacy``.
         memory_manager_policy: The Memory Manager policy. Drift affects only ``Static``.
         swap_behavior: ``NoSwap`` or ``LimitedSwap``.
     """
@@ -112,9 +112,9 @@ class NodeChange:
     """The state of a node after a `Proposal`.
 
     Attributes:
-        settings: the new settings.
-        protection: the protection once all pods have been recreated.
-        changed_values: the number of cgroup files that change, by when they do.
+        settings: The new settings.
+        protection: The protection once all pods have been recreated.
+        changed_values: The number of cgroup files that change, by when they do.
     """
 
     settings: NodeSettings
@@ -127,16 +127,16 @@ class NodeStatus:
     """The result for one node. Unknown values are None.
 
     Attributes:
-        node: the facts from the Node object.
-        health: the verdict.
-        reason: why the node is UNKNOWN or SKIPPED.
-        settings: the current settings.
-        protection: the current protection.
-        pods: the number of pods that have not finished.
+        node: The facts from the Node object.
+        health: The verdict.
+        reason: Why the node is UNKNOWN or SKIPPED.
+        settings: The current settings.
+        protection: The current protection.
+        pods: The number of pods that have not finished.
         proposed: The state after the proposal. None without a proposal, or if kubelet would reject
             it.
         findings: The findings for the proposed state, or without a proposal, the current state.
-        ignored: the number of findings that ``memqos/ignore`` annotations suppress.
+        ignored: The number of findings that ``memqos/ignore`` annotations suppress.
         skipped: The checks whose input the API does not provide.
     """
 
@@ -158,9 +158,9 @@ class FindingGroup:
 
     Attributes:
         workload: ``Kind/namespace/name`` of the controller or bare pod; None for node findings.
-        example: one of the findings, from the first of `nodes`.
-        nodes: the names of the affected nodes, sorted.
-        pods: the number of affected pods.
+        example: One of the findings, from the first of `nodes`.
+        nodes: The names of the affected nodes, sorted.
+        pods: The number of affected pods.
     """
 
     workload: str | None
@@ -194,9 +194,9 @@ class ClusterStatus:
         nodes: The status of each node, sorted by name.
         findings: The grouped findings, sorted by severity and then by workload.
         differences: The current settings that differ between nodes.
-        assumptions: facts that were assumed because the API does not report them.
-        proposal: the change that was evaluated, if any.
-        fail_on: the codes and severities that fail a node.
+        assumptions: Facts that were assumed because the API does not report them.
+        proposal: The change that was evaluated, if any.
+        fail_on: The codes and severities that fail a node.
     """
 
     nodes: tuple[NodeStatus, ...]
@@ -232,14 +232,14 @@ def cluster_status(
     Missing or unreadable input makes the affected node UNKNOWN; it does not raise.
 
     Args:
-        nodes: the nodes to evaluate; see `memqos.manifests.parse_node`.
-        configz: by node name, the decoded response of kubelet's /configz, or the `MemqosError`
+        nodes: The nodes to evaluate; see `memqos.manifests.parse_node`.
+        configz: By node name, the decoded response of kubelet's /configz, or the `MemqosError`
             that prevented reading it.
-        pods: the v1 Pod objects of all namespaces, or the error that prevented listing them.
+        pods: The v1 Pod objects of all namespaces, or the error that prevented listing them.
             They are iterated once and not kept.
-        proposal: a configuration change or upgrade to evaluate.
-        fail_on: the finding codes and minimum severities that fail a node. Errors always fail it.
-        use_annotations: whether a pod's ``memqos/ignore`` annotation suppresses its findings.
+        proposal: A configuration change or upgrade to evaluate.
+        fail_on: The finding codes and minimum severities that fail a node. Errors always fail it.
+        use_annotations: Whether a pod's ``memqos/ignore`` annotation suppresses its findings.
 
     Returns:
         The status of each node, the findings by workload, and the settings that differ.

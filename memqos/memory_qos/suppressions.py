@@ -29,10 +29,10 @@ class IgnoreRule:
     """A decision to ignore one kind of finding.
 
     Attributes:
-        code: the code of the findings.
-        reason: why they do not matter.
-        source: where the rule is written.
-        pattern: a glob for the workload, pod, container or cgroup; ``node`` for the node.
+        code: The code of the findings.
+        reason: Why they do not matter.
+        source: Where the rule is written.
+        pattern: A glob for the workload, pod, container or cgroup; ``node`` for the node.
     """
 
     code: str
@@ -46,9 +46,9 @@ class Suppressions:
     """Everything that can suppress a finding.
 
     Attributes:
-        rules: rules that apply to every object that their pattern matches.
-        annotations: rules that apply to one object, by its exact ``Kind/namespace/name``.
-        baseline: the findings of an earlier run.
+        rules: Rules that apply to every object that their pattern matches.
+        annotations: Rules that apply to one object, by its exact ``Kind/namespace/name``.
+        baseline: The findings of an earlier run.
     """
 
     rules: tuple[IgnoreRule, ...] = ()
@@ -81,7 +81,7 @@ def apply_suppressions(
 
     Args:
         findings: The findings of a plan or an audit.
-        suppressions: the rules and the baseline.
+        suppressions: The rules and the baseline.
         labels: ``namespace/pod`` or ``namespace/pod container`` by cgroup path, for an audit.
 
     Returns:
@@ -111,7 +111,7 @@ def parse_ignore_rules(entries: object, source: str) -> tuple[IgnoreRule, ...]:
         The value for `Suppressions.rules`.
 
     Raises:
-        InputError: an entry has an unknown key or code, or no reason.
+        InputError: An entry has an unknown key or code, or no reason.
     """
     rules = []
     path = "$.ignore"
@@ -175,7 +175,7 @@ def parse_baseline(documents: Iterable[object]) -> frozenset[FindingKey]:
         The value for `Suppressions.baseline`.
 
     Raises:
-        InputError: there is no document, or one of a different kind.
+        InputError: There is no document, or one of a different kind.
     """
     keys: set[FindingKey] = set()
     for document in list(documents) or [None]:

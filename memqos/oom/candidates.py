@@ -251,7 +251,7 @@ def select_victim_in_tree(
         The victim, if there is one, and the score and eligibility of every candidate.
 
     Raises:
-        InputError: the layout is ambiguous, or the ranking reads paths that the tree lacks.
+        InputError: The layout is ambiguous, or the ranking reads paths that the tree lacks.
     """
     require_type(config, OOMConfig, "config")
     require_type(tree, Mapping, "tree")

@@ -85,7 +85,7 @@ class UnsupportedExpressionError(InputError):
     """An OOMConfig uses CEL that memqos cannot evaluate. Talos may accept it.
 
     Attributes:
-        problems: the first unsupported construct of each affected expression.
+        problems: The first unsupported construct of each affected expression.
     """
 
     def __init__(self, problems: Sequence[ConfigProblem]) -> None:
@@ -98,15 +98,15 @@ class OOMConfig:
     """A valid OOM configuration with its defaults applied. Create one with `parse_config`.
 
     Attributes:
-        trigger: the compiled trigger expression.
-        ranking: the compiled ranking expression.
+        trigger: The compiled trigger expression.
+        ranking: The compiled ranking expression.
         strict: ``strictCgroupClassOrdering``.
         interval_ns: ``sampleInterval`` in nanoseconds.
-        swap: whether the expressions may use the swap variables.
-        notes: assumptions, and limitations of the Talos version.
-        talos: the behavior of the chosen Talos version.
-        default_fields: the expression fields for which Talos' default is in effect.
-        reset_fields: the expression fields that a patch reset by omitting them.
+        swap: Whether the expressions may use the swap variables.
+        notes: Assumptions, and limitations of the Talos version.
+        talos: The behavior of the chosen Talos version.
+        default_fields: The expression fields for which Talos' default is in effect.
+        reset_fields: The expression fields that a patch reset by omitting them.
     """
 
     trigger: CompiledExpression
@@ -163,12 +163,12 @@ def parse_config(
             machine configuration, or talosctl output. None selects the defaults. A mapping of
             OOMConfig fields needs no ``kind`` or ``apiVersion``.
         patches: OOMConfig patches, applied in order. An omitted expression is reset.
-        trigger: overrides ``triggerExpression``.
-        ranking: overrides ``cgroupRankingExpression``.
-        strict: overrides ``strictCgroupClassOrdering``.
-        interval_ns: overrides ``sampleInterval``.
-        swap: whether the expressions may use the swap variables, which Talos does not have.
-        talos: the Talos version to follow, such as ``1.12.3``; None for the newest.
+        trigger: Overrides ``triggerExpression``.
+        ranking: Overrides ``cgroupRankingExpression``.
+        strict: Overrides ``strictCgroupClassOrdering``.
+        interval_ns: Overrides ``sampleInterval``.
+        swap: Whether the expressions may use the swap variables, which Talos does not have.
+        talos: The Talos version to follow, such as ``1.12.3``; None for the newest.
 
     Returns:
         The effective configuration, with its expressions compiled.
@@ -176,7 +176,7 @@ def parse_config(
     Raises:
         ConfigError: Talos rejects the configuration.
         UnsupportedExpressionError: memqos cannot evaluate one of the expressions.
-        InputError: the text holds neither an OOMConfig nor a complete machine configuration,
+        InputError: The text holds neither an OOMConfig nor a complete machine configuration,
             or the Talos version is malformed.
         MissingDependencyError: celpy is not installed, as in the zipapp.
     """

@@ -225,7 +225,7 @@ def apply_patches(
     """Return the patched OOMConfig, the expressions that patches reset, and notes.
 
     Raises:
-        InputError: there is no OOMConfig in a patch.
+        InputError: There is no OOMConfig in a patch.
     """
     changes = list(documents)
     for number, patch in enumerate(patches, start=1):

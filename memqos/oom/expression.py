@@ -137,14 +137,14 @@ class CompiledExpression:
     """A valid, supported expression.
 
     Attributes:
-        text: the source text.
-        names: the variables it reads.
-        keys: the classes it looks up in map variables, or None if it may read any.
-        path_literals: the strings that it tests ``path`` against.
-        clauses: the operands of the outermost ``&&`` or ``||``, or the expression itself.
-        joined: that operator, or an empty string.
-        constant: the result if it depends on no variable, otherwise None.
-        evaluate: takes variable values by name and returns the result; raises EvaluationError.
+        text: The source text.
+        names: The variables it reads.
+        keys: The classes it looks up in map variables, or None if it may read any.
+        path_literals: The strings that it tests ``path`` against.
+        clauses: The operands of the outermost ``&&`` or ``||``, or the expression itself.
+        joined: That operator, or an empty string.
+        constant: The result if it depends on no variable, otherwise None.
+        evaluate: Takes variable values by name and returns the result; raises EvaluationError.
     """
 
     text: str
@@ -163,9 +163,9 @@ def compile_trigger(
     """Compile a ``triggerExpression``. See `compile_expression` for the errors.
 
     Args:
-        text: an expression of type bool.
-        swap: declare the swap variables, which Talos lacks.
-        legacy_cel: follow cel-go before 0.30.
+        text: An expression of type bool.
+        swap: Declare the swap variables, which Talos lacks.
+        legacy_cel: Follow cel-go before 0.30.
     """
     environment = _environment(TRIGGER_NAMES, swap=swap, legacy_cel=legacy_cel)
     return compile_expression(text, environment, BOOL)

@@ -375,7 +375,7 @@ def summarize(steps: Iterable[Step]) -> ReplaySummary:
         The outcome counts, trigger times, victims and warnings.
 
     Raises:
-        InputError: there are no steps.
+        InputError: There are no steps.
     """
     fires: list[Step] = []
     outcomes: Counter[str] = Counter()

@@ -44,14 +44,14 @@ class TalosRules:
     """The behavior of one Talos version. The defaults describe the newest known version.
 
     Attributes:
-        default_trigger: the trigger used when the configuration sets none.
-        has_qos_variables: whether the trigger can read the ``qos_*`` variables.
-        has_class_ordering: whether ``strictCgroupClassOrdering`` exists.
-        spares_zero_scores: whether scores of 0 or less are safe without class ordering.
-        needs_both_expressions: whether an expression only works if the other one is set, too.
-        ignored_classes: classes whose cgroups are neither measured nor killed.
-        legacy_cel: whether cel-go is older than 0.30, so that ordering a NaN is an error.
-        warning: set if the version is newer than any known one.
+        default_trigger: The trigger used when the configuration sets none.
+        has_qos_variables: Whether the trigger can read the ``qos_*`` variables.
+        has_class_ordering: Whether ``strictCgroupClassOrdering`` exists.
+        spares_zero_scores: Whether scores of 0 or less are safe without class ordering.
+        needs_both_expressions: Whether an expression only works if the other one is set, too.
+        ignored_classes: Classes whose cgroups are neither measured nor killed.
+        legacy_cel: Whether cel-go is older than 0.30, so that ordering a NaN is an error.
+        warning: Set if the version is newer than any known one.
     """
 
     default_trigger: str = DEFAULT_TRIGGER
@@ -85,7 +85,7 @@ def talos_rules(text: str) -> TalosRules:
     """Return the rules of a version such as ``v1.13.2``. ``1.13`` means its latest patch.
 
     Raises:
-        InputError: the text is not a version, or the version has no OOM handler.
+        InputError: The text is not a version, or the version has no OOM handler.
     """
     version = parse_talos_version(text)
     sees_guaranteed = talos_has(version, TalosFeature.GUARANTEED_PODS)

@@ -61,18 +61,18 @@ class Candidate:
     """A cgroup that could be killed. Sizes are bytes; None means unlimited or not reported.
 
     Attributes:
-        path: the value of ``path`` in the ranking, such as ``/sys/fs/cgroup/kubepods/pod<UID>``.
+        path: The value of ``path`` in the ranking, such as ``/sys/fs/cgroup/kubepods/pod<UID>``.
         oom_class: ``BestEffort`` (or Talos' ``Besteffort``), ``Burstable``, ``Guaranteed``,
             ``Podruntime`` or ``System``, as a string or an `OOMClass`.
         memory_current: memory.current.
         memory_peak: memory.peak.
         memory_max: memory.max.
         memory_swap_current: memory.swap.current.
-        preference: whether to kill it first, last or never. Talos has no such setting.
+        preference: Whether to kill it first, last or never. Talos has no such setting.
 
     Raises:
-        TypeError: an argument has the wrong type.
-        InputError: the class is unknown, or a size is out of range.
+        TypeError: An argument has the wrong type.
+        InputError: The class is unknown, or a size is out of range.
     """
 
     path: str
@@ -174,16 +174,16 @@ def select_victim(
     'b'
 
     Args:
-        candidates: the cgroups to choose from.
-        config: an `OOMConfig`, or its document as text or a mapping. None means the defaults of
+        candidates: The cgroups to choose from.
+        config: An `OOMConfig`, or its document as text or a mapping. None means the defaults of
             the newest Talos.
 
     Returns:
         The victim, if there is one, and the score and eligibility of every candidate.
 
     Raises:
-        TypeError: an argument has the wrong type.
-        InputError: the configuration is invalid or unsupported; see `parse_config`.
+        TypeError: An argument has the wrong type.
+        InputError: The configuration is invalid or unsupported; see `parse_config`.
     """
     require_type(candidates, Iterable, "candidates")
     if config is None or isinstance(config, (str, Mapping)):

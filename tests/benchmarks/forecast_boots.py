@@ -35,13 +35,13 @@ class Score:
     """Forecast accuracy for one machine.
 
     Attributes:
-        reboots: number of reboots.
-        moved: reboots that moved the kernel image to a different NUMA node.
-        expected: expected number of moves, from the forecast probabilities.
-        bounded: first moves that stayed within the bounds derived from /proc/iomem.
-        first: first moves, for which no earlier boot shows the size of the image.
-        off_bytes: largest error of the remaining forecasts.
-        outcomes: count by forecast outcome and whether kubelet 1.37 would have started.
+        reboots: Number of reboots.
+        moved: Reboots that moved the kernel image to a different NUMA node.
+        expected: Expected number of moves, from the forecast probabilities.
+        bounded: First moves that stayed within the bounds derived from /proc/iomem.
+        first: First moves, for which no earlier boot shows the size of the image.
+        off_bytes: Largest error of the remaining forecasts.
+        outcomes: Count by forecast outcome and whether kubelet 1.37 would have started.
     """
 
     reboots: int = 0

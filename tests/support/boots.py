@@ -27,10 +27,10 @@ class Boot:
     """One boot of a machine.
 
     Attributes:
-        root: the host's root directory.
+        root: The host's root directory.
         memory: NUMA node to MemTotal in bytes.
         hugepages: NUMA node to page size in KiB to number of pages.
-        bound: the automatic drift tolerance in bytes, or None if iomem lists no kernel image.
+        bound: The automatic drift tolerance in bytes, or None if iomem lists no kernel image.
     """
 
     root: Path

@@ -52,8 +52,8 @@ class ControlPlane:
     """A running etcd and kube-apiserver.
 
     Attributes:
-        directory: holds the kubeconfig, certificates and logs.
-        kubelets: where the API server's connections to kubelets end.
+        directory: Holds the kubeconfig, certificates and logs.
+        kubelets: Where the API server's connections to kubelets end.
     """
 
     directory: Path

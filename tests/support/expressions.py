@@ -67,8 +67,8 @@ class ExpressionGenerator:
     """A generator of random CEL expressions.
 
     Args:
-        rng: the source of randomness.
-        wrong: the probability that an operand has the wrong type.
+        rng: The source of randomness.
+        wrong: The probability that an operand has the wrong type.
     """
 
     def __init__(self, rng: Random, *, wrong: float = 0.0) -> None:

@@ -56,12 +56,12 @@ class GuestResult:
     """The result of running a script in the guest.
 
     Attributes:
-        status: the script's exit status.
-        stdout: its standard output.
-        stderr: its standard error.
-        files: the files in its working directory, by path.
-        console: the kernel console log.
-        seconds: from start to power-off.
+        status: The script's exit status.
+        stdout: Its standard output.
+        stderr: Its standard error.
+        files: The files in its working directory, by path.
+        console: The kernel console log.
+        seconds: From start to power-off.
     """
 
     status: int
@@ -103,25 +103,25 @@ class Guest:
         /var/lib/kubelet. A kernel that panics is booted again, twice at most.
 
         Args:
-            script: the text of a bash script, or the path of a Python script, which can import
+            script: The text of a bash script, or the path of a Python script, which can import
                 the modules in its directory.
-            arguments: the script's arguments.
+            arguments: The script's arguments.
             nodes: NUMA nodes; memory and processors are split evenly.
-            memory_mib: total memory.
-            append: more kernel parameters.
-            cgroup_options: mount options of cgroup v2.
-            systemd: whether systemd is the first process, and runs the script as a service.
-            files: files to create in /job/in, by path.
-            ports: adds a network, and forwards these loopback ports to those of the guest.
-            scratch_mib: the size of an empty disk at /scratch, 0 for none.
-            scratch_mib_per_second: that disk's read limit, 0 for none.
-            counted: whether time is counted in instructions, `NS_PER_INSTRUCTION` each, so that a
+            memory_mib: Total memory.
+            append: More kernel parameters.
+            cgroup_options: Mount options of cgroup v2.
+            systemd: Whether systemd is the first process, and runs the script as a service.
+            files: Files to create in /job/in, by path.
+            ports: Adds a network, and forwards these loopback ports to those of the guest.
+            scratch_mib: The size of an empty disk at /scratch, 0 for none.
+            scratch_mib_per_second: That disk's read limit, 0 for none.
+            counted: Whether time is counted in instructions, `NS_PER_INSTRUCTION` each, so that a
                 busy host does not affect measurements. Idle time is skipped.
-            timeout: seconds until the script is killed.
-            boot_timeout: additional seconds until the machine is killed.
+            timeout: Seconds until the script is killed.
+            boot_timeout: Additional seconds until the machine is killed.
 
         Raises:
-            GuestError: a timeout expired, or the guest returned no result.
+            GuestError: A timeout expired, or the guest returned no result.
         """
         if isinstance(script, str):
             interpreter, name, scripts = "bash", "script.sh", {"script.sh": script.encode()}

@@ -17,9 +17,9 @@ class KubeletGateway(ThreadingUnixStreamServer):
     """An HTTP CONNECT proxy. Addresses that are not registered are unreachable.
 
     Attributes:
-        configs: the configuration that each simulated kubelet serves, by IP address.
-        forwards: the loopback port to forward to, by "address:port".
-        hanging: kubelets that never respond, by IP address. A request sets the event.
+        configs: The configuration that each simulated kubelet serves, by IP address.
+        forwards: The loopback port to forward to, by "address:port".
+        hanging: Kubelets that never respond, by IP address. A request sets the event.
     """
 
     daemon_threads = True

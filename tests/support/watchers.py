@@ -25,17 +25,17 @@ def run_watchers(
     The slow disk makes page cache refaults cause memory pressure.
 
     Args:
-        guest: the machine.
-        script: a file name in tests/guest/scripts.
-        arguments: the script's arguments.
-        timeout: seconds until the script is killed.
-        files: input files for the script, by name.
-        systemd: whether systemd is the first process.
-        counted: whether time is counted in instructions.
+        guest: The machine.
+        script: A file name in tests/guest/scripts.
+        arguments: The script's arguments.
+        timeout: Seconds until the script is killed.
+        files: Input files for the script, by name.
+        systemd: Whether systemd is the first process.
+        counted: Whether time is counted in instructions.
 
     Raises:
-        GuestError: the guest returned no result.
-        RuntimeError: the script failed.
+        GuestError: The guest returned no result.
+        RuntimeError: The script failed.
     """
     result = guest.run(
         _SCRIPTS / script,

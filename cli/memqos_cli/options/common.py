@@ -267,7 +267,7 @@ def require_distinct_files(*named: tuple[str, str | None]) -> None:
     """Reject empty paths, and options that would overwrite each other's file.
 
     Args:
-        named: pairs of an option name and its path, which is None if the option is unset.
+        named: Pairs of an option name and its path, which is None if the option is unset.
 
     Raises:
         click.UsageError: a path is empty, or two paths refer to the same file.
@@ -324,9 +324,9 @@ def option_group(
     """Create a decorator that passes several options to a command as one object.
 
     Args:
-        name: the command parameter that receives the object.
-        make: builds the object from the option values, passed as keyword arguments.
-        options: the option decorators, by parameter name.
+        name: The command parameter that receives the object.
+        make: Builds the object from the option values, passed as keyword arguments.
+        options: The option decorators, by parameter name.
     """
 
     def add(command: Any) -> Any:

@@ -82,8 +82,8 @@ def read_settings() -> CLIDefaults:
     """Read ``.memqos.yaml`` from the working directory, if it exists.
 
     Raises:
-        HostIOError: the file cannot be read.
-        InputError: the file is invalid, or another user could have planted it.
+        HostIOError: The file cannot be read.
+        InputError: The file is invalid, or another user could have planted it.
     """
     if not os.path.lexists(SETTINGS_FILE):
         return CLIDefaults()

@@ -45,8 +45,8 @@ def load_suppressions(
     """Read the baseline, the settings file and the annotations of the pods.
 
     Raises:
-        HostIOError: a file cannot be read.
-        InputError: the baseline or an ignore rule is invalid.
+        HostIOError: A file cannot be read.
+        InputError: The baseline or an ignore rule is invalid.
     """
     keys = frozenset() if baseline is None else _read_baseline(baseline)
     if no_ignores:

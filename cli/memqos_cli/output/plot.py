@@ -111,14 +111,14 @@ def save_plot(
     """Draw a figure and save it atomically.
 
     Args:
-        path: the output file. Its extension selects the format.
-        title: the title of the SVG or HTML document.
-        draw: draws onto an empty figure.
-        description: alternative text for screen readers.
+        path: The output file. Its extension selects the format.
+        title: The title of the SVG or HTML document.
+        draw: Draws onto an empty figure.
+        description: Alternative text for screen readers.
 
     Raises:
-        HostIOError: the file cannot be written.
-        MemqosError: matplotlib cannot be imported.
+        HostIOError: The file cannot be written.
+        MemqosError: Matplotlib cannot be imported.
     """
     if path.endswith(".png"):
         data = _draw(draw, "png")

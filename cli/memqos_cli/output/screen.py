@@ -56,9 +56,9 @@ def finding_block(
 
     Args:
         severity: ``error``, ``warning`` or ``info``.
-        code: the code that ``memqos explain`` accepts.
-        subject: the affected pod, container or node. May be empty.
-        message: the problem.
+        code: The code that ``memqos explain`` accepts.
+        subject: The affected pod, container or node. May be empty.
+        message: The problem.
         location: ``file:line``, if the finding comes from a file.
     """
     tag = f"{severity}[{code}]"
@@ -87,9 +87,9 @@ def summary_line(scope: str, severities: Iterable[str], *, hidden: int = 0) -> s
     """Format ``3 workloads, 0 errors, 2 warnings, 2 info (2 hidden; show with -v)``.
 
     Args:
-        scope: what was checked, such as ``3 workloads``. May be empty.
-        severities: the severity of every finding, including the hidden ones.
-        hidden: the number of findings that only -v shows.
+        scope: What was checked, such as ``3 workloads``. May be empty.
+        severities: The severity of every finding, including the hidden ones.
+        hidden: The number of findings that only -v shows.
     """
     counts = Counter(map(str, severities))
     parts = [scope, counted(counts["error"], "error"), counted(counts["warning"], "warning")]

@@ -73,8 +73,8 @@ def write_nonblocking(stream: TextIO, line: str) -> None:
     """Write a line without blocking, truncated to the size of an atomic pipe write.
 
     Raises:
-        BlockingIOError: the pipe is full, and the line was dropped.
-        OSError: the write failed.
+        BlockingIOError: The pipe is full, and the line was dropped.
+        OSError: The write failed.
     """
     stream.flush()
     try:

@@ -53,8 +53,8 @@ class PluginArguments:
     """A command line of the plugin.
 
     Attributes:
-        options: the long name and the value of each plugin option, in order.
-        rest: the command and its own arguments.
+        options: The long name and the value of each plugin option, in order.
+        rest: The command and its own arguments.
     """
 
     options: tuple[tuple[str, str], ...]

@@ -90,7 +90,7 @@ def fetch_inputs(
         The options that name the inputs, and the pods to omit from the output.
 
     Raises:
-        HostIOError: a required input cannot be read.
+        HostIOError: A required input cannot be read.
         click.UsageError: the node or the image is not specified.
     """
     inputs = COMMAND_INPUTS[command]

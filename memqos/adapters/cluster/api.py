@@ -35,7 +35,7 @@ class APIClient:
     """A client for GET requests to the API server. Failed requests raise `HostIOError`.
 
     Attributes:
-        connect: returns a new connection, given a timeout in seconds.
+        connect: Returns a new connection, given a timeout in seconds.
         headers: The HTTP headers to send with every request.
     """
 
@@ -114,7 +114,7 @@ def in_cluster_client() -> APIClient:
     The token expires, so create a new client for each use.
 
     Raises:
-        HostIOError: this process is not in a pod that has a token.
+        HostIOError: This process is not in a pod that has a token.
     """
     host = os.environ.get("KUBERNETES_SERVICE_HOST")
     if not host:

@@ -21,7 +21,7 @@ class Kubectl:
     All methods raise `HostIOError` if kubectl is missing or times out.
 
     Attributes:
-        options: passed to every call, such as ``("--context=prod",)``.
+        options: Passed to every call, such as ``("--context=prod",)``.
     """
 
     options: tuple[str, ...] = ()

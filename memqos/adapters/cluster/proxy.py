@@ -47,7 +47,7 @@ def open_proxy(kubectl: Kubectl) -> Iterator[APIClient]:
     The proxy allows access only to nodes, pods and /configz.
 
     Raises:
-        HostIOError: the cluster is unreachable, or the proxy does not start.
+        HostIOError: The cluster is unreachable, or the proxy does not start.
     """
     kubectl.connect()
     parent = gettempdir() if len(gettempdir()) <= _MAX_TMPDIR_LENGTH else "/tmp"  # noqa: S108  # only as the parent of a private directory

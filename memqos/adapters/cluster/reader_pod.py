@@ -91,14 +91,14 @@ def reader_pod(
     """Create a reader pod in kubectl's namespace, and always delete it on exit.
 
     Args:
-        kubectl: the user's kubectl.
-        node: the name of the node to read.
-        image: a container image that has memqos and a shell.
-        snapshot_options: options of ``memqos snapshot``.
-        warn: called with a message if the pod cannot be deleted.
+        kubectl: The user's kubectl.
+        node: The name of the node to read.
+        image: A container image that has memqos and a shell.
+        snapshot_options: Options of ``memqos snapshot``.
+        warn: Called with a message if the pod cannot be deleted.
 
     Raises:
-        HostIOError: a permission is missing, or the API server rejects the pod.
+        HostIOError: A permission is missing, or the API server rejects the pod.
     """
     _require_permissions(kubectl)
     # Unlike generateName, this lets us delete the pod even if the response to create is lost.
@@ -120,7 +120,7 @@ def remove_pod(snapshot: bytes, uid: str) -> bytes:
     """Return a snapshot archive without a pod's cgroups.
 
     Raises:
-        HostIOError: the archive is damaged.
+        HostIOError: The archive is damaged.
     """
     # The systemd cgroup driver replaces dashes with underscores.
     names = (f"pod{uid}", f"pod{uid.replace('-', '_')}")

@@ -87,7 +87,7 @@ def forecast_fleet(names: Iterable[str], options: ForecastOptions) -> Generator[
     """Forecast the next reboot for each snapshot, and yield the results in input order.
 
     Raises:
-        HostIOError: a worker process was killed, or could not be started.
+        HostIOError: A worker process was killed, or could not be started.
     """
     inputs = (item for name in names for item in find_inputs(name))
     return read_inputs(partial(_forecast_input, options=options), inputs, jobs=available_cores())

@@ -96,7 +96,7 @@ class Prometheus:
         no value remains. `start` and `end` are seconds since the epoch.
 
         Raises:
-            HostIOError: the server is unreachable or rejects the expression.
+            HostIOError: The server is unreachable or rejects the expression.
         """
         step = max((end - start) / _RANGE_POINTS, _MIN_STEP_SECONDS)
         # A value at the start describes the time before the window.

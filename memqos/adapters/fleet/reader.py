@@ -301,7 +301,7 @@ def read_fleet(
     """Validate inputs in up to `jobs` processes, and yield the results in order.
 
     Raises:
-        HostIOError: a worker was killed, or could not be started.
+        HostIOError: A worker was killed, or could not be started.
     """
     return read_inputs(partial(read_one, options=options), inputs, jobs=jobs)
 
@@ -312,7 +312,7 @@ def read_inputs(
     """Apply `read` to each input in up to `jobs` processes, and yield the results in order.
 
     Raises:
-        HostIOError: a worker was killed, or could not be started.
+        HostIOError: A worker was killed, or could not be started.
     """
     chunks = _make_chunks(inputs)
     head = list(islice(chunks, jobs))

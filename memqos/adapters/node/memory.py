@@ -105,7 +105,7 @@ def read_image(host: Host) -> KernelImage:
     """Read the kernel image's size and addresses from the node's ``/proc/iomem``.
 
     Raises:
-        HostIOError: the file cannot be read.
+        HostIOError: The file cannot be read.
     """
     return parse_iomem(host.read_text(IOMEM))
 

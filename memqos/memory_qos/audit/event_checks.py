@@ -121,8 +121,8 @@ def event_findings(
     the final 10-second average is used, and a stall is never reported as negligible.
 
     Args:
-        deltas: the result of `measure_events`.
-        mount: the directory of the tree, for suggested commands.
+        deltas: The result of `measure_events`.
+        mount: The directory of the tree, for suggested commands.
         subtrees: Report only these cgroups and their descendants. The cause can be above them.
 
     Yields:

@@ -15,9 +15,9 @@ class ThrottledPod:
     """A pod's cumulative throttling counters.
 
     Attributes:
-        uid: the pod's UID.
-        high_events: how often the pod or one of its containers exceeded memory.high.
-        stall_us: microseconds in which some task waited for memory; None without PSI.
+        uid: The pod's UID.
+        high_events: How often the pod or one of its containers exceeded memory.high.
+        stall_us: Microseconds in which some task waited for memory; None without PSI.
     """
 
     uid: str
@@ -35,7 +35,7 @@ def throttled_pods(tree: CgroupTree) -> tuple[ThrottledPod, ...]:
         The cumulative counters of each throttled pod.
 
     Raises:
-        InputError: a memory.events or memory.pressure file is malformed.
+        InputError: A memory.events or memory.pressure file is malformed.
     """
     identities = identify(cgroup.path for cgroup in tree.cgroups)
     events: Counter[str] = Counter()

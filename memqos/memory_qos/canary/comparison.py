@@ -29,12 +29,12 @@ class Change(StrEnum):
     """How a container's memory behavior changed. Usage and latency are not evaluated.
 
     Attributes:
-        BETTER: throttling, limit hits, OOM kills or stalls fell, and none rose.
-        WORSE: at least one rose, and none fell.
-        TRADE_OFF: some fell and others rose. Any rise in the workload's throttling counts.
-        UNCHANGED: all are within their tolerance.
-        NOT_COMPARABLE: the conditions differ too much, or counters are missing.
-        UNMATCHED: the container is in only one measurement.
+        BETTER: Throttling, limit hits, OOM kills or stalls fell, and none rose.
+        WORSE: At least one rose, and none fell.
+        TRADE_OFF: Some fell and others rose. Any rise in the workload's throttling counts.
+        UNCHANGED: All are within their tolerance.
+        NOT_COMPARABLE: The conditions differ too much, or counters are missing.
+        UNMATCHED: The container is in only one measurement.
     """
 
     BETTER = "better"
@@ -165,15 +165,15 @@ def compare_measurements(
     Containers are matched by workload and name, so their pods may have been recreated.
 
     Args:
-        earlier: the baseline, from `measure_workloads` or `parse_measurement`.
-        current: the measurement after the change.
-        queries: application metrics, such as latency, to include in the result.
+        earlier: The baseline, from `measure_workloads` or `parse_measurement`.
+        current: The measurement after the change.
+        queries: Application metrics, such as latency, to include in the result.
 
     Returns:
         Each container's rates in both windows, and whether they improved.
 
     Raises:
-        InputError: a measurement has no window times.
+        InputError: A measurement has no window times.
     """
     earlier_window, current_window = require_window(earlier), require_window(current)
     old = _rates_by_container(earlier.containers, earlier_window)

@@ -31,16 +31,16 @@ class ContainerSample:
     """A container's events and usage during a window. Unmeasured values are None.
 
     Attributes:
-        workload: the workload's ``namespace/name``, or the pod's UID if it has no known name.
-        container: the container's name, its short ID, or `POD_LEVEL`.
-        request_bytes: its memory request; 0 if it has none.
-        limit_bytes: its memory.max; 0 if it is unlimited.
-        throttles: how often it exceeded memory.high.
-        limit_hits: how often it reached memory.max.
-        oom_kills: how many of its processes the kernel killed.
-        stall_percent: the share of the window in which all of its tasks waited for memory.
-        usage_bytes: its usage at the end of the window.
-        partial: whether its counters cover only a part of the window.
+        workload: The workload's ``namespace/name``, or the pod's UID if it has no known name.
+        container: The container's name, its short ID, or `POD_LEVEL`.
+        request_bytes: Its memory request; 0 if it has none.
+        limit_bytes: Its memory.max; 0 if it is unlimited.
+        throttles: How often it exceeded memory.high.
+        limit_hits: How often it reached memory.max.
+        oom_kills: How many of its processes the kernel killed.
+        stall_percent: The share of the window in which all of its tasks waited for memory.
+        usage_bytes: Its usage at the end of the window.
+        partial: Whether its counters cover only a part of the window.
     """
 
     workload: str
@@ -60,11 +60,11 @@ class Measurement:
     """The memory events and usage of a node's containers during a time window.
 
     Attributes:
-        window: the start and end, or None if the capture times are unknown.
-        node_stall_percent: the share of the window in which some task waited for memory, less the
+        window: The start and end, or None if the capture times are unknown.
+        node_stall_percent: The share of the window in which some task waited for memory, less the
             stalls of pods at their own memory.high or memory.max. None without PSI or a window.
-        containers: one sample per pod and container.
-        skipped: the checks that lacked an input.
+        containers: One sample per pod and container.
+        skipped: The checks that lacked an input.
     """
 
     window: Window | None
@@ -83,17 +83,17 @@ def measure_workloads(
     """Summarize what happened to each container between two readings of a node's cgroups.
 
     Args:
-        before: the earlier reading of the whole tree.
-        after: the later reading.
-        names: the result of `name_cgroups` for the paths of both readings.
-        pods: the node's pods, for their requests and owners.
-        subtrees: report only the containers in these subtrees.
+        before: The earlier reading of the whole tree.
+        after: The later reading.
+        names: The result of `name_cgroups` for the paths of both readings.
+        pods: The node's pods, for their requests and owners.
+        subtrees: Report only the containers in these subtrees.
 
     Returns:
         One sample per container, and the node's memory pressure.
 
     Raises:
-        InputError: a cgroup file is malformed, or the readings are in the wrong order.
+        InputError: A cgroup file is malformed, or the readings are in the wrong order.
     """
     deltas = event_deltas(before, after)
     window = measurement_window(before, after)

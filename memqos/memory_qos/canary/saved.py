@@ -28,7 +28,7 @@ def parse_measurement(data: bytes, source: str = "") -> Measurement:
         The measurement, which always has a window.
 
     Raises:
-        InputError: the document has another kind, has no window times, or is malformed.
+        InputError: The document has another kind, has no window times, or is malformed.
     """
     try:
         return _parse_documents([document.data for document in parse_documents(data, source)])

@@ -55,9 +55,9 @@ class MemoryAccount:
     """A breakdown of the memory usage of a node, or of the cgroup that reached its limit.
 
     Attributes:
-        total_bytes: the node's usable memory or the cgroup's usage; None if it was not logged.
-        breakdown: bytes by kind; empty if the log has no statistics.
-        consumers: the task table by process name, largest first. Shared pages count repeatedly.
+        total_bytes: The node's usable memory or the cgroup's usage; None if it was not logged.
+        breakdown: Bytes by kind; empty if the log has no statistics.
+        consumers: The task table by process name, largest first. Shared pages count repeatedly.
     """
 
     total_bytes: int | None

@@ -40,14 +40,14 @@ class KillCause(StrEnum):
     """The condition that triggered an OOM event.
 
     Attributes:
-        CONTAINER_LIMIT: a container reached its own limit.
-        POD_LIMIT: a pod reached its limit.
-        PODS_LIMIT: all pods, or all pods of a QoS class, reached their combined limit.
-        OTHER_LIMIT: a cgroup that kubelet does not manage reached its limit.
-        NODE: the node, or the NUMA nodes that a process may use, ran out of memory.
-        SYSRQ: the OOM killer was triggered manually.
-        NOT_LOGGED: the input does not contain the trigger.
-        HANDLER: a userspace OOM handler acted.
+        CONTAINER_LIMIT: A container reached its own limit.
+        POD_LIMIT: A pod reached its limit.
+        PODS_LIMIT: All pods, or all pods of a QoS class, reached their combined limit.
+        OTHER_LIMIT: A cgroup that kubelet does not manage reached its limit.
+        NODE: The node, or the NUMA nodes that a process may use, ran out of memory.
+        SYSRQ: The OOM killer was triggered manually.
+        NOT_LOGGED: The input does not contain the trigger.
+        HANDLER: A userspace OOM handler acted.
         EVICTION: kubelet evicted the pod.
     """
 
@@ -104,8 +104,8 @@ class Eviction:
     """The reason that kubelet gives for an eviction.
 
     Attributes:
-        resource: the resource that the node was low on, if logged.
-        containers: the containers that exceeded their requests.
+        resource: The resource that the node was low on, if logged.
+        containers: The containers that exceeded their requests.
         reason: kubelet's message if it rejected the pod or enforced a storage limit.
     """
 
@@ -119,31 +119,31 @@ class OOMEvent:
     """One kill, eviction or attempt to kill. Values that were not logged are None or empty.
 
     Attributes:
-        killer: the component that acted.
-        outcome: whether it found a victim.
-        node: the node's name or address.
-        when: the timestamp, in the log's own format.
-        position: the sort key that restores the order of the log.
+        killer: The component that acted.
+        outcome: Whether it found a victim.
+        node: The node's name or address.
+        when: The timestamp, in the log's own format.
+        position: The sort key that restores the order of the log.
         line: The line of the log that reports the event, if known.
-        cgroup: the victim's cgroup.
-        pod: the victim's validated ``namespace/name``.
-        container: the victim's validated container name.
-        owner: the name of the workload that controls the pod.
-        processes: the killed processes, starting with the chosen victim.
-        is_group: whether ``memory.oom.group`` was set.
-        by_sysrq: whether the OOM killer was triggered manually.
+        cgroup: The victim's cgroup.
+        pod: The victim's validated ``namespace/name``.
+        container: The victim's validated container name.
+        owner: The name of the workload that controls the pod.
+        processes: The killed processes, starting with the chosen victim.
+        is_group: Whether ``memory.oom.group`` was set.
+        by_sysrq: Whether the OOM killer was triggered manually.
         by_limit: True if a cgroup reached its limit, False if the node ran out of memory.
-        limited_cgroup: the cgroup that reached its limit.
-        usage_bytes: that cgroup's usage.
-        limit_bytes: that cgroup's limit.
-        cgroup_stats: that cgroup's statistics in bytes, by cgroup v2 ``memory.stat`` key.
-        node_pages: the Mem-Info counters in pages, including ``RAM`` and ``reserved``.
-        slab_caches: the size of each unreclaimable slab cache in bytes, by name.
-        hugepages_bytes: the size of the node's hugepage pools.
-        free_hugepages_bytes: the unused part of those pools.
-        page_size: the node's page size in bytes.
-        tasks: the task table.
-        numa_nodes: the NUMA nodes that the allocation was restricted to, such as ``0-1``; empty
+        limited_cgroup: The cgroup that reached its limit.
+        usage_bytes: That cgroup's usage.
+        limit_bytes: That cgroup's limit.
+        cgroup_stats: That cgroup's statistics in bytes, by cgroup v2 ``memory.stat`` key.
+        node_pages: The Mem-Info counters in pages, including ``RAM`` and ``reserved``.
+        slab_caches: The size of each unreclaimable slab cache in bytes, by name.
+        hugepages_bytes: The size of the node's hugepage pools.
+        free_hugepages_bytes: The unused part of those pools.
+        page_size: The node's page size in bytes.
+        tasks: The task table.
+        numa_nodes: The NUMA nodes that the allocation was restricted to, such as ``0-1``; empty
             if the list is truncated, None if the allocation was unrestricted.
         eviction: kubelet's reason, for an eviction.
     """

@@ -39,12 +39,12 @@ class Diagnosis:
     """One cause of an OOM event.
 
     Attributes:
-        code: the rule that matched.
+        code: The rule that matched.
         certain: True if the log proves the cause, False if it only suggests it.
-        evidence: the facts that support it, in complete sentences.
-        advice: the remedy, or what to collect.
-        notes: background that is the same for every event with this code.
-        skipped: the checks that lacked an input.
+        evidence: The facts that support it, in complete sentences.
+        advice: The remedy, or what to collect.
+        notes: Background that is the same for every event with this code.
+        skipped: The checks that lacked an input.
     """
 
     code: DiagnosisCode
@@ -65,13 +65,13 @@ class Incident:
     """An OOM event with its context.
 
     Attributes:
-        event: what the log states.
-        cause: what triggered the event.
-        memory: the breakdown of memory usage.
-        pod: the victim's ``namespace/name``, its UID if the name is unknown, None outside pods.
-        container: the victim's container name, or its short ID if the name is unknown.
-        manifest: the victim's pod, if the caller supplied it.
-        next_kills: the node-level kills that followed within a minute on the same node.
+        event: What the log states.
+        cause: What triggered the event.
+        memory: The breakdown of memory usage.
+        pod: The victim's ``namespace/name``, its UID if the name is unknown, None outside pods.
+        container: The victim's container name, or its short ID if the name is unknown.
+        manifest: The victim's pod, if the caller supplied it.
+        next_kills: The node-level kills that followed within a minute on the same node.
     """
 
     event: OOMEvent

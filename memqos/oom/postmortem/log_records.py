@@ -43,7 +43,7 @@ def parse_records(text: str) -> tuple[list[Any], str]:
         The decoded documents, and the text that follows them. For a text log, that is all of it.
 
     Raises:
-        InputError: the text is malformed YAML.
+        InputError: The text is malformed YAML.
     """
     if _JSON_START.match(text):
         return _parse_json_stream(text)

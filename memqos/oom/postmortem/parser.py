@@ -49,7 +49,7 @@ def parse_log(text: str) -> ParsedLog:
     """Find the OOM events in a log of one or more nodes.
 
     Raises:
-        InputError: the format is unsupported, or the input cannot show whether a kill occurred.
+        InputError: The format is unsupported, or the input cannot show whether a kill occurred.
     """
     text = strip_colors(text)
     if _DESCRIBE_OUTPUT.search(text):

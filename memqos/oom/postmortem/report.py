@@ -44,15 +44,15 @@ class KillExplanation:
     """An OOM event with its diagnosis.
 
     Attributes:
-        event: what the log states.
-        cause: what triggered the event.
-        workload: the ``namespace/name`` of the pod's workload. If that is unknown, the victim's
+        event: What the log states.
+        cause: What triggered the event.
+        workload: The ``namespace/name`` of the pod's workload. If that is unknown, the victim's
             process name, the start of the pod's UID, or the cgroup.
-        pod: the pod's ``namespace/name``, its UID if the name is unknown, None outside pods.
-        container: the container's name, its short ID if the name is unknown, or None.
-        message: what happened, in complete sentences.
-        memory: the breakdown of memory usage.
-        diagnoses: why it happened and what to do, starting with the main cause; never empty.
+        pod: The pod's ``namespace/name``, its UID if the name is unknown, None outside pods.
+        container: The container's name, its short ID if the name is unknown, or None.
+        message: What happened, in complete sentences.
+        memory: The breakdown of memory usage.
+        diagnoses: Why it happened and what to do, starting with the main cause; never empty.
     """
 
     event: OOMEvent
@@ -99,10 +99,10 @@ class OOMReport:
     """The analysis of a log.
 
     Attributes:
-        events: every event, oldest first, including those that found no victim.
-        groups: the events by workload and cause, most frequent first.
-        notes: assumptions and background, in complete sentences.
-        skipped: the checks that lacked an input for at least one event.
+        events: Every event, oldest first, including those that found no victim.
+        groups: The events by workload and cause, most frequent first.
+        notes: Assumptions and background, in complete sentences.
+        skipped: The checks that lacked an input for at least one event.
     """
 
     events: tuple[KillExplanation, ...]
@@ -115,15 +115,15 @@ def explain_oom(text: str, pods: Iterable[Pod] = ()) -> OOMReport:
     """Find the OOM kills and evictions in a log, and diagnose their causes.
 
     Args:
-        text: the kernel, kubelet or OOM handler log of one or more nodes, or Pods or Events as
+        text: The kernel, kubelet or OOM handler log of one or more nodes, or Pods or Events as
             JSON or YAML.
-        pods: pods from the API server, used for names and to explain the choice of Talos.
+        pods: Pods from the API server, used for names and to explain the choice of Talos.
 
     Returns:
         Every event with its diagnosis, and the events grouped by workload and cause.
 
     Raises:
-        InputError: the format is unsupported, or the input cannot show whether a kill occurred.
+        InputError: The format is unsupported, or the input cannot show whether a kill occurred.
     """
     require_type(text, str, "text")
     log = parse_log(text)

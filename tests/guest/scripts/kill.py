@@ -90,7 +90,7 @@ class RaceInjector:
     """Context manager that runs an action before the nth system call, counted from 0.
 
     Attributes:
-        happened: whether that system call was reached.
+        happened: Whether that system call was reached.
     """
 
     def __init__(self, step: int, act: Callable[[], None]) -> None:

@@ -26,10 +26,10 @@ def validation_metrics(
     """Format a node's gauges in the Prometheus text format.
 
     Args:
-        inputs: the node's files.
-        decision: the validation result, or None if a required input is missing.
-        results: the output of `memqos.memory_manager.what_if`; empty for a kubelet log.
-        before: the result before a re-baseline. If set, its drift is reported.
+        inputs: The node's files.
+        decision: The validation result, or None if a required input is missing.
+        results: The output of `memqos.memory_manager.what_if`; empty for a kubelet log.
+        before: The result before a re-baseline. If set, its drift is reported.
     """
     gauges = _verdict_gauges(decision) if decision else []
     drifts = (before or decision or results["configured"]).drifts

@@ -134,8 +134,8 @@ def _locate_edits(fields: Mapping[str, object], host: Host | None, log: str) -> 
     """Read kubelet's configuration, and return the edits that set the fields.
 
     Args:
-        fields: the fields to set.
-        host: the node, or None for the one that the command's options select.
+        fields: The fields to set.
+        host: The node, or None for the one that the command's options select.
         log: kubelet's log, if that was the input.
     """
     source, config = _find_config(host, log)
@@ -161,7 +161,7 @@ def _program(*, as_root: bool) -> list[str]:
     """Return the argument list that runs this memqos, which may not be on PATH.
 
     Args:
-        as_root: whether it will run under sudo, which searches only system directories.
+        as_root: Whether it will run under sudo, which searches only system directories.
     """
     if getattr(sys, "frozen", False):
         return [sys.executable]

@@ -26,9 +26,9 @@ class WriteResult:
     """The outcome of an attempt to replace the checkpoint.
 
     Attributes:
-        written: whether the file was replaced.
-        backup: the path of the backup, if one was saved.
-        refusal: the reason that memqos declined to write the file.
+        written: Whether the file was replaced.
+        backup: The path of the backup, if one was saved.
+        refusal: The reason that memqos declined to write the file.
     """
 
     written: bool = False

@@ -26,10 +26,10 @@ def render(plan: Plan, sources: SourceMap, output: str, times: tuple[float, floa
     """Render the findings as ``junit``, ``sarif`` or ``github``.
 
     Args:
-        plan: the plan.
-        sources: locates findings in the input files.
-        output: the format.
-        times: when the run began and ended, in seconds since the epoch.
+        plan: The plan.
+        sources: Locates findings in the input files.
+        output: The format.
+        times: When the run began and ended, in seconds since the epoch.
     """
     if output == "junit":
         return _junit(plan, sources, times)
