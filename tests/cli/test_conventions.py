@@ -43,17 +43,17 @@ OPTIONS = {
     ],
 )
 def test_typo_exits_2_and_suggests_the_closest_match(arguments: list[str], near: str) -> None:
-    answer = memqos(*arguments)
+    result = memqos(*arguments)
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (2, "", 1)
-    assert near in answer.err
+    assert (result.code, result.out, result.err.count("\n")) == (2, "", 1)
+    assert near in result.err
 
 
 def test_missing_command_prints_help_and_exits_2() -> None:
-    answer = memqos()
+    result = memqos()
 
-    assert (answer.code, answer.out) == (2, "")
-    assert answer.err == memqos("--help").out
+    assert (result.code, result.out) == (2, "")
+    assert result.err == memqos("--help").out
 
 
 def test_main_help_lists_everyday_commands_first() -> None:
@@ -128,18 +128,18 @@ def test_textfile_matches_prometheus_output(tmp_path: Path) -> None:
         (group / f"memory.{name}").write_text(f"{text}\n")
     options = ("audit-cgroups", "--cgroup-root", group.parent, "-o", "prometheus")
 
-    answer = memqos(*options, "--textfile", tmp_path / "memqos.prom")
+    result = memqos(*options, "--textfile", tmp_path / "memqos.prom")
 
-    assert answer.out.startswith("# HELP ")
-    assert (tmp_path / "memqos.prom").read_text() == answer.out
+    assert result.out.startswith("# HELP ")
+    assert (tmp_path / "memqos.prom").read_text() == result.out
 
 
 @pytest.mark.parametrize("option", ["-k", "--kustomize"])
 def test_kustomize_option_suggests_a_pipe(option: str) -> None:
-    answer = memqos("plan-cgroups", option, "overlay")
+    result = memqos("plan-cgroups", option, "overlay")
 
-    assert (answer.code, answer.out) == (2, "")
-    assert "use 'kubectl kustomize DIR | memqos plan-cgroups -f -'" in answer.err
+    assert (result.code, result.out) == (2, "")
+    assert "use 'kubectl kustomize DIR | memqos plan-cgroups -f -'" in result.err
 
 
 @pytest.mark.parametrize("name", ["audit-cgroups", "effective-protection", "select-victim"])

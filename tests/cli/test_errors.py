@@ -44,11 +44,11 @@ DERIVE = ("derive-tolerance", "--root", str(ROOT))
     ],
 )
 def test_usage_error_exits_2_with_one_line(arguments: list[str]) -> None:
-    answer = memqos(*arguments)
+    result = memqos(*arguments)
 
-    assert (answer.code, answer.out) == (2, "")
-    assert answer.err.count("\n") == 1
-    assert "Traceback" not in answer.err
+    assert (result.code, result.out) == (2, "")
+    assert result.err.count("\n") == 1
+    assert "Traceback" not in result.err
 
 
 @pytest.mark.parametrize(
@@ -56,11 +56,11 @@ def test_usage_error_exits_2_with_one_line(arguments: list[str]) -> None:
 )
 @pytest.mark.parametrize("option", ["-h", "--help"])
 def test_help_includes_an_example(command: list[str], option: str) -> None:
-    answer = memqos(*command, option)
+    result = memqos(*command, option)
 
-    assert answer.code == 0
-    assert "Example" in answer.out
-    assert f"memqos {' '.join(command)}".strip() in answer.out
+    assert result.code == 0
+    assert "Example" in result.out
+    assert f"memqos {' '.join(command)}".strip() in result.out
 
 
 def test_completion_variable_prints_the_script() -> None:
@@ -77,10 +77,10 @@ def test_internal_error_exits_3_unless_debug_is_set(monkeypatch: pytest.MonkeyPa
 
     monkeypatch.setattr(validate_checkpoint, "read_node", lambda **_options: crash())
 
-    answer = memqos("validate-checkpoint")
+    result = memqos("validate-checkpoint")
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
-    assert "internal error: ZeroDivisionError" in answer.err
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
+    assert "internal error: ZeroDivisionError" in result.err
     with pytest.raises(ZeroDivisionError):
         memqos("validate-checkpoint", "--debug")
 
@@ -97,10 +97,10 @@ def test_interrupt_or_exhaustion_exits_without_a_traceback(
 
     monkeypatch.setattr(validate_checkpoint, "read_node", end)
 
-    answer = memqos("validate-checkpoint")
+    result = memqos("validate-checkpoint")
 
-    assert answer.code == code
-    assert answer.err.count("\n") <= 1
+    assert result.code == code
+    assert result.err.count("\n") <= 1
 
 
 def test_sigint_while_reading_stdin_exits_130_silently() -> None:

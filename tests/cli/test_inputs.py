@@ -88,12 +88,12 @@ def try_input(name: str, option: str, directory: Path) -> str:
         (directory / file).write_text(INPUTS[known], encoding="utf-8")
     paths = {file: str(directory / file) for file in ("state", "machine", "iomem", "pods")}
     command = [part.format(directory / "given", **paths) for part in OPTIONS[option]]
-    answer = memqos(*command)
-    assert "internal error" not in answer.err
-    if answer.code == 3:
-        assert (answer.out, answer.err.count("\n")) == ("", 1), answer
+    result = memqos(*command)
+    assert "internal error" not in result.err
+    if result.code == 3:
+        assert (result.out, result.err.count("\n")) == ("", 1), result
         return "refused"
-    assert answer.code in (0, 1), answer
+    assert result.code in (0, 1), result
     return "read"
 
 

@@ -7,10 +7,10 @@ import pytest
 from memqos_cli import kubectl
 from memqos_cli.plugin.arguments import CONNECTION_OPTIONS, parse_arguments
 from memqos_cli.plugin.inputs import COMMAND_INPUTS
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 
 
-Plugin = Callable[[str], Answer]
+Plugin = Callable[[str], CommandResult]
 
 
 @pytest.fixture
@@ -18,12 +18,12 @@ def plugin(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) 
     """Return a function that runs the plugin without a kubectl on PATH."""
     monkeypatch.setenv("PATH", "/nonexistent")
 
-    def run(arguments: str) -> Answer:
+    def run(arguments: str) -> CommandResult:
         monkeypatch.setattr("sys.argv", ["kubectl-memqos", *arguments.split()])
         with pytest.raises(SystemExit) as raised:
             kubectl.main()
         assert isinstance(raised.value.code, int)
-        return Answer(raised.value.code, *capsys.readouterr())
+        return CommandResult(raised.value.code, *capsys.readouterr())
 
     return run
 
@@ -64,10 +64,10 @@ def test_repeated_options_are_all_forwarded() -> None:
     ],
 )
 def test_error_is_one_line(plugin: Plugin, arguments: str, code: int, message: str) -> None:
-    answer = plugin(arguments)
+    result = plugin(arguments)
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (code, "", 1)
-    assert message in answer.err
+    assert (result.code, result.out, result.err.count("\n")) == (code, "", 1)
+    assert message in result.err
 
 
 @pytest.mark.parametrize(
@@ -82,7 +82,7 @@ def test_error_is_one_line(plugin: Plugin, arguments: str, code: int, message: s
     ],
 )
 def test_help_needs_no_cluster(plugin: Plugin, arguments: str, text: str) -> None:
-    answer = plugin(arguments)
+    result = plugin(arguments)
 
-    assert answer.code == 0
-    assert text in answer.out
+    assert result.code == 0
+    assert text in result.out

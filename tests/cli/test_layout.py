@@ -95,11 +95,11 @@ def test_every_command_with_a_verdict_is_covered() -> None:
 def test_screen_starts_with_the_exit_codes_verdict_and_fits_80_columns(
     command: str, verdict: str
 ) -> None:
-    answer = memqos(*command.split())
+    result = memqos(*command.split())
 
-    lines = [line for line in answer.out.splitlines() if not COMMAND_TO_COPY.match(line)]
-    assert answer.out.startswith(f"{verdict}: "), answer
-    assert answer.code == {"OK": 0, "FAIL": 1, "UNKNOWN": 3}[verdict]
+    lines = [line for line in result.out.splitlines() if not COMMAND_TO_COPY.match(line)]
+    assert result.out.startswith(f"{verdict}: "), result
+    assert result.code == {"OK": 0, "FAIL": 1, "UNKNOWN": 3}[verdict]
     assert [line for line in lines if len(line) > 80] == []
     assert [line for line in lines if re.search(r"\b\d{7,}\b", line)] == []  # exact bytes
 

@@ -92,7 +92,7 @@ def test_truncated_checkpoint_exits_1_in_every_format(tmp_path: Path) -> None:
     words = ("validate-checkpoint", "-", "--machine-info", tmp_path / "machine", "-o")
     answers = {output: memqos(*words, output, stdin=state) for output in outputs(words[0])}
 
-    assert {answer.code for answer in answers.values()} == {1}
+    assert {result.code for result in answers.values()} == {1}
     assert re.search(r"\nFormat: +v3\n", answers["wide"].out)
 
 
@@ -110,10 +110,10 @@ def test_exit_code_and_document_match_across_formats(name: str, tmp_path: Path) 
         for output in outputs(name):
             paths["new"] = directory / f"new-{output}"
             words = [word.format(**paths) for word in ARGUMENTS[name].split()]
-            answer = memqos(name, *words, "-o", output)
-            assert "internal error" not in answer.err, (words, answer.err)
-            answers[output] = answer
-        assert len({answer.code for answer in answers.values()}) == 1, (directory, answers)
+            result = memqos(name, *words, "-o", output)
+            assert "internal error" not in result.err, (words, result.err)
+            answers[output] = result
+        assert len({result.code for result in answers.values()}) == 1, (directory, answers)
         if "yaml" in answers and answers["json"].out:
             as_yaml = answers["yaml"].out.replace("new-yaml", "new-json")
             assert yaml.safe_load(as_yaml) == answers["json"].json

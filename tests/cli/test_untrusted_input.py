@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from memqos.kubelet import parse_kubelet
 from memqos.manifests import parse_manifests
 from memqos.oom.config_loader import find_configs
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 
 
 DATA = Path(__file__).parents[1] / "data"
@@ -39,9 +39,9 @@ UNSUPPORTED = {
 
 @pytest.mark.parametrize("name", UNSUPPORTED)
 def test_unsupported_manifest_format_exits_3_and_names_a_command(name: str) -> None:
-    answer = memqos(*PLAN, "-f", "-", stdin=UNSUPPORTED[name].encode())
-    assert answer.code == 3
-    assert "kubectl get -o yaml" in answer.err or "helm template" in answer.err
+    result = memqos(*PLAN, "-f", "-", stdin=UNSUPPORTED[name].encode())
+    assert result.code == 3
+    assert "kubectl get -o yaml" in result.err or "helm template" in result.err
 
 
 def test_directory_scan_skips_other_files_but_not_broken_manifests(tmp_path: Path) -> None:
@@ -49,9 +49,9 @@ def test_directory_scan_skips_other_files_but_not_broken_manifests(tmp_path: Pat
     (tmp_path / "pod.yaml").write_text(POD_YAML)
     (tmp_path / "README.md").write_text("# Manifests\n")
     (tmp_path / "tasks.yaml").write_text("- name: {{ item }}\n")
-    answer = memqos(*PLAN, "-f", tmp_path)
-    assert answer.code == 0
-    assert "skipped 2 files" in answer.err
+    result = memqos(*PLAN, "-f", tmp_path)
+    assert result.code == 0
+    assert "skipped 2 files" in result.err
     (tmp_path / "broken.yaml").write_text(POD_YAML + "\t[")
     assert memqos(*PLAN, "-f", tmp_path).code == 3
 
@@ -63,9 +63,9 @@ def test_invalid_object_name_exits_3(field: str, name: str) -> None:
     pod = {**POD, "metadata": {"generateName": "db", field: name}}
     if field == "container":
         pod = {**POD, "spec": {"containers": [{"name": name}]}}
-    answer = memqos(*PLAN, "-f", "-", stdin=json.dumps(pod).encode())
-    assert answer.code == 3
-    assert "invalid name" in answer.err
+    result = memqos(*PLAN, "-f", "-", stdin=json.dumps(pod).encode())
+    assert result.code == 3
+    assert "invalid name" in result.err
 
 
 def test_parse_manifests_accepts_mappings() -> None:
@@ -109,9 +109,9 @@ def test_error_does_not_echo_file_content(text: str) -> None:
         ("explain-oom",),
     ]
     for command in commands:
-        answer = memqos(*command, "-", stdin=text.encode())
-        assert answer.code != 2, command
-        assert "CANARY" not in answer.out + answer.err, command
+        result = memqos(*command, "-", stdin=text.encode())
+        assert result.code != 2, command
+        assert "CANARY" not in result.out + result.err, command
 
 
 @pytest.mark.parametrize(
@@ -123,9 +123,9 @@ def test_error_does_not_echo_file_content(text: str) -> None:
 )
 def test_error_does_not_echo_url_credentials(command: tuple[str, ...], url: str) -> None:
     """Both input errors and usage errors redact credentials."""
-    answer = memqos(*command, url)
-    assert answer.code in (2, 3)
-    assert "CANARY" not in answer.out + answer.err
+    result = memqos(*command, url)
+    assert result.code in (2, 3)
+    assert "CANARY" not in result.out + result.err
 
 
 #: Text that resembles other input formats.
@@ -191,7 +191,7 @@ def test_presentation_never_changes_a_verdict_or_value(
     """Comments, key order, CRLF, YAML or JSON, and unrelated documents make no difference."""
     path = tmp_path_factory.getbasetemp() / "disguised-kubelet"
 
-    def plan(config_text: str, manifests: str) -> Answer:
+    def plan(config_text: str, manifests: str) -> CommandResult:
         assert parse_kubelet(config_text) == parse_kubelet(config)
         path.write_bytes(config_text.encode())
         options = ("--kubelet-config", path, "--fail-on", "warning", "-o", "json")

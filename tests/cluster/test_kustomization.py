@@ -83,11 +83,11 @@ def test_daemonsets_have_no_findings_with_memory_qos_on(
 ) -> None:
     (tmp_path / "kubelet.yaml").write_text(f"kind: KubeletConfiguration\n{settings}")
 
-    answer = memqos(
+    result = memqos(
         *("plan-cgroups", "-f", "-", "--kubelet-config", tmp_path / "kubelet.yaml"),
         *("--kubelet-version", version, "--capacity", "memory=8Gi", "-o", "json"),
         stdin=yaml.safe_dump_all(objects).encode(),
     )
 
-    assert answer.code == 0, answer.err
-    assert [finding for finding in answer.json["warnings"] if finding["pod"]] == []
+    assert result.code == 0, result.err
+    assert [finding for finding in result.json["warnings"] if finding["pod"]] == []

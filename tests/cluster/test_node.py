@@ -16,7 +16,7 @@ from tests.support.control_plane import ControlPlane, wait_for
 from tests.support.debian import debian_packages
 from tests.support.guest import prepare_guest
 from tests.support.guest_node import NODE_TIMEOUT_SECONDS, GuestNode, join_guest
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 from tests.support.screens import ROOT
 from tests.support.snippets import run_shell, snippet, verdicts
 
@@ -64,15 +64,15 @@ def ready_pods(plane: ControlPlane) -> int:
 
 
 @cache
-def read_node(plane: ControlPlane, command: str) -> Answer:
+def read_node(plane: ControlPlane, command: str) -> CommandResult:
     """Run a command once, and wait until kubelet has removed its reader pod."""
     arguments = command.removeprefix("kubectl memqos ").replace("IMAGE", IMAGE)
     options = f"--pod-running-timeout={NODE_TIMEOUT_SECONDS}s -o json"
-    answer = plugin(plane, f"{arguments} {options}", user="node-reader")
+    result = plugin(plane, f"{arguments} {options}", user="node-reader")
     path = "/api/v1/namespaces/memqos-reader/pods"
     wait_for("the deletion of the reader pod", lambda: not plane.call("GET", path)["items"])
-    assert answer.code in (0, 1), answer.err
-    return answer
+    assert result.code in (0, 1), result.err
+    return result
 
 
 def run_on_node(node: GuestNode, script: str) -> str:
@@ -182,15 +182,15 @@ def test_audit_finds_only_the_planted_value(control_plane: ControlPlane, node: G
     path = f"/kubepods/burstable/pod{uid}"
     node.shell(f"echo {200 * MIB} >/sys/fs/cgroup{path}/memory.max")
 
-    answer = read_node(control_plane, AUDIT)
+    result = read_node(control_plane, AUDIT)
 
     assert [
         (finding["code"], finding["path"], finding["expected"], finding["actual"])
-        for finding in answer.json["findings"]
+        for finding in result.json["findings"]
         if finding["severity"] != "info"
     ] == [("value-differs", path, str(96 * MIB), str(200 * MIB))]
-    assert [skipped["check"] for skipped in answer.json["skippedChecks"]] == ["memory-events"]
-    names = [cgroup["path"].rpartition("/")[2] for cgroup in answer.json["effective"]]
+    assert [skipped["check"] for skipped in result.json["skippedChecks"]] == ["memory-events"]
+    names = [cgroup["path"].rpartition("/")[2] for cgroup in result.json["effective"]]
     assert sum(name.startswith("pod") for name in names) == 2, "the reader pod is excluded"
 
 
@@ -218,12 +218,12 @@ def test_validate_checkpoint_uses_the_node_version(control_plane: ControlPlane) 
 
 
 def test_rollback_check_lists_the_values_of_a_running_pod(control_plane: ControlPlane) -> None:
-    answer = read_node(control_plane, snippet("docs/memory-qos.md", "--image"))
+    result = read_node(control_plane, snippet("docs/memory-qos.md", "--image"))
 
     stale = {
         (finding["file"], finding["actual"])
-        for finding in answer.json["findings"]
+        for finding in result.json["findings"]
         if finding["code"].startswith("stale-")
     }
-    assert answer.code == 1
+    assert result.code == 1
     assert ("memory.min", str(32 * MIB)) in stale

@@ -106,10 +106,10 @@ def test_screens_match_real_output_with_the_viewer_role(cluster: ControlPlane) -
     def run(command: str) -> str | None:
         if not command.startswith("kubectl memqos "):
             return None
-        answer = plugin(cluster, command.removeprefix("kubectl memqos "))
-        assert answer.code == 0, answer.out + answer.err
-        assert not re.search(r"forbidden|/memqos-\w+/", answer.out + answer.err)
-        return answer.out
+        result = plugin(cluster, command.removeprefix("kubectl memqos "))
+        assert result.code == 0, result.out + result.err
+        assert not re.search(r"forbidden|/memqos-\w+/", result.out + result.err)
+        return result.out
 
     for page in PAGES:
         check_screens(page, run)
@@ -137,10 +137,10 @@ def test_status_selects_nodes(cluster: ControlPlane, selector: str) -> None:
 def test_status_diff_fails_nodes_whose_kubelet_would_not_start(cluster: ControlPlane) -> None:
     patch = "kind: KubeletConfiguration\nfeatureGates: {MemoryQoS: false}"
 
-    answer = plugin(cluster, "status --diff - -o json", stdin=patch)
+    result = plugin(cluster, "status --diff - -o json", stdin=patch)
 
-    assert answer.code == 1, answer.err
-    assert [node["status"] for node in answer.json["nodes"]] == ["FAIL", "FAIL", "OK"]
+    assert result.code == 1, result.err
+    assert [node["status"] for node in result.json["nodes"]] == ["FAIL", "FAIL", "OK"]
 
 
 @pytest.mark.parametrize(("options", "code"), [("", 3), ("--fail-on warning", 1)])
@@ -149,10 +149,10 @@ def test_status_continues_after_an_unreachable_node(
 ) -> None:
     monkeypatch.delitem(cluster.kubelets.configs, "10.1.0.1")
 
-    answer = plugin(cluster, f"status -o json {options}")
+    result = plugin(cluster, f"status -o json {options}")
 
-    assert answer.code == code
-    assert [node["settings"] is None for node in answer.json["nodes"]] == [True, False, False]
+    assert result.code == code
+    assert [node["settings"] is None for node in result.json["nodes"]] == [True, False, False]
 
 
 @pytest.mark.usefixtures("hanging")
@@ -169,11 +169,11 @@ def test_status_names_a_missing_permission_once(
     cluster: ControlPlane, granted: str, missing: str
 ) -> None:
     with restricted_to(cluster, "get,list", granted):
-        answer = plugin(cluster, "status", user="restricted")
+        result = plugin(cluster, "status", user="restricted")
 
-    assert answer.code == 3
-    assert len(re.findall(r"^node-\d .* - +UNKNOWN$", answer.out, re.MULTILINE)) == 3
-    assert answer.out.count(f'"{missing}"') == 1
+    assert result.code == 3
+    assert len(re.findall(r"^node-\d .* - +UNKNOWN$", result.out, re.MULTILINE)) == 3
+    assert result.out.count(f'"{missing}"') == 1
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
@@ -258,11 +258,11 @@ def test_compare_policies_counts_all_namespaces(cluster: ControlPlane) -> None:
 
 def test_plan_without_all_pods_reports_unknown_totals(cluster: ControlPlane) -> None:
     with restricted_to(cluster, "get", "nodes"):
-        answer = plugin(cluster, "plan-cgroups -n shop --node node-1", user="restricted")
+        result = plugin(cluster, "plan-cgroups -n shop --node node-1", user="restricted")
 
-    assert (answer.code, answer.out) == (3, "")
-    assert "cannot calculate node totals" in answer.err
-    assert "cannot read the running kubelet configuration" in answer.err
+    assert (result.code, result.out) == (3, "")
+    assert "cannot calculate node totals" in result.err
+    assert "cannot read the running kubelet configuration" in result.err
 
 
 def test_plan_adds_manifests_to_a_node_without_pods(cluster: ControlPlane) -> None:
@@ -286,20 +286,20 @@ def test_local_settings_do_not_override_the_real_node(cluster: ControlPlane) -> 
 
 
 def test_plan_treats_the_old_default_factor_as_unset(cluster: ControlPlane) -> None:
-    answer = plugin(cluster, "plan-cgroups --node node-3 --diff-version 1.37 -o json")
+    result = plugin(cluster, "plan-cgroups --node node-3 --diff-version 1.37 -o json")
 
-    assert answer.json["memoryThrottlingFactor"] is None
-    assert "assuming that memoryThrottlingFactor 0.9" in answer.err
+    assert result.json["memoryThrottlingFactor"] is None
+    assert "assuming that memoryThrottlingFactor 0.9" in result.err
 
 
 def test_list_killable_shows_nodes_and_a_total(cluster: ControlPlane) -> None:
     options = "--all-namespaces=true --as nobody --as-group system:masters"
 
-    answer = plugin(cluster, f"list-killable {options}", user="admin")
+    result = plugin(cluster, f"list-killable {options}", user="admin")
 
-    assert re.search(r"shop/web-b +node-2 ", answer.out)
-    assert "0 of 3 pods on 2 nodes can be killed." in answer.out
-    assert answer.err == ""
+    assert re.search(r"shop/web-b +node-2 ", result.out)
+    assert "0 of 3 pods on 2 nodes can be killed." in result.out
+    assert result.err == ""
 
 
 @pytest.mark.parametrize(
@@ -316,10 +316,10 @@ def test_list_killable_shows_nodes_and_a_total(cluster: ControlPlane) -> None:
 def test_error_names_its_cause(
     cluster: ControlPlane, arguments: str, code: int, message: str
 ) -> None:
-    answer = plugin(cluster, arguments)
+    result = plugin(cluster, arguments)
 
-    assert (answer.code, answer.out) == (code, "")
-    assert message in answer.err
+    assert (result.code, result.out) == (code, "")
+    assert message in result.err
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
@@ -371,7 +371,7 @@ def test_reader_pod_without_a_status_blames_kubelet(cluster: ControlPlane) -> No
 
 def test_reader_pod_is_not_created_without_all_permissions(cluster: ControlPlane) -> None:
     with restricted_to(cluster, "get,create", "nodes,pods"):
-        answer = plugin(cluster, READ_NODE, user="restricted")
+        result = plugin(cluster, READ_NODE, user="restricted")
 
-    assert "you cannot delete pods, create pods/attach" in answer.err
+    assert "you cannot delete pods, create pods/attach" in result.err
     assert cluster.call("GET", READERS)["items"] == []

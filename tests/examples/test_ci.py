@@ -114,6 +114,6 @@ def test_pre_commit_hook_plans_the_working_directory(monkeypatch: pytest.MonkeyP
     assert hook["pass_filenames"] is False
     assert re.search(hook["files"], "deploy/web.yml")
     monkeypatch.chdir(CI)
-    answer = memqos(*entry[1:], *hook["args"])
-    assert answer.code == 0
-    assert "shop/db" in answer.out
+    result = memqos(*entry[1:], *hook["args"])
+    assert result.code == 0
+    assert "shop/db" in result.out

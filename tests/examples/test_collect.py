@@ -219,7 +219,7 @@ def test_missing_checkpoint_is_not_a_first_start(node: Path) -> None:
     (node / "var/lib/kubelet/memory_manager_state").unlink()
 
     result = collect(node, "--no-cgroups")
-    answer = memqos(
+    command_result = memqos(
         "validate-checkpoint",
         "--root",
         "-",
@@ -228,8 +228,8 @@ def test_missing_checkpoint_is_not_a_first_start(node: Path) -> None:
         stdin=result.stdout,
     )
 
-    assert (result.returncode, answer.code) == (3, 3)
-    assert "--root-dir" in answer.err
+    assert (result.returncode, command_result.code) == (3, 3)
+    assert "--root-dir" in command_result.err
 
 
 def test_reset_is_advised_only_with_config_and_version(node: Path, tmp_path: Path) -> None:
@@ -242,10 +242,10 @@ def test_reset_is_advised_only_with_config_and_version(node: Path, tmp_path: Pat
     version = "--kubelet-version=1.37"
 
     for options, hint in (([], "config"), ([version], "config"), ([config], "version")):
-        answer = memqos(*command, *options, stdin=archive)
-        assert answer.code == 1
-        assert not re.search(r"(?i)drain|\bmv |\brm ", answer.out)
-        assert f"Pass --kubelet-{hint}" in answer.err
+        result = memqos(*command, *options, stdin=archive)
+        assert result.code == 1
+        assert not re.search(r"(?i)drain|\bmv |\brm ", result.out)
+        assert f"Pass --kubelet-{hint}" in result.err
     assert "mv /data/memory_manager_state" in memqos(*command, config, version, stdin=archive).out
 
 
@@ -256,9 +256,9 @@ def test_unpacked_archive_can_be_rebaselined_without_options(node: Path, tmp_pat
     copy.mkdir()
     subprocess.run(["tar", "-C", copy, "-xf", "-"], input=archive, check=True)
 
-    answer = memqos("validate-checkpoint", "--root", copy)
-    assert answer.code == 1
-    assert "to /data/memory_manager_state on the node" in " ".join(answer.out.split())
+    result = memqos("validate-checkpoint", "--root", copy)
+    assert result.code == 1
+    assert "to /data/memory_manager_state on the node" in " ".join(result.out.split())
     assert memqos("rebaseline-checkpoint", "--root", copy, "--write").code == 0
     assert memqos("validate-checkpoint", "--root", copy).code == 0
 

@@ -120,10 +120,10 @@ def test_pod_never_chooses_itself(tmp_path: Path) -> None:
         if item != "--protect-self"  # It would affect the test process.
     ]
 
-    answer = memqos(*local_arguments, "--once", "--config", config)
+    result = memqos(*local_arguments, "--once", "--config", config)
 
-    assert answer.code == 1
-    (line,) = set(answer.out.splitlines()[:-1])
+    assert result.code == 1
+    (line,) = set(result.out.splitlines()[:-1])
     assert line.startswith("trigger fired: would kill ")
     assert line.endswith(f"/kubepods-besteffort-pod{other}.slice (score 5)")
 

@@ -63,7 +63,7 @@ PODS = [
 
 
 @pytest.fixture(scope="module")
-def answer(guest: Guest) -> Any:
+def results(guest: Guest) -> Any:
     """Run all scenarios in one boot."""
     files = {
         "pods.json": {"apiVersion": "v1", "kind": "PodList", "items": PODS},
@@ -83,9 +83,11 @@ def answer(guest: Guest) -> Any:
     return json.loads(result.files["answer"])
 
 
-def added_findings(answer: Any, driver: str, name: str) -> set[tuple[str, str | None, str | None]]:
+def added_findings(
+    results: Any, driver: str, name: str
+) -> set[tuple[str, str | None, str | None]]:
     """Return the findings caused by one wrong value, identifying cgroups by role."""
-    tree = answer[driver]
+    tree = results[driver]
     roles = {path: role for role, path in tree["paths"].items()}
     clean = {tuple(item) for item in tree["clean"]}
     return {
@@ -101,8 +103,8 @@ P = "pod:Pod/default/"
 
 
 @DRIVERS
-def test_planned_tree_has_no_value_mismatch(answer: Any, driver: str) -> None:
-    tree = answer[driver]
+def test_planned_tree_has_no_value_mismatch(results: Any, driver: str) -> None:
+    tree = results[driver]
     roles = {path: role for role, path in tree["paths"].items()}
     codes = {(code, roles.get(path, path)) for code, path, _ in tree["clean"]}
 
@@ -143,9 +145,9 @@ def test_planned_tree_has_no_value_mismatch(answer: Any, driver: str) -> None:
     ],
 )
 def test_wrong_value_adds_only_its_findings(
-    answer: Any, driver: str, name: str, expected: set[Any]
+    results: Any, driver: str, name: str, expected: set[Any]
 ) -> None:
-    findings = added_findings(answer, driver, name)
+    findings = added_findings(results, driver, name)
     if name == "removed":
         assert [code for code, _, _ in findings] == ["cgroup-missing"]
     else:
@@ -153,10 +155,10 @@ def test_wrong_value_adds_only_its_findings(
 
 
 @DRIVERS
-def test_rollback_reports_stale_pod_and_container_values(answer: Any, driver: str) -> None:
-    roles = {path: role for role, path in answer[driver]["paths"].items()}
+def test_rollback_reports_stale_pod_and_container_values(results: Any, driver: str) -> None:
+    roles = {path: role for role, path in results[driver]["paths"].items()}
     findings = {
-        (code, roles.get(path, path), file) for code, path, file in answer[driver]["rollback"]
+        (code, roles.get(path, path), file) for code, path, file in results[driver]["rollback"]
     }
 
     assert {item for item in findings if item[0].startswith("stale-")} == {
@@ -170,8 +172,8 @@ def test_rollback_reports_stale_pod_and_container_values(answer: Any, driver: st
     }
 
 
-def test_predicted_protection_survives_global_pressure(answer: Any) -> None:
-    run = answer["held"]
+def test_predicted_protection_survives_global_pressure(results: Any) -> None:
+    run = results["held"]
     predicted, kept = run["predicted"], run["kept"]
 
     assert run["grown"], run
@@ -186,8 +188,8 @@ def test_predicted_protection_survives_global_pressure(answer: Any) -> None:
     assert kept["other"] < run["before"]["other"]
 
 
-def test_protection_is_ineffective_under_unprotected_ancestors(answer: Any) -> None:
-    run = answer["stale"]
+def test_protection_is_ineffective_under_unprotected_ancestors(results: Any) -> None:
+    run = results["stale"]
 
     assert run["grown"], run
     for name, field in (("g1", "effectiveMin"), ("b1", "effectiveLow")):

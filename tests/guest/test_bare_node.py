@@ -48,35 +48,37 @@ def result(guest: Guest, tmp_path_factory: pytest.TempPathFactory) -> GuestResul
 
 
 @pytest.fixture(scope="module")
-def answer(result: GuestResult) -> dict[str, Any]:
+def scenario_results(result: GuestResult) -> dict[str, Any]:
     """Return the result of each command."""
     results: dict[str, Any] = json.loads(result.files["answer"])
     return results
 
 
-def test_node_has_neither_memqos_nor_pip(answer: dict[str, Any]) -> None:
-    assert "No module named 'memqos'" in answer["memqos"]["err"]
-    assert "No module named 'pip'" in answer["pip"]["err"]
+def test_node_has_neither_memqos_nor_pip(scenario_results: dict[str, Any]) -> None:
+    assert "No module named 'memqos'" in scenario_results["memqos"]["err"]
+    assert "No module named 'pip'" in scenario_results["pip"]["err"]
 
 
-def test_copied_zipapp_prints_a_repair_command_that_uses_it(answer: dict[str, Any]) -> None:
-    assert answer["copied"]["code"] == 1, answer["copied"]["err"]
-    assert "memqos.pyz rebaseline-checkpoint --write" in answer["copied"]["out"]
+def test_copied_zipapp_prints_a_repair_command_that_uses_it(
+    scenario_results: dict[str, Any],
+) -> None:
+    assert scenario_results["copied"]["code"] == 1, scenario_results["copied"]["err"]
+    assert "memqos.pyz rebaseline-checkpoint --write" in scenario_results["copied"]["out"]
 
 
-def test_zipapp_repairs_rejected_checkpoint(answer: dict[str, Any]) -> None:
-    assert answer["before"]["code"] == 1, answer["before"]["err"]
-    before = json.loads(answer["before"]["out"])
+def test_zipapp_repairs_rejected_checkpoint(scenario_results: dict[str, Any]) -> None:
+    assert scenario_results["before"]["code"] == 1, scenario_results["before"]["err"]
+    before = json.loads(scenario_results["before"]["out"])
     assert (before["verdict"], before["reason"]) == ("rejected", "total_differs")
     assert set(before["driftPerNode"].values()) == {40 << 20}
-    assert answer["written"]["code"] == 0, answer["written"]["err"]
-    assert json.loads(answer["after"]["out"])["verdict"] == "exact"
+    assert scenario_results["written"]["code"] == 0, scenario_results["written"]["err"]
+    assert json.loads(scenario_results["after"]["out"])["verdict"] == "exact"
 
 
 def test_collected_archive_has_same_verdict_as_node(
-    result: GuestResult, answer: dict[str, Any], tmp_path: Path
+    result: GuestResult, scenario_results: dict[str, Any], tmp_path: Path
 ) -> None:
-    assert answer["collected"]["code"] == 0, answer["collected"]["err"]
+    assert scenario_results["collected"]["code"] == 0, scenario_results["collected"]["err"]
     archive = tmp_path / "node.tar"
     archive.write_bytes(result.files["node.tar"])
     config = tmp_path / "config.yaml"
@@ -84,7 +86,9 @@ def test_collected_archive_has_same_verdict_as_node(
     archive_result = memqos(
         "validate-checkpoint", "--root", archive, "--kubelet-config", config, "-o", "json"
     )
-    node_output = answer["before"]["out"].replace("/usr/bin/python3 /job/in/memqos.pyz", "memqos")
+    node_output = scenario_results["before"]["out"].replace(
+        "/usr/bin/python3 /job/in/memqos.pyz", "memqos"
+    )
     node_output = node_output.replace('"/usr/bin/python3",', "").replace(
         "/job/in/memqos.pyz", "memqos"
     )  # argv
@@ -101,7 +105,7 @@ def test_collected_archive_is_repaired_as_documented(result: GuestResult, tmp_pa
     assert verdicts(run_shell(validate.replace("node.tar", "node"), tmp_path)) == ["OK"]
 
 
-def test_binary_matches_zipapp_without_python(answer: dict[str, Any]) -> None:
-    if "binary" not in answer:
+def test_binary_matches_zipapp_without_python(scenario_results: dict[str, Any]) -> None:
+    if "binary" not in scenario_results:
         pytest.skip("it is built by root, with the packages of Debian 11")
-    assert answer["binary"] == answer["after"]
+    assert scenario_results["binary"] == scenario_results["after"]

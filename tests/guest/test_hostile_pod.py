@@ -27,10 +27,10 @@ def result(guest: Guest) -> GuestResult:
 
 
 def test_nothing_of_the_pod_is_executed_or_read(result: GuestResult, user: str) -> None:
-    answer = json.loads(result.files["answer"])[user]
+    results = json.loads(result.files["answer"])[user]
 
-    assert answer["accessed_by_pod"] == ["kubelet"]  # shows that an execution is detected
-    assert answer["accessed"] == []
+    assert results["accessed_by_pod"] == ["kubelet"]  # shows that an execution is detected
+    assert results["accessed"] == []
 
 
 def test_only_the_checkpoint_and_its_backup_change(result: GuestResult, user: str) -> None:

@@ -41,8 +41,8 @@ def boot(guest: Guest, command: str, files: dict[str, bytes]) -> dict[str, Any]:
     """Boot and run the script."""
     result = guest.run(SCRIPT, command, memory_mib=4096, files=files, timeout=1800)
     assert result.status == 0, result.stderr[-4000:]
-    answer: dict[str, Any] = json.loads(result.files["answer"])
-    return answer
+    results: dict[str, Any] = json.loads(result.files["answer"])
+    return results
 
 
 @pytest.fixture(scope="module")
@@ -56,17 +56,17 @@ def later(guest: Guest, kubelet: bytes, first: dict[str, Any]) -> dict[str, Any]
     """Reboot until the memory of a NUMA node changes."""
     files = {"kubelet": kubelet, "checkpoint": first["checkpoint"].encode()}
     for _ in range(MAX_BOOTS):
-        answer = boot(guest, "later", files)
-        if "refused" in answer:
-            return answer
+        results = boot(guest, "later", files)
+        if "refused" in results:
+            return results
     pytest.fail(f"the memory of each node was the same in {MAX_BOOTS} boots")
 
 
-def containers(answer: dict[str, Any]) -> dict[str, str]:
+def containers(results: dict[str, Any]) -> dict[str, str]:
     """Return the cgroup of each container by its role in a plan."""
     ids = {
         f"container:Pod/default/{pod['metadata']['name']}/{status['name']}": status["containerID"]
-        for pod in answer["pods"]["items"]
+        for pod in results["pods"]["items"]
         for status in pod["status"]["containerStatuses"]
     }
     return {role: identity.rpartition("/")[2] for role, identity in ids.items()}

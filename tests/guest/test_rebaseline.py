@@ -36,8 +36,8 @@ def reboot(guest: Guest) -> Reboot:
     first: dict[str, Any] = {}
     for boots in range(1, MAX_BOOTS + 1):
         if not first:
-            answer = boot(guest, "record", {})
-            first = answer if answer["image"]["node"] else {}
+            results = boot(guest, "record", {})
+            first = results if results["image"]["node"] else {}
             continue
         image_node = first["image"]["node"]
         files = {name: first[name].encode() for name in ("checkpoint", "boots")}
@@ -53,15 +53,15 @@ def boot(guest: Guest, command: str, files: dict[str, bytes]) -> dict[str, Any]:
     """Boot and run the script."""
     result = guest.run(SCRIPT, command, files=files)
     assert result.status == 0, result.stderr
-    answer: dict[str, Any] = json.loads(result.files["answer"])
-    return answer
+    results: dict[str, Any] = json.loads(result.files["answer"])
+    return results
 
 
 def print_measurements(first: dict[str, Any], later: dict[str, Any], boots: int) -> None:
     """Print the measurements, which pytest shows with -s."""
-    for name, answer in (("recorded", first), (f"boot {boots}", later)):
-        image = answer["image"]
-        totals = ", ".join(f"node {node} {size}" for node, size in answer["totals"].items())
+    for name, results in (("recorded", first), (f"boot {boots}", later)):
+        image = results["image"]
+        totals = ", ".join(f"node {node} {size}" for node, size in results["totals"].items())
         location = f"image at {image['start']}-{image['end']} on node {image['node']}"
         sys.stdout.write(f"\n{name}: MemTotal {totals} bytes; {location}")
     sys.stdout.write("\n")
@@ -74,10 +74,10 @@ def print_measurements(first: dict[str, Any], later: dict[str, Any], boots: int)
         sys.stdout.write(f"{name}: exit {later[name]['code']}, {json.dumps(picked)}\n")
 
 
-def document(answer: dict[str, Any], code: int) -> dict[str, Any]:
+def document(results: dict[str, Any], code: int) -> dict[str, Any]:
     """Assert the exit code of a command and return its JSON output."""
-    assert answer["code"] == code, answer["stderr"]
-    report: dict[str, Any] = answer["document"]
+    assert results["code"] == code, results["stderr"]
+    report: dict[str, Any] = results["document"]
     validator(report["kind"]).validate(report)
     return report
 
@@ -119,9 +119,9 @@ def test_dry_run_reports_changes_without_writing(reboot: Reboot) -> None:
 
 
 def test_write_is_rejected_while_kubelet_runs(reboot: Reboot) -> None:
-    answer = reboot.later["refused"]
-    assert document(answer, 1)["written"] is False
-    assert answer["checkpoint"] == reboot.first["checkpoint"]
+    results = reboot.later["refused"]
+    assert document(results, 1)["written"] is False
+    assert results["checkpoint"] == reboot.first["checkpoint"]
 
 
 def test_rebaseline_updates_totals_and_keeps_assignments(reboot: Reboot) -> None:
@@ -140,9 +140,9 @@ def test_exact_comparison_accepts_rebaselined_checkpoint(reboot: Reboot) -> None
     assert (report["verdict"], report["checkpoint"]["format"]) == ("exact", "v3")
 
 
-def placement(answer: dict[str, Any], node: str) -> dict[str, Any]:
+def placement(results: dict[str, Any], node: str) -> dict[str, Any]:
     """Return the forecast for one placement of the kernel image."""
-    (report,) = document(answer["forecast"], 1)["nodes"]
+    (report,) = document(results["forecast"], 1)["nodes"]
     return next(item for item in report["landings"] if str(item["numaNode"]) == node)
 
 

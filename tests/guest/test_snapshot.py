@@ -13,13 +13,13 @@ SCRIPT = Path(__file__).parent / "scripts" / "memory_manager.py"
 def test_snapshot_has_same_verdict_as_node(guest: Guest, tmp_path: Path) -> None:
     result = guest.run(SCRIPT, "snapshot")
     assert result.status == 0, result.stderr
-    answer = json.loads(result.files["answer"])
+    results = json.loads(result.files["answer"])
     archive = tmp_path / "snapshot.tar"
     archive.write_bytes(result.files["snapshot.tar"])
     outside = memqos(
         "validate-checkpoint", "--root", archive, "--drift-tolerance", "auto", "-o", "json"
     )
-    assert outside.json == answer["inside"]["document"]
-    assert (outside.code, outside.json["verdict"]) == (answer["inside"]["code"], "exact")
+    assert outside.json == results["inside"]["document"]
+    assert (outside.code, outside.json["verdict"]) == (results["inside"]["code"], "exact")
     assert outside.json["kernelImageBytes"] > 0
-    assert answer["snapshot"]["document"]["missing"] == []
+    assert results["snapshot"]["document"]["missing"] == []

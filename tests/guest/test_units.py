@@ -24,7 +24,7 @@ POD = (
 
 
 @pytest.fixture(scope="module")
-def answer(guest: Guest) -> dict[str, Any]:
+def results(guest: Guest) -> dict[str, Any]:
     """Boot systemd once."""
     # Emulation needs longer timeouts.
     texts = {
@@ -45,35 +45,35 @@ def answer(guest: Guest) -> dict[str, Any]:
 
 
 @pytest.fixture(scope="module")
-def watch(answer: dict[str, Any]) -> dict[str, Any]:
+def watch(results: dict[str, Any]) -> dict[str, Any]:
     """Return the results for the watch-oom unit."""
-    result: dict[str, Any] = answer["watch"]
+    result: dict[str, Any] = results["watch"]
     return result
 
 
-def test_documented_installation_starts_the_timer(answer: dict[str, Any]) -> None:
-    assert answer["installation"]["timer"]["ActiveState"] == "active"
+def test_documented_installation_starts_the_timer(results: dict[str, Any]) -> None:
+    assert results["installation"]["timer"]["ActiveState"] == "active"
 
 
-def test_k3s_wants_the_rebaseline_unit_and_starts_after_it(answer: dict[str, Any]) -> None:
-    wants, after = answer["installation"]["k3s"].splitlines()
+def test_k3s_wants_the_rebaseline_unit_and_starts_after_it(results: dict[str, Any]) -> None:
+    wants, after = results["installation"]["k3s"].splitlines()
     assert "memqos-rebaseline.service" in wants
     assert "memqos-rebaseline.service" in after
 
 
-def test_sandboxed_unit_records_boot(answer: dict[str, Any]) -> None:
-    result = answer["installation"]
+def test_sandboxed_unit_records_boot(results: dict[str, Any]) -> None:
+    result = results["installation"]
     assert result["record"]["Result"] == "success"
     boot = json.loads(result["boots"])
     assert boot["kernelImageNode"] == 0
-    assert boot["memoryBytes"] == {"0": answer["rebaseline"]["unit"]["mem_total"]}
+    assert boot["memoryBytes"] == {"0": results["rebaseline"]["unit"]["mem_total"]}
 
 
 @pytest.mark.parametrize("method", ["unit", "root-dir", "drop-in"])
 def test_checkpoint_is_rebaselined_before_kubelet_starts(
-    answer: dict[str, Any], method: str
+    results: dict[str, Any], method: str
 ) -> None:
-    result = answer["rebaseline"][method]
+    result = results["rebaseline"][method]
     assert result["start"] == ""
     assert result["kubelet"]["ActiveState"] == "active"
     before, after = (
@@ -88,13 +88,13 @@ def test_checkpoint_is_rebaselined_before_kubelet_starts(
     assert "\nmemqos_kubelet_starts 1" in result["textfile"]
 
 
-def test_sandboxed_rebaseline_unit_succeeds(answer: dict[str, Any]) -> None:
-    result = answer["rebaseline"]["state"]
+def test_sandboxed_rebaseline_unit_succeeds(results: dict[str, Any]) -> None:
+    result = results["rebaseline"]["state"]
     assert (result["Result"], result["ExecMainStatus"]) == ("success", "0")
 
 
-def test_validation_unit_finds_no_drift_after_rebaseline(answer: dict[str, Any]) -> None:
-    result = answer["rebaseline"]
+def test_validation_unit_finds_no_drift_after_rebaseline(results: dict[str, Any]) -> None:
+    result = results["rebaseline"]
     assert result["validate"] == ""
     (drift,) = re.findall(DRIFT_METRIC, result["validated"], re.MULTILINE)
     assert float(drift) == 0

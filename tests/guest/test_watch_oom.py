@@ -23,7 +23,7 @@ PODRUNTIME, SYSTEM = "3", "4"
 
 
 @pytest.fixture(scope="module")
-def answer(guest: Guest) -> dict[str, Any]:
+def results(guest: Guest) -> dict[str, Any]:
     """Run all scenarios in one boot."""
     result = run_watchers(guest, "watch_oom.py", *SCENARIOS, timeout=900)
     sys.stdout.write(f"\nguest: {result['transcript']}")
@@ -45,12 +45,12 @@ def only_these_are_empty(populated: dict[str, bool], *dead: str) -> bool:
     return populated == {path: path not in dead for path in populated}
 
 
-def test_kernel_oom_killer_does_not_run(answer: dict[str, Any]) -> None:
-    assert answer["oom_kills"] == 0
+def test_kernel_oom_killer_does_not_run(results: dict[str, Any]) -> None:
+    assert results["oom_kills"] == 0
 
 
-def test_dry_run_reports_victim_without_killing(answer: dict[str, Any]) -> None:
-    result = answer["talos"]
+def test_dry_run_reports_victim_without_killing(results: dict[str, Any]) -> None:
+    result = results["talos"]
     assert result["dry_ready"]
     assert result["fired"]
     action = result["dry"]["actions"][0]
@@ -63,34 +63,34 @@ def test_dry_run_reports_victim_without_killing(answer: dict[str, Any]) -> None:
     assert all(result["after_dry"].values())
 
 
-def test_sigterm_stops_watcher_under_pressure(answer: dict[str, Any]) -> None:
-    result = answer["talos"]
+def test_sigterm_stops_watcher_under_pressure(results: dict[str, Any]) -> None:
+    result = results["talos"]
     assert result["available_mib"] < 100
     assert result["dry"]["code"] == 0
 
 
-def test_memory_is_locked_only_with_kill(answer: dict[str, Any]) -> None:
-    result = answer["talos"]
+def test_memory_is_locked_only_with_kill(results: dict[str, Any]) -> None:
+    result = results["talos"]
     assert result["locked_kib"] > 0
     assert result["dry_locked_kib"] == 0
     assert "cannot protect" not in result["kill"]["err"]
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)
-def test_services_recover_after_kill(answer: dict[str, Any], layout: str) -> None:
-    assert answer[layout]["recovered"]
+def test_services_recover_after_kill(results: dict[str, Any], layout: str) -> None:
+    assert results[layout]["recovered"]
 
 
-def test_replay_matches_live_variables_and_decisions(answer: dict[str, Any]) -> None:
-    result = answer["replayed"]
+def test_replay_matches_live_variables_and_decisions(results: dict[str, Any]) -> None:
+    result = results["replayed"]
     assert result["killed"]
     assert result["different"] == []
     assert all(live == replayed for live, replayed in result["fires"])
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)
-def test_default_trigger_kills_only_the_entire_hog(answer: dict[str, Any], layout: str) -> None:
-    result = answer[layout]
+def test_default_trigger_kills_only_the_entire_hog(results: dict[str, Any], layout: str) -> None:
+    result = results[layout]
     hog = result["hog"]
     assert result["ready"]
     assert result["killed"]
@@ -106,22 +106,22 @@ def test_default_trigger_kills_only_the_entire_hog(answer: dict[str, Any], layou
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)
-def test_larger_protected_pod_is_skipped(answer: dict[str, Any], layout: str) -> None:
-    action = answer[layout]["kill"]["actions"][0]
-    assert action["path"] == MOUNT + answer[layout]["hog"]
+def test_larger_protected_pod_is_skipped(results: dict[str, Any], layout: str) -> None:
+    action = results[layout]["kill"]["actions"][0]
+    assert action["path"] == MOUNT + results[layout]["hog"]
     assert 0 < action["score"] < SAFE_MIB * MIB
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)
-def test_no_second_kill_follows_cooldown(answer: dict[str, Any], layout: str) -> None:
-    result = answer[layout]["kill"]
+def test_no_second_kill_follows_cooldown(results: dict[str, Any], layout: str) -> None:
+    result = results[layout]["kill"]
     assert len(result["actions"]) == 1
     assert 'memqos_oom_actions_total{outcome="killed"} 1.0\n' in result["metrics"]
     assert result["code"] == 0
 
 
-def test_protected_pod_survives_as_last_candidate(answer: dict[str, Any]) -> None:
-    result = answer["mechanics"]
+def test_protected_pod_survives_as_last_candidate(results: dict[str, Any]) -> None:
+    result = results["mechanics"]
     large, middle, small = result["paths"]
     assert all(result["before"].values())
     assert result["acted"]
@@ -136,13 +136,13 @@ def test_protected_pod_survives_as_last_candidate(answer: dict[str, Any]) -> Non
     assert 70 * MIB < actions[1]["score"] < 90 * MIB
 
 
-def test_hook_receives_each_kill_and_signals(answer: dict[str, Any]) -> None:
-    result = answer["mechanics"]
+def test_hook_receives_each_kill_and_signals(results: dict[str, Any]) -> None:
+    result = results["mechanics"]
     assert result["hook"].splitlines() == [f"killed {MOUNT}{path}" for path in result["paths"][1:]]
     blocked = re.search(r"^SigBlk:\s+([0-9a-f]+)$", result["hook_state"], re.MULTILINE)
     assert blocked
     assert int(blocked[1], 16) == 0
 
 
-def test_hook_does_not_inherit_oom_protection(answer: dict[str, Any]) -> None:
-    assert answer["mechanics"]["hook_state"].splitlines()[-1] == "0"
+def test_hook_does_not_inherit_oom_protection(results: dict[str, Any]) -> None:
+    assert results["mechanics"]["hook_state"].splitlines()[-1] == "0"

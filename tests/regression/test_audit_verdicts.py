@@ -8,7 +8,7 @@ import pytest
 
 from tests.cli.commands.test_audit_cgroups import TIERED, audit, pods_of
 from tests.support.cgroups import MIB, captured, changed, scenario, write_tree
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 
 
 NAMES = scenario("idle-systemd")
@@ -25,11 +25,11 @@ def node(directory: Path, changes: Any) -> Path:
     return write_tree(directory / "tree", changed(healthy, changes))
 
 
-def problems(answer: Answer) -> list[Any]:
+def problems(result: CommandResult) -> list[Any]:
     """Return the warnings and errors, apart from the one that every Guaranteed pod gets."""
     return [
         item
-        for item in answer.json["findings"]
+        for item in result.json["findings"]
         if not item["duplicateOf"]
         and item["severity"] != "info"
         and item["code"] != "min-equals-max"
@@ -51,10 +51,10 @@ def test_values_that_the_runtime_drops_are_one_problem(
 def test_value_that_was_written_is_not_blamed_on_docker(tmp_path: Path) -> None:
     pods = pods_of("idle-systemd").replace(b"containerd", b"docker")
 
-    answer = audit(node(tmp_path, {WEB: {"memory.high": 200 * MIB}}), pods=pods, config=TIERED)
+    result = audit(node(tmp_path, {WEB: {"memory.high": 200 * MIB}}), pods=pods, config=TIERED)
 
-    assert "value-differs" in answer.out
-    assert "cri-dockerd" not in answer.out
+    assert "value-differs" in result.out
+    assert "cri-dockerd" not in result.out
 
 
 @pytest.mark.parametrize(
@@ -73,11 +73,11 @@ def test_only_a_resize_in_progress_explains_a_reduced_total(
     changes = {BURSTABLE: {"memory.low": total * MIB}, WEB: {"memory.current": 200 * MIB}}
     changes["/kubepods.slice"] = changes[BURSTABLE]
 
-    answer = audit(
+    result = audit(
         node(tmp_path, changes), "-o", "json", pods=json.dumps(pods).encode(), config=TIERED
     )
 
-    assert [item["code"] for item in problems(answer)] == expected
+    assert [item["code"] for item in problems(result)] == expected
 
 
 @pytest.mark.parametrize("unit", ["init.scope", "system.slice"])
@@ -99,29 +99,29 @@ def test_unit_inside_a_container_is_not_changed_through_the_host(
 def test_cgroup_of_a_debug_container_gives_no_verdict(command: str, tmp_path: Path) -> None:
     root = write_tree(tmp_path, {"/": {"memory.current": "4096", "cgroup.controllers": "memory"}})
 
-    answer = memqos(command, "--cgroup-root", root)
+    result = memqos(command, "--cgroup-root", root)
 
-    assert answer.code == 3
-    assert "a container" in answer.err
+    assert result.code == 3
+    assert "a container" in result.err
 
 
 def test_measurement_without_counters_gives_no_verdict(tmp_path: Path) -> None:
     root = write_tree(tmp_path, {"/kubepods": {"memory.current": "4096"}})
 
-    answer = memqos("measure-events", "--before", root, "--after", root)
+    result = memqos("measure-events", "--before", root, "--after", root)
 
-    assert (answer.code, answer.out) == (3, "")
-    assert "memory.events" in answer.err
+    assert (result.code, result.out) == (3, "")
+    assert "memory.events" in result.err
 
 
 def test_version_that_throttles_by_default_does_not_hide_a_removed_factor(tmp_path: Path) -> None:
     root = node(tmp_path, {"/kubepods.slice": {"memory.low": 0}})  # As in kubelet 1.36.
     config = {"featureGates": {"MemoryQoS": True}, "memoryReservationPolicy": "TieredReservation"}
 
-    answer = audit(root, "-o", "json", pods=pods_of("idle-systemd"), config=config)
+    result = audit(root, "-o", "json", pods=pods_of("idle-systemd"), config=config)
 
-    assert answer.json["kubeletVersion"] == "1.36"
-    assert [item["code"] for item in answer.json["findings"]].count("stale-high") == 5
+    assert result.json["kubeletVersion"] == "1.36"
+    assert [item["code"] for item in result.json["findings"]].count("stale-high") == 5
 
 
 def test_audit_after_a_rollback_has_one_row_per_named_container() -> None:

@@ -35,13 +35,13 @@ def test_case(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(CASES / name)
     for step in json.loads(Path("case.json").read_text(encoding="utf-8"))["steps"]:
         stdin = Path(step["stdin"]).read_bytes() if "stdin" in step else b""
-        answer = memqos(*step["run"], stdin=stdin)
-        text = answer.out + answer.err
+        result = memqos(*step["run"], stdin=stdin)
+        text = result.out + result.err
 
-        assert answer.code in step.get("exit", [0]), (step["run"], answer.err)
+        assert result.code in step.get("exit", [0]), (step["run"], result.err)
         for pattern in step.get("says", []):
             assert re.search(pattern, text, re.IGNORECASE | re.DOTALL), (step["run"], pattern)
         for pattern in step.get("never", []):
             assert not re.search(pattern, text, re.IGNORECASE | re.DOTALL), (step["run"], pattern)
         for path, expected in step.get("json", {}).items():
-            assert value_at(json.loads(answer.out), path) == expected, (step["run"], path)
+            assert value_at(json.loads(result.out), path) == expected, (step["run"], path)

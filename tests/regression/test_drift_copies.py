@@ -67,9 +67,9 @@ def test_file_with_two_checkpoints_exits_3(tmp_path: Path) -> None:
     text = STATE.read_text()
     (tmp_path / "state").write_text(f"{text}\n{text.replace('Static', 'Statics')}")
 
-    answer = memqos("validate-checkpoint", tmp_path / "state", "--machine-info", MACHINE)
+    result = memqos("validate-checkpoint", tmp_path / "state", "--machine-info", MACHINE)
 
-    assert (answer.code, "copy the file itself" in answer.err) == (3, True)
+    assert (result.code, "copy the file itself" in result.err) == (3, True)
 
 
 @pytest.mark.parametrize("prefix", ["> > ", "/proc/iomem:", "w7: ", "  12  "])
@@ -78,9 +78,9 @@ def test_iomem_line_prefixes_are_ignored(prefix: str, tmp_path: Path) -> None:
     file = tmp_path / "iomem"
     file.write_text("".join(f"{prefix}{line}\n" for line in lines))
 
-    answer = memqos("derive-tolerance", "--iomem", file, "-o", "json")
+    result = memqos("derive-tolerance", "--iomem", file, "-o", "json")
 
-    assert answer.json["segments"] == [
+    assert result.json["segments"] == [
         {"name": "Kernel code", "start": 0x1000000, "end": 0x2FFFFFF}
     ]
 
@@ -94,10 +94,10 @@ def test_unsupported_machine_info_suggests_a_snapshot(text: str, tmp_path: Path)
     file = tmp_path / "machine"
     file.write_text(text)
 
-    answer = memqos("validate-checkpoint", STATE, "--machine-info", file)
+    result = memqos("validate-checkpoint", STATE, "--machine-info", file)
 
-    assert (answer.code, answer.err.count("\n")) == (3, 1)
-    assert "pass a snapshot with --root" in answer.err
+    assert (result.code, result.err.count("\n")) == (3, 1)
+    assert "pass a snapshot with --root" in result.err
 
 
 def test_sosreport_with_a_top_directory_and_hard_links_is_read(tmp_path: Path) -> None:
@@ -131,19 +131,19 @@ def test_fix_for_an_archive_names_the_file_on_the_node(tmp_path: Path) -> None:
     with tarfile.open(tmp_path / "sysinfo.tgz", "w:gz") as tar:
         tar.add(ROOT / "examples" / "kep-6232" / "sys", "sys")
 
-    answer = memqos("reserve-memory", "--root", tmp_path / "sysinfo.tgz")
+    result = memqos("reserve-memory", "--root", tmp_path / "sysinfo.tgz")
 
-    assert "Set in /var/lib/kubelet/config.yaml:\n" in answer.out
+    assert "Set in /var/lib/kubelet/config.yaml:\n" in result.out
 
 
 def test_root_without_kubelet_files_suggests_a_snapshot(tmp_path: Path) -> None:
     (tmp_path / "sys" / "devices").mkdir(parents=True)
 
-    answer = memqos("validate-checkpoint", "--root", tmp_path)
+    result = memqos("validate-checkpoint", "--root", tmp_path)
 
-    assert (answer.code, answer.out) == (3, "")
+    assert (result.code, result.out) == (3, "")
     assert (
-        "check that kubelet has run on this node, and copy it with 'memqos snapshot'" in answer.err
+        "check that kubelet has run on this node, and copy it with 'memqos snapshot'" in result.err
     )
 
 
@@ -156,9 +156,9 @@ def test_binary_file_exits_3_and_names_its_format(
 ) -> None:
     (tmp_path / "x").write_bytes(start + bytes(99))
 
-    answer = memqos("validate-checkpoint", tmp_path / "x", "--machine-info", MACHINE)
+    result = memqos("validate-checkpoint", tmp_path / "x", "--machine-info", MACHINE)
 
-    assert (answer.code, message in answer.err) == (3, True)
+    assert (result.code, message in result.err) == (3, True)
 
 
 def test_machine_info_comes_from_the_last_start_in_a_log(tmp_path: Path) -> None:

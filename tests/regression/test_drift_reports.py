@@ -17,8 +17,8 @@ DATA = ROOT / "tests/data/reports/drift"
 def validate(name: str, *options: str) -> tuple[int, str]:
     """Validate a report's checkpoint, and return the exit code and the unwrapped output."""
     state, machine = (DATA / f"{name}-{detail}.json" for detail in ("state", "machine"))
-    answer = memqos("validate-checkpoint", state, "--machine-info", machine, *options)
-    return answer.code, " ".join((answer.out + answer.err).split())
+    result = memqos("validate-checkpoint", state, "--machine-info", machine, *options)
+    return result.code, " ".join((result.out + result.err).split())
 
 
 @pytest.mark.parametrize("version", ["1.31", "1.34", "1.36", "1.37", "1.38"])
@@ -53,11 +53,11 @@ def test_pod_counted_twice_is_reported_as_an_assignment_mismatch(gate: str, deta
     ("name", "node", "drift"), [("journal.txt", "1", 43696128), ("journal.json", "1", 39137280)]
 )
 def test_drift_is_read_from_the_journal(name: str, node: str, drift: int) -> None:
-    answer = memqos("validate-checkpoint", DATA / name, "-o", "json")
+    result = memqos("validate-checkpoint", DATA / name, "-o", "json")
 
-    assert (answer.code, answer.json["reason"]) == (1, "total_differs")
-    assert answer.json["driftPerNode"] == {node: drift}
-    assert answer.json["kernelImageBytes"] is None
+    assert (result.code, result.json["reason"]) == (1, "total_differs")
+    assert result.json["driftPerNode"] == {node: drift}
+    assert result.json["kernelImageBytes"] is None
     refused = memqos("rebaseline-checkpoint", DATA / name)
     assert (refused.code, refused.out) == (3, "")
 
@@ -91,11 +91,11 @@ def test_log_without_the_difference_exits_3(tmp_path: Path) -> None:
         'real one"\n'
     )
 
-    answer = memqos("validate-checkpoint", log)
+    result = memqos("validate-checkpoint", log)
 
-    assert (answer.code, answer.out) == (3, "")
-    assert answer.err.startswith(f"memqos: {log}: the kubelet log reports ")
-    assert "run memqos validate-checkpoint on the node" in answer.err
+    assert (result.code, result.out) == (3, "")
+    assert result.err.startswith(f"memqos: {log}: the kubelet log reports ")
+    assert "run memqos validate-checkpoint on the node" in result.err
 
 
 @pytest.mark.parametrize(
@@ -124,13 +124,13 @@ def test_unrelated_file_exits_3_unless_named_like_a_checkpoint(
     (tmp_path / "x").write_text(text)
     (tmp_path / "memory_manager_state").write_text(text)
 
-    answer = memqos("validate-checkpoint", tmp_path / "x", "--root", DRIFTED)
+    result = memqos("validate-checkpoint", tmp_path / "x", "--root", DRIFTED)
     in_place = memqos(
         "validate-checkpoint", tmp_path / "memory_manager_state", "--root", DRIFTED, "-o", "json"
     )
 
-    assert (answer.code, answer.out) == (3, "")
-    assert message in answer.err
+    assert (result.code, result.out) == (3, "")
+    assert message in result.err
     assert (in_place.code, in_place.json["verdict"]) == (1, "error")
 
 
@@ -156,17 +156,17 @@ def test_cpu_state_in_place_of_the_checkpoint_is_not_moved(tmp_path: Path) -> No
     state = tmp_path / "memory_manager_state"
     state.write_text(CPU_STATE)
 
-    answer = memqos("validate-checkpoint", state, "--root", DRIFTED)
+    result = memqos("validate-checkpoint", state, "--root", DRIFTED)
 
-    assert (answer.code, "CPU Manager" in answer.out, "mv " in answer.out) == (1, True, False)
+    assert (result.code, "CPU Manager" in result.out, "mv " in result.out) == (1, True, False)
 
 
 def test_insufficient_what_if_tolerance_suggests_a_rebaseline() -> None:
-    answer = memqos(
+    result = memqos(
         "validate-checkpoint", "--root", DRIFTED, "--drift-tolerance", "1Mi", "-o", "json"
     )
 
-    assert answer.json["next"]["command"] == (
+    assert result.json["next"]["command"] == (
         f"memqos rebaseline-checkpoint --root {shlex.quote(str(DRIFTED))} --write"
     )
 
@@ -205,11 +205,11 @@ def test_partial_configuration_exits_3_and_lists_missing_fields(
 ) -> None:
     (tmp_path / "part").write_text(part)
 
-    answer = memqos(*PINNED, "--kubelet-config", tmp_path / "part")
+    result = memqos(*PINNED, "--kubelet-config", tmp_path / "part")
 
-    assert (answer.code, answer.out) == (3, "")
+    assert (result.code, result.out) == (3, "")
     assert (
-        f"does not specify {unspecified_fields}, and reservedMemory does not add up" in answer.err
+        f"does not specify {unspecified_fields}, and reservedMemory does not add up" in result.err
     )
 
 
@@ -225,17 +225,17 @@ def test_partial_configuration_exits_3_and_lists_missing_fields(
 def test_checkpoint_of_another_manager_exits_3(text: str, tmp_path: Path) -> None:
     (tmp_path / "state").write_text(text)
 
-    answer = memqos(*PINNED[:1], tmp_path / "state", *PINNED[2:])
+    result = memqos(*PINNED[:1], tmp_path / "state", *PINNED[2:])
 
-    assert (answer.code, answer.out) == (3, "")
-    assert "expected kubelet's memory_manager_state" in answer.err
+    assert (result.code, result.out) == (3, "")
+    assert "expected kubelet's memory_manager_state" in result.err
 
 
 def test_reservation_option_alone_does_not_imply_a_policy() -> None:
-    answer = memqos(*PINNED, "--system-reserved", "memory=1Gi")
+    result = memqos(*PINNED, "--system-reserved", "memory=1Gi")
 
-    assert (answer.code, answer.out) == (3, "")
-    assert "does not specify memoryManagerPolicy" in answer.err
+    assert (result.code, result.out) == (3, "")
+    assert "does not specify memoryManagerPolicy" in result.err
 
 
 def test_first_start_with_an_unread_config_file_exits_3(tmp_path: Path) -> None:
@@ -243,10 +243,10 @@ def test_first_start_with_an_unread_config_file_exits_3(tmp_path: Path) -> None:
     flags.write_text("/usr/bin/kubelet --config=/etc/k.yaml --system-reserved=memory=1Gi")
     options = ("--root", tmp_path, "--machine-info", DATA / "overcommitted-machine.json")
 
-    answer = memqos("validate-checkpoint", "--first-start", "--kubelet-config", flags, *options)
+    result = memqos("validate-checkpoint", "--first-start", "--kubelet-config", flags, *options)
 
-    assert (answer.code, answer.out) == (3, "")
-    assert "does not specify memoryManagerPolicy" in answer.err
+    assert (result.code, result.out) == (3, "")
+    assert "does not specify memoryManagerPolicy" in result.err
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

@@ -28,7 +28,7 @@ from memqos.results import MissingInput, MissingInputError
 from memqos_cli.main import cli
 from tests.support import library_calls
 from tests.support.examples import EXAMPLES, commands
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 from tests.support.screens import PAGES, ROOT, check_screens, code_blocks
 
 
@@ -92,7 +92,7 @@ def assert_contains(actual: Any, expected: Any, path: str = "$") -> None:
         assert actual == expected, path
 
 
-def compare(arguments: list[str], stdin: bytes = b"") -> Answer:
+def compare(arguments: list[str], stdin: bytes = b"") -> CommandResult:
     """Assert that the library agrees with a command, and return the command's result."""
     if arguments[0] in WITHOUT_VERDICT or "--list" in arguments:
         return memqos(*arguments)
@@ -102,11 +102,11 @@ def compare(arguments: list[str], stdin: bytes = b"") -> Answer:
     except MemqosError as error:
         problem = str(error).partition(";")[0]  # the fix can name an option
         passed, fields = None, {}
-    answer = memqos(*arguments, "-o", "json", stdin=stdin)
-    assert "".join(problem.split()) in "".join(answer.err.split())
-    assert answer.code == {True: 0, False: 1, None: 3}[passed], (arguments, answer.err)
-    assert_contains(json.loads(answer.out or "{}"), fields)
-    return answer
+    result = memqos(*arguments, "-o", "json", stdin=stdin)
+    assert "".join(problem.split()) in "".join(result.err.split())
+    assert result.code == {True: 0, False: 1, None: 3}[passed], (arguments, result.err)
+    assert_contains(json.loads(result.out or "{}"), fields)
+    return result
 
 
 @pytest.fixture
@@ -210,11 +210,11 @@ def test_partial_configuration_gets_no_verdict_from_library_or_cli() -> None:
     flags = "--kube-reserved=memory=1Gi"
     inputs = evolve(read_validation_input(node), config=parse_kubelet(flags))
 
-    answer = memqos(
+    result = memqos(
         "validate-checkpoint", "--root", node, "--kubelet-config", "-", stdin=flags.encode()
     )
-    assert answer.code == 3
-    assert "--kubelet-config" in answer.err
+    assert result.code == 3
+    assert "--kubelet-config" in result.err
     with pytest.raises(MissingInputError) as raised:
         validate_checkpoint(inputs)
     assert raised.value.needs is MissingInput.COMPLETE_KUBELET_CONFIG

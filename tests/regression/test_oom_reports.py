@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 
 
 ROOT = Path(__file__).parents[2]
@@ -39,9 +39,9 @@ def replay(name: str, *arguments: str | Path) -> Any:
     ],
 )
 def test_reported_config_gets_the_expected_verdict(name: str, code: int, text: str) -> None:
-    answer = memqos("check-oom-config", REPORTS / name)
-    assert answer.code == code
-    assert text in " ".join(f"{answer.out}{answer.err}".split())
+    result = memqos("check-oom-config", REPORTS / name)
+    assert result.code == code
+    assert text in " ".join(f"{result.out}{result.err}".split())
 
 
 @pytest.mark.parametrize("command", ["replay-oom", "list-killable", "select-victim", "watch-oom"])
@@ -52,9 +52,9 @@ def test_config_with_wrong_kind_never_falls_back_to_defaults(command: str, name:
         "list-killable": ("-f", REPORTS / "config-fetched.yaml"),
         "watch-oom": ("--once", "--cgroup-root", REPORTS / "tree-below-container-slice"),
     }
-    answer = memqos(command, *arguments.get(command, ()), "--config", REPORTS / name)
-    assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
-    assert "OOMConfig" in answer.err
+    result = memqos(command, *arguments.get(command, ()), "--config", REPORTS / name)
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
+    assert "OOMConfig" in result.err
 
 
 def test_config_embedded_in_talosctl_output_is_applied() -> None:
@@ -124,9 +124,9 @@ def test_tree_without_pods_is_reported(tmp_path: Path) -> None:
     service = tmp_path / "system.slice/kubelet.service"
     service.mkdir(parents=True)
     (service / "memory.current").write_text("4096\n")
-    answer = memqos("select-victim", "--cgroup-root", tmp_path)
-    assert answer.code == 0
-    assert "no pods found" in answer.out
+    result = memqos("select-victim", "--cgroup-root", tmp_path)
+    assert result.code == 0
+    assert "no pods found" in result.out
     watched = memqos("watch-oom", "--cgroup-root", tmp_path, "--once")
     assert "no pods found" in watched.err
 
@@ -147,10 +147,15 @@ def test_talosctl_table_works_for_select_victim_but_not_for_audit() -> None:
         "apid": (18 * MIB, None),
     }
     assert result["notes"] == []
-    answer = memqos("select-victim", "--root", "-", stdin=table.replace("MemMax", "").encode())
-    assert (answer.code, "'talosctl cgroups --preset memory'" in answer.err) == (3, True)
-    answer = memqos("audit-cgroups", "--root", REPORTS / "talosctl-cgroups.txt")
-    assert (answer.code, "talosctl rounds sizes" in answer.err) == (3, True)
+    command_result = memqos(
+        "select-victim", "--root", "-", stdin=table.replace("MemMax", "").encode()
+    )
+    assert (command_result.code, "'talosctl cgroups --preset memory'" in command_result.err) == (
+        3,
+        True,
+    )
+    command_result = memqos("audit-cgroups", "--root", REPORTS / "talosctl-cgroups.txt")
+    assert (command_result.code, "talosctl rounds sizes" in command_result.err) == (3, True)
 
 
 @pytest.mark.parametrize(
@@ -170,21 +175,21 @@ def test_directory_that_is_not_cgroup_v2_exits_3(
         (tmp_path / name).mkdir(parents=True)
     for name in ("memory", "memory/kubepods"):
         (tmp_path / "sys/fs/cgroup" / name / "memory.usage_in_bytes").write_text("4096\n")
-    answer = memqos(command, "--cgroup-root", tmp_path / source)
-    assert (answer.code, answer.err) == (3, f"memqos: {tmp_path / source}: {message}\n")
+    result = memqos(command, "--cgroup-root", tmp_path / source)
+    assert (result.code, result.err) == (3, f"memqos: {tmp_path / source}: {message}\n")
 
 
 @pytest.mark.parametrize("command", ["select-victim", "audit-cgroups", "measure-events"])
 def test_cgroup_tree_passed_as_root_names_the_correct_option(command: str, tmp_path: Path) -> None:
     (tmp_path / "kubepods.slice").mkdir()
-    answer = memqos(command, "--root", tmp_path)
+    result = memqos(command, "--root", tmp_path)
     message = "is a cgroup tree, not a node's root. Pass the directory with --cgroup-root."
-    assert (answer.code, answer.err) == (3, f"memqos: {tmp_path}: {message}\n")
+    assert (result.code, result.err) == (3, f"memqos: {tmp_path}: {message}\n")
 
 
 def test_talos_action_shows_clauses_and_values() -> None:
-    answer = memqos("replay-oom", REPORTS / "oomactions.yaml", "-o", "json")
-    (action,) = answer.json["actions"]
+    result = memqos("replay-oom", REPORTS / "oomactions.yaml", "-o", "json")
+    (action,) = result.json["actions"]
     assert (action["id"], action["node"], action["t"]) == ("3", "192.0.2.21", None)
     assert (action["outcome"], action["score"]) == ("killed", 251658000.0)
     assert action["processes"] == ["/usr/bin/storage-manager --debug"]
@@ -197,7 +202,7 @@ def test_talos_action_shows_clauses_and_values() -> None:
     assert "System 4" in text
 
 
-def replay_actions(*arguments: str | Path) -> Answer:
+def replay_actions(*arguments: str | Path) -> CommandResult:
     """Replay the example Talos action log."""
     return memqos("replay-oom", REPORTS / "oomactions.yaml", *arguments)
 
@@ -225,13 +230,13 @@ def test_action_from_older_talos_suggests_talos_version(tmp_path: Path) -> None:
     }
     path = tmp_path / "pasted"
     path.write_text(f"{json.dumps(action)}\n")
-    answer = memqos("replay-oom", path)
-    assert "Action 7 on a: no eligible pod (score 0)" in answer.out
-    assert "time_since_trigger = 0.501s" in answer.out
-    assert "pass --config or --talos-version" in answer.err
-    answer = memqos("replay-oom", path, "--talos-version", "1.12.1")
-    assert "Trigger: fire" in answer.out
-    assert "pass --config" not in answer.err
+    result = memqos("replay-oom", path)
+    assert "Action 7 on a: no eligible pod (score 0)" in result.out
+    assert "time_since_trigger = 0.501s" in result.out
+    assert "pass --config or --talos-version" in result.err
+    result = memqos("replay-oom", path, "--talos-version", "1.12.1")
+    assert "Trigger: fire" in result.out
+    assert "pass --config" not in result.err
 
 
 def test_action_log_from_watch_oom_can_be_replayed(tmp_path: Path) -> None:
@@ -261,8 +266,8 @@ def test_action_log_from_watch_oom_can_be_replayed(tmp_path: Path) -> None:
 def test_malformed_action_log_exits_3(tmp_path: Path, text: str) -> None:
     path = tmp_path / "log"
     path.write_text(text)
-    answer = memqos("replay-oom", path)
-    assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
+    result = memqos("replay-oom", path)
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
 
 
 @pytest.mark.parametrize(
@@ -278,10 +283,10 @@ def test_oversized_recording_names_the_line_and_the_option(
 ) -> None:
     path = tmp_path / "bomb.gz"
     path.write_bytes(gzip.compress(b'{"t": 0, "tree": {}}\n' * 1000))  # 21 bytes each
-    answer = memqos("replay-oom", path, *arguments)
-    assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
-    assert f"line {line}: " in answer.err
-    assert option in answer.err
+    result = memqos("replay-oom", path, *arguments)
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
+    assert f"line {line}: " in result.err
+    assert option in result.err
     assert memqos("replay-oom", path).code == 0
     path.write_bytes(gzip.compress(b"\n" * 1000))
     assert "line 11: more than 10 samples" in memqos("replay-oom", path, "--max-samples", "10").err
@@ -299,10 +304,10 @@ def test_truncated_recording_replays_its_complete_samples(
         file.write_bytes(data[: len(data) * 3 // 4])
     else:
         file.write_bytes(complete + lines[len(complete) : len(complete) + 50])
-    answer = memqos("replay-oom", file, "-o", "json")
-    assert answer.code == 0
-    assert answer.json["steps"]
-    assert "skipped the last sample, which is truncated" in answer.err
+    result = memqos("replay-oom", file, "-o", "json")
+    assert result.code == 0
+    assert result.json["steps"]
+    assert "skipped the last sample, which is truncated" in result.err
 
 
 def test_filtered_kernel_log_asks_for_the_full_log(tmp_path: Path) -> None:
@@ -310,7 +315,7 @@ def test_filtered_kernel_log_asks_for_the_full_log(tmp_path: Path) -> None:
     lines = [line for line in text.splitlines() if "Killed process" in line]
     assert lines
     (tmp_path / "log").write_text("\n".join(lines))
-    answer = memqos("explain-oom", tmp_path / "log")
-    assert answer.code == 0
-    assert "An unidentified cgroup reached its memory limit" in answer.out
-    assert "Collect the unfiltered kernel log" in answer.out
+    result = memqos("explain-oom", tmp_path / "log")
+    assert result.code == 0
+    assert "An unidentified cgroup reached its memory limit" in result.out
+    assert "Collect the unfiltered kernel log" in result.out

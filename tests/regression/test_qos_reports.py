@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 
 
 REPORTS = Path(__file__).parents[1] / "data" / "reports" / "qos"
@@ -16,16 +16,16 @@ BURSTABLE = Path(__file__).parents[1] / "data" / "manifests" / "burstable.yaml"
 MIB = 1 << 20
 
 
-def plan(manifests: Path | str, *options: str, config: str | None = None) -> Answer:
+def plan(manifests: Path | str, *options: str, config: str | None = None) -> CommandResult:
     """Run plan-cgroups, resolving file names against `REPORTS`."""
     paths = [str(REPORTS / item) if (REPORTS / item).is_file() else item for item in options]
     extra = [] if config is None else ["--kubelet-config", str(REPORTS / config)]
     return memqos("plan-cgroups", "-f", REPORTS / manifests, "-o", "json", *extra, *paths)
 
 
-def planned(answer: Answer) -> dict[str, Any]:
+def planned(result: CommandResult) -> dict[str, Any]:
     """Return the planned files by cgroup role."""
-    return {item["role"]: item["files"] for item in answer.json["cgroups"]}
+    return {item["role"]: item["files"] for item in result.json["cgroups"]}
 
 
 @pytest.mark.parametrize(
@@ -37,18 +37,18 @@ def planned(answer: Answer) -> dict[str, Any]:
     ],
 )
 def test_rejected_config_exits_1_without_a_plan(config: str, code: str) -> None:
-    answer = plan(BURSTABLE, "--capacity", "memory=16Gi", config=config)
+    result = plan(BURSTABLE, "--capacity", "memory=16Gi", config=config)
 
-    assert (answer.code, planned(answer)) == (1, {})
-    assert {item["code"] for item in answer.json["warnings"]} == {code}
+    assert (result.code, planned(result)) == (1, {})
+    assert {item["code"] for item in result.json["warnings"]} == {code}
     if code == "gate-invalid":
-        assert answer.json["warnings"][0]["message"].endswith("MemoryQOS; did you mean MemoryQoS?")
+        assert result.json["warnings"][0]["message"].endswith("MemoryQOS; did you mean MemoryQoS?")
 
 
 def test_nested_cgroup_root_is_reported_as_unprotected() -> None:
-    answer = plan(BURSTABLE, "--capacity", "memory=16Gi", config="kubelet-nested-root.yaml")
+    result = plan(BURSTABLE, "--capacity", "memory=16Gi", config="kubelet-nested-root.yaml")
 
-    messages = {item["code"]: item["message"] for item in answer.json["warnings"]}
+    messages = {item["code"]: item["message"] for item in result.json["warnings"]}
     assert "kubepods is below kubelet.slice" in messages["cgroup-root-unprotected"]
 
 
@@ -70,8 +70,8 @@ def test_unparsable_kubelet_version_is_noted(tmp_path: Path) -> None:
     """Nodes simulated by kwok report the version of the simulator."""
     file = tmp_path / "node.yaml"
     file.write_text((REPORTS / "node-1.36.yaml").read_text().replace("v1.36", "kwok-v0.6"))
-    answer = plan("pods-of-two-nodes.json", "--node-file", str(file), "--allow-empty")
-    assert "cannot parse the node's kubelet version kwok-v0.6.2" in answer.err
+    result = plan("pods-of-two-nodes.json", "--node-file", str(file), "--allow-empty")
+    assert "cannot parse the node's kubelet version kwok-v0.6.2" in result.err
 
 
 def test_node_that_runs_the_pods_is_selected(tmp_path: Path) -> None:
@@ -81,28 +81,28 @@ def test_node_that_runs_the_pods_is_selected(tmp_path: Path) -> None:
         for name, size in (("a", "{memory: 8Gi}"), ("b", "{memory: 16Gi}"))
     ]
     (tmp_path / "all.yaml").write_text("\n---\n".join([*nodes, f"{{apiVersion: v1, {pod[1:]}"]))
-    answer = memqos("plan-cgroups", "-f", tmp_path / "all.yaml", "-o", "json")
-    assert answer.json["nodeAllocatableBytes"] == 16 << 30
-    assert {item["pod"] for item in answer.json["cgroups"]} == {None, "Pod/default/p"}
+    result = memqos("plan-cgroups", "-f", tmp_path / "all.yaml", "-o", "json")
+    assert result.json["nodeAllocatableBytes"] == 16 << 30
+    assert {item["pod"] for item in result.json["cgroups"]} == {None, "Pod/default/p"}
 
 
 def test_totals_exclude_other_nodes_and_deferred_resizes() -> None:
-    answer = plan(
+    result = plan(
         "pods-of-two-nodes.json",
         *("--node-file", "node-a.yaml", "--kubelet-version", "1.37"),
         config="kubelet-nested-root.yaml",
     )
 
-    files = planned(answer)
+    files = planned(result)
     assert files["kubepods"]["memory.min"] == str((256 + 1024) * MIB)
     assert files["pod:Pod/default/deferred"]["memory.max"] == str(512 * MIB)
     assert not any("/default/x" in role for role in files)
-    assert "skipped 3 objects" in answer.err
+    assert "skipped 3 objects" in result.err
 
 
 @pytest.mark.parametrize("name", ["pod-request-above-limit.yaml", "pod-unknown-resource.yaml"])
 def test_pod_rejected_by_the_api_server_exits_3(name: str) -> None:
-    answer = plan(name)
+    result = plan(name)
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
-    assert f"{name}: " in answer.err
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
+    assert f"{name}: " in result.err

@@ -14,7 +14,7 @@ from memqos.memory_qos import Finding, FindingCode, Severity
 from memqos.memory_qos.advice import no_action, pod_command
 from tests.cli.commands.test_audit_cgroups import audit, pod_list, pods_of, rolled_back
 from tests.support.cgroups import captured, changed, scenario, write_tree
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 from tests.unit.memory_qos.plan.test_planner import REFUSED
 
 
@@ -45,14 +45,16 @@ def workload(kind: str = "Pod", name: str = "web", resources: Any = BURSTABLE, *
     return {"kind": kind, "metadata": {"name": name}, "spec": spec}
 
 
-def plan(config: Any, objects: list[Any] | None, *options: str, output: str = "json") -> Answer:
+def plan(
+    config: Any, objects: list[Any] | None, *options: str, output: str = "json"
+) -> CommandResult:
     Path("kubelet.json").write_text(json.dumps({"kind": "KubeletConfiguration", **config}))
     manifests = () if objects is None else ("-f", "-")
     arguments = ("--kubelet-config", "kubelet.json", "-o", output, *manifests, *options)
     return memqos("plan-cgroups", *arguments, stdin=pod_list(*objects or ()))
 
 
-def findings(answer: Answer, code: str) -> list[Any]:
+def findings(answer: CommandResult, code: str) -> list[Any]:
     key = "warnings" if answer.json["kind"] == "CgroupPlan" else "findings"
     return [finding for finding in answer.json[key] if finding["code"] == code]
 

@@ -4,7 +4,7 @@ import shlex
 from typing import Any
 
 from tests.support.control_plane import ControlPlane
-from tests.support.program import Answer
+from tests.support.program import CommandResult
 from tests.support.screens import ROOT
 from tests.support.snippets import run_shell, snippet
 
@@ -56,8 +56,10 @@ def bind_shipped_roles(plane: ControlPlane) -> None:
     plane.kubectl("set", "subject", "clusterrolebinding", "memqos-viewer", "--user=viewer")
 
 
-def plugin(plane: ControlPlane, arguments: str, user: str = "viewer", stdin: str = "") -> Answer:
+def plugin(
+    plane: ControlPlane, arguments: str, user: str = "viewer", stdin: str = ""
+) -> CommandResult:
     """Run ``kubectl memqos``."""
     words = shlex.split(arguments)
     result = plane.kubectl("memqos", *words, f"--context={user}", stdin=stdin, check=False)
-    return Answer(result.returncode, result.stdout, result.stderr)
+    return CommandResult(result.returncode, result.stdout, result.stderr)

@@ -21,7 +21,7 @@ PROGRAM = Path(sys.executable).with_name("memqos")
 
 
 @frozen
-class Answer:
+class CommandResult:
     """The exit code, standard output and standard error of a run."""
 
     code: int
@@ -44,7 +44,7 @@ def validator(kind: str) -> Draft202012Validator:
     return Draft202012Validator(schema)
 
 
-def memqos(*arguments: str | Path, stdin: bytes = b"") -> Answer:
+def memqos(*arguments: str | Path, stdin: bytes = b"") -> CommandResult:
     """Run memqos in this process."""
     out, err = (io.TextIOWrapper(io.BytesIO(), encoding="utf-8") for _ in range(2))
     original_stdin = sys.stdin
@@ -57,7 +57,7 @@ def memqos(*arguments: str | Path, stdin: bytes = b"") -> Answer:
     finally:
         sys.stdin = original_stdin
     outputs = [stream.buffer.getvalue().decode() for stream in (out, err)]
-    return Answer(code, outputs[0], outputs[1])
+    return CommandResult(code, outputs[0], outputs[1])
 
 
 def run_program(*arguments: str | Path, **options: Any) -> subprocess.CompletedProcess[str]:

@@ -67,9 +67,9 @@ def test_flags_without_a_policy_give_no_verdict(tmp_path: Path) -> None:
     flags = tmp_path / "kubeadm-flags.env"
     flags.write_text('KUBELET_KUBEADM_ARGS="--node-ip=192.0.2.1"\n')
     command = ("validate-checkpoint", STATE, "--machine-info", MACHINE, "--kubelet-config", flags)
-    answer = memqos(*command)
-    assert (answer.code, answer.out) == (3, "")
-    assert "does not specify memoryManagerPolicy" in answer.err
+    result = memqos(*command)
+    assert (result.code, result.out) == (3, "")
+    assert "does not specify memoryManagerPolicy" in result.err
     assert memqos(*command, "--memory-manager-policy", "None").code == 1
 
 
@@ -89,11 +89,11 @@ def test_plan_counts_the_pods_on_the_node_instead_of_their_controller(tmp_path: 
     ]
     (tmp_path / "all.json").write_text(json.dumps({"kind": "List", "items": items}))
     (tmp_path / "node.json").write_text(json.dumps({"kind": "Node", "metadata": {"name": "a"}}))
-    answer = memqos(
+    result = memqos(
         *("plan-cgroups", "-f", tmp_path / "all.json", "--node-file", tmp_path / "node.json"),
         *("--capacity", "memory=16Gi", "-o", "json"),
     )
-    pods = [item["role"] for item in answer.json["cgroups"] if item["role"].startswith("pod:")]
+    pods = [item["role"] for item in result.json["cgroups"] if item["role"].startswith("pod:")]
     assert pods == ["pod:Pod/default/db-0"]
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.support.cgroups import MIB, Tree, capture, captured, changed, scenario, write_tree
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 from tests.support.tools import run_tool
 
 
@@ -73,7 +73,7 @@ def pod_list(*items: Any) -> bytes:
 
 def audit(
     root: Path, *arguments: str | Path, pods: bytes | None = None, config: Any = None
-) -> Answer:
+) -> CommandResult:
     """Audit a tree of files."""
     if config is not None:
         file = root.parent / "kubelet.json"
@@ -84,11 +84,11 @@ def audit(
     return memqos("audit-cgroups", "--cgroup-root", root, *arguments, stdin=pods or b"")
 
 
-def reported(answer: Answer) -> set[tuple[str, str, str | None, str | None]]:
+def reported(result: CommandResult) -> set[tuple[str, str, str | None, str | None]]:
     """Return the (code, severity, path, file) of each finding."""
     return {
         (item["code"], item["severity"], item["path"], item["file"])
-        for item in answer.json["findings"]
+        for item in result.json["findings"]
     }
 
 
@@ -218,7 +218,7 @@ def arrange(case: Any, directory: Path) -> tuple[list[str | Path], Any, Any]:
 def test_findings_match_vector(case: Any, tmp_path: Path) -> None:
     arguments, items, config = arrange(case, tmp_path)
     pods = None if items is None else pod_list(*items)
-    answer = audit(tmp_path / "now", *arguments, pods=pods, config=config)
+    result = audit(tmp_path / "now", *arguments, pods=pods, config=config)
     roles = {path: role for role, path in PATHS.items()}
     # Unlike in the vectors, a leak needs no action, and a pod's problem is reported once.
     wanted = [
@@ -229,10 +229,10 @@ def test_findings_match_vector(case: Any, tmp_path: Path) -> None:
 
     assert {
         (item["code"], item["severity"], roles.get(item["path"], ""))
-        for item in answer.json["findings"]
+        for item in result.json["findings"]
     } == {(item["code"], item["severity"], item.get("role", "")) for item in wanted}
-    assert len(answer.json["findings"]) == len(wanted)
-    assert answer.code == (1 if wanted else 0)
+    assert len(result.json["findings"]) == len(wanted)
+    assert result.code == (1 if wanted else 0)
 
 
 UIDS = {
@@ -277,7 +277,7 @@ def container_id(path: str) -> str:
 def test_idle_capture_differs_from_the_plan_only_in_kubepods_min(
     name: str, tmp_path: Path
 ) -> None:
-    answer = audit(capture(tmp_path, name, "t0"), "-o", "json", pods=pods_of(name), config=TIERED)
+    result = audit(capture(tmp_path, name, "t0"), "-o", "json", pods=pods_of(name), config=TIERED)
     names = scenario(name)
     kubepods = "/kubepods.slice" if name == "idle-systemd" else "/kubepods"
     expected = {
@@ -286,8 +286,8 @@ def test_idle_capture_differs_from_the_plan_only_in_kubepods_min(
         ("min-equals-max", "warning", names["pods"]["g1"], "memory.min"),
     }
 
-    assert {item for item in reported(answer) if item[0] != "protection-leak"} == expected
-    assert {item[1] for item in reported(answer) if item[0] == "protection-leak"} == {"info"}
+    assert {item for item in reported(result) if item[0] != "protection-leak"} == expected
+    assert {item[1] for item in reported(result) if item[0] == "protection-leak"} == {"info"}
 
 
 @pytest.mark.parametrize(
@@ -303,10 +303,10 @@ def test_idle_capture_differs_from_the_plan_only_in_kubepods_min(
 def test_only_the_oom_killed_variant_gets_a_warning(
     time: str, expected: Any, tmp_path: Path
 ) -> None:
-    answer = audit(capture(tmp_path, "gcache-systemd", time), "-o", "json")
+    result = audit(capture(tmp_path, "gcache-systemd", time), "-o", "json")
     names = scenario("gcache-systemd")
 
-    assert reported(answer) == {
+    assert reported(result) == {
         ("min-equals-max", severity, names[kind]["g1"], "memory.min")
         for severity, kind in expected
     }
@@ -334,22 +334,22 @@ def rolled_back(changes: Mapping[str, Mapping[str, object]] | None = None) -> Tr
 
 def test_rollback_with_reset_ancestors_leaves_memory_high_active(tmp_path: Path) -> None:
     write_tree(tmp_path / "t", rolled_back())
-    answer = audit(tmp_path / "t", "--rollback", "-o", "json", config=OFF)
+    result = audit(tmp_path / "t", "--rollback", "-o", "json", config=OFF)
     by_code: dict[str, set[str]] = {}
-    for item in answer.json["findings"]:
+    for item in result.json["findings"]:
         by_code.setdefault(item["code"], set()).add(f"{item['path'].count('/')} {item['file']}")
     containers = scenario("idle-systemd")["containers"]
 
-    assert answer.code == 1  # memory.high
+    assert result.code == 1  # memory.high
     # A container's memory.min applies at its pod's limit, regardless of the ancestors.
     assert set(by_code) == {"stale-high", "stale-protection-neutral", "min-equals-max"}
-    commands = " ".join(str(item["next"]["command"]) for item in answer.json["findings"])
+    commands = " ".join(str(item["next"]["command"]) for item in result.json["findings"])
     assert set(re.findall(r"echo (\w+) > \S+/memory\.min", commands)) == {"0"}
     # Depths: 2 and 3 are Guaranteed pod and container, 3 and 4 Burstable ones.
     assert by_code["stale-protection-neutral"] == {
         "2 memory.min", "3 memory.min", "3 memory.low", "4 memory.low",
     }  # fmt: skip
-    high = {item["path"] for item in answer.json["findings"] if item["code"] == "stale-high"}
+    high = {item["path"] for item in result.json["findings"] if item["code"] == "stale-high"}
     # Guaranteed containers have none.
     assert high == {path for name, path in containers.items() if name != "g1"}
 
@@ -357,12 +357,12 @@ def test_rollback_with_reset_ancestors_leaves_memory_high_active(tmp_path: Path)
 def test_rollback_on_1_36_leaves_protection_active(tmp_path: Path) -> None:
     """See kubernetes/kubernetes#138436."""
     write_tree(tmp_path / "t", rolled_back({}))
-    answer = audit(
+    result = audit(
         tmp_path / "t", "--rollback", "--kubelet-version", "1.36", "-o", "json", config=OFF
     )
     top = {
         item["file"]: (item["code"], item["clearedBy"])
-        for item in answer.json["findings"]
+        for item in result.json["findings"]
         if item["path"] == "/kubepods.slice"
     }
 
@@ -372,8 +372,8 @@ def test_rollback_on_1_36_leaves_protection_active(tmp_path: Path) -> None:
 
 def test_rollback_table_has_one_row_per_stale_value(tmp_path: Path) -> None:
     write_tree(tmp_path / "t", rolled_back())
-    answer = audit(tmp_path / "t", "--rollback", config=OFF)
-    lines = answer.out.splitlines()
+    result = audit(tmp_path / "t", "--rollback", config=OFF)
+    lines = result.out.splitlines()
     rows = {" ".join(line.split()) for line in lines}
 
     assert lines[0] == "FAIL: the rollback left 5 active values."
@@ -403,19 +403,19 @@ def test_stale_min_of_a_reserved_cgroup_is_never_cleared(tmp_path: Path) -> None
         },
     )
     config = {**OFF, "systemReservedCgroup": "/system.slice"}
-    answer = audit(tmp_path / "t", "--rollback", "-o", "json", config=config)
+    result = audit(tmp_path / "t", "--rollback", "-o", "json", config=config)
 
-    assert reported(answer) == {
+    assert reported(result) == {
         ("stale-protection-effective", "warning", "/system.slice", "memory.min")
     }
-    assert answer.json["findings"][0]["clearedBy"] == "never"
+    assert result.json["findings"][0]["clearedBy"] == "never"
 
 
 def test_complete_rollback_exits_0(tmp_path: Path) -> None:
     write_tree(tmp_path / "t", {"/kubepods": {"memory.min": "0", "memory.max": "4096"}})
-    answer = audit(tmp_path / "t", "--rollback")
+    result = audit(tmp_path / "t", "--rollback")
 
-    assert (answer.code, answer.out.splitlines()[-1]) == (
+    assert (result.code, result.out.splitlines()[-1]) == (
         0,
         "Found 0 stale values (0 active) in 1 cgroup.",
     )
@@ -438,9 +438,9 @@ def test_mirror_pod_is_matched_by_its_config_hash(tmp_path: Path) -> None:
             f"/kubepods/burstable/pod{digest}/{ID}": {"memory.min": "0", **low},
         },
     )
-    answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(mirror), config=TIERED)
+    result = audit(tmp_path / "t", "-o", "json", pods=pod_list(mirror), config=TIERED)
 
-    assert (answer.code, reported(answer)) == (0, set())
+    assert (result.code, reported(result)) == (0, set())
 
 
 def test_stopped_containers_need_no_cgroup(tmp_path: Path) -> None:
@@ -456,17 +456,17 @@ def test_stopped_containers_need_no_cgroup(tmp_path: Path) -> None:
         tmp_path / "t",
         {path: {} for path in ("/kubepods/burstable", f"/kubepods/besteffort/podu/{ID}")},
     )
-    answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(item), config=OFF)
+    result = audit(tmp_path / "t", "-o", "json", pods=pod_list(item), config=OFF)
 
-    assert {item[0] for item in reported(answer)} <= {"file-missing"}
+    assert {item[0] for item in reported(result)} <= {"file-missing"}
 
 
 def test_missing_and_unlisted_pods_are_reported(tmp_path: Path) -> None:
     write_tree(tmp_path / "t", {"/kubepods/burstable/podother": {}, "/kubepods/besteffort": {}})
-    answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(BURSTABLE), config=OFF)
+    result = audit(tmp_path / "t", "-o", "json", pods=pod_list(BURSTABLE), config=OFF)
 
-    assert ("cgroup-missing", "error", "/kubepods/burstable/podb", None) in reported(answer)
-    assert "1 pod missing from the pod list" in answer.err
+    assert ("cgroup-missing", "error", "/kubepods/burstable/podb", None) in reported(result)
+    assert "1 pod missing from the pod list" in result.err
 
 
 def test_partial_pod_list_does_not_flag_ancestor_totals(tmp_path: Path) -> None:
@@ -477,9 +477,9 @@ def test_partial_pod_list_does_not_flag_ancestor_totals(tmp_path: Path) -> None:
         {**sums, "/kubepods/burstable/podb": one, "/kubepods/burstable/podother": one},
     )
     flagged = [
-        {path for code, _, path, _ in reported(answer) if code in ("value-differs", STALE)}
+        {path for code, _, path, _ in reported(result) if code in ("value-differs", STALE)}
         for config in (TIERED, {"kind": "KubeletConfiguration"})
-        for answer in [
+        for result in [
             audit(tmp_path / "t", "-o", "json", pods=pod_list(BURSTABLE), config=config)
         ]
     ]
@@ -526,11 +526,11 @@ def test_pods_of_other_nodes_are_skipped(tmp_path: Path) -> None:
         item["spec"]["nodeName"] = node
     write_tree(tmp_path / "t", {"/kubepods/burstable/podb": {}, "/kubepods/besteffort": {}})
     pods = pod_list(local_pod, gone, remote_pod, unbound_pod)
-    answer = audit(tmp_path / "t", "-o", "json", pods=pods, config=OFF)
+    result = audit(tmp_path / "t", "-o", "json", pods=pods, config=OFF)
 
-    missing = {path for code, _, path, _ in reported(answer) if path and code == "cgroup-missing"}
+    missing = {path for code, _, path, _ in reported(result) if path and code == "cgroup-missing"}
     assert {path.split("/")[3] for path in missing} == {"podx"}
-    assert "skipped 2 pods on other nodes" in answer.err
+    assert "skipped 2 pods on other nodes" in result.err
 
 
 def node_file(path: Path, **fields: Any) -> Path:
@@ -549,11 +549,11 @@ def test_empty_node_expects_pods_only_if_it_is_named(named: bool, tmp_path: Path
         pods.append(item)
     write_tree(tmp_path / "t", {"/kubepods/burstable": {}, "/kubepods/besteffort": {}})
     extra = ("--node-file", node_file(tmp_path / "node.json")) if named else ()
-    answer = audit(tmp_path / "t", "-o", "json", *extra, pods=pod_list(*pods), config=OFF)
+    result = audit(tmp_path / "t", "-o", "json", *extra, pods=pod_list(*pods), config=OFF)
 
-    missing = {path for code, _, path, _ in reported(answer) if path and code == "cgroup-missing"}
+    missing = {path for code, _, path, _ in reported(result) if path and code == "cgroup-missing"}
     assert {path.split("/")[3] for path in missing} == ({"podp0"} if named else set())
-    assert answer.err.splitlines()[0] == (
+    assert result.err.splitlines()[0] == (
         "memqos: skipped 2 pods on other nodes"
         if named
         else "memqos: none of the listed pods has a cgroup here; "
@@ -571,12 +571,12 @@ def test_node_is_selected_by_the_pods_in_the_tree(tmp_path: Path) -> None:
     file = tmp_path / "nodes.json"
     file.write_text(json.dumps({"kind": "List", "items": nodes}))
     write_tree(tmp_path / "t", {"/kubepods/burstable/podb": {}, "/kubepods/besteffort": {}})
-    answer = audit(
+    result = audit(
         tmp_path / "t", "-o", "json", "--node-file", file, pods=pod_list(item), config=OFF
     )
 
-    assert answer.json["kubeletVersion"] == "1.36"
-    assert "left out" not in answer.err
+    assert result.json["kubeletVersion"] == "1.36"
+    assert "left out" not in result.err
 
 
 def test_list_without_running_pods_exits_3(tmp_path: Path) -> None:
@@ -586,38 +586,38 @@ def test_list_without_running_pods_exits_3(tmp_path: Path) -> None:
     }]  # fmt: skip
     write_tree(tmp_path / "t", {"/kubepods/burstable": {}, "/kubepods/besteffort": {}})
     for inputs in (items, items[:1]):
-        answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(*inputs), config=OFF)
+        result = audit(tmp_path / "t", "-o", "json", pods=pod_list(*inputs), config=OFF)
 
-        assert (answer.code, answer.out) == (3, "")
-        assert "no pods with a UID found" in answer.err
+        assert (result.code, result.out) == (3, "")
+        assert "no pods with a UID found" in result.err
 
 
 def test_empty_pod_list_skips_value_checks(tmp_path: Path) -> None:
     files = {"memory.min": "4096\n", "memory.current": "8192\n"}
     write_tree(tmp_path / "t", {"/kubepods": files, "/kubepods/podu": files})
-    answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(), config=TIERED)
+    result = audit(tmp_path / "t", "-o", "json", pods=pod_list(), config=TIERED)
 
-    assert "ignored the empty pod list" in answer.err
-    assert not [code for code, *_ in reported(answer) if code.startswith(("stale-", "value-"))]
+    assert "ignored the empty pod list" in result.err
+    assert not [code for code, *_ in reported(result) if code.startswith(("stale-", "value-"))]
 
 
 def test_unknown_config_skips_value_checks(tmp_path: Path) -> None:
     root = write_tree(tmp_path / "t", captured("idle-systemd", "t0"))
-    answer = audit(root, "-o", "json", pods=pods_of("idle-systemd"))
+    result = audit(root, "-o", "json", pods=pods_of("idle-systemd"))
 
-    needs = {item["needs"] for item in answer.json["skippedChecks"]}
+    needs = {item["needs"] for item in result.json["skippedChecks"]}
     assert needs & {"kubelet-config", "pods"} == {"kubelet-config"}
-    assert not [code for code, *_ in reported(answer) if code.startswith(("stale-", "value-"))]
+    assert not [code for code, *_ in reported(result) if code.startswith(("stale-", "value-"))]
 
 
 @pytest.mark.usefixtures("as_root")
 def test_each_stale_file_gets_a_command(tmp_path: Path) -> None:
     files = {"memory.min": "4096\n", "memory.low": "4096\n", "memory.current": "8192\n"}
     root = write_tree(tmp_path / "t", {"/kubepods": files})
-    answer = audit(root, pods=pod_list(), config=OFF)
+    result = audit(root, pods=pod_list(), config=OFF)
 
     for name in ("min", "low"):
-        assert f"echo 0 > {root}/kubepods/memory.{name}\n" in answer.out
+        assert f"echo 0 > {root}/kubepods/memory.{name}\n" in result.out
 
 
 def test_pod_without_status_is_still_compared(tmp_path: Path) -> None:
@@ -627,9 +627,9 @@ def test_pod_without_status_is_still_compared(tmp_path: Path) -> None:
         tmp_path / "t",
         {"/kubepods/burstable/podb": {"memory.low": "0\n"}, "/kubepods/besteffort": {}},
     )
-    answer = audit(tmp_path / "t", "-o", "json", pods=pod_list(item), config=TIERED)
+    result = audit(tmp_path / "t", "-o", "json", pods=pod_list(item), config=TIERED)
 
-    assert ("value-missing", "error", "/kubepods/burstable/podb", "memory.low") in reported(answer)
+    assert ("value-missing", "error", "/kubepods/burstable/podb", "memory.low") in reported(result)
 
 
 def damaged(directory: Path) -> Path:
@@ -640,26 +640,26 @@ def damaged(directory: Path) -> Path:
 
 
 def test_text_lists_errors_first_and_each_cause_once(tmp_path: Path) -> None:
-    answer = audit(damaged(tmp_path), pods=pods_of("idle-systemd"), config=TIERED)
-    severities = re.findall(r"^(error|warning|info)\[", answer.out, re.MULTILINE)
+    result = audit(damaged(tmp_path), pods=pods_of("idle-systemd"), config=TIERED)
+    severities = re.findall(r"^(error|warning|info)\[", result.out, re.MULTILINE)
 
-    assert answer.code == 1
+    assert result.code == 1
     assert severities == sorted(severities, key=["error", "warning", "info"].index)
-    assert answer.out.count("ineffective-ancestor") == 1
-    assert "Same cause: ineffective-ancestor (6 more)." in answer.out
-    assert "error[value-differs] default/b1, container b1\n" in answer.out
-    assert "memory.high is 230.4Mi, but should be 243.2Mi" in answer.out
-    assert answer.out.splitlines()[-1].startswith("25 cgroups, ")
+    assert result.out.count("ineffective-ancestor") == 1
+    assert "Same cause: ineffective-ancestor (6 more)." in result.out
+    assert "error[value-differs] default/b1, container b1\n" in result.out
+    assert "memory.high is 230.4Mi, but should be 243.2Mi" in result.out
+    assert result.out.splitlines()[-1].startswith("25 cgroups, ")
 
 
 def test_repeated_findings_are_limited_to_five(tmp_path: Path) -> None:
     tree = {
         f"/kubepods/pod{number}": {"memory.min": "9", "memory.max": "9"} for number in range(20)
     }
-    answer = audit(write_tree(tmp_path / "t", tree))
+    result = audit(write_tree(tmp_path / "t", tree))
 
-    assert answer.out.count("warning[min-equals-max]") == 5
-    assert "... and 15 more with min-equals-max" in answer.out
+    assert result.out.count("warning[min-equals-max]") == 5
+    assert "... and 15 more with min-equals-max" in result.out
 
 
 def test_fail_on_sets_the_severity_threshold(tmp_path: Path) -> None:
@@ -674,26 +674,26 @@ def test_fail_on_sets_the_severity_threshold(tmp_path: Path) -> None:
 
 def test_pod_option_limits_the_report(tmp_path: Path) -> None:
     root = damaged(tmp_path)
-    answer = audit(
+    result = audit(
         root, "--pod", "default/b1", "-o", "json", pods=pods_of("idle-systemd"), config=TIERED
     )
     pod_path = scenario("idle-systemd")["pods"]["b1"]
 
-    assert {item["path"] for item in answer.json["findings"]} == {
+    assert {item["path"] for item in result.json["findings"]} == {
         pod_path, scenario("idle-systemd")["containers"]["b1"],
     }  # fmt: skip
-    assert len(answer.json["effective"]) == 3
+    assert len(result.json["effective"]) == 3
 
 
 @pytest.mark.tools
 def test_metrics_count_findings_and_pass_promtool(tmp_path: Path) -> None:
-    answer = audit(
+    result = audit(
         damaged(tmp_path), "-o", "prometheus", pods=pods_of("idle-systemd"), config=TIERED
     )
 
-    assert 'memqos_cgroup_findings{code="value-differs",severity="error"} 2.0\n' in answer.out
-    assert "memqos_audited_cgroups 25.0\n" in answer.out
-    process = run_tool("promtool", "check", "metrics", input=answer.out)
+    assert 'memqos_cgroup_findings{code="value-differs",severity="error"} 2.0\n' in result.out
+    assert "memqos_audited_cgroups 25.0\n" in result.out
+    process = run_tool("promtool", "check", "metrics", input=result.out)
     assert (process.returncode, process.stderr) == (0, "")
 
 
@@ -702,10 +702,10 @@ def test_metrics_include_the_event_counters_of_kubepods(tmp_path: Path) -> None:
     text = captured("high-systemd", "t2-throttled")["/kubepods.slice"]["memory.events"]
     high = dict(line.split() for line in text.splitlines())["high"]
 
-    answer = audit(now, "-o", "prometheus")
+    result = audit(now, "-o", "prometheus")
 
     assert int(high) > 0
-    assert f'memqos_pod_memory_events_total{{event="high"}} {high}.0\n' in answer.out
+    assert f'memqos_pod_memory_events_total{{event="high"}} {high}.0\n' in result.out
 
 
 @pytest.mark.parametrize(
@@ -723,17 +723,17 @@ def test_metrics_include_the_event_counters_of_kubepods(tmp_path: Path) -> None:
 def test_invalid_arguments_print_one_error_line(
     arguments: list[str], code: int, message: str, tmp_path: Path
 ) -> None:
-    answer = audit(write_tree(tmp_path / "t", {"/kubepods": {}}), *arguments)
+    result = audit(write_tree(tmp_path / "t", {"/kubepods": {}}), *arguments)
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (code, "", 1)
-    assert message in answer.err
+    assert (result.code, result.out, result.err.count("\n")) == (code, "", 1)
+    assert message in result.err
 
 
 def test_directory_without_cgroups_exits_3(tmp_path: Path) -> None:
     (tmp_path / "sys/fs/cgroup").mkdir(parents=True)
     answers = [audit(target, "-o", "json") for target in (tmp_path, tmp_path / "sys")]
 
-    assert [answer.code for answer in answers] == [3, 3]
+    assert [result.code for result in answers] == [3, 3]
     assert "pass its sys/fs/cgroup subdirectory" in answers[0].err
     assert "no cgroup tree found" in answers[1].err
 
@@ -741,10 +741,10 @@ def test_directory_without_cgroups_exits_3(tmp_path: Path) -> None:
 @pytest.mark.parametrize("name", ["memory.high", "memory.max", "memory.min", "memory.current"])
 def test_malformed_size_exits_3_with_the_file_name(name: str, tmp_path: Path) -> None:
     write_tree(tmp_path / "t", {"/kubepods": {name: "\x1b[31mfoo\n"}})
-    answer = audit(tmp_path / "t")
+    result = audit(tmp_path / "t")
 
-    assert (answer.code, answer.out) == (3, "")
-    assert f"/kubepods/{name}: expected bytes or max" in answer.err
+    assert (result.code, result.out) == (3, "")
+    assert f"/kubepods/{name}: expected bytes or max" in result.err
 
 
 def host(directory: Path) -> Path:
@@ -765,11 +765,11 @@ def host(directory: Path) -> Path:
 
 
 def test_host_root_supplies_mount_options_mglru_and_names(tmp_path: Path) -> None:
-    answer = memqos("audit-cgroups", "--root", host(tmp_path), "-o", "json")
+    result = memqos("audit-cgroups", "--root", host(tmp_path), "-o", "json")
 
-    assert answer.json["cgroupVersion"] == 2
-    assert answer.json["memoryRecursiveprot"] is True
-    assert "low-not-floor" in {item["code"] for item in answer.json["findings"]}
+    assert result.json["cgroupVersion"] == 2
+    assert result.json["memoryRecursiveprot"] is True
+    assert "low-not-floor" in {item["code"] for item in result.json["findings"]}
     text = memqos("audit-cgroups", "--root", tmp_path, "--pod", "default/b1", "-v").out
     assert "low-not-floor" in text
 
@@ -778,10 +778,10 @@ def test_hugepages_reduce_allocatable_memory(tmp_path: Path) -> None:
     root = host(tmp_path)
     with (root / "proc/meminfo").open("a") as file:
         file.write("Hugetlb:         1782580 kB\n")
-    answer = memqos("audit-cgroups", "--root", root, "-o", "json")
+    result = memqos("audit-cgroups", "--root", root, "-o", "json")
 
     finding = ("protection-exceeds-allocatable", "warning", "/kubepods.slice", "memory.min")
-    assert finding in reported(answer)
+    assert finding in reported(result)
 
 
 @pytest.mark.parametrize(
@@ -803,18 +803,18 @@ def test_options_override_detected_capacity_field_by_field(
     with (root / "proc/meminfo").open("a") as file:
         file.write("Hugetlb:         1782580 kB\n")
     inputs = node_file(tmp_path / "node.json", status={"capacity": capacity})
-    answer = memqos("audit-cgroups", "--root", root, "--node-file", inputs, *options, "-o", "json")
+    result = memqos("audit-cgroups", "--root", root, "--node-file", inputs, *options, "-o", "json")
 
-    codes = {item["code"] for item in answer.json["findings"]}
+    codes = {item["code"] for item in result.json["findings"]}
     assert ("protection-exceeds-allocatable" in codes) is expected
 
 
 @pytest.mark.parametrize("option", ["--node-file", "-f"])
 def test_directory_in_place_of_a_file_exits_3(option: str, tmp_path: Path) -> None:
     node_file(tmp_path / "node.json", status={"capacity": {"memory": "1Gi"}})
-    answer = memqos("audit-cgroups", "--root", host(tmp_path / "host"), option, tmp_path)
+    result = memqos("audit-cgroups", "--root", host(tmp_path / "host"), option, tmp_path)
 
-    assert (answer.code, answer.out, answer.err) == (
+    assert (result.code, result.out, result.err) == (
         3,
         "",
         f"memqos: {tmp_path}: is a directory\n",
@@ -824,16 +824,16 @@ def test_directory_in_place_of_a_file_exits_3(option: str, tmp_path: Path) -> No
 def test_old_host_kernel_gets_a_livelock_warning(tmp_path: Path) -> None:
     root = host(tmp_path)
     (root / "proc/sys/kernel/osrelease").write_text("5.4.0-150-generic\n")
-    answer = memqos("audit-cgroups", "--root", root, "-o", "json")
+    result = memqos("audit-cgroups", "--root", root, "-o", "json")
 
-    assert ("kernel-livelock", "warning", None, None) in reported(answer)
+    assert ("kernel-livelock", "warning", None, None) in reported(result)
 
 
 def test_root_without_cgroups_exits_3(tmp_path: Path) -> None:
-    answer = memqos("audit-cgroups", "--root", tmp_path)
+    result = memqos("audit-cgroups", "--root", tmp_path)
 
-    assert answer.code == 3
-    assert "no cgroup2 mount or saved cgroup tree found" in answer.err
+    assert result.code == 3
+    assert "no cgroup2 mount or saved cgroup tree found" in result.err
 
 
 @pytest.mark.parametrize(
@@ -850,9 +850,9 @@ def test_status_column_summarizes_each_container_and_its_pod(
 
 
 def test_fail_on_a_code_still_fails_for_other_errors(tmp_path: Path) -> None:
-    answer = audit(damaged(tmp_path), "--fail-on", "stale-high")
+    result = audit(damaged(tmp_path), "--fail-on", "stale-high")
 
-    assert (answer.code, answer.out[:5]) == (1, "FAIL:")
+    assert (result.code, result.out[:5]) == (1, "FAIL:")
 
 
 def test_rollback_states_a_preview_or_an_assumed_gate(tmp_path: Path) -> None:
@@ -869,7 +869,7 @@ def test_long_stall_without_events_or_capture_times_is_reported(tmp_path: Path) 
         for total in (0, 600_000_000)
     )
 
-    answer = audit(after, "--before", before, "-o", "json")
+    result = audit(after, "--before", before, "-o", "json")
 
-    assert reported(answer) == {("pressure", "warning", "/kubepods", None)}
-    assert "stall-percentage" in [item["check"] for item in answer.json["skippedChecks"]]
+    assert reported(result) == {("pressure", "warning", "/kubepods", None)}
+    assert "stall-percentage" in [item["check"] for item in result.json["skippedChecks"]]

@@ -48,8 +48,8 @@ class Node:
     def findings(self) -> list[Any]:
         """Audit the node."""
         pods = None if self.pods is None else pod_list(*self.pods)
-        answer = audit(self.root, *self.arguments, pods=pods, config=self.config)
-        findings: list[Any] = answer.json["findings"]
+        result = audit(self.root, *self.arguments, pods=pods, config=self.config)
+        findings: list[Any] = result.json["findings"]
         return findings
 
     def follow(self, finding: Any) -> None:
@@ -134,12 +134,12 @@ class Node:
         """Write the values that kubelet sets at startup and for new pods."""
         config = self.root.parent / "coming.json"
         config.write_text(json.dumps({"kind": "KubeletConfiguration", **self.config}))
-        answer = memqos(
+        result = memqos(
             *("plan-cgroups", "-f", "-", "--kubelet-config", config, "-o", "json"),
             *("--cgroup-driver", "cgroupfs", "--allow-empty"),
             stdin=pod_list(*(self.pods or ())),
         )
-        for cgroup in answer.json["cgroups"]:
+        for cgroup in result.json["cgroups"]:
             cgroup_dir = self.root / cgroup["path"].replace("?", ID)
             is_new = not cgroup_dir.is_dir()
             cgroup_dir.mkdir(parents=True, exist_ok=True)

@@ -24,19 +24,19 @@ from tests.support.program import memqos
     ],
 )
 def test_two_inputs_from_stdin_are_a_usage_error(arguments: tuple[str | Path, ...]) -> None:
-    answer = memqos(*arguments, stdin=b"kubepods/memory.max:max\n")
-    assert (answer.code, answer.out) == (2, "")
-    assert "only one input can be '-' (standard input)" in answer.err
+    result = memqos(*arguments, stdin=b"kubepods/memory.max:max\n")
+    assert (result.code, result.out) == (2, "")
+    assert "only one input can be '-' (standard input)" in result.err
 
 
 def test_list_shows_each_variable_with_type_and_unit() -> None:
-    answer = memqos("check-oom-config", "--list")
-    rows = {line.split("  ")[0]: re.split(" {3,}", line) for line in answer.out.splitlines()}
+    result = memqos("check-oom-config", "--list")
+    rows = {line.split("  ")[0]: re.split(" {3,}", line) for line in result.out.splitlines()}
     assert rows["qos_memory_current"][1:3] == ["map(int, double)", "bytes"]
     assert rows["memory_max"][1:3] == ["optional_type(uint)", "bytes"]
     assert rows["System"] == ["System", "4"]
     assert rows["MiB"] == ["MiB", "1048576"]
-    assert "swap_free" not in answer.out
+    assert "swap_free" not in result.out
     listed = memqos("check-oom-config", "--list", "--swap-variables", "-o", "json").json
     assert {"name": "swap_free", "type": "uint", "unit": "bytes"}.items() <= next(
         each for each in listed["triggerVariables"] if each["name"] == "swap_free"
@@ -46,20 +46,20 @@ def test_list_shows_each_variable_with_type_and_unit() -> None:
 
 @pytest.mark.parametrize("arguments", [(), ("--list", "x"), ("--list", "--config-patch", "x")])
 def test_exactly_one_of_file_and_list_is_required(arguments: tuple[str, ...]) -> None:
-    answer = memqos("check-oom-config", *arguments)
-    assert (answer.code, answer.out, answer.err.count("\n")) == (2, "", 1)
+    result = memqos("check-oom-config", *arguments)
+    assert (result.code, result.out, result.err.count("\n")) == (2, "", 1)
 
 
 def test_invalid_expression_shows_a_hint_and_a_caret(tmp_path: Path) -> None:
     path = config_file(tmp_path, triggerExpression="memory_ful_avg10 > 12.0")
-    answer = memqos("check-oom-config", path)
-    assert answer.code == 1
-    assert "did you mean memory_full_avg10?" in unwrap(answer.out)
-    assert "\n  | memory_ful_avg10 > 12.0\n  | ^\n" in answer.out
+    result = memqos("check-oom-config", path)
+    assert result.code == 1
+    assert "did you mean memory_full_avg10?" in unwrap(result.out)
+    assert "\n  | memory_ful_avg10 > 12.0\n  | ^\n" in result.out
     path = config_file(tmp_path, triggerExpression="memory_full_avg10 > 12")
-    answer = memqos("check-oom-config", path)
-    assert "write a number with a decimal point, such as 12.0" in unwrap(answer.out)
-    assert " | memory_full_avg10 > 12\n  | ..................^\n" in answer.out
+    result = memqos("check-oom-config", path)
+    assert "write a number with a decimal point, such as 12.0" in unwrap(result.out)
+    assert " | memory_full_avg10 > 12\n  | ..................^\n" in result.out
 
 
 @pytest.mark.parametrize(
@@ -93,8 +93,8 @@ def test_invalid_expression_shows_a_hint_and_a_caret(tmp_path: Path) -> None:
 def test_foreign_syntax_suggests_the_cel_equivalent(
     expression: str, right: str, tmp_path: Path
 ) -> None:
-    answer = memqos("check-oom-config", config_file(tmp_path, triggerExpression=expression))
-    assert f"; write {right}" in unwrap(answer.out)
+    result = memqos("check-oom-config", config_file(tmp_path, triggerExpression=expression))
+    assert f"; write {right}" in unwrap(result.out)
 
 
 @pytest.mark.parametrize(
@@ -117,30 +117,30 @@ def test_foreign_syntax_suggests_the_cel_equivalent(
 def test_wrong_variable_or_type_gets_a_hint(
     field: str, expression: str, hint: str, tmp_path: Path
 ) -> None:
-    answer = memqos("check-oom-config", config_file(tmp_path, **{field: expression}))
-    assert hint in unwrap(answer.out)
+    result = memqos("check-oom-config", config_file(tmp_path, **{field: expression}))
+    assert hint in unwrap(result.out)
 
 
 def test_interval_without_a_unit_suggests_seconds(tmp_path: Path) -> None:
-    answer = memqos("check-oom-config", config_file(tmp_path, sampleInterval=5))
-    assert "write 5s" in answer.out
+    result = memqos("check-oom-config", config_file(tmp_path, sampleInterval=5))
+    assert "write 5s" in result.out
 
 
 def test_valid_config_reports_effective_values(tmp_path: Path) -> None:
-    answer = memqos("check-oom-config", config_file(tmp_path, sampleInterval="1s"), "-o", "json")
-    assert answer.code == 0
-    assert answer.json["valid"] is True
-    assert answer.json["effective"]["triggerExpression"] == DEFAULT_TRIGGER
-    assert answer.json["effective"]["sampleIntervalNanoseconds"] == 10**9
-    assert answer.json["warnings"] == []
+    result = memqos("check-oom-config", config_file(tmp_path, sampleInterval="1s"), "-o", "json")
+    assert result.code == 0
+    assert result.json["valid"] is True
+    assert result.json["effective"]["triggerExpression"] == DEFAULT_TRIGGER
+    assert result.json["effective"]["sampleIntervalNanoseconds"] == 10**9
+    assert result.json["warnings"] == []
 
 
 def test_invalid_config_reports_each_error_with_its_position(tmp_path: Path) -> None:
     path = config_file(tmp_path, triggerExpression="true &&\n 1", cgroupRankingExpression="disk")
-    answer = memqos("check-oom-config", path, "-o", "json")
-    assert answer.code == 1
-    assert answer.json["effective"] is None
-    actual = [(error["field"], error["line"]) for error in answer.json["errors"]]
+    result = memqos("check-oom-config", path, "-o", "json")
+    assert result.code == 1
+    assert result.json["effective"] is None
+    actual = [(error["field"], error["line"]) for error in result.json["errors"]]
     assert ("cgroupRankingExpression", 1) in actual
     assert any(field == "triggerExpression" for field, _ in actual)
     text = memqos("check-oom-config", path)
@@ -149,9 +149,9 @@ def test_invalid_config_reports_each_error_with_its_position(tmp_path: Path) -> 
 
 
 def test_warnings_exit_0_by_default(tmp_path: Path) -> None:
-    answer = memqos("check-oom-config", config_file(tmp_path, triggerExpression="true"))
-    assert answer.code == 0
-    assert "warning[trigger-constant] triggerExpression" in unwrap(answer.out)
+    result = memqos("check-oom-config", config_file(tmp_path, triggerExpression="true"))
+    assert result.code == 0
+    assert "warning[trigger-constant] triggerExpression" in unwrap(result.out)
 
 
 @pytest.mark.parametrize(
@@ -164,10 +164,10 @@ def test_warning_has_a_line_and_fails_at_the_threshold(
     """A threshold is either a severity or a code."""
     path = tmp_path / "oom.yaml"
     path.write_text("apiVersion: v1alpha1\nkind: OOMConfig\ntriggerExpression: 'true'\n")
-    answer = memqos("check-oom-config", path, "--fail-on", threshold)
-    assert answer.code == code
-    assert answer.out.startswith("FAIL: " if code else "OK: ")
-    assert f"{path}:3: warning[trigger-constant]" in unwrap(answer.out)
+    result = memqos("check-oom-config", path, "--fail-on", threshold)
+    assert result.code == code
+    assert result.out.startswith("FAIL: " if code else "OK: ")
+    assert f"{path}:3: warning[trigger-constant]" in unwrap(result.out)
 
 
 def test_patch_is_accepted_inline_or_as_a_file(tmp_path: Path) -> None:
@@ -175,8 +175,8 @@ def test_patch_is_accepted_inline_or_as_a_file(tmp_path: Path) -> None:
     patch = '{"apiVersion": "v1alpha1", "kind": "OOMConfig", "sampleInterval": "2s"}'
     (tmp_path / "patch.json").write_text(patch)
     for argument in (patch, f"---\n{patch}", f"@{tmp_path / 'patch.json'}"):
-        answer = memqos("check-oom-config", base, "--config-patch", argument, "-o", "json")
-        assert answer.json["effective"]["sampleIntervalNanoseconds"] == 2 * 10**9
+        result = memqos("check-oom-config", base, "--config-patch", argument, "-o", "json")
+        assert result.json["effective"]["sampleIntervalNanoseconds"] == 2 * 10**9
 
 
 def test_swap_variables_are_rejected_unless_enabled(tmp_path: Path) -> None:
@@ -185,9 +185,9 @@ def test_swap_variables_are_rejected_unless_enabled(tmp_path: Path) -> None:
     rejected = memqos("check-oom-config", path)
     assert rejected.code == 1
     assert "undeclared reference to 'swap_free'" in rejected.out
-    answer = memqos("check-oom-config", path, "--swap-variables", "-o", "json")
-    assert answer.code == 0
-    (warning, *_) = answer.json["warnings"]
+    result = memqos("check-oom-config", path, "--swap-variables", "-o", "json")
+    assert result.code == 0
+    (warning, *_) = result.json["warnings"]
     assert (warning["code"], warning["message"].endswith("or without swap")) == (
         "true-on-zero",
         True,
@@ -197,6 +197,6 @@ def test_swap_variables_are_rejected_unless_enabled(tmp_path: Path) -> None:
 @pytest.mark.parametrize("text", ["a: [", "\x00", "&a [*a"])
 def test_malformed_yaml_exits_3(tmp_path: Path, text: str) -> None:
     (tmp_path / "c").write_text(text)
-    answer = memqos("check-oom-config", tmp_path / "c")
-    assert (answer.code, answer.out) == (3, "")
-    assert len(answer.err.splitlines()) == 1
+    result = memqos("check-oom-config", tmp_path / "c")
+    assert (result.code, result.out) == (3, "")
+    assert len(result.err.splitlines()) == 1

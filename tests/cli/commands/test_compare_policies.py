@@ -57,10 +57,10 @@ def root(tmp_path: Path) -> Path:
 
 def test_root_supplies_the_measured_usage(root: Path) -> None:
     """memory.high is 486Mi (256 + 0.9 * 256), so the container is throttled at 500Mi."""
-    answer = memqos("compare-policies", "-f", "-", "--root", root, "-o", "json", stdin=pods(POD))
+    result = memqos("compare-policies", "-f", "-", "--root", root, "-o", "json", stdin=pods(POD))
 
-    document = answer.json
-    assert (answer.code, answer.err) == (0, "")
+    document = result.json
+    assert (result.code, result.err) == (0, "")
     assert (document["usage"], document["capacityBytes"]) == ("measured", 4096 * MIB)
     assert document["throttled"] == ["Pod/shop/db/main"]
     assert {
@@ -86,32 +86,32 @@ def test_mglru_causes_a_warning(root: Path) -> None:
     switch.parent.mkdir(parents=True)
     switch.write_text("0x0007\n")
 
-    answer = memqos("compare-policies", "-f", "-", "--root", root, stdin=pods(POD))
+    result = memqos("compare-policies", "-f", "-", "--root", root, stdin=pods(POD))
 
-    assert answer.code == 0
-    assert answer.err.startswith("memqos: the multi-generational LRU is enabled")
+    assert result.code == 0
+    assert result.err.startswith("memqos: the multi-generational LRU is enabled")
 
 
 def test_usage_defaults_to_the_limit() -> None:
-    answer = memqos(
+    result = memqos(
         "compare-policies", "-f", "-", "--capacity", "memory=4Gi", stdin=json.dumps(POD).encode()
     )
 
-    assert answer.code == 0
-    assert "Hard (1.38+) Burstable 512Mi 256Mi -" in " ".join(answer.out.split())
-    assert "Hard: 256Mi of the node's 4Gi can never be reclaimed.\n" in answer.out
-    assert "ASSUMED USE" in answer.out
-    assert "kubelet's defaults are assumed\nmemqos: assuming each container uses" in answer.err
+    assert result.code == 0
+    assert "Hard (1.38+) Burstable 512Mi 256Mi -" in " ".join(result.out.split())
+    assert "Hard: 256Mi of the node's 4Gi can never be reclaimed.\n" in result.out
+    assert "ASSUMED USE" in result.out
+    assert "kubelet's defaults are assumed\nmemqos: assuming each container uses" in result.err
 
 
 def test_protection_above_capacity_is_reported() -> None:
-    answer = memqos(
+    result = memqos(
         "compare-policies", "-f", "-", "--capacity", "memory=128Mi", stdin=json.dumps(POD).encode()
     )
 
     assert (
         "Hard: 256Mi of the node's 128Mi can never be reclaimed. These pods do not fit on one node"
-    ) in " ".join(answer.out.split())
+    ) in " ".join(result.out.split())
 
 
 def test_unprotected_cgroup_root_disables_every_policy(tmp_path: Path) -> None:
@@ -119,20 +119,20 @@ def test_unprotected_cgroup_root_disables_every_policy(tmp_path: Path) -> None:
     config.write_text("kind: KubeletConfiguration\ncgroupRoot: /kubelet\n")
     options = ("--capacity", "memory=4Gi", "--kubelet-config", config)
 
-    answer = memqos("compare-policies", "-f", "-", *options, stdin=json.dumps(POD).encode())
+    result = memqos("compare-policies", "-f", "-", *options, stdin=json.dumps(POD).encode())
 
-    assert "Hard (1.38+) Burstable 512Mi - -" in " ".join(answer.out.split())
-    assert "can never be reclaimed" not in answer.out
-    assert "kubepods is below kubelet.slice" in answer.err
+    assert "Hard (1.38+) Burstable 512Mi - -" in " ".join(result.out.split())
+    assert "can never be reclaimed" not in result.out
+    assert "kubepods is below kubelet.slice" in result.err
 
 
 def test_pods_of_a_different_node_exit_3(root: Path) -> None:
     other = {**POD, "metadata": {"name": "x", "uid": "66666666-2222-3333-4444-555555555555"}}
 
-    answer = memqos("compare-policies", "-f", "-", "--root", root, stdin=pods(other))
+    result = memqos("compare-policies", "-f", "-", "--root", root, stdin=pods(other))
 
-    assert (answer.code, answer.out) == (3, "")
-    assert "none of these pods is in the cgroup tree" in answer.err
+    assert (result.code, result.out) == (3, "")
+    assert "none of these pods is in the cgroup tree" in result.err
 
 
 def test_rejected_config_exits_1(root: Path) -> None:
@@ -140,7 +140,7 @@ def test_rejected_config_exits_1(root: Path) -> None:
         "kind: KubeletConfiguration\nmemoryThrottlingFactor: 2\n"
     )
 
-    answer = memqos("compare-policies", "-f", "-", "--root", root, stdin=pods(POD))
+    result = memqos("compare-policies", "-f", "-", "--root", root, stdin=pods(POD))
 
-    assert answer.code == 1
-    assert "memoryThrottlingFactor 2 must be greater than 0" in " ".join(answer.out.split())
+    assert result.code == 1
+    assert "memoryThrottlingFactor 2 must be greater than 0" in " ".join(result.out.split())

@@ -14,14 +14,14 @@ COMMAND = "derive-tolerance"
 
 @pytest.mark.parametrize("case", named("iomem"))
 def test_vector_has_the_expected_size_and_status(case: Case) -> None:
-    answer = memqos(COMMAND, "--iomem", "-", "-o", "json", stdin=case["iomem"].encode())
+    result = memqos(COMMAND, "--iomem", "-", "-o", "json", stdin=case["iomem"].encode())
 
-    document = answer.json
+    document = result.json
     assert document["status"] == case["status"]
     assert document["kernelImageBytes"] == case["image_bytes"]
     assert document["toleranceBytes"] == case["bound_bytes"]
     text = memqos(COMMAND, "--iomem", "-", "-o", "wide", stdin=case["iomem"].encode())
-    assert answer.code == text.code == (0 if case["status"] == "ok" else 1)
+    assert result.code == text.code == (0 if case["status"] == "ok" else 1)
     if case["status"] == "ok":
         assert f"tolerance is {case['bound_bytes']}." in text.out
     else:
@@ -30,10 +30,10 @@ def test_vector_has_the_expected_size_and_status(case: Case) -> None:
 
 def test_hidden_addresses_exit_1_and_suggest_root() -> None:
     iomem = BOOTS_DIR / "2node-6.12-cloud/01/proc-iomem-as-nobody"
-    answer = memqos(COMMAND, "--iomem", iomem, "-o", "json")
+    result = memqos(COMMAND, "--iomem", iomem, "-o", "json")
 
-    assert (answer.code, answer.json["status"]) == (1, "hidden")
-    assert "as root" in answer.err
+    assert (result.code, result.json["status"]) == (1, "hidden")
+    assert "as root" in result.err
     text = memqos(COMMAND, "--iomem", iomem).out
     assert "addresses of the kernel image are hidden" in text
     assert "exactly" not in text
@@ -42,33 +42,33 @@ def test_hidden_addresses_exit_1_and_suggest_root() -> None:
 def test_image_above_1_gib_is_used_with_a_warning() -> None:
     text = b"1000-1fff : Kernel code\n80000000-80000fff : Kernel bss\n"
 
-    answer = memqos(COMMAND, "--iomem", "-", "-o", "json", stdin=text)
+    result = memqos(COMMAND, "--iomem", "-", "-o", "json", stdin=text)
 
-    assert answer.json["kernelImageBytes"] == 0x80000000
-    assert "not a plausible kernel image" in answer.err
+    assert result.json["kernelImageBytes"] == 0x80000000
+    assert "not a plausible kernel image" in result.err
 
 
 def test_line_with_invalid_utf8_is_ignored() -> None:
     text = b"\xff1-2 : Kernel code\n"
-    answer = memqos(COMMAND, "--iomem", "-", "-o", "json", stdin=b"1-2 : System RAM\n" + text)
+    result = memqos(COMMAND, "--iomem", "-", "-o", "json", stdin=b"1-2 : System RAM\n" + text)
 
-    assert answer.json["status"] == "absent"
+    assert result.json["status"] == "absent"
 
 
 def test_unrelated_file_exits_3_but_empty_copy_exits_1() -> None:
-    answer = memqos(COMMAND, "--iomem", "-", stdin=b"node 0 size: 128651 MB\n")
+    result = memqos(COMMAND, "--iomem", "-", stdin=b"node 0 size: 128651 MB\n")
 
-    assert answer.code == 3
-    assert answer.err.startswith("memqos: -: not a copy of /proc/iomem; expected lines such as")
+    assert result.code == 3
+    assert result.err.startswith("memqos: -: not a copy of /proc/iomem; expected lines such as")
     assert memqos(COMMAND, "--iomem", "-", stdin=b"\0" * 4096).code == 1
 
 
 def test_missing_iomem_or_root_exits_3(tmp_path: Path) -> None:
     for root in (tmp_path, tmp_path / "no"):
-        answer = memqos(COMMAND, "--root", root)
-        assert (answer.code, answer.out) == (3, "")
-        assert str(root) in answer.err
-        assert answer.err.count("\n") == 1
+        result = memqos(COMMAND, "--root", root)
+        assert (result.code, result.out) == (3, "")
+        assert str(root) in result.err
+        assert result.err.count("\n") == 1
 
 
 @pytest.mark.parametrize(
@@ -91,16 +91,16 @@ def test_truncated_iomem_gives_no_tolerance(
     )
     (tmp_path / "iomem").write_text("".join(text.splitlines(keepends=True)[:lines]))
 
-    answer = memqos(COMMAND, "--iomem", tmp_path / "iomem", "-o", "json")
+    result = memqos(COMMAND, "--iomem", tmp_path / "iomem", "-o", "json")
 
-    assert (answer.code, answer.json["toleranceBytes"]) == (1, None)
-    assert message in answer.err
+    assert (result.code, result.json["toleranceBytes"]) == (1, None)
+    assert message in result.err
     assert ("tolerated" in memqos(COMMAND, "--iomem", tmp_path / "iomem").out) == is_exact
 
 
 def test_iomem_from_two_machines_exits_3(tmp_path: Path) -> None:
     template = "00100000-bfffffff : System RAM\n  {0}000000-{0}ffffff : Kernel code\n"
     (tmp_path / "iomem").write_text(template.format("2a") + template.format("5a"))
-    answer = memqos("derive-tolerance", "--iomem", tmp_path / "iomem")
-    assert (answer.code, answer.out) == (3, "")
-    assert "/proc/iomem from 2 machines; expected one" in answer.err
+    result = memqos("derive-tolerance", "--iomem", tmp_path / "iomem")
+    assert (result.code, result.out) == (3, "")
+    assert "/proc/iomem from 2 machines; expected one" in result.err

@@ -35,7 +35,7 @@ def test_effective_values_match_vector(case: Any, tmp_path: Path) -> None:
     option = (
         "--memory-recursiveprot" if inputs["memoryRecursiveprot"] else "--no-memory-recursiveprot"
     )
-    answer = memqos(
+    result = memqos(
         "effective-protection",
         "--cgroup-root", tmp_path,
         "--reclaim-root", inputs["reclaimRoot"],
@@ -43,10 +43,10 @@ def test_effective_values_match_vector(case: Any, tmp_path: Path) -> None:
         option,
         "-o", "json",
     )  # fmt: skip
-    protection = {item["path"]: item for item in answer.json["cgroups"]}
+    protection = {item["path"]: item for item in result.json["cgroups"]}
 
-    severities = {finding["severity"] for finding in answer.json["findings"]}
-    assert (answer.code, answer.err) == (int("error" in severities), "")
+    severities = {finding["severity"] for finding in result.json["findings"]}
+    assert (result.code, result.err) == (int("error" in severities), "")
     assert {
         path: {"emin": protection[path]["effectiveMin"], "elow": protection[path]["effectiveLow"]}
         for path in case["expect"]
@@ -64,28 +64,28 @@ def rolled_back(name: str = "protect-full-6.1") -> Tree:
 
 def test_ineffective_settings_name_the_limiting_ancestor(tmp_path: Path) -> None:
     write_tree(tmp_path, rolled_back())
-    answer = memqos("effective-protection", "--cgroup-root", tmp_path)
-    lines = answer.out.splitlines()
+    result = memqos("effective-protection", "--cgroup-root", tmp_path)
+    lines = result.out.splitlines()
 
-    assert (answer.code, lines[0]) == (1, "FAIL: found 2 problems (ineffective-ancestor).")
+    assert (result.code, lines[0]) == (1, "FAIL: found 2 problems (ineffective-ancestor).")
     assert max(map(len, lines)) <= 80
     rows = {line.split()[0]: line.split()[2:] for line in lines if line}
     assert rows["pod5f0c9a1e…0001"][:2] == ["256Mi", "0*"]
     assert rows["pod5f0c9a1e…0002"][3] == "0*"
-    text = " ".join(answer.out.split())
+    text = " ".join(result.out.split())
     assert "because /kubepods.slice limits it" in text
     assert "because /kubepods.slice/kubepods-burstable.slice limits it" in text
     assert lines[-1].endswith(" cgroups, 2 errors, 0 warnings")
-    assert "mount options are unknown" in answer.err
+    assert "mount options are unknown" in result.err
 
 
 def test_healthy_tree_has_no_markers(tmp_path: Path) -> None:
-    answer = memqos(
+    result = memqos(
         "effective-protection", "--cgroup-root", capture(tmp_path, "idle-systemd", "t0")
     )
 
-    assert "*" not in answer.out
-    assert (answer.code, answer.out.splitlines()[0]) == (0, "OK: no errors or warnings.")
+    assert "*" not in result.out
+    assert (result.code, result.out.splitlines()[0]) == (0, "OK: no errors or warnings.")
 
 
 @pytest.mark.parametrize(("parent", "protected"), [("/kubepods", 4096), ("/system.slice", 0)])
@@ -98,9 +98,9 @@ def test_reduced_or_host_protection_is_a_warning(
     files = {"memory.current": "8192", "memory.min": "8192"}
     write_tree(tmp_path, {parent: files | {"memory.min": str(protected)}, f"{parent}/poda": files})
 
-    answer = memqos("effective-protection", "--cgroup-root", tmp_path, "--fail-on", threshold)
+    result = memqos("effective-protection", "--cgroup-root", tmp_path, "--fail-on", threshold)
 
-    assert (answer.code, answer.out.partition(":")[0]) == (code, verdict)
+    assert (result.code, result.out.partition(":")[0]) == (code, verdict)
 
 
 def test_pod_option_keeps_ancestors_and_values(tmp_path: Path) -> None:
@@ -136,17 +136,17 @@ def test_invalid_arguments_print_an_error(
     arguments: list[str], code: int, message: str, tmp_path: Path
 ) -> None:
     write_tree(tmp_path, {"/a": {"memory.current": 1}})
-    answer = memqos("effective-protection", "--cgroup-root", tmp_path, *arguments)
+    result = memqos("effective-protection", "--cgroup-root", tmp_path, *arguments)
 
-    assert (answer.code, answer.out) == (code, "")
-    assert message in answer.err.splitlines()[-1]
+    assert (result.code, result.out) == (code, "")
+    assert message in result.err.splitlines()[-1]
 
 
 def test_cgroup_without_memory_files_has_null_values(tmp_path: Path) -> None:
     write_tree(tmp_path, {"/a": {"memory.pressure": ""}, "/a/b": {"memory.current": 8192}})
-    answer = memqos("effective-protection", "--cgroup-root", tmp_path, "-o", "json")
+    result = memqos("effective-protection", "--cgroup-root", tmp_path, "-o", "json")
 
-    assert [(item["usage"], item["effectiveMin"]) for item in answer.json["cgroups"]] == [
+    assert [(item["usage"], item["effectiveMin"]) for item in result.json["cgroups"]] == [
         (None, None),
         (8192, 0),
     ]
@@ -154,10 +154,10 @@ def test_cgroup_without_memory_files_has_null_values(tmp_path: Path) -> None:
 
 def test_control_characters_in_names_are_escaped(tmp_path: Path) -> None:
     write_tree(tmp_path, {"/a\x1b[31m\nb c": {"memory.current": 4096}})
-    answer = memqos("effective-protection", "--cgroup-root", tmp_path)
+    result = memqos("effective-protection", "--cgroup-root", tmp_path)
 
-    assert "a\\x1b[31m\\nb c" in answer.out
-    assert len(answer.out.splitlines()) == 6
+    assert "a\\x1b[31m\\nb c" in result.out
+    assert len(result.out.splitlines()) == 6
 
 
 @pytest.mark.parametrize(
@@ -225,11 +225,11 @@ def test_plot_sums_up_the_smallest_cgroups() -> None:
 def test_plot_contains_its_labels_as_text(ending: str, tmp_path: Path) -> None:
     write_tree(tmp_path / "tree", rolled_back())
     file = tmp_path / f"tree.{ending}"
-    answer = memqos("effective-protection", "--cgroup-root", tmp_path / "tree", "--plot", file)
+    result = memqos("effective-protection", "--cgroup-root", tmp_path / "tree", "--plot", file)
     text = file.read_text("utf-8")
 
-    assert answer.code == 1
-    assert answer.out.startswith("FAIL: ")
+    assert result.code == 1
+    assert result.out.startswith("FAIL: ")
     for words in (
         "Memory protection of 11 cgroups",
         "min limited to 0 by kubepods.slice",

@@ -112,13 +112,13 @@ def test_kubelet_config_example_triggers_that_finding(text: CodeText) -> None:
 
 
 def test_explain_prints_all_sections_and_ignores_case() -> None:
-    answer = memqos("explain", "drift_exceeds_bound")
+    result = memqos("explain", "drift_exceeds_bound")
 
-    assert answer.code == 0
-    assert answer.out.startswith("drift_exceeds_bound (Memory Manager: verdicts and reasons)\n")
+    assert result.code == 0
+    assert result.out.startswith("drift_exceeds_bound (Memory Manager: verdicts and reasons)\n")
     for name in ("Cause:", "Fix:", "Example:", "Source:"):
-        assert f"\n{name} " in answer.out
-    assert memqos("explain", "Drift-Exceeds-Bound").out == answer.out
+        assert f"\n{name} " in result.out
+    assert memqos("explain", "Drift-Exceeds-Bound").out == result.out
 
 
 def test_ambiguous_code_prints_every_meaning() -> None:
@@ -131,9 +131,9 @@ def test_ambiguous_code_prints_every_meaning() -> None:
 
 
 def test_list_includes_every_code() -> None:
-    answer = memqos("explain", "--list")
+    result = memqos("explain", "--list")
 
-    assert {line.split(" ")[0] for line in answer.out.splitlines()} >= {
+    assert {line.split(" ")[0] for line in result.out.splitlines()} >= {
         t.code for t in EXPLANATIONS
     }
 
@@ -149,10 +149,10 @@ def test_list_includes_every_code() -> None:
     ],
 )
 def test_unknown_or_missing_code_exits_2_with_a_hint(arguments: list[str], hint: str) -> None:
-    answer = memqos("explain", *arguments)
+    result = memqos("explain", *arguments)
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (2, "", 1)
-    assert hint in answer.err
+    assert (result.code, result.out, result.err.count("\n")) == (2, "", 1)
+    assert hint in result.err
 
 
 def test_help_command_matches_the_help_option() -> None:
@@ -180,7 +180,7 @@ def test_shell_completes_commands_and_codes(words: list[str], expected: list[str
 
 @pytest.mark.parametrize("shell", ["fish", "zsh"])
 def test_completion_script_sets_the_click_variable(shell: str) -> None:
-    answer = memqos("completion", shell)
+    result = memqos("completion", shell)
 
-    assert answer.code == 0
-    assert f"_MEMQOS_COMPLETE={shell}_complete" in answer.out
+    assert result.code == 0
+    assert f"_MEMQOS_COMPLETE={shell}_complete" in result.out

@@ -32,10 +32,10 @@ def compare_exactly(root: Path) -> None:
 
 
 def test_kubelet_with_drift_tolerance_passes(root: Path) -> None:
-    answer = memqos("forecast-reboot", "--root", root)
+    result = memqos("forecast-reboot", "--root", root)
 
-    assert (answer.code, answer.err) == (0, "")
-    assert answer.out.startswith(
+    assert (result.code, result.err) == (0, "")
+    assert result.out.startswith(
         "OK: the startup checks pass after a reboot.\n  This verdict assumes"
     )
 
@@ -43,11 +43,11 @@ def test_kubelet_with_drift_tolerance_passes(root: Path) -> None:
 def test_kubelet_without_tolerance_fails_unless_rebaselined(root: Path) -> None:
     compare_exactly(root)
 
-    answer = memqos("forecast-reboot", "--root", root)
+    result = memqos("forecast-reboot", "--root", root)
 
-    assert answer.code == 1
-    assert re.search(r"^node 1 +50% +fails ", answer.out, re.MULTILINE)
-    assert "Re-baseline the checkpoint before each start of kubelet" in answer.out
+    assert result.code == 1
+    assert re.search(r"^node 1 +50% +fails ", result.out, re.MULTILINE)
+    assert "Re-baseline the checkpoint before each start of kubelet" in result.out
     assert memqos("forecast-reboot", "--root", root, "--rebaselined").code == 0
 
 
@@ -65,9 +65,9 @@ def test_enabled_rebaseline_is_detected_on_node_and_in_snapshot(
     assert memqos("snapshot", tmp_path / "saved", "--root", root).code == 0
 
     for source in (root, tmp_path / "saved"):
-        answer = memqos("forecast-reboot", "--root", source)
-        assert answer.code == 0
-        assert "The checkpoint is re-baselined before each start of kubelet" in answer.out
+        result = memqos("forecast-reboot", "--root", source)
+        assert result.code == 0
+        assert "The checkpoint is re-baselined before each start of kubelet" in result.out
         assert memqos("forecast-reboot", "--root", source, "--not-rebaselined").code == 1
     files = (file for file in (tmp_path / "saved").rglob("*") if file.is_file())
     assert not any(b"hunter2" in file.read_bytes() for file in files)
@@ -104,9 +104,9 @@ def test_rebaseline_must_be_wanted_by_the_unit_that_runs_kubelet(
 
 
 def test_json_has_memory_ranges_for_each_placement(root: Path) -> None:
-    answer = memqos("forecast-reboot", "--root", root, "-o", "json")
+    result = memqos("forecast-reboot", "--root", root, "-o", "json")
 
-    (node,) = answer.json["nodes"]
+    (node,) = result.json["nodes"]
     assert node["kernelImage"] == {
         "numaNode": 0,
         "lowestBytes": 35933312,
@@ -128,7 +128,7 @@ def test_pods_that_no_longer_fit_are_named(root: Path) -> None:
     (root / f"var/log/pods/shop_db-0_{uid}").mkdir(parents=True)
 
     size = ("--kernel-image-size", "700Mi")
-    answer = memqos("forecast-reboot", "--root", root, *size)
+    result = memqos("forecast-reboot", "--root", root, *size)
     pods = {
         "kind": "PodList",
         "apiVersion": "v1",
@@ -143,9 +143,9 @@ def test_pods_that_no_longer_fit_are_named(root: Path) -> None:
         "forecast-reboot", "--root", root, *size, "-f", "-", stdin=json.dumps(pods).encode()
     )
 
-    assert answer.code == listed.code == 1
+    assert result.code == listed.code == 1
     assert re.search(
-        r"shop/db-0 \S+ lacks \S+Mi of memory if the kernel is on NUMA node ", answer.out
+        r"shop/db-0 \S+ lacks \S+Mi of memory if the kernel is on NUMA node ", result.out
     )
     assert "  shop/db-1 " in listed.out
 
@@ -160,10 +160,10 @@ def test_fleet_has_one_row_per_node_worst_first(root: Path, tmp_path: Path) -> N
     shutil.copytree(EXAMPLE, directory / "c")
     (directory / "c/proc/iomem").unlink()
 
-    answer = memqos("forecast-reboot", directory)
+    result = memqos("forecast-reboot", directory)
 
-    lines = answer.out.splitlines()
-    assert answer.code == 1
+    lines = result.out.splitlines()
+    assert result.code == 1
     assert lines[0] == "FAIL: kubelet may not start after a reboot on 1 of 3 nodes."
     rows = [re.split(" {3,}", line) for line in lines if line.startswith(str(directory))]
     assert [(Path(name).name, status, fix) for name, status, _, fix in rows] == [
@@ -172,17 +172,17 @@ def test_fleet_has_one_row_per_node_worst_first(root: Path, tmp_path: Path) -> N
         ("a.tar", "starts", "-"),
     ]
     assert "KEP-6232" in lines[1]
-    assert "Fix 1 (1 node): Enable memqos-rebaseline.service" in answer.out
-    assert "/proc/iomem" in answer.out.partition("Unknown:")[2]
-    assert "Skipped on 2 nodes: cpu-manager-state." in answer.out
+    assert "Fix 1 (1 node): Enable memqos-rebaseline.service" in result.out
+    assert "/proc/iomem" in result.out.partition("Unknown:")[2]
+    assert "Skipped on 2 nodes: cpu-manager-state." in result.out
     assert lines[-1] == "With the same kernel, expect about 1 node to fail."
     upgrade = memqos("forecast-reboot", directory, "--kernel-image-size", "60Mi")
     assert "With the new kernel, expect at least 1 node to fail." in upgrade.out
 
 
 def test_kernel_image_size_is_shown_as_a_range() -> None:
-    answer = memqos("forecast-reboot", "--root", EXAMPLE, "--kernel-image-size", "44Mi")
-    assert "33Mi to 44Mi (75% to 100% of --kernel-image-size)" in answer.out
+    result = memqos("forecast-reboot", "--root", EXAMPLE, "--kernel-image-size", "44Mi")
+    assert "33Mi to 44Mi (75% to 100% of --kernel-image-size)" in result.out
 
 
 def test_internal_error_on_one_node_does_not_stop_the_others(
@@ -198,9 +198,9 @@ def test_internal_error_on_one_node_does_not_stop_the_others(
         return forecast(name, *rest)
 
     monkeypatch.setattr(forecasts, "forecast_node", crash)
-    answer = memqos("forecast-reboot", root, tmp_path / "odd", "-o", "json")
+    result = memqos("forecast-reboot", root, tmp_path / "odd", "-o", "json")
 
-    messages = {Path(node["name"]).name: node["message"] for node in answer.json["nodes"]}
+    messages = {Path(node["name"]).name: node["message"] for node in result.json["nodes"]}
     assert messages["node"].startswith("the startup checks pass")
     assert "internal error: ZeroDivisionError: what" in messages["odd"]
 
@@ -211,9 +211,9 @@ def test_fleet_prints_each_warning_once(root: Path, tmp_path: Path) -> None:
         (copy / "var/lib/kubelet/memory_manager_state").unlink()
         (copy / "proc/sys/kernel/random/boot_id").write_text(f"{number}\n")
 
-    answer = memqos("forecast-reboot", tmp_path / "fleet")
+    result = memqos("forecast-reboot", tmp_path / "fleet")
 
-    assert answer.err == (
+    assert result.err == (
         f"memqos: {tmp_path}/fleet/n0 and 2 more: var/lib/kubelet/memory_manager_state: no such "
         "file; assuming kubelet's first start\n"
     )
@@ -233,18 +233,18 @@ def test_fleet_prints_each_warning_once(root: Path, tmp_path: Path) -> None:
 def test_invalid_input_prints_one_error_line(
     arguments: tuple[str, ...], code: int, message: str
 ) -> None:
-    answer = memqos("forecast-reboot", *arguments)
+    result = memqos("forecast-reboot", *arguments)
 
-    assert (answer.code, answer.out) == (code, "")
-    assert message in answer.err
-    assert answer.err.count("\n") == 1
+    assert (result.code, result.out) == (code, "")
+    assert message in result.err
+    assert result.err.count("\n") == 1
 
 
 def test_record_boot_writes_under_the_root_and_prints_the_path(root: Path) -> None:
-    answer = memqos("record-boot", "--root", root)
+    result = memqos("record-boot", "--root", root)
 
-    assert (answer.code, answer.err) == (0, "")
-    assert answer.out == (
+    assert (result.code, result.err) == (0, "")
+    assert result.out == (
         f"OK: recorded this boot. Kernel 6.12.117 is on NUMA node 0.\n1 boot in {root / BOOTS}\n"
     )
     assert (root / BOOTS).read_text().count("\n") == 1
@@ -264,8 +264,8 @@ def test_damaged_boot_history_warns_until_record_boot_repairs_it(root: Path) -> 
     warning = f"memqos: {root / BOOTS}: line 2 is damaged and was skipped: not JSON\n"
 
     for command in ("forecast-reboot", "record-boot"):
-        answer = memqos(command, "--root", root)
-        assert (answer.code, answer.err) == (0, warning)
+        result = memqos(command, "--root", root)
+        assert (result.code, result.err) == (0, warning)
     assert memqos("forecast-reboot", "--root", root).err == ""
 
 
@@ -275,8 +275,8 @@ def test_command_for_a_live_node_rejects_an_archive(command: str, tmp_path: Path
     archive.touch()
 
     for name in (archive, "-"):
-        answer = memqos(command, "--root", name)
-        assert (answer.code, "expected the root of a running node" in answer.err) == (2, True)
+        result = memqos(command, "--root", name)
+        assert (result.code, "expected the root of a running node" in result.err) == (2, True)
 
 
 def test_tolerance_option_is_labeled_as_a_what_if(root: Path) -> None:

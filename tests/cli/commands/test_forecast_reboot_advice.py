@@ -133,9 +133,9 @@ def test_forecast_passes_after_the_suggested_fixes(
     prepare(root)
     arguments = ("forecast-reboot", "--root", root, "--kubelet-version", version)
 
-    answer = memqos(*arguments, "-o", "json")
-    (node,) = answer.json["nodes"]
-    assert (answer.code, node["outcome"]) == (1, "stays-down")
+    result = memqos(*arguments, "-o", "json")
+    (node,) = result.json["nodes"]
+    assert (result.code, node["outcome"]) == (1, "stays-down")
 
     for step in node["next"]:
         if step["action"] == "configure":

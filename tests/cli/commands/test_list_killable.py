@@ -27,14 +27,14 @@ def manifests(tmp_path: Path) -> Path:
 
 
 def test_json_lists_pods_in_manifest_order(manifests: Path) -> None:
-    answer = memqos("list-killable", "-f", manifests, "-o", "json")
-    assert answer.code == 0
-    actual = [(pod["pod"], pod["class"], pod["eligible"]) for pod in answer.json["pods"]]
+    result = memqos("list-killable", "-f", manifests, "-o", "json")
+    assert result.code == 0
+    actual = [(pod["pod"], pod["class"], pod["eligible"]) for pod in result.json["pods"]]
     assert actual == [
         ("Pod/prod/db", "Guaranteed", False),
         ("Pod/batch/job", "Besteffort", True),
     ]
-    assert answer.json["pods"][0]["memoryMax"] == 1024**3
+    assert result.json["pods"][0]["memoryMax"] == 1024**3
 
 
 def test_table_lists_pods_in_kill_order(manifests: Path) -> None:
@@ -49,43 +49,43 @@ def test_table_lists_pods_in_kill_order(manifests: Path) -> None:
 def test_protect_exits_1_if_a_matching_pod_is_killable(
     manifests: Path, pattern: str, code: int
 ) -> None:
-    answer = memqos("list-killable", "-f", manifests, "--protect", pattern)
-    assert answer.code == code
-    assert ("error[eligible] batch/job" in unwrap(answer.out)) is (code == 1)
+    result = memqos("list-killable", "-f", manifests, "--protect", pattern)
+    assert result.code == code
+    assert ("error[eligible] batch/job" in unwrap(result.out)) is (code == 1)
 
 
 def test_trigger_without_ranking_warns_about_older_talos(manifests: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path, triggerExpression="false")
-    answer = memqos("list-killable", "-f", manifests, "--config", config)
-    assert "ignores triggerExpression unless" in answer.err
+    result = memqos("list-killable", "-f", manifests, "--config", config)
+    assert "ignores triggerExpression unless" in result.err
 
 
 def test_failing_ranking_makes_eligibility_unknown(manifests: Path, tmp_path: Path) -> None:
     ranking = "double(memory_max.value())"  # fails without a limit
     config = config_file(tmp_path, cgroupRankingExpression=ranking)
     arguments = ("list-killable", "-f", manifests, "--config", config, "--protect", "batch/*")
-    answer = memqos(*arguments)
-    assert answer.code == 1
-    (row,) = (line for line in answer.out.splitlines() if line.startswith("batch/job"))
+    result = memqos(*arguments)
+    assert result.code == 1
+    (row,) = (line for line in result.out.splitlines() if line.startswith("batch/job"))
     assert row.endswith(" unknown")
     assert "never" not in row
-    assert "might be killed: the ranking expression fails" in answer.out
-    assert "batch/job The pod can be killed" not in unwrap(answer.out)
+    assert "might be killed: the ranking expression fails" in result.out
+    assert "batch/job The pod can be killed" not in unwrap(result.out)
     pod = memqos(*arguments, "-o", "json").json["pods"][1]
     assert (pod["eligible"], pod["order"]) == (None, None)
 
 
 def test_failing_ranking_without_protect_is_ok(manifests: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path, cgroupRankingExpression="double(memory_max.value())")
-    answer = memqos("list-killable", "-f", manifests, "--config", config)
-    assert (answer.code, answer.out[:3]) == (0, "OK:")
-    assert "The ranking fails for 1 pod." in unwrap(answer.out)
+    result = memqos("list-killable", "-f", manifests, "--config", config)
+    assert (result.code, result.out[:3]) == (0, "OK:")
+    assert "The ranking fails for 1 pod." in unwrap(result.out)
 
 
 def test_namespace_in_path_gets_a_warning(manifests: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path, cgroupRankingExpression='path.contains("prod") ? 0.0 : 1.0')
-    answer = memqos("list-killable", "-f", manifests, "--config", config)
-    assert "contains the pod UID" in unwrap(answer.err)
+    result = memqos("list-killable", "-f", manifests, "--config", config)
+    assert "contains the pod UID" in unwrap(result.err)
 
 
 def test_malformed_or_unmatched_protect_pattern_is_reported(manifests: Path) -> None:
@@ -106,8 +106,8 @@ def test_swap_ranking_assumes_that_pods_use_swap(manifests: Path, tmp_path: Path
 def test_invalid_config_exits_1_without_listing_pods(manifests: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path, cgroupRankingExpression="1")
     arguments = ("list-killable", "-f", manifests, "--config", config)
-    answer = memqos(*arguments)
-    assert (answer.code, answer.out) == (1, "")
+    result = memqos(*arguments)
+    assert (result.code, result.out) == (1, "")
     document = memqos(*arguments, "-o", "json").json
     assert (document["kind"], document["valid"]) == ("OOMConfigCheck", False)
     assert "expected double" in document["errors"][0]["message"]

@@ -16,16 +16,16 @@ from tests.support.tools import run_tool
 
 def compare(directory: Path, name: str, before: str, after: str, *arguments: str) -> Any:
     """Compare two captures of a scenario; return the document."""
-    answer = memqos(
+    result = memqos(
         "measure-events",
         "--before", capture(directory, name, before),
         "--after", capture(directory, name, after),
         "-o", "json",
         *arguments,
     )  # fmt: skip
-    has_errors = any(severity == "error" for _, severity, _ in reported(answer.json))
-    assert (answer.code, answer.err) == (int(has_errors), "")
-    return answer.json
+    has_errors = any(severity == "error" for _, severity, _ in reported(result.json))
+    assert (result.code, result.err) == (int(has_errors), "")
+    return result.json
 
 
 def reported(document: Any) -> set[tuple[str, str, str]]:
@@ -64,23 +64,23 @@ def test_kill_at_the_pod_limit_is_reported_once_for_the_container(tmp_path: Path
 
 def test_idle_node_reports_no_events(tmp_path: Path) -> None:
     root = capture(tmp_path, "idle-systemd", "t0")
-    answer = memqos("measure-events", "--before", root, "--after", root)
+    result = memqos("measure-events", "--before", root, "--after", root)
 
-    assert answer.out.startswith("OK: no errors or warnings.\n\nNo memory events or stalls.\n")
+    assert result.out.startswith("OK: no errors or warnings.\n\nNo memory events or stalls.\n")
 
 
 def test_text_output_shows_the_workaround_within_80_columns(tmp_path: Path) -> None:
-    answer = memqos(
+    result = memqos(
         "measure-events",
         "--before", capture(tmp_path, "oomstuck-systemd", "t0-stuck"),
         "--after", capture(tmp_path, "oomstuck-systemd", "t1-3s-later"),
     )  # fmt: skip
 
-    assert answer.out.startswith("FAIL: ")
-    assert "496 allocations failed at its memory.max, and nothing was killed" in answer.out
-    assert "Workaround: Reduce memory usage" in answer.out
+    assert result.out.startswith("FAIL: ")
+    assert "496 allocations failed at its memory.max, and nothing was killed" in result.out
+    assert "Workaround: Reduce memory usage" in result.out
     sentences = [
-        line for line in answer.out.splitlines() if line[:4].strip() and "/kubepods" not in line
+        line for line in result.out.splitlines() if line[:4].strip() and "/kubepods" not in line
     ]
     assert all(len(line) <= 80 for line in sentences)
 
@@ -109,11 +109,11 @@ def test_throttling_finding_reports_reclaimable_memory(
             "memory.swap.max": f"{swap}\n",
         }
         write_tree(tmp_path / str(number), {"/a": files})
-    answer = memqos(
+    result = memqos(
         "measure-events", "--before", tmp_path / "1", "--after", tmp_path / "2", "-o", "json"
     )
 
-    (finding,) = answer.json["cgroups"][-1]["findings"]
+    (finding,) = result.json["cgroups"][-1]["findings"]
     assert finding["code"] == "throttled"
     assert expected in finding["message"] if expected else "reclaimed" not in finding["message"]
 
@@ -155,11 +155,11 @@ def test_new_and_vanished_cgroups_are_distinguished(tmp_path: Path) -> None:
     events = {"memory.events": "low 0\nhigh 0\nmax 0\noom 0\noom_kill 2\n"}
     write_tree(tmp_path / "a", {"/old": events})
     write_tree(tmp_path / "b", {"/new": events})
-    answer = memqos(
+    result = memqos(
         "measure-events", "--before", tmp_path / "a", "--after", tmp_path / "b", "-o", "json"
     )
 
-    assert [(item["path"], item["state"]) for item in answer.json["cgroups"]] == [
+    assert [(item["path"], item["state"]) for item in result.json["cgroups"]] == [
         ("/new", "new"),
         ("/old", "vanished"),
     ]
@@ -207,14 +207,14 @@ def live(directory: Path, high: int = 1) -> Path:
 def test_live_container_is_selected_by_name_pid_or_path(
     arguments: list[str], tmp_path: Path
 ) -> None:
-    answer = memqos(
+    result = memqos(
         "measure-events", "--root", live(tmp_path), "--interval", "1ms", "-o", "json", *arguments
     )
 
-    assert [item["path"] for item in answer.json["cgroups"]] == [
+    assert [item["path"] for item in result.json["cgroups"]] == [
         f"/kubepods/pod{'0a' * 16}/{'01' * 32}"
     ]
-    assert answer.json["intervalSeconds"] == 0.001
+    assert result.json["intervalSeconds"] == 0.001
 
 
 def watch(root: Path, *arguments: str) -> subprocess.Popen[str]:
@@ -304,12 +304,12 @@ def test_metrics_with_special_characters_pass_promtool(tmp_path: Path) -> None:
                 }
             },
         )
-    answer = memqos(
+    result = memqos(
         "measure-events", "--before", tmp_path / "0", "--after", tmp_path / "1", "-o", "prometheus"
     )
 
-    assert 'memqos_cgroup_events_delta{cgroup="/a\\"b\\\\c d",event="high"} 4' in answer.out
-    process = run_tool("promtool", "check", "metrics", input=answer.out)
+    assert 'memqos_cgroup_events_delta{cgroup="/a\\"b\\\\c d",event="high"} 4' in result.out
+    process = run_tool("promtool", "check", "metrics", input=result.out)
     assert (process.returncode, process.stderr) == (0, "")
 
 
@@ -317,14 +317,14 @@ def test_control_characters_in_metric_labels_are_escaped(tmp_path: Path) -> None
     files = {"memory.current": "1", "memory.events.local": "high 0\n"}
     write_tree(tmp_path, {"/": files, '/a\x1b[2J\n"\u202e': files})
 
-    answer = memqos(
+    result = memqos(
         *("measure-events", "--interval", "1ms", "--cgroup-root", tmp_path),
         *("-o", "prometheus"),
     )
 
-    assert answer.code == 0
-    assert 'cgroup="/a\\\\x1b[2J\\\\n\\"\\\\u202e"' in answer.out
-    assert all(line.isprintable() for line in answer.out.split("\n"))
+    assert result.code == 0
+    assert 'cgroup="/a\\\\x1b[2J\\\\n\\"\\\\u202e"' in result.out
+    assert all(line.isprintable() for line in result.out.split("\n"))
 
 
 @pytest.mark.parametrize(
@@ -347,14 +347,14 @@ def test_control_characters_in_metric_labels_are_escaped(tmp_path: Path) -> None
 def test_invalid_arguments_print_one_error_line(
     arguments: list[str], code: int, message: str, tmp_path: Path
 ) -> None:
-    answer = memqos("measure-events", "--root", live(tmp_path), *arguments)
+    result = memqos("measure-events", "--root", live(tmp_path), *arguments)
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (code, "", 1)
-    assert message in answer.err
+    assert (result.code, result.out, result.err.count("\n")) == (code, "", 1)
+    assert message in result.err
 
 
 def test_measuring_a_copied_tree_exits_2(tmp_path: Path) -> None:
-    answer = memqos("measure-events", "--root", live(tmp_path))
+    result = memqos("measure-events", "--root", live(tmp_path))
 
-    assert (answer.code, answer.out) == (2, "")
-    assert "sys/fs/cgroup is a copy, not a live cgroup mount; compare two snapshots" in answer.err
+    assert (result.code, result.out) == (2, "")
+    assert "sys/fs/cgroup is a copy, not a live cgroup mount; compare two snapshots" in result.err

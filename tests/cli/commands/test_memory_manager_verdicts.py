@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 
 
 CASES = Path(__file__).parents[2] / "data/reports/verdicts"
@@ -34,7 +34,7 @@ def resize(root: Path, *changes_mib: int) -> None:
         path.write_text(f"Node {node} MemTotal: {int(total) + change * 1024} kB\n")
 
 
-def validate(root: Path) -> Answer:
+def validate(root: Path) -> CommandResult:
     return memqos("validate-checkpoint", "--root", root, "-o", "json")
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.examples import EXAMPLES
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 
 
 CASES = Path(__file__).parents[2] / "data/reports/oom-causes"
@@ -22,7 +22,7 @@ def config(trigger: str | None = TRIGGER, ranking: str | None = "1.0", **fields:
     return json.dumps({"apiVersion": "v1alpha1", "kind": "OOMConfig", **fields})
 
 
-def check(text: str, *options: str) -> Answer:
+def check(text: str, *options: str) -> CommandResult:
     """Run check-oom-config with JSON output."""
     return memqos("check-oom-config", "-", "-o", "json", *options, stdin=text.encode())
 
@@ -33,9 +33,9 @@ def warnings(text: str, *options: str) -> dict[str, str]:
 
 
 def test_unsupported_expression_has_no_verdict_in_json() -> None:
-    answer = check(config("true &&\n  type(1) == int"))
-    assert (answer.code, answer.json["valid"], answer.json["errors"]) == (3, None, [])
-    (problem,) = answer.json["unsupported"]
+    result = check(config("true &&\n  type(1) == int"))
+    assert (result.code, result.json["valid"], result.json["errors"]) == (3, None, [])
+    (problem,) = result.json["unsupported"]
     assert (problem["field"], problem["line"], problem["column"]) == ("triggerExpression", 2, 7)
 
 
@@ -43,15 +43,15 @@ def test_unsupported_expression_has_no_verdict_in_json() -> None:
     "command", ["check-oom-config", "select-victim --config", "watch-oom --config"]
 )
 def test_unsupported_expression_exits_3_with_a_caret(command: str) -> None:
-    answer = memqos(*command.split(), "-", stdin=config("type(1) == int").encode())
-    assert answer.code == 3
-    assert " | type(1) == int\n | ....^\n" in answer.out + answer.err
-    assert "invalid" not in answer.out + answer.err
+    result = memqos(*command.split(), "-", stdin=config("type(1) == int").encode())
+    assert result.code == 3
+    assert " | type(1) == int\n | ....^\n" in result.out + result.err
+    assert "invalid" not in result.out + result.err
 
 
 def test_invalid_ranking_outweighs_unsupported_trigger() -> None:
-    answer = check(config("type(1) == int", "0"))
-    assert (answer.code, answer.json["valid"]) == (1, False)
+    result = check(config("type(1) == int", "0"))
+    assert (result.code, result.json["valid"]) == (1, False)
 
 
 @pytest.mark.parametrize(
@@ -132,8 +132,8 @@ def test_limited_pod_is_killable_on_old_talos_unless_guaranteed(
     container = {"name": "c", "resources": {"limits": {"memory": "1Gi", "cpu": cpu}}}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}}
     manifest = json.dumps({**pod, "spec": {"containers": [container]}}).encode()
-    answer = memqos("list-killable", "-f-", "--talos-version", version, "-ojson", stdin=manifest)
-    assert answer.json["pods"][0]["eligible"] is eligible
+    result = memqos("list-killable", "-f-", "--talos-version", version, "-ojson", stdin=manifest)
+    assert result.json["pods"][0]["eligible"] is eligible
 
 
 @pytest.mark.parametrize(
@@ -155,9 +155,9 @@ def test_ordering_nan_fails_before_1_14(version: str, fails: bool) -> None:
 
 @pytest.mark.parametrize("ranking", ["double(size(path))", "path.matches('-') ? 1.0 : 0.0"])
 def test_ranking_that_reads_path_rejects_talosctl_table(ranking: str) -> None:
-    answer = memqos("select-victim", "--root", "-", "--ranking", ranking, stdin=TABLE.read_bytes())
-    assert (answer.code, answer.out) == (3, "")
-    assert "UIDs" in answer.err
+    result = memqos("select-victim", "--root", "-", "--ranking", ranking, stdin=TABLE.read_bytes())
+    assert (result.code, result.out) == (3, "")
+    assert "UIDs" in result.err
 
 
 @pytest.mark.parametrize(("literal", "count"), [("postgres", 1), ("besteffort", 0)])
@@ -168,6 +168,6 @@ def test_name_in_path_gets_the_same_warning_from_both_commands(literal: str, cou
         ("select-victim", "--root", EXAMPLES / "worker-1/after.tar.gz"),
         ("list-killable", "-f", EXAMPLES / "worker-1/pods.json"),
     ):
-        answer = memqos(*arguments, "--config", "-", stdin=json.dumps(config).encode())
-        assert answer.code == 0
-        assert answer.err.count(f"warning: '{literal}' cannot identify a pod") == count
+        result = memqos(*arguments, "--config", "-", stdin=json.dumps(config).encode())
+        assert result.code == 0
+        assert result.err.count(f"warning: '{literal}' cannot identify a pod") == count

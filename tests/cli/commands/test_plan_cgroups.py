@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from memqos.memory_qos import When
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 
 
 VECTORS = Path(__file__).parents[2] / "data" / "vectors" / "memoryqos.json"
@@ -72,19 +72,19 @@ def write(tmp_path: Path) -> Any:
     return write
 
 
-def plan(manifests: bytes, *options: str | Path, output: str = "json") -> Answer:
+def plan(manifests: bytes, *options: str | Path, output: str = "json") -> CommandResult:
     """Run the command on manifests from standard input."""
     return memqos("plan-cgroups", "-f", "-", "-o", output, *options, stdin=manifests)
 
 
-def files(answer: Answer) -> dict[str, dict[str, str]]:
+def files(result: CommandResult) -> dict[str, dict[str, str]]:
     """Return the planned files by cgroup role."""
-    return {cgroup["role"]: cgroup["files"] for cgroup in answer.json["cgroups"]}
+    return {cgroup["role"]: cgroup["files"] for cgroup in result.json["cgroups"]}
 
 
-def codes(answer: Answer) -> list[str]:
+def codes(result: CommandResult) -> list[str]:
     """Return the codes of all warnings."""
-    return [warning["code"] for warning in answer.json["warnings"]]
+    return [warning["code"] for warning in result.json["warnings"]]
 
 
 def with_explicit_requests(spec: dict[str, Any]) -> dict[str, Any]:
@@ -145,19 +145,19 @@ NOT_STARTED = ("allocatable-zero", "pod-level-gate-off")
     "case", [case for case in cases_of_kind("plan") if case.id not in NOT_ADMITTED]
 )
 def test_plan_matches_vector(case: Any, write: Any) -> None:
-    answer = plan(stream(*manifests_of(case)), "--allow-empty", *options_of(case["input"], write))
+    result = plan(stream(*manifests_of(case)), "--allow-empty", *options_of(case["input"], write))
 
     if case["name"] in NOT_STARTED:
-        assert (answer.code, answer.json["cgroups"]) == (1, [])
+        assert (result.code, result.json["cgroups"]) == (1, [])
         return
-    has_errors = any(item["severity"] == "error" for item in answer.json["warnings"])
-    assert answer.code == int(has_errors)
-    actual, expected = files(answer), case["expect"]["cgroups"]
+    has_errors = any(item["severity"] == "error" for item in result.json["warnings"])
+    assert result.code == int(has_errors)
+    actual, expected = files(result), case["expect"]["cgroups"]
     for role, name in case.get("unasserted", []):
         actual.get(role, {}).pop(name, None)
         expected.get(role, {}).pop(name, None)
     assert actual == expected
-    document = answer.json
+    document = result.json
     classes = {
         item["pod"]: item["qosClass"]
         for item in document["cgroups"]
@@ -169,37 +169,37 @@ def test_plan_matches_vector(case: Any, write: Any) -> None:
 
 @pytest.mark.parametrize("case", cases_of_kind("config"))
 def test_config_validation_matches_vector(case: Any, write: Any) -> None:
-    answer = plan(stream(pod()), *options_of(case["input"], write))
+    result = plan(stream(pod()), *options_of(case["input"], write))
 
     rejections = [
         warning
-        for warning in answer.json["warnings"]
+        for warning in result.json["warnings"]
         if warning["message"].startswith("kubelet refuses to start: ")
     ]
     expect = case["expect"]
-    assert answer.code == (1 if expect["errors"] else 0)
+    assert result.code == (1 if expect["errors"] else 0)
     assert [warning["code"] for warning in rejections] == expect["errors"]
     for warning, message in zip(rejections, expect.get("messages", []), strict=False):
         assert warning["message"].endswith(message)
     if "effective" in expect:
         assert {
-            "MemoryQoS": answer.json["memoryQoS"],
-            "memoryThrottlingFactor": answer.json["memoryThrottlingFactor"],
-            "memoryReservationPolicy": answer.json["memoryReservationPolicy"],
+            "MemoryQoS": result.json["memoryQoS"],
+            "memoryThrottlingFactor": result.json["memoryThrottlingFactor"],
+            "memoryReservationPolicy": result.json["memoryReservationPolicy"],
         } == expect["effective"]
 
 
 @pytest.mark.parametrize("case", cases_of_kind("node"))
 def test_node_allocatable_matches_vector(case: Any, write: Any) -> None:
-    answer = plan(stream(pod()), *options_of(case["input"], write))
+    result = plan(stream(pod()), *options_of(case["input"], write))
 
     expect = case["expect"]
-    assert answer.json["nodeAllocatableBytes"] == expect["allocatableAbsolute"]
+    assert result.json["nodeAllocatableBytes"] == expect["allocatableAbsolute"]
     wanted = expect["kubepodsMemoryMax"]
-    if codes(answer) == ["reservation-exceeds-capacity"]:
-        assert (answer.code, files(answer)) == (1, {})
+    if codes(result) == ["reservation-exceeds-capacity"]:
+        assert (result.code, files(result)) == (1, {})
         return
-    assert files(answer)["kubepods"].get("memory.max") == (str(wanted) if wanted else None)
+    assert files(result)["kubepods"].get("memory.max") == (str(wanted) if wanted else None)
 
 
 @pytest.mark.parametrize("case", cases_of_kind("environment"))
@@ -211,14 +211,14 @@ def test_startup_warnings_match_vector(case: Any) -> None:
     ).encode()
 
     manifest = Path(__file__).parents[2] / "data" / "manifests" / "burstable.yaml"
-    answer = memqos(
+    result = memqos(
         *("plan-cgroups", "-f", manifest, "-o", "json", "--kubelet-config", "-"),
         *("--cgroup-version", str(inputs["cgroupVersion"]), *options),
         stdin=gates,
     )
 
     own = {"cgroup-v1", "kernel-livelock"}
-    assert [code for code in codes(answer) if code in own] == case["expect"]["warnings"]
+    assert [code for code in codes(result) if code in own] == case["expect"]["warnings"]
 
 
 @pytest.mark.parametrize("case", cases_of_kind("path"))
@@ -236,33 +236,33 @@ def test_cgroup_paths_match_vector(case: Any, write: Any) -> None:
     manifest["metadata"]["uid"] = inputs.get("podUID", "u")
     manifest["status"] = {"qosClass": inputs.get("qosClass", "Burstable")}
 
-    answer = plan(stream(manifest), "--kubelet-config", write("kubelet.json", config))
+    result = plan(stream(manifest), "--kubelet-config", write("kubelet.json", config))
 
-    if inputs.get("reservedCgroup", "").endswith(".service") and answer.code == 1:
-        assert codes(answer) == ["reserved-service"]
-        assert expect["reserved"] in answer.json["warnings"][0]["message"]
+    if inputs.get("reservedCgroup", "").endswith(".service") and result.code == 1:
+        assert codes(result) == ["reserved-service"]
+        assert expect["reserved"] in result.json["warnings"][0]["message"]
         return
     names = {"pod:Pod/default/p": "pod", "system-reserved": "reserved"}
     actual = {
-        names.get(item["role"], item["role"]): item["path"] for item in answer.json["cgroups"]
+        names.get(item["role"], item["role"]): item["path"] for item in result.json["cgroups"]
     }
     assert {name: actual[name] for name in expect} == expect
 
 
 @pytest.mark.parametrize("case", cases_of_kind("quantity"))
 def test_request_quantity_matches_vector(case: Any, write: Any) -> None:
-    answer = plan(
+    result = plan(
         stream(pod(**memory(case["input"]["text"]))),
         *("--kubelet-config", write("kubelet.json", TIERED)),
     )
 
     if case["input"]["text"] == "1Gi ":  # the API server trims a quantity before it parses it
-        assert files(answer)["pod:Pod/default/p"]["memory.low"] == str(1 << 30)
+        assert files(result)["pod:Pod/default/p"]["memory.low"] == str(1 << 30)
     elif "error" in case["expect"] or case["expect"]["bytes"] < 0:
-        assert answer.code == 3
-        assert "line 2: $.spec.containers[0].resources.requests.memory: " in answer.err
+        assert result.code == 3
+        assert "line 2: $.spec.containers[0].resources.requests.memory: " in result.err
     else:
-        low = files(answer)["pod:Pod/default/p"].get("memory.low", "0")
+        low = files(result)["pod:Pod/default/p"].get("memory.low", "0")
         assert low == str(case["expect"]["bytes"])
 
 
@@ -304,7 +304,7 @@ def test_diff_timing_matches_vector(case: Any, write: Any) -> None:
         "pod:g": pod("g", requests=resources, limits=resources),
     }
 
-    answer = plan(
+    result = plan(
         stream(*(manifest for role, manifest in pods.items() if role in inputs["before"])),
         *("--kubelet-config", write("now.json", before), "--kubelet-version", "1.37"),
         *("--diff", write("then.json", inputs["config"]), "--capacity", "memory=16Gi"),
@@ -313,7 +313,7 @@ def test_diff_timing_matches_vector(case: Any, write: Any) -> None:
 
     changes = {
         (item["role"].replace("Pod/default/", ""), item["file"]): item
-        for item in answer.json["changes"]
+        for item in result.json["changes"]
     }
     reached = set().union(*(REACHED[event] for event in inputs["events"]))
     after = {}
@@ -360,9 +360,9 @@ def test_tree_output_nests_pods_by_qos_class(write: Any) -> None:
 def test_table_output_has_one_exact_row_per_cgroup(write: Any) -> None:
     options = ("--kubelet-config", write("k.json", TIERED), "--capacity", "memory=32Gi")
 
-    answer = plan(stream(pod("b", **memory("128Mi", "256Mi"))), *options, output="table")
+    result = plan(stream(pod("b", **memory("128Mi", "256Mi"))), *options, output="table")
 
-    rows = [line.split() for line in answer.out.splitlines()]
+    rows = [line.split() for line in result.out.splitlines()]
     assert " ".join(rows[0]) == "CGROUP QOS CLASS MIN LOW HIGH MAX SWAP.MAX OOM.GROUP"
     assert rows[1] == ["kubepods", "-", "134217728", "134217728", "-", "34359738368", "-", "-"]
     assert rows[-1] == [
@@ -374,19 +374,19 @@ def test_table_output_has_one_exact_row_per_cgroup(write: Any) -> None:
 def test_text_output_has_verdict_findings_and_summary(write: Any) -> None:
     config = {"memoryThrottlingFactor": 0.9}
 
-    answer = plan(
+    result = plan(
         stream(pod("b", **memory("128Mi"))),
         *("--kubelet-config", write("k.json", config), "--kernel", "5.4.0"),
         output="text",
     )
 
-    assert answer.code == 0
-    assert answer.out.startswith("OK: no errors, but 2 warnings")
-    assert re.findall(r"k.json:1:\s+warning\[(.+)\]", answer.out) == [
+    assert result.code == 0
+    assert result.out.startswith("OK: no errors, but 2 warnings")
+    assert re.findall(r"k.json:1:\s+warning\[(.+)\]", result.out) == [
         "kernel-livelock",
         "throttled-without-swap",
     ]
-    assert answer.out.splitlines()[-1] == "1 pod, 1 container, 0 errors, 2 warnings"
+    assert result.out.splitlines()[-1] == "1 pod, 1 container, 0 errors, 2 warnings"
 
 
 def test_repeated_findings_are_limited_to_five(write: Any) -> None:
@@ -404,12 +404,12 @@ def test_rejected_config_shows_the_error_instead_of_a_table(write: Any) -> None:
     options = ("--kubelet-config", write("k.json", {"memoryThrottlingFactor": 1.5}))
 
     for output in ("text", "tree", "table"):
-        answer = plan(stream(pod()), *options, output=output)
+        result = plan(stream(pod()), *options, output=output)
 
-        assert answer.code == 1
-        assert answer.out.startswith("FAIL: kubelet does not start")
-        assert "error[factor-range]" in answer.out
-        assert answer.out.endswith("\nNothing planned, 1 error, 0 warnings\n")
+        assert result.code == 1
+        assert result.out.startswith("FAIL: kubelet does not start")
+        assert "error[factor-range]" in result.out
+        assert result.out.endswith("\nNothing planned, 1 error, 0 warnings\n")
 
 
 def test_diff_groups_changes_by_event(write: Any) -> None:
@@ -549,7 +549,7 @@ def test_diff_reports_when_each_value_changes(
 ) -> None:
     current, version, proposed, next_version = sides
 
-    answer = plan(
+    result = plan(
         stream(pod("b", **memory("128Mi", "256Mi"))),
         *("--kubelet-config", write("now.json", current), "--kubelet-version", version),
         *("--diff", write("then.json", proposed), "--diff-version", next_version),
@@ -558,12 +558,12 @@ def test_diff_reports_when_each_value_changes(
 
     actual = {
         (item["role"], item["file"]): (item["before"], item["after"], item["when"])
-        for item in answer.json["changes"]
+        for item in result.json["changes"]
     }
     assert actual == changes
-    assert set(codes(answer)) - {"protection-node-wide", "throttled-without-swap"} == warnings
-    assert answer.json["kubeletVersion"] == next_version
-    assert answer.code == 0
+    assert set(codes(result)) - {"protection-node-wide", "throttled-without-swap"} == warnings
+    assert result.json["kubeletVersion"] == next_version
+    assert result.code == 0
 
 
 def test_diff_version_uses_the_node_in_the_manifests() -> None:
@@ -573,19 +573,19 @@ def test_diff_version_uses_the_node_in_the_manifests() -> None:
         "status": {"capacity": {"memory": "1Gi"}, "nodeInfo": {"kernelVersion": "5.4.17-el8"}},
     }
 
-    answer = plan(stream(node, pod()), "--kubelet-version", "1.36", "--diff-version", "v1.37.2")
+    result = plan(stream(node, pod()), "--kubelet-version", "1.36", "--diff-version", "v1.37.2")
 
-    assert answer.json["nodeAllocatableBytes"] == GIB
-    assert codes(answer) == ["kernel-livelock"]
+    assert result.json["nodeAllocatableBytes"] == GIB
+    assert codes(result) == ["kernel-livelock"]
 
 
 def test_diff_fails_if_either_config_is_rejected(write: Any) -> None:
     wrong, right = write("wrong.json", {"memoryThrottlingFactor": 2}), write("right.json", {})
 
     for current, proposed in ((wrong, right), (right, wrong)):
-        answer = plan(stream(pod()), "--kubelet-config", current, "--diff", proposed)
-        assert answer.code == 1
-        assert codes(answer).count("factor-range") == 1
+        result = plan(stream(pod()), "--kubelet-config", current, "--diff", proposed)
+        assert result.code == 1
+        assert codes(result).count("factor-range") == 1
 
 
 @pytest.mark.parametrize(
@@ -635,9 +635,9 @@ def test_fail_on_accepts_codes_and_severities(options: list[str], code: int, wri
     ],
 )
 def test_invalid_option_exits_2(options: list[str]) -> None:
-    answer = plan(stream(pod()), *options)
+    result = plan(stream(pod()), *options)
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (2, "", 1)
+    assert (result.code, result.out, result.err.count("\n")) == (2, "", 1)
 
 
 def test_missing_manifests_and_config_exit_2() -> None:
@@ -703,29 +703,29 @@ def test_malformed_manifest_exits_3_with_its_location(
     spec = "spec: {containers: [{name: c}]}\n"
     file.write_text(text.replace("{P}", spec))
 
-    answer = memqos("plan-cgroups", "-f", file)
+    result = memqos("plan-cgroups", "-f", file)
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
-    assert answer.err.startswith(f"memqos: {file}: ")
-    assert message in answer.err
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
+    assert result.err.startswith(f"memqos: {file}: ")
+    assert message in result.err
 
 
 def test_error_location_counts_from_the_start_of_the_stream() -> None:
     first = "apiVersion: v1\nkind: ConfigMap\ndata: {a: b}\n---\n"
     second = "kind: Pod\nmetadata: {name: a}\nspec:\n  containers:\n  - {}\n"
 
-    answer = plan(f"{first}{first}{second}".encode())
+    result = plan(f"{first}{first}{second}".encode())
 
-    assert answer.err == (
+    assert result.err == (
         "memqos: -: document 3: line 13: $.spec.containers[0].name: expected a string, got null\n"
     )
 
 
-def roles(answer: Answer) -> list[str]:
+def roles(result: CommandResult) -> list[str]:
     """Return the pods' roles in order."""
     return [
         cgroup["role"].removeprefix("pod:")
-        for cgroup in answer.json["cgroups"]
+        for cgroup in result.json["cgroups"]
         if cgroup["role"].startswith("pod:")
     ]
 
@@ -755,14 +755,14 @@ def test_every_workload_kind_is_planned(write: Any) -> None:
     )
     objects.append({"kind": "PodTemplate", "metadata": {"name": "x"}, "template": template})
 
-    answer = plan(stream(*objects), "--kubelet-config", write("k.json", {}))
+    result = plan(stream(*objects), "--kubelet-config", write("k.json", {}))
 
-    assert roles(answer) == [
+    assert roles(result) == [
         *(f"{kind}/default/x" for kind in kinds),
         "CronJob/team/x",
         "PodTemplate/default/x",
     ]
-    assert answer.err == ""
+    assert result.err == ""
 
 
 def test_nested_lists_and_items_without_a_kind_are_read() -> None:
@@ -771,9 +771,9 @@ def test_nested_lists_and_items_without_a_kind_are_read() -> None:
     inner = {"apiVersion": "v1", "kind": "PodList", "items": [bare]}
     outer = {"apiVersion": "v1", "kind": "List", "items": [item, inner, deployment("c")]}
 
-    answer = plan(json.dumps(outer).encode())
+    result = plan(json.dumps(outer).encode())
 
-    assert roles(answer) == ["Pod/default/a", "Pod/default/b", "Deployment/default/c"]
+    assert roles(result) == ["Pod/default/a", "Pod/default/b", "Deployment/default/c"]
     deep: dict[str, Any] = {"kind": "List", "items": []}
     for _ in range(20):
         deep = {"kind": "List", "items": [deep]}
@@ -795,10 +795,10 @@ def test_pod_list_skips_finished_pods_and_uses_static_pod_uids() -> None:
     finished_pod = {**pod("done"), "status": {"phase": "Succeeded"}}
     document = {"kind": "PodList", "apiVersion": "v1", "items": [live, mirror, finished_pod]}
 
-    answer = plan(json.dumps(document).encode(), "--cgroup-driver", "systemd")
+    result = plan(json.dumps(document).encode(), "--cgroup-driver", "systemd")
 
-    paths = {item["role"]: item["path"] for item in answer.json["cgroups"]}
-    assert roles(answer) == ["Pod/default/live", "Pod/default/mirror"]
+    paths = {item["role"]: item["path"] for item in result.json["cgroups"]}
+    assert roles(result) == ["Pod/default/live", "Pod/default/mirror"]
     assert paths["pod:Pod/default/live"].endswith("/kubepods-burstable-pod0a_1b.slice")
     assert paths["pod:Pod/default/mirror"].endswith("/kubepods-besteffort-podab12.slice")
 
@@ -837,12 +837,12 @@ def test_limit_range_runtime_class_and_node_apply_in_any_order(
     manifest["spec"]["runtimeClassName"] = "kata"
     objects = {**CLUSTER_OBJECTS, "pod": manifest}
 
-    answer = plan(
+    result = plan(
         stream(*(objects[name] for name in order)), "--kubelet-config", write("k.json", TIERED)
     )
 
-    assert answer.json["nodeAllocatableBytes"] == 8 * GIB
-    actual = files(answer)
+    assert result.json["nodeAllocatableBytes"] == 8 * GIB
+    actual = files(result)
     assert actual["container:Pod/team/p/c"]["memory.low"] == str(64 * MIB)
     assert actual["pod:Pod/team/p"] == {"memory.low": str((64 + 160) * MIB)}
 
@@ -851,11 +851,11 @@ def test_overhead_that_conflicts_with_the_runtime_class_exits_3() -> None:
     manifest = pod("p")
     manifest["spec"] |= {"runtimeClassName": "kata", "overhead": {"memory": "1Mi"}}
 
-    answer = plan(stream(CLUSTER_OBJECTS["class"], manifest))
+    result = plan(stream(CLUSTER_OBJECTS["class"], manifest))
 
-    assert answer.code == 3
-    assert "document 2: line " in answer.err
-    assert "overhead differs" in answer.err
+    assert result.code == 3
+    assert "document 2: line " in result.err
+    assert "overhead differs" in result.err
 
 
 def test_unknown_kinds_are_noted_or_rejected(write: Any) -> None:
@@ -868,11 +868,11 @@ def test_unknown_kinds_are_noted_or_rejected(write: Any) -> None:
         pod(),
     ]
 
-    answer = plan(stream(*objects), "--kubelet-config", write("k.json", {}))
+    result = plan(stream(*objects), "--kubelet-config", write("k.json", {}))
     strict = plan(stream(*objects), "--fail-on-unknown-kinds")
 
-    assert answer.code == 0
-    assert answer.err == (
+    assert result.code == 0
+    assert result.err == (
         "memqos: skipped unknown kinds: "
         "Prometheus.monitoring.coreos.com (2), StatefulSet.apps.kruise.io (1); if they create "
         "pods, pass the output of 'kubectl get pods -o yaml' or 'oc process'\n"
@@ -892,21 +892,21 @@ def test_validate_option_controls_unknown_fields(
     manifest["spec"]["containers"][0]["resorces"] = {}
     config = write("k.json", {"memoryReservationPolcy": "None", "maxPods": 5})
 
-    answer = plan(stream(manifest), "--kubelet-config", config, "--validate", validate)
+    result = plan(stream(manifest), "--kubelet-config", config, "--validate", validate)
 
-    assert (answer.code, answer.err.count("\n")) == (code, notes)
-    assert ("did you mean resources?" in answer.err) is bool(notes)
+    assert (result.code, result.err.count("\n")) == (code, notes)
+    assert ("did you mean resources?" in result.err) is bool(notes)
 
 
 def test_kustomization_is_reported_as_not_applied(tmp_path: Path) -> None:
     (tmp_path / "pod.yaml").write_bytes(stream(pod("web")))
     (tmp_path / "kustomization.yaml").write_text("namePrefix: prod-\nresources: [pod.yaml]\n")
 
-    answer = memqos("plan-cgroups", "-f", tmp_path, "-o", "json", "--fail-on-unknown-kinds")
+    result = memqos("plan-cgroups", "-f", tmp_path, "-o", "json", "--fail-on-unknown-kinds")
     named = memqos("plan-cgroups", "-f", tmp_path / "kustomization.yaml")
 
-    assert roles(answer) == ["Pod/default/web"]
-    assert f"not applied: {tmp_path / 'kustomization.yaml'};" in answer.err
+    assert roles(result) == ["Pod/default/web"]
+    assert f"not applied: {tmp_path / 'kustomization.yaml'};" in result.err
     assert named.code == 3
     assert "pass the output of 'kustomize build'" in named.err
 
@@ -921,13 +921,13 @@ def test_directory_is_read_recursively_in_sorted_order(tmp_path: Path) -> None:
     (tmp_path / "values.yaml").write_text("replicas: 3\non: push\n")
     (tmp_path / "list.json").write_text("[1]")
 
-    answer = memqos("plan-cgroups", "-f", tmp_path, "-o", "json")
+    result = memqos("plan-cgroups", "-f", tmp_path, "-o", "json")
     strict = memqos("plan-cgroups", "-f", tmp_path, "--fail-on-unknown-kinds")
 
     names = ("first", "second", "third", "fourth")
-    assert roles(answer) == [f"Pod/default/{name}" for name in names]
-    assert "skipped 2 documents without a Kubernetes object" in answer.err
-    assert f"Kubernetes object in {tmp_path / 'list.json'}" in answer.err
+    assert roles(result) == [f"Pod/default/{name}" for name in names]
+    assert "skipped 2 documents without a Kubernetes object" in result.err
+    assert f"Kubernetes object in {tmp_path / 'list.json'}" in result.err
     assert strict.code == 3
     assert "list.json" in strict.err
     (tmp_path / "empty").mkdir()
@@ -937,14 +937,14 @@ def test_directory_is_read_recursively_in_sorted_order(tmp_path: Path) -> None:
 def test_duplicate_names_merge_but_generated_names_do_not() -> None:
     generated = {**pod(), "metadata": {"generateName": "job-"}}
 
-    answer = plan(
+    result = plan(
         stream(pod(**memory("1Mi")), deployment(), pod(**memory("2Mi")), generated, generated)
     )
 
-    assert roles(answer) == [
+    assert roles(result) == [
         *("Pod/default/p", "Deployment/default/web", "Pod/default/job-*", "Pod/default/job-*#2")
     ]
-    assert "appear more than once: Pod/default/p\n" in answer.err
+    assert "appear more than once: Pod/default/p\n" in result.err
 
 
 def test_owned_objects_are_skipped_if_their_controller_is_present() -> None:
@@ -956,10 +956,10 @@ def test_owned_objects_are_skipped_if_their_controller_is_present() -> None:
         "ownerReferences": [{"kind": "Deployment", "name": "web", "controller": True}]
     }
 
-    answer = plan(stream(replica, replica_set, deployment("web")))
+    result = plan(stream(replica, replica_set, deployment("web")))
 
-    assert roles(answer) == ["Deployment/default/web"]
-    assert "skipped 2 objects: owned by a controller" in answer.err
+    assert roles(result) == ["Deployment/default/web"]
+    assert "skipped 2 objects: owned by a controller" in result.err
     assert roles(plan(stream(replica))) == ["Pod/default/web-1-a"]
 
 
@@ -986,8 +986,8 @@ def test_huge_replica_count_fails_only_with_replicas_option() -> None:
     many = stream(deployment(replicas=1_000_000_000))
 
     assert plan(many).code == 0
-    answer = plan(many, "--replicas")
-    assert (answer.code, answer.err.count("\n")) == (3, 1)
+    result = plan(many, "--replicas")
+    assert (result.code, result.err.count("\n")) == (3, 1)
 
 
 def test_sums_are_capped_at_int64(write: Any) -> None:
@@ -995,19 +995,19 @@ def test_sums_are_capped_at_int64(write: Any) -> None:
     (container,) = manifest["spec"]["containers"]
     manifest["spec"]["containers"].append({**container, "name": "other"})
 
-    answer = plan(stream(manifest), "--kubelet-config", write("k.json", TIERED))
+    result = plan(stream(manifest), "--kubelet-config", write("k.json", TIERED))
 
-    assert files(answer)["pod:Pod/default/p"] == {"memory.low": str(2**63 - 1)}
+    assert files(result)["pod:Pod/default/p"] == {"memory.low": str(2**63 - 1)}
 
 
 def test_empty_input_exits_3_unless_an_empty_list_is_allowed() -> None:
     for text in (b"", b"# nothing\n---\n"):
-        answer = plan(text)
-        assert (answer.code, answer.out) == (3, "")
+        result = plan(text)
+        assert (result.code, result.out) == (3, "")
     assert plan(stream()).code == 3
-    answer = plan(stream(), "--allow-empty")
-    assert (answer.code, roles(answer)) == (0, [])
-    assert "no pods or workloads" in answer.err
+    result = plan(stream(), "--allow-empty")
+    assert (result.code, roles(result)) == (0, [])
+    assert "no pods or workloads" in result.err
 
 
 def test_capacity_overrides_node_file_which_overrides_manifests(write: Any) -> None:
@@ -1032,13 +1032,13 @@ def test_capacity_overrides_node_file_which_overrides_manifests(write: Any) -> N
 
 
 def test_node_file_without_a_linux_node_exits_3(write: Any) -> None:
-    answer = plan(stream(pod()), "--node-file", write("pod.json", pod()))
+    result = plan(stream(pod()), "--node-file", write("pod.json", pod()))
 
-    assert answer.code == 3
-    assert "pod.json: no v1 Node found" in answer.err
+    assert result.code == 3
+    assert "pod.json: no v1 Node found" in result.err
     windows = {"metadata": {"name": "w"}, "status": {"nodeInfo": {"operatingSystem": "windows"}}}
-    answer = plan(stream(pod()), "--node-file", write("w.json", {"kind": "Node", **windows}))
-    assert (answer.code, answer.err) == (3, "memqos: node w runs Windows, which has no cgroups\n")
+    result = plan(stream(pod()), "--node-file", write("w.json", {"kind": "Node", **windows}))
+    assert (result.code, result.err) == (3, "memqos: node w runs Windows, which has no cgroups\n")
 
 
 @pytest.mark.parametrize(("name", "drained"), [("node-7", "node-7"), (None, "NODE")])
@@ -1046,9 +1046,9 @@ def test_drain_command_names_the_node_of_the_pods(name: Any, drained: str, write
     manifest = pod(**memory("1Gi", "2Gi"))
     manifest["spec"]["nodeName"] = name
     files = [write("now.json", {"memoryThrottlingFactor": 0.9}), write("then.json", OFF)]
-    answer = plan(stream(manifest), "--kubelet-config", files[0], "--diff", files[1])
+    result = plan(stream(manifest), "--kubelet-config", files[0], "--diff", files[1])
 
-    (step,) = [i["next"] for i in answer.json["warnings"] if i["code"] == "stale-throttling"]
+    (step,) = [i["next"] for i in result.json["warnings"] if i["code"] == "stale-throttling"]
     assert step["command"] == f"kubectl drain {drained} --ignore-daemonsets"
 
 
@@ -1056,10 +1056,10 @@ def test_drain_command_names_the_node_of_the_pods(name: Any, drained: str, write
 def test_unknown_cgroup_driver_exits_3(text: str, tmp_path: Path) -> None:
     (tmp_path / "k.yaml").write_text(f"kind: KubeletConfiguration\n{text}\n")
 
-    answer = plan(stream(pod()), "--kubelet-config", tmp_path / "k.yaml")
+    result = plan(stream(pod()), "--kubelet-config", tmp_path / "k.yaml")
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
-    assert f"{tmp_path}/k.yaml: line 2: $.cgroupDriver: " in answer.err
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
+    assert f"{tmp_path}/k.yaml: line 2: $.cgroupDriver: " in result.err
 
 
 @pytest.mark.parametrize(
@@ -1071,18 +1071,18 @@ def test_unknown_cgroup_driver_exits_3(text: str, tmp_path: Path) -> None:
     ],
 )
 def test_mistyped_capacity_gets_a_suggestion(capacity: str, message: str) -> None:
-    answer = plan(stream(pod()), "--capacity", capacity)
+    result = plan(stream(pod()), "--capacity", capacity)
 
-    assert (answer.code, answer.out) == (2, "")
-    assert message in answer.err
+    assert (result.code, result.out) == (2, "")
+    assert message in result.err
 
 
 @pytest.mark.parametrize("option", ["--kubelet-config", "--diff", "--node-file", "-f"])
 def test_missing_file_exits_3_with_its_name(option: str, tmp_path: Path) -> None:
-    answer = plan(stream(pod()), option, tmp_path / "missing")
+    result = plan(stream(pod()), option, tmp_path / "missing")
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
-    assert str(tmp_path / "missing") in answer.err
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
+    assert str(tmp_path / "missing") in result.err
 
 
 @pytest.mark.parametrize("output", ["text", "github"])
@@ -1091,10 +1091,10 @@ def test_oversized_pod_is_reported_once(tmp_path: Path, output: str) -> None:
     config.write_text(json.dumps(TIERED))
     pods.write_bytes(stream(pod(**memory("17Gi", "34Gi"))))
 
-    answer = memqos(
+    result = memqos(
         *("plan-cgroups", str(pods), "--kubelet-config", str(config)),
         *("--capacity", "16Gi", "-o", output),
     )
 
-    assert answer.code == 1
-    assert answer.out.count("17Gi, but only") == 1
+    assert result.code == 1
+    assert result.out.count("17Gi, but only") == 1

@@ -10,7 +10,7 @@ import pytest
 from jsonschema import Draft4Validator, FormatChecker
 
 from memqos_cli.commands import plan_cgroups
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 from tests.support.tools import run_tool
 
 
@@ -63,7 +63,7 @@ def workspace(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def run(output: str, *options: str, manifests: str = "./my pods/100%.yaml") -> Answer:
+def run(output: str, *options: str, manifests: str = "./my pods/100%.yaml") -> CommandResult:
     """Plan the manifests on a 1900Mi node, which is too small for their requests."""
     return memqos(
         *("plan-cgroups", "-f", manifests, "--kubelet-config", "kubelet.yaml", "-o", output),
@@ -160,15 +160,15 @@ spec: {template: {spec: {containers: [{name: c, resources: {limits: {memory: 1}}
 
 def locations(text: str, source: str) -> set[tuple[str, str]]:
     """Return the file and line of each limit-below-page annotation."""
-    answer = memqos(
+    result = memqos(
         *("plan-cgroups", "-f", "-", "-o", "github", "--source-dir", source, "--capacity"),
         *("memory=4Gi", "--kubelet-config", "kubelet.yaml"),
         stdin=text.encode(),
     )
-    assert ("findings have no line numbers" in answer.err) == (
+    assert ("findings have no line numbers" in result.err) == (
         "/db/" in text
     )  # which is not there
-    return set(re.findall(r"file=([^,]+),line=(\d+),title=memqos limit-below-page", answer.out))
+    return set(re.findall(r"file=([^,]+),line=(\d+),title=memqos limit-below-page", result.out))
 
 
 def test_helm_findings_point_to_the_template(workspace: Path) -> None:
@@ -239,9 +239,9 @@ def test_kustomize_findings_prefer_the_longest_matching_name(workspace: Path) ->
 def test_stdin_without_origins_suggests_origin_annotations() -> None:
     text = DEPLOYMENT.encode()
 
-    answer = memqos("plan-cgroups", "-f", "-", "-o", "sarif", stdin=text)
+    result = memqos("plan-cgroups", "-f", "-", "-o", "sarif", stdin=text)
 
-    assert "buildMetadata: [originAnnotations]" in answer.err
+    assert "buildMetadata: [originAnnotations]" in result.err
     assert "buildMetadata" not in memqos("plan-cgroups", "-f", "-", stdin=text).err
 
 
@@ -311,9 +311,9 @@ def test_sarif_uses_a_file_uri_for_an_absolute_path(workspace: Path) -> None:
 
 @pytest.mark.usefixtures("workspace")
 def test_github_annotations_escape_their_properties() -> None:
-    answer = run("github")
+    result = run("github")
 
-    lines = answer.out.splitlines()
+    lines = result.out.splitlines()
     assert len(lines) == 5
     pattern = r"::(notice|warning|error) ((?:[a-z]+=[^,:]*,?)+)::(.+)"
     by_code = {}
@@ -329,8 +329,8 @@ def test_github_annotations_escape_their_properties() -> None:
         "memqos min-equals-max": ("warning", "./my pods/100%25.yaml", "7"),
         "memqos request-near-limit": ("notice", "./my pods/100%25.yaml", "17"),
     }
-    assert "is 100% of" not in answer.out
-    assert "100%25 of the limit" in answer.out
+    assert "is 100% of" not in result.out
+    assert "100%25 of the limit" in result.out
 
 
 HOSTILE_NAME = 'a\x1b[31m\n::error::x,y:"<&>]]>\u2028%0A'
@@ -350,20 +350,20 @@ def test_hostile_file_names_are_escaped(output: str, tmp_path: Path) -> None:
     path.write_text(json.dumps(manifest))
     (tmp_path / "k.yaml").write_text(CONFIG)
 
-    answer = memqos(
+    result = memqos(
         *("plan-cgroups", "-f", path, "--kubelet-config", tmp_path / "k.yaml", "-o", output),
     )
 
-    assert answer.code == 0
-    assert "\x1b" not in answer.out
+    assert result.code == 0
+    assert "\x1b" not in result.out
     if output == "junit":
-        names = [case.get("name") for case in ET.fromstring(answer.out).iter("testcase")]
+        names = [case.get("name") for case in ET.fromstring(result.out).iter("testcase")]
         assert len(names) == 2
     elif output == "github":
-        assert len(answer.out.splitlines()) == 2
-        assert not any(line.startswith("::error") for line in answer.out.splitlines())
+        assert len(result.out.splitlines()) == 2
+        assert not any(line.startswith("::error") for line in result.out.splitlines())
     elif output in ("json", "sarif"):
-        assert json.loads(answer.out)
+        assert json.loads(result.out)
 
 
 def test_lone_surrogate_in_a_name_exits_3() -> None:

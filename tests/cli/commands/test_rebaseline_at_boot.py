@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.examples import EXAMPLES, STATIC_CONFIG
 from tests.support.processes import POD_CGROUP, add_process
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 
 
 STATE = "var/lib/kubelet/memory_manager_state"
@@ -25,7 +25,7 @@ def root(tmp_path: Path) -> Path:
     return node
 
 
-def boot(root: Path, *options: str) -> Answer:
+def boot(root: Path, *options: str) -> CommandResult:
     textfile = f"--textfile={root}/memqos.prom"
     return memqos("rebaseline-checkpoint", "--root", root, "--write", textfile, *options)
 
@@ -73,18 +73,18 @@ def test_invalid_input_clears_the_previous_metrics(root: Path) -> None:
 
 
 def test_unwritable_textfile_does_not_prevent_the_write(root: Path) -> None:
-    answer = boot(root, f"--textfile={root}/missing/memqos.prom", "-ojson")
+    result = boot(root, f"--textfile={root}/missing/memqos.prom", "-ojson")
 
-    assert (answer.code, answer.json["written"]) == (0, True)
-    assert "cannot write the metrics" in answer.err
+    assert (result.code, result.json["written"]) == (0, True)
+    assert "cannot write the metrics" in result.err
 
 
 def test_configured_tolerance_is_respected(root: Path) -> None:
     configure_tolerance(root, "8Mi")
 
-    answer = boot(root, "-ojson")
+    result = boot(root, "-ojson")
 
-    assert (answer.code, answer.json["written"]) == (1, False)
+    assert (result.code, result.json["written"]) == (1, False)
     assert metrics(root)["memqos_kubelet_starts"] == 0
 
 
@@ -95,10 +95,10 @@ def test_five_losses_of_100_mib_warn_from_the_second(root: Path) -> None:
     for count in range(1, 6):
         meminfo.write_text(f"Node 0 MemTotal: {(2000 - count * 100) * 1024} kB\n")
 
-        answer = boot(root)
+        result = boot(root)
 
-        assert answer.code == 0
-        assert (f"has lost {count}00" in answer.err) == (count > 1)
+        assert result.code == 0
+        assert (f"has lost {count}00" in result.err) == (count > 1)
 
 
 @pytest.mark.parametrize(
@@ -155,9 +155,9 @@ def test_root_dir_in_a_supplied_file_is_honored(flags: str, root: Path) -> None:
     (root / "flags").write_text(flags)
     options = [f"--kubelet-config={root / name}" for name in (CONFIG, "flags")]
 
-    answer = memqos("validate-checkpoint", "--root", root, *options, "-ojson")
+    result = memqos("validate-checkpoint", "--root", root, *options, "-ojson")
 
-    assert answer.json["reason"] == "total_differs"
+    assert result.json["reason"] == "total_differs"
 
 
 def test_kubelets_that_disagree_require_a_configuration(root: Path) -> None:
@@ -165,8 +165,8 @@ def test_kubelets_that_disagree_require_a_configuration(root: Path) -> None:
     add_process(root, 8, "kubelet", "--v=2")
     command = ("validate-checkpoint", f"--root={root}")
 
-    answer = memqos(*command)
+    result = memqos(*command)
 
-    assert answer.code == 3
-    assert "--kubelet-config" in answer.err
+    assert result.code == 3
+    assert "--kubelet-config" in result.err
     assert memqos(*command, "--kubelet-config", root / CONFIG).code == 1

@@ -92,10 +92,10 @@ def test_tolerated_vector_is_rewritten_to_the_expected_bytes(
 
 def test_dry_run_lists_the_changes_and_writes_nothing(root: Path) -> None:
     before = (root / STATE).read_bytes()
-    answer = memqos("rebaseline-checkpoint", "--root", root, "-o", "wide")
-    assert answer.code == 0
-    assert "$.machineState.0.memoryMap.memory.total         1055453184   1016893440" in answer.out
-    assert re.findall(r"\$\S+", answer.out) == [
+    result = memqos("rebaseline-checkpoint", "--root", root, "-o", "wide")
+    assert result.code == 0
+    assert "$.machineState.0.memoryMap.memory.total         1055453184   1016893440" in result.out
+    assert re.findall(r"\$\S+", result.out) == [
         f"$.machineState.{node}.memoryMap.memory.{name}"
         for node in (0, 1)
         for name in ("total", "allocatable", "free")
@@ -116,35 +116,35 @@ def test_checkpoint_that_is_not_tolerated_is_left_unchanged(
     root: Path, options: list[str], message: str
 ) -> None:
     before = (root / STATE).read_bytes()
-    answer = memqos("rebaseline-checkpoint", "--root", root, "--write", "--force", *options)
-    assert answer.code == 1
-    assert message in " ".join(answer.out.split())
+    result = memqos("rebaseline-checkpoint", "--root", root, "--write", "--force", *options)
+    assert result.code == 1
+    assert message in " ".join(result.out.split())
     assert (root / STATE).read_bytes() == before
 
 
 @pytest.mark.parametrize("command", ["validate-checkpoint", "rebaseline-checkpoint"])
 def test_auto_tolerance_without_kernel_addresses_exits_3(command: str, root: Path) -> None:
     (root / "proc/iomem").write_text("00000000-00000000 : Kernel code\n")
-    answer = memqos(command, "--root", root, "--drift-tolerance", "auto")
-    assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
-    assert "which is unknown: " in answer.err
+    result = memqos(command, "--root", root, "--drift-tolerance", "auto")
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
+    assert "which is unknown: " in result.err
 
 
 def test_archive_cannot_be_written(root: Path, tmp_path: Path) -> None:
     archive = shutil.make_archive(str(tmp_path / "node"), "tar", root)
     for options, code in (([], 0), (["--write"], 2)):
-        answer = memqos("rebaseline-checkpoint", "--root", archive, *options)
-        assert answer.code == code
-        assert "on the node, or on the unpacked files" in answer.out + answer.err
+        result = memqos("rebaseline-checkpoint", "--root", archive, *options)
+        assert result.code == code
+        assert "on the node, or on the unpacked files" in result.out + result.err
 
 
 def test_running_kubelet_blocks_the_write_unless_forced(root: Path) -> None:
     (root / "proc" / "4711").mkdir()
     (root / "proc" / "4711" / "comm").write_text("kubelet\n", encoding="utf-8")
     (root / "proc" / "4711" / "cmdline").write_text("kubelet\0", encoding="utf-8")
-    answer = memqos("rebaseline-checkpoint", "--root", root, "--write")
-    assert answer.code == 1
-    assert "proc/4711: a kubelet is running" in " ".join(answer.out.split())
+    result = memqos("rebaseline-checkpoint", "--root", root, "--write")
+    assert result.code == 1
+    assert "proc/4711: a kubelet is running" in " ".join(result.out.split())
     assert memqos("rebaseline-checkpoint", "--root", root, "--write", "--force").code == 0
 
 
@@ -152,8 +152,8 @@ def test_write_needs_no_force_when_kubelet_is_stopped(root: Path) -> None:
     (root / "proc" / "1").mkdir()
     (root / "proc" / "1" / "comm").write_text("systemd\n", encoding="utf-8")
     (root / "proc" / "1" / "cmdline").write_text("/sbin/init\0", encoding="utf-8")
-    answer = memqos("rebaseline-checkpoint", "--root", root, "--write")
-    assert (answer.code, answer.out.split()[1]) == (0, "re-baselined")
+    result = memqos("rebaseline-checkpoint", "--root", root, "--write")
+    assert (result.code, result.out.split()[1]) == (0, "re-baselined")
 
 
 def test_temporary_file_of_a_killed_run_is_removed(root: Path) -> None:
@@ -176,17 +176,17 @@ def test_matching_checkpoint_exits_0_on_a_read_only_file_system(
         raise OSError(errno.EROFS, "Read-only file system")
 
     monkeypatch.setattr(os, "unlink", refuse)
-    answer = memqos(*command)
-    assert (answer.code, answer.out.split(".")[0], answer.err) == (
+    result = memqos(*command)
+    assert (result.code, result.out.split(".")[0], result.err) == (
         0,
         "OK: nothing to re-baseline",
         "",
     )
     (root / "var/lib/kubelet/.memory_manager_state.memqos").touch()
-    answer = memqos(*command)
-    assert (answer.code, answer.out.split(".")[0]) == (0, "OK: nothing to re-baseline")
-    assert "cannot remove a temporary file left by an earlier run" in answer.err
-    assert "Read-only file system" in answer.err
+    result = memqos(*command)
+    assert (result.code, result.out.split(".")[0]) == (0, "OK: nothing to re-baseline")
+    assert "cannot remove a temporary file left by an earlier run" in result.err
+    assert "Read-only file system" in result.err
 
 
 def test_excess_reservation_is_reported_when_there_is_nothing_to_write(root: Path) -> None:
@@ -194,33 +194,33 @@ def test_excess_reservation_is_reported_when_there_is_nothing_to_write(root: Pat
     (root / "var/lib/kubelet/config.yaml").write_text(config)
     (root / STATE).write_text('{"policyName":"None","machineState":{},"checksum":0}')
 
-    answer = memqos("rebaseline-checkpoint", "--root", root)
+    result = memqos("rebaseline-checkpoint", "--root", root)
 
-    assert answer.code == 0
-    assert answer.out.startswith("OK: nothing to re-baseline, but another check fails.")
-    assert "error[reservation-exceeds-capacity]" in answer.out
+    assert result.code == 0
+    assert result.out.startswith("OK: nothing to re-baseline, but another check fails.")
+    assert "error[reservation-exceeds-capacity]" in result.out
 
 
 def test_refusal_goes_to_stderr_with_json_output(root: Path) -> None:
     (root / "var/lib/kubelet/pods").mkdir()
-    answer = memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json")
-    assert (answer.code, answer.json["written"], answer.json["verdict"]) == (1, False, "tolerated")
-    assert answer.err.startswith("memqos: refused: ")
-    assert "cannot tell whether a kubelet is running" in answer.err
+    result = memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json")
+    assert (result.code, result.json["written"], result.json["verdict"]) == (1, False, "tolerated")
+    assert result.err.startswith("memqos: refused: ")
+    assert "cannot tell whether a kubelet is running" in result.err
 
 
 def test_missing_backup_directory_is_named(root: Path) -> None:
     options = ["--write", "--force", "--backup-dir", str(root / "nowhere")]
-    answer = memqos("rebaseline-checkpoint", "--root", root, *options)
-    assert (answer.code, answer.out) == (3, "")
-    assert answer.err == f"memqos: {root}/nowhere: No such file or directory\n"
+    result = memqos("rebaseline-checkpoint", "--root", root, *options)
+    assert (result.code, result.out) == (3, "")
+    assert result.err == f"memqos: {root}/nowhere: No such file or directory\n"
 
 
 def test_conflicting_options_exit_2(root: Path) -> None:
     for options in (["-", "--write"], ["--no-backup", "--backup-dir", "x"]):
-        answer = memqos("rebaseline-checkpoint", "--root", root, *options)
-        assert answer.code == 2
-        assert answer.err.count("\n") == 1
+        result = memqos("rebaseline-checkpoint", "--root", root, *options)
+        assert result.code == 2
+        assert result.err.count("\n") == 1
 
 
 def test_v3_file_stays_readable_for_old_and_new_kubelets(root: Path) -> None:
@@ -228,8 +228,8 @@ def test_v3_file_stays_readable_for_old_and_new_kubelets(root: Path) -> None:
     config = config.replace("featureGates:\n  MemoryManagerDriftTolerance: true\n", "")
     (root / "var/lib/kubelet/config.yaml").write_text(config, encoding="utf-8")
     options = ["--root", str(root), "--kubelet-version", "1.36", "--drift-tolerance", "auto"]
-    answer = memqos("rebaseline-checkpoint", *options, "--write", "--force")
-    assert answer.code == 0, answer
+    result = memqos("rebaseline-checkpoint", *options, "--write", "--force")
+    assert result.code == 0, result
     data = (root / STATE).read_bytes()
     for minor, format_ in ((38, Format.V3), (36, Format.V1), (35, Format.V1)):
         loaded = load(data, minor_version=minor)
@@ -254,9 +254,9 @@ def test_v3_file_with_contradictory_legacy_fields_is_refused(root: Path) -> None
     (root / STATE).write_text(json.dumps({**document, **copy}), encoding="utf-8")
     options = ["--kubelet-version", "1.36", "--drift-tolerance", "auto"]
     (root / "var/lib/kubelet/config.yaml").unlink()
-    answer = memqos("rebaseline-checkpoint", "--root", root, *options, "--write", "--force")
-    assert answer.code == 1
-    assert "contradict" in answer.out or "the verdict is" in answer.out
+    result = memqos("rebaseline-checkpoint", "--root", root, *options, "--write", "--force")
+    assert result.code == 1
+    assert "contradict" in result.out or "the verdict is" in result.out
 
 
 def test_write_is_reported_on_stderr_when_stdout_fails(root: Path) -> None:

@@ -14,13 +14,13 @@ from tests.support.program import memqos
 
 
 def test_recorded_storm_triggers_once() -> None:
-    answer = memqos("replay-oom", STORM, "-o", "json")
-    assert answer.code == 0
-    fired = [step for step in answer.json["steps"] if step["outcome"] == "fire"]
+    result = memqos("replay-oom", STORM, "-o", "json")
+    assert result.code == 0
+    fired = [step for step in result.json["steps"] if step["outcome"] == "fire"]
     assert len(fired) == 1
     assert [clause["value"] for clause in fired[0]["clauses"]] == [True, True, True]
-    assert answer.json["summary"]["victims"] == [fired[0]["victim"]]
-    assert answer.json["layout"] == "talos"
+    assert result.json["summary"]["victims"] == [fired[0]["victim"]]
+    assert result.json["layout"] == "talos"
     text = memqos("replay-oom", STORM)
     assert "60 samples: 1 fire, 59 no-fire" in text.out
 
@@ -72,17 +72,17 @@ def test_each_guard_protects_a_pod_in_replay_and_select_victim(tmp_path: Path) -
                 (root / path / name).write_text(text)
         options = [never if item == "UID" else item for item in arguments]
         victim = f"/sys/fs/cgroup/kubepods/besteffort/pod{other}"
-        answer = memqos("replay-oom", recording, "--trigger", "true", *options, "-o", "json")
-        assert answer.json["summary"]["victims"] == [victim]
-        answer = memqos("select-victim", "--cgroup-root", root, *options, "-o", "json")
-        assert answer.json["victim"]["path"] == victim
+        result = memqos("replay-oom", recording, "--trigger", "true", *options, "-o", "json")
+        assert result.json["summary"]["victims"] == [victim]
+        result = memqos("select-victim", "--cgroup-root", root, *options, "-o", "json")
+        assert result.json["victim"]["path"] == victim
 
 
 def test_diff_replays_both_configurations(tmp_path: Path) -> None:
     config = config_file(tmp_path, triggerExpression="false")
-    answer = memqos("replay-oom", STORM, "--diff", config, "-o", "json")
-    assert answer.json["summary"]["outcomes"]["fire"] == 1
-    assert answer.json["compared"]["summary"]["outcomes"] == {"no-fire": 60}
+    result = memqos("replay-oom", STORM, "--diff", config, "-o", "json")
+    assert result.json["summary"]["outcomes"]["fire"] == 1
+    assert result.json["compared"]["summary"]["outcomes"] == {"no-fire": 60}
     text = memqos("replay-oom", STORM, "--diff", config)
     assert "60 samples: 60 no-fire" in text.out.partition("Proposed configuration")[2]
     assert memqos("replay-oom", "-", "--diff", config).code == 2
@@ -106,8 +106,8 @@ def test_stdin_accepts_plain_and_gzipped_recordings() -> None:
 
 
 def test_metrics_use_class_names_and_nanoseconds() -> None:
-    answer = memqos("replay-oom", STORM, "--metrics", "-o", "json")
-    metrics = answer.json["steps"][33]["metrics"]
+    result = memqos("replay-oom", STORM, "--metrics", "-o", "json")
+    metrics = result.json["steps"][33]["metrics"]
     assert len(metrics) == 39
     assert metrics["qos_memory_full_avg10"]["System"] > 5
     assert metrics["time_since_trigger"] == 2**63 - 1
@@ -121,9 +121,9 @@ def test_unprintable_cgroup_name_is_escaped(tmp_path: Path, character: int, outp
     path = tmp_path / "r.jsonl"
     path.write_text(json.dumps(sample) + "\n")
     plot = ("--plot", tmp_path / "r.svg")
-    answer = memqos("replay-oom", path, "--trigger", "true", "-o", output, *plot)
-    assert (answer.code, answer.err) == (0, "")
-    assert "kubepods/besteffort/pod" in answer.out
+    result = memqos("replay-oom", path, "--trigger", "true", "-o", output, *plot)
+    assert (result.code, result.err) == (0, "")
+    assert "kubepods/besteffort/pod" in result.out
     svg = ET.parse(tmp_path / "r.svg").getroot()
     shown = chr(character).encode("unicode_escape").decode()
     assert f"would kill pod{shown} (" in "".join(svg.itertext())
@@ -148,8 +148,8 @@ def test_wall_clock_times_survive_a_watcher_restart(tmp_path: Path) -> None:
     times = ((0, 1e9), (5, 1e9 + 5), (0, 1e9 + 20))
     path.write_text("".join(f'{{"t": {t}, "time": {time}, "tree": {{}}}}\n' for t, time in times))
     options = ("--trigger", "true", "--layout", "talos")
-    answer = memqos("replay-oom", path, *options, "--plot", tmp_path / "r.svg")
-    assert "2001-09-09 01:47:00 UTC   no eligible pod" in answer.out
+    result = memqos("replay-oom", path, *options, "--plot", tmp_path / "r.svg")
+    assert "2001-09-09 01:47:00 UTC   no eligible pod" in result.out
     steps = memqos("replay-oom", path, *options, "-o", "json").json["steps"]
     assert [step["time"] for step in steps] == [1e9, 1e9 + 5, 1e9 + 20]
     svg = (tmp_path / "r.svg").read_text("utf-8")
@@ -184,7 +184,7 @@ def test_malformed_recording_exits_3_with_one_line(
 ) -> None:
     path = tmp_path / "r"
     path.write_bytes(data)
-    answer = memqos("replay-oom", path)
-    assert (answer.code, answer.out) == (3, "")
-    assert len(answer.err.splitlines()) == 1
-    assert location in answer.err
+    result = memqos("replay-oom", path)
+    assert (result.code, result.out) == (3, "")
+    assert len(result.err.splitlines()) == 1
+    assert location in result.err

@@ -60,19 +60,19 @@ def fleet(directory: Path, count: int) -> Path:
     ("option", "value"), [("--selector", 'pool="db"'), ("--at", "2026-12-17T03:00:00Z")]
 )
 def test_prometheus_option_without_prometheus_is_a_usage_error(option: str, value: str) -> None:
-    answer = memqos(COMMAND, NODES, option, value)
+    result = memqos(COMMAND, NODES, option, value)
 
-    assert (answer.code, answer.out) == (2, "")
-    assert f"{option} needs --prometheus" in answer.err
+    assert (result.code, result.out) == (2, "")
+    assert f"{option} needs --prometheus" in result.err
 
 
 def test_json_has_counts_drift_and_histogram() -> None:
-    answer = memqos(COMMAND, NODES, "-o", "json")
-    report = answer.json
+    result = memqos(COMMAND, NODES, "-o", "json")
+    report = result.json
 
-    assert answer.code == 1
-    assert "3 of 3 nodes: This verdict assumes a kubelet with KEP-6232" in answer.err
-    assert problems(answer.err) == ""
+    assert result.code == 1
+    assert "3 of 3 nodes: This verdict assumes a kubelet with KEP-6232" in result.err
+    assert problems(result.err) == ""
     assert [Path(node["name"]).name for node in report["nodes"]] == [
         "corrupt",
         "drifted",
@@ -116,27 +116,27 @@ def test_node_results_match_validate_checkpoint() -> None:
 
 @pytest.mark.parametrize("output", ["json", "yaml"])
 def test_report_without_readable_inputs_matches_the_schema(output: str, tmp_path: Path) -> None:
-    answer = memqos(COMMAND, tmp_path / "no", "-o", output)
-    report = yaml.safe_load(answer.out)
+    result = memqos(COMMAND, tmp_path / "no", "-o", output)
+    report = yaml.safe_load(result.out)
 
     validator("DriftReport").validate(report)
-    assert answer.code == 3
+    assert result.code == 3
     assert (report["nodes"], report["unreadable"]) == ([], 1)
     assert report["failures"][0]["name"] == str(tmp_path / "no")
 
 
 def test_text_lists_the_worst_node_first_and_hides_the_histogram() -> None:
-    answer = memqos(COMMAND, NODES)
+    result = memqos(COMMAND, NODES)
 
-    assert answer.code == 1
-    verdict, _, _, first, *_ = answer.out.splitlines()
+    assert result.code == 1
+    verdict, _, _, first, *_ = result.out.splitlines()
     assert verdict == "FAIL: kubelet would refuse to start on 2 of 3 nodes."
     assert first.startswith(str(NODES / "lost-dimm"))
     assert first.split()[-3:] == ["fails", "drift_exceeds_bound", "-521.7Mi"]
-    assert "drift_exceeds_bound       1" in answer.out
-    assert "Safety margin:  0 of 64Mi used" in answer.out
-    assert "Auto tolerance: 108Mi, exceeded by 1 NUMA node\n" in answer.out
-    assert "32Mi to 48Mi" not in answer.out
+    assert "drift_exceeds_bound       1" in result.out
+    assert "Safety margin:  0 of 64Mi used" in result.out
+    assert "Auto tolerance: 108Mi, exceeded by 1 NUMA node\n" in result.out
+    assert "32Mi to 48Mi" not in result.out
     assert "32Mi to 48Mi 3 #" in " ".join(memqos(COMMAND, NODES, "-o", "wide").out.split())
 
 
@@ -146,24 +146,24 @@ def test_text_reports_unknown_tolerances_pod_order_and_assumptions() -> None:
         + results(1, orderDependent=True, kernelImageBytes=64 << 20)
         + results(1, driftPerNode={"0": 1 << 31}, assumptions=["none found"])
     )
-    answer = memqos(COMMAND, "-", "-o", "wide", stdin=lines.encode())
+    result = memqos(COMMAND, "-", "-o", "wide", stdin=lines.encode())
 
-    assert "3 of 3 nodes: This verdict assumes a kubelet with KEP-6232" in answer.out
-    assert "unknown for 2 NUMA nodes" in " ".join(answer.out.split())
-    assert "108Mi to 128Mi, exceeded by 1 NUMA node" in answer.out
-    assert "decides the verdict on 1 node\n" in answer.out
-    assert "may fail" in answer.out
-    assert "1024Mi or more" in answer.out
-    assert "1 of 3 nodes: no kubelet configuration" in answer.out
+    assert "3 of 3 nodes: This verdict assumes a kubelet with KEP-6232" in result.out
+    assert "unknown for 2 NUMA nodes" in " ".join(result.out.split())
+    assert "108Mi to 128Mi, exceeded by 1 NUMA node" in result.out
+    assert "decides the verdict on 1 node\n" in result.out
+    assert "may fail" in result.out
+    assert "1024Mi or more" in result.out
+    assert "1 of 3 nodes: no kubelet configuration" in result.out
 
 
 def test_csv_has_one_row_per_numa_node_in_input_order(tmp_path: Path) -> None:
     (tmp_path / "r.jsonl").write_text(results(1))
-    answer = memqos(
+    result = memqos(
         COMMAND, NODES / "lost-dimm", tmp_path / "no", NODES / "corrupt", tmp_path / "r.jsonl",
         "-o", "csv",
     )  # fmt: skip
-    rows = list(csv.reader(io.StringIO(answer.out)))
+    rows = list(csv.reader(io.StringIO(result.out)))
     lost, bound = str(NODES / "lost-dimm"), str(BOUND)
 
     assert rows == [
@@ -179,8 +179,8 @@ def test_csv_has_one_row_per_numa_node_in_input_order(tmp_path: Path) -> None:
         ["n00000", "tolerated", "drift_within_bound", "0", "", "-4096", "", bound, "", ""],
         ["n00000", "tolerated", "drift_within_bound", "1", "", "4096", "", bound, "", ""],
     ]  # fmt: skip
-    assert answer.code == 1
-    assert problems(answer.err) == f"memqos: {tmp_path}/no: No such file or directory\n"
+    assert result.code == 1
+    assert problems(result.err) == f"memqos: {tmp_path}/no: No such file or directory\n"
 
 
 @pytest.mark.parametrize(
@@ -200,9 +200,9 @@ def test_csv_has_one_row_per_numa_node_in_input_order(tmp_path: Path) -> None:
 )
 def test_csv_escapes_formulas_and_control_characters(name: str, cell: str) -> None:
     document = json.loads(results(1)) | {"name": name}
-    answer = memqos(COMMAND, "-", "-o", "csv", stdin=json.dumps(document).encode())
+    result = memqos(COMMAND, "-", "-o", "csv", stdin=json.dumps(document).encode())
 
-    rows = list(csv.reader(io.StringIO(answer.out, newline="")))
+    rows = list(csv.reader(io.StringIO(result.out, newline="")))
     assert [len(row) for row in rows] == [10, 10, 10]
     assert [row[0] for row in rows[1:]] == [cell, cell]
     assert rows[1][5] == "-4096"
@@ -212,10 +212,10 @@ def test_csv_escapes_formulas_and_control_characters(name: str, cell: str) -> No
 def test_file_name_with_invalid_utf8_is_printed(output: str, tmp_path: Path) -> None:
     shutil.copytree(NODES / "drifted", tmp_path / os.fsdecode(b"\xff"))
 
-    answer = memqos(COMMAND, tmp_path, "-o", output)
+    result = memqos(COMMAND, tmp_path, "-o", output)
 
-    assert (answer.code, problems(answer.err)) == (0, "")
-    assert f"{tmp_path}/" in answer.out
+    assert (result.code, problems(result.err)) == (0, "")
+    assert f"{tmp_path}/" in result.out
 
 
 def test_node_with_two_snapshots_counts_once(tmp_path: Path) -> None:
@@ -229,12 +229,12 @@ def test_node_with_two_snapshots_counts_once(tmp_path: Path) -> None:
     paths = [tmp_path / "fleet", NODES, NODES / "drifted"]
 
     for command in (COMMAND, "forecast-reboot"):
-        answer = memqos(command, *paths, "-o", "json")
+        result = memqos(command, *paths, "-o", "json")
 
-        assert [Path(node["name"]).name for node in answer.json["nodes"]] == [
+        assert [Path(node["name"]).name for node in result.json["nodes"]] == [
             *("a-new.tar", "corrupt", "lost-dimm", "drifted"),
         ]
-        assert "skipped 2 snapshots superseded by newer ones\n" in answer.err
+        assert "skipped 2 snapshots superseded by newer ones\n" in result.err
 
 
 ZEROED = "00000000-00000000 : System RAM\n  00000000-00000000 : Kernel code\n"
@@ -253,12 +253,12 @@ def without_image(directory: Path, iomem: str | None) -> Path:
 def test_verdict_is_unknown_without_kernel_addresses(iomem: str | None, tmp_path: Path) -> None:
     node = without_image(tmp_path / "node", iomem)
 
-    answer = memqos(COMMAND, node, "-o", "json")
+    result = memqos(COMMAND, node, "-o", "json")
 
-    report = answer.json
-    assert answer.code == 3
+    report = result.json
+    assert result.code == 3
     assert (
-        answer.err == "memqos: 1 of 1 node: collected without /proc/iomem, which requires root\n"
+        result.err == "memqos: 1 of 1 node: collected without /proc/iomem, which requires root\n"
     )
     assert (report["refused"], sum(report["verdicts"].values())) == (0, 0)
     assert report["unknown"]["kernel_image_not_collected"] == 1
@@ -291,15 +291,15 @@ def test_anonymous_report_has_drift_but_no_identifiers(output: str, tmp_path: Pa
         (node / "proc/sys/kernel").mkdir(parents=True)
         (node / "proc/sys/kernel/osrelease").write_text("6.12.30-secret1\n")
 
-    answer = memqos(
+    result = memqos(
         COMMAND, tmp_path / "secret-fleet", tmp_path / "no", "--anonymous", "-o", output
     )
 
-    assert answer.code == 1
+    assert result.code == 1
     for word in ("secret", "n00", "n100", str(tmp_path), "1055453184"):
-        assert word not in answer.out + answer.err
+        assert word not in result.out + result.err
     if output == "json":
-        report = answer.json
+        report = result.json
         names = [node["name"] for node in report["nodes"]]
         assert names == sorted(set(names))
         assert {node["name"] for node in report["attention"]} == set(names)
@@ -342,17 +342,17 @@ def test_tolerance_and_version_options_change_the_verdict(
 
 
 def test_tolerance_option_warns_for_saved_results() -> None:
-    answer = memqos(COMMAND, "-", "--drift-tolerance", "off", stdin=results(1).encode())
+    result = memqos(COMMAND, "-", "--drift-tolerance", "off", stdin=results(1).encode())
 
-    assert answer.code == 0
-    assert "--drift-tolerance has no effect on saved results" in answer.err
+    assert result.code == 0
+    assert "--drift-tolerance has no effect on saved results" in result.err
 
 
 @pytest.mark.parametrize(("limit", "expected"), [("0", 0), ("2", 2), ("5", 3)])
 def test_attention_limits_the_listed_nodes(limit: str, expected: int) -> None:
-    answer = memqos(COMMAND, NODES, "-o", "json", "--attention", limit)
+    result = memqos(COMMAND, NODES, "-o", "json", "--attention", limit)
 
-    assert len(answer.json["attention"]) == expected
+    assert len(result.json["attention"]) == expected
     assert ("KUBELET" in memqos(COMMAND, NODES, "--attention", limit).out) == (expected > 0)
 
 
@@ -371,30 +371,30 @@ def test_attention_limits_the_listed_nodes(limit: str, expected: int) -> None:
 def test_exit_code_prefers_failure_over_unreadable_input(
     names: list[str], code: int, output: str
 ) -> None:
-    answer = memqos(COMMAND, *(NODES / name for name in names), "-o", output)
+    result = memqos(COMMAND, *(NODES / name for name in names), "-o", output)
 
-    assert answer.code == code
-    assert problems(answer.err).count("\n") == names.count("no")
-    assert answer.out.count("Unreadable inputs") == (output == "text" and "no" in names)
+    assert result.code == code
+    assert problems(result.err).count("\n") == names.count("no")
+    assert result.out.count("Unreadable inputs") == (output == "text" and "no" in names)
 
 
 def test_at_most_twenty_unreadable_inputs_are_listed() -> None:
-    answer = memqos(COMMAND, "-", stdin=b"{}\n" * 23)
+    result = memqos(COMMAND, "-", stdin=b"{}\n" * 23)
 
-    assert (answer.code, answer.err.count("\n")) == (3, 1)
-    assert answer.err.startswith("memqos: -: line 1: $: not a CheckpointValidation")
-    assert "(and 22 more that could not be read)" in answer.err
-    assert answer.out.count("not a CheckpointValidation") == 20
-    assert "  and 3 more\n" in answer.out
+    assert (result.code, result.err.count("\n")) == (3, 1)
+    assert result.err.startswith("memqos: -: line 1: $: not a CheckpointValidation")
+    assert "(and 22 more that could not be read)" in result.err
+    assert result.out.count("not a CheckpointValidation") == 20
+    assert "  and 3 more\n" in result.out
 
 
 def test_exit_3_prints_one_error_line_and_keeps_assumptions(tmp_path: Path) -> None:
     lines = results(1, assumptions=["none found"]) + "{}\n"
-    answer = memqos(COMMAND, tmp_path, "-", "--drift-tolerance", "off", stdin=lines.encode())
+    result = memqos(COMMAND, tmp_path, "-", "--drift-tolerance", "off", stdin=lines.encode())
 
-    assert (answer.code, answer.err.count("\n")) == (3, 1)
-    assert answer.err.startswith("memqos: -: line 2:")
-    assert "1 of 1 node: no kubelet configuration" in answer.out
+    assert (result.code, result.err.count("\n")) == (3, 1)
+    assert result.err.startswith("memqos: -: line 2:")
+    assert "1 of 1 node: no kubelet configuration" in result.out
 
 
 @pytest.mark.parametrize(
@@ -412,18 +412,18 @@ def test_exit_3_prints_one_error_line_and_keeps_assumptions(tmp_path: Path) -> N
     ],
 )
 def test_usage_error_exits_2_with_one_line(arguments: list[str | Path]) -> None:
-    answer = memqos(COMMAND, *arguments)
+    result = memqos(COMMAND, *arguments)
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (2, "", 1)
+    assert (result.code, result.out, result.err.count("\n")) == (2, "", 1)
 
 
 @pytest.mark.parametrize("output", ["text", "json", "csv"])
 def test_directory_without_snapshots_exits_3(output: str, tmp_path: Path) -> None:
     for extra in ([], [NODES / "drifted"]):
-        answer = memqos(COMMAND, tmp_path, *extra, "-o", output)
+        result = memqos(COMMAND, tmp_path, *extra, "-o", output)
 
-        assert answer.code == 3
-        assert answer.err == f"memqos: {tmp_path}: contains no snapshots or results\n"
+        assert result.code == 3
+        assert result.err == f"memqos: {tmp_path}: contains no snapshots or results\n"
 
 
 @pytest.mark.parametrize("output", ["text", "json", "yaml", "csv"])
@@ -509,11 +509,11 @@ def test_plot_names_failing_nodes_and_leaves_the_output_unchanged(
     ending: str, output: str, tmp_path: Path
 ) -> None:
     file = tmp_path / f"drift.{ending}"
-    answer = memqos(COMMAND, NODES, "-o", output, "--plot", file)
+    result = memqos(COMMAND, NODES, "-o", output, "--plot", file)
     plot = file.read_text("utf-8")
 
-    assert answer.out == memqos(COMMAND, NODES, "-o", output).out
-    assert (answer.code, problems(answer.err)) == (1, "")
+    assert result.out == memqos(COMMAND, NODES, "-o", output).out
+    assert (result.code, problems(result.err)) == (1, "")
     for label in (
         "Memory drift of 4 NUMA nodes in 3 snapshots",
         "0 exact, 1 tolerated, 1 rejected, 1 error",
@@ -526,9 +526,9 @@ def test_plot_names_failing_nodes_and_leaves_the_output_unchanged(
 
 
 def test_unwritable_plot_exits_3(tmp_path: Path) -> None:
-    answer = memqos(COMMAND, NODES, "--plot", tmp_path / "no" / "drift.svg")
+    result = memqos(COMMAND, NODES, "--plot", tmp_path / "no" / "drift.svg")
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
 
 
 def test_plot_without_matplotlib_is_a_usage_error(
@@ -536,10 +536,10 @@ def test_plot_without_matplotlib_is_a_usage_error(
 ) -> None:
     monkeypatch.setattr("memqos_cli.output.plot.find_spec", lambda _name: None)
 
-    answer = memqos(COMMAND, tmp_path / "no", "--plot", tmp_path / "drift.svg")
+    result = memqos(COMMAND, tmp_path / "no", "--plot", tmp_path / "drift.svg")
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (2, "", 1)
-    assert "pip install matplotlib" in answer.err
+    assert (result.code, result.out, result.err.count("\n")) == (2, "", 1)
+    assert "pip install matplotlib" in result.err
 
 
 def test_matplotlib_is_not_imported_without_plot() -> None:

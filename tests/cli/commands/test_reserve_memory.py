@@ -14,11 +14,11 @@ MACHINE = Path(__file__).parents[2] / "data/reports/stories/machine.json"
 
 
 def test_text_names_the_file_and_prints_valid_yaml() -> None:
-    answer = memqos("reserve-memory", "--root", EXAMPLE)
+    result = memqos("reserve-memory", "--root", EXAMPLE)
 
-    verdict, _, explanation, edit = answer.out.split("\n\n")
+    verdict, _, explanation, edit = result.out.split("\n\n")
     heading, _, lines = edit.partition(":\n")
-    assert (answer.code, answer.err) == (0, "")
+    assert (result.code, result.err) == (0, "")
     assert verdict == "OK: reserve a total of 300Mi on 2 NUMA nodes."
     assert heading.split() == f"Set in {EXAMPLE}/var/lib/kubelet/config.yaml".split()
     assert yaml.safe_load(lines) == {
@@ -36,16 +36,16 @@ def test_kubelet_configured_by_flags_gets_a_flag(tmp_path: Path) -> None:
         'KUBELET_KUBEADM_ARGS="--memory-manager-policy=Static --kube-reserved=memory=1Gi"'
     )
 
-    answer = memqos("reserve-memory", "--machine-info", MACHINE, "--kubelet-config", flags)
+    result = memqos("reserve-memory", "--machine-info", MACHINE, "--kubelet-config", flags)
 
-    assert "\n  reserved-memory=0:memory=562Mi;1:memory=562Mi\n" in answer.out
+    assert "\n  reserved-memory=0:memory=562Mi;1:memory=562Mi\n" in result.out
 
 
 @pytest.mark.parametrize(
     ("size", "code", "nodes"), [("20Gi", 0, [0]), ("100Gi", 0, [0, 1]), ("200Gi", 1, [])]
 )
 def test_pod_size_works_with_machine_info_alone(size: str, code: int, nodes: list[int]) -> None:
-    answer = memqos(
+    result = memqos(
         "reserve-memory",
         "--machine-info",
         MACHINE,
@@ -57,9 +57,9 @@ def test_pod_size_works_with_machine_info_alone(size: str, code: int, nodes: lis
         "json",
     )
 
-    assert answer.code == code
-    assert answer.json["pod"]["numaNodes"] == nodes
-    assert "kernel image size is unknown; assuming 128Mi" in answer.err
+    assert result.code == code
+    assert result.json["pod"]["numaNodes"] == nodes
+    assert "kernel image size is unknown; assuming 128Mi" in result.err
 
 
 @pytest.mark.parametrize(
@@ -74,27 +74,27 @@ def test_pod_size_works_with_machine_info_alone(size: str, code: int, nodes: lis
 def test_invalid_input_prints_one_error_line(
     arguments: tuple[str, ...], code: int, message: str
 ) -> None:
-    answer = memqos("reserve-memory", "--root", EXAMPLE, *arguments)
+    result = memqos("reserve-memory", "--root", EXAMPLE, *arguments)
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (code, "", 1)
-    assert message in answer.err
+    assert (result.code, result.out, result.err.count("\n")) == (code, "", 1)
+    assert message in result.err
 
 
 def test_reservation_above_capacity_exits_1() -> None:
-    answer = memqos("reserve-memory", "--root", EXAMPLE, "--system-reserved", "memory=20Gi")
+    result = memqos("reserve-memory", "--root", EXAMPLE, "--system-reserved", "memory=20Gi")
 
-    assert answer.code == 1
-    assert answer.out.startswith(f"{REJECTED}20.2Gi must be reserved")
+    assert result.code == 1
+    assert result.out.startswith(f"{REJECTED}20.2Gi must be reserved")
 
 
 def test_output_includes_the_fields_set_by_options() -> None:
-    answer = memqos(
+    result = memqos(
         *("reserve-memory", "--root", EXAMPLE, "-o", "json"),
         *("--system-reserved", "memory=200Mi", "--eviction-hard", "memory.available=50Mi"),
     )
 
     # 100Mi of kubeReserved are in the file
-    assert answer.json["kubeletConfiguration"] == {
+    assert result.json["kubeletConfiguration"] == {
         "systemReserved": {"memory": "200Mi"},
         "evictionHard": {"memory.available": "50Mi"},
         "reservedMemory": [
@@ -105,21 +105,21 @@ def test_output_includes_the_fields_set_by_options() -> None:
 
 
 def test_fractional_byte_exits_1() -> None:
-    answer = memqos("reserve-memory", "--root", EXAMPLE, "--system-reserved", "memory=0.1")
-    assert answer.code == 1
-    assert "is not a whole number of bytes" in answer.out
+    result = memqos("reserve-memory", "--root", EXAMPLE, "--system-reserved", "memory=0.1")
+    assert result.code == 1
+    assert "is not a whole number of bytes" in result.out
 
 
 def test_output_preserves_other_resources_and_eviction_signals(tmp_path: Path) -> None:
     config = tmp_path / "kubelet.yaml"
     config.write_text("kind: KubeletConfiguration\nkubeReserved: {cpu: 100m, memory: 1Gi}\n")
-    answer = memqos(
+    result = memqos(
         *("reserve-memory", "--machine-info", MACHINE, "--kubelet-config", config, "-o", "json"),
         *("--kube-reserved", "memory=2Gi", "--eviction-hard", "memory.available=200Mi"),
         *("--kube-reserved", "pid=100"),  # kubelet merges repeated flags
     )
 
-    fields = answer.json["kubeletConfiguration"]
+    fields = result.json["kubeletConfiguration"]
     assert fields["kubeReserved"] == {"cpu": "100m", "memory": "2Gi", "pid": "100"}
     # kubelet's defaults, which it drops where evictionHard has any signal
     assert fields["evictionHard"] == {
@@ -139,10 +139,10 @@ def test_output_preserves_other_resources_and_eviction_signals(tmp_path: Path) -
     ],
 )
 def test_invalid_reservation_exits_1_with_the_kubelet_message(amount: str, message: str) -> None:
-    answer = memqos("reserve-memory", "--machine-info", MACHINE, "--system-reserved", amount)
+    result = memqos("reserve-memory", "--machine-info", MACHINE, "--system-reserved", amount)
 
-    assert answer.code == 1
-    assert answer.out.startswith(f"{REJECTED}{message}")
+    assert result.code == 1
+    assert result.out.startswith(f"{REJECTED}{message}")
 
 
 def test_changed_reservation_drains_before_moving_the_checkpoint(tmp_path: Path) -> None:
@@ -157,6 +157,6 @@ def test_changed_reservation_drains_before_moving_the_checkpoint(tmp_path: Path)
 
 
 def test_feature_gate_that_stops_kubelet_is_reported() -> None:
-    answer = memqos("reserve-memory", "--root", EXAMPLE, "--kubelet-version", "1.38")
+    result = memqos("reserve-memory", "--root", EXAMPLE, "--kubelet-version", "1.38")
 
-    assert "unrecognized feature gate: MemoryManagerDriftTolerance" in answer.err
+    assert "unrecognized feature gate: MemoryManagerDriftTolerance" in result.err

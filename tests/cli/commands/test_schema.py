@@ -22,20 +22,20 @@ from tests.support.program import memqos
 
 
 def test_schema_without_an_argument_lists_the_kinds() -> None:
-    answer = memqos("schema")
+    result = memqos("schema")
 
-    assert answer.code == 0
-    assert tuple(answer.out.splitlines()) == schema_kinds()
+    assert result.code == 0
+    assert tuple(result.out.splitlines()) == schema_kinds()
     assert {"CheckpointValidation", "DriftTolerance"} <= set(schema_kinds())
 
 
 @pytest.mark.parametrize("kind", schema_kinds())
 def test_schema_is_valid_and_rejects_unknown_fields(kind: str) -> None:
-    answer = memqos("schema", kind)
+    result = memqos("schema", kind)
 
-    schema = json.loads(answer.out)
+    schema = json.loads(result.out)
     Draft202012Validator.check_schema(schema)
-    assert answer.out == schema_text(kind)
+    assert result.out == schema_text(kind)
     assert schema["title"] == kind
     assert schema["properties"]["kind"] == {"const": kind}
     assert schema["properties"]["apiVersion"] == {"const": "memqos/v1"}
@@ -86,6 +86,6 @@ def test_audit_schema_lists_only_known_codes(kind: str) -> None:
 
 
 def test_unknown_kind_exits_2() -> None:
-    answer = memqos("schema", "../schemas/DriftTolerance")
+    result = memqos("schema", "../schemas/DriftTolerance")
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (2, "", 1)
+    assert (result.code, result.out, result.err.count("\n")) == (2, "", 1)

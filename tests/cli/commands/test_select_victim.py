@@ -32,9 +32,9 @@ def tree(tmp_path: Path) -> Path:
 
 
 def test_json_lists_the_victim_and_every_candidate(tree: Path) -> None:
-    answer = memqos("select-victim", "--cgroup-root", tree, "-o", "json")
-    assert answer.code == 0
-    document = answer.json
+    result = memqos("select-victim", "--cgroup-root", tree, "-o", "json")
+    assert result.code == 0
+    document = result.json
     assert document["outcome"] == "victim"
     assert document["victim"] == {
         "path": "/sys/fs/cgroup/kubepods/besteffort/pod1",
@@ -51,9 +51,9 @@ def test_json_lists_the_victim_and_every_candidate(tree: Path) -> None:
 
 
 def test_highest_score_wins_without_class_order(tree: Path) -> None:
-    answer = memqos("select-victim", "--cgroup-root", tree, "--no-strict-class-order")
-    assert answer.code == 0
-    assert answer.out.startswith("OK: the victim would be pod2.")
+    result = memqos("select-victim", "--cgroup-root", tree, "--no-strict-class-order")
+    assert result.code == 0
+    assert result.out.startswith("OK: the victim would be pod2.")
 
 
 def test_pod_list_names_the_victim_and_wide_shows_bytes(tree: Path) -> None:
@@ -71,15 +71,15 @@ def test_pod_list_names_the_victim_and_wide_shows_bytes(tree: Path) -> None:
 
 
 def test_no_eligible_candidate_exits_0(tree: Path) -> None:
-    answer = memqos("select-victim", "--cgroup-root", tree, "--ranking", "0.0", "-o", "json")
-    assert answer.code == 0
-    assert (answer.json["outcome"], answer.json["victim"]) == ("none", None)
+    result = memqos("select-victim", "--cgroup-root", tree, "--ranking", "0.0", "-o", "json")
+    assert result.code == 0
+    assert (result.json["outcome"], result.json["victim"]) == ("none", None)
 
 
 def test_infinite_score_is_a_json_string(tree: Path) -> None:
-    answer = memqos("select-victim", "--cgroup-root", tree, "--ranking", "1.0 / 0.0", "-o", "json")
-    assert answer.json["victim"]["score"] == "Infinity"
-    assert len(answer.json["tied"]) == 0  # other classes do not tie under strict order
+    result = memqos("select-victim", "--cgroup-root", tree, "--ranking", "1.0 / 0.0", "-o", "json")
+    assert result.json["victim"]["score"] == "Infinity"
+    assert len(result.json["tied"]) == 0  # other classes do not tie under strict order
 
 
 def test_preferred_pod_is_selected_first(tree: Path, tmp_path: Path) -> None:
@@ -140,39 +140,39 @@ def test_swap_usage_is_ranked_and_reported_only_when_enabled(tree: Path) -> None
 
 def test_ambiguous_layout_exits_3_and_names_the_option(tree: Path) -> None:
     (tree / "kubepods.slice").mkdir()
-    answer = memqos("select-victim", "--cgroup-root", tree)
-    assert answer.code == 3
-    assert "--layout" in answer.err
+    result = memqos("select-victim", "--cgroup-root", tree)
+    assert result.code == 3
+    assert "--layout" in result.err
     assert memqos("select-victim", "--cgroup-root", tree, "--layout", "talos").code == 0
 
 
 def test_wrong_layout_reports_the_mismatch(tree: Path) -> None:
-    answer = memqos("select-victim", "--cgroup-root", tree, "--layout", "systemd")
-    assert "kubepods does not match the systemd layout" in answer.out
+    result = memqos("select-victim", "--cgroup-root", tree, "--layout", "systemd")
+    assert "kubepods does not match the systemd layout" in result.out
 
 
 def test_missing_memory_current_is_reported_as_unknown_usage(tree: Path) -> None:
     for file in tree.glob("**/memory.current"):
         file.unlink()
-    answer = memqos("select-victim", "--cgroup-root", tree)
-    assert "memory usage is unknown" in answer.out
+    result = memqos("select-victim", "--cgroup-root", tree)
+    assert "memory usage is unknown" in result.out
 
 
 @pytest.mark.parametrize("output", ["text", "json", "yaml"])
 def test_non_utf8_cgroup_name_is_escaped(tree: Path, output: str) -> None:
     cgroup(tree / os.fsdecode(b"kubepods/besteffort/pod\xff"), memory_current="1000")
-    answer = memqos("select-victim", "--cgroup-root", tree, "-o", output)
+    result = memqos("select-victim", "--cgroup-root", tree, "-o", output)
     shown = "pod?" if output == "yaml" else r"pod\udcff"
-    assert (answer.code, shown in answer.out) == (0, True)
+    assert (result.code, shown in result.out) == (0, True)
 
 
 def test_invalid_ranking_exits_1(tree: Path) -> None:
-    answer = memqos("select-victim", "--cgroup-root", tree, "--ranking", "1")
-    assert answer.code == 1
-    assert "expression output type is int, expected double" in answer.err
+    result = memqos("select-victim", "--cgroup-root", tree, "--ranking", "1")
+    assert result.code == 1
+    assert "expression output type is int, expected double" in result.err
 
 
 def test_missing_tree_exits_3(tmp_path: Path) -> None:
-    answer = memqos("select-victim", "--cgroup-root", tmp_path / "gone")
-    assert answer.code == 3
-    assert len(answer.err.splitlines()) == 1
+    result = memqos("select-victim", "--cgroup-root", tmp_path / "gone")
+    assert result.code == 3
+    assert len(result.err.splitlines()) == 1

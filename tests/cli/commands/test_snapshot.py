@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from tests.support.cgroups import MOUNTS, make_cgroup_host, write_tree
-from tests.support.program import PROGRAM, Answer, memqos, run_program
+from tests.support.program import PROGRAM, CommandResult, memqos, run_program
 
 
 DRIFTED = Path(__file__).parents[3] / "examples" / "kep-6232"
@@ -123,14 +123,14 @@ def outcome(command: list[str], root: Path) -> tuple[int, Any]:
         root_arguments = [root]
     elif command[0] == "measure-events":
         root_arguments = ["--before", root, "--after", root]
-    answer: Answer = memqos(*command, *root_arguments, "-o", "json")
-    if not answer.out:
-        assert answer.err.count("\n") == 1
-        return answer.code, None
-    fields = answer.json
+    result: CommandResult = memqos(*command, *root_arguments, "-o", "json")
+    if not result.out:
+        assert result.err.count("\n") == 1
+        return result.code, None
+    fields = result.json
     for name in ("warnings", "failures", "next"):
         fields.pop(name, None)
-    return answer.code, json.loads(json.dumps(fields).replace(str(root), "ROOT"))
+    return result.code, json.loads(json.dumps(fields).replace(str(root), "ROOT"))
 
 
 @pytest.mark.parametrize("name", CHANGES)
@@ -224,9 +224,9 @@ def test_cgroup_commands_exit_3_on_cgroup_v1(change: Change, tmp_path: Path) -> 
     root = make_cgroup_host(tmp_path / "host")
     change(root)
     for command in V2_COMMANDS:
-        answer = memqos(command, "--root", root)
-        assert (answer.code, answer.out) == (3, ""), command
-        assert answer.err == (
+        result = memqos(command, "--root", root)
+        assert (result.code, result.out) == (3, ""), command
+        assert result.err == (
             f"memqos: {root}/sys/fs/cgroup: "
             "a cgroup v1 hybrid hierarchy is not supported; use cgroup v2\n"
         )
@@ -356,8 +356,8 @@ def test_signal_leaves_no_partial_snapshot(
 def test_no_cgroups_saves_only_checkpoint_inputs(tmp_path: Path) -> None:
     root = make_cgroup_host(tmp_path / "host")
     target = tmp_path / "saved.tar"
-    answer = memqos("snapshot", "--root", root, "--no-cgroups", target, "-o", "json")
-    assert not [name for name in answer.json["files"] if "cgroup" in name or "mounts" in name]
+    result = memqos("snapshot", "--root", root, "--no-cgroups", target, "-o", "json")
+    assert not [name for name in result.json["files"] if "cgroup" in name or "mounts" in name]
     assert outcome(COMMANDS["validate"], target) == outcome(COMMANDS["validate"], root)
 
 
@@ -398,10 +398,10 @@ def test_before_requires_a_cgroup_v2_tree(kind: str, message: str | None, tmp_pa
         codes = {item["code"] for item in audited.json["findings"] if item["severity"] != "info"}
         assert {code.partition("-")[0] for code in codes} == {"stale"}
         return
-    for answer in (audited, measured):
-        assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
-        assert f"memqos: {capture}" in answer.err
-        assert message in answer.err
+    for result in (audited, measured):
+        assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
+        assert f"memqos: {capture}" in result.err
+        assert message in result.err
 
 
 def test_empty_root_exits_3_and_keeps_the_old_snapshot(tmp_path: Path) -> None:
@@ -409,8 +409,8 @@ def test_empty_root_exits_3_and_keeps_the_old_snapshot(tmp_path: Path) -> None:
     target.write_bytes(b"old")
     (tmp_path / "empty").mkdir()
     for name in (target, "-"):
-        answer = memqos("snapshot", "--root", tmp_path / "empty", name)
-        assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
+        result = memqos("snapshot", "--root", tmp_path / "empty", name)
+        assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
     assert target.read_bytes() == b"old"
 
 
@@ -456,19 +456,19 @@ def test_invalid_iomem_copy_is_named_in_the_error(content: bytes, tmp_path: Path
     (tmp_path / "copy").write_bytes(content)
     root = Path(__file__).parents[3] / "examples" / "kep-6232"
 
-    answer = memqos("snapshot", "--root", root, "--iomem", tmp_path / "copy", tmp_path / "n")
+    result = memqos("snapshot", "--root", root, "--iomem", tmp_path / "copy", tmp_path / "n")
 
-    assert answer.code == 3
-    assert answer.err.startswith("memqos: the supplied iomem file: ")
+    assert result.code == 3
+    assert result.err.startswith("memqos: the supplied iomem file: ")
     assert not (tmp_path / "n").exists()
 
 
 def test_json_lists_saved_and_missing_files(tmp_path: Path) -> None:
-    answer = memqos("snapshot", "--root", DRIFTED, tmp_path / "saved.tar", "-o", "json")
+    result = memqos("snapshot", "--root", DRIFTED, tmp_path / "saved.tar", "-o", "json")
     with tarfile.open(tmp_path / "saved.tar") as tar:
         names = sorted(member.name for member in tar if member.isreg())
-    assert answer.json["files"] == names
-    assert (answer.code, answer.json["missing"]) == (
+    assert result.json["files"] == names
+    assert (result.code, result.json["missing"]) == (
         0,
         [f"{DRIFTED}/sys/fs/cgroup: no cgroup2 mount or saved cgroup tree found"],
     )
@@ -487,22 +487,22 @@ def test_dangling_link_exits_3_on_node_and_snapshot(name: str, tmp_path: Path) -
     CHANGES[name](root)
     memqos("snapshot", "--root", root, "--allow-incomplete", tmp_path / "saved.tar")
     for location in (root, tmp_path / "saved.tar"):
-        answer = memqos("validate-checkpoint", "--root", location)
-        assert (answer.code, answer.out) == (3, "")
-        assert answer.err.startswith(f"memqos: {location}/{KUBELET}")
+        result = memqos("validate-checkpoint", "--root", location)
+        assert (result.code, result.out) == (3, "")
+        assert result.err.startswith(f"memqos: {location}/{KUBELET}")
 
 
 def test_invalid_archive_on_stdin_names_stdin_in_the_error() -> None:
-    answer = memqos("validate-checkpoint", "--root", "-", stdin=b"garbage")
-    assert (answer.code, answer.out) == (3, "")
-    assert answer.err == "memqos: standard input: neither a directory nor a tar archive\n"
+    result = memqos("validate-checkpoint", "--root", "-", stdin=b"garbage")
+    assert (result.code, result.out) == (3, "")
+    assert result.err == "memqos: standard input: neither a directory nor a tar archive\n"
 
 
 def test_unknown_suffix_is_reported_as_a_directory(tmp_path: Path) -> None:
     target = tmp_path / "node.zip"
-    answer = memqos("snapshot", "--root", "examples/kep-6232", target)
-    assert answer.out.startswith("OK: saved ")
-    assert answer.out.endswith(f" {target}/\n")
+    result = memqos("snapshot", "--root", "examples/kep-6232", target)
+    assert result.out.startswith("OK: saved ")
+    assert result.out.endswith(f" {target}/\n")
 
 
 def test_piped_snapshot_gives_the_same_drift() -> None:

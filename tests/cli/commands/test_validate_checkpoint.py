@@ -22,7 +22,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from memqos.memory_manager.checkpoint.encoder import encode_v3
 from tests.support import vectors as of
 from tests.support.boots import Boot, boots, configs
-from tests.support.program import Answer, memqos, run_program, validator
+from tests.support.program import CommandResult, memqos, run_program, validator
 from tests.support.vectors import Case, named
 
 
@@ -119,16 +119,16 @@ def inputs(case: Case, directory: Path) -> list[str | Path]:
     return [COMMAND, *arguments]
 
 
-def check(answer: Answer, case: Case) -> dict[str, Any]:
+def check(result: CommandResult, case: Case) -> dict[str, Any]:
     """Assert that the JSON output matches the vector, and return it."""
     expected = case["expect"]
-    document: dict[str, Any] = answer.json
+    document: dict[str, Any] = result.json
     reachable = all(name == "memory" for _, limits in of.reservations(case) for name in limits)
     if not reachable:
         # No field of a kubelet configuration reserves hugepages, so hugepages in reservedMemory
         # are refused before anything else: these settings exist in kubelet's unit tests only.
         assert (document["verdict"], document["reason"]) == ("error", "reserved_memory_mismatch")
-        assert answer.code == 1
+        assert result.code == 1
         return document
     assert (document["verdict"], document["reason"]) == (
         expected["verdict"],
@@ -138,7 +138,7 @@ def check(answer: Answer, case: Case) -> dict[str, Any]:
     fits = of.node_reservation(case).get("memory", 0) <= of.machine(case).capacity_bytes
     starts = expected["verdict"] in ("exact", "tolerated") and fits
     assert document["kubeletStarts"] == starts
-    assert answer.code == (0 if starts else 1)
+    assert result.code == (0 if starts else 1)
     assert document["driftPerNode"] == expected["drift_per_node"]
     assert document["fileRewritten"] == expected["file_rewritten"]
     assert document["where"] == expected.get("where")
@@ -167,19 +167,19 @@ SEEN = [param for param in named("validate") if param.id not in MISSING_IOMEM]
 def test_missing_iomem_exits_3_if_the_verdict_depends_on_it(name: str, tmp_path: Path) -> None:
     (case,) = (case for case in of.vectors("validate") if case["name"] == name)
 
-    answer = memqos(*inputs(case, tmp_path), "--kubelet-config", tmp_path / "kubelet.json")
+    result = memqos(*inputs(case, tmp_path), "--kubelet-config", tmp_path / "kubelet.json")
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
-    assert "/proc/iomem" in answer.err
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
+    assert "/proc/iomem" in result.err
 
 
 def test_textfile_reports_unknown_when_iomem_is_hidden(tmp_path: Path) -> None:
     (tmp_path / "iomem").write_text("00000000-00000000 : Kernel code\n")
     root, file = Path(__file__).parents[3] / "examples/kep-6232", tmp_path / "memqos.prom"
 
-    answer = memqos(COMMAND, "--root", root, "--iomem", tmp_path / "iomem", "--textfile", file)
+    result = memqos(COMMAND, "--root", root, "--iomem", tmp_path / "iomem", "--textfile", file)
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
     metrics = samples(file.read_text())
     assert "memqos_kubelet_starts" not in metrics
     assert set(metrics["memqos_checkpoint_decision"]) == {
@@ -274,7 +274,7 @@ def expected_verdict(old: Boot, new: Boot, bound: int) -> str:
 
 def verdict(old: Boot, new: Boot, tolerance: str, directory: Path) -> str:
     """Return memqos' verdict for a reboot from `old` to `new`."""
-    answer = memqos(
+    result = memqos(
         COMMAND,
         boot_checkpoint(old, directory),
         "--root",
@@ -284,8 +284,8 @@ def verdict(old: Boot, new: Boot, tolerance: str, directory: Path) -> str:
         "-o",
         "json",
     )
-    document = answer.json
-    assert answer.code == (0 if document["kubeletStarts"] else 1)
+    document = result.json
+    assert result.code == (0 if document["kubeletStarts"] else 1)
     for node, drift in document["driftPerNode"].items():
         assert drift == new.memory[int(node)] - old.memory[int(node)]
     outcome: str = document["verdict"]
@@ -442,9 +442,9 @@ def assert_unknown(code: int, out: str, err: str, location: str) -> bool:
 
 @pytest.mark.parametrize("option", ["--machine-info=", "--iomem=", "--kubelet-config=", ""])
 def test_missing_input_exits_3(option: str, root: Path, tmp_path: Path) -> None:
-    answer = memqos(COMMAND, "--root", root, *FLAGS, f"{option}{tmp_path}/no/such")
+    result = memqos(COMMAND, "--root", root, *FLAGS, f"{option}{tmp_path}/no/such")
 
-    assert assert_unknown(answer.code, answer.out, answer.err, f"{tmp_path}/no")
+    assert assert_unknown(result.code, result.out, result.err, f"{tmp_path}/no")
 
 
 @pytest.mark.parametrize(
@@ -477,10 +477,10 @@ def test_malformed_input_exits_3_with_its_location(
     bad = tmp_path / "bad"
     bad.write_text(text)
 
-    answer = memqos(COMMAND, "--root", root, option, bad)
+    result = memqos(COMMAND, "--root", root, option, bad)
 
-    assert assert_unknown(answer.code, answer.out, answer.err, str(bad))
-    assert location in answer.err
+    assert assert_unknown(result.code, result.out, result.err, str(bad))
+    assert location in result.err
 
 
 @pytest.mark.parametrize("location", ["", "--machine-info=", "--iomem=", "--kubelet-config="])
@@ -491,10 +491,10 @@ def test_permission_error_exits_3_and_names_the_file(
     secret.write_text(VALID_CHECKPOINT)
     secret.chmod(0)
 
-    answer = as_nobody(tmp_path, COMMAND, "--root", root.name, *FLAGS, f"{location}{secret.name}")
+    result = as_nobody(tmp_path, COMMAND, "--root", root.name, *FLAGS, f"{location}{secret.name}")
 
-    assert assert_unknown(answer.code, answer.out, answer.err, secret.name)
-    assert "ermission denied" in answer.err
+    assert assert_unknown(result.code, result.out, result.err, secret.name)
+    assert "ermission denied" in result.err
 
 
 AS_NOBODY = f"""
@@ -510,7 +510,7 @@ main()
 """
 
 
-def as_nobody(shared: Path, *arguments: str) -> Answer:
+def as_nobody(shared: Path, *arguments: str) -> CommandResult:
     """Run memqos as the user nobody, in the directory `shared`."""
     shared.chmod(0o755)
     process = subprocess.run(
@@ -521,7 +521,7 @@ def as_nobody(shared: Path, *arguments: str) -> Answer:
         check=False,
         timeout=60,
     )
-    return Answer(process.returncode, process.stdout, process.stderr)
+    return CommandResult(process.returncode, process.stdout, process.stderr)
 
 
 def test_all_inputs_are_found_under_the_root(root: Path) -> None:
@@ -536,10 +536,10 @@ def test_all_inputs_are_found_under_the_root(root: Path) -> None:
         "reservedMemory: [{numaNode: 0, limits: {memory: 64Mi}}]\n"
     )
 
-    answer = memqos(COMMAND, "--root", root, "-o", "json")
+    result = memqos(COMMAND, "--root", root, "-o", "json")
 
-    document = answer.json
-    assert (answer.code, document["reason"], answer.err) == (0, "equal", "")
+    document = result.json
+    assert (result.code, document["reason"], result.err) == (0, "equal", "")
     assert document["checkpoint"] == {
         "format": "v3",
         "checksum": "valid",
@@ -558,19 +558,19 @@ def test_missing_configuration_is_assumed_from_the_checkpoint(root: Path) -> Non
         shutil.rmtree(root / f"sys/devices/system/node/node{number}/hugepages")
     state(root).write_text(encode_v3(of.content(boot.document({0: RESERVED}))))
 
-    answer = memqos(COMMAND, "--root", root, "--drift-tolerance", "auto", "-o", "json")
+    result = memqos(COMMAND, "--root", root, "--drift-tolerance", "auto", "-o", "json")
 
-    assert answer.json["verdict"] == "tolerated"
-    assert "no kubelet configuration" in answer.err
-    assert answer.json["assumptions"]
+    assert result.json["verdict"] == "tolerated"
+    assert "no kubelet configuration" in result.err
+    assert result.json["assumptions"]
 
 
 def test_flags_override_the_configuration_file(root: Path) -> None:
     (root / "var/lib/kubelet/config.yaml").write_text(f"{KIND}memoryManagerPolicy: BestEffort\n")
 
-    answer = memqos(COMMAND, "--root", root, *FLAGS, "-o", "json")
+    result = memqos(COMMAND, "--root", root, *FLAGS, "-o", "json")
 
-    assert answer.json["reason"] == "initialized"
+    assert result.json["reason"] == "initialized"
 
 
 @pytest.mark.parametrize("kind", ["checkpoint", "--machine-info", "--iomem", "--kubelet-config"])
@@ -584,9 +584,9 @@ def test_any_single_input_can_be_stdin(kind: str, root: Path) -> None:
     }[kind]
     arguments = ["-"] if kind == "checkpoint" else [kind, "-"]
 
-    answer = memqos(COMMAND, *arguments, "--root", root, *FLAGS, "-o", "json", stdin=text.encode())
+    result = memqos(COMMAND, *arguments, "--root", root, *FLAGS, "-o", "json", stdin=text.encode())
 
-    assert answer.json["reason"] == ("equal" if kind == "checkpoint" else "initialized")
+    assert result.json["reason"] == ("equal" if kind == "checkpoint" else "initialized")
     twice = memqos(COMMAND, "-", "--iomem", "-", "--root", root)
     assert (twice.code, twice.out) == (2, "")
 
@@ -599,9 +599,9 @@ def test_zero_checksum_is_rejected_up_to_1_35(version: str, verdict: str, root: 
     boot = boots("2node-6.12-cloud")[0]
     state(root).write_text(json.dumps(boot.document({0: RESERVED}) | {"checksum": 0}))
 
-    answer = memqos(COMMAND, "--root", root, *FLAGS, "--kubelet-version", version, "-o", "json")
+    result = memqos(COMMAND, "--root", root, *FLAGS, "--kubelet-version", version, "-o", "json")
 
-    assert answer.json["verdict"] == verdict
+    assert result.json["verdict"] == verdict
 
 
 @pytest.mark.parametrize("tolerance", [[], ["--drift-tolerance", "auto"]])
@@ -612,21 +612,21 @@ def test_textfile_equals_prometheus_output_and_is_world_readable(
     target.parent.mkdir()
 
     options: list[str | Path] = [*FLAGS, *tolerance, "-o", "prometheus", "--textfile", target]
-    answer = memqos(COMMAND, "--root", root, *options)
+    result = memqos(COMMAND, "--root", root, *options)
 
-    assert target.read_text() == answer.out
+    assert target.read_text() == result.out
     assert stat.S_IMODE(target.stat().st_mode) == 0o644
     assert [entry.name for entry in target.parent.iterdir()] == ["memqos.prom"]
-    assert samples(answer.out)["memqos_kubelet_starts"] == {(): 1.0}
-    assert 'drift_tolerance="configured"' in answer.out
+    assert samples(result.out)["memqos_kubelet_starts"] == {(): 1.0}
+    assert 'drift_tolerance="configured"' in result.out
 
 
 def test_unwritable_textfile_exits_3(root: Path) -> None:
     target = root / "no/such/memqos.prom"
 
-    answer = memqos(COMMAND, "--root", root, *FLAGS, "--textfile", target)
+    result = memqos(COMMAND, "--root", root, *FLAGS, "--textfile", target)
 
-    assert assert_unknown(answer.code, answer.out, answer.err, str(target))
+    assert assert_unknown(result.code, result.out, result.err, str(target))
 
 
 def test_control_characters_in_a_checkpoint_are_escaped(root: Path) -> None:
@@ -635,8 +635,8 @@ def test_control_characters_in_a_checkpoint_are_escaped(root: Path) -> None:
     text = memqos(COMMAND, "--root", root, *FLAGS)
     documents = [memqos(COMMAND, "--root", root, *FLAGS, "-o", kind) for kind in ("json", "yaml")]
 
-    for answer in (text, *documents):
-        assert "\x1b" not in answer.out + answer.err
-        assert "\u202e" not in answer.out + answer.err
-    for answer in documents:
-        assert yaml.safe_load(answer.out)["checkpoint"]["policyName"] == "\x1b[2J\n\u202e"
+    for result in (text, *documents):
+        assert "\x1b" not in result.out + result.err
+        assert "\u202e" not in result.out + result.err
+    for result in documents:
+        assert yaml.safe_load(result.out)["checkpoint"]["policyName"] == "\x1b[2J\n\u202e"

@@ -98,13 +98,13 @@ def read_until(process: subprocess.Popen[str], text: str, *, err: bool = False) 
 def test_dry_run_reports_the_victim_on_every_output(mount: Path, tmp_path: Path) -> None:
     actions, metrics, recording = (tmp_path / name for name in ("a.jsonl", "m.prom", "r.jsonl"))
     config = config_file(tmp_path)
-    answer = memqos(
+    result = memqos(
         *("watch-oom", "--cgroup-root", mount, "--once", "--config", config),
         *("--actions", actions, "--textfile", metrics, "--record", recording),
     )
-    assert (answer.code, answer.err) == (1, "")
+    assert (result.code, result.err) == (1, "")
     line = f"trigger fired: would kill /sys/fs/cgroup/{VICTIM} (score 5)\n"
-    assert answer.out == line * 2 + FIRED
+    assert result.out == line * 2 + FIRED
     records = [json.loads(text) for text in actions.read_text().splitlines()]
     assert [(r["id"], r["outcome"], r["class"]) for r in records] == [
         ("0", "dry-run", "Besteffort"),
@@ -142,14 +142,14 @@ def test_kill_writes_cgroup_kill_and_runs_hooks(mount: Path, tmp_path: Path) -> 
     hook.write_text(f'#!/bin/sh\necho "$1 $MEMQOS_VICTIM $MEMQOS_OUTCOME" >> {tmp_path}/hooks\n')
     hook.chmod(0o755)
     actions = tmp_path / "a.jsonl"
-    answer = memqos(
+    result = memqos(
         *("watch-oom", "--cgroup-root", mount, "--once", "--config", config_file(tmp_path)),
         *("--kill", "--no-protect-self", "--actions", actions),
         *("--before-kill", f"{hook} before", "--after-kill", f"{hook} after"),
     )
-    assert answer.code == 1
+    assert result.code == 1
     assert kill_file.read_text() == "1"
-    assert answer.out.startswith(f"trigger fired: killed /sys/fs/cgroup/{VICTIM} (score 5)")
+    assert result.out.startswith(f"trigger fired: killed /sys/fs/cgroup/{VICTIM} (score 5)")
     path = f"/sys/fs/cgroup/{VICTIM}"
     hooks = (tmp_path / "hooks").read_text().splitlines()
     assert hooks[:2] == [f"before {path} ", f"after {path} killed"]
@@ -158,15 +158,15 @@ def test_kill_writes_cgroup_kill_and_runs_hooks(mount: Path, tmp_path: Path) -> 
 
 def test_failing_hooks_do_not_prevent_the_kill(mount: Path, tmp_path: Path) -> None:
     (mount / VICTIM / "cgroup.kill").write_text("")
-    answer = memqos(
+    result = memqos(
         *("watch-oom", "--cgroup-root", mount, "--once", "--config", config_file(tmp_path)),
         *("--kill", "--no-protect-self", "--hook-timeout", "50ms"),
         *("--before-kill", "sleep 60", "--after-kill", "/nonexistent"),
     )
-    assert answer.code == 1
-    assert "timed out" in answer.err
-    assert "/nonexistent" in answer.err
-    assert answer.out.startswith("trigger fired: killed")
+    assert result.code == 1
+    assert "timed out" in result.err
+    assert "/nonexistent" in result.err
+    assert result.out.startswith("trigger fired: killed")
 
 
 @pytest.mark.parametrize(
@@ -184,9 +184,9 @@ def test_guard_prevents_a_kill_only_when_it_applies(
 ) -> None:
     (mount / VICTIM / "cgroup.events").write_text("populated 1\n")
     config = config_file(tmp_path)
-    answer = memqos("watch-oom", "--cgroup-root", mount, "--once", "--config", config, *arguments)
-    assert answer.code == 1
-    assert expected in answer.out
+    result = memqos("watch-oom", "--cgroup-root", mount, "--once", "--config", config, *arguments)
+    assert result.code == 1
+    assert expected in result.out
 
 
 UID = "5f0c9a1e-0000-4000-8000-00000000000a"
@@ -212,9 +212,9 @@ def test_preferred_pod_is_selected_unless_protected(mount_with_uid: Path, tmp_pa
     assert f"would kill /sys/fs/cgroup/{VICTIM}" in memqos(*arguments, "--protect-uid", UID).out
     assert "so the setting has no effect" in memqos(*arguments, "--protect-uid", "5f0c9a1f").err
     preferences.write_text(f"{UID} maybe\n")
-    answer = memqos(*arguments)
-    assert (answer.code, answer.out) == (3, "")
-    assert answer.err.startswith(f"memqos: {preferences}: line 1: expected a pod UID")
+    result = memqos(*arguments)
+    assert (result.code, result.out) == (3, "")
+    assert result.err.startswith(f"memqos: {preferences}: line 1: expected a pod UID")
 
 
 def test_sighup_reloads_only_valid_preferences(mount_with_uid: Path, tmp_path: Path) -> None:
@@ -266,10 +266,10 @@ def test_swap_variables_require_the_option_and_replay_identically(
     recording = tmp_path / "r.jsonl"
     arguments: list[Any] = ["--root", tmp_path, "--cgroup-root", mount_with_uid, "--once"]
     swap: list[Any] = ["--config", config, "--swap-variables"]
-    answer = memqos("watch-oom", *arguments, *swap, "--record", recording)
+    result = memqos("watch-oom", *arguments, *swap, "--record", recording)
     victim = f"/sys/fs/cgroup/kubepods/besteffort/pod{UID}"
-    assert (answer.code, answer.err) == (1, "")
-    assert answer.out == f"trigger fired: would kill {victim} (score 8)\n" * 2 + FIRED
+    assert (result.code, result.err) == (1, "")
+    assert result.out == f"trigger fired: would kill {victim} (score 8)\n" * 2 + FIRED
     replayed = memqos("replay-oom", recording, *swap, "--metrics", "-o", "json").json
     assert replayed["summary"]["victims"] == [victim, victim]
     assert replayed["steps"][0]["metrics"]["qos_memory_swap_current"]["Besteffort"] == 15.0
@@ -311,19 +311,19 @@ def test_listen_serves_metrics_on_loopback_by_default(mount: Path, tmp_path: Pat
         read_until(process, "would kill")
         read_until(process, "would kill")
         url = f"http://127.0.0.1:{line.rpartition(':')[2].strip()}/metrics"
-        with urllib.request.urlopen(url) as answer:
-            assert b"memqos_oom_cycles_total" in answer.read()
+        with urllib.request.urlopen(url) as result:
+            assert b"memqos_oom_cycles_total" in result.read()
 
 
 def test_listen_accepts_a_bracketed_ipv6_address(mount: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path)
     arguments: list[Any] = ["watch-oom", "--cgroup-root", mount, "--once", "--config", config]
-    answer = memqos(*arguments, "--listen", "[::1]:0")
-    if answer.code == 3:
-        assert re.fullmatch(r"memqos: \[::1\]:0: [^\n]+\n", answer.err)
-        pytest.skip(f"no IPv6 here: {answer.err}")
-    assert answer.code == 1
-    assert re.fullmatch(r"memqos: serving metrics on \[::1\]:[0-9]+\n", answer.err)
+    result = memqos(*arguments, "--listen", "[::1]:0")
+    if result.code == 3:
+        assert re.fullmatch(r"memqos: \[::1\]:0: [^\n]+\n", result.err)
+        pytest.skip(f"no IPv6 here: {result.err}")
+    assert result.code == 1
+    assert re.fullmatch(r"memqos: serving metrics on \[::1\]:[0-9]+\n", result.err)
 
 
 def test_reload_notifies_systemd_with_a_timestamp(
@@ -380,10 +380,10 @@ def test_metrics_export_unseen_outcomes_as_zero(mount: Path, tmp_path: Path) -> 
 def test_directory_without_cgroups_exits_3(tmp_path: Path) -> None:
     (tmp_path / "sub").mkdir()
 
-    answer = memqos("watch-oom", "--cgroup-root", tmp_path)
+    result = memqos("watch-oom", "--cgroup-root", tmp_path)
 
-    assert (answer.code, answer.out) == (3, "")
-    assert answer.err == (
+    assert (result.code, result.out) == (3, "")
+    assert result.err == (
         f"memqos: {tmp_path}: no cgroup tree found: no directory contains memory.current\n"
     )
 
@@ -407,17 +407,17 @@ def test_repeated_collection_error_is_logged_once(mount: Path, tmp_path: Path) -
     (mount / "system").mkdir()
     (mount / "system/memory.pressure").write_text("some avg10=0.00\n")
     config = config_file(tmp_path, trigger="qos_memory_full_avg10[System] > 5.0")
-    answer = memqos("watch-oom", "--cgroup-root", mount, "--once", "--config", config)
-    assert answer.code == 3
-    assert answer.err.count("cannot populate PSI context") == 1
+    result = memqos("watch-oom", "--cgroup-root", mount, "--once", "--config", config)
+    assert result.code == 3
+    assert result.err.count("cannot populate PSI context") == 1
 
 
 def test_unwritable_textfile_does_not_stop_the_watcher(mount: Path, tmp_path: Path) -> None:
     config = config_file(tmp_path)
     arguments: list[Any] = ["watch-oom", "--cgroup-root", mount, "--once", "--config", config]
-    answer = memqos(*arguments, "--textfile", tmp_path / "gone/m.prom")
-    assert answer.code == 1
-    assert answer.err.count("cannot write") == 1
+    result = memqos(*arguments, "--textfile", tmp_path / "gone/m.prom")
+    assert result.code == 1
+    assert result.err.count("cannot write") == 1
     assert memqos(*arguments, "--record", tmp_path / "gone/r.jsonl").code == 3
 
 
@@ -448,17 +448,17 @@ def test_unwritable_textfile_does_not_stop_the_watcher(mount: Path, tmp_path: Pa
     ],
 )
 def test_invalid_option_prints_a_one_line_error(arguments: list[str], code: int) -> None:
-    answer = memqos("watch-oom", "--once", *arguments)
-    assert answer.code == code
-    assert len(answer.err.splitlines()) == 1
+    result = memqos("watch-oom", "--once", *arguments)
+    assert result.code == code
+    assert len(result.err.splitlines()) == 1
 
 
 def test_cgroup_v1_exits_3(mount: Path) -> None:
     (mount / "memory").mkdir()
     (mount / "memory/cgroup.procs").write_text("")
-    answer = memqos("watch-oom", "--once", "--cgroup-root", mount)
-    assert (answer.code, answer.out) == (3, "")
-    assert "cgroup v1" in answer.err
+    result = memqos("watch-oom", "--once", "--cgroup-root", mount)
+    assert (result.code, result.out) == (3, "")
+    assert "cgroup v1" in result.err
 
 
 @pytest.mark.parametrize("output", ["full", "pipe"])
@@ -535,12 +535,12 @@ def test_closed_pipe_stops_a_dry_run_without_other_outputs(mount: Path, tmp_path
 
 def test_action_log_failure_does_not_affect_the_recording(mount: Path, tmp_path: Path) -> None:
     recording = tmp_path / "r.jsonl"
-    answer = memqos(
+    result = memqos(
         *("watch-oom", "--cgroup-root", mount, "--once", "--record", recording),
         *("--config", config_file(tmp_path), "--actions", "/proc/self/a.jsonl"),
     )
-    assert answer.code == 1
-    assert answer.err.count("cannot write") == 1
+    assert result.code == 1
+    assert result.err.count("cannot write") == 1
     assert len(recording.read_text().splitlines()) == 2
 
 
@@ -556,9 +556,9 @@ def test_action_log_survives_a_restart(mount: Path, tmp_path: Path) -> None:
 def test_missing_action_log_directory_fails_at_startup(mount: Path, tmp_path: Path) -> None:
     path = tmp_path / "gone/a.jsonl"
     arguments = ("--cgroup-root", mount, "--config", config_file(tmp_path), "--actions", path)
-    answer = memqos("watch-oom", "--once", *arguments)
-    assert (answer.code, answer.out) == (3, "")
-    assert answer.err == f"memqos: {path}: No such file or directory\n"
+    result = memqos("watch-oom", "--once", *arguments)
+    assert (result.code, result.out) == (3, "")
+    assert result.err == f"memqos: {path}: No such file or directory\n"
 
 
 def test_cycles_continue_during_a_sighup_flood(mount: Path, tmp_path: Path) -> None:
@@ -590,9 +590,9 @@ def test_action_log_does_not_overwrite_an_unrelated_file(
     path = tmp_path / "precious"
     path.write_text(text)
     arguments = ("--cgroup-root", mount, "--config", config_file(tmp_path), "--actions", path)
-    answer = memqos("watch-oom", "--once", *arguments)
-    assert (answer.code, answer.out) == (3, "")
-    assert answer.err == f"memqos: {path}: line 1: not an action record from a memqos action log\n"
+    result = memqos("watch-oom", "--once", *arguments)
+    assert (result.code, result.out) == (3, "")
+    assert result.err == f"memqos: {path}: line 1: not an action record from a memqos action log\n"
     assert path.read_text() == text
 
 
@@ -606,8 +606,8 @@ STALLED = "memory_full_avg10 > 99.0"
 def test_missing_pressure_warns_once_and_exits_3(mount: Path, tmp_path: Path) -> None:
     (mount / "memory.pressure").unlink()
     config = config_file(tmp_path, trigger=STALLED)
-    answer = memqos("watch-oom", "--once", "--cgroup-root", mount, "--config", config)
-    assert (answer.code, answer.err) == (3, NO_PRESSURE)
+    result = memqos("watch-oom", "--once", "--cgroup-root", mount, "--config", config)
+    assert (result.code, result.err) == (3, NO_PRESSURE)
 
 
 def test_warning_is_repeated_after_a_different_one(mount: Path, tmp_path: Path) -> None:
@@ -786,11 +786,11 @@ def test_mglru_warns_only_with_the_default_trigger(
     switch.write_text(f"{enabled}\n")
     config = config_file(tmp_path, trigger="false")
     arguments = ("--config", config) if has_custom_trigger else ()
-    answer = memqos("watch-oom", "--once", "--root", tmp_path, "--cgroup-root", mount, *arguments)
-    assert answer.code == (
+    result = memqos("watch-oom", "--once", "--root", tmp_path, "--cgroup-root", mount, *arguments)
+    assert result.code == (
         0 if has_custom_trigger else 3
     )  # the default trigger's cgroups are missing
-    assert ("multi-generational LRU is on" in answer.err) is (
+    assert ("multi-generational LRU is on" in result.err) is (
         enabled == "0x0007" and not has_custom_trigger
     )
 
@@ -851,9 +851,9 @@ def test_same_file_for_two_options_is_a_usage_error(
     other = tmp_path / name
     (tmp_path / "a").mkdir()
     arguments = [second, str(other.parent.resolve() / other.name)]
-    answer = memqos("watch-oom", "--once", "--cgroup-root", mount, first, other, *arguments)
-    assert answer.code == 2
-    assert f"{first} and {second} name the same file" in answer.err
+    result = memqos("watch-oom", "--once", "--cgroup-root", mount, first, other, *arguments)
+    assert result.code == 2
+    assert f"{first} and {second} name the same file" in result.err
     assert config.read_text().startswith("{")
 
 
@@ -921,5 +921,5 @@ def test_once_prints_a_verdict_without_any_action(
     trigger: str, code: int, verdict: str, mount: Path, tmp_path: Path
 ) -> None:
     config = config_file(tmp_path, trigger)
-    answer = memqos("watch-oom", "--once", "--cgroup-root", mount, "--config", config)
-    assert (answer.code, answer.out) == (code, verdict)
+    result = memqos("watch-oom", "--once", "--cgroup-root", mount, "--config", config)
+    assert (result.code, result.out) == (code, verdict)

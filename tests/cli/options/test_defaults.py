@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 
 
 POD = """\
@@ -32,18 +32,18 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def plan(*options: str, file: str = "pod.yaml") -> Answer:
+def plan(*options: str, file: str = "pod.yaml") -> CommandResult:
     """Run plan-cgroups with --fail-on request-below-page."""
     return memqos("plan-cgroups", "-f", file, "--fail-on", "request-below-page", *options)
 
 
 @pytest.mark.usefixtures("directory")
 def test_settings_file_is_applied_and_reported() -> None:
-    answer = plan()
+    result = plan()
 
-    assert answer.code == 1
-    assert "memqos: .memqos.yaml sets kubelet-config, capacity\n" in answer.err
-    assert "node-allocatable" not in answer.out
+    assert result.code == 1
+    assert "memqos: .memqos.yaml sets kubelet-config, capacity\n" in result.err
+    assert "node-allocatable" not in result.out
 
 
 @pytest.mark.usefixtures("directory")
@@ -51,12 +51,12 @@ def test_command_line_overrides_environment_which_overrides_file(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     assert plan("-o", "json").json["nodeAllocatableBytes"] == 4 << 30
-    answer = plan("--capacity=memory=2Gi")
-    assert "memqos: .memqos.yaml sets kubelet-config\n" in answer.err
+    result = plan("--capacity=memory=2Gi")
+    assert "memqos: .memqos.yaml sets kubelet-config\n" in result.err
     monkeypatch.setenv("MEMQOS_CAPACITY", "memory=8Gi")
-    answer = plan("-o", "json")
-    assert answer.json["nodeAllocatableBytes"] == 8 << 30
-    assert "memqos: .memqos.yaml sets kubelet-config\n" in answer.err
+    result = plan("-o", "json")
+    assert result.json["nodeAllocatableBytes"] == 8 << 30
+    assert "memqos: .memqos.yaml sets kubelet-config\n" in result.err
     document = plan("-o", "json", "--capacity", "memory=2Gi").json
     assert document["nodeAllocatableBytes"] == 2 << 30
 
@@ -86,21 +86,21 @@ def test_command_line_overrides_environment_which_overrides_file(
 def test_invalid_settings_file_exits_3(directory: Path, text: str, message: str) -> None:
     (directory / ".memqos.yaml").write_text(text)
 
-    answer = plan()
+    result = plan()
 
-    assert (answer.code, answer.out) == (3, "")
-    assert answer.err.startswith("memqos: .memqos.yaml: ")
-    assert message in answer.err
+    assert (result.code, result.out) == (3, "")
+    assert result.err.startswith("memqos: .memqos.yaml: ")
+    assert message in result.err
 
 
 def test_dangling_settings_symlink_exits_3(directory: Path) -> None:
     (directory / ".memqos.yaml").unlink()
     (directory / ".memqos.yaml").symlink_to("gone")
 
-    answer = plan()
+    result = plan()
 
-    assert (answer.code, answer.out) == (3, "")
-    assert answer.err == "memqos: .memqos.yaml: No such file or directory\n"
+    assert (result.code, result.out) == (3, "")
+    assert result.err == "memqos: .memqos.yaml: No such file or directory\n"
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can change a file's owner")
@@ -122,11 +122,11 @@ def test_checkpoint_commands_ignore_settings(
         monkeypatch.setenv(f"MEMQOS_{name}", value)
     node = Path(__file__).parents[3] / "examples" / "kep-6232"
 
-    answer = memqos(command, *([] if command == "report-drift" else ["--root"]), node)
+    result = memqos(command, *([] if command == "report-drift" else ["--root"]), node)
 
-    assert answer.code == 0  # a kubelet 1.30 does not know the gate, and refuses to start
-    assert ".memqos.yaml" not in answer.err
-    assert not answer.out.startswith("{")
+    assert result.code == 0  # a kubelet 1.30 does not know the gate, and refuses to start
+    assert ".memqos.yaml" not in result.err
+    assert not result.out.startswith("{")
 
 
 @pytest.mark.parametrize("name", ["Pod/default/web", "*", "Pod/*"])
@@ -134,10 +134,10 @@ def test_ignore_rule_suppresses_and_reports_the_finding(directory: Path, name: s
     with (directory / ".memqos.yaml").open("a") as file:
         file.write(f"ignore: [{{code: request-below-page, object: '{name}', reason: a test}}]\n")
 
-    answer = plan()
+    result = plan()
 
-    assert (answer.code, "request-below-page" in answer.out) == (0, False)
-    assert "memqos: ignored 1 request-below-page: a test (.memqos.yaml)\n" in answer.err
+    assert (result.code, "request-below-page" in result.out) == (0, False)
+    assert "memqos: ignored 1 request-below-page: a test (.memqos.yaml)\n" in result.err
     assert plan("--no-ignores").code == 1
 
 
@@ -156,9 +156,9 @@ def test_pod_template_annotation_suppresses_the_finding(directory: Path) -> None
     workload = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "api"}}
     (directory / "pod.yaml").write_text(json.dumps({**workload, "spec": {"template": pod}}))
 
-    answer = plan()
+    result = plan()
 
-    assert (answer.code, "ignored 1 request-below-page" in answer.err) == (0, True)
+    assert (result.code, "ignored 1 request-below-page" in result.err) == (0, True)
 
 
 @pytest.mark.parametrize("pattern", ["file", "annotation"])
@@ -199,12 +199,12 @@ def test_audit_continues_after_an_invalid_annotation(directory: Path) -> None:
     (directory / "pods.json").write_text(json.dumps(pod))
     tree = Path(__file__).parents[3] / "examples" / "memory-qos.tar.gz"
 
-    answer = memqos("audit-cgroups", "--root", tree, "-f", "pods.json")
+    result = memqos("audit-cgroups", "--root", tree, "-f", "pods.json")
 
-    assert answer.code in (0, 1)
+    assert result.code in (0, 1)
     assert (
         "annotation memqos/ignore of Pod/default/a: min-equals-max is ignored without"
-        in answer.err
+        in result.err
     )
 
 
@@ -223,10 +223,10 @@ def test_baseline_suppresses_only_existing_findings(directory: Path) -> None:
     assert plan("--baseline", "baseline.json").code == 0
     (directory / "new.yaml").write_text(POD.format(name="new", ignore=""))
 
-    answer = plan("--baseline", "baseline.json", "-f", "new.yaml", "-o", "json")
+    result = plan("--baseline", "baseline.json", "-f", "new.yaml", "-o", "json")
 
-    assert answer.code == 1
-    assert [item["pod"] for item in json.loads(answer.out)["warnings"]] == ["Pod/default/new"]
+    assert result.code == 1
+    assert [item["pod"] for item in json.loads(result.out)["warnings"]] == ["Pod/default/new"]
 
 
 def test_baseline_accepts_concatenated_documents(directory: Path) -> None:
@@ -255,10 +255,10 @@ def test_invalid_baseline_exits_3_with_the_location(
 ) -> None:
     (directory / "baseline.json").write_text(text)
 
-    answer = plan("--baseline", "baseline.json")
+    result = plan("--baseline", "baseline.json")
 
-    assert (answer.code, answer.out) == (3, "")
-    assert f"memqos: baseline.json: {message}" in answer.err
+    assert (result.code, result.out) == (3, "")
+    assert f"memqos: baseline.json: {message}" in result.err
 
 
 @pytest.mark.parametrize("prefix", ["w", "web"])
@@ -268,9 +268,9 @@ def test_annotation_with_generate_name_does_not_cover_other_pods(
     annotated = POD.format(name="NAME", ignore="request-below-page: a test")
     annotated = annotated.replace("name: NAME", f"generateName: {prefix}")
     (directory / "pod.yaml").write_text(f"{annotated}---\n{POD.format(name='web', ignore='')}")
-    answer = memqos("plan-cgroups", "-f", "pod.yaml", "--fail-on", "request-below-page")
-    assert answer.code == 1
-    assert "1 finding suppressed" in answer.err
+    result = memqos("plan-cgroups", "-f", "pod.yaml", "--fail-on", "request-below-page")
+    assert result.code == 1
+    assert "1 finding suppressed" in result.err
 
 
 def test_quiet_still_names_settings_and_counts_suppressions(

@@ -16,7 +16,7 @@ import pytest
 from memqos.adapters.fleet.prometheus import Prometheus
 from memqos.memory_manager import Boot
 from memqos.memory_manager.reboot.history import encode_boots
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 from tests.support.prometheus import add_labels, fill, prometheus, record
 
 
@@ -163,7 +163,7 @@ def url(fleet_dir: Path) -> Iterator[str]:
         yield url
 
 
-def run_report(url: str, selector: str, *options: str) -> Answer:
+def run_report(url: str, selector: str, *options: str) -> CommandResult:
     """Run report-drift against the Prometheus data as of noon."""
     extra = ["--selector", selector, *options]
     return memqos("report-drift", "--prometheus", url, "--at", AT, *extra)
@@ -203,29 +203,29 @@ def test_selector_filters_nodes_by_label(url: str) -> None:
 
 
 def test_silent_nodes_are_reported_unless_their_target_was_removed(url: str) -> None:
-    answer = run_report(url, 'cluster="silent"', "-o", "json")
+    result = run_report(url, 'cluster="silent"', "-o", "json")
 
-    reasons = {node["name"]: node["reason"] for node in answer.json["nodes"]}
+    reasons = {node["name"]: node["reason"] for node in result.json["nodes"]}
     assert reasons == {
         "file-is-older-than-boot": "silent",
         "pod-is-down": "silent",
         "well": "drift_within_bound",
     }
-    assert (answer.code, answer.json["unknown"]["silent"]) == (3, 2)
-    assert "has stopped reporting and may be down" in answer.err
+    assert (result.code, result.json["unknown"]["silent"]) == (3, 2)
+    assert "has stopped reporting and may be down" in result.err
     recent = run_report(url, 'cluster="silent"', "--range", "1h", "-o", "json")
     assert recent.json["unknown"]["silent"] == 1
 
 
 def test_ambiguous_node_label_is_an_error(url: str) -> None:
-    answer = run_report(url, 'instance=~"n00[01]"', "--node-label", "job")
+    result = run_report(url, 'instance=~"n00[01]"', "--node-label", "job")
     both = run_report(
         url, 'instance=~"n00[01]"', "--node-label", "cluster", "--node-label", "instance"
     )
 
-    assert (answer.code, answer.err.count("\n")) == (3, 1)
-    assert "add a node label" in answer.err
-    assert "--node-label" in answer.err
+    assert (result.code, result.err.count("\n")) == (3, 1)
+    assert "add a node label" in result.err
+    assert "--node-label" in result.err
     assert (both.code, "even/n000" in both.out) == (0, True)
 
 
@@ -236,10 +236,10 @@ def test_ambiguous_node_label_is_an_error(url: str) -> None:
 def test_invalid_or_empty_query_prints_one_error_line(
     selector: str, message: str, url: str
 ) -> None:
-    answer = run_report(url, selector)
+    result = run_report(url, selector)
 
-    assert (answer.code, answer.out, answer.err.count("\n")) == (3, "", 1)
-    assert message in answer.err
+    assert (result.code, result.out, result.err.count("\n")) == (3, "", 1)
+    assert message in result.err
 
 
 KUBERNETES = Path(__file__).parents[3] / "examples" / "kubernetes"

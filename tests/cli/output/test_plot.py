@@ -255,8 +255,8 @@ def test_broken_matplotlib_exits_3_with_one_line(
 ) -> None:
     monkeypatch.setitem(sys.modules, "matplotlib.figure", None)
 
-    answer = memqos("report-drift", ROOT / "examples/kep-6232", "--plot", tmp_path / "drift.svg")
+    result = memqos("report-drift", ROOT / "examples/kep-6232", "--plot", tmp_path / "drift.svg")
 
-    assert (answer.code, list(tmp_path.iterdir())) == (3, [])
-    assert answer.err.startswith("memqos: matplotlib is installed but cannot be loaded: ")
-    assert answer.err.count("\n") == 1
+    assert (result.code, list(tmp_path.iterdir())) == (3, [])
+    assert result.err.startswith("memqos: matplotlib is installed but cannot be loaded: ")
+    assert result.err.count("\n") == 1

@@ -41,9 +41,9 @@ def test_empty_pod_resources_are_besteffort_before_1_37(
     template = {"spec": spec(resources=empty)}
     deployment = {"kind": "Deployment", "metadata": {"name": "d"}, "spec": {"template": template}}
     options = ("--kubelet-version", version, "--fail-on", "empty-pod-resources", "-o", "json")
-    answer = memqos("plan-cgroups", "-f", "-", *options, stdin=json.dumps(deployment).encode())
-    assert answer.json["cgroups"][3]["qosClass"] == qos
-    assert answer.code == (1 if qos == "BestEffort" else 0)
+    result = memqos("plan-cgroups", "-f", "-", *options, stdin=json.dumps(deployment).encode())
+    assert result.json["cgroups"][3]["qosClass"] == qos
+    assert result.code == (1 if qos == "BestEffort" else 0)
 
 
 @pytest.mark.parametrize(("minor_version", "request_bytes"), [(36, 2 << 30), (37, 1 << 30)])

@@ -11,7 +11,7 @@ from memqos.memory_qos import ClusterStatus, Health, Proposal, cluster_status
 from memqos_cli.output import document
 from memqos_cli.output.memory_qos.cluster import status_fields, status_text
 from tests.support.cluster import TIERED, pod_object
-from tests.support.program import Answer
+from tests.support.program import CommandResult
 
 
 GIB = 1 << 30
@@ -29,7 +29,7 @@ def evaluate(config: object, version: str = "v1.37.0", **options: Any) -> Cluste
 def node_json(status: ClusterStatus) -> Any:
     """Return the first node of the JSON output, validated against the schema."""
     output = document.render("ClusterStatus", status_fields(status), "json")
-    return Answer(0, output, "").json["nodes"][0]
+    return CommandResult(0, output, "").json["nodes"][0]
 
 
 @pytest.mark.parametrize(

@@ -49,11 +49,11 @@ def walk(command: list[str | Path], config: Path) -> list[str]:
     reasons: list[str] = []
     step: dict[str, Any] = {}
     for _ in range(5):
-        answer = memqos(*command, "--kubelet-config", config, "-o", "json")
-        if answer.code == 3:
-            assert "/proc/iomem" in answer.err  # the error asks for the missing file
+        result = memqos(*command, "--kubelet-config", config, "-o", "json")
+        if result.code == 3:
+            assert "/proc/iomem" in result.err  # the error asks for the missing file
             return reasons
-        document = answer.json
+        document = result.json
         if document["kubeletStarts"]:
             return reasons
         if step.get("kubeletConfiguration"):  # an edit must announce the failure that follows it
@@ -164,9 +164,9 @@ def test_fix_corrects_only_the_misspelled_word(
 
     options: list[str | Path] = ["--kubelet-config", tmp_path / "kubelet.json", "-o", "json"]
     options += ["--machine-info", tmp_path / "machine.json"]
-    answer = memqos("validate-checkpoint", tmp_path / "state", *options)
+    result = memqos("validate-checkpoint", tmp_path / "state", *options)
 
-    assert answer.json["next"]["kubeletConfiguration"] == corrected
+    assert result.json["next"]["kubeletConfiguration"] == corrected
 
 
 def test_fix_resolves_a_reservation_above_capacity(tmp_path: Path) -> None:
@@ -180,13 +180,13 @@ def test_fix_resolves_a_reservation_above_capacity(tmp_path: Path) -> None:
     options += ["--kubelet-config", config, "-o", "json"]
     command = ["validate-checkpoint", tmp_path / "state", "--first-start", *options]
 
-    answer = memqos(*command)
-    assert (answer.code, answer.json["kubeletStarts"]) == (1, False)
+    result = memqos(*command)
+    assert (result.code, result.json["kubeletStarts"]) == (1, False)
     assert 'starts="false"' in memqos(*command, "-o", "prometheus").out
     assert "What if" not in memqos(*command, "-o", "wide").out
-    (tmp_path / "result.json").write_text(answer.out)
+    (tmp_path / "result.json").write_text(result.out)
     assert memqos("report-drift", tmp_path / "result.json", "-o", "json").json["refused"] == 1
-    step = answer.json["next"]
+    step = result.json["next"]
     assert step["action"] == "configure"
     follow(step, config)
 
@@ -224,9 +224,9 @@ def test_fix_for_kubelet_arg_is_printed_as_a_flag(tmp_path: Path) -> None:
     (tmp_path / "machine.json").write_text(json.dumps(machine))
     options = ("--machine-info", tmp_path / "machine.json", "--kubelet-config", config)
 
-    answer = memqos("validate-checkpoint", tmp_path / "state", "--first-start", *options)
+    result = memqos("validate-checkpoint", tmp_path / "state", "--first-start", *options)
 
-    assert f" {config}:\n         reserved-memory=0:memory=2Gi\n" in answer.out
+    assert f" {config}:\n         reserved-memory=0:memory=2Gi\n" in result.out
 
 
 def test_fix_for_a_misspelled_unit_keeps_the_amount(tmp_path: Path) -> None:
@@ -313,11 +313,11 @@ def test_command_for_a_remote_node_has_no_local_paths(
     archive = shutil.make_archive(str(tmp_path / "node"), "tar", node)
     options = [tmp_path / "log"] if source == "log" else ["--root", archive]
 
-    answer = memqos("validate-checkpoint", *options, "--drift-tolerance", "off", "-o", "json")
+    result = memqos("validate-checkpoint", *options, "--drift-tolerance", "off", "-o", "json")
 
     step = "validate-checkpoint" if source == "hidden" else "rebaseline-checkpoint --write"
     expected = f"memqos {step}" if is_root else f"sudo memqos {step}"
-    assert answer.json["next"]["command"] == expected
+    assert result.json["next"]["command"] == expected
 
 
 def test_hidden_kernel_addresses_suggest_sudo(
@@ -344,10 +344,10 @@ def test_fix_edits_the_flag_that_overrides_the_file(tmp_path: Path) -> None:
     (process / "cgroup").write_text("0::/system.slice/kubelet.service\n")
     (process / "cmdline").write_text(f"/usr/bin/kubelet\0{flags}")
 
-    answer = memqos("validate-checkpoint", "--root", root)
+    result = memqos("validate-checkpoint", "--root", root)
 
     step = "Set in kubelet's flags:\n         reserved-memory=0:memory=150Mi;1:memory=150Mi\n"
-    assert step in answer.out
+    assert step in result.out
 
 
 def test_command_for_an_archive_targets_the_node(tmp_path: Path) -> None:

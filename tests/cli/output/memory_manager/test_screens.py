@@ -28,14 +28,14 @@ def _in_repository(monkeypatch: pytest.MonkeyPatch) -> None:
     ],
 )
 def test_screen_starts_with_the_verdict_and_fits_80_columns(command: str, node: str) -> None:
-    answer = memqos(command, "--root", f"examples/{node}")
+    result = memqos(command, "--root", f"examples/{node}")
 
-    lines = answer.out.splitlines()
-    assert lines[0].startswith({0: "OK: ", 1: "FAIL: "}[answer.code])
+    lines = result.out.splitlines()
+    assert lines[0].startswith({0: "OK: ", 1: "FAIL: "}[result.code])
     assert lines[0].endswith(".")
     for line in lines:
         assert len(line) <= 80 or line.split()[0] in ("kubectl", "memqos", "mv", "sudo")
-    for code in re.findall(r"error\[(.+?)\]", answer.out):
+    for code in re.findall(r"error\[(.+?)\]", result.out):
         assert memqos("explain", code).code == 0
 
 
@@ -47,16 +47,16 @@ def test_screen_starts_with_the_verdict_and_fits_80_columns(command: str, node: 
     ],
 )
 def test_drift_table_has_exact_bytes_only_in_wide_output(output: str, row: str) -> None:
-    answer = memqos("validate-checkpoint", "--root", "examples/nodes/drifted", "-o", output)
+    result = memqos("validate-checkpoint", "--root", "examples/nodes/drifted", "-o", output)
 
-    assert answer.out.splitlines()[3].split() == row.split()
+    assert result.out.splitlines()[3].split() == row.split()
 
 
 @pytest.mark.parametrize("node", ["lost-dimm", "corrupt"])
 def test_json_command_drains_before_it_moves_the_checkpoint(node: str) -> None:
-    answer = memqos("validate-checkpoint", "--root", f"examples/nodes/{node}", "-o", "json")
+    result = memqos("validate-checkpoint", "--root", f"examples/nodes/{node}", "-o", "json")
 
-    assert re.match(r"kubectl drain .* && (sudo )?mv ", answer.json["next"]["command"])
+    assert re.match(r"kubectl drain .* && (sudo )?mv ", result.json["next"]["command"])
 
 
 def test_json_has_no_command_if_a_step_edits_the_configuration() -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from tests.cli.commands.test_plan_cgroups import deployment, memory, plan, pod, stream
 from tests.support.cgroups import MIB, write_tree
-from tests.support.program import Answer, memqos
+from tests.support.program import CommandResult, memqos
 
 
 EXAMPLES = Path(__file__).parents[4] / "examples" / "ci"
@@ -19,17 +19,17 @@ def in_example_directory(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(EXAMPLES)
 
 
-def rows(answer: Answer) -> list[str]:
+def rows(result: CommandResult) -> list[str]:
     """Return the lines of standard output without column padding."""
-    return [" ".join(line.split()) for line in answer.out.splitlines()]
+    return [" ".join(line.split()) for line in result.out.splitlines()]
 
 
 def test_plan_shows_quantities_and_locations_within_80_columns() -> None:
-    answer = memqos(*PLAN)
+    result = memqos(*PLAN)
 
-    assert "shop/web web Burstable - 256Mi 486.4Mi 512Mi" in rows(answer)
-    assert "pods.yaml:34: warning[min-equals-max] StatefulSet/shop/db" in rows(answer)
-    assert max(map(len, answer.out.splitlines())) <= 80
+    assert "shop/web web Burstable - 256Mi 486.4Mi 512Mi" in rows(result)
+    assert "pods.yaml:34: warning[min-equals-max] StatefulSet/shop/db" in rows(result)
+    assert max(map(len, result.out.splitlines())) <= 80
 
 
 def test_wide_plan_shows_bytes_and_paths() -> None:
@@ -43,11 +43,11 @@ def test_wide_plan_shows_bytes_and_paths() -> None:
 def test_info_is_shown_only_if_verbose_or_failing(
     options: list[str], shown: int, verdict: str
 ) -> None:
-    answer = memqos(*PLAN, *options)
+    result = memqos(*PLAN, *options)
 
-    assert answer.out.count("info[") == shown
-    assert answer.out.startswith(verdict)
-    assert "2 info" in rows(answer)[-1]
+    assert result.out.count("info[") == shown
+    assert result.out.startswith(verdict)
+    assert "2 info" in rows(result)[-1]
 
 
 def test_every_reason_for_no_swap_is_shown(tmp_path: Path) -> None:
@@ -57,25 +57,25 @@ def test_every_reason_for_no_swap_is_shown(tmp_path: Path) -> None:
     )
     pods = [*map(pod, "abcdefg"), pod("last", **memory("1Gi", "1Gi"))]
 
-    answer = plan(
+    result = plan(
         stream(*pods), "--kubelet-config", config, "--capacity", "8Gi,swap=4Gi", output="text"
     )
 
-    assert "info[no-swap] Pod/default/last" in answer.out
+    assert "info[no-swap] Pod/default/last" in result.out
 
 
 def test_plan_with_an_error_exits_1_by_default() -> None:
-    answer = memqos(*PLAN, "--capacity", "4Gi", "--replicas")
+    result = memqos(*PLAN, "--capacity", "4Gi", "--replicas")
 
-    assert (answer.code, answer.out[:5]) == (1, "FAIL:")
-    assert "error[protection-exceeds-allocatable]" in answer.out
+    assert (result.code, result.out[:5]) == (1, "FAIL:")
+    assert "error[protection-exceeds-allocatable]" in result.out
 
 
 def test_failing_table_output_names_the_finding_on_stderr() -> None:
-    answer = memqos(*PLAN, "-o", "table", "--fail-on", "warning")
+    result = memqos(*PLAN, "-o", "table", "--fail-on", "warning")
 
-    assert answer.code == 1
-    assert "min-equals-max" in answer.err
+    assert result.code == 1
+    assert "min-equals-max" in result.err
 
 
 def test_pod_level_limit_gets_its_own_row() -> None:
@@ -86,10 +86,10 @@ def test_pod_level_limit_gets_its_own_row() -> None:
 
 
 def test_workloads_with_the_same_name_keep_their_kind() -> None:
-    answer = plan(stream(pod("web"), deployment("web")), output="text")
+    result = plan(stream(pod("web"), deployment("web")), output="text")
 
-    assert "\nPod/default/web " in answer.out
-    assert "\nDeployment/default/web " in answer.out
+    assert "\nPod/default/web " in result.out
+    assert "\nDeployment/default/web " in result.out
 
 
 def test_node_name_selects_the_node_and_its_pods() -> None:
@@ -120,17 +120,17 @@ def test_stale_high_fails_an_audit_only_on_request(
 ) -> None:
     write_tree(tmp_path, {f"/kubepods/burstable/poda/{'c0' * 32}": {"memory.high": MIB}})
 
-    answer = memqos(
+    result = memqos(
         *("audit-cgroups", "--cgroup-root", str(tmp_path), "--kubelet-config", "-", *options),
         stdin=b"kind: KubeletConfiguration",
     )
 
-    assert (answer.code, answer.out.partition(":")[0]) == (code, verdict)
+    assert (result.code, result.out.partition(":")[0]) == (code, verdict)
 
 
 def test_rollback_without_kubepods_is_unknown(tmp_path: Path) -> None:
     write_tree(tmp_path, {"/system.slice": {"memory.current": MIB}})
 
-    answer = memqos("audit-cgroups", "--cgroup-root", tmp_path, "--rollback")
+    result = memqos("audit-cgroups", "--cgroup-root", tmp_path, "--rollback")
 
-    assert (answer.code, answer.out.partition(":")[0]) == (3, "UNKNOWN")
+    assert (result.code, result.out.partition(":")[0]) == (3, "UNKNOWN")
