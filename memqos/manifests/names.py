@@ -16,7 +16,7 @@ def parse_name(value: object, path: str) -> str:
     """Return the name of an object, namespace or container at a JSON path.
 
     Raises:
-        InputError: It is not a string, or has characters that Kubernetes does not allow.
+        InputError: The name is not a string, or has characters that Kubernetes does not allow.
     """
     name = fields.string(value, path)
     if not _NAME.fullmatch(name):

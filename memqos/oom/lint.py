@@ -288,8 +288,8 @@ def _lint_branch(branch: Sequence[CompiledExpression]) -> Iterator[LintWarning]:
     if pressure and not any("qos_" in name for name in pressure):
         yield _trigger_warning(
             LintCode.ROOT_PRESSURE,
-            "node-wide pressure includes pods that stall at their own limit, so unrelated pods "
-            "can be killed",
+            "the node-wide pressure includes pods that stall at their own limit, so unrelated "
+            "pods can be killed",
         )
 
 

@@ -73,7 +73,7 @@ def _text(image: KernelImage, source: str, *, wide: bool) -> str:
     ]
     return sections(
         verdict_line(True, f"the automatic drift tolerance is {size(image.tolerance_bytes)}."),
-        table(("SEGMENT", "START", "END", "SIZE"), rows, figures=(3,)),
+        table(("SEGMENT", "START", "END", "SIZE"), rows, align_right=(3,)),
         f"{size(image.size_bytes)} kernel image (including gaps) + "
         f"{size(image.GRACE_BYTES)} safety margin",
     )

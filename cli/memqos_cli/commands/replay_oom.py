@@ -98,7 +98,7 @@ def command(
     detect: Callable[..., Any],
     sum_children: bool | None,
     follow_kills: bool,
-    guarding: GuardOptions,
+    guard_args: GuardOptions,
     max_size: int,
     max_samples: int,
     metrics: bool,
@@ -118,7 +118,7 @@ def command(
       memqos replay-oom storm.jsonl.gz --config now.yaml --diff next.yaml
       talosctl get oomactions -o yaml | memqos replay-oom - --config oom.yaml
     """
-    require_one_stdin(recording, *filenames, policy.config, diff, guarding.preferences)
+    require_one_stdin(recording, *filenames, policy.config, diff, guard_args.preferences)
     if diff is not None and recording == "-":
         raise click.UsageError("--diff cannot read the recording from standard input; pass a file")
     pod_names = load_pod_names(filenames)
@@ -132,7 +132,7 @@ def command(
     run = partial(
         replay,
         layout=partial(detect, summed=sum_children),
-        guards=guarding.read(),
+        guards=guard_args.read(),
         since_trigger_ns=time_since_trigger,
         follow_kills=follow_kills,
     )

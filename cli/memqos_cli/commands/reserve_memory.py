@@ -28,7 +28,6 @@ from memqos_cli.options.kubelet import read_reservations, reservation_options
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.memory_manager.allocation import admission_fields, admission_text
-from memqos_cli.output.memory_manager.formatting import sentence
 from memqos_cli.output.memory_manager.next_step import config_text, remedy_fields, remedy_text
 from memqos_cli.output.memory_manager.reservation import (
     reservation_fields,
@@ -36,7 +35,7 @@ from memqos_cli.output.memory_manager.reservation import (
     reservation_verdict,
 )
 from memqos_cli.output.results import HINTS, skipped_fields, skipped_text
-from memqos_cli.output.screen import paragraph, sections
+from memqos_cli.output.screen import paragraph, sections, sentence
 from memqos_cli.output.terminal import note, write
 
 

@@ -53,7 +53,7 @@ def command(
     filenames: tuple[str, ...],
     detect: Callable[..., Any],
     policy: Policy,
-    guarding: GuardOptions,
+    guard_args: GuardOptions,
     xattrs: bool,
     output: str,
 ) -> None:
@@ -70,11 +70,11 @@ def command(
       memqos select-victim --preferences pods.txt --xattrs
       talosctl cgroups --preset memory | memqos select-victim --root -
     """
-    require_one_stdin(*filenames, policy.config, guarding.preferences)
+    require_one_stdin(*filenames, policy.config, guard_args.preferences)
     config = policy.require()
     if xattrs and cgroup_root is None and host.is_archive:
         raise click.UsageError("--xattrs does not work with a snapshot; run it on the node")
-    guards = guarding.read()
+    guards = guard_args.read()
     pod_names = {**read_pod_names(host), **load_pod_names(filenames)}
     if cgroup_root is None:
         host.check()
@@ -102,7 +102,7 @@ def command(
             )
         )
     else:
-        preferred = xattrs or guarding.preferences is not None or bool(guards.protected)
+        preferred = xattrs or guard_args.preferences is not None or bool(guards.protected)
         fields = selection_fields(selection, swap=policy.swap, preferred=preferred)
         write(document.render("VictimSelection", {**fields, "strict": config.strict}, output))
     for warning in lint_variables(config):

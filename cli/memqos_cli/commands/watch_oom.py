@@ -174,7 +174,7 @@ def command(
     once: bool,
     destinations: Destinations,
     hooks: Hooks,
-    guarding: GuardOptions,
+    guard_args: GuardOptions,
     xattrs: bool,
     protect_self: bool | None,
 ) -> None:
@@ -195,8 +195,8 @@ def command(
       memqos watch-oom --config swap.yaml --swap-variables --record swap.jsonl
     """
     disable_progress()
-    inputs = ("--config", policy.config), ("--preferences", guarding.preferences)
-    require_one_stdin(policy.config, guarding.preferences)
+    inputs = ("--config", policy.config), ("--preferences", guard_args.preferences)
+    require_one_stdin(policy.config, guard_args.preferences)
     require_distinct_files(*inputs, *destinations.files())
     context = click.get_current_context()
     # The CLI defers garbage collection to start faster. A daemon would pile up megabytes that way.
@@ -214,7 +214,7 @@ def command(
             mount=mount,
             detect=detect,
             config=config,
-            guards=guarding.read(),
+            guards=guard_args.read(),
             xattrs=xattrs,
             kill=kill,
             record=destinations.record is not None,
@@ -236,7 +236,7 @@ def command(
     outputs.start_ns = clock.now_ns()  # startup time is not a missed tick
     context.call_on_close(partial(notify, "STOPPING=1"))
     reloads = [partial(reload_config, watcher, policy)]
-    if guarding.preferences is not None:
-        reloads.append(partial(reload_preferences, watcher, guarding.preferences))
+    if guard_args.preferences is not None:
+        reloads.append(partial(reload_preferences, watcher, guard_args.preferences))
     watch(watcher, clock, outputs, reloads=reloads, cycles=_ONCE_CYCLES if once else None)
     context.exit(outputs.report_verdict(_ONCE_CYCLES, kill=kill))  # only --once gets here

@@ -105,11 +105,11 @@ _AVAILABLE = size_option(
     "available_bytes",
     help_text="Do not kill while MemAvailable is at or above this size.",
 )
-#: Passes a `GuardOptions` to the command as `guarding`.
-guard_options = option_group("guarding", _make_guard_options, _GUARDS)
+#: Passes a `GuardOptions` to the command as `guard_args`.
+guard_options = option_group("guard_args", _make_guard_options, _GUARDS)
 #: Like `guard_options`, plus --unless-available.
 timed_guard_options = option_group(
-    "guarding", _make_guard_options, {**_GUARDS, "available_bytes": _AVAILABLE}
+    "guard_args", _make_guard_options, {**_GUARDS, "available_bytes": _AVAILABLE}
 )
 xattrs_option = click.option(
     "--xattrs",

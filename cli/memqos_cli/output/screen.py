@@ -25,6 +25,14 @@ def sections(*parts: str) -> str:
     return "\n".join(part.rstrip("\n") + "\n" for part in parts if part)
 
 
+def sentence(text: str) -> str:
+    """Add a final period, and capitalize the first word unless it is an identifier."""
+    word = text.partition(" ")[0]
+    if word.isalpha() and word.islower() and word not in ("kubelet", "memqos"):
+        text = text[0].upper() + text[1:]
+    return text if text.endswith((".", "?", "?)")) else f"{text}."
+
+
 def paragraph(text: str, indent: int = 0, hanging: int = 0) -> str:
     """Wrap and indent text. Lines after the first are indented by `hanging` more spaces."""
     return fill(text, indent, indent + hanging) + "\n"

@@ -165,16 +165,16 @@ def wrap(text: str, indent: int = 0) -> str:
 
 
 def table(
-    header: Sequence[str], rows: Iterable[Sequence[str]], *, figures: Collection[int] = ()
+    header: Sequence[str], rows: Iterable[Sequence[str]], *, align_right: Collection[int] = ()
 ) -> str:
-    """Format a table in kubectl's style. Columns with an index in `figures` are right-aligned."""
+    """Format a table in kubectl's style. `align_right` has the indexes of numeric columns."""
     lines = [tuple(header), *(tuple(printable(cell) for cell in row) for row in rows)]
     widths = [max(map(len, column)) for column in zip(*lines)]
     spare_per_gap = (WIDTH - sum(widths)) // max(len(widths) - 1, 1)
     gap = "  " if spare_per_gap == 2 else "   "  # Narrow the gaps only if that makes it fit.
     return "".join(
         gap.join(
-            cell.rjust(width) if column in figures else cell.ljust(width)
+            cell.rjust(width) if column in align_right else cell.ljust(width)
             for column, (cell, width) in enumerate(zip(line, widths))
         ).rstrip()
         + "\n"

@@ -73,7 +73,7 @@ def _holdings_table(holdings: Iterable[Holding]) -> str:
         )
         for holding in holdings
     )
-    return table(("POD", "CONTAINER", "RESOURCE", "SIZE", "NUMA"), rows, figures=(3,))
+    return table(("POD", "CONTAINER", "RESOURCE", "SIZE", "NUMA"), rows, align_right=(3,))
 
 
 def _free_table(allocation: Allocation) -> str:
@@ -89,7 +89,9 @@ def _free_table(allocation: Allocation) -> str:
         for resource, size in sorted(node.allocatable_bytes.items(), reverse=True)
         if size
     )
-    return table(("NUMA NODE", "GROUP", "RESOURCE", "ALLOCATABLE", "FREE"), rows, figures=(3, 4))
+    return table(
+        ("NUMA NODE", "GROUP", "RESOURCE", "ALLOCATABLE", "FREE"), rows, align_right=(3, 4)
+    )
 
 
 def _format_nodes(numa_nodes: Sequence[int]) -> str:

@@ -26,7 +26,6 @@ from memqos_cli.output.memory_manager.allocation import allocation_fields, alloc
 from memqos_cli.output.memory_manager.formatting import (
     assumption_text,
     format_change,
-    sentence,
     verdict_message,
 )
 from memqos_cli.output.memory_manager.location import remedy_location, result_location
@@ -38,6 +37,7 @@ from memqos_cli.output.screen import (
     labeled,
     paragraph,
     sections,
+    sentence,
     verdict_line,
 )
 from memqos_cli.output.terminal import is_verbose, table
@@ -161,7 +161,7 @@ def drift_table(drifts: Sequence[NodeDrift], tolerance_bytes: int | None, *, wid
         for drift in drifts
     ]
     header = ("NUMA NODE", "CHECKPOINT", "CURRENT", "DRIFT", "TOLERANCE")
-    return table(header, rows, figures=(1, 2, 3)) if rows else ""
+    return table(header, rows, align_right=(1, 2, 3)) if rows else ""
 
 
 def findings_text(inputs: NodeInputs, result: ValidationResult, remedy: Remedy) -> str:

@@ -22,11 +22,10 @@ from memqos.results import MissingInput
 from memqos.versions import kubelet_warning
 from memqos_cli.output.memory_manager.formatting import (
     format_change,
-    sentence,
     verdict_message,
 )
 from memqos_cli.output.results import HINTS, append_hint, skipped_fields
-from memqos_cli.output.screen import labeled, paragraph, sections, verdict_line
+from memqos_cli.output.screen import labeled, paragraph, sections, sentence, verdict_line
 from memqos_cli.output.terminal import is_verbose, printable, table
 
 
@@ -216,7 +215,7 @@ def report_text(report: DriftReport, *, wide: bool) -> str:
     return sections(
         _verdict(report),
         _attention_table(report, wide=wide) if report.attention else "",
-        table(("REASON", "NODES"), reasons, figures=(1,)) if reasons else "",
+        table(("REASON", "NODES"), reasons, align_right=(1,)) if reasons else "",
         _histogram(report) if report.numa_nodes and (wide or is_verbose()) else "",
         _statistics(report),
         _failures(report),
@@ -258,7 +257,7 @@ def _attention_table(report: DriftReport, *, wide: bool) -> str:
     if wide:
         header += ["NUMA NODE", "AUTO TOLERANCE", "VERDICT"]
     rows = (_attention_row(result, wide=wide)[: len(header)] for result in report.attention)
-    text = table(header, rows, figures=(3, 5))
+    text = table(header, rows, align_right=(3, 5))
     if (hidden := report.refused - len(report.attention)) > 0:
         text += f"{counted(hidden, 'more failing node')} hidden; raise --attention to list them.\n"
     return text
@@ -295,7 +294,7 @@ def _histogram(report: DriftReport) -> str:
     rows = [
         (name, str(count), "#" * ceil(_MAX_BAR_WIDTH * count / largest)) for name, count in ranges
     ]
-    return table(("DRIFT", "NUMA NODES", ""), rows, figures=(1,))
+    return table(("DRIFT", "NUMA NODES", ""), rows, align_right=(1,))
 
 
 def _statistics(report: DriftReport) -> str:

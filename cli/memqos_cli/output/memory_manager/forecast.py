@@ -18,13 +18,12 @@ from memqos_cli.output import document
 from memqos_cli.output.memory_manager.formatting import (
     assumption_text,
     format_change,
-    sentence,
     verdict_message,
 )
 from memqos_cli.output.memory_manager.location import remedy_location, result_location
 from memqos_cli.output.memory_manager.next_step import remedy_fields, remedy_text
 from memqos_cli.output.results import HINTS, append_hint, skipped_fields, skipped_text
-from memqos_cli.output.screen import finding_block, paragraph, sections, verdict_line
+from memqos_cli.output.screen import finding_block, paragraph, sections, sentence, verdict_line
 from memqos_cli.output.terminal import color, table
 
 
@@ -131,7 +130,9 @@ def fleet_text(reports: Sequence[NodeForecast], *, wide: bool) -> str:
     findings += [("Unknown:", _named_error(report)) for report in reports if report.error]
     return sections(
         _fleet_verdict(reports) + "".join(map(assumption_text, assumptions)),
-        table(("NODE", "KUBELET", "RISK", "FIX", "MESSAGE" if wide else ""), rows, figures=(2,)),
+        table(
+            ("NODE", "KUBELET", "RISK", "FIX", "MESSAGE" if wide else ""), rows, align_right=(2,)
+        ),
         "".join(
             paragraph(f"{label} {text}", hanging=2).replace(label, color(label, bold=True), 1)
             for label, text in findings
@@ -293,7 +294,7 @@ def _placement_table(forecast: Forecast, *, wide: bool) -> str:
         first, *others = _memory_changes(placement)
         rows.append((location, f"{placement.probability:.0%}", _STATUS[placement.outcome], *first))
         rows += [("", "", "", *change) for change in others]
-    return table(header, (row[: len(header)] for row in rows), figures=(1,))
+    return table(header, (row[: len(header)] for row in rows), align_right=(1,))
 
 
 def _memory_changes(placement: Placement) -> list[tuple[str, ...]]:

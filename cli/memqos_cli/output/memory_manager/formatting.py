@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from memqos.memory_manager import DriftAssumption
 from memqos.quantity import format_bytes
-from memqos_cli.output.screen import paragraph
+from memqos_cli.output.screen import paragraph, sentence
 
 
 def verdict_message(message: str, assumption: DriftAssumption | None) -> str:
@@ -19,14 +19,6 @@ def assumption_text(assumption: DriftAssumption | None) -> str:
     if assumption is None:
         return ""
     return paragraph(sentence(verdict_message(assumption.message, assumption)), indent=2)
-
-
-def sentence(text: str) -> str:
-    """Add a final period, and capitalize the first word unless it is an identifier."""
-    word = text.partition(" ")[0]
-    if word.isalpha() and word.islower() and word not in ("kubelet", "memqos"):
-        text = text[0].upper() + text[1:]
-    return text if text.endswith((".", "?", "?)")) else f"{text}."
 
 
 def format_change(change_bytes: int, *, exact: bool = False) -> str:

@@ -15,9 +15,8 @@ from memqos_cli.output.memory_manager.checkpoint import (
     findings_text,
     validation_fields,
 )
-from memqos_cli.output.memory_manager.formatting import sentence
 from memqos_cli.output.results import skipped_text
-from memqos_cli.output.screen import labeled, paragraph, sections, verdict_line
+from memqos_cli.output.screen import labeled, paragraph, sections, sentence, verdict_line
 from memqos_cli.output.terminal import table
 
 
@@ -87,7 +86,7 @@ def _verdict(update: RebaselineResult, outcome: WriteResult) -> str:
 
 def _changes_table(update: RebaselineResult) -> str:
     rows = ((change.path, str(change.recorded), str(change.now)) for change in update.changes)
-    return table(("FIELD", "CHECKPOINT", "CURRENT"), rows, figures=(1, 2))
+    return table(("FIELD", "CHECKPOINT", "CURRENT"), rows, align_right=(1, 2))
 
 
 def _summary(inputs: NodeInputs, update: RebaselineResult, outcome: WriteResult) -> str:

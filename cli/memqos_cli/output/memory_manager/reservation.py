@@ -8,8 +8,7 @@ from memqos._util import counted
 from memqos.memory_manager import Reservation
 from memqos.quantity import format_bytes
 from memqos_cli.output import document
-from memqos_cli.output.memory_manager.formatting import sentence
-from memqos_cli.output.screen import paragraph, sections, verdict_line
+from memqos_cli.output.screen import paragraph, sections, sentence, verdict_line
 from memqos_cli.output.terminal import table
 
 
@@ -55,4 +54,4 @@ def reservation_text(reservation: Reservation, *, wide: bool) -> str:
     header = ("NUMA NODE", "MEMORY", "RESERVED", "SAFE FOR PODS")
     headroom = format_bytes(reservation.image_bytes)
     legend = paragraph(f"SAFE FOR PODS leaves {headroom} of headroom for the kernel image.")
-    return sections(table(header, rows, figures=(1, 2, 3)), explanation + legend)
+    return sections(table(header, rows, align_right=(1, 2, 3)), explanation + legend)

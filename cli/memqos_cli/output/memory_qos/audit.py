@@ -164,7 +164,7 @@ def _container_table(audit: Audit, view: FindingsView) -> str:
         row.append(_status(by_container[container.path]))
         rows.append([*row, container.path] if view.wide else row)
     header = ["POD", "CONTAINER", "USAGE", "MIN", "LOW", "HIGH", "MAX", "STATUS"]
-    text = table([*header, "PATH"] if view.wide else header, sorted(rows), figures=range(2, 7))
+    text = table([*header, "PATH"] if view.wide else header, sorted(rows), align_right=range(2, 7))
     return text + ("* Left over from a previous configuration." if stale else "")
 
 
@@ -235,4 +235,4 @@ def _stale_table(stale: Sequence[Finding], view: FindingsView) -> str:
             )
         )
     header = ("CGROUP", "FILE", "VALUE", "ACTIVE", "CLEARED BY")
-    return table(header, rows, figures=(2,)) + footnote if rows else ""
+    return table(header, rows, align_right=(2,)) + footnote if rows else ""

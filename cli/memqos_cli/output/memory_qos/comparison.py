@@ -92,7 +92,9 @@ def _container_table(containers: Sequence[ContainerComparison]) -> str:
         for item in ordered
         for row in (_row("  earlier", item.earlier), _row("  current", item.current))
     ]
-    header, *lines = table(_HEADER, rows, figures=range(1, len(_HEADER))).splitlines(keepends=True)
+    header, *lines = table(_HEADER, rows, align_right=range(1, len(_HEADER))).splitlines(
+        keepends=True
+    )
     return header + "".join(
         f"{_name(item)}: {item.change}\n{earlier}{current}"
         for item, earlier, current in zip(ordered, lines[::2], lines[1::2])
@@ -134,7 +136,7 @@ def _query_table(queries: Sequence[QueryComparison]) -> str:
             change = f"{(query.current - query.earlier) / abs(query.earlier):+.1%}"
         rows.append((query.name, *means, change))
     header = ("QUERY (MEAN)", "EARLIER", "CURRENT", "CHANGE")
-    return table(header, rows, figures=(1, 2, 3)) if rows else ""
+    return table(header, rows, align_right=(1, 2, 3)) if rows else ""
 
 
 def _number(value: float) -> str:

@@ -154,7 +154,7 @@ def _event_table(report: EventReport, *, wide: bool) -> str:
     if not rows:
         return "No memory events or stalls."
     header = ("CGROUP", *(event.upper() for event in _EVENTS), "STALLED")
-    return table(header, rows, figures=range(1, len(header)))
+    return table(header, rows, align_right=range(1, len(header)))
 
 
 def _stall(delta: EventDelta) -> str:

@@ -155,7 +155,7 @@ def _workload_table(plan: Plan) -> str:
                 labels = (names[workload], cgroup.container or "(pod)", str(cgroup.qos))
                 rows.append((*labels, *_cells(cgroup.files, files)))
     header = ("WORKLOAD", "CONTAINER", "QOS", *_titles(files))
-    return table(header, rows, figures=range(3, len(header))) if rows else ""
+    return table(header, rows, align_right=range(3, len(header))) if rows else ""
 
 
 def _is_sum(pod: PlannedCgroup, containers: Sequence[PlannedCgroup]) -> bool:
@@ -181,7 +181,7 @@ def _node_table(plan: Plan) -> str:
         and any(value != "0" for value in cgroup.files.values())
     ]
     header = ("NODE CGROUP", *_titles(_MAIN_FILES))
-    return table(header, rows, figures=range(1, len(header))) if rows else ""
+    return table(header, rows, align_right=range(1, len(header))) if rows else ""
 
 
 def _cells(values: Mapping[str, str], files: Iterable[str]) -> list[str]:
@@ -260,5 +260,5 @@ def _changes(plan: Plan, *, exact: bool) -> str:
             )
             for change in changes
         ]
-        tables.append(paragraph(f"Applied {event}:") + table(header, rows, figures=(2, 3)))
+        tables.append(paragraph(f"Applied {event}:") + table(header, rows, align_right=(2, 3)))
     return sections(*tables)

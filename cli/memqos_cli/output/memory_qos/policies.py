@@ -77,7 +77,7 @@ def _table(comparison: PolicyComparison, *, measured: bool, wide: bool) -> str:
             rows.append(("" if index else policy, share.owner, *cells))
     usage = "USAGE" if measured else "ASSUMED USE"
     header = ("POLICY", "PODS", usage, "NEVER RECLAIMED", "RECLAIMED LAST")
-    return table(header, rows, figures=(2, 3, 4))
+    return table(header, rows, align_right=(2, 3, 4))
 
 
 def _totals(comparison: PolicyComparison, capacity_bytes: int | None) -> str:

@@ -86,7 +86,7 @@ def _table(
                 size_cell(item.effective_low, exact=wide) + markers.get("low", ""),
             )
         )
-    header, *lines = table(_HEADER, rows, figures=range(1, len(_HEADER))).splitlines()
+    header, *lines = table(_HEADER, rows, align_right=range(1, len(_HEADER))).splitlines()
     return "\n".join([header, *map(_highlight, lines, cgroups)])
 
 

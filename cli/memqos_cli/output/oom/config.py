@@ -9,8 +9,8 @@ from attrs import asdict
 
 from memqos.oom import ConfigError, LintWarning, OOMConfig, ProblemCode, UnsupportedExpressionError
 from memqos_cli.output import document
-from memqos_cli.output.oom.labels import fix_text, notes_text, sentence, with_hint
-from memqos_cli.output.screen import finding_block, sections, summary_line, verdict_line
+from memqos_cli.output.oom.labels import fix_text, notes_text, with_hint
+from memqos_cli.output.screen import finding_block, sections, sentence, summary_line, verdict_line
 from memqos_cli.output.terminal import printable
 
 

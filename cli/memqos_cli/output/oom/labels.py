@@ -9,7 +9,7 @@ from memqos.oom import Notice, OOMClass, pod_uid
 from memqos.quantity import format_bytes
 from memqos.results import Advice, AdviceType
 from memqos_cli.output.results import advice_text
-from memqos_cli.output.screen import paragraph
+from memqos_cli.output.screen import paragraph, sentence
 
 
 _SHORT_UID_LENGTH = 13
@@ -29,14 +29,6 @@ def with_hint(message: str) -> str:
         if message.endswith(notice):
             return f"{message}; {hint}"
     return message
-
-
-def sentence(message: str) -> str:
-    """Add a period to a message, and capitalize it unless it starts with an identifier."""
-    first_word = message.partition(" ")[0]
-    if first_word.replace("-", "").isalpha() and first_word.islower() and first_word != "memqos":
-        message = message[0].upper() + message[1:]
-    return message if message.endswith((".", "?")) else f"{message}."
 
 
 def notes_text(notes: Iterable[str]) -> str:

@@ -110,7 +110,7 @@ def _group_table(groups: Sequence[KillGroup]) -> str:
     if len(days) == 1 and (day := days.pop()):  # Showing the day once leaves room for the names.
         header = (*header[:3], f"FIRST ({day})", "LAST")
         rows = [(*row[:3], row[3].split()[-1], row[4].split()[-1]) for row in rows]
-    return table(header, rows, figures=(1,))
+    return table(header, rows, align_right=(1,))
 
 
 def _is_possible(diagnosis: Diagnosis) -> bool:

@@ -184,7 +184,7 @@ def _trigger_table(steps: Sequence[Step], pod_names: Mapping[str, str], *, is_wi
                 name += " (not killed)"
         score = score_label(victim.score if victim else None, exact=is_wide)
         rows.append((_time(step), name, score, size_label(step.available_bytes, exact=is_wide)))
-    return table(("TIME", "VICTIM", "SCORE", "AVAILABLE"), rows, figures=(2, 3))
+    return table(("TIME", "VICTIM", "SCORE", "AVAILABLE"), rows, align_right=(2, 3))
 
 
 def _time(step: Step) -> str:

@@ -122,4 +122,4 @@ def _table(selection: Selection, pod_names: Mapping[str, str], *, is_wide: bool)
         if is_wide:
             row += [size_label(item.candidate.memory_max, exact=True), item.path]
         rows.append(row)
-    return table(header, rows, figures=(2, 3, 5)) if rows else ""
+    return table(header, rows, align_right=(2, 3, 5)) if rows else ""
