@@ -30,7 +30,7 @@ __all__ = [
     "Step",
 ]
 
-#: Targets of an `Edit`. Any other target is a workload's ``Kind/namespace/name``.
+#: Targets of an `Edit`. Others name kubelet's flags, a file, or a ``Kind/namespace/name``.
 KUBELET_CONFIGURATION: Final = "the KubeletConfiguration"
 KERNEL_COMMAND_LINE: Final = "the kernel's command line"
 NODE: Final = "the node"

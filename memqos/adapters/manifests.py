@@ -53,17 +53,24 @@ def read_manifests(
 
 
 def read_incrementally(
-    names: Iterable[str], reader: ManifestReader, *, directories: bool = True
+    names: Iterable[str],
+    reader: ManifestReader,
+    *,
+    directories: bool = True,
+    allow_empty: bool = False,
 ) -> Iterator[None]:
-    """Read manifests like `read_manifests`, yielding after each document to report progress."""
+    """Read manifests like `read_manifests`, yielding after each document to report progress.
+
+    A file without any document is an error unless `allow_empty` is set.
+    """
     for name in names:
         if directories and name != "-" and os.path.isdir(name):
             yield from _read_directory(name, reader)
         else:
-            yield from _read_named_file(name, reader)
+            yield from _read_named_file(name, reader, allow_empty=allow_empty)
 
 
-def _read_named_file(name: str, reader: ManifestReader) -> Iterator[None]:
+def _read_named_file(name: str, reader: ManifestReader, *, allow_empty: bool) -> Iterator[None]:
     if os.path.basename(name) in KUSTOMIZATIONS:
         raise InputError(
             "a kustomization is not a manifest; pass the output of 'kustomize build'", source=name
@@ -74,8 +81,11 @@ def _read_named_file(name: str, reader: ManifestReader) -> Iterator[None]:
             is_empty = False
             reader.add(document, source=name)
             yield
-    if is_empty:
-        raise InputError("empty; expected Kubernetes objects", source=name)
+    if is_empty and not allow_empty:
+        raise InputError(
+            "empty; expected Kubernetes objects, such as those that 'helm template' renders",
+            source=name,
+        )
 
 
 def _read_directory(directory: str, reader: ManifestReader) -> Iterator[None]:

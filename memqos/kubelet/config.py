@@ -6,7 +6,7 @@ import re
 import struct
 from collections.abc import Iterable, Mapping
 
-from attrs import Factory, evolve, frozen
+from attrs import Factory, evolve, field, frozen
 
 from memqos.errors import InputError, QuantityError
 from memqos.formats import fields
@@ -111,6 +111,7 @@ class KubeletConfig:
         swap_behavior: ``memorySwap.swapBehavior``; empty if unset.
         fail_cgroup_v1: None if unset. The default depends on the kubelet version.
         root_dir: The value of kubelet's ``--root-dir`` flag, or None.
+        flag_fields: The fields that flags set, so that editing the file has no effect on them.
         notes: Assumptions made and input skipped during parsing.
         is_partial: Whether kubelet may have settings that the input does not show.
         unspecified_fields: The Memory Manager fields that a partial input does not specify.
@@ -147,6 +148,7 @@ class KubeletConfig:
     fail_swap_on: bool = True
     fail_cgroup_v1: bool | None = None
     root_dir: str | None = None
+    flag_fields: frozenset[str] = field(default=frozenset(), eq=False)
     notes: tuple[str, ...] = ()
     unspecified_fields: tuple[str, ...] = ()
     is_partial: bool = False

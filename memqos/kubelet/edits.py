@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+
+from attrs import evolve
 
 from memqos.kubelet.flags import flag_name
 from memqos.kubelet.merge import ConfigFragment
-from memqos.results import Edit
+from memqos.results import KUBELET_CONFIGURATION, Advice, Edit
 
 
+_FLAGS = "kubelet's flags"
 #: Matches log lines of k3s and RKE2, which configure kubelet with flags.
 _RANCHER_LOG_LINE = r"(?<!\S)(k3s|rke2)\[[0-9]+\]: |\"kubelet exited: "
 
@@ -25,15 +28,29 @@ def locate_edits(
         source: The name of its file.
     """
     if config is not None and config.fields is None:
-        file, flags = "kubelet's configuration file", source
-        in_flags = {name: value for name, value in fields.items() if flag_name(name)}
-    else:
-        file, flags = source, "kubelet's flags"
-        in_flags = {
-            name: value for name, value in fields.items() if config and name in config.flags
-        }
-    in_file = {name: value for name, value in fields.items() if name not in in_flags}
-    edits = [Edit(file, in_file), Edit(flags, in_flags, as_flags=True)]
+        flag_fields = [name for name in fields if flag_name(name)]
+        return _split(fields, flag_fields, "kubelet's configuration file", source)
+    return _split(fields, config.flags if config else (), source, _FLAGS)
+
+
+def redirect_to_flags(advice: Advice, flag_fields: Collection[str]) -> Advice:
+    """Rewrite the configuration edits of `advice` so that `flag_fields` are changed as flags."""
+    steps = []
+    for step in advice.steps:
+        if step.edit is None or step.edit.target != KUBELET_CONFIGURATION:
+            steps.append(step)
+            continue
+        edits = _split(step.edit.fields, flag_fields, KUBELET_CONFIGURATION, _FLAGS)
+        steps += [evolve(step, edit=edit) for edit in edits]
+    return evolve(advice, steps=tuple(steps))
+
+
+def _split(
+    fields: Mapping[str, object], flag_fields: Collection[str], file_target: str, flag_target: str
+) -> list[Edit]:
+    in_flags = {name: value for name, value in fields.items() if name in flag_fields}
+    in_file = {name: value for name, value in fields.items() if name not in flag_fields}
+    edits = [Edit(file_target, in_file), Edit(flag_target, in_flags, as_flags=True)]
     return [edit for edit in edits if edit.fields]
 
 

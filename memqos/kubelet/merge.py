@@ -112,6 +112,7 @@ class ConfigFragment:
                 config,
                 unspecified_fields=tuple(unspecified_fields),
                 root_dir=self.root_dir,
+                flag_fields=frozenset(self.flags),
                 is_partial=self.is_partial,
             )
         except InputError as error:

@@ -372,6 +372,19 @@ def _last_failures(lines: Sequence[tuple[int, str]]) -> tuple[list[str], str | N
     return messages[started:], hosts[0] if hosts else None
 
 
+def _describe_fatal_error(error: str) -> str:
+    if "start cpu manager error" in error:
+        subject = "cpu_manager_state"
+    elif "unsupported on machines with more than" in error:
+        subject = "max-allowable-numa-nodes"
+    else:
+        return f"ends with an unrelated error: {error}"
+    return (
+        f"ends with an error about {subject}: {error}; for the fix, run memqos "
+        "validate-checkpoint on the node"
+    )
+
+
 def _describe_unrelated_log(text: str, messages: Sequence[str]) -> str:
     if any(phrase in line for line in messages for phrase in _UNEXPLAINED):
         return (
@@ -384,7 +397,7 @@ def _describe_unrelated_log(text: str, messages: Sequence[str]) -> str:
     if other := next(filter(None, map(_OTHER_FILE.search, reversed(kubelet_lines))), None):
         return f"ends with an error about another file: {other[1]}"
     if last := next(filter(None, map(_FATAL_ERROR.search, reversed(kubelet_lines))), None):
-        return f"ends with an unrelated error: {last[1] or last[2]}"
+        return _describe_fatal_error(last[1] or last[2])
     if rejected := _REJECTED_POD.search(text):
         return (
             f"shows a running kubelet whose Memory Manager rejects a pod: {rejected[1]}; "

@@ -16,6 +16,7 @@ from memqos.formats.cpu_list import format_cpu_list, parse_cpu_list
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation import ConfigError
 from memqos.kubelet.validation.cpu_manager import cpu_manager_error
+from memqos.kubelet.validation.error import describe_changes
 from memqos.kubelet.validation.node import SWAP_CHECK, active_swap_error, systemd_driver_errors
 from memqos.kubelet.validation.topology import DEFAULT_NUMA_LIMIT, numa_limit_error
 from memqos.memory_manager.checkpoint.cpu import CPUState, parse_cpu_state
@@ -36,7 +37,7 @@ class StartupFailure:
         check: The name of the check, such as ``cpu-manager-state`` or ``numa-node-limit``.
         message: The problem.
         fields: The KubeletConfiguration fields that fix it; empty if the state file is stale.
-        side_effects: What else those fields change.
+        side_effects: What else the fix changes.
     """
 
     check: str
@@ -124,10 +125,12 @@ def _check_with_config(
     state: CPUState, config: KubeletConfig, online: frozenset[int] | None
 ) -> StartupFailure | SkippedCheck | None:
     if state.policy != config.cpu_manager_policy:
-        return _stale(
+        failure = _stale(
             f"was written with the policy {state.policy}, but cpuManagerPolicy is now "
             f"{config.cpu_manager_policy}"
         )
+        effects = describe_changes({"cpuManagerPolicy": config.cpu_manager_policy})
+        return evolve(failure, side_effects=effects)
     if state.policy != "static":
         return None
     if not state.shared:

@@ -69,6 +69,36 @@ def test_swap_fails_a_complete_configuration_that_does_not_allow_it() -> None:
     assert "swap-refused" in [item["check"] for item in unknown.json["skippedChecks"]]
 
 
+def test_fix_edits_the_flag_that_overrides_a_field() -> None:
+    """k3s also allows swap by default."""
+    flags = ["memory-manager-policy=Static", "system-reserved=memory=2Gi"]
+    options = ("--kubelet-config=k3s.json", "--capacity=memory=8Gi,swap=1Gi")
+    answers = []
+    for size in ("1Gi", "2Gi"):
+        arguments = [*flags, f"reserved-memory=0:memory={size}"]
+        Path("k3s.json").write_text(json.dumps({"kubelet-arg": arguments}))
+        answers.append(memqos("plan-cgroups", *options))
+
+    assert "reserved-memory=0:memory=2Gi" in answers[0].out
+    assert [answer.code for answer in answers] == [1, 0]
+
+
+def test_reserved_memory_on_more_numa_nodes_than_allowed_fails() -> None:
+    entries = [{"numaNode": node, "limits": {"memory": "10Mi"}} for node in range(10)]
+    config = STATIC | {"reservedMemory": entries}
+
+    assert plan(config, None).code == 0
+    assert plan(config | {"topologyManagerPolicy": "restricted"}, None).code == 1
+
+
+def test_chart_that_renders_nothing_passes_only_with_allow_empty() -> None:
+    rendered = b"# Source: chart/templates/disabled.yaml\n"
+    answer = memqos("plan-cgroups", "-", stdin=rendered)
+
+    assert (answer.code, "render" in answer.err) == (3, True)
+    assert memqos("plan-cgroups", "-", "--allow-empty", stdin=rendered).code == 0
+
+
 def test_swap_of_a_running_node_fails_only_if_a_change_stops_allowing_it() -> None:
     status = {"capacity": {"memory": "8Gi"}, "nodeInfo": {"swap": {"capacity": 1 << 30}}}
     objects = [{"kind": "Node", "metadata": {"name": "a"}, "status": status}, workload()]

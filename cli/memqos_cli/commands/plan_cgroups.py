@@ -171,7 +171,8 @@ def command(
     reader = ManifestReader(
         replicas=replicas, strict=strict, validate=validate, lines=has_locations
     )
-    for _ in progress(read_incrementally(filenames, reader), "Reading manifests"):
+    documents = read_incrementally(filenames, reader, allow_empty=allow_empty)
+    for _ in progress(documents, "Reading manifests"):
         pass
     start_stage("Planning")
     facts = node.resolve(reader.nodes, pod_node=reader.pod_node)

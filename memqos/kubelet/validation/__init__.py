@@ -72,7 +72,11 @@ def manager_errors(
         hugepages: The node's bytes of hugepages by resource name, or None if they are unknown.
         kep_6232: Whether to assume that kubelet implements KEP-6232.
     """
-    yield from filter(None, (numa_limit_error(config, minor_version), cpu_manager_error(config)))
+    # The Static policy requires every NUMA node in reservedMemory to exist.
+    is_static = config.memory_manager_policy == "Static"
+    node_count = len({item.numa_node for item in config.reserved_memory}) if is_static else 1
+    numa_error = numa_limit_error(config, minor_version, node_count)
+    yield from filter(None, (numa_error, cpu_manager_error(config)))
     yield from memory_manager_errors(config, capacity_bytes, hugepages)
     if kep_6232 and config.memory_manager_policy in ("None", "Static"):
         gates = resolve_gates(config.feature_gates, minor_version, kep_6232=True).on

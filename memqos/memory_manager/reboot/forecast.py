@@ -6,7 +6,7 @@ node, which changes the memory totals that kubelet compares with its checkpoint.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from attrs import evolve, frozen
 
@@ -371,7 +371,10 @@ def forecast_reboot(
     inputs = with_recorded_image(inputs, boots)
     current = validate_checkpoint(inputs)
     if current.starts and not inputs.machine_known and inputs.settings.policy_name == "Static":
-        raise InputError("the NUMA nodes are unknown; run memqos on the node, or on its snapshot")
+        raise InputError(
+            "the configuration checks pass, but the forecast is skipped because the NUMA nodes "
+            "are unknown; run memqos on the node, or on its snapshot"
+        )
     if (
         current.excess or current.other_failures or current.expected is None
     ):  # the reboot changes nothing
@@ -535,7 +538,7 @@ def prepare_reboot(
         if _remedy_key(step) in map(_remedy_key, steps):  # repeating it does not help
             break
         steps.append(step)
-        if step.tolerance is not None:
+        if step.action is Action.REBASELINE and not step.at_every_boot:
             repaired = rebaseline(evolve(inputs, drift_tolerance=step.tolerance))
             inputs = evolve(inputs, checkpoint=repaired.checkpoint)
         elif step.action is Action.REBASELINE:
@@ -556,11 +559,21 @@ def prepare_reboot(
             )
         except InputError:  # further steps depend on uncollected data
             break
-    return tuple(steps)
+    return tuple(_without_redundancy(steps))
+
+
+def _without_redundancy(remedies: Sequence[Remedy]) -> Iterator[Remedy]:
+    """Omit the parts of a one-time re-baseline that another remedy covers."""
+    resets = any(item.action is Action.RESET and item.state_file is None for item in remedies)
+    for remedy in remedies:
+        if remedy.action is not Action.REBASELINE or remedy.at_every_boot:
+            yield remedy
+        elif not resets:
+            yield evolve(remedy, suggests_boot_unit=False)
 
 
 def _remedy_key(remedy: Remedy) -> tuple[object, ...]:
-    return remedy.action, remedy.state_file, remedy.tolerance, set(remedy.fields)
+    return remedy.action, remedy.state_file, remedy.at_every_boot, set(remedy.fields)
 
 
 def _next_step(inputs: ValidationInput, forecast: Forecast) -> Remedy:
@@ -572,6 +585,8 @@ def _next_step(inputs: ValidationInput, forecast: Forecast) -> Remedy:
         return remedy
     if not forecast.placements or remedy.action not in (Action.NOTHING, Action.REBASELINE):
         return remedy
-    return max(
-        forecast.placements, key=lambda item: list(RebootOutcome).index(item.outcome)
-    ).advice
+    worst = max(forecast.placements, key=lambda item: list(RebootOutcome).index(item.outcome))
+    if remedy.action is Action.REBASELINE and worst.advice.action is Action.RESET:
+        # The present drift and that of the next boot may each fit the tolerance, avoiding a drain.
+        return remedy
+    return worst.advice

@@ -102,6 +102,7 @@ class Remedy:
         state_file: For `RESET`, the file's name if it is not the Memory Manager's.
         tolerance: For `REBASELINE`, the tolerance to use if the automatic one is too small.
         at_every_boot: For `REBASELINE`, whether the remedy concerns future boots.
+        suggests_boot_unit: For a one-time `REBASELINE`, whether to add a step for future boots.
         needs_recheck: Whether the user should repeat the check as root on the node.
     """
 
@@ -115,6 +116,7 @@ class Remedy:
     state_file: str | None = None
     tolerance: str | None = None
     at_every_boot: bool = False
+    suggests_boot_unit: bool = True
     needs_recheck: bool = False
 
 
@@ -161,7 +163,12 @@ def advise_failure(inputs: ValidationInput, failure: StartupFailure) -> Remedy:
     """
     if not failure.fields:
         action = Action.LOOK if inputs.missing_inputs else Action.RESET
-        return Remedy(action=action, explanation=failure.message, state_file=CPU_CHECKPOINT)
+        return Remedy(
+            action=action,
+            explanation=failure.message,
+            side_effects=failure.side_effects,
+            state_file=CPU_CHECKPOINT,
+        )
     return Remedy(
         action=Action.CONFIGURE,
         explanation=failure.message,
@@ -262,6 +269,8 @@ def _configure(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     )
     if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and inputs.config and is_sum_known:
         explanation = explain_reservation(inputs.config, inputs.machine)
+        if any(item.has_fraction for item in inputs.config.reserved_memory):
+            explanation = f"kubelet rejects amounts such as 1.5Gi in this field. {explanation}"
     elif decision.reason is Reason.UNKNOWN_POLICY and policy:
         explanation += f' (did you mean "{policy}"?)'
     if "featureGates" in fields:

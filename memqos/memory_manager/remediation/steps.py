@@ -80,7 +80,9 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
         steps = [_control("stop", node), rebaseline]
         if node.local_copy is not None:
             steps.append(Step(f"Copy {node.local_copy} to {node.checkpoint} on the node."))
-        steps += [_control("start", node), _ENABLE_UNIT]
+        steps.append(_control("start", node))
+        if remedy.suggests_boot_unit:
+            steps.append(_ENABLE_UNIT)
     return Advice(remedy.type, summary, tuple(steps), effects)
 
 

@@ -10,6 +10,7 @@ from memqos.errors import (
     InputError,
     require_flags,
 )
+from memqos.kubelet.edits import redirect_to_flags
 from memqos.kubelet.validation.node import SWAP_CHECK
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod
@@ -82,6 +83,11 @@ def plan_cgroups(
     findings = tuple(
         _preview_fix(item, plan, active, colocated=colocated) for item in plan.findings
     )
+    if kubelet.flag_fields:
+        findings = tuple(
+            evolve(item, advice=redirect_to_flags(item.advice, kubelet.flag_fields))
+            for item in findings
+        )
     plan = evolve(
         plan,
         findings=findings,

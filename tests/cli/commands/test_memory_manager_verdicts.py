@@ -202,6 +202,37 @@ def test_skipped_checks_survive_in_saved_results_and_metrics(tmp_path: Path) -> 
     assert 'skipped_check{check="cpu-manager-state",needs="cpu-checkpoint"} 1' in metrics.out
 
 
+def test_forecast_advises_no_drain_if_a_rebaseline_before_the_reboot_avoids_it(
+    tmp_path: Path,
+) -> None:
+    root = copy_node("loss-called-move", tmp_path)
+    (node,) = memqos("forecast-reboot", "--root", root, "-o", "json").json["nodes"]
+
+    assert [step["action"] for step in node["next"]] == ["rebaseline", "rebaseline"]
+    assert json.dumps(node["next"]).count("memqos-rebaseline.service") == 1
+    assert "fell by 200Mi" in node["next"][0]["explanation"]
+    memqos("rebaseline-checkpoint", "--root", root, "--write")
+    assert memqos("forecast-reboot", "--root", root, "--rebaselined").code == 0
+
+
+def test_cpu_state_reset_announces_the_loss_of_exclusive_cpus(tmp_path: Path) -> None:
+    advice = validate(copy_node("cpu-state", tmp_path, cpuManagerPolicy="none")).json["next"]
+    assert "no longer get exclusive CPUs" in advice["sideEffects"][0]
+
+
+@pytest.mark.parametrize(
+    ("error", "subject"),
+    [
+        ("start cpu manager error: default cpuset cannot be empty", "cpu_manager_state"),
+        ("unsupported on machines with more than 8 NUMA Nodes", "max-allowable-numa-nodes"),
+    ],
+)
+def test_log_of_another_managers_failure_names_its_subject(error: str, subject: str) -> None:
+    log = (CASES / "stale-log-error/log.txt").read_text()
+    log = re.sub('running with swap[^"]*', error, log)
+    assert subject in memqos("validate-checkpoint", "-", stdin=log.encode()).err
+
+
 def test_numa_limit_does_not_apply_without_a_topology_policy(tmp_path: Path) -> None:
     assert validate(copy_node("many-numa-nodes", tmp_path, topologyManagerPolicy="none")).code == 0
 

@@ -301,10 +301,10 @@ def test_log_without_a_specific_error_raises() -> None:
         ("failed to run Kubelet: [cpumanager] no reserved CPU", "no reserved CPU"),
     ],
 )
-def test_unrelated_fatal_error_is_quoted(line: str, words: str) -> None:
+def test_fatal_error_of_another_component_is_quoted(line: str, words: str) -> None:
     started = f'{HEAD}"Starting Kubelet Plugin Manager"\n'
     rejected = f'{HEAD}"Allocate error" err="[memorymanager] no node has it"\n'
-    with pytest.raises(InputError, match=f"unrelated error: .*{words}$"):
+    with pytest.raises(InputError, match=f"ends with an .*: .*{words}(; for the fix|$)"):
         explain_log(f"{started}{rejected}{HEAD}{line}\nkubelet.service: Failed\n", None)
 
 
