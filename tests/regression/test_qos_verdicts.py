@@ -2,10 +2,12 @@
 
 import json
 import re
+import shutil
 from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 from pyfakefs.fake_filesystem import FakeFilesystem
 
 from memqos.adapters.fs.host import Host
@@ -418,6 +420,23 @@ def test_validate_checkpoint_rejects_the_same_configurations(
     validated = memqos("validate-checkpoint", "--first-start", *inputs)
 
     assert planned.code == validated.code == (1 if codes else 0)
+
+
+@pytest.mark.parametrize("source", ["pods", "snapshot"])
+def test_audit_drain_step_names_the_node(source: str, tmp_path: Path) -> None:
+    case = shutil.copytree(CASES / "runtime-drops-values", tmp_path / "case")
+    (path,) = case.glob("pods.*")
+    pods = yaml.safe_load(path.read_text())
+    for pod in pods.get("items", [pods]):
+        pod["spec"]["nodeName"] = "worker-7" if source == "pods" else None
+    path.write_text(json.dumps(pods))
+    if source == "snapshot":
+        (case / "node/memqos").mkdir(exist_ok=True)
+        (case / "node/memqos/node-name").write_text("worker-7\n")
+
+    result = memqos("audit-cgroups", "--root", case / "node", "-f", path)
+
+    assert "kubectl drain worker-7 " in result.out
 
 
 def test_rollback_audit_without_kubepods_exits_3(tmp_path: Path) -> None:

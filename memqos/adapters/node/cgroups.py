@@ -14,6 +14,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
 from memqos.adapters.node.capture_time import read_capture_time
 from memqos.adapters.node.kubelet_version import read_kubelet_version
+from memqos.adapters.node.node_name import read_node_name
 from memqos.adapters.node.page_size import read_page_size
 from memqos.cgroup import MGLRU, MOUNT, CgroupFiles, CgroupTree, has_mglru
 from memqos.errors import HostIOError
@@ -433,6 +434,7 @@ def read_facts(host: Host) -> NodeFacts:
 
     kubelet = read_kubelet_version(host)
     return NodeFacts(
+        name=read_node_name(host),
         capacity_bytes=read_meminfo(host, "MemTotal"),
         swap_bytes=read_meminfo(host, "SwapTotal"),
         page_size=read_page_size(host) or DEFAULT_PAGE_SIZE,

@@ -46,7 +46,7 @@ from memqos.memory_qos.audit.version_match import (
 from memqos.memory_qos.config import MemoryQOSConfig, known_minor_version, resolve_config
 from memqos.memory_qos.duplicates import expand_findings, merge_findings
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
-from memqos.memory_qos.hierarchy import Identity, identify, is_kubepods, pods_of_node
+from memqos.memory_qos.hierarchy import Identity, identify, is_kubepods, node_of, pods_of_node
 from memqos.memory_qos.inputs import ConfigInput, PodsInput, as_config, pods_to_audit
 from memqos.memory_qos.model import KUBEPODS, Plan
 from memqos.memory_qos.paths import Driver
@@ -294,9 +294,9 @@ def _audit(
     if pods is not None and not pods and any(item.uid for item in identities.values()):
         notes.append("ignored the empty pod list, because the node has pod cgroups")
         pods = None
-    node_pods = pods_of_node(
-        [pod for pod in pods or () if pod.uid is not None], identities, node.name
-    )
+    live_pods = [pod for pod in pods or () if pod.uid is not None]
+    node = evolve(node, name=node.name or node_of(live_pods, identities))
+    node_pods = pods_of_node(live_pods, identities, node.name)
     is_systemd = any(
         path.endswith(".slice") and item.role == KUBEPODS for path, item in identities.items()
     )

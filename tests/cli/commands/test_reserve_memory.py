@@ -142,7 +142,7 @@ def test_invalid_reservation_exits_1_with_the_kubelet_message(amount: str, messa
     result = memqos("reserve-memory", "--machine-info", MACHINE, "--system-reserved", amount)
 
     assert result.code == 1
-    assert result.out.startswith(f"{REJECTED}{message}")
+    assert result.out.startswith(f"{REJECTED}systemReserved: {message}")
 
 
 def test_changed_reservation_drains_before_moving_the_checkpoint(tmp_path: Path) -> None:
