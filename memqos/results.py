@@ -40,9 +40,9 @@ class AdviceType(StrEnum):
     """The type of advice: a fix, a workaround, or no action.
 
     Attributes:
-        FIX: removes the cause.
-        WORKAROUND: relieves the symptom, which can return.
-        NO_ACTION: nothing needs to change.
+        FIX: Removes the cause.
+        WORKAROUND: Relieves the symptom, which can return.
+        NO_ACTION: Nothing needs to change.
     """
 
     FIX = "fix"
@@ -55,10 +55,10 @@ class Command:
     """A command to run.
 
     Attributes:
-        argv: the program and its arguments, unquoted.
-        needs_root: whether only root can run it.
-        pipe_to: a second program, with arguments, that reads the output.
-        output_file: the file that the output is redirected to.
+        argv: The program and its arguments, unquoted.
+        needs_root: Whether only root can run it.
+        pipe_to: A second program, with arguments, that reads the output.
+        output_file: The file that the output is redirected to.
     """
 
     argv: tuple[str, ...]
@@ -73,9 +73,9 @@ class Edit:
 
     Attributes:
         target: `KUBELET_CONFIGURATION`, `KERNEL_COMMAND_LINE`, `NODE`, or a workload.
-        fields: the new value of each field; None removes the field. In a workload, a field is a
+        fields: The new value of each field; None removes the field. In a workload, a field is a
             path such as ``containers[NAME].resources.requests.memory``.
-        as_flags: whether the target has kubelet's flags instead of configuration fields.
+        as_flags: Whether the target has kubelet's flags instead of configuration fields.
     """
 
     target: str
@@ -88,9 +88,9 @@ class Step:
     """One step of an `Advice`.
 
     Attributes:
-        description: an imperative sentence; may be empty if the step has a command or an edit.
-        command: the command to run, if any.
-        edit: the fields to change, if any.
+        description: An imperative sentence; may be empty if the step has a command or an edit.
+        command: The command to run, if any.
+        edit: The fields to change, if any.
     """
 
     description: str = ""
@@ -103,10 +103,10 @@ class Advice:
     """The recommended response to a result.
 
     Attributes:
-        type: whether this is a fix or a workaround, or no action is needed.
-        explanation: a summary, in complete sentences.
-        steps: what to do, in order. A precondition such as a drain is a step of its own.
-        side_effects: what else changes, one sentence each.
+        type: Whether this is a fix or a workaround, or no action is needed.
+        explanation: A summary, in complete sentences.
+        steps: What to do, in order. A precondition such as a drain is a step of its own.
+        side_effects: What else changes, one sentence each.
     """
 
     type: AdviceType
@@ -200,8 +200,8 @@ class SkippedCheck:
     """A check that did not run.
 
     Attributes:
-        check: a stable name, such as ``cpu-manager-state``.
-        needs: the input that was missing.
+        check: A stable name, such as ``cpu-manager-state``.
+        needs: The input that was missing.
     """
 
     check: str

@@ -118,7 +118,7 @@ def save_plot(
 
     Raises:
         HostIOError: The file cannot be written.
-        MemqosError: matplotlib cannot be imported.
+        MemqosError: Matplotlib cannot be imported.
     """
     if path.endswith(".png"):
         data = _draw(draw, "png")

@@ -23,14 +23,14 @@ class NodeAccess:
 
     Attributes:
         name: The name of the Node object, or None if it is unknown.
-        checkpoint: the path of ``memory_manager_state``.
+        checkpoint: The path of ``memory_manager_state``.
         local_copy: The path of the checkpoint in a local snapshot, or None on a live node.
-        unit: the systemd unit that runs kubelet, None if unknown.
+        unit: The systemd unit that runs kubelet, None if unknown.
         is_local: Whether memqos is running on the node itself.
-        needs_root: whether changing the checkpoint requires root.
+        needs_root: Whether changing the checkpoint requires root.
         recheck_helps: Whether running again as root on the node could provide more data.
-        program: the argument list that runs memqos.
-        options: the arguments that select this node's inputs.
+        program: The argument list that runs memqos.
+        options: The arguments that select this node's inputs.
     """
 
     name: str | None = None
