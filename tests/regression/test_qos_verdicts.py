@@ -56,9 +56,9 @@ def plan(
     return memqos("plan-cgroups", *arguments, stdin=pod_list(*objects or ()))
 
 
-def findings(answer: CommandResult, code: str) -> list[Any]:
-    key = "warnings" if answer.json["kind"] == "CgroupPlan" else "findings"
-    return [finding for finding in answer.json[key] if finding["code"] == code]
+def findings(result: CommandResult, code: str) -> list[Any]:
+    key = "warnings" if result.json["kind"] == "CgroupPlan" else "findings"
+    return [finding for finding in result.json[key] if finding["code"] == code]
 
 
 def test_swap_fails_a_complete_configuration_that_does_not_allow_it() -> None:
@@ -82,7 +82,7 @@ def test_fix_edits_the_flag_that_overrides_a_field() -> None:
         answers.append(memqos("plan-cgroups", *options))
 
     assert "reserved-memory=0:memory=2Gi" in answers[0].out
-    assert [answer.code for answer in answers] == [1, 0]
+    assert [result.code for result in answers] == [1, 0]
 
 
 def test_reserved_memory_on_more_numa_nodes_than_allowed_fails() -> None:
@@ -95,9 +95,9 @@ def test_reserved_memory_on_more_numa_nodes_than_allowed_fails() -> None:
 
 def test_chart_that_renders_nothing_passes_only_with_allow_empty() -> None:
     rendered = b"# Source: chart/templates/disabled.yaml\n"
-    answer = memqos("plan-cgroups", "-", stdin=rendered)
+    result = memqos("plan-cgroups", "-", stdin=rendered)
 
-    assert (answer.code, "render" in answer.err) == (3, True)
+    assert (result.code, "render" in result.err) == (3, True)
     assert memqos("plan-cgroups", "-", "--allow-empty", stdin=rendered).code == 0
 
 
@@ -131,10 +131,10 @@ def test_32_workloads_fail_only_if_they_share_a_node(
 ) -> None:
     objects = [workload(kind, f"web{n}", nodeName=nodes[n % len(nodes)]) for n in range(32)]
 
-    answer = plan(TIERED | FACTOR, objects, "--capacity=memory=62Gi", "--fail-on=error", *options)
+    result = plan(TIERED | FACTOR, objects, "--capacity=memory=62Gi", "--fail-on=error", *options)
 
-    assert answer.code == exit_code
-    assert len(findings(answer, "throttled-without-swap")) == 1
+    assert result.code == exit_code
+    assert len(findings(result, "throttled-without-swap")) == 1
 
 
 @pytest.mark.parametrize(
@@ -170,34 +170,34 @@ def test_pod_and_its_indirect_owner_count_once(
     ],
 )
 def test_plan_starts_with_the_effective_state(config: Any, version: str, state_line: str) -> None:
-    answer = plan(config, [workload()], "--kubelet-version", version, output="text")
+    result = plan(config, [workload()], "--kubelet-version", version, output="text")
 
-    assert state_line in answer.out.splitlines()[1]
+    assert state_line in result.out.splitlines()[1]
 
 
 def test_configuration_alone_passes_and_lists_skipped_checks() -> None:
-    answer = plan({}, None, "--fail-on=info")
+    result = plan({}, None, "--fail-on=info")
 
-    assert answer.code == 0
-    assert {item["needs"] for item in answer.json["skippedChecks"]} == {"pods", "node-capacity"}
+    assert result.code == 0
+    assert {item["needs"] for item in result.json["skippedChecks"]} == {"pods", "node-capacity"}
     assert "Skipped: pod-values. Pass manifests with -f." in plan({}, None, output="text").out
     assert "Skipped: pod-values" in plan({}, None, output="sarif").err
 
 
 @pytest.mark.parametrize("objects", [[], [{"apiVersion": "v1", "kind": "Service"}]])
 def test_manifests_without_pods_exit_3_unless_allowed(objects: list[Any]) -> None:
-    answer = plan({}, objects)
+    result = plan({}, objects)
 
-    assert answer.code == 3
-    assert "helm template" in answer.err
+    assert result.code == 3
+    assert "helm template" in result.err
     assert plan({}, objects, "--allow-empty").code == 0
 
 
 @pytest.mark.parametrize("factor", [1e308, -1e308])
 def test_rejected_factor_yields_no_values(factor: float) -> None:
-    answer = plan({"memoryThrottlingFactor": factor}, [workload()])
+    result = plan({"memoryThrottlingFactor": factor}, [workload()])
 
-    assert (answer.code, answer.json["cgroups"]) == (1, [])
+    assert (result.code, result.json["cgroups"]) == (1, [])
 
 
 @pytest.mark.parametrize(
@@ -215,9 +215,9 @@ def test_rejected_factor_yields_no_values(factor: float) -> None:
 def test_stall_warning_follows_the_container_swap_limit(
     config: Any, resources: Any, options: list[str], warns: bool
 ) -> None:
-    answer = plan(FACTOR | config, [workload(resources=resources)], *options)
+    result = plan(FACTOR | config, [workload(resources=resources)], *options)
 
-    assert ("1 container may stall" in answer.out) is warns
+    assert ("1 container may stall" in result.out) is warns
 
 
 @pytest.mark.parametrize(
@@ -246,9 +246,9 @@ def test_container_without_swap_gets_the_reason(config: Any, pod: Any, reason: s
 def test_schedulable_memory_excludes_eviction_and_hugepages(
     config: Any, capacity: str, fitting: str
 ) -> None:
-    answer = plan(config, [workload()], "--capacity", capacity)
+    result = plan(config, [workload()], "--capacity", capacity)
 
-    (finding,) = findings(answer, "request-above-allocatable")
+    (finding,) = findings(result, "request-above-allocatable")
     assert list(finding["next"]["fields"].values()) == [fitting]
 
 
@@ -297,19 +297,19 @@ def test_audit_skips_values_that_a_resize_is_changing(monkeypatch: pytest.Monkey
     monkeypatch.chdir(CASES / "resize-in-progress")
     inputs = ("--root=node.tar.gz", "--filename=pods.json", "--kubelet-config=kubelet.yaml")
 
-    answer = memqos("audit-cgroups", *inputs, "-o", "json")
+    result = memqos("audit-cgroups", *inputs, "-o", "json")
 
-    assert [item for item in answer.json["findings"] if item["severity"] == "error"] == []
-    assert "finished-resize" in {item["needs"] for item in answer.json["skippedChecks"]}
+    assert [item for item in result.json["findings"] if item["severity"] == "error"] == []
+    assert "finished-resize" in {item["needs"] for item in result.json["skippedChecks"]}
 
 
 @pytest.mark.parametrize(("config", "stale_highs"), [({}, 5), (GATE_OFF, 5), (FACTOR, 0)])
 def test_plain_audit_infers_a_rollback(config: Any, stale_highs: int, tmp_path: Path) -> None:
-    answer = audit(write_tree(tmp_path / "tree", rolled_back()), "-o", "json", config=config)
+    result = audit(write_tree(tmp_path / "tree", rolled_back()), "-o", "json", config=config)
 
-    assert len(findings(answer, "stale-high")) == stale_highs
-    assert [item for item in answer.json["findings"] if item["severity"] == "error"] == []
-    assert "TieredReservation" not in answer.out
+    assert len(findings(result, "stale-high")) == stale_highs
+    assert [item for item in result.json["findings"] if item["severity"] == "error"] == []
+    assert "TieredReservation" not in result.out
 
 
 @pytest.mark.parametrize(
@@ -342,9 +342,9 @@ def test_audit_shows_usage_and_settings_per_container(tmp_path: Path) -> None:
         tmp_path / "tree", changed(rolled_back(), {container: {"memory.current": 50 << 20}})
     )
 
-    answer = audit(tree, pods=pods_of("idle-systemd"), config={})
+    result = audit(tree, pods=pods_of("idle-systemd"), config={})
 
-    rows = [line.split() for line in answer.out.splitlines()]
+    rows = [line.split() for line in result.out.splitlines()]
     assert ["default/b1", "b1", "50Mi", "-", "128Mi*", "243.2Mi*", "256Mi", "stale"] in rows
 
 
@@ -358,9 +358,9 @@ def test_advice_names_only_this_nodes_runtime(
     tree = changed(captured("idle-systemd", "t0"), {container: {"memory.low": 0}})
     pods = pods_of("idle-systemd").replace(b"containerd://", f"{runtime}://".encode())
 
-    answer = audit(write_tree(tmp_path / "tree", tree), pods=pods, config=TIERED | FACTOR)
+    result = audit(write_tree(tmp_path / "tree", tree), pods=pods, config=TIERED | FACTOR)
 
-    assert [name for name in ("cri-dockerd", "CRI-O") if name in answer.out] == named
+    assert [name for name in ("cri-dockerd", "CRI-O") if name in result.out] == named
 
 
 @pytest.mark.parametrize(
@@ -374,9 +374,9 @@ def test_nested_cluster_is_not_audited_as_the_node(nested: str, tmp_path: Path) 
     container = f"/kubepods/besteffort/podb/{'ab' * 32}"
     tree = {f"{container}/{nested}": {"memory.high": "8192", "memory.low": "4096"}}
 
-    answer = audit(write_tree(tmp_path / "tree", tree), "-o", "json", config={})
+    result = audit(write_tree(tmp_path / "tree", tree), "-o", "json", config={})
 
-    assert (answer.code, answer.json["findings"]) == (0, [])
+    assert (result.code, result.json["findings"]) == (0, [])
 
 
 @pytest.mark.parametrize(("smaps", "expected"), [("KernelPageSize:  16 kB\n", 16384), ("", None)])
@@ -449,10 +449,10 @@ def test_audit_does_not_blame_a_gate_on_an_assumed_version(tmp_path: Path) -> No
     tree = write_tree(tmp_path / "tree", {"/kubepods": {"memory.current": "4096"}})
     config = {"featureGates": {"NodeMemoryReservationPolicy": True}}  # new in 1.38
 
-    answer = audit(tree, config=config)
+    result = audit(tree, config=config)
 
-    assert answer.code == 0
-    assert "Skipped: cgroup-values. Pass --kubelet-version." in answer.out
+    assert result.code == 0
+    assert "Skipped: cgroup-values. Pass --kubelet-version." in result.out
     assert audit(tree, "--kubelet-version=1.37", config=config).code == 1
 
 
@@ -468,19 +468,19 @@ def test_side_effects_of_one_pod_are_not_reused_for_a_different_one() -> None:
     ordinary = workload(name="a", resources=GUARANTEED)
     critical = workload(name="b", resources=GUARANTEED, priorityClassName="system-node-critical")
 
-    answer = plan(TIERED | SWAP, [ordinary, critical], "--capacity=memory=16Gi,swap=8Gi")
+    result = plan(TIERED | SWAP, [ordinary, critical], "--capacity=memory=16Gi,swap=8Gi")
 
-    effects = [item["next"]["sideEffects"] for item in findings(answer, "min-equals-max")]
+    effects = [item["next"]["sideEffects"] for item in findings(result, "min-equals-max")]
     assert ["The pod can be swapped out." in item for item in effects] == [True, False]
 
 
 @pytest.mark.parametrize("output", ["sarif", "junit", "github"])
 def test_oversized_pod_is_reported_once_in_ci_formats(output: str) -> None:
-    answer = plan(TIERED, [workload()], "--capacity=1Gi", output=output)
+    result = plan(TIERED, [workload()], "--capacity=1Gi", output=output)
 
-    assert answer.code == 1
-    assert "protection-exceeds-allocatable" in answer.out
-    assert "request-above-allocatable" not in answer.out
+    assert result.code == 1
+    assert "protection-exceeds-allocatable" in result.out
+    assert "request-above-allocatable" not in result.out
 
 
 def test_baseline_accepts_the_symptoms_of_its_findings() -> None:
@@ -496,7 +496,7 @@ def test_baseline_accepts_the_symptoms_of_its_findings() -> None:
 def test_container_restart_is_not_said_to_update_the_pod_cgroup() -> None:
     Path("next.json").write_text(json.dumps({"kind": "KubeletConfiguration", **TIERED}))
 
-    answer = plan({}, [workload()], "--kubelet-version=1.38", "--diff=next.json", output="text")
+    result = plan({}, [workload()], "--kubelet-version=1.38", "--diff=next.json", output="text")
 
-    (section,) = [text for text in answer.out.split("\n\n") if "(pod)" in text]
+    (section,) = [text for text in result.out.split("\n\n") if "(pod)" in text]
     assert section.startswith("Applied when the pod is recreated or its memory is resized:")

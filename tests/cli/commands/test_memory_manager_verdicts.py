@@ -62,9 +62,9 @@ def test_cpu_state_must_match_policy_and_cpus(
     root = copy_node("cpu-state", tmp_path, **fields)
     state = {"policyName": "static", "defaultCpuSet": shared, "entries": {"uid": {"db": "6-7"}}}
     (root / KUBELET / "cpu_manager_state").write_text(json.dumps(state))
-    answer = validate(root)
-    assert answer.code == (1 if problem else 0)
-    assert (problem or "checks pass") in answer.json["message"]
+    result = validate(root)
+    assert result.code == (1 if problem else 0)
+    assert (problem or "checks pass") in result.json["message"]
 
 
 def test_cpu_state_advice_drains_first_and_fixes_the_node(tmp_path: Path) -> None:
@@ -74,9 +74,9 @@ def test_cpu_state_advice_drains_first_and_fixes_the_node(tmp_path: Path) -> Non
     )
     assert (drain[1], move[0], uncordon[1]) == ("drain", "mv", "uncordon")
     Path(move[1]).rename(move[2])
-    answer = validate(root)
-    assert answer.code == 0
-    assert [item["needs"] for item in answer.json["skippedChecks"]] == ["cpu-checkpoint"]
+    result = validate(root)
+    assert result.code == 0
+    assert [item["needs"] for item in result.json["skippedChecks"]] == ["cpu-checkpoint"]
 
 
 @pytest.mark.parametrize(
@@ -89,8 +89,8 @@ def test_other_failure_is_reported_but_allows_a_rebaseline(
     root = copy_node(case, tmp_path)
     resize(root, -1)
     assert text in validate(root).json["otherFailures"][0]["message"]
-    answer = memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json")
-    assert (answer.code, answer.json["written"], answer.json["kubeletStarts"]) == (0, True, False)
+    result = memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json")
+    assert (result.code, result.json["written"], result.json["kubeletStarts"]) == (0, True, False)
 
     memqos("snapshot", "--root", root, tmp_path / "node.tar")
     forecast = memqos("forecast-reboot", tmp_path / "node.tar", "--rebaselined", "-o", "json")
@@ -138,10 +138,10 @@ def test_cpu_state_edited_by_hand_fails_its_checksum(tmp_path: Path) -> None:
     state = root / KUBELET / "cpu_manager_state"
     state.write_text(state.read_text().replace("0-3", "0-7"))
     for version in ("1.35", "1.37"):
-        answer = memqos(
+        result = memqos(
             "validate-checkpoint", "--root", root, "--kubelet-version", version, "-o", "json"
         )
-        assert "checksum does not match" in answer.json["otherFailures"][0]["message"]
+        assert "checksum does not match" in result.json["otherFailures"][0]["message"]
 
 
 @pytest.mark.parametrize(("name", "drained"), [("worker-7", "worker-7"), ("--all", "NODE")])
@@ -153,9 +153,9 @@ def test_drain_step_names_the_node_of_a_snapshot(name: str, drained: str, tmp_pa
     )
     memqos("snapshot", "--root", root, tmp_path / "node.tar")
     for command in ("validate-checkpoint", "forecast-reboot"):
-        answer = memqos(command, "--root", tmp_path / "node.tar")
-        assert f"kubectl drain {drained} " in answer.out
-        assert f"kubectl uncordon {drained}\n" in answer.out
+        result = memqos(command, "--root", tmp_path / "node.tar")
+        assert f"kubectl drain {drained} " in result.out
+        assert f"kubectl uncordon {drained}\n" in result.out
 
 
 SWAPS_HEADER = "Filename Type Size Used Priority\n"
@@ -184,9 +184,9 @@ def test_swap_fails_only_with_a_swap_device_and_a_known_configuration(
         (root / KUBELET / "config.yaml").unlink()
     memqos("snapshot", "--root", root, tmp_path / "node.tar")
 
-    for answer in (validate(root), validate(tmp_path / "node.tar")):
-        skipped = {item["check"]: item["needs"] for item in answer.json["skippedChecks"]}
-        assert (answer.code, skipped.get("swap-refused")) == (exit_code, needs)
+    for result in (validate(root), validate(tmp_path / "node.tar")):
+        skipped = {item["check"]: item["needs"] for item in result.json["skippedChecks"]}
+        assert (result.code, skipped.get("swap-refused")) == (exit_code, needs)
     resize(root, -1)
     assert memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json").json["written"]
 
@@ -293,9 +293,9 @@ def test_configuration_alone_skips_the_machine_checks(
         "reservedMemory": [{"numaNode": 3, "limits": {"memory": "1Gi"}}],
     }
     options = ("--root", tmp_path, "--kubelet-config", "-", "-o", "json")
-    answer = memqos("validate-checkpoint", *options, stdin=json.dumps(config).encode())
-    skipped = {item["check"] for item in answer.json["skippedChecks"]}
-    assert (answer.code, answer.json["stateAfter"]) == (code, None)
+    result = memqos("validate-checkpoint", *options, stdin=json.dumps(config).encode())
+    skipped = {item["check"] for item in result.json["skippedChecks"]}
+    assert (result.code, result.json["stateAfter"]) == (code, None)
     assert {"memory-manager-state", "reservation-fits-machine"} <= skipped
     assert ("reserved-memory-sum" in skipped) == (threshold == "5%")
 
@@ -337,11 +337,11 @@ def test_pod_size_uses_the_checkpoint_and_changes_nothing(
     size: str, numa_nodes: list[int], blockers: int
 ) -> None:
     root = CASES / "admission/node"
-    answer = memqos("reserve-memory", "--root", root, "--pod-size", size, "-o", "json")
-    pod = answer.json["pod"]
-    assert answer.code == (0 if numa_nodes else 1)
+    result = memqos("reserve-memory", "--root", root, "--pod-size", size, "-o", "json")
+    pod = result.json["pod"]
+    assert result.code == (0 if numa_nodes else 1)
     assert (pod["numaNodes"], len(pod["blockedBy"])) == (numa_nodes, blockers)
-    assert answer.json["kubeletConfiguration"] == {}
+    assert result.json["kubeletConfiguration"] == {}
     assert "CPUs and devices are not modeled." in pod["assumptions"]
 
 
@@ -352,9 +352,9 @@ def test_pod_size_uses_the_checkpoint_even_if_the_configuration_is_invalid(
     fields: dict[str, Any], tmp_path: Path
 ) -> None:
     root = copy_node("admission", tmp_path, **fields)
-    answer = memqos("reserve-memory", "--root", root, "--pod-size", "17Gi", "-o", "json")
-    assert (answer.code, len(answer.json["pod"]["blockedBy"]), answer.json["next"]) == (1, 1, None)
-    assert "validate-checkpoint" in answer.err
+    result = memqos("reserve-memory", "--root", root, "--pod-size", "17Gi", "-o", "json")
+    assert (result.code, len(result.json["pod"]["blockedBy"]), result.json["next"]) == (1, 1, None)
+    assert "validate-checkpoint" in result.err
 
 
 def test_valid_uneven_reservation_is_kept_without_a_drain() -> None:
@@ -390,9 +390,9 @@ FORGED = f'{HEADER}"command failed" err="you should specify the system reserved 
 @pytest.mark.parametrize("message", ['"command failed" err="no runtime"', '"Started kubelet"'])
 def test_log_error_of_an_earlier_process_is_not_current(message: str) -> None:
     log = f"{DRIFT}\n{JOURNAL}{HEADER}{message}\n"
-    answer = memqos("validate-checkpoint", "-", stdin=log.encode())
-    assert answer.code == 3
-    assert "only an earlier start failed" in answer.err
+    result = memqos("validate-checkpoint", "-", stdin=log.encode())
+    assert result.code == 3
+    assert "only an earlier start failed" in result.err
 
 
 @pytest.mark.parametrize(

@@ -115,12 +115,12 @@ def test_json_logging_is_parsed_behind_any_prefix() -> None:
 @pytest.mark.parametrize("line", (DATA / "log-lines.txt").read_text().splitlines())
 def test_each_known_error_maps_to_its_reason_and_never_advises_a_reset(line: str) -> None:
     reason, _, message = line.partition("\t")
-    answer = explain_log(HEAD + message, None)
+    result = explain_log(HEAD + message, None)
 
-    assert str(answer.decision.reason) == reason
-    assert not answer.decision.starts
-    assert answer.decision.message.startswith("kubelet refuses to start: ")
-    assert answer.advice.action is not Action.RESET
+    assert str(result.decision.reason) == reason
+    assert not result.decision.starts
+    assert result.decision.message.startswith("kubelet refuses to start: ")
+    assert result.advice.action is not Action.RESET
 
 
 @pytest.mark.parametrize(
@@ -265,10 +265,10 @@ def test_ellipsized_line_suggests_no_pager() -> None:
 )
 def test_hostile_line_never_hangs_or_advises_a_change(line: str) -> None:
     try:
-        answer = explain_log(f"{HEAD}\n{line}", None)
+        result = explain_log(f"{HEAD}\n{line}", None)
     except InputError:
         return
-    assert answer.advice.action is Action.LOOK
+    assert result.advice.action is Action.LOOK
 
 
 def test_log_without_a_specific_error_raises() -> None:
@@ -338,8 +338,8 @@ def test_errors_of_other_programs_are_ignored() -> None:
 
 def test_unknown_policy_is_attributed_by_its_name() -> None:
     line = '"command failed" err="failed to run Kubelet: unknown policy: \\"{}\\""'
-    answer = explain_log(HEAD + line.format("static"), None)
-    assert answer.advice.fields == {"memoryManagerPolicy": "Static"}
+    result = explain_log(HEAD + line.format("static"), None)
+    assert result.advice.fields == {"memoryManagerPolicy": "Static"}
     with pytest.raises(InputError, match="unrelated error"):
         explain_log(HEAD + line.format("single"), None)
 
