@@ -72,7 +72,7 @@ def test_swap_fails_a_complete_configuration_that_does_not_allow_it() -> None:
 
 
 def test_fix_edits_the_flag_that_overrides_a_field() -> None:
-    """k3s also allows swap by default."""
+    """The fix edits the flag. Swap is not reported, because k3s allows it by default."""
     flags = ["memory-manager-policy=Static", "system-reserved=memory=2Gi"]
     options = ("--kubelet-config=k3s.json", "--capacity=memory=8Gi,swap=1Gi")
     answers = []

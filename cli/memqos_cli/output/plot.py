@@ -118,7 +118,7 @@ def save_plot(
 
     Raises:
         HostIOError: The file cannot be written.
-        MemqosError: Matplotlib cannot be imported.
+        MemqosError: matplotlib cannot be imported.
     """
     if path.endswith(".png"):
         data = _draw(draw, "png")

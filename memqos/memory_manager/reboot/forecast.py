@@ -563,7 +563,7 @@ def prepare_reboot(
 
 
 def _without_redundancy(remedies: Sequence[Remedy]) -> Iterator[Remedy]:
-    """Omit the parts of a one-time re-baseline that another remedy covers."""
+    """Remove re-baseline steps that another remedy already includes."""
     resets = any(item.action is Action.RESET and item.state_file is None for item in remedies)
     for remedy in remedies:
         if remedy.action is not Action.REBASELINE or remedy.at_every_boot:
