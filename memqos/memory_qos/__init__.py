@@ -74,7 +74,6 @@ if TYPE_CHECKING:
     from memqos.memory_qos.plan.policies import PolicyComparison, compare_policies
     from memqos.memory_qos.plan.usage import compare_policies_on_node
     from memqos.memory_qos.protection import EffectiveProtection, Shortfall, effective_protection
-    from memqos.memory_qos.shortfalls import shortfall_findings
     from memqos.memory_qos.suppressions import (
         IgnoreRule,
         SuppressedFinding,
@@ -155,7 +154,6 @@ __all__ = [
     "plan_cgroups",
     "pod_events",
     "require_window",
-    "shortfall_findings",
     "throttled_pods",
 ]
 
@@ -187,7 +185,6 @@ if not TYPE_CHECKING:  # A type checker would accept any name from __getattr__.
             "plan.planner": "compare_plans plan_cgroups",
             "plan.policies": "PolicyComparison compare_policies",
             "protection": "EffectiveProtection Shortfall effective_protection",
-            "shortfalls": "shortfall_findings",
             "plan.usage": "compare_policies_on_node",
             "verdict": "ACTIVE_STALE_CODES STALE_CODES failing_findings",
         },

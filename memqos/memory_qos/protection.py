@@ -40,13 +40,11 @@ class Shortfall:
 
     Attributes:
         setting: ``min`` or ``low``.
-        claimed: The bytes that it should protect.
-        effective: The bytes that it does protect.
+        effective: The remaining protection in bytes.
         limited_by: The path of the ancestor that limits it, if known.
     """
 
     setting: str
-    claimed: int
     effective: int
     limited_by: str | None
 
@@ -78,7 +76,7 @@ class EffectiveProtection:
     def shortfalls(self) -> tuple[Shortfall, ...]:
         """The settings that an ancestor limits."""
         return tuple(
-            Shortfall(setting, claimed, effective, limited_by)
+            Shortfall(setting, effective, limited_by)
             for setting, claimed, effective, limited_by in (
                 ("min", self.claimed_min, self.effective_min, self.min_limited_by),
                 ("low", self.claimed_low, self.effective_low, self.low_limited_by),

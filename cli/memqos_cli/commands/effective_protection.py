@@ -11,13 +11,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.cgroups import PROTECTION_FILES, check_v2, read_cgroups
 from memqos.cgroup import is_below
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
-from memqos.memory_qos import (
-    FindingCode,
-    effective_protection,
-    failing_findings,
-    shortfall_findings,
-)
-from memqos_cli.exit_codes import FAIL, OK
+from memqos.memory_qos import effective_protection
 from memqos_cli.options.cgroup import (
     PAGE_SIZE_ASSUMED,
     SelectorOptions,
@@ -27,7 +21,6 @@ from memqos_cli.options.cgroup import (
 from memqos_cli.options.common import (
     cgroup_root_option,
     debug_option,
-    fail_on_option,
     output_option,
     page_size_option,
     require_one_stdin,
@@ -35,13 +28,8 @@ from memqos_cli.options.common import (
 )
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.memory_qos.findings import FindingsView
 from memqos_cli.output.memory_qos.labels import display_names
-from memqos_cli.output.memory_qos.protection import (
-    finding_fields,
-    protection_fields,
-    protection_text,
-)
+from memqos_cli.output.memory_qos.protection import protection_fields, protection_text
 from memqos_cli.output.memory_qos.protection_plot import draw
 from memqos_cli.output.plot import PlotFile
 from memqos_cli.output.terminal import note, write
@@ -60,7 +48,6 @@ from memqos_cli.output.terminal import note, write
 @selector_options
 @page_size_option
 @recursiveprot_option
-@fail_on_option(FindingCode)
 @output_option("wide")
 @click.option(
     "--plot",
@@ -76,15 +63,14 @@ def command(
     selection: SelectorOptions,
     page_size: int | None,
     recursive: bool | None,
-    fail_on: tuple[str, ...],
     output: str,
     plot: str | None,
 ) -> None:
     """Show the effective memory.min and memory.low, and the ancestors that limit them.
 
     A cgroup never gets more protection than its ancestors have. memqos uses the kernel's formula.
-    --pod, --container and --pid show one subtree and its ancestors. Exits 1 if a pod's protection
-    has no effect, or if a finding matches --fail-on.
+    --pod, --container and --pid show one subtree and its ancestors. To fail on ineffective
+    protection, use audit-cgroups.
 
     SNAPSHOT is the same as --root. The default is the local node.
 
@@ -119,12 +105,10 @@ def command(
         )
     if not cgroups:
         raise click.UsageError("the selected cgroups are not below --reclaim-root")
-    findings = shortfall_findings(tree, cgroups)
     if plot is not None:
         draw(cgroups, plot, display_names(names))
     if output in ("text", "wide"):
-        view = FindingsView(findings, fail_on, display_names(names), wide=output == "wide")
-        write(protection_text(cgroups, view))
+        write(protection_text(cgroups, display_names(names), wide=output == "wide"))
     else:
         fields: dict[str, Any] = {
             "reclaimRoot": reclaim_root,
@@ -132,9 +116,7 @@ def command(
             "memoryRecursiveprot": tree.recursive,
             "assumptions": assumptions,
             "cgroups": [protection_fields(item) for item in cgroups],
-            "findings": [finding_fields(finding) for finding in findings],
         }
         write(document.render("EffectiveProtection", fields, output))
     for text in assumptions:
         note(text)
-    click.get_current_context().exit(FAIL if failing_findings(findings, fail_on) else OK)

@@ -45,8 +45,7 @@ def test_effective_values_match_vector(case: Any, tmp_path: Path) -> None:
     )  # fmt: skip
     protection = {item["path"]: item for item in result.json["cgroups"]}
 
-    severities = {finding["severity"] for finding in result.json["findings"]}
-    assert (result.code, result.err) == (int("error" in severities), "")
+    assert (result.code, result.err) == (0, "")
     assert {
         path: {"emin": protection[path]["effectiveMin"], "elow": protection[path]["effectiveLow"]}
         for path in case["expect"]
@@ -67,15 +66,15 @@ def test_ineffective_settings_name_the_limiting_ancestor(tmp_path: Path) -> None
     result = memqos("effective-protection", "--cgroup-root", tmp_path)
     lines = result.out.splitlines()
 
-    assert (result.code, lines[0]) == (1, "FAIL: found 2 problems (ineffective-ancestor).")
+    assert result.code == 0
+    assert lines[0] == "OK: calculated the protection of 11 cgroups (4 limited by an ancestor)."
     assert max(map(len, lines)) <= 80
     rows = {line.split()[0]: line.split()[2:] for line in lines if line}
     assert rows["pod5f0c9a1e…0001"][:2] == ["256Mi", "0*"]
     assert rows["pod5f0c9a1e…0002"][3] == "0*"
-    text = " ".join(result.out.split())
-    assert "because /kubepods.slice limits it" in text
-    assert "because /kubepods.slice/kubepods-burstable.slice limits it" in text
-    assert lines[-1].endswith(" cgroups, 2 errors, 0 warnings")
+    assert "* memory.min has no effect in 2 cgroups: limited by /kubepods.slice" in lines
+    assert "  /kubepods.slice/kubepods-burstable.slice" in lines
+    assert lines[-1] == "Parent cgroups limit 4 settings: 4 ineffective, 0 reduced."
     assert "mount options are unknown" in result.err
 
 
@@ -85,22 +84,7 @@ def test_healthy_tree_has_no_markers(tmp_path: Path) -> None:
     )
 
     assert "*" not in result.out
-    assert (result.code, result.out.splitlines()[0]) == (0, "OK: no errors or warnings.")
-
-
-@pytest.mark.parametrize(("parent", "protected"), [("/kubepods", 4096), ("/system.slice", 0)])
-@pytest.mark.parametrize(
-    ("threshold", "code", "verdict"), [("error", 0, "OK"), ("warning", 1, "FAIL")]
-)
-def test_reduced_or_host_protection_is_a_warning(
-    parent: str, protected: int, threshold: str, code: int, verdict: str, tmp_path: Path
-) -> None:
-    files = {"memory.current": "8192", "memory.min": "8192"}
-    write_tree(tmp_path, {parent: files | {"memory.min": str(protected)}, f"{parent}/poda": files})
-
-    result = memqos("effective-protection", "--cgroup-root", tmp_path, "--fail-on", threshold)
-
-    assert (result.code, result.out.partition(":")[0]) == (code, verdict)
+    assert result.out.endswith("No protection is limited by a parent cgroup.\n")
 
 
 def test_pod_option_keeps_ancestors_and_values(tmp_path: Path) -> None:
@@ -228,8 +212,8 @@ def test_plot_contains_its_labels_as_text(ending: str, tmp_path: Path) -> None:
     result = memqos("effective-protection", "--cgroup-root", tmp_path / "tree", "--plot", file)
     text = file.read_text("utf-8")
 
-    assert result.code == 1
-    assert result.out.startswith("FAIL: ")
+    assert result.code == 0
+    assert result.out.startswith("OK: ")
     for words in (
         "Memory protection of 11 cgroups",
         "min limited to 0 by kubepods.slice",

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from memqos._util import counted
-from memqos.memory_qos import EffectiveProtection, Finding
+from memqos.memory_qos import EffectiveProtection
 from memqos_cli.output import document
-from memqos_cli.output.memory_qos.findings import FindingsView
-from memqos_cli.output.memory_qos.labels import DisplayName, leaf_name, size_cell
-from memqos_cli.output.results import advice_fields
-from memqos_cli.output.screen import sections
+from memqos_cli.output.memory_qos.labels import DisplayName, leaf_name, short_path, size_cell
+from memqos_cli.output.screen import paragraph, sections, verdict_line
 from memqos_cli.output.terminal import color, table
 
 
@@ -45,25 +44,18 @@ def protection_fields(item: EffectiveProtection) -> dict[str, Any]:
     }
 
 
-def finding_fields(finding: Finding) -> dict[str, Any]:
-    """Convert a finding about limited protection to JSON."""
-    return {
-        **document.pick(finding, "code severity message path file ancestor"),
-        "symptoms": [
-            document.pick(item, "code severity message path") for item in finding.symptoms
-        ],
-        "next": advice_fields(finding.advice),
-    }
-
-
-def protection_text(cgroups: Sequence[EffectiveProtection], view: FindingsView) -> str:
+def protection_text(
+    cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayName], *, wide: bool
+) -> str:
     """Format effective protection as text. In `cgroups`, parents must precede children."""
-    footnote = "\n* Limited by an ancestor." if view.findings else ""
+    headline = f"calculated the protection of {counted(len(cgroups), 'cgroup')}"
+    if limited := sum(bool(item.shortfalls) for item in cgroups):
+        headline += f" ({limited} limited by an ancestor)"
     return sections(
-        view.verdict(),
-        _table(cgroups, view.names, wide=view.wide) + footnote,
-        view.details(),
-        view.summary(counted(len(cgroups), "cgroup")),
+        verdict_line(True, f"{headline}."),
+        _table(cgroups, names, wide=wide),
+        _causes(cgroups, names),
+        protection_summary(cgroups),
     )
 
 
@@ -94,3 +86,21 @@ def _highlight(line: str, item: EffectiveProtection) -> str:
     if not item.shortfalls:
         return line
     return color(line, "red" if is_ineffective(item) else "yellow")
+
+
+def _causes(cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayName]) -> str:
+    """Format one footnote for each limiting ancestor and setting."""
+    counts = Counter(
+        (shortfall.limited_by, shortfall.setting, shortfall.effective > 0)
+        for item in cgroups
+        for shortfall in item.shortfalls
+    )
+    footnotes = []
+    for (path, setting, is_partial), count in counts.items():
+        ancestor = "an ancestor" if path is None else names.get(path) or short_path(path)
+        effect = "is reduced" if is_partial else "has no effect"
+        text = f"* memory.{setting} {effect} in {counted(count, 'cgroup')}: limited by {ancestor}"
+        footnotes.append(paragraph(text, hanging=2))
+    if footnotes:
+        footnotes.append("Run 'memqos audit-cgroups' to see how to fix this.")
+    return "".join(footnotes)
