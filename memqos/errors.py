@@ -113,7 +113,7 @@ def require_optional(value: object, expected: type[object], name: str) -> None:
         require_type(value, expected, name)
 
 
-def require_flags(**flags: object) -> None:
+def require_booleans(**flags: object) -> None:
     """Raise TypeError unless each argument is a bool."""
     for name, value in flags.items():
         require_type(value, bool, name)

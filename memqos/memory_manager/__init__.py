@@ -61,7 +61,7 @@ if TYPE_CHECKING:
     from memqos.memory_manager.result import NodeDrift, ValidationResult
     from memqos.memory_manager.validate import (
         NothingCheckedError,
-        UnknownAnswerError,
+        UnknownVerdictError,
         ValidationInput,
         evaluate,
         validate_checkpoint,
@@ -95,7 +95,7 @@ __all__ = [
     "Remedy",
     "Reservation",
     "ReservationPlan",
-    "UnknownAnswerError",
+    "UnknownVerdictError",
     "ValidationInput",
     "ValidationResult",
     "Verdict",
@@ -148,7 +148,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "drift_cause": "explain_drift",
             "result": "NodeDrift ValidationResult",
             "validate": "NothingCheckedError "
-            "UnknownAnswerError ValidationInput evaluate validate_checkpoint",
+            "UnknownVerdictError ValidationInput evaluate validate_checkpoint",
             "reboot.loss": "memory_loss_warnings",
             "remediation.reservation_plan": "ReservationPlan plan_reservation",
         },

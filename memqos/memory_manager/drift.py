@@ -282,7 +282,9 @@ def _compare_memory(node_id: int, tables: Tables, tolerance_bytes: int) -> Diffe
         {node_id: recorded.total}, {node_id: current.total}, tolerance_bytes=tolerance_bytes
     )
     if not drift.within_tolerance:
-        return _compare_field(Reason.DRIFT_EXCEEDS_BOUND, "total", recorded.total, current.total)
+        return _compare_field(
+            Reason.DRIFT_EXCEEDS_TOLERANCE, "total", recorded.total, current.total
+        )
     return None
 
 

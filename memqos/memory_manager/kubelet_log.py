@@ -245,7 +245,7 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
     advice = _advice(cause, drift_bytes, image, host or "the affected node")
     if is_crash_kernel_loss(decision.drifts, image):
         advice = evolve(advice, explanation=explain_drift(decision.drifts, image))
-    advice = evolve(advice, needs_recheck=advice.action is Action.LOOK)
+    advice = evolve(advice, needs_recheck=advice.action is Action.INVESTIGATE)
     return LogDiagnosis(decision=decision, advice=advice, minor_version=minor_version)
 
 
@@ -508,11 +508,11 @@ def _advice(
         return _config_advice(cause, node)
     if _is_truncated(cause):
         text = "the log line is truncated; use journalctl --no-pager"
-        return Remedy(action=Action.LOOK, explanation=text)
+        return Remedy(action=Action.INVESTIGATE, explanation=text)
     if cause.reason is not Reason.TOTAL_DIFFERS or drift_bytes is None:
-        return Remedy(action=Action.LOOK, explanation=_CHECK_NODE.format(node=node))
+        return Remedy(action=Action.INVESTIGATE, explanation=_CHECK_NODE.format(node=node))
     if too_large := explain_large_drift(drift_bytes, image):
-        return Remedy(action=Action.LOOK, explanation=too_large)
+        return Remedy(action=Action.INVESTIGATE, explanation=too_large)
     tolerance = image.tolerance_bytes if image else None
     moved = format_change(drift_bytes)
     if tolerance is None:
@@ -546,7 +546,7 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
     if excess and excess[1] == MEMORY:
         reserved, capacity = (format_bytes(parse_int(excess[n])) for n in (2, 3))
         return Remedy(
-            action=Action.LOOK,
+            action=Action.INVESTIGATE,
             explanation=(
                 f"systemReserved, kubeReserved and evictionHard reserve {reserved}, but {node}"
                 f" has {capacity}; run memqos validate-checkpoint there for values that fit"
@@ -554,7 +554,7 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
         )
     if policies := re.search(r'policy "(\w+)" differs from .* policy "(\w+)"', cause.message):
         return Remedy(
-            action=Action.LOOK,
+            action=Action.INVESTIGATE,
             explanation=f"memoryManagerPolicy was changed from {policies[2]} to {policies[1]}; "
             f"set it back to keep the pinned memory, or {check_node}",
         )
@@ -572,15 +572,15 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
         return Remedy(action=Action.CONFIGURE, explanation=text)
     if cause.reason in (Reason.NO_SYSTEM_RESERVED_MEMORY, Reason.RESERVED_MEMORY_UNKNOWN_NODE):
         text = f"run memqos validate-checkpoint on {node} to get a valid reservedMemory"
-        return Remedy(action=Action.LOOK, explanation=text)
+        return Remedy(action=Action.INVESTIGATE, explanation=text)
     sums = re.search(r'of type "([^"]*)" is not equal to the value "([^"]*)"', cause.message)
     if sums is None:
-        return Remedy(action=Action.LOOK, explanation=check_node)
+        return Remedy(action=Action.INVESTIGATE, explanation=check_node)
     resource = sums[1]
     required = sums[2]
     if resource != MEMORY:
         return Remedy(
-            action=Action.LOOK,
+            action=Action.INVESTIGATE,
             explanation=f"{resource} in reservedMemory must add up to {required}, the amount in "
             "systemReserved and kubeReserved. Before kubelet "
             f"1.{first_kubelet(Feature.RESERVED_HUGEPAGES)}, remove {resource} instead",

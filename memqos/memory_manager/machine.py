@@ -10,7 +10,7 @@ from attrs import frozen
 from memqos._util import parse_int
 from memqos.errors import (
     InputError,
-    require_flags,
+    require_booleans,
     require_items,
     require_unsigned,
 )
@@ -76,7 +76,7 @@ class NUMANode:
     def __attrs_post_init__(self) -> None:
         require_unsigned(self.id, "id")
         require_unsigned(self.memory_bytes, "memory_bytes")
-        require_flags(has_cpus=self.has_cpus)
+        require_booleans(has_cpus=self.has_cpus)
         if self.hugepages is not None:
             require_items(self.hugepages, Hugepages, "hugepages")
 

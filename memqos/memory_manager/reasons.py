@@ -30,7 +30,7 @@ class Reason(StrEnum):
     INITIALIZED = "initialized"
     POLICY_NONE_NOT_VALIDATED = "policy_none_not_validated"
 
-    DRIFT_WITHIN_BOUND = "drift_within_bound"
+    DRIFT_WITHIN_TOLERANCE = "drift_within_bound"
 
     MACHINE_STATE_EMPTY_WITH_ASSIGNMENTS = "machine_state_empty_with_assignments"
     ASSIGNMENT_NUMA_MISSING = "assignment_numa_missing"
@@ -47,7 +47,7 @@ class Reason(StrEnum):
     GROUP_RESERVED_DIFFERS = "group_reserved_differs"
     MEMORY_TABLE_INCONSISTENT = "memory_table_inconsistent"
     HUGEPAGES_DIFFER = "hugepages_differ"
-    DRIFT_EXCEEDS_BOUND = "drift_exceeds_bound"
+    DRIFT_EXCEEDS_TOLERANCE = "drift_exceeds_bound"
 
     CHECKPOINT_CORRUPT = "checkpoint_corrupt"
     CHECKPOINT_INVALID_JSON = "checkpoint_invalid_json"
@@ -71,7 +71,7 @@ class UnknownReason(StrEnum):
 
     KERNEL_IMAGE = "kernel_image_not_collected"
     HUGEPAGES = "hugepages_not_collected"
-    SILENT = "silent"
+    NOT_REPORTING = "silent"
 
     @property
     def message(self) -> str:
@@ -79,7 +79,7 @@ class UnknownReason(StrEnum):
         return {
             UnknownReason.KERNEL_IMAGE: "collected without /proc/iomem, which requires root",
             UnknownReason.HUGEPAGES: "incomplete copy of /sys/devices/system/node",
-            UnknownReason.SILENT: "has stopped reporting and may be down",
+            UnknownReason.NOT_REPORTING: "has stopped reporting and may be down",
         }[self]
 
 

@@ -251,7 +251,7 @@ def _describe_difference(difference: Difference, tolerance: int) -> str:
             f"the group of {location} is recorded as {_format_list(recorded)}, "
             f"but the assignments imply {_format_list(expected)}"
         )
-    if difference.reason is Reason.DRIFT_EXCEEDS_BOUND:
+    if difference.reason is Reason.DRIFT_EXCEEDS_TOLERANCE:
         text = _describe_values(difference, location)
         return f"{text}, which exceeds the tolerance of {format_bytes(tolerance)}"
     return _describe_values(difference, location)

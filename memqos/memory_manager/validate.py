@@ -14,7 +14,7 @@ from typing import Any
 from attrs import evolve, field, frozen
 
 from memqos.errors import (
-    require_flags,
+    require_booleans,
     require_items,
     require_optional,
     require_type,
@@ -80,7 +80,7 @@ from memqos.versions import (
 _NO_TOLERANCE = Tolerance(0, ToleranceSource.UNSET)
 
 
-class UnknownAnswerError(MissingInputError):
+class UnknownVerdictError(MissingInputError):
     """The verdict depends on data that was not collected from the node.
 
     Attributes:
@@ -147,7 +147,7 @@ class ValidationInput:
         require_optional(self.online_cpus, frozenset, "online_cpus")
         require_optional(self.has_swap, bool, "has_swap")
         require_unsigned(self.minor_version, "minor_version")
-        require_flags(machine_known=self.machine_known)
+        require_booleans(machine_known=self.machine_known)
         require_items(self.missing_inputs, MissingInput, "missing_inputs")
         require_type(self.feature_gates, Mapping, "feature_gates")
         for name, enabled in self.feature_gates.items():
@@ -302,7 +302,7 @@ def validate_checkpoint(inputs: ValidationInput, *, first_start: bool = False) -
     <Reason.CHECKPOINT_INVALID_JSON: 'checkpoint_invalid_json'>
     """
     require_type(inputs, ValidationInput, "inputs")
-    require_flags(first_start=first_start)
+    require_booleans(first_start=first_start)
     _require_complete_config(inputs)
     result = evaluate(inputs)
     if result.starts and not inputs.has_input and not first_start:
@@ -535,7 +535,7 @@ def _compare_for_pod_order(
     if difference is None:
         return ValidationResult(
             verdict=Verdict.TOLERATED,
-            reason=Reason.DRIFT_WITHIN_BOUND,
+            reason=Reason.DRIFT_WITHIN_TOLERANCE,
             file_rewritten=True,
             state_after=_sort_cells(expected),
             expected=expected,
@@ -626,14 +626,14 @@ def require_matching_machine(inputs: ValidationInput) -> None:
 
 
 def _require_hugepages(inputs: ValidationInput, result: ValidationResult) -> None:
-    """Raise UnknownAnswerError if the verdict depends on unknown hugepage counts."""
+    """Raise UnknownVerdictError if the verdict depends on unknown hugepage counts."""
     if result.reason not in (Reason.RESOURCE_SET_DIFFERS, Reason.ASSIGNMENT_RESOURCE_MISSING):
         return
     for node in inputs.machine.nodes:
         recorded = memory_map(inputs.stored_state.get(node.id))
         names = sorted(filter(is_hugepages, recorded))
         if node.hugepages is None and names:
-            raise UnknownAnswerError(
+            raise UnknownVerdictError(
                 UnknownReason.HUGEPAGES,
                 MissingInput.NUMA_TOPOLOGY,
                 f"the checkpoint has {names[0]} on NUMA node {node.id}, but the machine's "
@@ -642,7 +642,7 @@ def _require_hugepages(inputs: ValidationInput, result: ValidationResult) -> Non
 
 
 def _require_kernel_image(inputs: ValidationInput, result: ValidationResult) -> None:
-    """Raise UnknownAnswerError if the verdict depends on an unknown kernel image size."""
+    """Raise UnknownVerdictError if the verdict depends on an unknown kernel image size."""
     image = inputs.kernel_image
     if image is not None and not image.is_inconclusive:
         return
@@ -657,4 +657,4 @@ def _require_kernel_image(inputs: ValidationInput, result: ValidationResult) -> 
         "the kernel image size, which is unknown"
     )
     message += f": {image.warning}" if image else " without /proc/iomem"
-    raise UnknownAnswerError(UnknownReason.KERNEL_IMAGE, MissingInput.IOMEM, message)
+    raise UnknownVerdictError(UnknownReason.KERNEL_IMAGE, MissingInput.IOMEM, message)

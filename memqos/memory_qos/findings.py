@@ -45,7 +45,7 @@ class FindingCode(StrEnum):
     RESERVED_NESTED = "reserved-nested"
     RESERVED_SERVICE = "reserved-service"
     PROTECTION_NODE_WIDE = "protection-node-wide"
-    BURSTABLE_PROTECTION_VOID = "burstable-protection-void"
+    BURSTABLE_PROTECTION_INEFFECTIVE = "burstable-protection-void"
     # Comparisons of two plans
     THROTTLING_DROPPED = "throttling-dropped"
     STALE_THROTTLING = "stale-throttling"

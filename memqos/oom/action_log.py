@@ -36,7 +36,7 @@ class ActionOutcome(StrEnum):
     Attributes:
         NONE: No cgroup was eligible.
         DRY_RUN: Killing is disabled.
-        HELD_BACK: The kill was skipped because enough memory was available.
+        INHIBITED: The kill was skipped because enough memory was available.
         KILLED: All processes in the cgroup exited.
         PARTLY_KILLED: Some processes are still running.
         EMPTY: The cgroup had no processes.
@@ -47,7 +47,7 @@ class ActionOutcome(StrEnum):
 
     NONE = "none"
     DRY_RUN = "dry-run"
-    HELD_BACK = "held-back"
+    INHIBITED = "held-back"
     KILLED = "killed"
     PARTLY_KILLED = "partly-killed"
     EMPTY = "empty"

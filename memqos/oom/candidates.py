@@ -47,7 +47,9 @@ ATTRIBUTES: Final[Mapping[str, Preference]] = {
 }
 
 _PREFERENCES_BY_LABEL = {
-    preference.label: preference for preference in Preference if preference is not Preference.PLAIN
+    preference.label: preference
+    for preference in Preference
+    if preference is not Preference.DEFAULT
 }
 # A UUID, or the manifest hash of a static pod (the annotation kubernetes.io/config.hash).
 _UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{32}")
@@ -102,7 +104,7 @@ def preference_of(
         return Preference.NEVER
     matches = [by_uid[uid[1]] for uid in _UIDS.finditer(name) if uid[1] in by_uid]
     matches += [ATTRIBUTES[attribute] for attribute in attributes]
-    return max(matches, default=Preference.PLAIN)
+    return max(matches, default=Preference.DEFAULT)
 
 
 def find_candidates(tree: Tree, layout: Layout) -> tuple[Candidate, ...]:
@@ -153,7 +155,7 @@ class Guards:
     own: frozenset[str] = frozenset()
     available_bytes: int | None = None
 
-    def inhibit_kill(self, available_bytes: int | None) -> bool:
+    def inhibits_kill(self, available_bytes: int | None) -> bool:
         """Return whether MemAvailable is known and high enough to skip a kill."""
         if self.available_bytes is None or available_bytes is None:
             return False

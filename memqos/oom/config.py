@@ -14,7 +14,7 @@ from memqos._util import StrEnum, nearest
 from memqos.cel import CompileError, UnsupportedError
 from memqos.errors import (
     InputError,
-    require_flags,
+    require_booleans,
     require_optional,
     require_type,
     require_unsigned,
@@ -125,7 +125,7 @@ class OOMConfig:
                 "trigger and ranking must be compiled expressions; "
                 "call memqos.oom.parse_config(trigger=..., ranking=...)"
             )
-        require_flags(strict=self.strict, swap=self.swap)
+        require_booleans(strict=self.strict, swap=self.swap)
         require_unsigned(self.interval_ns, "interval_ns")
         require_type(self.talos, TalosRules, "talos")
 

@@ -46,8 +46,8 @@ _UID_FRAGMENT = re.compile(r"(?:pod|(?=.*[0-9]|.{8}|[_-]$))[0-9a-f_-]*")
 class LintCode(StrEnum):
     """The warning codes of `lint_config`."""
 
-    NO_COOL_DOWN = "no-cool-down"
-    SHORT_COOL_DOWN = "short-cool-down"
+    NO_COOLDOWN = "no-cool-down"
+    SHORT_COOLDOWN = "short-cool-down"
     NO_GROWTH_TERM = "no-growth-term"
     ROOT_PRESSURE = "root-pressure"
     TRUE_ON_ZERO = "true-on-zero"
@@ -69,8 +69,8 @@ class LintCode(StrEnum):
 
 
 _FIXES = {
-    LintCode.NO_COOL_DOWN: 'Add && time_since_trigger > duration("5s").',
-    LintCode.SHORT_COOL_DOWN: "Wait at least 2s between triggers, preferably 5s.",
+    LintCode.NO_COOLDOWN: 'Add && time_since_trigger > duration("5s").',
+    LintCode.SHORT_COOLDOWN: "Wait at least 2s between triggers, preferably 5s.",
     LintCode.NO_GROWTH_TERM: "Also require rising pressure (a d_* variable above 0), "
     "or wait 10s between triggers.",
     LintCode.ROOT_PRESSURE: "Trigger on the qos_* variables of the System and Podruntime classes.",
@@ -270,17 +270,17 @@ def _can_be_true(branch: Sequence[CompiledExpression]) -> bool:
 def _lint_branch(branch: Sequence[CompiledExpression]) -> Iterator[LintWarning]:
     """Check the cool-down and the pressure variables of one branch."""
     names = {name for clause in branch for name in clause.names}
-    cool_down_ns = _cool_down(branch)
-    if cool_down_ns == 0:
-        yield _trigger_warning(LintCode.NO_COOL_DOWN, "the handler can kill a pod at every sample")
-    elif cool_down_ns is not None and cool_down_ns < _PSI_UPDATE_NS:
+    cooldown_ns = _cooldown(branch)
+    if cooldown_ns == 0:
+        yield _trigger_warning(LintCode.NO_COOLDOWN, "the handler can kill a pod at every sample")
+    elif cooldown_ns is not None and cooldown_ns < _PSI_UPDATE_NS:
         yield _trigger_warning(
-            LintCode.SHORT_COOL_DOWN,
-            f"the handler can kill again after {cool_down_ns / 1e9:g}s, before the kernel has "
+            LintCode.SHORT_COOLDOWN,
+            f"the handler can kill again after {cooldown_ns / 1e9:g}s, before the kernel has "
             "updated its pressure averages",
         )
     has_derivative = any(name.startswith("d_") for name in names)
-    if not has_derivative and (cool_down_ns or 0) < _DECAYED_NS:
+    if not has_derivative and (cooldown_ns or 0) < _DECAYED_NS:
         yield _trigger_warning(
             LintCode.NO_GROWTH_TERM, "the handler keeps killing while the pressure average decays"
         )
@@ -293,7 +293,7 @@ def _lint_branch(branch: Sequence[CompiledExpression]) -> Iterator[LintWarning]:
         )
 
 
-def _cool_down(branch: Sequence[CompiledExpression]) -> int | None:
+def _cooldown(branch: Sequence[CompiledExpression]) -> int | None:
     """Return a branch's minimum time between triggers in nanoseconds, or None if unknown."""
     clauses = [clause for clause in branch if clause.names == {_TIME}]
     if not clauses:

@@ -78,7 +78,7 @@ class Step:
         outcome: Whether the trigger fired, or which step failed.
         trigger: The evaluated trigger.
         selection: The victim selection, if the trigger fired.
-        is_held_back: Whether `Guards.available_bytes` prevents a kill.
+        is_inhibited: Whether `Guards.available_bytes` prevents a kill.
         error: The error message, if the cycle failed.
         values: The trigger's variables. Copy them to a dict to release the sample's memory.
         available_bytes: MemAvailable, if recorded.
@@ -96,7 +96,7 @@ class Step:
     outcome: CycleOutcome
     trigger: CompiledExpression
     selection: Selection | None
-    is_held_back: bool
+    is_inhibited: bool
     error: str | None
     values: Mapping[str, Any]
     available_bytes: int | None
@@ -115,7 +115,7 @@ class Step:
     @property
     def victim(self) -> ScoredCandidate | None:
         """The candidate that would be killed in this step, if any."""
-        return None if self.selection is None or self.is_held_back else self.selection.victim
+        return None if self.selection is None or self.is_inhibited else self.selection.victim
 
     @property
     def spared(self) -> Candidate | None:
@@ -300,7 +300,7 @@ def _make_step(
         outcome=cycle.outcome,
         trigger=config.trigger,
         selection=cycle.selection,
-        is_held_back=guards.inhibit_kill(available),
+        is_inhibited=guards.inhibits_kill(available),
         error=cycle.error,
         values=cycle.values,
         available_bytes=available,

@@ -27,14 +27,14 @@ class Preference(IntEnum):
     """A cgroup's kill priority. Scores are compared only among cgroups of equal priority."""
 
     PREFER = 0
-    PLAIN = 1
+    DEFAULT = 1
     AVOID = 2
     NEVER = 3
 
     @property
     def label(self) -> str:
         """The name used in a preferences file, such as ``avoid``."""
-        return self.name.lower()
+        return "plain" if self is Preference.DEFAULT else self.name.lower()
 
 
 def _to_oom_class(value: OOMClass | str) -> OOMClass:
@@ -81,7 +81,7 @@ class Candidate:
     memory_peak: int | None = field(default=None, validator=_validate_bytes)
     memory_max: int | None = field(default=None, validator=_validate_bytes)
     memory_swap_current: int | None = field(default=None, validator=_validate_bytes)
-    preference: Preference = Preference.PLAIN
+    preference: Preference = Preference.DEFAULT
 
     def __attrs_post_init__(self) -> None:
         require_type(self.path, str, "path")

@@ -243,8 +243,8 @@ class Watcher:
             path=victim.candidate.path,
             oom_class=victim.candidate.oom_class,
         )
-        if self.guards.inhibit_kill(self._available_bytes()):
-            return evolve(record, outcome=ActionOutcome.HELD_BACK)
+        if self.guards.inhibits_kill(self._available_bytes()):
+            return evolve(record, outcome=ActionOutcome.INHIBITED)
         if not self.kill:
             return evolve(record, outcome=ActionOutcome.DRY_RUN)
         report = self._kill(victim.candidate)

@@ -42,13 +42,13 @@ class DriftReport:
         newest_kubelet: The highest kubelet minor version, or 0.
         histogram: The number of drifted NUMA nodes by bucket. Bucket n starts at an absolute drift
             of n times `BUCKET_BYTES`. The last bucket starts at `OVERFLOW_BYTES`.
-        histogram_over_bound: The same, for NUMA nodes that exceed their automatic tolerance.
+        histogram_over_tolerance: The same, for NUMA nodes that exceed their automatic tolerance.
         unchanged: The number of NUMA nodes without drift.
         grace_used_bytes: The most that any node used of the 64Mi safety margin, or None without
             data.
-        bound_unknown: The number of NUMA nodes whose automatic tolerance is unknown.
+        tolerance_unknown: The number of NUMA nodes whose automatic tolerance is unknown.
         drift_range: The lowest and highest signed drift in bytes, or None without data.
-        bound_range: The lowest and highest automatic tolerance in bytes, or None without data.
+        tolerance_range: The lowest and highest automatic tolerance in bytes, or None without data.
         reboots: The number of recorded reboots.
         largest_move_bytes: The largest change of a NUMA node in those reboots, if any.
         attention: The nodes that need attention, most urgent first.
@@ -70,12 +70,12 @@ class DriftReport:
     drift_assumptions: Mapping[DriftAssumption, int] = field(factory=dict)
     newest_kubelet: int = 0
     histogram: Mapping[int, int] = field(factory=dict)
-    histogram_over_bound: Mapping[int, int] = field(factory=dict)
+    histogram_over_tolerance: Mapping[int, int] = field(factory=dict)
     unchanged: int = 0
     grace_used_bytes: int | None = None
-    bound_unknown: int = 0
+    tolerance_unknown: int = 0
     drift_range: tuple[int, int] | None = None
-    bound_range: tuple[int, int] | None = None
+    tolerance_range: tuple[int, int] | None = None
     reboots: int = 0
     largest_move_bytes: int | None = None
     attention: tuple[NodeResult, ...] = ()
@@ -103,9 +103,9 @@ class DriftReport:
         return self.unchanged + sum(self.histogram.values())
 
     @property
-    def over_bound(self) -> int:
+    def over_tolerance(self) -> int:
         """The number of NUMA nodes that exceed their automatic tolerance."""
-        return sum(self.histogram_over_bound.values())
+        return sum(self.histogram_over_tolerance.values())
 
 
 def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> DriftReport:
@@ -176,17 +176,17 @@ class _Drifts:
     """An accumulator for the drift fields of `DriftReport`."""
 
     histogram: Counter[int] = field(factory=Counter)
-    histogram_over_bound: Counter[int] = field(factory=Counter)
+    histogram_over_tolerance: Counter[int] = field(factory=Counter)
     unchanged: int = 0
     grace_used_bytes: int | None = None
-    bound_unknown: int = 0
+    tolerance_unknown: int = 0
     drift_range: tuple[int, int] | None = None
-    bound_range: tuple[int, int] | None = None
+    tolerance_range: tuple[int, int] | None = None
 
     def add(self, result: NodeResult) -> None:
-        tolerance = result.auto_bound_bytes
+        tolerance = result.auto_tolerance_bytes
         if tolerance is not None:
-            self.bound_range = _widen(self.bound_range, tolerance)
+            self.tolerance_range = _widen(self.tolerance_range, tolerance)
             changes = [abs(drift.drift_bytes) for drift in result.drifts]
             changes += filter(None, [result.largest_move_bytes])
             for change in changes:
@@ -200,9 +200,9 @@ class _Drifts:
             if size:
                 self.histogram[bucket] += 1
             if tolerance is not None and size > tolerance:
-                self.histogram_over_bound[bucket] += 1
+                self.histogram_over_tolerance[bucket] += 1
             self.unchanged += not size
-            self.bound_unknown += tolerance is None
+            self.tolerance_unknown += tolerance is None
 
 
 def _widen(limits: tuple[int, int] | None, value: int) -> tuple[int, int]:
@@ -234,7 +234,7 @@ def _attention_key(result: NodeResult) -> tuple[int, Fraction, str, str]:
     fraction of the tolerance used, assuming 64Mi for an unknown tolerance.
     """
     tolerance_used = Fraction(
-        result.worst_bytes, result.auto_bound_bytes or KernelImage.GRACE_BYTES
+        result.worst_bytes, result.auto_tolerance_bytes or KernelImage.GRACE_BYTES
     )
     ranks = (result.is_refused, result.verdict is None, result.order_dependent, True)
     rank = ranks.index(True)

@@ -18,7 +18,7 @@ from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 from memqos.memory_manager.reboot.history import Boot, largest_move
 from memqos.memory_manager.result import STARTING, NodeDrift
 from memqos.memory_manager.validate import (
-    UnknownAnswerError,
+    UnknownVerdictError,
     ValidationInput,
     evaluate,
     validate_checkpoint,
@@ -46,7 +46,7 @@ class NodeResult:
         message: The explanation, or None if the result comes from metrics.
         drifts: The drift of each NUMA node.
         tolerance_bytes: The effective tolerance, if known.
-        auto_bound_bytes: The automatic tolerance, if known.
+        auto_tolerance_bytes: The automatic tolerance, if known.
         order_dependent: Whether a different pod order changes the verdict.
         assumed: Whether the kubelet configuration was assumed.
         skipped: The checks that lacked an input.
@@ -66,7 +66,7 @@ class NodeResult:
     message: str | None
     drifts: tuple[NodeDrift, ...] = ()
     tolerance_bytes: int | None = None
-    auto_bound_bytes: int | None = None
+    auto_tolerance_bytes: int | None = None
     order_dependent: bool = False
     assumed: bool = False
     skipped: tuple[SkippedCheck, ...] = ()
@@ -170,7 +170,7 @@ def node_result(
         verdict = decision.verdict
         reason = decision.reason
         message = decision.message
-    except UnknownAnswerError as error:
+    except UnknownVerdictError as error:
         decision = evaluate(inputs)  # the drift is known even without a verdict
         verdict = None
         reason = error.reason
@@ -187,7 +187,7 @@ def node_result(
         tolerance_bytes=None
         if tolerance is None or tolerance.source is ToleranceSource.UNDERIVABLE
         else tolerance.bytes,
-        auto_bound_bytes=image.tolerance_bytes if image else None,
+        auto_tolerance_bytes=image.tolerance_bytes if image else None,
         order_dependent=decision.other_order is not None,
         assumed=bool(inputs.assumptions),
         skipped=decision.skipped,
@@ -293,7 +293,7 @@ def parse_validation(document: object, name: str) -> NodeResult:
         message=string(data.get("message"), "$.message"),
         drifts=tuple(sorted(_drift(node, value) for node, value in drifts.items())),
         tolerance_bytes=count("toleranceBytes"),
-        auto_bound_bytes=None if image is None else image + KernelImage.GRACE_BYTES,
+        auto_tolerance_bytes=None if image is None else image + KernelImage.GRACE_BYTES,
         order_dependent=boolean(data.get("orderDependent", False), "$.orderDependent"),
         assumed=bool(items(data.get("assumptions"), "$.assumptions")),
         skipped=tuple(_parse_skipped(data.get("skippedChecks"))),
@@ -396,20 +396,20 @@ class NodeQuery:
 
 
 def parse_metrics(
-    query: NodeQuery, answers: Mapping[str, Iterable[Sample]]
+    query: NodeQuery, responses: Mapping[str, Iterable[Sample]]
 ) -> Iterator[NodeOutcome]:
     """Yield one result per node, sorted by name.
 
     Args:
         query: The query that selected the nodes.
-        answers: The samples for each name in `NodeQuery.expressions`.
+        responses: The samples for each name in `NodeQuery.expressions`.
     """
     nodes: dict[str, dict[str, list[Sample]]] = defaultdict(lambda: defaultdict(list))
-    for metric, samples in answers.items():
+    for metric, samples in responses.items():
         for sample in samples:
             nodes[query.name(sample.labels)][metric].append(sample)
     for name, metrics in sorted(nodes.items()):
-        reason = UnknownReason.SILENT
+        reason = UnknownReason.NOT_REPORTING
         if metrics["silent"]:
             yield NodeResult(
                 name=name, verdict=None, starts=None, reason=reason, message=reason.message
@@ -469,7 +469,7 @@ def _result(option: str | None, name: str, metrics: Mapping[str, Sequence[Sample
             )
         ),
         tolerance_bytes=tolerances[option],
-        auto_bound_bytes=bound,
+        auto_tolerance_bytes=bound,
         order_dependent=labels["order_dependent"] == "true",
         assumed=info.get("configuration") == "assumed",
         skipped=tuple(_skipped_check(sample.labels) for sample in metrics["skipped"]),

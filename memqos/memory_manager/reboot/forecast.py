@@ -13,7 +13,7 @@ from attrs import evolve, frozen
 from memqos._util import StrEnum
 from memqos.errors import (
     InputError,
-    require_flags,
+    require_booleans,
     require_items,
     require_optional,
     require_type,
@@ -54,7 +54,7 @@ class RebootOutcome(StrEnum):
 
     STARTS = "starts"
     UNCERTAIN = "uncertain"
-    STAYS_DOWN = "stays-down"
+    FAILS = "stays-down"
 
 
 @frozen
@@ -120,9 +120,9 @@ def _forecast_placement(
     if all(starts):
         outcome = RebootOutcome.STARTS
         worst = 0
-        advice = Remedy(action=Action.NOTHING, explanation="nothing to do")
+        advice = Remedy(action=Action.NONE, explanation="nothing to do")
     else:
-        outcome = RebootOutcome.UNCERTAIN if any(starts) else RebootOutcome.STAYS_DOWN
+        outcome = RebootOutcome.UNCERTAIN if any(starts) else RebootOutcome.FAILS
         worst = starts.index(False)
         rebooted = evolve(inputs, machine=machines[worst])
         reasons = {result.reason for result in results}
@@ -220,7 +220,7 @@ def _advise(
             "too little memory may be left for pinned pods. Confirm kubelet's configuration and "
             "version before you change the node"
         )
-        return Remedy(action=Action.LOOK, explanation=text)
+        return Remedy(action=Action.INVESTIGATE, explanation=text)
     if unsatisfiable:
         text = (
             "too little memory is left for pinned pods. Drain the node before the reboot,"
@@ -237,13 +237,13 @@ class ImageSource(StrEnum):
     Attributes:
         MEASURED: An earlier boot that loaded the same kernel on a different NUMA node.
         IOMEM: The address ranges in ``/proc/iomem``.
-        GIVEN: The specified size of a new kernel. At least 75% of it is assumed to stay in memory;
+        SPECIFIED: The size of a new kernel. At least 75% of it is assumed to stay in memory;
             measured kernels kept 79% to 85%.
     """
 
     MEASURED = "measured"
     IOMEM = "iomem"
-    GIVEN = "given"
+    SPECIFIED = "given"
 
 
 @frozen
@@ -254,7 +254,7 @@ class Span:
     highest: int
 
 
-_NOTHING = Span(0, 0)
+_NO_CHANGE = Span(0, 0)
 
 # The plausible sizes of a kernel image. Most are tens of MiB.
 _IMAGE_SIZES = Span(1 << 20, 1 << 30)
@@ -289,11 +289,9 @@ class Forecast:
     def failure_probability(self) -> float:
         """The probability that kubelet fails, from 0 to 1, excluding uncertain placements."""
         if not self.placements:
-            return float(self.outcome is RebootOutcome.STAYS_DOWN)
+            return float(self.outcome is RebootOutcome.FAILS)
         failing = (
-            item.probability
-            for item in self.placements
-            if item.outcome is RebootOutcome.STAYS_DOWN
+            item.probability for item in self.placements if item.outcome is RebootOutcome.FAILS
         )
         return sum(failing)
 
@@ -308,7 +306,7 @@ class Forecast:
     def _summary(self) -> str:
         failing, uncertain = (
             [item.numa_node for item in self.placements if item.outcome is outcome]
-            for outcome in (RebootOutcome.STAYS_DOWN, RebootOutcome.UNCERTAIN)
+            for outcome in (RebootOutcome.FAILS, RebootOutcome.UNCERTAIN)
         )
         if len(failing) == len(self.placements):
             return "kubelet does not start, wherever the kernel is loaded"
@@ -354,12 +352,12 @@ def forecast_reboot(
     >>> machine = Machine((node,), capacity_bytes=8 << 30)
     >>> inputs = ValidationInput(machine=machine, checkpoint=b"{", kernel_image=None, config=None)
     >>> forecast_reboot(inputs, ()).outcome
-    <RebootOutcome.STAYS_DOWN: 'stays-down'>
+    <RebootOutcome.FAILS: 'stays-down'>
     """
     require_type(inputs, ValidationInput, "inputs")
     require_items(boots, Boot, "boots")
     require_optional(next_image_bytes, int, "next_image_bytes")
-    require_flags(rebaselined=rebaselined)
+    require_booleans(rebaselined=rebaselined)
     if next_image_bytes is not None and not (
         _IMAGE_SIZES.lowest <= next_image_bytes <= _IMAGE_SIZES.highest
     ):
@@ -378,7 +376,7 @@ def forecast_reboot(
     if (
         current.excess or current.other_failures or current.expected is None
     ):  # the reboot changes nothing
-        outcome = RebootOutcome.STARTS if current.starts else RebootOutcome.STAYS_DOWN
+        outcome = RebootOutcome.STARTS if current.starts else RebootOutcome.FAILS
         return Forecast(outcome=outcome, decision=current)
     image_node = _image_node(inputs.machine, boots)
     occupied = measure_image(boots)
@@ -391,7 +389,7 @@ def forecast_reboot(
     if next_image_bytes is not None:
         margin = _OTHER_KERNEL_BYTES
         next_size = Span(next_image_bytes * 3 // 4, next_image_bytes)
-        source = ImageSource.GIVEN
+        source = ImageSource.SPECIFIED
         inputs = evolve(inputs, kernel_image=_image(next_image_bytes))
     can_move = image_node is None or not boots or boots[-1].image_moves
     weights = {
@@ -403,10 +401,10 @@ def forecast_reboot(
     def memory_after(node: NUMANode, target: int) -> MemoryForecast:
         """Predict a NUMA node's memory after the kernel is loaded on node `target`."""
         now_bytes = node.memory_bytes
-        gains = occupied if node.id == image_node else _NOTHING
+        gains = occupied if node.id == image_node else _NO_CHANGE
         if image_node is None:  # any NUMA node may hold some or all of the kernel
             gains = Span(0, occupied.highest)
-        loses = next_size if node.id == target else _NOTHING
+        loses = next_size if node.id == target else _NO_CHANGE
         if not now_bytes or (gains is loses and not margin):  # nothing moves
             return MemoryForecast(node.id, now_bytes, now_bytes, now_bytes)
         lowest = max(0, now_bytes + gains.lowest - loses.highest - margin)
@@ -511,7 +509,7 @@ def prepare_reboot(
     """List the remedies that let kubelet start wherever the kernel is loaded.
 
     Each remedy is simulated, and the forecast is repeated until it passes. The list ends with
-    `Action.LOOK` if no further fix is known.
+    `Action.INVESTIGATE` if no further fix is known.
 
     Args:
         forecast: The result of `forecast_reboot` for the other arguments.
@@ -583,7 +581,7 @@ def _next_step(inputs: ValidationInput, forecast: Forecast) -> Remedy:
     remedy = advise(inputs, forecast.decision)
     if remedy.tolerance is not None:  # beyond what the boot-time unit accepts
         return remedy
-    if not forecast.placements or remedy.action not in (Action.NOTHING, Action.REBASELINE):
+    if not forecast.placements or remedy.action not in (Action.NONE, Action.REBASELINE):
         return remedy
     worst = max(forecast.placements, key=lambda item: list(RebootOutcome).index(item.outcome))
     if remedy.action is Action.REBASELINE and worst.advice.action is Action.RESET:

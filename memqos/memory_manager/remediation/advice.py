@@ -63,18 +63,18 @@ class Action(StrEnum):
     """The kind of remedy.
 
     Attributes:
-        NOTHING: No change is needed.
+        NONE: No change is needed.
         REBASELINE: Update the checkpoint to match the current boot.
         CONFIGURE: Change the kubelet configuration.
         RESET: Drain the node and move the checkpoint aside.
-        LOOK: Investigate, because no safe fix is known.
+        INVESTIGATE: Investigate, because no safe fix is known.
     """
 
-    NOTHING = "nothing"
+    NONE = "nothing"
     REBASELINE = "rebaseline"
     CONFIGURE = "configure"
     RESET = "reset"
-    LOOK = "look"
+    INVESTIGATE = "look"
 
 
 @frozen
@@ -143,7 +143,7 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     require_type(decision, ValidationResult, "decision")
     require_verdict(inputs)
     remedy = _choose_remedy(inputs, decision)
-    if remedy.action is Action.NOTHING and decision.other_failures:
+    if remedy.action is Action.NONE and decision.other_failures:
         remedy = advise_failure(inputs, decision.other_failures[0])
     elif remedy.fields:
         remedy = evolve(remedy, side_effects=describe_side_effects(inputs, remedy.fields))
@@ -162,7 +162,7 @@ def advise_failure(inputs: ValidationInput, failure: StartupFailure) -> Remedy:
         ``cpu_manager_state``. A reset is never advised if inputs are missing.
     """
     if not failure.fields:
-        action = Action.LOOK if inputs.missing_inputs else Action.RESET
+        action = Action.INVESTIGATE if inputs.missing_inputs else Action.RESET
         return Remedy(
             action=action,
             explanation=failure.message,
@@ -197,7 +197,7 @@ def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remed
             text += " Without this tolerance, the checkpoint needs a re-baseline."
         elif decision.expected is not None and decision.tolerance and not decision.tolerance.bytes:
             text += " Before a reboot, run memqos forecast-reboot."
-        return Remedy(action=Action.NOTHING, explanation=text)
+        return Remedy(action=Action.NONE, explanation=text)
     if reason in _CONFIG_ERRORS:
         return _configure(inputs, decision)
     if reason in _UNREADABLE:
@@ -248,7 +248,7 @@ def _reset(inputs: ValidationInput, explanation: str) -> Remedy:
     """Recommend resetting the checkpoint. If inputs are missing, recommend checking first."""
     if inputs.missing_inputs:
         caution = "Confirm kubelet's configuration and version before you change the node"
-        return Remedy(action=Action.LOOK, explanation=f"{explanation}. {caution}")
+        return Remedy(action=Action.INVESTIGATE, explanation=f"{explanation}. {caution}")
     loaded = inputs.loaded
     pinned = not isinstance(loaded, LoadedCheckpoint) or loaded.content.block_count
     effects = (UNPINNED,) if loses_pinning(inputs, inputs.settings.policy_name) else ()
@@ -276,7 +276,7 @@ def _configure(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     if "featureGates" in fields:
         explanation += f". {describe_gate_repair(inputs.gates, inputs.minor_version)}"
     if not fields:
-        return Remedy(action=Action.LOOK, explanation=explanation)
+        return Remedy(action=Action.INVESTIGATE, explanation=explanation)
     return Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
 
 
@@ -284,7 +284,7 @@ def _unreadable(inputs: ValidationInput) -> Remedy:
     data = inputs.checkpoint or b""
     if b'"defaultCpuSet"' in data:
         return Remedy(
-            action=Action.LOOK,
+            action=Action.INVESTIGATE,
             explanation=(
                 "the file is the CPU Manager's checkpoint; use memory_manager_state from the "
                 "same directory"
@@ -292,7 +292,7 @@ def _unreadable(inputs: ValidationInput) -> Remedy:
         )
     if data.strip(b"\0 \n{}") and b'"poli' not in data[:4096]:
         return Remedy(
-            action=Action.LOOK,
+            action=Action.INVESTIGATE,
             explanation=(
                 "the file does not look like a Memory Manager checkpoint; check the path "
                 "before you change the node"
@@ -335,7 +335,7 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
     is_broken = cause.reason is Reason.MEMORY_TABLE_INCONSISTENT
     if cause.resource == MEMORY and auto_bytes is None and not is_broken and not too_large:
         return Remedy(
-            action=Action.LOOK,
+            action=Action.INVESTIGATE,
             explanation="the cause of the drift is not known, "
             "because the kernel image size could not be read from /proc/iomem",
             needs_recheck=True,

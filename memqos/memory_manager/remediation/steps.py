@@ -54,11 +54,11 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
     Returns:
         The steps in order, including any drain and restart, and their side effects.
     """
-    if remedy.action is Action.NOTHING:
+    if remedy.action is Action.NONE:
         return Advice(AdviceType.NO_ACTION, remedy.explanation)
     effects = remedy.side_effects
     command = main_command(remedy, node)
-    if remedy.action is Action.LOOK:
+    if remedy.action is Action.INVESTIGATE:
         summary = "Confirm the cause before you change the node."
         steps = [Step("Run the check on the node as root.", command)] if command else []
     elif remedy.action is Action.CONFIGURE:

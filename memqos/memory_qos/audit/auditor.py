@@ -11,7 +11,7 @@ from memqos._util import counted
 from memqos.cgroup import MAX, CgroupTree, is_below, parse_pressure
 from memqos.errors import (
     InputError,
-    require_flags,
+    require_booleans,
     require_optional,
     require_type,
 )
@@ -199,7 +199,7 @@ def audit_cgroups(
     """
     require_type(tree, CgroupTree, "tree")
     require_optional(before, CgroupTree, "before")
-    require_flags(rollback=rollback)
+    require_booleans(rollback=rollback)
     if reread is not None and not callable(reread):
         raise TypeError(f"reread is of type {type(reread).__name__}; expected a function")
     if node is None:

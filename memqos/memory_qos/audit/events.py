@@ -99,7 +99,7 @@ class CgroupState(StrEnum):
     SAME = "same"
     RESET = "reset"
     NEW = "new"
-    VANISHED = "vanished"
+    REMOVED = "vanished"
 
 
 @frozen
@@ -238,7 +238,7 @@ def event_delta(
     If the ID changed or a counter decreased, the cgroup was recreated and counts start from 0.
     """
     if after is None:
-        return EventDelta(CgroupState.VANISHED, None, None, None, None, None, None, None)
+        return EventDelta(CgroupState.REMOVED, None, None, None, None, None, None, None)
     if before is None:
         state, old = CgroupState.NEW, _EMPTY
     elif _is_reset(before, after):

@@ -143,7 +143,7 @@ def _current_containers(
     """Map each container name to its latest cgroup. The unnamed sandbox is omitted."""
     ended = {identifier: name for name, identifier in manifest.ended_ids} if manifest else {}
     named, unnamed = {}, {}
-    for path in sorted(paths, key=lambda path: deltas[path].state is not CgroupState.VANISHED):
+    for path in sorted(paths, key=lambda path: deltas[path].state is not CgroupState.REMOVED):
         identifier = names.identities[path].container_id or ""
         if name := names.containers.get(identifier) or ended.get(identifier):
             named[name] = path

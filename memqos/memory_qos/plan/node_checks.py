@@ -334,7 +334,7 @@ def _check_protection(plan: Plan) -> Iterator[Finding]:
         )
     if plan.config.has_policy and not plan.config.is_beta and plan.burstable_bytes:
         yield _finding(
-            FindingCode.BURSTABLE_PROTECTION_VOID,
+            FindingCode.BURSTABLE_PROTECTION_INEFFECTIVE,
             Severity.ERROR,
             f"kubelet 1.{plan.config.minor_version} leaves memory.low of kubepods at 0, so the "
             "memory.low of every Burstable pod has no effect (kubernetes/kubernetes#140267).",

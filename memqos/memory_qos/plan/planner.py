@@ -8,7 +8,7 @@ from attrs import evolve
 
 from memqos.errors import (
     InputError,
-    require_flags,
+    require_booleans,
 )
 from memqos.kubelet.edits import redirect_to_flags
 from memqos.kubelet.validation.node import SWAP_CHECK
@@ -68,7 +68,7 @@ def plan_cgroups(
         '268435456'
     """
     kubelet = as_config(kubelet)
-    require_flags(colocated=colocated, allow_empty=allow_empty)
+    require_booleans(colocated=colocated, allow_empty=allow_empty)
     if driver not in (None, *Driver):
         raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
     requested_version = known_minor_version(kubelet_version)

@@ -44,10 +44,10 @@ def results(*drifts_mib: float, bound_mib: int | None = 108) -> list[NodeResult]
             name=str(number),
             verdict=Verdict.TOLERATED,
             starts=True,
-            reason=Reason.DRIFT_WITHIN_BOUND,
+            reason=Reason.DRIFT_WITHIN_TOLERANCE,
             message="",
             drifts=(NodeDrift(0, int(drift * MIB)),),
-            auto_bound_bytes=None if bound_mib is None else bound_mib * MIB,
+            auto_tolerance_bytes=None if bound_mib is None else bound_mib * MIB,
         )
         for number, drift in enumerate(drifts_mib)
     ]

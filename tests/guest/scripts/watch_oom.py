@@ -44,7 +44,7 @@ from tests.guest.scripts.node import (
 # Timeout in seconds for detecting memory pressure.
 TIMEOUT_SECONDS = 60
 # Slightly longer than the default trigger's cooldown.
-COOL_DOWN = 6
+COOLDOWN = 6
 # Usage of the protected pod, which exceeds that of the hog.
 SAFE_MIB = 450
 # Fires when a service stalls, at most once per second.
@@ -149,7 +149,7 @@ def starving(name: str, *, dry_first: bool) -> dict[str, Any]:
     if not answer.get("killed"):
         answer["killed"] = provoke(node.hog, kill)
     answer["after_kill"] = populated(*watched)
-    time.sleep(COOL_DOWN)
+    time.sleep(COOLDOWN)
     answer["kill"] = kill.stop()
     pass_counts = {path: len(times) for path, times in passes(node.services).items()}
     answer["recovered"] = wait_for(

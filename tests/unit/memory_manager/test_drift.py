@@ -196,7 +196,7 @@ def test_memory_may_drift_up_to_the_tolerance_in_both_directions(
     if is_tolerated:
         assert difference is None
     else:
-        assert locate(difference) == (Reason.DRIFT_EXCEEDS_BOUND, 1, "memory", "total")
+        assert locate(difference) == (Reason.DRIFT_EXCEEDS_TOLERANCE, 1, "memory", "total")
         assert difference is not None
         assert (difference.recorded, difference.expected) == (1000 - by, 1000)
 

@@ -73,7 +73,7 @@ def test_drift_is_parsed_from_the_json_tables_of_kubelet_1_28() -> None:
 
 
 @pytest.mark.parametrize(
-    ("now", "action"), [(2073051136, Action.REBASELINE), (2075144192, Action.LOOK)]
+    ("now", "action"), [(2073051136, Action.REBASELINE), (2075144192, Action.INVESTIGATE)]
 )
 def test_drift_without_a_resource_is_rebaselined_unless_hugepage_aligned(
     now: int, action: Action
@@ -128,7 +128,7 @@ def test_each_known_error_maps_to_its_reason_and_never_advises_a_reset(line: str
     [
         (8 << 30, Action.REBASELINE, "may explain"),
         ((8 << 30) + (100 << 20), Action.REBASELINE, "cause is unknown"),
-        ((8 << 30) - (109 << 20), Action.LOOK, "more than a moved kernel image explains"),
+        ((8 << 30) - (109 << 20), Action.INVESTIGATE, "more than a moved kernel image explains"),
     ],
 )
 def test_advice_depends_on_drift_relative_to_the_kernel_image(
@@ -157,7 +157,7 @@ def test_loss_of_gigabytes_is_not_attributed_to_kaslr() -> None:
 
     advice = explain_log(lines, None).advice
 
-    assert advice.action is Action.LOOK
+    assert advice.action is Action.INVESTIGATE
     assert "-4Gi is more than a moved kernel image explains" in advice.explanation
 
 
@@ -268,7 +268,7 @@ def test_hostile_line_never_hangs_or_advises_a_change(line: str) -> None:
         result = explain_log(f"{HEAD}\n{line}", None)
     except InputError:
         return
-    assert result.advice.action is Action.LOOK
+    assert result.advice.action is Action.INVESTIGATE
 
 
 def test_log_without_a_specific_error_raises() -> None:

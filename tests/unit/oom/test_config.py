@@ -228,12 +228,12 @@ def test_defaults_follow_the_talos_version(
     assert len(config.notes) == note_count
 
 
-def test_default_cool_down_starts_with_1_12_10_and_1_13_6() -> None:
-    has_cool_down = {
+def test_default_cooldown_starts_with_1_12_10_and_1_13_6() -> None:
+    has_cooldown = {
         version: 'duration("5s")' in parse_config(talos=version).trigger.text
         for version in ("1.12.9", "1.12.10", "1.12", "1.13.0", "1.13.5", "1.13.6")
     }
-    assert list(has_cool_down.values()) == [False, True, True, False, False, True]
+    assert list(has_cooldown.values()) == [False, True, True, False, False, True]
 
 
 @pytest.mark.parametrize(

@@ -136,7 +136,7 @@ def test_absolute_cgroup_paths_become_relative() -> None:
         assert [*parse_sample({"t": 0, "tree": tree}).tree] == ["", "kubepods/besteffort/pod1"]
 
 
-def test_step_back_in_time_resets_the_cool_down() -> None:
+def test_step_back_in_time_resets_the_cooldown() -> None:
     recording = [parse_sample({"t": t, "tree": {}}) for t in (900, 0, 3, 6)]
     config = parse_config(trigger='time_since_trigger > duration("5s")')
     steps = list(replay(config, recording, layout=lambda _: TALOS))
@@ -230,7 +230,7 @@ def test_enough_available_memory_prevents_the_kill() -> None:
         (step,) = replay(
             parse_config(trigger="true"), recording, guards=Guards(available_bytes=floor)
         )
-        assert (step.fired, step.is_held_back) == (True, not victims)
+        assert (step.fired, step.is_inhibited) == (True, not victims)
         assert len(summarize([step]).victims) == victims
 
 

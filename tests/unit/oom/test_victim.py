@@ -31,7 +31,7 @@ from memqos.oom.victim import (
 A = "5f0c9a1e-0000-4000-8000-00000000000a"
 B = "5f0c9a1e-0000-4000-8000-00000000000b"
 STATIC = "0123456789abcdef0123456789abcdef"
-PREFER, PLAIN, AVOID, NEVER = Preference
+PREFER, DEFAULT, AVOID, NEVER = Preference
 LOW, HIGH = OOMClass.BESTEFFORT, OOMClass.GUARANTEED
 
 
@@ -81,26 +81,26 @@ def test_malformed_preference_reports_its_line(line: str) -> None:
 )
 def test_uid_matches_with_both_cgroup_drivers(path: str) -> None:
     assert preference_of(path, {A: AVOID}) is AVOID
-    assert preference_of(path, {B: AVOID}) is PLAIN
+    assert preference_of(path, {B: AVOID}) is DEFAULT
 
 
 @pytest.mark.parametrize("before", ["", "pod", "kubepods-burstable-pod", "abcdef0123456789"])
 @pytest.mark.parametrize("uid", [A, STATIC])
 def test_uid_matches_after_a_hexadecimal_prefix(before: str, uid: str) -> None:
     assert preference_of(f"x/{before}{uid}", {B: NEVER, uid: AVOID}) is AVOID
-    assert preference_of(f"x/{before}{uid[:-1]}", {uid: AVOID}) is PLAIN
+    assert preference_of(f"x/{before}{uid[:-1]}", {uid: AVOID}) is DEFAULT
 
 
 def test_uid_prefix_protects_a_pod() -> None:
     for name in (A, A.replace("-", "_")):
         assert preference_of(f"x/pod{name}", {A: PREFER}, (), [A[:13]]) is NEVER
-    assert preference_of(f"kubepods/x{A}/pod", {}, (), [A[:13]]) is PLAIN
+    assert preference_of(f"kubepods/x{A}/pod", {}, (), [A[:13]]) is DEFAULT
 
 
 @pytest.mark.parametrize(
     ("attributes", "expected"),
     [
-        ([], PLAIN),
+        ([], DEFAULT),
         (["trusted.oomd_prefer"], PREFER),
         (["trusted.oomd_avoid"], AVOID),
         (["user.oomd_avoid"], AVOID),
@@ -193,7 +193,7 @@ def victim(selection: Selection) -> str | None:
 
 def test_preference_outranks_class_and_score() -> None:
     selection = select_from(
-        ("plain", LOW, 9, PLAIN),
+        ("plain", LOW, 9, DEFAULT),
         ("larger", HIGH, 5, PREFER),
         ("smaller", HIGH, 4, PREFER),
         ("spared", LOW, 99, NEVER),
@@ -211,7 +211,7 @@ def test_preference_outranks_class_and_score() -> None:
 
 
 def test_class_order_applies_within_a_preference() -> None:
-    group = (("high", HIGH, 9, PREFER), ("low", LOW, 1, PREFER), ("plain", LOW, 5, PLAIN))
+    group = (("high", HIGH, 9, PREFER), ("low", LOW, 1, PREFER), ("plain", LOW, 5, DEFAULT))
     assert victim(select_from(*group)) == "low"
     assert select_from(*group).scored[0].eligibility is Eligibility.OTHER_CLASS
     assert victim(select_from(*group, strict=False)) == "high"
@@ -219,7 +219,7 @@ def test_class_order_applies_within_a_preference() -> None:
 
 @pytest.mark.parametrize("strict", [True, False])
 def test_preference_without_eligible_candidates_is_skipped(strict: bool) -> None:
-    group = (("small", LOW, 0, PREFER), ("none", LOW, 0, PLAIN), ("last", HIGH, 1, AVOID))
+    group = (("small", LOW, 0, PREFER), ("none", LOW, 0, DEFAULT), ("last", HIGH, 1, AVOID))
     assert victim(select_from(*group, strict=strict)) == "last"
 
 
@@ -228,7 +228,7 @@ def test_protected_candidate_is_not_selected_as_a_last_resort() -> None:
 
 
 def test_candidates_with_different_preferences_do_not_tie() -> None:
-    selection = select_from(("a", LOW, 5, PLAIN), ("b", LOW, 5, AVOID), ("c", LOW, 5, PLAIN))
+    selection = select_from(("a", LOW, 5, DEFAULT), ("b", LOW, 5, AVOID), ("c", LOW, 5, DEFAULT))
     assert victim(selection) == "a"
     assert [item.candidate.path for item in selection.tied] == ["c"]
 

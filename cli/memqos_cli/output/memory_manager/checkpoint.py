@@ -43,7 +43,7 @@ from memqos_cli.output.screen import (
 from memqos_cli.output.terminal import is_verbose, table
 
 
-_DRIFT_REASONS = (Reason.TOTAL_DIFFERS, Reason.DRIFT_EXCEEDS_BOUND)
+_DRIFT_REASONS = (Reason.TOTAL_DIFFERS, Reason.DRIFT_EXCEEDS_TOLERANCE)
 _REFUSES = "kubelet refuses to start"
 _PASSES = "the startup checks pass"
 _OUTCOMES = {
@@ -168,7 +168,7 @@ def findings_text(inputs: NodeInputs, result: ValidationResult, remedy: Remedy) 
     """Format each failed check with its cause and fix, or state that no action is needed."""
     node = node_access(inputs)
     problem = _memory_message(result)
-    if remedy.action is Action.NOTHING:
+    if remedy.action is Action.NONE:
         is_in_summary = result.reason is Reason.EQUAL
         return ("" if is_in_summary else paragraph(problem)) + remedy_text(remedy, node)
 

@@ -64,7 +64,7 @@ def csv_rows(outcome: NodeResult | NodeFailure) -> str:
     head = (outcome.name, outcome.verdict, outcome.reason)
     tail = (
         outcome.tolerance_bytes,
-        outcome.auto_bound_bytes,
+        outcome.auto_tolerance_bytes,
         _version(outcome),
         outcome.kernel_release,
     )
@@ -96,7 +96,7 @@ def _csv_field(value: object) -> str:
 
 def report_fields(report: DriftReport, nodes: Iterable[NodeResult]) -> dict[str, Any]:
     """Convert a report and its nodes to a DriftReport document."""
-    bounds = report.bound_range or (None, None)
+    bounds = report.tolerance_range or (None, None)
     drifts = report.drift_range or (None, None)
     return {
         "nodes": [_node_fields(result) for result in nodes],
@@ -115,8 +115,8 @@ def report_fields(report: DriftReport, nodes: Iterable[NodeResult]) -> dict[str,
             "numaNodes": report.numa_nodes,
             "unchanged": report.unchanged,
             "graceUsedBytes": report.grace_used_bytes,
-            "overBound": report.over_bound,
-            "boundUnknown": report.bound_unknown,
+            "overBound": report.over_tolerance,
+            "boundUnknown": report.tolerance_unknown,
             "minBytes": drifts[0],
             "maxBytes": drifts[1],
             "bucketBytes": DriftReport.BUCKET_BYTES,
@@ -141,7 +141,7 @@ def _bucket_fields(report: DriftReport, bucket: int) -> dict[str, Any]:
         "fromBytes": start,
         "toBytes": None if is_last else start + DriftReport.BUCKET_BYTES,
         "numaNodes": report.histogram[bucket],
-        "overBound": report.histogram_over_bound.get(bucket, 0),
+        "overBound": report.histogram_over_tolerance.get(bucket, 0),
     }
 
 
@@ -157,7 +157,7 @@ def _node_fields(result: NodeResult) -> dict[str, Any]:
         "kubeletStarts": result.starts,
         "orderDependent": result.order_dependent,
         "toleranceBytes": result.tolerance_bytes,
-        "autoBoundBytes": result.auto_bound_bytes,
+        "autoBoundBytes": result.auto_tolerance_bytes,
         "driftPerNode": {str(drift.numa_node): drift.drift_bytes for drift in result.drifts},
         "kubeletVersion": _version(result),
         "kernelRelease": result.kernel_release,
@@ -276,7 +276,7 @@ def _attention_row(result: NodeResult, *, wide: bool) -> tuple[str, ...]:
         "(another check)" if fails_elsewhere else result.reason,
         format_change(drift.drift_bytes, exact=wide) if drift else "-",
         str(drift.numa_node) if drift else "-",
-        str(result.auto_bound_bytes or "unknown"),
+        str(result.auto_tolerance_bytes or "unknown"),
         result.verdict or "unknown",
     )
 
@@ -303,11 +303,11 @@ def _statistics(report: DriftReport) -> str:
         span = " to ".join(map(format_change, sorted(set(report.drift_range))))
         facts.append(("Drift", f"{span} on {counted(report.numa_nodes, 'NUMA node')}"))
     tolerance = []
-    if report.bound_range is not None:
-        span = " to ".join(map(format_bytes, sorted(set(report.bound_range))))
-        tolerance.append(f"{span}, exceeded by {counted(report.over_bound, 'NUMA node')}")
-    if report.bound_unknown:
-        tolerance.append(f"unknown for {counted(report.bound_unknown, 'NUMA node')}")
+    if report.tolerance_range is not None:
+        span = " to ".join(map(format_bytes, sorted(set(report.tolerance_range))))
+        tolerance.append(f"{span}, exceeded by {counted(report.over_tolerance, 'NUMA node')}")
+    if report.tolerance_unknown:
+        tolerance.append(f"unknown for {counted(report.tolerance_unknown, 'NUMA node')}")
     if tolerance:
         facts.append(("Auto tolerance", "; ".join(tolerance)))
     if report.grace_used_bytes is not None:

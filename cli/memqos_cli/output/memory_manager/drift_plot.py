@@ -90,7 +90,7 @@ def _subtitle(report: DriftReport) -> str:
 
 def drift_description(report: DriftReport) -> str:
     """Return the alternative text for screen readers."""
-    exceeded = sum(report.histogram_over_bound.values())
+    exceeded = sum(report.histogram_over_tolerance.values())
     return (
         f"{_subtitle(report)}. {counted(exceeded, 'NUMA node')} exceeded the automatic tolerance."
     )
@@ -98,7 +98,7 @@ def drift_description(report: DriftReport) -> str:
 
 def _scale(report: DriftReport) -> tuple[int, int]:
     """Return the upper limit of the x-axis and the bar width, in MiB."""
-    tolerance = max(KernelImage.GRACE_BYTES, *(report.bound_range or (0,)))
+    tolerance = max(KernelImage.GRACE_BYTES, *(report.tolerance_range or (0,)))
     tolerance_mib = ceil(min(tolerance, DriftReport.OVERFLOW_BYTES) / _MIB)
     last = max(report.histogram, default=0) * DriftReport.BUCKET_BYTES // _MIB + 1
     # Show the tolerance with some space to its right, and drift up to twice the tolerance.
@@ -128,7 +128,7 @@ def _bars(histogram: Mapping[int, int], limit: int, step: int) -> Counter[float]
 
 def _draw_bars(axes: Axes, report: DriftReport, limit: int, step: int) -> float:
     bars = _bars(report.histogram, limit, step)
-    exceeded = _bars(report.histogram_over_bound, limit, step)
+    exceeded = _bars(report.histogram_over_tolerance, limit, step)
     within = bars - exceeded
     tallest = max([*bars.values(), report.unchanged, 1])
     lowest = min([count for count in (*bars.values(), *exceeded.values()) if count], default=1)
@@ -140,7 +140,11 @@ def _draw_bars(axes: Axes, report: DriftReport, limit: int, step: int) -> float:
         axes.locator_params(axis="y", integer=True)
     width = step * 0.9
     unit = f"{step}Mi per bar"
-    unknown = f", {report.bound_unknown:,} with unknown tolerance" if report.bound_unknown else ""
+    unknown = (
+        f", {report.tolerance_unknown:,} with unknown tolerance"
+        if report.tolerance_unknown
+        else ""
+    )
     if report.unchanged:
         axes.bar(
             -_margin(limit),
@@ -192,9 +196,9 @@ def _draw_limits(axes: Axes, report: DriftReport, limit: int, top: float) -> Non
     grace = KernelImage.GRACE_BYTES / _MIB
     axes.axvline(grace, color=INK, linewidth=1.2, linestyle=(0, (2, 2)))
     _label(axes, f"safety margin {grace:g}Mi", (grace, top), left=True)
-    if report.bound_range is None:
+    if report.tolerance_range is None:
         return
-    low, high = (value / _MIB for value in report.bound_range)
+    low, high = (value / _MIB for value in report.tolerance_range)
     text = f"{low:.1f}" if low == high else f"{low:.1f} to {high:.1f}"
     if low != high:
         axes.axvspan(low, high, color=INK, alpha=0.1, linewidth=0, zorder=0)

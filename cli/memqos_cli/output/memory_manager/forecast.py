@@ -29,7 +29,7 @@ from memqos_cli.output.terminal import color, table
 
 #: The KUBELET column, worst outcome first. None is a node without a forecast.
 _STATUS = {
-    RebootOutcome.STAYS_DOWN: "fails",
+    RebootOutcome.FAILS: "fails",
     RebootOutcome.UNCERTAIN: "may fail",
     None: "unknown",
     RebootOutcome.STARTS: "starts",
@@ -165,7 +165,7 @@ def _node_status(report: NodeForecast) -> str:
 
 
 def _always_fails(forecast: Forecast) -> bool:
-    return all(item.outcome is RebootOutcome.STAYS_DOWN for item in forecast.placements)
+    return all(item.outcome is RebootOutcome.FAILS for item in forecast.placements)
 
 
 def forecast_error(report: NodeForecast) -> str:
@@ -189,7 +189,7 @@ def _fix_summary(remedy: Remedy) -> str:
 def _fleet_verdict(reports: Sequence[NodeForecast]) -> str:
     outcomes = Counter(map(_outcome, reports))
     total = counted(len(reports), "node")
-    if at_risk := outcomes[RebootOutcome.STAYS_DOWN] + outcomes[RebootOutcome.UNCERTAIN]:
+    if at_risk := outcomes[RebootOutcome.FAILS] + outcomes[RebootOutcome.UNCERTAIN]:
         return verdict_line(
             False, f"kubelet may not start after a reboot on {at_risk:,} of {total}."
         )

@@ -106,7 +106,7 @@ def _trigger_fields(step: Step) -> dict[str, Any]:
     spared = step.spared
     return {
         "memoryAvailable": step.available_bytes,
-        "heldBack": step.is_held_back,
+        "heldBack": step.is_inhibited,
         "largestExempt": None
         if spared is None
         else {"path": spared.path, "memoryCurrent": spared.memory_current},
@@ -180,7 +180,7 @@ def _trigger_table(steps: Sequence[Step], pod_names: Mapping[str, str], *, is_wi
         name = "no eligible pod"
         if victim is not None:
             name = victim.path if is_wide else cgroup_label(victim.path, pod_names)
-            if step.is_held_back:
+            if step.is_inhibited:
                 name += " (not killed)"
         score = score_label(victim.score if victim else None, exact=is_wide)
         rows.append((_time(step), name, score, size_label(step.available_bytes, exact=is_wide)))

@@ -99,7 +99,7 @@ def selection_text(
 def _reason(selection: Selection, *, strict: bool) -> str:
     scope = "in the lowest eligible class" if strict else "across all classes"
     text = f"The victim has the highest score {scope}."
-    if any(item.candidate.preference is not Preference.PLAIN for item in selection.scored):
+    if any(item.candidate.preference is not Preference.DEFAULT for item in selection.scored):
         text += " Preferences were applied first."
     if selection.tied:
         text += f" Talos chooses at random among {len(selection.tied) + 1} tied candidates."

@@ -88,7 +88,7 @@ _NO_PRESSURE = (
 )
 _VERBS: Mapping[str, str] = {
     ActionOutcome.DRY_RUN: "would kill",
-    ActionOutcome.HELD_BACK: "enough memory is available; not killing",
+    ActionOutcome.INHIBITED: "enough memory is available; not killing",
 }
 
 

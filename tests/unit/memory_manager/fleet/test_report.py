@@ -25,18 +25,18 @@ def result(name: str, *drifts: int, **changes: Any) -> NodeResult:
         name=name,
         verdict=Verdict.TOLERATED,
         starts=True,
-        reason=Reason.DRIFT_WITHIN_BOUND,
+        reason=Reason.DRIFT_WITHIN_TOLERANCE,
         message="",
         drifts=tuple(NodeDrift(node, drift) for node, drift in enumerate(drifts)),
         tolerance_bytes=BOUND,
-        auto_bound_bytes=BOUND,
+        auto_tolerance_bytes=BOUND,
     )
     return evolve(tolerated, **changes)
 
 
 def rejected(name: str, *drifts: int, **changes: Any) -> NodeResult:
     """Make a rejected result."""
-    reason = Reason.DRIFT_EXCEEDS_BOUND
+    reason = Reason.DRIFT_EXCEEDS_TOLERANCE
     return result(name, *drifts, verdict=Verdict.REJECTED, starts=False, reason=reason, **changes)
 
 
@@ -64,15 +64,15 @@ def test_histogram_uses_1mi_buckets_up_to_1gi(drift: int, bucket: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("drift", "grace_used", "over_bound"),
+    ("drift", "grace_used", "over_tolerance"),
     [(-44 * MIB, 0, 0), (44 * MIB + 1, 1, 0), (BOUND, GRACE, 0), (-BOUND - 1, None, 1)],
 )
 def test_drift_beyond_the_image_size_uses_the_safety_margin(
-    drift: int, grace_used: int | None, over_bound: int
+    drift: int, grace_used: int | None, over_tolerance: int
 ) -> None:
     summary = report_drift([result("a", drift)], attention=0)
 
-    assert (summary.grace_used_bytes, summary.over_bound) == (grace_used, over_bound)
+    assert (summary.grace_used_bytes, summary.over_tolerance) == (grace_used, over_tolerance)
 
 
 def test_recorded_reboots_count_toward_the_safety_margin() -> None:
@@ -91,7 +91,7 @@ def test_nodes_are_ranked_by_verdict_then_tolerance_used() -> None:
             result("nearer", -81 * MIB),
             result("same-b", 9 * MIB),
             result("same-a", -9 * MIB),
-            result("wide", 54 * MIB, auto_bound_bytes=540 * MIB),  # a tenth of its bound
+            result("wide", 54 * MIB, auto_tolerance_bytes=540 * MIB),  # a tenth of its bound
             result("random", 0, order_dependent=True),
             result("quiet", 0),
             rejected("far", 216 * MIB),
@@ -113,7 +113,7 @@ def test_nodes_are_ranked_by_verdict_then_tolerance_used() -> None:
 
 
 def test_unknown_tolerance_is_ranked_as_64mi() -> None:
-    unknown = result("unknown", 48 * MIB, auto_bound_bytes=None)
+    unknown = result("unknown", 48 * MIB, auto_tolerance_bytes=None)
 
     assert names(report_drift([result("known", 75 * MIB), unknown], attention=1)) == ["unknown"]
 

@@ -22,7 +22,9 @@ def test_missing_metrics_become_none() -> None:
     result = parse_node(decision=[Sample(DECISION, 1)])
 
     assert isinstance(result, NodeResult)
-    assert (result.tolerance_bytes, result.auto_bound_bytes, result.kubelet_version) == (None,) * 3
+    assert (result.tolerance_bytes, result.auto_tolerance_bytes, result.kubelet_version) == (
+        None,
+    ) * 3
 
 
 def test_starts_label_overrides_an_exact_verdict() -> None:

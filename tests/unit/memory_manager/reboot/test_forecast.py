@@ -105,8 +105,8 @@ def test_moved_kernel_shifts_between_its_segment_sum_and_span() -> None:
         for node in moved.memory
     ]
     assert change == [(30 * MIB, 40 * MIB), (-40 * MIB, -30 * MIB)]
-    assert (moved.outcome, moved.advice.action) == (RebootOutcome.STAYS_DOWN, Action.REBASELINE)
-    assert forecast.outcome is RebootOutcome.STAYS_DOWN
+    assert (moved.outcome, moved.advice.action) == (RebootOutcome.FAILS, Action.REBASELINE)
+    assert forecast.outcome is RebootOutcome.FAILS
 
 
 def test_placement_probability_is_the_share_of_memory() -> None:
@@ -170,7 +170,7 @@ def test_pod_that_fills_its_node_fails_when_the_kernel_moves_there() -> None:
     forecast = forecast_reboot(full, [EARLIER, BOOT], rebaselined=True)
 
     moved = placement(forecast, 1)
-    assert moved.outcome is RebootOutcome.STAYS_DOWN
+    assert moved.outcome is RebootOutcome.FAILS
     assert [(failure.pod, failure.container) for failure in moved.unsatisfiable] == [
         ("uid-1", "main")
     ]
@@ -194,14 +194,14 @@ def test_failing_kubelet_may_recover_if_the_kernel_moves_back() -> None:
     forecast = forecast_reboot(now, [EARLIER, BOOT])
 
     assert not forecast.decision.starts
-    assert placement(forecast, 0).outcome is RebootOutcome.STAYS_DOWN
+    assert placement(forecast, 0).outcome is RebootOutcome.FAILS
     assert placement(forecast, 1).outcome is RebootOutcome.UNCERTAIN
 
 
 @pytest.mark.parametrize(
     ("size", "change", "outcome"),
     [
-        (60 * MIB, (-27, -8), RebootOutcome.STAYS_DOWN),
+        (60 * MIB, (-27, -8), RebootOutcome.FAILS),
         (40 * MIB, (-7, 7), RebootOutcome.UNCERTAIN),
     ],
 )
