@@ -24,7 +24,7 @@ from memqos.memory_qos import (
     plan_cgroups,
 )
 from memqos.oom import parse_config, select_victim_in_tree
-from tests.conformance.questions import random_cgroups, random_start
+from tests.conformance.queries import random_cgroups, random_start
 from tests.support.vectors import machine_of
 
 

@@ -1,7 +1,7 @@
 """Compare pod admission with kubelet's Memory and Topology Managers on random states.
 
 Run as ``python -m tests.conformance.admission_cases``. The cases follow from a fixed seed, so
-only kubelet's answers are recorded.
+only kubelet's responses are recorded.
 """
 
 from __future__ import annotations
@@ -85,14 +85,14 @@ def _random_requests(random: Random, scale: int) -> dict[str, int]:
     return requests
 
 
-def memqos_answer(case: Case, minor: int) -> dict[str, Any]:
+def memqos_response(case: Case, minor: int) -> dict[str, Any]:
     """Return memqos' admission decision for a case, in the format of the kubelet oracle."""
     config = KubeletConfig(topology_manager_policy=case.policy)
     admission = admit_container(summarize_allocation(case.content), case.requests, config, minor)
     return {"rejection": admission.rejection or "", "numaNodes": list(admission.numa_nodes)}
 
 
-def _question(case: Case) -> dict[str, Any]:
+def _query(case: Case) -> dict[str, Any]:
     topology = [
         {
             "node_id": node.id,
@@ -118,17 +118,17 @@ def compare_admission(minor: int) -> int:
     """Record a kubelet version's admission decisions, and count the differences from memqos."""
     output = subprocess.check_output(
         [build_admission(minor)],
-        input="".join(f"{json.dumps(_question(case))}\n" for case in cases()),
+        input="".join(f"{json.dumps(_query(case))}\n" for case in cases()),
         text=True,
     )
     RECORDS.mkdir(exist_ok=True)
     (RECORDS / f"1.{minor}.jsonl").write_text(output, encoding="utf-8")
     differences = 0
     for number, (case, line) in enumerate(zip(cases(), output.splitlines(), strict=True)):
-        answer = memqos_answer(case, minor)
-        if json.loads(line) != answer:
+        response = memqos_response(case, minor)
+        if json.loads(line) != response:
             differences += 1
-            print(f"admission/{number}, {case.policy}: kubelet {line}, memqos {answer}")
+            print(f"admission/{number}, {case.policy}: kubelet {line}, memqos {response}")
     total = len(cases())
     print(f"kubelet 1.{minor}, admission: {total - differences} of {total} cases agree")
     return differences

@@ -1,6 +1,6 @@
 """Apply the configuration changes that memqos suggests, so that kubelet can validate them.
 
-Each generator yields questions that kubelet must answer without an error.
+Each generator yields queries that kubelet must evaluate without an error.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ from memqos.memory_manager import (
 from memqos.memory_qos import Plan
 from memqos.quantity import parse_quantity
 from memqos.results import KUBELET_CONFIGURATION
-from tests.conformance.questions import Question, random_cgroups, random_gates
-from tests.support.conformance import plan_question
+from tests.conformance.queries import Query, random_cgroups, random_gates
+from tests.support.conformance import plan_query
 from tests.support.vectors import machine_of
 
 
@@ -74,33 +74,33 @@ _STATIC_CHANGES: dict[str, tuple[Any, ...]] = {
 }
 
 
-def memory_qos_advice(chance: Random, minor: int) -> Iterator[Question]:
+def memory_qos_advice(rng: Random, minor: int) -> Iterator[Query]:
     """Fix a random configuration, then apply each suggestion for the resulting plan."""
-    question = random_cgroups(chance, minor)
-    plan = plan_question(question, minor)
+    query = random_cgroups(rng, minor)
+    plan = plan_query(query, minor)
     for _ in range(_MAX_ROUNDS):
         if plan.kubelet_starts:
             break
         for fields in _suggestions(plan):
-            question = _edit_question(question, fields)
-        plan = plan_question(question, minor)
-    yield question
+            query = _edit_query(query, fields)
+        plan = plan_query(query, minor)
+    yield query
     config = plan.config
     # Audits, rollbacks and event reports build their advice from these.
     switches = config.rollback_fields(), config.no_throttling_fields()
     for fields in (*_suggestions(plan), *switches):
-        yield _edit_question(question, fields)
+        yield _edit_query(query, fields)
 
 
-def memory_manager_advice(chance: Random, minor: int) -> Iterator[Question]:
+def memory_manager_advice(rng: Random, minor: int) -> Iterator[Query]:
     """Apply the advice of the Memory Manager commands to a random node."""
     config: Config = {
         **_STATIC,
-        "featureGates": random_gates(chance, minor),
+        "featureGates": random_gates(rng, minor),
         **{
-            name: chance.choice(values)
+            name: rng.choice(values)
             for name, values in _STATIC_CHANGES.items()
-            if chance.random() < 0.3
+            if rng.random() < 0.3
         },
     }
     start = ValidationInput(
@@ -111,15 +111,15 @@ def memory_manager_advice(chance: Random, minor: int) -> Iterator[Question]:
         minor_version=minor,
     )
     config = _edit(config, advise(start, evaluate(start)).fields)
-    yield from _startup_questions(config)
+    yield from _startup_queries(config)
     parsed = parse_kubelet_config(config)
     running = evolve(start, config=parsed).with_new_checkpoint()
     for step in prepare_reboot(forecast_reboot(running, ()), running, ()):
         if step.fields:
-            yield from _startup_questions(_edit(config, step.fields))
+            yield from _startup_queries(_edit(config, step.fields))
     reservation = reserve_memory(parsed, _MACHINE, minor_version=minor)
     if reservation.refusal is None:
-        yield from _startup_questions(_edit(config, reservation.fields))
+        yield from _startup_queries(_edit(config, reservation.fields))
 
 
 def _suggestions(plan: Plan) -> Iterator[Config]:
@@ -133,12 +133,12 @@ def _edit(config: Config, fields: Config) -> Config:
     return {name: value for name, value in {**config, **fields}.items() if value is not None}
 
 
-def _edit_question(question: Question, fields: Config) -> Question:
-    config = _edit(json.loads(question["files"]["kubelet.json"]), fields)
-    return {**question, "files": {"kubelet.json": json.dumps(config)}}
+def _edit_query(query: Query, fields: Config) -> Query:
+    config = _edit(json.loads(query["files"]["kubelet.json"]), fields)
+    return {**query, "files": {"kubelet.json": json.dumps(config)}}
 
 
-def _startup_questions(config: Config) -> Iterator[Question]:
+def _startup_queries(config: Config) -> Iterator[Query]:
     """Validate a configuration for the machine, then start the Memory Manager with it."""
     yield {
         "kind": "cgroups",

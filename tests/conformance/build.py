@@ -1,4 +1,4 @@
-"""Build oracles: programs that answer conformance queries with kubelet's or Talos' own code.
+"""Build oracles: programs that evaluate conformance queries with kubelet's or Talos' own code.
 
 Unexported functions are reached through files added to a copy of the Kubernetes module. A Go line
 that ends in `// from 1.36` or `// until 1.35` is compiled only for those versions.

@@ -1,6 +1,6 @@
 """Compare memqos with kubelet and Talos on the same inputs (`make conformance`).
 
-Each difference is printed with a minimal input. Answers for the vectors and the first random cases
+Each difference is printed with a minimal input. Responses to the vectors and first random cases
 are recorded in tests/data/conformance for `make test`. kubelet must also accept each configuration
 that memqos advises. Exits with 1 if there is a difference.
 """
@@ -34,21 +34,21 @@ from tests.conformance.build import (
     build_kubelet,
 )
 from tests.conformance.compare_talos import compare_expressions
-from tests.conformance.questions import (
-    Question,
-    of_boots,
-    of_vectors,
+from tests.conformance.queries import (
+    Query,
     random_cgroups,
     random_configuration,
     random_start,
+    reboot_queries,
+    vector_queries,
 )
-from tests.support.conformance import kubelet_answer, memqos_answer
+from tests.support.conformance import kubelet_response, memqos_response
 
 
 _RECORDS = Path(__file__).parents[2] / "tests" / "data" / "conformance"
 _RECORDED = 60  # random cases of each kind
 _MAX_SHOWN = 5
-_RANDOM: dict[str, Callable[[Random, int], Question]] = {
+_RANDOM: dict[str, Callable[[Random, int], Query]] = {
     "start": random_start,
     "cgroups": random_cgroups,
     "configuration": random_configuration,
@@ -75,28 +75,28 @@ class Oracle:
             text=True,
         )
 
-    def ask(self, question: Question) -> dict[str, Any]:
-        """Return kubelet's answer."""
+    def ask(self, query: Query) -> dict[str, Any]:
+        """Return kubelet's response."""
         assert self.process.stdin
         assert self.process.stdout
-        self.process.stdin.write(f"{json.dumps(question)}\n")
+        self.process.stdin.write(f"{json.dumps(query)}\n")
         self.process.stdin.flush()
-        answer: dict[str, Any] = json.loads(self.process.stdout.readline())
-        return answer
+        response: dict[str, Any] = json.loads(self.process.stdout.readline())
+        return response
 
-    def differs(self, question: Question, minor: int) -> bool:
+    def differs(self, query: Query, minor: int) -> bool:
         """Return whether memqos and kubelet disagree."""
-        ours = memqos_answer(question, minor)
-        return ours is not None and ours != kubelet_answer(question, self.ask(question))
+        actual = memqos_response(query, minor)
+        return actual is not None and actual != kubelet_response(query, self.ask(query))
 
 
-def smaller(question: Question) -> Iterator[Question]:
+def reductions(query: Query) -> Iterator[Query]:
     """Yield copies of a query, each with one pod or configuration element removed."""
-    for part in _without_one(question.get("pods", [])):
-        yield {**question, "pods": part}
-    for name, text in question.get("files", {}).items():
+    for part in _without_one(query.get("pods", [])):
+        yield {**query, "pods": part}
+    for name, text in query.get("files", {}).items():
         for part in _without_one(json.loads(text)):
-            yield {**question, "files": {**question["files"], name: json.dumps(part)}}
+            yield {**query, "files": {**query["files"], name: json.dumps(part)}}
 
 
 def _without_one(value: Any) -> Iterator[Any]:
@@ -112,55 +112,55 @@ def _without_one(value: Any) -> Iterator[Any]:
                 yield [*value[:index], part, *value[index + 1 :]]
 
 
-def shrink(question: Question, oracle: Oracle, minor: int) -> Question:
-    """Reduce a query to a minimal one for which the answers still differ."""
-    for candidate in smaller(question):
+def shrink(query: Query, oracle: Oracle, minor: int) -> Query:
+    """Reduce a query to a minimal one for which the responses still differ."""
+    for candidate in reductions(query):
         try:
             if oracle.differs(candidate, minor):
                 return shrink(candidate, oracle, minor)
         except (KeyError, TypeError, ValueError, MemqosError):
             continue  # a required field
-    return question
+    return query
 
 
-def questions(minor: int, seed: int, count: int) -> Iterator[tuple[str, Question]]:
+def queries(minor: int, seed: int, count: int) -> Iterator[tuple[str, Query]]:
     """Yield the named queries for one kubelet version."""
-    yield from of_vectors(minor)
-    yield from of_boots(minor)
+    yield from vector_queries(minor)
+    yield from reboot_queries(minor)
     generators = _RANDOM | (_RANDOM_MANAGERS if minor >= manager_cases.FIRST_MINOR else {})
     for kind, make in generators.items():
-        chance = Random(f"{seed} {kind} {minor}")
+        rng = Random(f"{seed} {kind} {minor}")
         for number in range(count):
-            yield f"{kind}/{number}", make(chance, minor)
+            yield f"{kind}/{number}", make(rng, minor)
 
 
 def compare(minor: int, seed: int, count: int) -> int:
-    """Compare with one kubelet version, record its answers, and count the differences."""
+    """Compare with one kubelet version, record its responses, and count the differences."""
     release = VERIFIED_KUBELETS[minor]
     oracle = Oracle(minor)
     agreed: Counter[str] = Counter()
     different: Counter[str] = Counter()
     nondeterministic = 0
     recorded = []
-    for name, question in questions(minor, seed, count):
+    for name, query in queries(minor, seed, count):
         area, _, number = name.partition("/")
-        ours = memqos_answer(question, minor)
-        theirs = kubelet_answer(question, oracle.ask(question))
+        actual = memqos_response(query, minor)
+        expected = kubelet_response(query, oracle.ask(query))
         if not number.isdecimal() or int(number) < _RECORDED:
-            recorded.append({"name": name, "question": question, "answer": theirs})
-        if ours is None:  # kubelet's own answer depends on Go's map order.
+            recorded.append({"name": name, "query": query, "response": expected})
+        if actual is None:  # kubelet's own response depends on Go's map order.
             nondeterministic += 1
             continue
-        if ours == theirs:
+        if actual == expected:
             agreed[area] += 1
             continue
         different[area] += 1
         if different[area] <= _MAX_SHOWN:
-            small = shrink(question, oracle, minor)
+            small = shrink(query, oracle, minor)
             print(f"kubelet {release} and memqos differ on {name}:")
-            print(f"  question {json.dumps(small)}")
-            print(f"  kubelet  {json.dumps(kubelet_answer(small, oracle.ask(small)))}")
-            print(f"  memqos   {json.dumps(memqos_answer(small, minor))}", flush=True)
+            print(f"  query    {json.dumps(small)}")
+            print(f"  kubelet  {json.dumps(kubelet_response(small, oracle.ask(small)))}")
+            print(f"  memqos   {json.dumps(memqos_response(small, minor))}", flush=True)
     oracle.process.kill()
     print(f"kubelet {release}: {nondeterministic} nondeterministic cases were not compared")
     for area in agreed.keys() | different.keys():
@@ -180,9 +180,9 @@ def check_advice(minor: int, seed: int, count: int) -> int:
     seen = set()
     rejected = 0
     for generate in (memory_qos_advice, memory_manager_advice):
-        chance = Random(f"{seed} advice {minor}")
-        for question in chain.from_iterable(generate(chance, minor) for _ in range(count)):
-            without_pods = {**question, "pods": []}
+        rng = Random(f"{seed} advice {minor}")
+        for query in chain.from_iterable(generate(rng, minor) for _ in range(count)):
+            without_pods = {**query, "pods": []}
             text = json.dumps(without_pods, sort_keys=True)
             if text in seen:
                 continue
@@ -190,7 +190,7 @@ def check_advice(minor: int, seed: int, count: int) -> int:
             if error := oracle.ask(without_pods).get("error"):
                 rejected += 1
                 if rejected <= _MAX_SHOWN:
-                    print(f"kubelet 1.{minor} rejects advice: {error}\n  question {text}")
+                    print(f"kubelet 1.{minor} rejects advice: {error}\n  query {text}")
     oracle.process.kill()
     print(f"kubelet 1.{minor}, advice: {len(seen) - rejected} of {len(seen)} results accepted")
     return rejected

@@ -15,7 +15,7 @@ from tests.conformance.build import TALOS, build_talos
 from tests.support.cel_vectors import (
     UNSUPPORTED,
     cases,
-    expression_question,
+    expression_query,
     outcome,
     talos_outcome,
 )
@@ -27,18 +27,18 @@ GENERATED = 10_000
 
 def compare(program: Path, name: str, suite: list[dict[str, Any]]) -> int:
     """Print each wrong result and a summary; return the number of wrong results."""
-    questions = "".join(f"{json.dumps(expression_question(case))}\n" for case in suite)
-    answers = subprocess.check_output([program], input=questions.encode()).splitlines()
+    queries = "".join(f"{json.dumps(expression_query(case))}\n" for case in suite)
+    responses = subprocess.check_output([program], input=queries.encode()).splitlines()
     legacy_cel = talos_rules(TALOS).legacy_cel
     counts = Counter(wrong=0)
-    for case, answer in zip(suite, map(json.loads, answers), strict=True):
+    for case, response in zip(suite, map(json.loads, responses), strict=True):
         actual = outcome(case, legacy_cel=legacy_cel)
         # repr() distinguishes 0.0 from -0.0.
-        if actual == UNSUPPORTED or repr(actual) == repr(talos_outcome(answer)):
+        if actual == UNSUPPORTED or repr(actual) == repr(talos_outcome(response)):
             counts[actual["outcome"]] += 1
         else:
             counts["wrong"] += 1
-            print(f"{case['expression']!r}\n  Talos:  {answer}\n  memqos: {actual}", flush=True)
+            print(f"{case['expression']!r}\n  Talos:  {response}\n  memqos: {actual}", flush=True)
     print(f"Talos {TALOS}, {len(suite)} {name}: {dict(counts)}", flush=True)
     return counts["wrong"]
 

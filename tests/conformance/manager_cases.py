@@ -76,7 +76,7 @@ def random_settings(rng: Random) -> dict[str, Any]:
 
 def random_managers(rng: Random, _minor: int) -> dict[str, Any]:
     """Generate a first start with random settings."""
-    return _question(random_settings(rng))
+    return _query(random_settings(rng))
 
 
 def random_numa_limit(rng: Random, _minor: int) -> dict[str, Any]:
@@ -86,7 +86,7 @@ def random_numa_limit(rng: Random, _minor: int) -> dict[str, Any]:
         "topologyManagerPolicy": rng.choice(("none", "best-effort", "single-numa-node")),
         "topologyManagerPolicyOptions": rng.choice(({}, {}, *limits)),
     }
-    return _question(settings) | {"numa_nodes": rng.choice((2, 8, 9, 10, 16, 17))}
+    return _query(settings) | {"numa_nodes": rng.choice((2, 8, 9, 10, 16, 17))}
 
 
 def random_cpu_state(rng: Random, _minor: int) -> dict[str, Any]:
@@ -122,10 +122,10 @@ def random_cpu_state(rng: Random, _minor: int) -> dict[str, Any]:
         "featureGates": {"PodLevelResourceManagers": usually(has_pod, False)},
     }
     checkpoint = usually(json.dumps(document), json.dumps(document)[:-1], "", "{}")
-    return _question(settings) | {"cpu_checkpoint": checkpoint, "cpus": usually(12, 16)}
+    return _query(settings) | {"cpu_checkpoint": checkpoint, "cpus": usually(12, 16)}
 
 
-def _question(settings: dict[str, Any]) -> dict[str, Any]:
+def _query(settings: dict[str, Any]) -> dict[str, Any]:
     header = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
     return {
         "kind": "managers",

@@ -64,16 +64,16 @@ def record(minor: int) -> None:
     lines = []
     for name, config in configs(minor).items():
         for (qos, resize), resized in _RESIZED.items():
-            question = {
+            query = {
                 "kind": "resize",
                 "files": {"kubelet.json": json.dumps(header | config)},
                 "args": ["--config=FOLDER/kubelet.json"],
                 "capacity": 8 << 30,
                 "pods": [PODS[qos], resized],
             }
-            answer = oracle.ask(question)
-            assert "error" not in answer, answer
-            case = {"config": name, "qos": qos, "resize": resize, **answer["cgroups"]}
+            response = oracle.ask(query)
+            assert "error" not in response, response
+            case = {"config": name, "qos": qos, "resize": resize, **response["cgroups"]}
             lines.append(f"{json.dumps(case)}\n")
     oracle.process.kill()
     RECORDS.mkdir(exist_ok=True)

@@ -90,7 +90,7 @@ def test_recorded_kubelets_fail_when_the_forecast_predicts_it(
     cases = [json.loads(line) for line in lines if line.startswith('{"name": "boots/')]
     records = {boot.boot_id: boots for _, boots in script["machines"]() for boot in boots}
     reboots = [pair for config in configs() for pair in pairwise(captured(config))]
-    answers = set()
+    outcomes = set()
     for case in cases:  # Identical cases are recorded only once.
         before, now = reboots[int(case["name"].removeprefix("boots/"))]
         boots = records[now.name]
@@ -100,7 +100,7 @@ def test_recorded_kubelets_fail_when_the_forecast_predicts_it(
         forecast = forecast_reboot(script["validation_input"](boots[last]), boots[: last + 1])
         node = boots[next_boot].image_node
         (outcome,) = (item.outcome for item in forecast.placements if item.numa_node == node)
-        answers.add((str(outcome), case["answer"]["starts"]))
+        outcomes.add((str(outcome), case["response"]["starts"]))
 
     assert len(cases) == 60
-    assert answers == {("stays-down", False), ("uncertain", True), ("uncertain", False)}
+    assert outcomes == {("stays-down", False), ("uncertain", True), ("uncertain", False)}

@@ -76,7 +76,7 @@ def outcome(case: dict[str, Any], *, legacy_cel: bool = False) -> dict[str, Any]
     return {"outcome": "value", "value": to_json_value(value)}
 
 
-def expression_question(case: dict[str, Any]) -> dict[str, Any]:
+def expression_query(case: dict[str, Any]) -> dict[str, Any]:
     """Convert a case to a request for tests/conformance/talos."""
     if case["kind"] == "rank":
         values = ranking_values(case["candidate"])

@@ -1,6 +1,6 @@
 """Run conformance requests through memqos, and normalize kubelet's responses for comparison.
 
-A question is one JSON request to the Go program in tests/conformance/kubelet.
+A query is one JSON request to the Go program in tests/conformance/kubelet.
 """
 
 import json
@@ -25,32 +25,32 @@ from memqos.quantity import parse_quantity
 from tests.support.vectors import machine_of
 
 
-Question: TypeAlias = Mapping[str, Any]
-Answer: TypeAlias = dict[str, Any]
+Query: TypeAlias = Mapping[str, Any]
+Response: TypeAlias = dict[str, Any]
 
 _FIRST_WITHOUT_FACTOR = 37
 
 
-def memqos_answer(question: Question, minor: int) -> Answer | None:
+def memqos_response(query: Query, minor: int) -> Response | None:
     """Return memqos' prediction for a kubelet version, or None if kubelet is nondeterministic."""
-    match question["kind"]:
+    match query["kind"]:
         case "load":
-            return {"loads": _load(question, minor) is not None}
+            return {"loads": _load(query, minor) is not None}
         case "start":
-            return _start(question, minor)
+            return _start(query, minor)
         case "cgroups":
-            return _cgroups(question, minor)
+            return _cgroups(query, minor)
         case "configuration":
-            return _configuration(question, minor)
+            return _configuration(query, minor)
         case "managers":
-            return _managers(question, minor)
-    raise ValueError(question["kind"])
+            return _managers(query, minor)
+    raise ValueError(query["kind"])
 
 
-def kubelet_answer(question: Question, answer: Mapping[str, Any]) -> Answer:
+def kubelet_response(query: Query, response: Mapping[str, Any]) -> Response:
     """Reduce kubelet's response to the fields that are compared."""
-    refused = bool(answer.get("error"))
-    match question["kind"]:
+    refused = bool(response.get("error"))
+    match query["kind"]:
         case "load":
             return {"loads": not refused}
         case "managers":
@@ -58,15 +58,15 @@ def kubelet_answer(question: Question, answer: Mapping[str, Any]) -> Answer:
         case "start" if refused:
             return {"starts": False}
         case "start":
-            return {"starts": True, "state": _recorded_state(answer.get("after"))}
+            return {"starts": True, "state": _recorded_state(response.get("after"))}
         case "cgroups" | "configuration" if refused:
             return {"refused": True}
         case "configuration":
-            return _compared(answer["configuration"])
-    return {"cgroups": {path: files for path, files in answer["cgroups"].items() if files}}
+            return _compared(response["configuration"])
+    return {"cgroups": {path: files for path, files in response["cgroups"].items() if files}}
 
 
-def _compared(config: Mapping[str, Any]) -> Answer:
+def _compared(config: Mapping[str, Any]) -> Response:
     """Select the fields of kubelet's internal configuration that memqos uses."""
     return {
         "policy": config["MemoryManagerPolicy"],
@@ -81,10 +81,10 @@ def _compared(config: Mapping[str, Any]) -> Answer:
     }
 
 
-def _configuration(question: Question, minor: int) -> Answer:
-    files = sorted(question["files"].items(), key=lambda file: (file[0] != "kubelet.json", file))
+def _configuration(query: Query, minor: int) -> Response:
+    files = sorted(query["files"].items(), key=lambda file: (file[0] != "kubelet.json", file))
     base, *overlays = [parse_fragment(text.encode(), name) for name, text in files]
-    flags = [text for text in question["args"] if not text.startswith("--config")]
+    flags = [text for text in query["args"] if not text.startswith("--config")]
     if flags:
         overlays.append(parse_fragment("\n".join(flags).encode(), "flags"))
     config = reduce(apply_overlay, overlays, base).parse("kubelet.json")
@@ -114,9 +114,9 @@ def _recorded_state(text: str | None) -> object:
     return document.get("machineState") or {}
 
 
-def _load(question: Question, minor: int) -> LoadedCheckpoint | LoadFailure | None:
-    loaded = load(question["checkpoint"].encode(), minor_version=minor)
-    if isinstance(loaded, LoadFailure) or loaded.content.policy_name != question["policy"]:
+def _load(query: Query, minor: int) -> LoadedCheckpoint | LoadFailure | None:
+    loaded = load(query["checkpoint"].encode(), minor_version=minor)
+    if isinstance(loaded, LoadFailure) or loaded.content.policy_name != query["policy"]:
         return None
     nodes = (loaded.content.machine_state or {}).values()
     if any(None in ((node and node.memory_map) or {}).values() for node in nodes):
@@ -124,27 +124,25 @@ def _load(question: Question, minor: int) -> LoadedCheckpoint | LoadFailure | No
     return loaded
 
 
-def _start(question: Question, minor: int) -> Answer | None:
-    machine = machine_of(question["nodes"])
+def _start(query: Query, minor: int) -> Response | None:
+    machine = machine_of(query["nodes"])
     reserved = tuple(
         MemoryReservation(
             item["numaNode"], {name: parse_quantity(text) for name, text in item["limits"].items()}
         )
-        for item in question["reserved"]
+        for item in query["reserved"]
     )
-    node_reservation = {
-        name: parse_quantity(text) for name, text in question["reservation"].items()
-    }
-    gates = question.get("gates") or {}
+    node_reservation = {name: parse_quantity(text) for name, text in query["reservation"].items()}
+    gates = query.get("gates") or {}
     settings = MemoryManagerConfig(
-        policy_name=question["policy"],
+        policy_name=query["policy"],
         policy_options={},
         drift_tolerance_gate=False,
         pod_level_gate=gates.get("PodLevelResourceManagers", False),
         system_reserved=check_reserved_memory(reserved, node_reservation, machine),
         minor_version=minor,
     )
-    text = question["checkpoint"]
+    text = query["checkpoint"]
     loaded = (
         None
         if text is None
@@ -158,38 +156,38 @@ def _start(question: Question, minor: int) -> Answer | None:
     return {"starts": True, "state": machine_state_document(decision.state_after) or {}}
 
 
-def _managers(question: Question, minor: int) -> Answer:
-    sizes = [question["capacity"]] + [0] * (question["numa_nodes"] - 1)
+def _managers(query: Query, minor: int) -> Response:
+    sizes = [query["capacity"]] + [0] * (query["numa_nodes"] - 1)
     nodes = tuple(NUMANode(node_id, size, ()) for node_id, size in enumerate(sizes))
-    checkpoint = question["cpu_checkpoint"]
+    checkpoint = query["cpu_checkpoint"]
     inputs = ValidationInput(
-        machine=Machine(nodes, question["capacity"]),
+        machine=Machine(nodes, query["capacity"]),
         checkpoint=None,
         kernel_image=None,
-        config=parse_kubelet_config(json.loads(question["files"]["kubelet.json"])),
+        config=parse_kubelet_config(json.loads(query["files"]["kubelet.json"])),
         minor_version=minor,
         cpu_checkpoint=None if checkpoint is None else checkpoint.encode(),
-        online_cpus=frozenset(range(question["cpus"])),
+        online_cpus=frozenset(range(query["cpus"])),
     )
     return {"starts": validate_checkpoint(inputs).starts}
 
 
-def plan_question(question: Question, minor: int) -> Plan:
-    """Plan the node of a ``cgroups`` question."""
-    hugepages = question.get("hugepages")
-    document = json.loads(question["files"]["kubelet.json"])
+def plan_query(query: Query, minor: int) -> Plan:
+    """Plan the node of a ``cgroups`` query."""
+    hugepages = query.get("hugepages")
+    document = json.loads(query["files"]["kubelet.json"])
     node = NodeFacts(
-        capacity_bytes=question["capacity"],
+        capacity_bytes=query["capacity"],
         hugepage_bytes=hugepages,
         hugepages_by_size=(("hugepages-2Mi", hugepages),) if hugepages else None,
-        swap_bytes=question["swap_capacity"] if question["swap_controller"] else None,
+        swap_bytes=query["swap_capacity"] if query["swap_controller"] else None,
         runs_with_swap=True,  # the oracle does not read /proc/swaps
     )
     pods = [
         default_requests(
             parse_pod("Pod", pod["metadata"], pod["spec"], pod.get("status")), minor_version=minor
         )
-        for pod in question["pods"]
+        for pod in query["pods"]
     ]
     driver = Driver(document.get("cgroupDriver", "cgroupfs"))
     return plan_cgroups(
@@ -197,8 +195,8 @@ def plan_question(question: Question, minor: int) -> Plan:
     )
 
 
-def _cgroups(question: Question, minor: int) -> Answer:
-    plan = plan_question(question, minor)
+def _cgroups(query: Query, minor: int) -> Response:
+    plan = plan_query(query, minor)
     if not plan.kubelet_starts:
         return {"refused": True}
     files_by_cgroup = {}

@@ -18,7 +18,7 @@ import (
 	"k8s.io/kubernetes/pkg/kubelet/lifecycle"
 )
 
-type question struct {
+type query struct {
 	Topology   []cadvisorapi.Node
 	Reserved   v1.ResourceList // on the first NUMA node
 	Checkpoint string
@@ -27,7 +27,7 @@ type question struct {
 	Requests   v1.ResourceList
 }
 
-type answer struct {
+type response struct {
 	Rejection string `json:"rejection"`
 	NUMANodes []int  `json:"numaNodes"`
 }
@@ -44,7 +44,7 @@ func check(err error) {
 	}
 }
 
-func admit(q question) answer {
+func admit(q query) response {
 	directory, err := os.MkdirTemp("", "admission")
 	check(err)
 	defer os.RemoveAll(directory)
@@ -69,16 +69,16 @@ func admit(q question) answer {
 	}
 	result := topology.Admit(ctx, &lifecycle.PodAdmitAttributes{Pod: pod, Operation: lifecycle.AddOperation})
 	if !result.Admit {
-		return answer{Rejection: result.Reason, NUMANodes: []int{}}
+		return response{Rejection: result.Reason, NUMANodes: []int{}}
 	}
-	return answer{NUMANodes: memory.State().GetMemoryBlocks("new", "main")[0].NUMAAffinity}
+	return response{NUMANodes: memory.State().GetMemoryBlocks("new", "main")[0].NUMAAffinity}
 }
 
 func main() {
-	questions, answers := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
-	for questions.More() {
-		var q question
-		check(questions.Decode(&q))
-		check(answers.Encode(admit(q)))
+	queries, responses := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	for queries.More() {
+		var q query
+		check(queries.Decode(&q))
+		check(responses.Encode(admit(q)))
 	}
 }

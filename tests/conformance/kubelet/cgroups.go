@@ -13,8 +13,8 @@ import (
 	"k8s.io/kubernetes/pkg/kubelet/kuberuntime"
 )
 
-// CgroupsQuestion describes a node and its pods. ConfigurationQuestion supplies the configuration.
-type CgroupsQuestion struct {
+// CgroupsQuery describes a node and its pods. ConfigurationQuery supplies the configuration.
+type CgroupsQuery struct {
 	Capacity          int64     `json:"capacity"` // bytes of memory
 	HugePages         int64     `json:"hugepages"` // bytes of 2 MiB pages
 	SwapCapacity      uint64    `json:"swap_capacity"`
@@ -22,14 +22,14 @@ type CgroupsQuestion struct {
 	Pods              []*v1.Pod `json:"pods"`
 }
 
-func (q Question) cgroups(dir string) Answer {
+func (q Query) cgroups(dir string) Response {
 	config, err := q.load(dir)
 	if err != nil {
-		return Answer{Stage: "configuration", Error: err.Error()}
+		return Response{Stage: "configuration", Error: err.Error()}
 	}
 	node, err := app.BuildNodeConfig(config)
 	if err != nil {
-		return Answer{Stage: "configuration", Error: err.Error()}
+		return Response{Stage: "configuration", Error: err.Error()}
 	}
 	for _, pod := range q.Pods {
 		defaults.SetObjectDefaults_Pod(pod) // as the API server does
@@ -48,7 +48,7 @@ func (q Question) cgroups(dir string) Answer {
 	}
 	written, allocatable, err := cm.RecordCgroupWrites(node, capacity, int64(q.SwapCapacity), q.HasSwapController, q.Pods)
 	if err != nil {
-		return Answer{Stage: "node", Error: err.Error()}
+		return Response{Stage: "node", Error: err.Error()}
 	}
 	machine := &cadvisorapi.MachineInfo{MemoryCapacity: uint64(q.Capacity), SwapCapacity: q.SwapCapacity}
 	for _, pod := range q.Pods {
@@ -59,5 +59,5 @@ func (q Question) cgroups(dir string) Answer {
 			}
 		}
 	}
-	return Answer{Cgroups: written, Allocatable: allocatable.Memory().String()}
+	return Response{Cgroups: written, Allocatable: allocatable.Memory().String()}
 }

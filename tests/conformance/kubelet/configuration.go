@@ -10,13 +10,13 @@ import (
 	kubeletconfig "k8s.io/kubernetes/pkg/kubelet/apis/config"
 )
 
-// ConfigurationQuestion holds a kubelet command line and the files that it references.
-type ConfigurationQuestion struct {
+// ConfigurationQuery holds a kubelet command line and the files that it references.
+type ConfigurationQuery struct {
 	Files map[string]string `json:"files"` // contents by path, relative to FOLDER
 	Args  []string          `json:"args"`  // FOLDER is replaced by the directory of Files
 }
 
-func (q ConfigurationQuestion) load(dir string) (*kubeletconfig.KubeletConfiguration, error) {
+func (q ConfigurationQuery) load(dir string) (*kubeletconfig.KubeletConfiguration, error) {
 	for name, text := range q.Files {
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -41,7 +41,7 @@ type Gate struct {
 	DependsOn []string `json:"depends_on"`
 }
 
-func gateList() Answer {
+func gateList() Response {
 	gates := map[string]*Gate{}
 	for name, spec := range utilfeature.DefaultMutableFeatureGate.GetAll() {
 		gates[string(name)] = &Gate{Stage: string(spec.PreRelease), IsOn: spec.Default, IsLocked: spec.LockToDefault}
@@ -51,13 +51,13 @@ func gateList() Answer {
 			gates[string(name)].DependsOn = append(gates[string(name)].DependsOn, string(other)) // from 1.35
 		} // from 1.35
 	} // from 1.35
-	return Answer{Configuration: gates}
+	return Response{Configuration: gates}
 }
 
-func (q ConfigurationQuestion) configuration(dir string) Answer {
+func (q ConfigurationQuery) configuration(dir string) Response {
 	config, err := q.load(dir)
 	if err != nil {
-		return Answer{Error: strings.ReplaceAll(err.Error(), dir, "FOLDER")}
+		return Response{Error: strings.ReplaceAll(err.Error(), dir, "FOLDER")}
 	}
-	return Answer{Configuration: config}
+	return Response{Configuration: config}
 }

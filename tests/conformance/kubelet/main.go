@@ -10,17 +10,17 @@ import (
 	utilfeature "k8s.io/apiserver/pkg/util/feature"
 )
 
-// Question is a test case. Its kind determines which fields are used.
-type Question struct {
+// Query is a test case. Its kind determines which fields are used.
+type Query struct {
 	Kind string `json:"kind"`
-	MemoryManagerQuestion
-	ConfigurationQuestion
-	CgroupsQuestion
-	ManagersQuestion // from 1.37
+	MemoryManagerQuery
+	ConfigurationQuery
+	CgroupsQuery
+	ManagersQuery // from 1.37
 }
 
-// Answer holds kubelet's result or error.
-type Answer struct {
+// Response holds kubelet's result or error.
+type Response struct {
 	Stage         string      `json:"stage,omitempty"` // the Memory Manager stage that failed
 	Error         string      `json:"error,omitempty"`
 	After         *string     `json:"after,omitempty"` // checkpoint contents after the run
@@ -29,11 +29,11 @@ type Answer struct {
 	Allocatable   string      `json:"allocatable,omitempty"`
 }
 
-func answer(question Question, resetGates func()) (result Answer) {
+func respond(query Query, resetGates func()) (result Response) {
 	resetGates()
 	defer func() {
 		if cause := recover(); cause != nil {
-			result = Answer{Stage: "panic", Error: fmt.Sprint(cause)}
+			result = Response{Stage: "panic", Error: fmt.Sprint(cause)}
 		}
 	}()
 	dir, err := os.MkdirTemp("", "oracle")
@@ -41,25 +41,25 @@ func answer(question Question, resetGates func()) (result Answer) {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	switch question.Kind {
+	switch query.Kind {
 	case "load", "start":
-		return question.memoryManager(question.Kind == "load", dir)
+		return query.memoryManager(query.Kind == "load", dir)
 	case "configuration":
-		return question.configuration(dir)
+		return query.configuration(dir)
 	case "cgroups":
-		return question.cgroups(dir)
+		return query.cgroups(dir)
 	case "resize": // from 1.37
-		return question.resize(dir) // from 1.37
+		return query.resize(dir) // from 1.37
 	case "managers": // from 1.37
-		return question.managers(dir) // from 1.37
+		return query.managers(dir) // from 1.37
 	case "gates":
 		return gateList()
 	}
-	panic("unknown kind " + question.Kind)
+	panic("unknown kind " + query.Kind)
 }
 
 func main() {
-	// Feature gates are global, so reset them to their defaults for each question.
+	// Feature gates are global, so reset them to their defaults for each query.
 	initial := utilfeature.DefaultMutableFeatureGate.DeepCopy()
 	resetGates := func() {
 		utilfeature.DefaultMutableFeatureGate = initial.DeepCopy()
@@ -67,13 +67,13 @@ func main() {
 	}
 	lines := bufio.NewScanner(os.Stdin)
 	lines.Buffer(make([]byte, 1<<20), 1<<28)
-	answers := json.NewEncoder(os.Stdout)
+	responses := json.NewEncoder(os.Stdout)
 	for lines.Scan() {
-		var question Question
-		if err := json.Unmarshal(lines.Bytes(), &question); err != nil {
+		var query Query
+		if err := json.Unmarshal(lines.Bytes(), &query); err != nil {
 			panic(err)
 		}
-		if err := answers.Encode(answer(question, resetGates)); err != nil {
+		if err := responses.Encode(respond(query, resetGates)); err != nil {
 			panic(err)
 		}
 	}

@@ -23,8 +23,8 @@ import (
 	"k8s.io/utils/cpuset"
 )
 
-// ManagersQuestion describes a start of the Topology, CPU and Memory Managers.
-type ManagersQuestion struct {
+// ManagersQuery describes a start of the Topology, CPU and Memory Managers.
+type ManagersQuery struct {
 	NUMANodes     int     `json:"numa_nodes"` // the first one has all CPUs and memory
 	CPUs          int     `json:"cpus"`
 	CPUCheckpoint *string `json:"cpu_checkpoint"` // contents, or null if there is no file
@@ -36,7 +36,7 @@ type notReady struct{}
 func (notReady) AddSource(string) {}
 func (notReady) AllReady() bool   { return false }
 
-func (q Question) machine() *cadvisorapi.MachineInfo {
+func (q Query) machine() *cadvisorapi.MachineInfo {
 	machine := &cadvisorapi.MachineInfo{NumCores: q.CPUs, NumSockets: 1}
 	for id := range q.NUMANodes {
 		machine.Topology = append(machine.Topology, cadvisorapi.Node{Id: id, Distances: make([]uint64, q.NUMANodes)})
@@ -49,19 +49,19 @@ func (q Question) machine() *cadvisorapi.MachineInfo {
 	return machine
 }
 
-func (q Question) managers(dir string) Answer {
+func (q Query) managers(dir string) Response {
 	config, err := q.load(dir)
 	if err == nil {
 		err = q.startManagers(config, dir)
 	}
 	if err != nil {
-		return Answer{Error: err.Error()}
+		return Response{Error: err.Error()}
 	}
-	return Answer{}
+	return Response{}
 }
 
 // startManagers makes the calls of kubelet's run, NewContainerManager and NewMainKubelet.
-func (q Question) startManagers(config *kubeletconfig.KubeletConfiguration, dir string) error {
+func (q Query) startManagers(config *kubeletconfig.KubeletConfiguration, dir string) error {
 	logger := klog.Background()
 	machine := q.machine()
 	reservedCPUs, err := app.GetReservedCPUs(logger, machine, config.ReservedSystemCPUs)
@@ -96,7 +96,7 @@ func (q Question) startManagers(config *kubeletconfig.KubeletConfiguration, dir 
 	return q.startCPUManager(config, reservedCPUs, reservation, affinity, dir)
 }
 
-func (q Question) startCPUManager(config *kubeletconfig.KubeletConfiguration, reserved cpuset.CPUSet, reservation v1.ResourceList, affinity topologymanager.Store, dir string) error {
+func (q Query) startCPUManager(config *kubeletconfig.KubeletConfiguration, reserved cpuset.CPUSet, reservation v1.ResourceList, affinity topologymanager.Store, dir string) error {
 	if reserved.Size() > 0 {
 		reservation[v1.ResourceCPU] = *resource.NewQuantity(int64(reserved.Size()), resource.DecimalSI)
 	}

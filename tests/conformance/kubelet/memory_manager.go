@@ -20,8 +20,8 @@ import (
 
 const checkpointName = "memory_manager_state"
 
-// MemoryManagerQuestion describes a Memory Manager startup, or only a checkpoint load.
-type MemoryManagerQuestion struct {
+// MemoryManagerQuery describes a Memory Manager startup, or only a checkpoint load.
+type MemoryManagerQuery struct {
 	Policy      string            `json:"policy"`
 	Gates       map[string]bool   `json:"gates"`
 	Checkpoint  *string           `json:"checkpoint"` // contents, or null if there is no file
@@ -54,9 +54,9 @@ func resources(amounts map[string]string) v1.ResourceList {
 	return list
 }
 
-func (q MemoryManagerQuestion) memoryManager(onlyLoad bool, dir string) (answer Answer) {
+func (q MemoryManagerQuery) memoryManager(onlyLoad bool, dir string) (response Response) {
 	if err := utilfeature.DefaultMutableFeatureGate.SetFromMap(q.Gates); err != nil {
-		return Answer{Stage: "gates", Error: err.Error()}
+		return Response{Stage: "gates", Error: err.Error()}
 	}
 	file := filepath.Join(dir, checkpointName)
 	if q.Checkpoint != nil {
@@ -67,16 +67,16 @@ func (q MemoryManagerQuestion) memoryManager(onlyLoad bool, dir string) (answer 
 	defer func() {
 		if text, err := os.ReadFile(file); err == nil {
 			after := string(text)
-			answer.After = &after
+			response.After = &after
 		}
 	}()
 	ctx := context.Background()
 	logger := klog.FromContext(ctx)
 	if onlyLoad {
 		if _, err := state.NewCheckpointState(logger, dir, checkpointName, q.Policy); err != nil {
-			return Answer{Stage: "load", Error: err.Error()}
+			return Response{Stage: "load", Error: err.Error()}
 		}
-		return Answer{}
+		return Response{}
 	}
 	machine := &cadvisorapi.MachineInfo{}
 	for _, node := range q.Nodes {
@@ -95,11 +95,11 @@ func (q MemoryManagerQuestion) memoryManager(onlyLoad bool, dir string) (answer 
 	manager, err := memorymanager.NewManager(ctx, q.Policy, machine, resources(q.Reservation), reserved, dir, affinity) // until 1.34
 	manager, err := memorymanager.NewManager(logger, q.Policy, machine, resources(q.Reservation), reserved, dir, affinity) // from 1.35
 	if err != nil {
-		return Answer{Stage: "new", Error: err.Error()}
+		return Response{Stage: "new", Error: err.Error()}
 	}
 	pods := func() []*v1.Pod { return nil }
 	if err := manager.Start(ctx, pods, nil, nil, nil, containermap.NewContainerMap()); err != nil {
-		return Answer{Stage: "start", Error: err.Error()}
+		return Response{Stage: "start", Error: err.Error()}
 	}
-	return Answer{}
+	return Response{}
 }

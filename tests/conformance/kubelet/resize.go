@@ -4,15 +4,15 @@ package main
 
 import "k8s.io/kubernetes/pkg/kubelet/kuberuntime"
 
-// resize answers a CgroupsQuestion whose two pods are one pod before and after a resize.
-func (q Question) resize(dir string) Answer {
+// resize evaluates a CgroupsQuery whose two pods are one pod before and after a resize.
+func (q Query) resize(dir string) Response {
 	config, err := q.load(dir)
 	if err != nil {
-		return Answer{Stage: "configuration", Error: err.Error()}
+		return Response{Stage: "configuration", Error: err.Error()}
 	}
 	written, err := kuberuntime.RecordResize(config, uint64(q.Capacity), q.Pods[0], q.Pods[1])
 	if err != nil {
-		return Answer{Stage: "resize", Error: err.Error()}
+		return Response{Stage: "resize", Error: err.Error()}
 	}
-	return Answer{Cgroups: written}
+	return Response{Cgroups: written}
 }

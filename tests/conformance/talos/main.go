@@ -13,8 +13,8 @@ import (
 	"github.com/siderolabs/talos/pkg/machinery/cel/celenv"
 )
 
-// Question is an expression with its variables.
-type Question struct {
+// Query is an expression with its variables.
+type Query struct {
 	IsRanking  bool                       `json:"ranking"`
 	Expression string                     `json:"expression"`
 	Numbers    map[string]float64         `json:"numbers"`
@@ -25,61 +25,61 @@ type Question struct {
 	Class      int                        `json:"class"`
 }
 
-// Answer holds the value, or the stage that rejected the expression.
-type Answer struct {
+// Response holds the value, or the stage that rejected the expression.
+type Response struct {
 	Value   any    `json:"value"`
 	Refused string `json:"refused,omitempty"`
 	Failed  string `json:"failed,omitempty"`
 }
 
-func answer(question Question) Answer {
-	values := map[string]any{"path": question.Path, "class": question.Class, "time_since_trigger": time.Duration(question.Since)}
-	for name, value := range question.Numbers {
+func respond(query Query) Response {
+	values := map[string]any{"path": query.Path, "class": query.Class, "time_since_trigger": time.Duration(query.Since)}
+	for name, value := range query.Numbers {
 		values[name] = value
 	}
-	for name, value := range question.Classes {
+	for name, value := range query.Classes {
 		values[name] = value
 	}
-	for name, value := range question.Sizes {
+	for name, value := range query.Sizes {
 		values[name] = types.OptionalNone
 		if value != nil {
 			values[name] = types.OptionalOf(types.Uint(*value))
 		}
 	}
 	var value any
-	if question.IsRanking {
-		expression, err := talos.ParseDoubleExpression(question.Expression, celenv.OOMCgroupScoring())
+	if query.IsRanking {
+		expression, err := talos.ParseDoubleExpression(query.Expression, celenv.OOMCgroupScoring())
 		if err != nil {
-			return Answer{Refused: err.Error()}
+			return Response{Refused: err.Error()}
 		}
 		if value, err = expression.EvalDouble(celenv.OOMCgroupScoring(), values); err != nil {
-			return Answer{Failed: err.Error()}
+			return Response{Failed: err.Error()}
 		}
 	} else {
-		expression, err := talos.ParseBooleanExpression(question.Expression, celenv.OOMTrigger())
+		expression, err := talos.ParseBooleanExpression(query.Expression, celenv.OOMTrigger())
 		if err != nil {
-			return Answer{Refused: err.Error()}
+			return Response{Refused: err.Error()}
 		}
 		if value, err = expression.EvalBool(celenv.OOMTrigger(), values); err != nil {
-			return Answer{Failed: err.Error()}
+			return Response{Failed: err.Error()}
 		}
 	}
 	if number, ok := value.(float64); ok { // JSON has neither NaN nor infinities
 		value = strconv.FormatFloat(number, 'g', -1, 64)
 	}
-	return Answer{Value: value}
+	return Response{Value: value}
 }
 
 func main() {
 	lines := bufio.NewScanner(os.Stdin)
 	lines.Buffer(make([]byte, 1<<20), 1<<28)
-	answers := json.NewEncoder(os.Stdout)
+	responses := json.NewEncoder(os.Stdout)
 	for lines.Scan() {
-		var question Question
-		if err := json.Unmarshal(lines.Bytes(), &question); err != nil {
+		var query Query
+		if err := json.Unmarshal(lines.Bytes(), &query); err != nil {
 			panic(err)
 		}
-		if err := answers.Encode(answer(question)); err != nil {
+		if err := responses.Encode(respond(query)); err != nil {
 			panic(err)
 		}
 	}

@@ -1,4 +1,4 @@
-"""Compare memqos with answers recorded from real kubelets."""
+"""Compare memqos with responses recorded from real kubelets."""
 
 import json
 from pathlib import Path
@@ -11,27 +11,27 @@ from memqos.manifests import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos import Driver, plan_cgroups
 from tests.conformance import admission_cases
-from tests.support.conformance import memqos_answer
+from tests.support.conformance import memqos_response
 
 
 RECORDS = sorted((Path(__file__).parents[1] / "data" / "conformance").glob("*.jsonl"))
 
 
 @pytest.mark.parametrize("path", RECORDS, ids=lambda path: path.stem)
-def test_results_match_recorded_kubelet_answers(path: Path) -> None:
-    """Answers that depend on Go's map order are excluded."""
+def test_results_match_recorded_kubelet_responses(path: Path) -> None:
+    """Responses that depend on Go's map order are excluded."""
     head, *cases = map(json.loads, path.read_text(encoding="utf-8").splitlines())
     minor = int(head["release"].split(".")[1])
     assert len(cases) > 300
     different: list[dict[str, Any]] = [
         case
         for case in cases
-        if memqos_answer(case["question"], minor) not in (None, case["answer"])
+        if memqos_response(case["query"], minor) not in (None, case["response"])
     ]
     assert different == []
 
 
-def test_every_verified_version_has_recorded_answers() -> None:
+def test_every_verified_version_has_recorded_responses() -> None:
     assert [path.stem for path in RECORDS] == ["1.34", "1.35", "1.36", "1.37", "1.38"]
 
 
@@ -39,7 +39,7 @@ def test_every_verified_version_has_recorded_answers() -> None:
 def test_admission_matches_the_recorded_kubelet(minor: int) -> None:
     lines = (admission_cases.RECORDS / f"1.{minor}.jsonl").read_text(encoding="utf-8").splitlines()
     for case, line in zip(admission_cases.cases(), lines, strict=True):
-        assert admission_cases.memqos_answer(case, minor) == json.loads(line), case
+        assert admission_cases.memqos_response(case, minor) == json.loads(line), case
 
 
 def test_plan_matches_cgroups_of_running_kubelet() -> None:

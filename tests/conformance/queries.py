@@ -26,7 +26,7 @@ from tests.support import vectors
 from tests.support.boots import boots, configs
 
 
-Question: TypeAlias = dict[str, Any]
+Query: TypeAlias = dict[str, Any]
 
 _FIRST_MINOR_WITH_POD_LEVEL_GATE = 36
 _GATES_OF_1_38 = (
@@ -58,8 +58,8 @@ _GIB, _MIB = 1 << 30, 1 << 20
 _SIZES = ("0", "1", "64Mi", "100M", "128Mi", "200Mi", "1Gi", "1.5Gi", "4095", "1e8", "3Gi")
 
 
-def of_vectors(minor: int) -> Iterator[tuple[str, Question]]:
-    """Yield the name and query of each vector that an oracle can answer."""
+def vector_queries(minor: int) -> Iterator[tuple[str, Query]]:
+    """Yield the name and query of each vector that an oracle can evaluate."""
     for number, case in enumerate(vectors.vectors("checksum")):
         text = case["checkpoint_json_text"]
         if text is not None:
@@ -90,7 +90,7 @@ def of_vectors(minor: int) -> Iterator[tuple[str, Question]]:
         )
 
 
-def of_boots(minor: int) -> Iterator[tuple[str, Question]]:
+def reboot_queries(minor: int) -> Iterator[tuple[str, Query]]:
     """Yield a startup query for each captured reboot, using the previous boot's checkpoint."""
     reserved = {"memory": str(64 * _MIB)}
     pairs = (pair for config in configs() for pair in pairwise(boots(config)))
@@ -136,7 +136,7 @@ def _encode(content: CheckpointContent, minor: int) -> str:
     return encode_v3(content) if minor >= 37 else encode_v1(content)
 
 
-def random_start(rng: Random, minor: int) -> Question:
+def random_start(rng: Random, minor: int) -> Query:
     """Generate a machine and a checkpoint that matches it exactly or nearly."""
     nodes = tuple(
         NUMANode(
@@ -230,7 +230,7 @@ def random_gates(rng: Random, minor: int) -> dict[str, bool]:
     }
 
 
-def random_cgroups(rng: Random, minor: int) -> Question:
+def random_cgroups(rng: Random, minor: int) -> Query:
     """Make a node with a configuration and a few pods."""
     gates = random_gates(rng, minor)
     config: dict[str, Any] = {
@@ -284,7 +284,7 @@ def random_cgroups(rng: Random, minor: int) -> Question:
     }
 
 
-def random_configuration(rng: Random, minor: int) -> Question:
+def random_configuration(rng: Random, minor: int) -> Query:
     """Generate a kubelet configuration file, drop-ins and flags."""
 
     def amounts() -> dict[str, str]:
