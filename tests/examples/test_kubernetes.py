@@ -128,7 +128,7 @@ print(*sorted(seen), sep="\\n", file=sys.stderr)
 # Optional inputs: kubelet flags (see the comment in the manifest), pod names (unused in
 # metrics), the page size, the capture time, and files that exist only in snapshots.
 NOT_MOUNTED = re.compile(
-    r"/host/(proc(/1/\w+)?|proc/(self/smaps|stat|uptime)|memqos/captured-at"
+    r"/host/(proc(/1/\w+)?|proc/(self/smaps|stat|uptime)|memqos/(captured-at|node-name)"
     r"|(etc|run|lib|usr/(local/)?lib)/systemd/system/.*|etc/default/kubelet"
     r"|etc/sysconfig/kubelet|var/log/(pods|containers)|memqos/kubelet-(release|root-dir)"
     r"|etc/rancher/.*|var/snap/microk8s/.*)"

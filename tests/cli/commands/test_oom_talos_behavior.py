@@ -1,6 +1,7 @@
 """Tests that the OOM commands follow the selected Talos version."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -45,7 +46,7 @@ def test_unsupported_expression_has_no_verdict_in_json() -> None:
 def test_unsupported_expression_exits_3_with_a_caret(command: str) -> None:
     result = memqos(*command.split(), "-", stdin=config("type(1) == int").encode())
     assert result.code == 3
-    assert " | type(1) == int\n | ....^\n" in result.out + result.err
+    assert re.search(r"(?m)^( +)\| type\(1\) == int\n\1\| \.{4}\^$", result.out + result.err)
     assert "invalid" not in result.out + result.err
 
 
