@@ -1,11 +1,11 @@
 """The library and the CLI give the same verdict and advice for every example and regression case.
 
-The command lines come from the cases and the guides. A command or an option that has no
-counterpart in tests/support/library_calls.py fails these tests.
+The command lines come from the cases and the guides; conftest.py covers the regression tests that
+have no case.json. A command or an option without a counterpart in tests/support/library_calls.py
+fails these tests.
 """
 
 import ast
-import io
 import json
 import os
 import re
@@ -14,40 +14,25 @@ import shutil
 import subprocess
 from importlib import import_module
 from pathlib import Path
-from typing import Any
-from unittest.mock import patch
 
 import pytest
 from attrs import evolve
 
 from memqos import ValidationInput, parse_iomem, parse_kubelet, validate_checkpoint
 from memqos.adapters import read_validation_input
-from memqos.errors import MemqosError
 from memqos.memory_manager import advise, evaluate, forecast_reboot, rebaseline
 from memqos.results import MissingInput, MissingInputError
 from memqos_cli.main import cli
 from tests.support import library_calls
 from tests.support.examples import EXAMPLES, commands
-from tests.support.program import CommandResult, memqos
+from tests.support.parity import WITHOUT_VERDICT, assert_contains, compare
+from tests.support.program import memqos
 from tests.support.screens import PAGES, ROOT, check_screens, code_blocks
 
 
 STATE = "var/lib/kubelet/memory_manager_state"
 NODES = sorted(path.parents[3] for path in EXAMPLES.glob(f"**/{STATE}"))
 CASES = sorted(path.parent for path in ROOT.glob("tests/data/reports/**/case.json"))
-#: These print reference text, collect data or run as daemons.
-WITHOUT_VERDICT = {
-    "completion",
-    "explain",
-    "help",
-    "record-boot",
-    "schema",
-    "serve-metrics",
-    "snapshot",
-    "version",
-    "watch-oom",
-}
-DISPLAY_OPTIONS = {"o", "v", "metrics", "plot"}
 #: The commands to run on each kind of file in examples/.
 EXAMPLE_COMMANDS = {
     "validate-checkpoint --root": NODES,
@@ -56,57 +41,6 @@ EXAMPLE_COMMANDS = {
     "audit-cgroups --root": sorted(EXAMPLES.rglob("*.tar.gz")),
     "replay-oom": sorted(EXAMPLES.rglob("*.jsonl.gz")),
 }
-
-
-def call_library(arguments: list[str], stdin: bytes) -> library_calls.Expected:
-    """Call the counterpart of a command, with its options as keyword arguments."""
-    paths = []
-    options: dict[str, str | bool] = {}
-    name = None
-    for word in arguments[1:]:
-        if word.startswith("-") and word != "-":
-            name = word.lstrip("-").replace("-", "_")
-            assert name not in options, f"{word} is repeated"
-            options[name] = True
-        elif name is None:
-            paths.append(word)
-        else:
-            options[name] = word
-            name = None
-    options = {name: value for name, value in options.items() if name not in DISPLAY_OPTIONS}
-    with patch("sys.stdin", io.TextIOWrapper(io.BytesIO(stdin))):
-        return library_calls.COMMANDS[arguments[0]](*paths, **options)
-
-
-def assert_contains(actual: Any, expected: Any, path: str = "$") -> None:
-    """Compare JSON values, ignoring extra keys. Expected keys may be in snake case."""
-    if isinstance(expected, dict):
-        for name, value in expected.items():
-            key = name if name in actual else re.sub(r"_(.)", lambda match: match[1].upper(), name)
-            assert_contains(actual[key], value, f"{path}.{key}")
-    elif isinstance(expected, list | tuple):
-        assert len(actual) == len(expected), path
-        for index, value in enumerate(expected):
-            assert_contains(actual[index], value, f"{path}[{index}]")
-    else:
-        assert actual == expected, path
-
-
-def compare(arguments: list[str], stdin: bytes = b"") -> CommandResult:
-    """Assert that the library agrees with a command, and return the command's result."""
-    if arguments[0] in WITHOUT_VERDICT or "--list" in arguments:
-        return memqos(*arguments)
-    problem = ""
-    try:
-        passed, fields = call_library(arguments, stdin)
-    except MemqosError as error:
-        problem = str(error).partition(";")[0]  # the fix can name an option
-        passed, fields = None, {}
-    result = memqos(*arguments, "-o", "json", stdin=stdin)
-    assert "".join(problem.split()) in "".join(result.err.split())
-    assert result.code == {True: 0, False: 1, None: 3}[passed], (arguments, result.err)
-    assert_contains(json.loads(result.out or "{}"), fields)
-    return result
 
 
 @pytest.fixture
