@@ -5,41 +5,29 @@ from __future__ import annotations
 from typing import Any
 
 import click
-from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import (
     read_node_access,
-    read_own_checkpoint,
     read_pod_names,
+    read_reservation_input,
 )
-from memqos.adapters.node.kubelet_version import read_kubelet_version
 from memqos.errors import InputError
 from memqos.memory_manager import (
-    ReservationPlan,
-    ValidationInput,
+    NodeAccess,
     parse_requests,
     plan_reservation,
 )
-from memqos.results import MissingInput
 from memqos_cli.exit_codes import FAIL, OK
-from memqos_cli.options.common import kubelet_version_option, output_option
-from memqos_cli.options.kubelet import read_reservations, reservation_options
+from memqos_cli.options.common import kubelet_version_option, output_option, require_one_stdin
+from memqos_cli.options.kubelet import reservation_options
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.memory_manager.allocation import admission_fields, admission_text
-from memqos_cli.output.memory_manager.next_step import config_text, remedy_fields, remedy_text
 from memqos_cli.output.memory_manager.reservation import (
-    reservation_fields,
-    reservation_text,
-    reservation_verdict,
+    plan_fields,
+    plan_text,
 )
-from memqos_cli.output.results import HINTS, skipped_fields, skipped_text
-from memqos_cli.output.screen import paragraph, sections, sentence
 from memqos_cli.output.terminal import note, write
-
-
-_HINTS = HINTS | {MissingInput.CHECKPOINT: "Run on the node, or pass a snapshot with --root."}
 
 
 def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int] | None:
@@ -78,7 +66,9 @@ def command(
     requests: dict[str, int] | None,
     kubelet_version: int | None,
     output: str,
-    **options: Any,
+    host: Host,
+    kubelet_config: tuple[str, ...],
+    machine_info: str | None,
 ) -> None:
     """Calculate a valid reservedMemory, or check whether a pod would be admitted.
 
@@ -99,22 +89,15 @@ def command(
       memqos reserve-memory --system-reserved memory=2Gi --kube-reserved memory=1Gi
       memqos reserve-memory --machine-info machine.json --kube-reserved memory=4Gi --pod-size 9Gi
     """
-    host = options["host"]
-    config, machine, image = read_reservations(**options)
-    if kubelet_version is None and (detected := read_kubelet_version(host)):
-        kubelet_version = detected[0]
-    validation = ValidationInput(
-        machine=machine,
-        checkpoint=None,
-        kernel_image=image,
-        config=config,
-        minor_version=kubelet_version,
-    )
+    require_one_stdin(*kubelet_config, machine_info)
     overrides = system_reserved | kube_reserved | eviction_hard
-    is_remote = options["machine_info"] is not None and host.root == "/"
-    # Only root can read the checkpoint, and a new reservation does not need it.
-    if requests and not (overrides or numa_nodes or is_remote):
-        validation = evolve(validation, checkpoint=read_own_checkpoint(host))
+    validation = read_reservation_input(
+        host,
+        kubelet_version=kubelet_version,
+        kubelet_config=kubelet_config,
+        machine_info=machine_info,
+        with_checkpoint=bool(requests) and not (overrides or numa_nodes),
+    )
     plan = plan_reservation(
         validation,
         reservations=overrides,
@@ -122,36 +105,14 @@ def command(
         requests=requests,
         pod_names=read_pod_names(host),
     )
-    _report(host, plan, requests, output)
-    click.get_current_context().exit(OK if plan.accepted else FAIL)
-
-
-def _report(
-    host: Host, plan: ReservationPlan, requests: dict[str, int] | None, output: str
-) -> None:
-    reservation = plan.reservation
-    warnings = list(plan.warnings)
-    fields = reservation_fields(reservation) | {"pod": None, "next": None, "warnings": warnings}
-    fields["skippedChecks"] = skipped_fields(reservation.skipped, _HINTS)
-    verdict = reservation_verdict(reservation)
-    steps = ""
-    if rollout := plan.rollout:
-        node = read_node_access(host)
-        fields["next"] = remedy_fields(rollout, node)
-        steps = paragraph(sentence(rollout.explanation)) + remedy_text(rollout, node)
-    elif reservation.refusal is None:
-        steps = config_text(reservation.fields)
-    if requests and plan.admission and plan.allocation:
-        fields["pod"] = admission_fields(plan.admission, requests)
-        verdict = admission_text(plan.admission, plan.allocation)
-        if reservation.fields:
-            verdict += "This assumes an empty node with the following reservation.\n"
+    node = NodeAccess()
+    if plan.rollout:
+        supplied = validation.config if kubelet_config else None
+        node = read_node_access(host, supplied.root_dir if supplied else None)
     if output in ("text", "wide"):
-        proposal = (
-            reservation_text(reservation, wide=output == "wide") if reservation.fields else ""
-        )
-        write(sections(verdict, proposal, steps, skipped_text(reservation.skipped, _HINTS)))
+        write(plan_text(plan, node, wide=output == "wide"))
     else:
-        write(document.render("MemoryReservation", fields, output))
-    for warning in warnings:
+        write(document.render("MemoryReservation", plan_fields(plan, node, requests), output))
+    for warning in plan.warnings:
         note(warning)
+    click.get_current_context().exit(OK if plan.accepted else FAIL)

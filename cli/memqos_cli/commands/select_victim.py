@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.cgroups import CGROUP_MOUNT, check_v2
+from memqos.adapters.node.cgroups import CGROUP_MOUNT
 from memqos.adapters.node.checkpoint_reader import read_pod_names
 from memqos.adapters.oom.reader import read_attributes, read_oom_tree
 from memqos.errors import InputError
@@ -78,7 +78,6 @@ def command(
     pod_names = {**read_pod_names(host), **load_pod_names(filenames)}
     if cgroup_root is None:
         host.check()
-    check_v2(host, root=cgroup_root)
     attributes = partial(read_attributes, cgroup_root or host.resolve(CGROUP_MOUNT))
     try:
         selection = select_victim_in_tree(

@@ -7,12 +7,10 @@ from typing import Any
 import click
 
 from memqos.adapters.fs.host import Host
-from memqos.adapters.node.checkpoint_reader import NodeInputs, read_description, read_node_inputs
+from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_inputs
 from memqos.adapters.node.memory import IOMEM
 from memqos.errors import InputError
-from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.flags import parse_flags
-from memqos.memory_manager import KernelImage, Machine
 from memqos_cli.options.common import (
     combine,
     debug_option,
@@ -118,14 +116,6 @@ checkpoint_options = combine(
 reservation_options = combine(
     root_option, kubelet_config_option, *_RESERVATIONS, _MACHINE_INFO, debug_option
 )
-
-
-def read_reservations(
-    *, host: Host, kubelet_config: tuple[str, ...], machine_info: str | None
-) -> tuple[KubeletConfig | None, Machine, KernelImage | None]:
-    """Read the configuration, the NUMA nodes and the kernel image."""
-    require_one_stdin(*kubelet_config, machine_info)
-    return read_description(host, kubelet_config=kubelet_config, machine_info=machine_info)
 
 
 def read_node(

@@ -285,19 +285,14 @@ def _add_cpu_inputs(
     return evolve(validation, cpu_checkpoint=data, online_cpus=online_cpus)
 
 
-def read_own_checkpoint(host: Host) -> bytes | None:
-    """Read the checkpoint in kubelet's root directory, or return None if it is missing.
+def read_node_access(host: Host, configured_dir: str | None = None) -> NodeAccess:
+    """Find the checkpoint's path on the node, and the unit that runs kubelet.
 
-    Raises:
-        HostIOError: The checkpoint cannot be read.
+    `configured_dir` is the ``--root-dir`` in a configuration that the user supplied.
     """
-    location = locate_checkpoint(find_root_dir(host))
-    return read_checkpoint(host, location=location, directory_required=False)
-
-
-def read_node_access(host: Host) -> NodeAccess:
-    """Find the checkpoint's path on the node, and the unit that runs kubelet."""
-    location = locate_checkpoint(read_recorded_root_dir(host) or find_root_dir(host))
+    location = locate_checkpoint(
+        read_recorded_root_dir(host) or find_root_dir(host, configured_dir)
+    )
     return NodeAccess(
         name=read_node_name(host),
         checkpoint=f"/{location}",
@@ -358,23 +353,37 @@ def _check_local_machine(
     return (_LOCAL_MACHINE,)
 
 
-def read_description(
+def read_reservation_input(
     host: Host,
     *,
+    kubelet_version: int | None = None,
     kubelet_config: Sequence[str] = (),
     machine_info: str | None = None,
-) -> tuple[KubeletConfig | None, Machine, KernelImage | None]:
-    """Read the kubelet configuration, NUMA topology and kernel image.
+    with_checkpoint: bool = False,
+) -> ValidationInput:
+    """Read the inputs of `plan_reservation`, from a node on which kubelet may never have run.
 
-    The arguments and errors are the same as for `read_node_inputs`. The configuration and the
-    image are None if unavailable.
+    The checkpoint is read only if `with_checkpoint` is set, because that requires root. The other
+    arguments and the errors are the same as for `read_node_inputs`.
     """
     host.check()
     config = read_kubelet_config(kubelet_config, host=host)
     machine, _ = _read_machine(host, machine_info)
     is_remote = host.root == "/" and machine_info is not None
     image, _ = _read_image(host, None, is_remote=is_remote)
-    return config, machine, image
+    minor_version, _ = _resolve_version(host, kubelet_version)
+    checkpoint = None
+    if with_checkpoint and not is_remote:
+        configured_dir = config.root_dir if config and kubelet_config else None
+        location = locate_checkpoint(find_root_dir(host, configured_dir))
+        checkpoint = read_checkpoint(host, location=location, directory_required=False)
+    return ValidationInput(
+        machine=machine,
+        checkpoint=checkpoint,
+        kernel_image=image,
+        config=config,
+        minor_version=minor_version,
+    )
 
 
 def find_unit(host: Host) -> str | None:

@@ -26,6 +26,7 @@ from memqos.adapters.node.cgroups import (
     CGROUP_MOUNT,
     OOM_FILES,
     SWAP_FILES,
+    check_v2,
     read_tree,
     require_cgroups,
 )
@@ -100,9 +101,10 @@ def read_oom_tree(host: Root = "/", *, root: str | None = None) -> Tree:
         File contents by relative cgroup path and file name. The root cgroup's path is ``""``.
 
     Raises:
-        HostIOError: The tree cannot be read, or has no cgroups.
+        HostIOError: The tree cannot be read, has no cgroups, or uses cgroup v1.
     """
     host = open_host(host)
+    check_v2(host, root=root)
     tree = tuple(read_tree(host, (*OOM_FILES, *SWAP_FILES), root=root))
     require_cgroups(tree, root or host.display(CGROUP_MOUNT))
     return {cgroup.path.strip("/"): cgroup.files for cgroup in tree}

@@ -1,11 +1,13 @@
 """Tests for memqos reserve-memory."""
 
+import shutil
 from pathlib import Path
 
 import pytest
 import yaml
 
 from tests.support.boots import EXAMPLE
+from tests.support.examples import EXAMPLES
 from tests.support.program import memqos
 
 
@@ -160,3 +162,17 @@ def test_feature_gate_that_stops_kubelet_is_reported() -> None:
     result = memqos("reserve-memory", "--root", EXAMPLE, "--kubelet-version", "1.38")
 
     assert "unrecognized feature gate: MemoryManagerDriftTolerance" in result.err
+
+
+def test_root_dir_in_the_supplied_flags_locates_the_checkpoint(tmp_path: Path) -> None:
+    node = shutil.copytree(EXAMPLES / "worker-1/rebooted", tmp_path / "node")
+    assert memqos("rebaseline-checkpoint", "--root", node, "--write").code == 0
+    command = ("reserve-memory", "--root", node, "-o", "json")
+    expected = memqos(*command, "--pod-size=2560Mi").json["pod"]
+    (node / "var/lib/kubelet").rename(node / "data")
+    (tmp_path / "flags").write_text("kubelet --config=/data/config.yaml --root-dir=/data")
+    configs = (f"--kubelet-config={node}/data/config.yaml", f"--kubelet-config={tmp_path}/flags")
+
+    assert not expected["admitted"]
+    assert memqos(*command, *configs, "--pod-size=2560Mi").json["pod"] == expected
+    assert '"/data/memory_manager_state"' in memqos(*command, *configs, "--numa-node=0").out

@@ -5,14 +5,51 @@ from __future__ import annotations
 from typing import Any
 
 from memqos._util import counted
-from memqos.memory_manager import Reservation
+from memqos.memory_manager import NodeAccess, Reservation, ReservationPlan
 from memqos.quantity import format_bytes
+from memqos.results import MissingInput
 from memqos_cli.output import document
+from memqos_cli.output.memory_manager.allocation import admission_fields, admission_text
+from memqos_cli.output.memory_manager.next_step import config_text, remedy_fields, remedy_text
+from memqos_cli.output.results import HINTS, skipped_fields, skipped_text
 from memqos_cli.output.screen import paragraph, sections, sentence, verdict_line
 from memqos_cli.output.terminal import table
 
 
-def reservation_fields(reservation: Reservation) -> dict[str, Any]:
+_HINTS = HINTS | {MissingInput.CHECKPOINT: "Run on the node, or pass a snapshot with --root."}
+
+
+def plan_fields(
+    plan: ReservationPlan, node: NodeAccess, requests: dict[str, int] | None
+) -> dict[str, object]:
+    """Convert a reservation plan to the fields of a MemoryReservation document."""
+    return {
+        **_reservation_fields(plan.reservation),
+        "pod": admission_fields(plan.admission, requests) if plan.admission and requests else None,
+        "next": remedy_fields(plan.rollout, node) if plan.rollout else None,
+        "warnings": list(plan.warnings),
+        "skippedChecks": skipped_fields(plan.reservation.skipped, _HINTS),
+    }
+
+
+def plan_text(plan: ReservationPlan, node: NodeAccess, *, wide: bool) -> str:
+    """Format the verdict, the proposed reservation and the steps that apply it."""
+    reservation = plan.reservation
+    verdict = _reservation_verdict(reservation)
+    if plan.admission and plan.allocation:
+        verdict = admission_text(plan.admission, plan.allocation)
+        if reservation.fields:
+            verdict += "This assumes an empty node with the following reservation.\n"
+    proposal = _reservation_text(reservation, wide=wide) if reservation.fields else ""
+    steps = ""
+    if rollout := plan.rollout:
+        steps = paragraph(sentence(rollout.explanation)) + remedy_text(rollout, node)
+    elif reservation.refusal is None:
+        steps = config_text(reservation.fields)
+    return sections(verdict, proposal, steps, skipped_text(reservation.skipped, _HINTS))
+
+
+def _reservation_fields(reservation: Reservation) -> dict[str, Any]:
     """Convert a reservation to the fields of a MemoryReservation document."""
     return {
         "kubeletConfiguration": dict(reservation.fields),
@@ -26,7 +63,7 @@ def reservation_fields(reservation: Reservation) -> dict[str, Any]:
     }
 
 
-def reservation_verdict(reservation: Reservation) -> str:
+def _reservation_verdict(reservation: Reservation) -> str:
     """Format the verdict line, followed by the reason if no reservation is possible."""
     if reservation.refusal is not None:
         reason = paragraph(reservation.refusal, indent=2)
@@ -36,7 +73,7 @@ def reservation_verdict(reservation: Reservation) -> str:
     return verdict_line(True, f"reserve a total of {format_bytes(sum(sizes))} on {nodes}.")
 
 
-def reservation_text(reservation: Reservation, *, wide: bool) -> str:
+def _reservation_text(reservation: Reservation, *, wide: bool) -> str:
     """Format the memory of each NUMA node, and how the total was calculated."""
     explanation = paragraph(sentence(reservation.explanation)) if reservation.explanation else ""
     if reservation.refusal is not None:
