@@ -1,12 +1,23 @@
 """Tests for the kubectl plugin that need no cluster. tests/cluster covers the rest."""
 
+import json
 from collections.abc import Callable
+from contextlib import nullcontext
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from memqos.adapters.cluster.api import APIClient
+from memqos.errors import HostIOError
+from memqos.manifests import parse_node
+from memqos.memory_qos import Proposal, cluster_status
 from memqos_cli import kubectl
 from memqos_cli.plugin.arguments import CONNECTION_OPTIONS, parse_arguments
 from memqos_cli.plugin.inputs import COMMAND_INPUTS
+from tests.support.cluster import TIERED, node_object, pod_object
+from tests.support.parity import assert_contains
 from tests.support.program import CommandResult, memqos
 
 
@@ -86,3 +97,54 @@ def test_help_needs_no_cluster(plugin: Plugin, arguments: str, text: str) -> Non
 
     assert result.code == 0
     assert text in result.out
+
+
+FACTOR = {"memoryThrottlingFactor": 0.9}
+
+
+@pytest.mark.parametrize(
+    ("options", "arguments", "is_reachable", "exit_code"),
+    [
+        ("", {}, True, 0),
+        ("", {}, False, 3),
+        ("--fail-on warning", {"fail_on": ["warning"]}, False, 1),
+        ("--diff next.json", {"proposal": Proposal(patch=FACTOR)}, True, 0),
+        ("--diff-version 1.36", {"proposal": Proposal(minor_version=36)}, True, 1),
+    ],
+)
+def test_status_matches_the_library(
+    options: str,
+    arguments: dict[str, Any],
+    is_reachable: bool,
+    exit_code: int,
+    plugin: Plugin,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("next.json").write_text(json.dumps({"kind": "KubeletConfiguration", **FACTOR}))
+    nodes = [node_object("a"), node_object("b")]
+    pods = [pod_object("shop/db", "a", "1Gi", "1Gi"), pod_object("shop/web", "b", "1Gi", "2Gi")]
+    configz: dict[str, object] = {name: {"kubeletconfig": TIERED} for name in "ab"}
+    if not is_reachable:
+        configz["b"] = HostIOError("configz", "timed out")
+    api = Mock(APIClient)
+    api.list.side_effect = lambda resource, **_: {"nodes": nodes, "pods": pods}[resource]
+    api.fetch_configz.return_value = configz.items()
+    monkeypatch.setattr("memqos_cli.plugin.status.open_proxy", lambda _: nullcontext(api))
+
+    result = plugin(f"status -o json {options}")
+    status = cluster_status(list(map(parse_node, nodes)), configz, pods, **arguments)
+
+    findings = [group.example for group in status.findings]
+    expected = {
+        "status": status.health,
+        "nodes": [{"status": node.health, "reason": node.reason} for node in status.nodes],
+        "findings": [
+            {"message": finding.message, "next": {"explanation": finding.advice.explanation}}
+            for finding in findings
+        ],
+    }
+    assert findings
+    assert result.code == exit_code
+    assert_contains(result.json, expected)

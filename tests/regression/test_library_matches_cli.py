@@ -167,11 +167,12 @@ def test_every_command_with_a_verdict_has_a_library_counterpart() -> None:
 
 
 def test_counterparts_import_only_the_public_api_and_adapters() -> None:
+    """The exceptions are the parsers for option values: durations and kubelet flags."""
     source = Path(library_calls.__file__).read_text()
     assert "memqos_cli" not in source
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.ImportFrom) and re.match(
-            r"memqos\.(?!adapters)", node.module or ""
+            r"memqos\.(?!adapters|formats\.duration|kubelet\.flags)", node.module or ""
         ):
             public_names = import_module(str(node.module)).__all__
             assert {alias.name for alias in node.names} <= set(public_names)

@@ -7,6 +7,7 @@ would have to copy a rule from the CLI, move that rule into the library.
 
 import json
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,17 +20,26 @@ from memqos.adapters import (
     read_cgroups,
     read_kubelet_config,
     read_oom_tree,
-    read_recording,
 )
 from memqos.adapters.fleet.reader import Snapshot, find_inputs
 from memqos.adapters.fs.files import decode_log, read_input
 from memqos.adapters.fs.roots import open_host
-from memqos.adapters.manifests import read_manifests
+from memqos.adapters.manifests import read_incrementally
 from memqos.adapters.node.boot_history import is_rebaselined
-from memqos.adapters.node.cgroups import read_capture, read_facts, read_log_names
-from memqos.adapters.node.checkpoint_reader import NodeInputs, read_node_inputs, read_pod_names
-from memqos.adapters.node.memory import read_image
+from memqos.adapters.node.cgroups import check_v2, read_capture, read_facts, read_log_names
+from memqos.adapters.node.checkpoint_reader import (
+    NodeInputs,
+    read_node_inputs,
+    read_pod_names,
+    read_reservation_input,
+)
+from memqos.adapters.node.memory import read_image, read_image_file
+from memqos.adapters.oom.reader import RecordingLimits, read_history
 from memqos.cgroup import CgroupTree
+from memqos.errors import InputError
+from memqos.formats.duration import parse_duration
+from memqos.kubelet import KubeletConfig
+from memqos.kubelet.flags import parse_flags
 from memqos.manifests import FieldValidation, ManifestReader, NodeFacts, Pod, resolve_node
 from memqos.quantity import parse_quantity
 from memqos.results import Advice
@@ -37,11 +47,12 @@ from memqos.results import Advice
 
 #: Whether the check passed (None if unknown), and a subset of the command's JSON output.
 Expected = tuple[bool | None, dict[str, Any]]
+UNKNOWN_CONFIG = KubeletConfig(is_partial=True)
 
 
-def _manifests(*paths: str | None, **settings: Any) -> ManifestReader:
+def _manifests(*paths: str | None, allow_empty: bool = False, **settings: Any) -> ManifestReader:
     reader = ManifestReader(**settings)
-    read_manifests([path for path in paths if path], reader)
+    list(read_incrementally(filter(None, paths), reader, allow_empty=allow_empty))
     return reader
 
 
@@ -58,10 +69,13 @@ def _node(
 ) -> NodeFacts:
     pairs = [item.rpartition("=") for item in capacity.split(",") if item]
     sizes = {name or "memory": parse_quantity(size).value for name, _, size in pairs}
+    hugepages = {name: size for name, size in sizes.items() if name.startswith("hugepages-")}
     overrides = NodeFacts(
         name=node,
         capacity_bytes=sizes.get("memory"),
         swap_bytes=sizes.get("swap"),
+        hugepage_bytes=sum(hugepages.values()) if hugepages else None,
+        hugepages_by_size=tuple(hugepages.items()) or None,
         page_size=int(page_size),
         kernel=kernel,
         kubelet_version=kubelet_version,
@@ -77,8 +91,11 @@ def _node_inputs(
     kubelet_version: str | None = None,
     **options: Any,
 ) -> NodeInputs:
+    flag_names = options.keys() & {"feature_gates", "system_reserved"}
+    flags = {name.replace("_", "-"): [options.pop(name)] for name in flag_names}
     return read_node_inputs(
         open_host(root),
+        flags=parse_flags(flags),
         checkpoint=checkpoint,
         kubelet_config=kubelet_config.split(),
         kubelet_version=NodeFacts(kubelet_version=kubelet_version).minor_version,
@@ -88,7 +105,8 @@ def _node_inputs(
 
 def _validation_input(*paths: str, **options: Any) -> memory_manager.ValidationInput:
     inputs = _node_inputs(*paths, **options).validation
-    assert inputs is not None
+    if inputs is None:
+        raise InputError("file is a kubelet log")
     return inputs
 
 
@@ -160,8 +178,8 @@ def _validation(
     }
 
 
-def _derive_tolerance(*, root: str) -> Expected:
-    image = read_image(open_host(root))
+def _derive_tolerance(*, root: str = "/", iomem: str | None = None) -> Expected:
+    image = read_image_file(iomem) if iomem else read_image(open_host(root))
     return image.tolerance_bytes is not None, _fields(image, "status tolerance_bytes")
 
 
@@ -184,7 +202,7 @@ def _rebaseline_checkpoint(*paths: str, write: bool = False, **options: Any) -> 
     }
 
 
-def _forecast_reboot(*, root: str, rebaselined: bool = False, **options: Any) -> Expected:
+def _forecast_reboot(root: str, *, rebaselined: bool = False, **options: Any) -> Expected:
     inputs = _validation_input(root=root, **options)
     boots = read_boots(root).boots
     rebaselined = rebaselined or is_rebaselined(open_host(root))
@@ -198,9 +216,23 @@ def _forecast_reboot(*, root: str, rebaselined: bool = False, **options: Any) ->
     return forecast.outcome == "starts", {"nodes": [node]}
 
 
-def _reserve_memory(*, root: str, pod_size: str | None = None, **options: Any) -> Expected:
+def _reserve_memory(
+    *,
+    root: str = "/",
+    pod_size: str | None = None,
+    kubelet_config: str = "",
+    kubelet_version: str | None = None,
+    machine_info: str | None = None,
+) -> Expected:
+    inputs = read_reservation_input(
+        open_host(root),
+        kubelet_config=kubelet_config.split(),
+        kubelet_version=NodeFacts(kubelet_version=kubelet_version).minor_version,
+        machine_info=machine_info,
+        with_checkpoint=pod_size is not None,
+    )
     plan = memory_manager.plan_reservation(
-        _validation_input(root=root, **options),
+        inputs,
         requests=memory_manager.parse_requests(pod_size) if pod_size else None,
         pod_names=read_pod_names(open_host(root)),
     )
@@ -231,6 +263,7 @@ def _plan_cgroups(
     diff: str | None = None,
     diff_version: str | None = None,
     replicas: bool = False,
+    allow_empty: bool = False,
     validate: str = "warn",
     fail_on_unknown_kinds: bool = False,
     fail_on: str = "error",
@@ -238,10 +271,21 @@ def _plan_cgroups(
     **node: Any,
 ) -> Expected:
     level = FieldValidation(validate)
-    reader = _manifests(*paths, f, replicas=replicas, strict=fail_on_unknown_kinds, validate=level)
-    config = read_kubelet_config(kubelet_config.split(), validate=level) or dict[str, Any]()
+    reader = _manifests(
+        *paths,
+        f,
+        allow_empty=allow_empty,
+        replicas=replicas,
+        strict=fail_on_unknown_kinds,
+        validate=level,
+    )
+    config = read_kubelet_config(kubelet_config.split(), validate=level) or UNKNOWN_CONFIG
     plan = memory_qos.plan_cgroups(
-        config, _node(**node), reader if paths or f else (), colocated=replicas
+        config,
+        _node(**node),
+        reader if paths or f else (),
+        colocated=replicas,
+        allow_empty=allow_empty,
     )
     if diff or diff_version:
         config = read_kubelet_config(diff or ()) or config
@@ -262,7 +306,9 @@ def _plan_cgroups(
 
 def _compare_policies(*, f: str, kubelet_config: str = "", **node: Any) -> Expected:
     config = read_kubelet_config(kubelet_config.split())
-    comparison = memory_qos.compare_policies(config or {}, _node(**node), _manifests(f))
+    comparison = memory_qos.compare_policies(
+        config or UNKNOWN_CONFIG, _node(**node), _manifests(f)
+    )
     policies = [
         {"policy": effect.policy, "neverReclaimedBytes": effect.hard_bytes}
         for effect in comparison.effects
@@ -272,7 +318,8 @@ def _compare_policies(*, f: str, kubelet_config: str = "", **node: Any) -> Expec
 
 def _audit_cgroups(
     *,
-    root: str,
+    root: str = "/",
+    cgroup_root: str | None = None,
     f: str | None = None,
     kubelet_config: str = "",
     before: str | None = None,
@@ -281,13 +328,13 @@ def _audit_cgroups(
     baseline: str | None = None,
     **node: Any,
 ) -> Expected:
-    host = open_host(root)
-    tree = read_cgroups(host)
+    host = None if cgroup_root else open_host(root)
+    tree = read_cgroups(host or root, root=cgroup_root)
     pods = _manifests(f).require_running(f) if f else None
     audit = memory_qos.audit_cgroups(
         tree,
         read_kubelet_config(kubelet_config.split(), host=host),
-        _node(read_facts(host), **node),
+        _node(read_facts(host) if host else None, **node),
         pods,
         before=read_capture(before) if before else None,
         rollback=rollback,
@@ -302,15 +349,21 @@ def _audit_cgroups(
     return evolve(audit, findings=findings).passes(fail_on.split(",")), fields
 
 
-def _effective_protection(*, root: str) -> Expected:
-    cgroups = memory_qos.effective_protection(read_cgroups(root))
+def _effective_protection(*, root: str = "/", cgroup_root: str | None = None) -> Expected:
+    check_v2(open_host(root), root=cgroup_root)
+    cgroups = memory_qos.effective_protection(read_cgroups(root, root=cgroup_root))
     return True, {"cgroups": _rows(cgroups, "effective_min effective_low")}
 
 
 def _measure_events(
-    *, before: str, after: str, f: str | None = None, diff: str | None = None
+    *,
+    root: str = "/",
+    before: str = "",
+    after: str = "",
+    f: str | None = None,
+    diff: str | None = None,
 ) -> Expected:
-    old, new = map(read_capture, (before, after))
+    old, new = (read_capture(path) if path else read_cgroups(root) for path in (before, after))
     deltas = memory_qos.measure_events(old, new)
     findings = list(memory_qos.event_findings(deltas))
     comparison = None
@@ -350,11 +403,13 @@ def _list_killable(*, f: str, protect: str = "", **policy: Any) -> Expected:
     return not has_violations, {"pods": _rows(pods, "pod eligible order reason remedy")}
 
 
-def _select_victim(*, root: str, **policy: Any) -> Expected:
+def _select_victim(*, root: str = "/", cgroup_root: str | None = None, **policy: Any) -> Expected:
     policy.pop("f", None)  # only supplies display names
     host = open_host(root)
     selection = oom.select_victim_in_tree(
-        _oom_config(**policy), read_oom_tree(host), has_real_paths=not host.is_rounded
+        _oom_config(**policy),
+        read_oom_tree(host, root=cgroup_root),
+        has_real_paths=not host.is_rounded,
     )
     return True, {
         "victim": selection.victim and _fields(selection.victim, "path score"),
@@ -364,11 +419,43 @@ def _select_victim(*, root: str, **policy: Any) -> Expected:
     }
 
 
-def _replay_oom(recording: str, *, diff: str | None = None, **policy: Any) -> Expected:
+def _replay_oom(
+    recording: str,
+    *,
+    diff: str | None = None,
+    interval: str | None = None,
+    time_since_trigger: str | None = None,
+    runtime_cgroup: str = "",
+    sum_children: bool | None = None,
+    follow_kills: bool = False,
+    max_size: str = "512Mi",
+    max_samples: str = "200000",
+    **policy: Any,
+) -> Expected:
     policy.pop("f", None)  # only supplies display names
+    interval_ns = parse_duration(interval) if interval else None
+    configs = [_oom_config(interval_ns=interval_ns, **policy)]
+    if diff is not None:
+        configs.append(_oom_config(diff, interval_ns=interval_ns))
+    limits = RecordingLimits(parse_quantity(max_size).value, int(max_samples))
+    history = read_history(recording, limits, on_truncated=print)
+    if isinstance(history, tuple):
+        cycles = [
+            [oom.evaluate_action(config, action) for config in configs] for action in history
+        ]
+        return True, {"actions": [{"verdicts": _rows(row, "outcome error")} for row in cycles]}
+
+    samples = list(history)
+    runtime = tuple(runtime_cgroup.removeprefix("/sys/fs/cgroup/").split())
 
     def replay(config: oom.OOMConfig) -> dict[str, Any]:
-        steps = oom.replay(config, read_recording(recording))
+        steps = oom.replay(
+            config,
+            samples,
+            layout=partial(oom.detect_layout, runtime=runtime, summed=sum_children),
+            since_trigger_ns=parse_duration(time_since_trigger) if time_since_trigger else None,
+            follow_kills=follow_kills,
+        )
         return {
             "steps": [
                 {"outcome": step.outcome, "victim": step.victim and step.victim.path}
@@ -376,9 +463,9 @@ def _replay_oom(recording: str, *, diff: str | None = None, **policy: Any) -> Ex
             ]
         }
 
-    fields = replay(_oom_config(**policy))
+    fields = replay(configs[0])
     if diff is not None:
-        fields["compared"] = replay(_oom_config(diff))
+        fields["compared"] = replay(configs[1])
     return True, fields
 
 
