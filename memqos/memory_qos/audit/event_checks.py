@@ -27,6 +27,7 @@ PRESSURE_LIVELOCK = 10.0
 _NEGLIGIBLE_PERCENT = 1.0
 _NEGLIGIBLE_SECONDS = 10.0
 _AVG10_SECONDS = 10
+_REMOVED = (CgroupState.REMOVED, CgroupState.RESET)
 _ERROR_CODES = (FindingCode.LIVELOCK_SUSPECTED, FindingCode.OOM, FindingCode.OOM_KILL)
 
 
@@ -128,11 +129,12 @@ def event_findings(
     Yields:
         The findings, each with its cgroup path and advice.
     """
-    findings = _check_tree(deltas, mount)
-    yield from merge_findings(item for item in findings if is_below(item.path or "/", subtrees))
+    yield from merge_findings(_check_tree(deltas, mount, subtrees))
 
 
-def _check_tree(deltas: Mapping[str, EventDelta], mount: str) -> Iterator[Finding]:
+def _check_tree(
+    deltas: Mapping[str, EventDelta], mount: str, subtrees: Collection[str]
+) -> Iterator[Finding]:
     children: dict[str, list[str]] = defaultdict(list)
     for path in deltas:
         children[parent_of(path)].append(path)
@@ -157,6 +159,11 @@ def _check_tree(deltas: Mapping[str, EventDelta], mount: str) -> Iterator[Findin
             in_pod=identities[path].uid is not None,
             mount=mount,
         )
+        removed = [child for child in children[path] if deltas[child].state in _REMOVED]
+        if any(is_below(item, subtrees) for item in (path, *removed)):
+            yield from _check_removed(cgroup, [deltas[child] for child in children[path]])
+        if not is_below(path, subtrees):
+            continue
         for check in (_check_reset, _check_throttling, _check_limit_hits, _check_oom):
             yield from check(cgroup)
         # The kernel counts the next two at every level, so only the lowest level is reported.
@@ -170,9 +177,15 @@ def _own_events(delta: EventDelta, children: Sequence[EventDelta]) -> Mapping[st
     """Return memory.events.local, or estimate it by subtracting the children's events."""
     if delta.local is not None or delta.events is None:
         return delta.local or {}
+    return _without_children(delta.events, children)
+
+
+def _without_children(
+    events: Mapping[str, int], children: Sequence[EventDelta]
+) -> Mapping[str, int]:
     return {
         event: max(0, count - sum((child.events or {}).get(event, 0) for child in children))
-        for event, count in delta.events.items()
+        for event, count in events.items()
     }
 
 
@@ -255,8 +268,7 @@ def _check_oom(cgroup: _Cgroup) -> Iterator[Finding]:
             reason = _describe_exhaustion(cgroup, exhausted)
         else:
             reason = "No measured cgroup reached its limit; the node may have run out of memory."
-            explain = Command(("journalctl", "-k"), pipe_to=("memqos", "explain-oom", "-"))
-            advice = fix("Find the cause in the kernel log.", Step(command=explain))
+            advice = _read_kernel_log()
         scope = " (the whole cgroup)" if cgroup.count("oom_group_kill") else ""
         message = f"The OOM killer killed {counted(kills, 'process')}{scope}. {reason}"
         cause = (exhausted or cgroup).limit_cause
@@ -269,6 +281,44 @@ def _check_oom(cgroup: _Cgroup) -> Iterator[Finding]:
         yield cgroup.finding(
             FindingCode.OOM, message, failures, _raise_limit(cgroup), cgroup.limit_cause
         )
+
+
+def _check_removed(cgroup: _Cgroup, children: Sequence[EventDelta]) -> Iterator[Finding]:
+    """Report the events of removed child cgroups, which only their ancestors still count.
+
+    The runtime removes a container's cgroup as soon as the container is killed.
+    """
+    delta = cgroup.delta
+    events = _without_children(delta.events or {}, children)
+    kills = events.get("oom_kill", 0) - cgroup.count("oom_kill")
+    if kills > 0:
+        message = (
+            f"The OOM killer killed {counted(kills, 'process')} in a child cgroup that "
+            "no longer exists."
+        )
+        advice, cause = _read_kernel_log(), None
+        if exhausted := cgroup.nearest_with("oom"):
+            message += f" Its ancestor {exhausted.path} reached its limit."
+            advice, cause = _raise_limit(exhausted), exhausted.limit_cause
+        yield cgroup.finding(FindingCode.OOM_KILL, message, kills, advice, cause)
+    throttles = events.get("high", 0) - cgroup.count("high")
+    # This counter grows while the tree is being read, so a difference alone proves nothing.
+    if throttles > 0 and any(child.state in _REMOVED for child in children):
+        message = (
+            "A child cgroup that no longer exists was throttled at memory.high "
+            f"{counted(throttles, 'time')}. {_describe_stall(delta)}"
+        )
+        advice = _measure(cgroup, "Check whether its replacement is throttled too.")
+        if _is_negligible(delta):
+            advice = no_action("The stalls were negligible.")
+        yield cgroup.finding(
+            FindingCode.THROTTLED, message, throttles, advice, cgroup.throttling_cause
+        )
+
+
+def _read_kernel_log() -> Advice:
+    explain = Command(("journalctl", "-k"), pipe_to=("memqos", "explain-oom", "-"))
+    return fix("Find the cause in the kernel log.", Step(command=explain))
 
 
 def _describe_exhaustion(victim: _Cgroup, exhausted: _Cgroup) -> str:
@@ -302,7 +352,7 @@ def _check_pressure(cgroup: _Cgroup) -> Iterator[Finding]:
         return
     source = cgroup.nearest_with("high", "max")
     if source is None:
-        cause = None
+        cause = cgroup.throttling_cause  # Shared only with the throttling of a removed child.
         advice = _measure(cgroup, "Check whether a limit or the node's memory causes the stalls.")
     elif source.count("high"):
         cause = source.throttling_cause

@@ -118,3 +118,39 @@ def test_failing_on_a_code_does_not_let_errors_pass() -> None:
     findings = measure({CONTAINER: "oom oom_kill"})
 
     assert [item.code for item in failing_findings(findings, ["throttled"])] == ["oom-kill"]
+
+
+def counters(event: str, count: int, paths: tuple[str, ...]) -> Any:
+    """Build a tree in which an event occurred in the container, whether or not it still exists."""
+    own = {path: count if path == CONTAINER else 0 for path in paths}
+    return tree(
+        {
+            path: {"events": f"{event} {count}", "events.local": f"{event} {own[path]}"}
+            for path in paths
+        }
+    )
+
+
+@pytest.mark.parametrize(
+    ("event", "depths", "subtree", "expected"),
+    [
+        ("oom_kill", (3, 3), "/", [("oom-kill", CONTAINER)]),
+        ("oom_kill", (3, 2), "/", [("oom-kill", POD)]),
+        ("oom_kill", (2, 2), "/", [("oom-kill", POD)]),
+        ("oom_kill", (3, 1), "/", [("oom-kill", "/kubepods")]),
+        ("oom_kill", (3, 2), CONTAINER, [("oom-kill", POD)]),
+        ("oom_kill", (3, 2), "/a.service", []),
+        ("high", (3, 2), "/", [("throttled", POD)]),
+        ("high", (2, 2), "/", []),
+    ],
+)
+def test_events_of_a_removed_cgroup_are_reported_once_at_its_parent(
+    event: str, depths: tuple[int, int], subtree: str, expected: Any
+) -> None:
+    lineage = ("/kubepods", POD, CONTAINER)
+    before = counters(event, 0, lineage[: depths[0]])
+    after = counters(event, 1, lineage[: depths[1]])
+
+    findings = event_findings(measure_events(before, after), subtrees=[subtree])
+
+    assert [(finding.code, finding.path) for finding in findings] == expected

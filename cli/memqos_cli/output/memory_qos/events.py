@@ -152,7 +152,7 @@ def _event_table(report: EventReport, *, wide: bool) -> str:
             continue
         rows.append((name, *(str(counts.get(event, "-")) for event in _EVENTS), _stall(delta)))
     if not rows:
-        return "No memory events or stalls."
+        return "" if report.findings else "No memory events or stalls."
     header = ("CGROUP", *(event.upper() for event in _EVENTS), "STALLED")
     return table(header, rows, align_right=range(1, len(header)))
 
