@@ -156,6 +156,8 @@ class NodeStatus:
 class FindingGroup:
     """The findings that share a workload, container, code and severity.
 
+    Findings about nodes are grouped only if their fixes make the same edit.
+
     Attributes:
         workload: ``Kind/namespace/name`` of the controller or bare pod; None for node findings.
         example: One of the findings, from the first of `nodes`.
@@ -390,7 +392,9 @@ def _group_findings(
         owners = {workload.pod.path: _controller(workload) for workload in workloads[node]}
         for finding in result.findings:
             owner = owners.get(finding.pod or "")
-            key = (owner, finding.container, finding.code, finding.severity)
+            # The fix for one node's configuration can be wrong for another node.
+            edits = "" if owner else repr(finding.advice.edits)
+            key = (owner, finding.container, finding.code, finding.severity, edits)
             occurrences[key].append((node, finding))
     groups = [
         FindingGroup(

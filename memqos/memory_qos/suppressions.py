@@ -14,10 +14,10 @@ from memqos.errors import InputError
 from memqos.formats import fields
 from memqos.manifests.pod import Pod
 from memqos.memory_qos.duplicates import expand_findings, merge_findings
-from memqos.memory_qos.findings import Finding, FindingCode
+from memqos.memory_qos.findings import Finding, FindingCode, Severity
 
 
-#: The identity of a finding in a baseline: its values for `_KEY_FIELDS`.
+#: The identity of a finding in a baseline: its severity and its values for `_KEY_FIELDS`.
 FindingKey = tuple[Optional[str], ...]
 _KEY_FIELDS = ("code", "pod", "container", "path", "file")
 _FINDINGS_BY_KIND = {"CgroupPlan": "warnings", "CgroupAudit": "findings"}
@@ -188,24 +188,22 @@ def parse_baseline(documents: Iterable[object]) -> frozenset[FindingKey]:
 
 
 def _parse_keys(item: object, path: str) -> Iterator[FindingKey]:
-    yield _parse_key(item, path)
-    symptoms = fields.items(fields.mapping(item, path).get("symptoms"), f"{path}.symptoms")
-    for index, symptom in enumerate(symptoms):
-        yield _parse_key(symptom, f"{path}.symptoms[{index}]")
-
-
-def _parse_key(item: object, path: str) -> FindingKey:
+    """Yield a key for each severity up to the recorded one, so that a worse finding is new."""
     finding = fields.mapping(item, path)
-    return tuple(
+    identity = [
         None if finding.get(name) is None else fields.string(finding[name], f"{path}.{name}")
         for name in _KEY_FIELDS
-    )
+    ]
+    for severity in Severity:
+        yield (severity, *identity)
+        if severity == finding.get("severity"):
+            break
 
 
 def _key(finding: Finding) -> FindingKey:
     if finding.path or finding.file:
-        return (finding.code, None, None, finding.path, finding.file)
-    return (finding.code, finding.pod, finding.container, None, None)
+        return (finding.severity, finding.code, None, None, finding.path, finding.file)
+    return (finding.severity, finding.code, finding.pod, finding.container, None, None)
 
 
 def _matching_rule(finding: Finding, label: str, suppressions: Suppressions) -> IgnoreRule | None:

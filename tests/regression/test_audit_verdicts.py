@@ -131,3 +131,12 @@ def test_audit_after_a_rollback_has_one_row_per_named_container() -> None:
     assert [row.split()[1] for row in rows] == ["api", "postgres", "report", "web"]
     assert max(map(len, rows)) <= 80
     assert "warning[min-equals-max]" not in text, "it is a symptom of the stale memory.min"
+
+
+def test_metric_labels_a_symptom_with_its_own_severity(tmp_path: Path) -> None:
+    root = node(tmp_path, {BURSTABLE: {"memory.low": MIB}})
+
+    result = audit(root, "-o", "prometheus", pods=pods_of("idle-systemd"), config=TIERED)
+
+    assert '{code="value-differs",severity="error"} 1' in result.out
+    assert '{code="protection-overcommit",severity="warning"} 1' in result.out

@@ -500,3 +500,30 @@ def test_container_restart_is_not_said_to_update_the_pod_cgroup() -> None:
 
     (section,) = [text for text in result.out.split("\n\n") if "(pod)" in text]
     assert section.startswith("Applied when the pod is recreated or its memory is resized:")
+
+
+def test_symptom_has_its_own_entry_in_json() -> None:
+    result = plan(TIERED, [workload()], "--capacity=1Gi")
+
+    (symptom,) = findings(result, "request-above-allocatable")
+    assert symptom["duplicateOf"] == "protection-exceeds-allocatable"
+
+
+@pytest.mark.parametrize(("old", "new", "exit_code"), [("2Gi", "1Gi", 1), ("1Gi", "2Gi", 0)])
+def test_baseline_does_not_accept_a_warning_that_became_an_error(
+    old: str, new: str, exit_code: int
+) -> None:
+    Path("baseline.json").write_text(plan(TIERED, [workload()], f"--capacity={old}").out)
+    options = (f"--capacity={new}", "--baseline=baseline.json", "--fail-on=warning")
+
+    assert plan(TIERED, [workload()], *options).code == exit_code
+
+
+@pytest.mark.parametrize(
+    ("fail_on", "failures"), [("error", 0), ("warning", 1), ("protection-node-wide", 1)]
+)
+def test_junit_failures_agree_with_the_exit_code(fail_on: str, failures: int) -> None:
+    result = plan(TIERED, [workload(resources=GUARANTEED)], f"--fail-on={fail_on}", output="junit")
+
+    assert result.code == result.out.count("<failure ") == failures
+    assert "min-equals-max" in result.out

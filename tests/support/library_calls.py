@@ -295,7 +295,7 @@ def _plan_cgroups(
         plan = memory_qos.compare_plans(plan, proposed)
     findings, _ = memory_qos.apply_suppressions(plan.findings, _suppressions(plan.pods, baseline))
     fields = {
-        "warnings": _findings(findings),
+        "warnings": _findings(memory_qos.expand_findings(findings)),
         "cgroups": _rows(plan.cgroups, "path files"),
         "skippedChecks": _rows(plan.skipped, "check needs"),
     }
@@ -365,7 +365,7 @@ def _measure_events(
 ) -> Expected:
     old, new = (read_capture(path) if path else read_cgroups(root) for path in (before, after))
     deltas = memory_qos.measure_events(old, new)
-    findings = list(memory_qos.event_findings(deltas))
+    findings = list(memory_qos.expand_findings(memory_qos.event_findings(deltas)))
     comparison = None
     if diff is not None:
         pods = _manifests(f).require_running(f) if f else None

@@ -29,11 +29,12 @@ def compare(directory: Path, name: str, before: str, after: str, *arguments: str
 
 
 def reported(document: Any) -> set[tuple[str, str, str]]:
-    """Return the (code, severity, path) of each finding."""
+    """Return the (code, severity, path) of each finding that is not a duplicate."""
     return {
         (item["code"], item["severity"], cgroup["path"])
         for cgroup in document["cgroups"]
         for item in cgroup["findings"]
+        if not item["duplicateOf"]
     }
 
 
@@ -44,7 +45,7 @@ def test_throttling_is_reported_only_for_the_container(tmp_path: Path) -> None:
 
     assert reported(document) == {("livelock-suspected", "error", path)}
     assert document["intervalSeconds"] is None
-    symptoms = container["findings"][0]["symptoms"]
+    symptoms = container["findings"][1:]
     assert [item["code"] for item in symptoms] == ["throttled", "pressure"]
     assert (container["state"], container["local"]["high"]) == ("same", 1962)
     assert container["stallFullMicroseconds"] > 6_000_000
@@ -55,10 +56,10 @@ def test_kill_at_the_pod_limit_is_reported_once_for_the_container(tmp_path: Path
     names = scenario("oom-systemd")
 
     assert reported(document) == {("oom-kill", "error", names["containers"]["g1"])}
-    (kill,) = [item for cgroup in document["cgroups"] for item in cgroup["findings"]]
-    assert [(item["code"], item["path"]) for item in kill["symptoms"]] == [
-        ("oom", names["pods"]["g1"]),
-        ("max-hit", names["pods"]["g1"]),
+    (pod,) = [item for item in document["cgroups"] if item["path"] == names["pods"]["g1"]]
+    assert [(item["code"], item["duplicateOf"]) for item in pod["findings"]] == [
+        ("oom", "oom-kill"),
+        ("max-hit", "oom-kill"),
     ]
 
 

@@ -73,8 +73,8 @@ def run(output: str, *options: str, manifests: str = "./my pods/100%.yaml") -> C
 
 
 @pytest.mark.usefixtures("workspace")
-def test_junit_fails_cases_with_errors_or_warnings() -> None:
-    root = ET.fromstring(run("junit").out)
+def test_junit_fails_cases_that_match_fail_on() -> None:
+    root = ET.fromstring(run("junit", "--fail-on=warning").out)
 
     (suite,) = root
     cases = {case.get("name"): case for case in suite}

@@ -3,10 +3,12 @@
 from typing import Any
 
 import pytest
+from attrs import evolve
 
 from memqos.manifests import NodeFacts
 from memqos.memory_qos import (
     IgnoreRule,
+    Proposal,
     Suppressions,
     apply_suppressions,
     audit_cgroups,
@@ -154,3 +156,17 @@ def test_events_of_a_removed_cgroup_are_reported_once_at_its_parent(
     findings = event_findings(measure_events(before, after), subtrees=[subtree])
 
     assert [(finding.code, finding.path) for finding in findings] == expected
+
+
+def test_nodes_that_need_different_fixes_are_not_grouped() -> None:
+    reservations = {"a": "1Gi", "b": "2Gi", "c": "1Gi"}
+    nodes = [evolve(NODE, name=name) for name in reservations]
+    configz = {
+        name: {"kubeletconfig": {"systemReserved": {"memory": size}}}
+        for name, size in reservations.items()
+    }
+    proposal = Proposal(patch={"memoryManagerPolicy": "Static"})
+
+    status = cluster_status(nodes, configz, [], proposal=proposal)
+
+    assert [group.nodes for group in status.findings] == [("a", "c"), ("b",)]

@@ -23,7 +23,7 @@ from memqos.memory_qos import (
     failing_findings,
 )
 from memqos_cli.output import document
-from memqos_cli.output.memory_qos.findings import FindingsView
+from memqos_cli.output.memory_qos.findings import FindingsView, finding_entries
 from memqos_cli.output.memory_qos.labels import (
     DisplayName,
     row_name,
@@ -33,11 +33,12 @@ from memqos_cli.output.memory_qos.labels import (
 )
 from memqos_cli.output.memory_qos.protection import protection_fields
 from memqos_cli.output.memory_qos.state import state_fields, state_text, version_text
-from memqos_cli.output.results import advice_fields, skipped_fields, skipped_text
+from memqos_cli.output.results import skipped_fields, skipped_text
 from memqos_cli.output.screen import labeled, sections, verdict_line
 from memqos_cli.output.terminal import is_verbose, table
 
 
+_FINDING_FIELDS = "code severity path file expected actual ancestor message cleared_by"
 _CLEARED_BY = {
     When.KUBELET_START: "kubelet start",
     When.RESIZE: "restart/resize",
@@ -57,18 +58,7 @@ def audit_fields(audit: Audit, tree: CgroupTree, labels: Mapping[str, str]) -> d
         "assumptions": list(audit.notes),
         "cgroupVersion": tree.version,
         "memoryRecursiveprot": tree.recursive,
-        "findings": [
-            {
-                **document.pick(
-                    finding, "code severity path file expected actual ancestor message"
-                ),
-                "clearedBy": finding.cleared_by,
-                "duplicateOf": None if finding is main else main.code,
-                "next": advice_fields(finding.advice),
-            }
-            for main in audit.findings
-            for finding in (main, *main.symptoms)  # Scripts look findings up by cgroup and file.
-        ],
+        "findings": list(finding_entries(audit.findings, _FINDING_FIELDS)),
         "containers": [
             {"name": labels.get(item.path), **document.pick(item, "path usage min low high max")}
             for item in audit.containers

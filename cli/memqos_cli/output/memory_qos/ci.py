@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
+from collections.abc import Collection
 from hashlib import sha256
 from typing import Any
 from urllib.parse import quote
@@ -12,7 +13,7 @@ from xml.etree import ElementTree as ET
 from memqos import __version__
 from memqos.adapters.package_data import CodeText, code_texts
 from memqos.adapters.source_map import Location, SourceMap
-from memqos.memory_qos import Finding, Plan, Severity
+from memqos.memory_qos import Finding, Plan, Severity, failing_findings
 from memqos_cli.output.results import advice_text
 from memqos_cli.output.terminal import printable, utc
 
@@ -22,7 +23,13 @@ _SARIF_LEVELS = {Severity.INFO: "note", Severity.WARNING: "warning", Severity.ER
 _GITHUB_LEVELS = {Severity.INFO: "notice", Severity.WARNING: "warning", Severity.ERROR: "error"}
 
 
-def render(plan: Plan, sources: SourceMap, output: str, times: tuple[float, float]) -> str:
+def render(
+    plan: Plan,
+    sources: SourceMap,
+    output: str,
+    times: tuple[float, float],
+    fail_on: Collection[str],
+) -> str:
     """Render the findings as ``junit``, ``sarif`` or ``github``.
 
     Args:
@@ -30,14 +37,17 @@ def render(plan: Plan, sources: SourceMap, output: str, times: tuple[float, floa
         sources: Locates findings in the input files.
         output: The format.
         times: When the run began and ended, in seconds since the epoch.
+        fail_on: The codes and severities that fail the command.
     """
     if output == "junit":
-        return _junit(plan, sources, times)
+        return _junit(plan, sources, times, fail_on)
     return {"sarif": _sarif, "github": _github}[output](plan, sources)
 
 
-def _junit(plan: Plan, sources: SourceMap, times: tuple[float, float]) -> str:
-    """Format a test case for the node and for each pod. Errors and warnings fail a case.
+def _junit(
+    plan: Plan, sources: SourceMap, times: tuple[float, float], fail_on: Collection[str]
+) -> str:
+    """Format a test case for the node and for each pod. A case fails if it fails the command.
 
     GitLab reads `file` and `time` from each case; Jenkins reads `timestamp` and `hostname` from
     the suite. GitLab adds up the times, so only the node's case carries the run time.
@@ -52,8 +62,8 @@ def _junit(plan: Plan, sources: SourceMap, times: tuple[float, float]) -> str:
     failing = {
         name: [
             item
-            for severity in (Severity.ERROR, Severity.WARNING)
-            for item in findings
+            for severity in reversed(Severity)
+            for item in failing_findings(findings, fail_on)
             if item.severity is severity
         ]
         for name, findings in cases.items()
@@ -89,8 +99,8 @@ def _junit(plan: Plan, sources: SourceMap, times: tuple[float, float]) -> str:
                 message=printable(failing[name][0].message),
             )
             failure.text = _lines(failing[name], sources)
-        elif findings:
-            ET.SubElement(case, "system-out").text = _lines(findings, sources)
+        if others := [item for item in findings if item not in failing[name]]:
+            ET.SubElement(case, "system-out").text = _lines(others, sources)
     root = ET.Element("testsuites", tests=str(len(cases)), failures=failures, errors="0")
     root.append(suite)
     ET.indent(root)

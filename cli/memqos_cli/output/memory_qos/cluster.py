@@ -23,8 +23,8 @@ from memqos.memory_qos import (
 )
 from memqos.results import MissingInput
 from memqos_cli.output.document import pick
-from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, symptoms_text
-from memqos_cli.output.results import advice_fields, advice_text, skipped_fields, skipped_text
+from memqos_cli.output.memory_qos.findings import ALWAYS_SHOWN, finding_entries, symptoms_text
+from memqos_cli.output.results import advice_text, skipped_fields, skipped_text
 from memqos_cli.output.screen import finding_block, paragraph, sections, summary_line, verdict_line
 from memqos_cli.output.terminal import table
 
@@ -63,12 +63,9 @@ def status_fields(status: ClusterStatus) -> dict[str, Any]:
         "status": status.health,
         "nodes": [_node_fields(node) for node in status.nodes],
         "findings": [
-            {
-                **pick(group, "workload nodes pods"),
-                **pick(group.example, "container code severity message"),
-                "next": advice_fields(group.example.advice),
-            }
+            {**pick(group, "workload nodes pods"), **entry}
             for group in status.findings
+            for entry in finding_entries([group.example], "container code severity message")
         ],
         "differences": [pick(item, "setting value common nodes") for item in status.differences],
         "assumptions": status.assumptions,
@@ -268,7 +265,7 @@ def _node_fields(status: NodeStatus) -> dict[str, Any]:
         **_state_fields(status.settings, status.protection),
         "proposed": proposed,
         "skippedChecks": skipped_fields(status.skipped, _HINTS),
-        "findings": dict(Counter(finding.code for finding in status.findings)),
+        "findings": dict(Counter(code for item in status.findings for code in item.codes)),
     }
 
 

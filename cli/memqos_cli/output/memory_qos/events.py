@@ -25,11 +25,11 @@ from memqos_cli.output.memory_qos.comparison import (
     comparison_text,
     window_fields,
 )
-from memqos_cli.output.memory_qos.findings import FindingsView
+from memqos_cli.output.memory_qos.findings import FindingsView, finding_entries
 from memqos_cli.output.memory_qos.labels import DisplayName, row_name
 from memqos_cli.output.prometheus import gauge
 from memqos_cli.output.prometheus import render as render_metrics
-from memqos_cli.output.results import HINTS, advice_fields, skipped_fields, skipped_text
+from memqos_cli.output.results import HINTS, skipped_fields, skipped_text
 from memqos_cli.output.screen import paragraph, sections, verdict_line
 from memqos_cli.output.terminal import table
 
@@ -75,9 +75,9 @@ def render(report: EventReport, output: str, *, stream: bool) -> str:
     if output in ("text", "wide"):
         screen = _text(report, skipped_text(skipped, hints), wide=output == "wide")
         return f"{screen}\n" if stream else screen
-    by_path: dict[str, list[Finding]] = {}
-    for finding in report.findings:
-        by_path.setdefault(finding.path or "", []).append(finding)
+    by_path: dict[str, list[dict[str, Any]]] = {}
+    for entry in finding_entries(report.findings, "path code severity message"):
+        by_path.setdefault(entry.pop("path"), []).append(entry)
     fields = {
         "intervalSeconds": report.interval_seconds,
         **window_fields(measurement.window),
@@ -93,7 +93,7 @@ def render(report: EventReport, output: str, *, stream: bool) -> str:
     return f"---\n{text}" if stream else text
 
 
-def _fields(path: str, delta: EventDelta, findings: list[Finding]) -> dict[str, Any]:
+def _fields(path: str, delta: EventDelta, findings: list[dict[str, Any]]) -> dict[str, Any]:
     return {
         "path": path,
         **document.pick(delta, "state events local"),
@@ -101,17 +101,7 @@ def _fields(path: str, delta: EventDelta, findings: list[Finding]) -> dict[str, 
         "stallFullMicroseconds": delta.stall_full_us,
         "pressure": _pressure(delta.pressure),
         **document.pick(delta, "stall_percent usage usage_change"),
-        "findings": [
-            {
-                **document.pick(item, "code severity message"),
-                "symptoms": [
-                    document.pick(symptom, "code severity message path")
-                    for symptom in item.symptoms
-                ],
-                "next": advice_fields(item.advice),
-            }
-            for item in findings
-        ],
+        "findings": findings,
     }
 
 

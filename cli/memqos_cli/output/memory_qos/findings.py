@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any
 
 from attrs import field, frozen
 
 from memqos._util import counted
 from memqos.memory_qos import Finding, FindingCode, Severity, failing_findings
+from memqos_cli.output.document import pick
 from memqos_cli.output.memory_qos.labels import DisplayName, short_path, short_text
-from memqos_cli.output.results import advice_text
+from memqos_cli.output.results import advice_fields, advice_text
 from memqos_cli.output.screen import finding_block, paragraph, sections, summary_line, verdict_line
 from memqos_cli.output.terminal import is_verbose
 
@@ -123,6 +125,20 @@ class FindingsView:
         if self.wide:
             return finding.path
         return str(self.names.get(finding.path) or short_path(finding.path))
+
+
+def finding_entries(findings: Iterable[Finding], names: str) -> Iterator[dict[str, Any]]:
+    """Convert findings to JSON, with the attributes in `names`.
+
+    Scripts look findings up by code, so each symptom has its own entry, marked as a duplicate.
+    """
+    for main in findings:
+        for finding in (main, *main.symptoms):
+            yield {
+                **pick(finding, names),
+                "duplicateOf": None if finding is main else main.code,
+                "next": advice_fields(finding.advice),
+            }
 
 
 def symptoms_text(finding: Finding) -> str:

@@ -12,7 +12,11 @@ from memqos_cli.output.prometheus import counter, gauge, render
 def audit_metrics(audit: Audit, tree: CgroupTree) -> str:
     """Return the finding counts of an audit and the event counters of its tree."""
     counts = Counter(
-        (str(code), str(finding.severity)) for finding in audit.findings for code in finding.codes
+        labels
+        for finding in audit.findings
+        for labels in {
+            (str(item.code), str(item.severity)) for item in (finding, *finding.symptoms)
+        }
     )
     throttled = throttled_pods(tree)
     metrics = [

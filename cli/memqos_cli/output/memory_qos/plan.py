@@ -14,10 +14,10 @@ from memqos.manifests.pod import QOSClass
 from memqos.memory_qos import Finding, Plan, PlanChange, PlannedCgroup, When, describe_event
 from memqos.results import MissingInput
 from memqos_cli.output import document
-from memqos_cli.output.memory_qos.findings import FindingsView
+from memqos_cli.output.memory_qos.findings import FindingsView, finding_entries
 from memqos_cli.output.memory_qos.labels import value_cell
 from memqos_cli.output.memory_qos.state import state_fields, state_text
-from memqos_cli.output.results import HINTS, advice_fields, skipped_fields, skipped_text
+from memqos_cli.output.results import HINTS, skipped_fields, skipped_text
 from memqos_cli.output.screen import file_location, paragraph, sections
 from memqos_cli.output.terminal import printable, table
 
@@ -59,14 +59,7 @@ def _fields(plan: Plan) -> dict[str, Any]:
             }
             for cgroup in plan.cgroups
         ],
-        "warnings": [
-            {
-                **document.pick(finding, _FINDING_FIELDS),
-                "symptoms": [document.pick(item, _FINDING_FIELDS) for item in finding.symptoms],
-                "next": advice_fields(finding.advice),
-            }
-            for finding in plan.findings
-        ],
+        "warnings": list(finding_entries(plan.findings, _FINDING_FIELDS)),
     }
     if plan.changes is not None:
         fields["changes"] = [
