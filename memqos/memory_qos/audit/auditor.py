@@ -40,6 +40,7 @@ from memqos.memory_qos.audit.value_checks import value_findings
 from memqos.memory_qos.audit.version_match import (
     count_mismatches,
     matches_better,
+    may_throttle_by_default,
     other_versions,
     possibly_stale,
 )
@@ -247,8 +248,15 @@ def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit
     """Audit again as other kubelet versions, and return the result with the fewest mismatches."""
     others = map(audit_with, other_versions(assumed.config, assumed.findings))
     better = [audit for audit in others if matches_better(audit.findings, assumed.findings)]
+    skipped = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
     if not better:
-        return assumed
+        if not may_throttle_by_default(assumed.config, assumed.findings):
+            return assumed
+        note = (
+            "the kubelet version is unknown; before 1.37, this configuration throttles by "
+            "default, so check the version before you reset memory.high"
+        )
+        return evolve(assumed, notes=(note, *assumed.notes), skipped=(skipped, *assumed.skipped))
     fewest = min(count_mismatches(audit.findings) for audit in better)
     matches = [audit for audit in better if count_mismatches(audit.findings) == fewest]
     versions = " or ".join(f"1.{audit.config.minor_version}" for audit in matches)
@@ -256,7 +264,6 @@ def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit
         f"the kubelet version is unknown; values that would be errors in "
         f"1.{assumed.config.minor_version} match {versions}"
     )
-    skipped = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
     audit = matches[0]
     warnings = possibly_stale(assumed.findings, audit.findings, versions)
     return evolve(

@@ -11,6 +11,8 @@ from memqos.memory_qos.advice import fix
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 from memqos.memory_qos.duplicates import expand_findings
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
+from memqos.memory_qos.hierarchy import identify
+from memqos.memory_qos.model import BURSTABLE
 from memqos.memory_qos.verdict import ACTIVE_STALE_CODES, STALE_CODES
 from memqos.versions import DEFAULT_KUBELET, VERIFIED_KUBELETS
 
@@ -68,6 +70,9 @@ def possibly_stale(
         for item in expand_findings(assumed)
         if item.code in ACTIVE_STALE_CODES and (item.path, item.file) not in reported
     ]
+    identities = identify(sorted(item.path or "/" for item in stale if item.file == "memory.min"))
+    if any(identity.role == BURSTABLE for identity in identities.values()):
+        return  # No configuration of the default version writes this, so it was not rolled back.
     files = ", ".join(sorted({item.file or "" for item in stale}))
     for finding in stale:
         yield evolve(
@@ -79,6 +84,15 @@ def possibly_stale(
             cleared_by=None,
             cause=("kubelet", "version"),
         )
+
+
+def may_throttle_by_default(config: MemoryQOSConfig, findings: Iterable[Finding]) -> bool:
+    """Return whether a memory.high that looks stale could come from an older default factor."""
+    has_stale_high = any(FindingCode.STALE_HIGH in finding.codes for finding in findings)
+    if not config.version_assumed or config.throttles or not has_stale_high:
+        return False
+    others = (resolve_config(config.kubelet, minor_version=minor) for minor in VERIFIED_KUBELETS)
+    return any(other.throttles and not other.errors for other in others)
 
 
 def count_mismatches(findings: Iterable[Finding]) -> int:

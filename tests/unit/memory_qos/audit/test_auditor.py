@@ -342,8 +342,26 @@ def burstable_tree(file: str, **pod_files: int) -> CgroupTree:
 
 
 @pytest.mark.parametrize("pods", [None, [pod("b", MIB)]])
-def test_values_of_another_version_are_one_warning_if_the_version_is_unknown(pods: Any) -> None:
+def test_values_that_only_an_older_version_writes_are_not_called_stale(pods: Any) -> None:
     audit = audit_cgroups(burstable_tree("min"), ON, pods=pods)
+
+    assert summarize(audit) == []
+    assert audit.skipped[0].needs == "kubelet-version"
+
+
+@pytest.mark.parametrize(("config", "is_uncertain"), [(ON, True), (KubeletConfig(), False)])
+def test_stale_high_needs_the_version_if_an_older_kubelet_would_throttle(
+    config: KubeletConfig, is_uncertain: bool
+) -> None:
+    audit = audit_cgroups(tree({f"/kubepods/burstable/podb/{ID}": {"high": MIB}}), config)
+
+    assert [item.code for item in audit.findings] == ["stale-high"]
+    assert (audit.skipped[0].needs == "kubelet-version") is is_uncertain
+
+
+def test_values_of_either_an_older_version_or_a_rollback_are_one_warning() -> None:
+    protected = {"current": MIB, "min": MIB}
+    audit = audit_cgroups(tree({"/kubepods": protected, "/kubepods/poda": protected}), ON)
 
     assert summarize(audit) == [POSSIBLE_ROLLBACK]
     assert "rollback in kubelet 1.37" in audit.findings[0].message
@@ -358,13 +376,13 @@ def test_version_that_ignores_the_policy_can_match() -> None:
 
     audit = audit_cgroups(burstable_tree("min"), config, pods=[pod("b", MIB)])
 
-    assert summarize(audit) == [("stale-protection-effective", "warning", "/kubepods/burstable")]
+    assert summarize(audit) == []
 
 
 def test_value_that_is_wrong_in_every_version_is_reported() -> None:
     audit = audit_cgroups(burstable_tree("min", max=9 * MIB), ON, pods=[pod("b", MIB)])
 
-    assert [item.file for item in audit.findings[1:]] == ["memory.max"]
+    assert [item.file for item in audit.findings] == ["memory.max"]
 
 
 @pytest.mark.parametrize(
