@@ -31,11 +31,13 @@ class SourceMap:
     Attributes:
         workloads: The workloads by ``Kind/namespace/name``, parsed with line numbers.
         config: The path of the kubelet configuration, or None.
+        config_by_code: The path of a different configuration, for findings with these codes.
         root: The directory that the paths in Helm and kustomize output are relative to.
     """
 
     workloads: Mapping[str, Workload]
     config: str | None = None
+    config_by_code: Mapping[str, str] = field(factory=dict)
     root: str = "."
     # The workloads of each source file that has been parsed.
     _cache: dict[str, list[Workload]] = field(factory=dict, init=False, repr=False, eq=False)
@@ -43,8 +45,9 @@ class SourceMap:
     def locate(self, finding: Finding) -> Location | None:
         """Return the line to change for a finding, or None if it is unknown."""
         fields = [name for edit in finding.advice.edits for name in edit.fields]
-        if finding.pod is None and self.config is not None:
-            return _locate_in_config(self.config, " ".join((finding.message, *fields)))
+        config = self.config_by_code.get(finding.code, self.config)
+        if finding.pod is None and config is not None:
+            return _locate_in_config(config, " ".join((finding.message, *fields)))
         # A pod-level finding points at the container that its fix changes.
         edited = re.match(r"containers\[(.+?)\]", next(iter(fields), ""))
         return self.locate_pod(finding.pod, finding.container or (edited[1] if edited else None))

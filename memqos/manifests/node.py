@@ -35,6 +35,7 @@ class NodeFacts:
         system: ``linux`` or ``windows``.
         page_size: The page size in bytes.
         cgroup_version: 1 or 2.
+        is_assumed: Whether this is one of several Node objects, none of which was selected.
     """
 
     name: str | None = None
@@ -49,6 +50,7 @@ class NodeFacts:
     system: str | None = None
     page_size: int = 4096
     cgroup_version: int = 2
+    is_assumed: bool = False
 
     def __attrs_post_init__(self) -> None:
         for name in ("name", "kernel", "kubelet_version", "runtime", "system"):
@@ -132,6 +134,9 @@ def resolve_node(
 ) -> tuple[NodeFacts, tuple[str, ...]]:
     """Select a Node object, and combine it with the other sources of facts.
 
+    If several nodes match, the largest Linux node is assumed, so that a pod is too large only if
+    it exceeds that node.
+
     Args:
         nodes: The Node objects to select from.
         overrides: The facts with the highest precedence. Their name selects the Node object.
@@ -145,9 +150,13 @@ def resolve_node(
         InputError: No Node object has the name, or the node runs Windows.
     """
     nodes = select_nodes(nodes, name=overrides.name, pod_node=pod_node)
-    facts = merge_node_facts(detected or NodeFacts(), *nodes[:1], overrides)
+    detected = detected or NodeFacts()
+    nodes = select_nodes(nodes, pod_node=detected.name)
+    nodes = sorted(nodes, key=lambda node: (node.system == "windows", -(node.capacity_bytes or 0)))
+    facts = merge_node_facts(detected, *nodes[:1], overrides)
     if len(nodes) > 1:
-        return facts, (f"using the first of {len(nodes)} nodes ({nodes[0].name or 'unnamed'})",)
+        note = f"using the largest of {len(nodes)} nodes ({nodes[0].name or 'unnamed'})"
+        return evolve(facts, is_assumed=overrides.name is None), (note,)
     return facts, ()
 
 

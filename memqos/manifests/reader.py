@@ -30,6 +30,7 @@ from memqos.manifests.objects import APIObject, iterate_objects
 from memqos.manifests.pod import NO_RESOURCES, Pod, Resources
 from memqos.manifests.pod_spec import NULL_AMOUNT_HINT, namespace_of
 from memqos.manifests.workload import Workload, parse_workload, split_custom_resource
+from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import DEFAULT_KUBELET
 
 
@@ -227,6 +228,15 @@ class ManifestReader:
                 "one; select one node"
             )
         yield from self._admission_notes()
+
+    def skipped_checks(self) -> Iterator[SkippedCheck]:
+        """Name the input that may define pods, but is missing from `workloads`."""
+        if self._duplicates:
+            yield SkippedCheck("duplicate-objects", MissingInput.RENDERED_MANIFESTS)
+        if self.kustomizations:
+            yield SkippedCheck("kustomizations", MissingInput.RENDERED_MANIFESTS)
+        if self.unknown_kinds:
+            yield SkippedCheck("unknown-kinds", MissingInput.GENERATED_PODS)
 
     def _add_object(self, item: APIObject, source: str, document: Document) -> None:
         if templates := split_custom_resource(item):

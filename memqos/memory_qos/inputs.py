@@ -13,6 +13,7 @@ from memqos.kubelet.loader import parse_kubelet
 from memqos.manifests import ManifestReader, Manifests, NodeFacts, replicate
 from memqos.manifests.node import resolve_node
 from memqos.manifests.pod import Pod
+from memqos.results import SkippedCheck
 
 
 #: A kubelet configuration: parsed, as YAML or JSON text, or as a mapping of fields.
@@ -40,6 +41,7 @@ class PlanInputs(NamedTuple):
     node: NodeFacts
     notes: tuple[str, ...] = ()
     has_manifests: bool = False
+    skipped: tuple[SkippedCheck, ...] = ()
 
 
 def pods_to_plan(
@@ -60,7 +62,13 @@ def pods_to_plan(
         node = evolve(node, kubelet_version=f"v1.{minor_version}")
     active = tuple(replicate(list(parsed.workloads(node))))
     node = evolve(node, name=node.name or parsed.pod_node)
-    return PlanInputs(active, node, (*notes, *parsed.notes()), has_manifests=True)
+    return PlanInputs(
+        active,
+        node,
+        (*notes, *parsed.notes()),
+        has_manifests=True,
+        skipped=tuple(parsed.skipped_checks()),
+    )
 
 
 def pods_to_audit(pods: PodsInput) -> tuple[Pod, ...]:

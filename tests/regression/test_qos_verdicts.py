@@ -527,3 +527,62 @@ def test_junit_failures_agree_with_the_exit_code(fail_on: str, failures: int) ->
 
     assert result.code == result.out.count("<failure ") == failures
     assert "min-equals-max" in result.out
+
+
+def node_object(name: str, memory: str, system: str = "linux") -> Any:
+    status = {"capacity": {"memory": memory}, "nodeInfo": {"operatingSystem": system}}
+    return {"kind": "Node", "metadata": {"name": name}, "status": status}
+
+
+def skipped(result: CommandResult) -> list[str]:
+    return [item["check"] for item in result.json["skippedChecks"]]
+
+
+@pytest.mark.parametrize("first", [node_object("a", "1Gi"), node_object("a", "64Gi", "windows")])
+def test_pod_that_fits_one_of_several_nodes_passes(first: Any) -> None:
+    objects = [first, node_object("b", "8Gi"), workload()]
+
+    result = plan(TIERED, objects)
+
+    assert (result.code, result.json["node"]) == (0, "b")
+    assert "other-nodes" in skipped(result)
+    assert "other-nodes" not in skipped(plan(TIERED, objects, "--node=b"))
+
+
+def test_audit_does_not_guess_among_several_nodes(tmp_path: Path) -> None:
+    tree = write_tree(tmp_path / "tree", {"/kubepods": {"memory.min": str(2 << 30)}})
+    Path("nodes.json").write_bytes(pod_list(node_object("a", "1Gi"), node_object("b", "8Gi")))
+
+    assert audit(tree, "--node-file=nodes.json").code == 3
+    assert audit(tree, "--node-file=nodes.json", "--node=b").code == 0
+
+
+@pytest.mark.parametrize(
+    ("unchecked", "check"),
+    [
+        (workload(resources=GUARANTEED), "duplicate-objects"),
+        ({"apiVersion": "helm.toolkit.fluxcd.io/v2", "kind": "HelmRelease"}, "unknown-kinds"),
+    ],
+)
+def test_unchecked_object_is_listed_as_skipped(unchecked: Any, check: str) -> None:
+    assert skipped(plan({}, [unchecked, workload()], "--capacity=8Gi")) == [check]
+
+
+def test_plan_without_a_configuration_lists_kubelet_startup_as_skipped() -> None:
+    result = memqos("plan-cgroups", "-", "-o", "json", stdin=pod_list(workload()))
+
+    assert "kubelet-startup" in skipped(result)
+
+
+def test_change_that_stops_allowing_unknown_swap_is_listed_as_skipped() -> None:
+    Path("next.yaml").write_text("kind: KubeletConfiguration\n")
+
+    assert "swap-refused" in skipped(plan(SWAP, None, "--diff=next.yaml"))
+
+
+def test_error_in_the_current_configuration_is_not_located_in_the_proposed_one() -> None:
+    Path("next.yaml").write_text("kind: KubeletConfiguration\n")
+
+    result = plan({"memoryThrottlingFactor": 90}, None, "--diff=next.yaml", output="github")
+
+    assert result.out.startswith("::error file=kubelet.json,")

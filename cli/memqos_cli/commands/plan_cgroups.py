@@ -187,6 +187,7 @@ def command(
     driver = None if cgroup_driver is None else Driver(cgroup_driver)
     make_plan = partial(plan_cgroups, driver=driver, colocated=replicas)
     plan = make_plan(current, facts, pods)
+    current_errors = _error_files(plan, kubelet_config)
     if diff is not None or diff_version is not None:
         plan = compare_plans(plan, make_plan(proposed, facts, pods, kubelet_version=diff_version))
     manifest_notes = list(reader.notes()) if filenames else []
@@ -199,12 +200,17 @@ def command(
     suppressions = load_suppressions(pods, baseline, no_ignores=no_ignores)
     active, suppressed = apply_suppressions(plan.findings, suppressions)
     report_suppressed(suppressed)
-    plan = evolve(plan, findings=active)
+    plan = evolve(plan, findings=active, skipped=(*plan.skipped, *reader.skipped_checks()))
     failures = failing_findings(plan.findings, fail_on)
 
     # Locating a finding reads the configuration again, which is not possible with a pipe.
     config_files = filter(os.path.isfile, [diff] if diff else kubelet_config)
-    sources = SourceMap(workloads=workloads, config=next(config_files, None), root=source_dir)
+    sources = SourceMap(
+        workloads=workloads,
+        config=next(config_files, None),
+        config_by_code=current_errors,
+        root=source_dir,
+    )
     notes = []
     if output in CI_FORMATS:
         from memqos_cli.output.memory_qos import ci  # noqa: PLC0415 - slow to import
@@ -222,6 +228,14 @@ def command(
     for text in dict.fromkeys(notes):
         note(text)
     context.exit(FAIL if failures else OK)
+
+
+def _error_files(plan: Plan, paths: tuple[str, ...]) -> dict[str, str]:
+    """Map the errors of a rejected configuration to its file, so that --diff is not blamed."""
+    path = next(filter(os.path.isfile, paths), None)
+    if path is None or plan.has_values:
+        return {}
+    return {finding.code: path for finding in plan.findings}
 
 
 def _version_notes(plan: Plan, options: NodeOptions) -> Iterator[str]:

@@ -55,7 +55,7 @@ from memqos.memory_qos.plan.planner import validate_and_calculate
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.protection import EffectiveProtection
 from memqos.memory_qos.verdict import failing_findings
-from memqos.results import MissingInput, SkippedCheck
+from memqos.results import MissingInput, MissingInputError, SkippedCheck
 
 
 _GATE_OFF = KubeletConfig(feature_gates={"MemoryQoS": False})
@@ -189,6 +189,7 @@ def audit_cgroups(
     Raises:
         InputError: An input is malformed, the tree starts at kubepods, or the kubelet version is
             not supported.
+        MissingInputError: The node is only one of several candidates.
         TypeError: An argument has the wrong type.
 
     Example:
@@ -206,6 +207,10 @@ def audit_cgroups(
     if node is None:
         node = NodeFacts(page_size=tree.page_size or DEFAULT_PAGE_SIZE, swap_bytes=tree.swap_bytes)
     require_type(node, NodeFacts, "node")
+    if node.is_assumed:
+        raise MissingInputError(
+            MissingInput.NODE_NAME, "cannot tell which Node these cgroups belong to"
+        )
     has_config = kubelet is not None
     if kubelet is None:
         kubelet = _GATE_OFF if rollback else KubeletConfig()

@@ -72,7 +72,7 @@ def plan_cgroups(
     if driver not in (None, *Driver):
         raise InputError(f"driver must be one of {', '.join(Driver)}, not {driver!r}")
     requested_version = known_minor_version(kubelet_version)
-    active, node, notes, has_manifests = pods_to_plan(
+    active, node, notes, has_manifests, skipped = pods_to_plan(
         pods, node, requested_version, replicas=colocated
     )
     if node.system == "windows":
@@ -92,6 +92,7 @@ def plan_cgroups(
         plan,
         findings=findings,
         pods=active,
+        skipped=(*plan.skipped, *skipped),
         version_assumed=config.version_assumed,
         notes=(*kubelet.notes, *notes),
     )
@@ -181,6 +182,10 @@ def _check_pods(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
 
 def _skipped_checks(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -> Iterator[SkippedCheck]:
     config, node = plan.config, plan.node
+    if node.is_assumed:
+        yield SkippedCheck("other-nodes", MissingInput.NODE_NAME)
+    if config.kubelet.is_partial:
+        yield SkippedCheck("kubelet-startup", MissingInput.KUBELET_CONFIG)
     if not pods:
         yield SkippedCheck("pod-values", MissingInput.PODS)
     if node.capacity_bytes is None:
@@ -239,6 +244,10 @@ def compare_plans(current: Plan, proposed: Plan) -> Plan:
         others = [item for item in proposed.findings if item.code is not FindingCode.SWAP_REFUSED]
         swap = swap_rejection(proposed, may_have_flag=False)
         proposed = evolve(proposed, findings=(*swap, *others))
+        unknown_swap = SkippedCheck(SWAP_CHECK, MissingInput.SWAP_CAPACITY)
+        may_fail = proposed.config.kubelet.fail_swap_on and proposed.node.swap_bytes is None
+        if may_fail and unknown_swap not in proposed.skipped:
+            proposed = evolve(proposed, skipped=(*proposed.skipped, unknown_swap))
     changes = changes_between(current, proposed)
     findings = (*change_findings(current, proposed, changes), *proposed.findings)
     return evolve(proposed, changes=changes, findings=findings)

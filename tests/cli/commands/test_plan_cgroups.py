@@ -1024,7 +1024,7 @@ def test_capacity_overrides_node_file_which_overrides_manifests(write: Any) -> N
 
     assert in_stream.json["nodeAllocatableBytes"] == 8 * GIB
     assert from_file.json["nodeAllocatableBytes"] == 16 * GIB
-    assert "using the first of 2 nodes (n1)" in from_file.err
+    assert "using the largest of 2 nodes (n1)" in from_file.err
     assert files(from_file)["container:Pod/default/p/c"]["memory.swap.max"] == "0"
     assert codes(from_file) == ["kernel-livelock"]
     assert overridden.json["nodeAllocatableBytes"] == 4 * GIB

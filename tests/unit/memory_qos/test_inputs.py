@@ -41,10 +41,10 @@ def test_plan_notes_a_misspelled_field() -> None:
     )
 
 
-def test_plan_with_two_nodes_uses_the_first_and_says_so() -> None:
+def test_plan_with_two_equal_nodes_uses_the_first_and_says_so() -> None:
     plan = plan_cgroups(CONFIG, pods=[POD, NODE, {**NODE, "metadata": {"name": "b"}}])
     assert plan.node.name == "a"
-    assert "using the first of 2 nodes (a)" in plan.notes
+    assert "using the largest of 2 nodes (a)" in plan.notes
 
 
 def test_plan_of_manifests_without_pods_needs_allow_empty() -> None:

@@ -41,6 +41,7 @@ def _fields(plan: Plan) -> dict[str, Any]:
     fields: dict[str, Any] = {
         "kubeletVersion": f"1.{config.minor_version}",
         "kubeletVersionAssumed": plan.version_assumed,
+        "node": plan.node.name,
         "state": state_fields(config, plan.node.cgroup_version) if plan.has_values else None,
         "skippedChecks": skipped_fields(plan.skipped, PLAN_HINTS),
         "memoryQoS": config.enabled,
