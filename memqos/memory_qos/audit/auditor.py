@@ -270,7 +270,7 @@ def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit
         f"1.{assumed.config.minor_version} match {versions}"
     )
     audit = matches[0]
-    warnings = possibly_stale(assumed.findings, audit.findings, versions)
+    warnings = possibly_stale(assumed.findings, audit.findings, versions, assumed.protected)
     return evolve(
         audit,
         findings=(*warnings, *audit.findings),

@@ -53,7 +53,7 @@ def matches_better(findings: Sequence[Finding], assumed: Sequence[Finding]) -> b
 
 
 def possibly_stale(
-    assumed: Sequence[Finding], matched: Sequence[Finding], versions: str
+    assumed: Sequence[Finding], matched: Sequence[Finding], versions: str, paths: Iterable[str]
 ) -> Iterator[Finding]:
     """Warn about values that are either stale or written by an older kubelet version.
 
@@ -63,6 +63,7 @@ def possibly_stale(
         assumed: The findings for the default kubelet version.
         matched: The findings for the version that matches the tree.
         versions: The matching versions, such as ``1.34 or 1.35``.
+        paths: The paths of all cgroups in the tree.
     """
     reported = _mismatches(matched)
     stale = [
@@ -70,8 +71,11 @@ def possibly_stale(
         for item in expand_findings(assumed)
         if item.code in ACTIVE_STALE_CODES and (item.path, item.file) not in reported
     ]
-    identities = identify(sorted(item.path or "/" for item in stale if item.file == "memory.min"))
-    if any(identity.role == BURSTABLE for identity in identities.values()):
+    identities = identify(sorted(paths))
+    roles = {
+        identities[item.path].role for item in stale if item.path and item.file == "memory.min"
+    }
+    if BURSTABLE in roles:
         return  # No configuration of the default version writes this, so it was not rolled back.
     files = ", ".join(sorted({item.file or "" for item in stale}))
     for finding in stale:

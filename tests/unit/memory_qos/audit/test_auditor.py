@@ -353,7 +353,9 @@ def test_values_that_only_an_older_version_writes_are_not_called_stale(pods: Any
 def test_stale_high_needs_the_version_if_an_older_kubelet_would_throttle(
     config: KubeletConfig, is_uncertain: bool
 ) -> None:
-    audit = audit_cgroups(tree({f"/kubepods/burstable/podb/{ID}": {"high": MIB}}), config)
+    cgroups = tree({"/kubepods": {}, "/kubepods/poda": {}, f"/kubepods/poda/{ID}": {"high": MIB}})
+
+    audit = audit_cgroups(cgroups, config)
 
     assert [item.code for item in audit.findings] == ["stale-high"]
     assert (audit.skipped[0].needs == "kubelet-version") is is_uncertain
