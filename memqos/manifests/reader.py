@@ -235,6 +235,9 @@ class ManifestReader:
             yield SkippedCheck("duplicate-objects", MissingInput.RENDERED_MANIFESTS)
         if self.kustomizations:
             yield SkippedCheck("kustomizations", MissingInput.RENDERED_MANIFESTS)
+        if self._node.name is None and self._controllers_of_bound_pods():
+            # A running pod can differ from its template, for example after a resize.
+            yield SkippedCheck("running-pods", MissingInput.NODE_NAME)
         if self.unknown_kinds:
             yield SkippedCheck("unknown-kinds", MissingInput.GENERATED_PODS)
 

@@ -586,3 +586,21 @@ def test_error_in_the_current_configuration_is_not_located_in_the_proposed_one()
     result = plan({"memoryThrottlingFactor": 90}, None, "--diff=next.yaml", output="github")
 
     assert result.out.startswith("::error file=kubelet.json,")
+
+
+def test_running_pod_that_its_controller_stands_for_is_listed_as_skipped() -> None:
+    pod = workload(name="web-0", nodeName="a")
+    pod["metadata"]["ownerReferences"] = [
+        {"kind": "StatefulSet", "name": "web", "controller": True}
+    ]
+    objects = [workload("StatefulSet"), pod]
+
+    assert "running-pods" in skipped(plan({}, objects))
+    assert "running-pods" not in skipped(plan({}, objects, "--node=a"))
+
+
+def test_node_without_pods_is_not_blamed_on_unrendered_manifests() -> None:
+    result = plan({}, [workload(nodeName="a")], "--node=b")
+
+    assert result.code == 3
+    assert "no pods on node b" in result.err

@@ -194,6 +194,8 @@ def command(
     if filenames and not allow_empty and plan.lacks_pods:
         for text in manifest_notes:
             note(text)
+        if reader.pod_nodes and facts.name not in (None, *reader.pod_nodes):
+            raise InputError(f"the manifests define no pods on node {facts.name}; check --node")
         raise InputError(_NO_PODS)
 
     plan = plan.without_pods(hidden_pods().names)

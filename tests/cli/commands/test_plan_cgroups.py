@@ -139,6 +139,14 @@ def options_of(inputs: Mapping[str, Any], write: Any) -> Iterator[str]:
 NOT_ADMITTED = ("pod-level-request-overrides", "unit-qos-pod-level")
 # kubelet rejects the configuration of these vectors.
 NOT_STARTED = ("allocatable-zero", "pod-level-gate-off")
+# These vectors have values, but fail the check. The swap vectors leave failSwapOn at its default.
+VECTOR_ERRORS = {
+    "tiny-container-floor-zero": ["limit-below-page"],
+    "unit-qos-aggregate-1.36": ["burstable-protection-void"],
+    "unit-swap-one-guaranteed-container": ["swap-refused"],
+    "unit-swap-critical": ["swap-refused"],
+    "unit-swap-noswap-default": ["swap-refused"],
+}
 
 
 @pytest.mark.parametrize(
@@ -150,8 +158,9 @@ def test_plan_matches_vector(case: Any, write: Any) -> None:
     if case["name"] in NOT_STARTED:
         assert (result.code, result.json["cgroups"]) == (1, [])
         return
-    has_errors = any(item["severity"] == "error" for item in result.json["warnings"])
-    assert result.code == int(has_errors)
+    errors = [item["code"] for item in result.json["warnings"] if item["severity"] == "error"]
+    assert errors == VECTOR_ERRORS.get(case["name"], [])
+    assert result.code == int(bool(errors))
     actual, expected = files(result), case["expect"]["cgroups"]
     for role, name in case.get("unasserted", []):
         actual.get(role, {}).pop(name, None)
