@@ -172,7 +172,7 @@ def command(
         replicas=replicas, strict=strict, validate=validate, lines=has_locations
     )
     documents = read_incrementally(filenames, reader, allow_empty=allow_empty)
-    for _ in progress(documents, "Reading manifests"):
+    for _ in progress(documents, "Reading manifests", waits=False):
         pass
     start_stage("Planning")
     facts = node.resolve(reader.nodes, pod_node=reader.pod_node)

@@ -1,14 +1,16 @@
 """Show a progress bar during slow commands, if standard error is a terminal.
 
 A timer signal draws the bar, so the library needs no callbacks. By default, the timer counts CPU
-time. This keeps the bar from overwriting a password prompt in ``sudo dmesg | memqos ...``.
+time. This keeps the bar from overwriting a prompt or typed text while memqos waits for input.
 """
 
 from __future__ import annotations
 
 import os
 import signal
+import stat
 import sys
+import termios
 from collections.abc import Iterable, Iterator, Sized
 from contextlib import contextmanager, suppress
 from time import monotonic
@@ -28,6 +30,7 @@ class _Bar:
     def __init__(self) -> None:
         self.is_enabled = False
         self.is_visible = False
+        self.timer = signal.ITIMER_VIRTUAL
         self.started_at = 0.0
         self.label = _DEFAULT_LABEL
         self.done = 0
@@ -37,6 +40,8 @@ class _Bar:
         """Select the ``signal.ITIMER_*`` timer that redraws the bar. None stops redrawing."""
         if not self.is_enabled:
             return
+        if timer is not None:
+            self.timer = timer
         delay = _REFRESH_SECONDS if self.is_visible else DELAY_SECONDS
         for candidate in (signal.ITIMER_REAL, signal.ITIMER_VIRTUAL):
             signal.setitimer(candidate, delay if candidate == timer else 0, _REFRESH_SECONDS)
@@ -57,8 +62,23 @@ class _Bar:
         """Replace the terminal's current line. Writes are unbuffered, for signal safety."""
         if line or self.is_visible:
             self.is_visible = bool(line)
-            with suppress(OSError):
-                os.write(sys.stderr.fileno(), f"{_ERASE_LINE}{line}".encode())
+            with suppress(OSError, termios.error):
+                terminal = sys.stderr.fileno()
+                if not _is_in_use(terminal):
+                    # A line that wraps cannot be erased.
+                    width = (os.get_terminal_size(terminal).columns or 80) - 1
+                    os.write(terminal, f"{_ERASE_LINE}{line[:width]}".encode())
+
+
+def _is_in_use(terminal: int) -> bool:
+    """Return whether a pager, a password prompt or another job is using the terminal."""
+    local_modes = termios.tcgetattr(terminal)[3]
+    if not local_modes & termios.ECHO:
+        return True
+    try:
+        return os.tcgetpgrp(terminal) != os.getpgrp()
+    except OSError:  # not the controlling terminal, so there is no job control
+        return False
 
 
 _bar = _Bar()
@@ -84,17 +104,32 @@ def start_stage(label: str, total: int | None = None, *, waits: bool = False) ->
     _bar.label = label
     _bar.done = 0
     _bar.total = total
-    if waits:
-        _bar.schedule(signal.ITIMER_REAL)
+    timer = signal.ITIMER_REAL if waits else signal.ITIMER_VIRTUAL
+    if timer != _bar.timer:
+        _bar.schedule(timer)
 
 
 def progress(
-    items: Iterable[_Item], label: str, length: int | None = None, *, immediately: bool = False
+    items: Iterable[_Item],
+    label: str,
+    length: int | None = None,
+    *,
+    waits: bool = True,
+    immediately: bool = False,
 ) -> Iterator[_Item]:
-    """Yield the items, and count them on the bar. `immediately` skips the delay."""
-    start_stage(label, len(items) if isinstance(items, Sized) else length)
+    """Yield the items, and count them on the bar.
+
+    Args:
+        items: The items to count.
+        label: The text before the bar.
+        length: The total, if `items` has no length.
+        waits: Whether to keep drawing while idle. Turn it off for input that a user may type.
+        immediately: Whether to skip the initial delay.
+    """
+    total = len(items) if isinstance(items, Sized) else length
+    start_stage(label, total, waits=immediately)
     for done, item in enumerate(items, start=1):
-        if done == 1:  # input has arrived, so any prompt has been answered
+        if waits and done == 1:  # input has arrived, so any prompt has been answered
             _bar.schedule(signal.ITIMER_REAL)
         yield item
         _bar.done = done
@@ -107,7 +142,18 @@ def erase_progress() -> None:
     """Erase the progress bar before other output. It reappears if the command stays busy."""
     _bar.schedule(None)
     _bar.show("")
-    _bar.schedule(signal.ITIMER_VIRTUAL)
+    _bar.schedule(_bar.timer)
+
+
+def make_room_for_output() -> None:
+    """Keep the bar from mixing with the next write to standard output."""
+    if not _bar.is_enabled:
+        return
+    if sys.stdout.isatty():
+        _bar.timer = signal.ITIMER_VIRTUAL  # do not draw in the middle of a blocked write
+        erase_progress()
+    elif not stat.S_ISREG(os.fstat(sys.stdout.fileno()).st_mode):
+        disable_progress()  # the pipe's reader may print at any time from now on
 
 
 def disable_progress() -> None:

@@ -15,7 +15,7 @@ from typing import TextIO
 
 import click
 
-from memqos_cli.output.progress import erase_progress
+from memqos_cli.output.progress import erase_progress, make_room_for_output
 
 
 #: Keys in ``click.Context.meta``, set by --quiet and --verbose.
@@ -100,7 +100,7 @@ def write(text: str) -> None:
 
 def write_bytes(data: bytes | memoryview) -> None:
     """Write binary data to standard output."""
-    erase_progress()
+    make_room_for_output()
     sys.stdout.flush()
     sys.stdout.buffer.write(data)
     sys.stdout.buffer.flush()

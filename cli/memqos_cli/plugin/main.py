@@ -12,7 +12,7 @@ from memqos.adapters.cluster.kubectl import Kubectl
 from memqos.adapters.process import exit_on_signals
 from memqos_cli.exit_codes import OK
 from memqos_cli.main import COMMANDS, cli
-from memqos_cli.output.progress import disable_progress
+from memqos_cli.output.progress import disable_progress, start_stage
 from memqos_cli.output.terminal import write
 from memqos_cli.plugin import status
 from memqos_cli.plugin.arguments import (
@@ -100,6 +100,7 @@ def _dispatch(words: list[str], name: str) -> int:
         disable_progress()
     with exit_on_signals(), TemporaryDirectory(prefix="memqos-") as directory:
         inputs, hidden_pods = fetch_inputs(command, arguments, Path(directory))
+        start_stage("Working")
         return invoke(cli, [command, *inputs, *options], name, hidden_pods)
 
 

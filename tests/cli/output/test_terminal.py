@@ -133,3 +133,57 @@ def test_error_keeps_a_long_path_on_one_line() -> None:
     path = "no-such-directory/" * 6 + "dmesg.txt"
     with on_terminal("-m", "memqos_cli", "explain-oom", path) as (_, screen):
         assert f"{path}:\n  No such file" in read(screen)
+
+
+def run_with_bar(statements: str, columns: int = 80) -> str:
+    """Run Python statements under a progress bar, and return what the terminal receives."""
+    script = f"""
+import fcntl, os, signal, termios, tty
+from memqos_cli.output.progress import progress, progress_bar, start_stage
+from memqos_cli.output.terminal import note, write
+
+def tick():
+    signal.raise_signal(signal.SIGALRM)
+
+with progress_bar():
+    {statements}
+"""
+    with on_terminal("-c", script, columns=columns) as (process, screen):
+        text = read(screen)
+        assert process.wait() == 0, text
+    return text
+
+
+FOREGROUND = "os.setsid(); fcntl.ioctl(2, termios.TIOCSCTTY, 0)"
+BACKGROUND = f"{FOREGROUND}; os.fork() and os._exit(bool(os.wait()[1])); os.setpgid(0, 0)"
+
+
+@pytest.mark.parametrize(
+    ("setup", "is_drawn"),
+    [
+        pytest.param(FOREGROUND, True, id="foreground"),
+        pytest.param(BACKGROUND, False, id="background"),
+        pytest.param("tty.setcbreak(2)", False, id="pager-or-password-prompt"),
+        pytest.param("os.dup2(os.pipe()[1], 1); write('row')", False, id="output-to-a-pipe"),
+        pytest.param("os.dup2(os.memfd_create(''), 1); write('row')", True, id="output-to-a-file"),
+    ],
+)
+def test_bar_is_drawn_only_if_nothing_else_uses_the_terminal(setup: str, is_drawn: bool) -> None:
+    assert (ERASE in run_with_bar(f"{setup}; tick()")) == is_drawn
+
+
+def test_bar_does_not_wrap_on_a_narrow_terminal() -> None:
+    assert max(map(len, run_with_bar("tick()", columns=20).split(ERASE))) == 19
+
+
+@pytest.mark.parametrize(
+    ("statements", "is_running"),
+    [
+        ("start_stage('Waiting', waits=True); note('started')", True),
+        ("start_stage('Waiting', waits=True); next(progress('ab', '', waits=False))", False),
+    ],
+)
+def test_bar_runs_while_idle_unless_input_may_be_typed(statements: str, is_running: bool) -> None:
+    text = run_with_bar(f"{statements}; print(signal.getitimer(signal.ITIMER_REAL)[0] > 0)")
+
+    assert f"{is_running}\n" in text
