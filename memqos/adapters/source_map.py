@@ -11,6 +11,7 @@ from attrs import field, frozen
 
 from memqos.adapters.fs.files import read_file
 from memqos.adapters.manifests import KUSTOMIZATIONS, read_manifests
+from memqos.adapters.node.kubelet_config import find_last_key, flag_name
 from memqos.errors import HostIOError, MemqosError
 from memqos.manifests import ManifestReader, Workload
 from memqos.manifests.pod import NO_RESOURCES
@@ -30,14 +31,14 @@ class SourceMap:
 
     Attributes:
         workloads: The workloads by ``Kind/namespace/name``, parsed with line numbers.
-        config: The path of the kubelet configuration, or None.
-        config_by_code: The path of a different configuration, for findings with these codes.
+        config: The text of each kubelet configuration file, in merge order.
+        config_by_code: The files of a different configuration, for findings with these codes.
         root: The directory that the paths in Helm and kustomize output are relative to.
     """
 
     workloads: Mapping[str, Workload]
-    config: str | None = None
-    config_by_code: Mapping[str, str] = field(factory=dict)
+    config: Mapping[str, str] = field(factory=dict)
+    config_by_code: Mapping[str, Mapping[str, str]] = field(factory=dict)
     root: str = "."
     # The workloads of each source file that has been parsed.
     _cache: dict[str, list[Workload]] = field(factory=dict, init=False, repr=False, eq=False)
@@ -46,8 +47,8 @@ class SourceMap:
         """Return the line to change for a finding, or None if it is unknown."""
         fields = [name for edit in finding.advice.edits for name in edit.fields]
         config = self.config_by_code.get(finding.code, self.config)
-        if finding.pod is None and config is not None:
-            return _locate_in_config(config, " ".join((finding.message, *fields)))
+        if finding.pod is None and config:
+            return _locate_in_config(config, " ".join((*fields, finding.message)))
         # A pod-level finding points at the container that its fix changes.
         edited = re.match(r"containers\[(.+?)\]", next(iter(fields), ""))
         return self.locate_pod(finding.pod, finding.container or (edited[1] if edited else None))
@@ -55,7 +56,7 @@ class SourceMap:
     def locate_pod(self, pod: str | None, container: str | None = None) -> Location | None:
         """Return where a pod or container is defined. If `pod` is None, locate the config."""
         if pod is None:
-            return None if self.config is None else Location(self.config, 1)
+            return Location(next(iter(self.config)), 1) if self.config else None
         workload = self.workloads.get(pod)
         if workload is None:
             return None
@@ -119,13 +120,12 @@ def _sets_resources(workload: Workload, container: str | None) -> bool:
     )
 
 
-def _locate_in_config(name: str, message: str) -> Location:
-    """Find the first config line that sets a field named in the message. Default to line 1."""
-    for number, line in enumerate(_read_or_empty(name).split("\n"), 1):
-        field = re.match(r'\s*"?(\w+)"?:', line)
-        if field and re.search(rf"\b{field[1]}\b", message):
-            return Location(name, number)
-    return Location(name, 1)
+def _locate_in_config(texts: Mapping[str, str], message: str) -> Location:
+    """Find the line that takes effect for a field named in the message. Default to line 1."""
+    for key in re.findall(r"\b[A-Z]?[a-z]+[A-Z]\w*", message):
+        if location := find_last_key(flag_name(key), texts) or find_last_key(key, texts):
+            return Location(*location)
+    return Location(next(iter(texts)), 1)
 
 
 def _locate_in_template(name: str, kind: str, container: str | None) -> Location:

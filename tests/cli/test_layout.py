@@ -189,3 +189,25 @@ def test_oom_config_finding_points_to_the_patch_that_sets_the_field(tmp_path: Pa
 
     assert locations(*command) == ["recordings/node-pressure.yaml:4"]
     assert locations(*command, "--config-patch", patch) == [f"{patch}:2"]
+
+
+@pytest.mark.parametrize("names", [["base", "conf.d"], ["base", "conf.d/10.conf"], ["conf.d"]])
+def test_plan_finding_points_to_the_drop_in_that_takes_effect(
+    names: list[str], tmp_path: Path
+) -> None:
+    header = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
+    (tmp_path / "base").write_text(f"{header}memoryThrottlingFactor: 0.9\n")
+    (tmp_path / "conf.d").mkdir()
+    (tmp_path / "conf.d/10.conf").write_text(
+        f"{header}memorySwap:\n  swapBehavior: NoSwap\nmemoryThrottlingFactor: 0.8\n"
+    )
+    options = [f"--kubelet-config={tmp_path / name}" for name in names]
+
+    assert locations("plan-cgroups", "ci/pods.yaml", *options) == [f"{tmp_path}/conf.d/10.conf:5"]
+
+
+def test_configuration_in_use_is_not_reported_as_ignored() -> None:
+    notes = memqos("plan-cgroups", "./ci", "--kubelet-config", "ci/kubelet-next.yaml").err
+
+    assert "ignored the kubelet configuration in ./ci/kubelet.yaml," in notes
+    assert "kubelet-next" not in notes

@@ -11,7 +11,7 @@ import click
 from attrs import evolve
 
 from memqos.adapters.manifests import read_incrementally
-from memqos.adapters.node.kubelet_config import read_kubelet_config
+from memqos.adapters.node.kubelet_config import read_config_texts, read_kubelet_config
 from memqos.adapters.source_map import SourceMap
 from memqos.errors import InputError
 from memqos.formats.api_fields import FieldValidation
@@ -190,6 +190,11 @@ def command(
     current_errors = _error_files(plan, kubelet_config)
     if diff is not None or diff_version is not None:
         plan = compare_plans(plan, make_plan(proposed, facts, pods, kubelet_version=diff_version))
+    # The configuration may be in the manifest directory. Then it is in use, not ignored.
+    in_use = {os.path.realpath(file) for file in (*kubelet_config, diff) if file}
+    reader.kubelet_config_files = {
+        file for file in reader.kubelet_config_files if os.path.realpath(file) not in in_use
+    }
     manifest_notes = list(reader.notes()) if filenames else []
     if filenames and not allow_empty and plan.lacks_pods:
         for text in manifest_notes:
@@ -205,11 +210,9 @@ def command(
     plan = evolve(plan, findings=active, skipped=(*plan.skipped, *reader.skipped_checks()))
     failures = failing_findings(plan.findings, fail_on)
 
-    # Locating a finding reads the configuration again, which is not possible with a pipe.
-    config_files = filter(os.path.isfile, [diff] if diff else kubelet_config)
     sources = SourceMap(
         workloads=workloads,
-        config=next(config_files, None),
+        config=read_config_texts([diff] if diff else kubelet_config),
         config_by_code=current_errors,
         root=source_dir,
     )
@@ -232,12 +235,11 @@ def command(
     context.exit(FAIL if failures else OK)
 
 
-def _error_files(plan: Plan, paths: tuple[str, ...]) -> dict[str, str]:
-    """Map the errors of a rejected configuration to its file, so that --diff is not blamed."""
-    path = next(filter(os.path.isfile, paths), None)
-    if path is None or plan.has_values:
+def _error_files(plan: Plan, paths: tuple[str, ...]) -> dict[str, dict[str, str]]:
+    """Map the errors of a rejected configuration to its files, so that --diff is not blamed."""
+    if plan.has_values or not (texts := read_config_texts(paths)):
         return {}
-    return {finding.code: path for finding in plan.findings}
+    return {finding.code: texts for finding in plan.findings}
 
 
 def _version_notes(plan: Plan, options: NodeOptions) -> Iterator[str]:

@@ -267,22 +267,20 @@ def locate_setting(keys: Iterable[str], names: Sequence[str], host: Host) -> str
     except MemqosError:  # a file changed after it was validated
         return None
     for key in keys:
-        flag = re.sub("([A-Z]+)", r"-\1", key).lower()
         # Flags override fields, and later files override earlier ones.
-        if location := _find_last_key(flag, texts):
-            return location
-        if key in flags:
+        flag = find_last_key(flag_name(key), texts)
+        if flag is None and key in flags:
             return "kubelet's flags"
-        if location := _find_last_key(key, texts):
-            return location
+        if location := flag or find_last_key(key, texts):
+            file, line = location
+            return f"{file}:{line}"
     return next(iter(texts), None)
 
 
 def _read_texts(names: Sequence[str], host: Host) -> tuple[dict[str, str], Mapping[str, Any]]:
     """Return the text of each configuration file, and the fields that a node's flags override."""
     if names:
-        files = (file for name in names for file in _files(name) if os.path.isfile(file))
-        return {file: read_input(file).decode("utf-8", "replace") for file in files}, {}
+        return read_config_texts(names), {}
     source, config = find_node_config(host) or ("", ConfigFragment())
     paths = list(config.node_files)
     if source.startswith(root := host.display("")):
@@ -290,12 +288,24 @@ def _read_texts(names: Sequence[str], host: Host) -> tuple[dict[str, str], Mappi
     return {host.display(path): host.find_text(path) for path in paths}, config.flags
 
 
-def _find_last_key(key: str, texts: Mapping[str, str]) -> str | None:
+def find_last_key(key: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
+    """Return the last file and line that set a field or flag, given the text of each file."""
     pattern = re.compile(rf"""\b{re.escape(key)}["']?[:= ]""")
     locations = [
-        f"{name}:{number}"
+        (name, number)
         for name, text in texts.items()
         for number, line in enumerate(text.split("\n"), start=1)
         if pattern.search(line.partition("#")[0])
     ]
     return locations[-1] if locations else None
+
+
+def flag_name(field: str) -> str:
+    """Return the flag of a KubeletConfiguration field, without its leading dashes."""
+    return re.sub("([A-Z]+)", r"-\1", field).lower()
+
+
+def read_config_texts(names: Iterable[str]) -> dict[str, str]:
+    """Read configuration files and drop-ins in merge order. Skip pipes, which can be read once."""
+    files = (file for name in names for file in _files(name) if os.path.isfile(file))
+    return {file: read_input(file).decode("utf-8", "replace") for file in files}
