@@ -211,3 +211,25 @@ def test_configuration_in_use_is_not_reported_as_ignored() -> None:
 
     assert "ignored the kubelet configuration in ./ci/kubelet.yaml," in notes
     assert "kubelet-next" not in notes
+
+
+@pytest.mark.parametrize("snapshot", ["worker-1/before.tar.gz", "worker-1/rebooted"])
+@pytest.mark.parametrize(
+    "command",
+    ["validate-checkpoint", "rebaseline-checkpoint", "derive-tolerance", "reserve-memory"],
+)
+def test_snapshot_argument_is_the_same_as_root(command: str, snapshot: str) -> None:
+    expected = memqos(command, "--root", snapshot)
+
+    result = memqos(command, snapshot)
+
+    assert (result.code, result.out) == (expected.code, expected.out.replace("--root ", ""))
+
+
+def test_snapshot_argument_and_pods_cannot_both_be_standard_input() -> None:
+    result = memqos(
+        "select-victim", "-", "-f", "-", stdin=Path("worker-1/after.tar.gz").read_bytes()
+    )
+
+    assert result.code == 2
+    assert "only one input can be '-'" in result.err

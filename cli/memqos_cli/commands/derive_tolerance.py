@@ -9,7 +9,7 @@ from memqos.adapters.node.memory import IOMEM, read_image, read_image_file
 from memqos.memory_manager import KernelImage
 from memqos.quantity import format_bytes
 from memqos_cli.exit_codes import FAIL, OK
-from memqos_cli.options.common import debug_option, file_option, output_option, root_option
+from memqos_cli.options.common import debug_option, file_option, output_option, snapshot_options
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.screen import paragraph, sections, verdict_line
@@ -17,7 +17,7 @@ from memqos_cli.output.terminal import note, table, write
 
 
 @click.command(cls=GroupedCommand)
-@root_option
+@snapshot_options
 @file_option("--iomem", help="Read this file instead of ROOT/proc/iomem.")
 @output_option("wide")
 @debug_option
@@ -27,6 +27,8 @@ def command(host: Host, iomem: str | None, output: str) -> None:
     The tolerance is the size of the kernel image plus a 64Mi safety margin, as KEP-6232 defines
     it. rebaseline-checkpoint accepts drift up to this size. Run as root: the kernel hides the
     addresses from other users.
+
+    SNAPSHOT is the same as --root. The default is the local node.
 
     Exits 1 if the tolerance cannot be calculated.
 

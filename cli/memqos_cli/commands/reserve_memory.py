@@ -81,6 +81,8 @@ def command(
     block the pod. With a new reservation, it assumes an empty node. CPUs and devices are not
     modeled.
 
+    SNAPSHOT is the same as --root. The default is the local node.
+
     Exits 1 if no valid reservation exists, or if the pod is rejected.
 
     \b

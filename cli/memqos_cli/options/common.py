@@ -135,7 +135,9 @@ def snapshot_options(command: Callable[..., None]) -> Callable[..., None]:
     def wrapper(*, snapshot: Host | None, host: Host, **options: Any) -> None:
         if snapshot is not None and host.root != "/":
             raise click.UsageError("--root and SNAPSHOT cannot be used together")
-        command(host=snapshot or host, **options)
+        host = snapshot or host
+        click.get_current_context().params["host"] = host  # for helpers such as require_one_stdin
+        command(host=host, **options)
 
     return wrapper
 

@@ -20,6 +20,7 @@ from memqos_cli.options.common import (
     kubelet_version_option,
     require_one_stdin,
     root_option,
+    snapshot_options,
 )
 from memqos_cli.output.results import HINTS
 from memqos_cli.output.terminal import note
@@ -114,7 +115,7 @@ checkpoint_options = combine(
 
 #: The options that select a machine and its memory reservations.
 reservation_options = combine(
-    root_option, kubelet_config_option, *_RESERVATIONS, _MACHINE_INFO, debug_option
+    snapshot_options, kubelet_config_option, *_RESERVATIONS, _MACHINE_INFO, debug_option
 )
 
 

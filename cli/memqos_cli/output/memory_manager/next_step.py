@@ -14,6 +14,7 @@ from attrs import evolve
 
 from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host
+from memqos.adapters.fs.roots import ARCHIVES, open_host
 from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.adapters.node.kubelet_config import find_node_config
 from memqos.adapters.node.kubelet_flags import read_recorded_root_dir
@@ -39,9 +40,17 @@ class CheckpointCommand(GroupedCommand):
     """A command that saves its raw arguments, so that a suggested command can repeat them."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Save the arguments, then parse them."""
+        """Save the arguments, then parse them. A snapshot passed as CHECKPOINT acts as --root."""
         ctx.meta["arguments"] = tuple(args)
-        return super().parse_args(ctx, args)
+        remaining = super().parse_args(ctx, args)
+        path = None if ctx.resilient_parsing else ctx.params["checkpoint"]
+        if path and _is_snapshot(path) and ctx.params["host"].root == "/":
+            ctx.params.update(checkpoint=None, host=open_host(path))
+        return remaining
+
+
+def _is_snapshot(path: str) -> bool:
+    return path.endswith(tuple(ARCHIVES)) or os.path.isdir(os.path.join(path, "sys"))
 
 
 def node_access(inputs: NodeInputs) -> NodeAccess:
