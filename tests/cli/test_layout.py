@@ -233,3 +233,12 @@ def test_snapshot_argument_and_pods_cannot_both_be_standard_input() -> None:
 
     assert result.code == 2
     assert "only one input can be '-'" in result.err
+
+
+@pytest.mark.parametrize(
+    ("pods", "is_missing"), [("recordings/pods.yaml", False), ("worker-1/pods.json", True)]
+)
+def test_replay_notes_a_victim_that_is_not_in_the_pod_list(pods: str, is_missing: bool) -> None:
+    text = memqos("replay-oom", "recordings/storm.jsonl.gz", "-f", pods).out
+
+    assert ("not in the pod list" in text) == is_missing

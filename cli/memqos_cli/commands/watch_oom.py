@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import sys
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any
@@ -229,6 +230,8 @@ def command(
     for text in watcher.startup_warnings():
         note(with_hint(text))
     outputs = destinations.open(context, clock.now_ns(), kill=kill)
+    if sys.stdout.isatty() and not kill:
+        _prepare_preview(outputs, host, once=once)
     if protect_self is None:
         protect_self = kill
     if protect_self and (problem := lock_memory()):
@@ -240,3 +243,12 @@ def command(
         reloads.append(partial(reload_preferences, watcher, guard_args.preferences))
     watch(watcher, clock, outputs, reloads=reloads, cycles=_ONCE_CYCLES if once else None)
     context.exit(outputs.report_verdict(_ONCE_CYCLES, kill=kill))  # only --once gets here
+
+
+def _prepare_preview(outputs: WatchOutputs, host: Host, *, once: bool) -> None:
+    """Show pod names in a dry run on a terminal, where reading them cannot delay a kill."""
+    from memqos.adapters.node.checkpoint_reader import read_pod_names  # noqa: PLC0415 - slow
+
+    outputs.pod_names = partial(read_pod_names, host)
+    if not once:
+        note("waiting for the OOM trigger (dry run); press Ctrl-C to stop")

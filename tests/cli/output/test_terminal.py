@@ -9,6 +9,7 @@ import sys
 import termios
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from pathlib import Path
 
 import pytest
 
@@ -187,3 +188,19 @@ def test_bar_runs_while_idle_unless_input_may_be_typed(statements: str, is_runni
     text = run_with_bar(f"{statements}; print(signal.getitimer(signal.ITIMER_REAL)[0] > 0)")
 
     assert f"{is_running}\n" in text
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [(["--trigger=true"], "would kill shop/report-worker-1 (score 45.9Mi)"), ([], "enable PSI")],
+)
+def test_watcher_dry_run_uses_pod_names_and_fits_80_columns(
+    options: list[str], expected: str, tmp_path: Path
+) -> None:
+    subprocess.run(["tar", "-xf", EXAMPLES / "worker-1/before.tar.gz"], cwd=tmp_path, check=True)
+    arguments = ["watch-oom", f"--root={tmp_path}", "--once", *options]
+    with on_terminal("-m", "memqos_cli", *arguments) as (_, screen):
+        text = read(screen)
+
+    assert expected in text
+    assert max(map(len, text.splitlines())) <= 80

@@ -17,6 +17,7 @@ from memqos.oom import (
     OOMClass,
     ReplaySummary,
     Step,
+    pod_uid,
     summarize,
 )
 from memqos_cli.output import document
@@ -157,8 +158,13 @@ def _replay_section(replay: Replay, pod_names: Mapping[str, str], *, is_wide: bo
     fired = [step for step in replay.steps if step.fired]
     errors = Counter(step.error for step in replay.steps if step.error)
     notes = [f"skipped {counted(count, 'sample')}: {error}" for error, count in errors.items()]
-    if not pod_names and not is_wide and any(step.victim for step in fired):
-        notes.append("a recording has only pod UIDs; pass a pod list with -f to show names")
+    uids = {pod_uid(step.victim.path) for step in fired if step.victim}
+    if not is_wide and any(uid and uid not in pod_names for uid in uids):
+        notes.append(
+            "a victim is not in the pod list; pass a list from the time of the recording"
+            if pod_names
+            else "a recording has only pod UIDs; pass a pod list with -f to show names"
+        )
     summary = replay.summary
     outcomes = ", ".join(f"{count} {name}" for name, count in summary.outcomes.items())
     # By default, show each combination of true clauses only once.

@@ -6,7 +6,7 @@ import errno
 import os
 import sys
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 
 from attrs import define, field
@@ -18,9 +18,10 @@ from memqos.adapters.oom.watcher import Observation
 from memqos.errors import HostIOError, MemqosError
 from memqos.oom import ActionOutcome, ActionRecord, Cycle, CycleOutcome, Sample
 from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
+from memqos_cli.output.oom.labels import cgroup_label, score_label
 from memqos_cli.output.prometheus import counter, render
 from memqos_cli.output.screen import verdict_line
-from memqos_cli.output.terminal import printable, write_nonblocking
+from memqos_cli.output.terminal import error_lines, printable, write_nonblocking
 
 
 def _zeros(names: Iterable[str]) -> Counter[str]:
@@ -100,6 +101,8 @@ class WatchOutputs:
         start_ns: The monotonic time of the first tick. Recorded times are relative to it.
         stdout_only: Whether standard output is the only output. If so, a closed pipe stops the
             watcher.
+        pod_names: Returns pod names by UID, to show in place of cgroup paths. None for a log,
+            which needs the exact paths.
     """
 
     start_ns: int
@@ -107,6 +110,7 @@ class WatchOutputs:
     actions: ActionLog | None = None
     textfile: str | None = None
     recorder: Recorder | None = None
+    pod_names: Callable[[], Mapping[str, str]] | None = None
     counters: Counters = field(factory=Counters)
     _next_textfile: float = 0
     _next_late_warning: float = 0
@@ -145,7 +149,8 @@ class WatchOutputs:
         if self.actions is not None:
             with self._warn_on_write_error("actions"):
                 self.actions.add(action)
-        self._print(f"{_format_action(action)}\n")
+        pod_names = self.pod_names() if self.pod_names else None
+        self._print(f"{_format_action(action, pod_names)}\n")
 
     def report_verdict(self, cycles: int, *, kill: bool) -> int:
         """Print the verdict for a run of `cycles` cycles, and return the exit code."""
@@ -211,15 +216,18 @@ class WatchOutputs:
 
 
 def announce(text: str) -> None:
-    """Write one line to standard error without blocking."""
+    """Write a message to standard error without blocking."""
     with suppress(OSError):
-        write_nonblocking(sys.stderr, f"memqos: {printable(text)}\n")
+        write_nonblocking(sys.stderr, error_lines(f"memqos: {text}"))
 
 
-def _format_action(action: ActionRecord) -> str:
+def _format_action(action: ActionRecord, pod_names: Mapping[str, str] | None) -> str:
     if action.path is None:
         return "trigger fired: no cgroup is eligible"
     victim = f"{printable(action.path)} (score {action.score:g})"
+    if pod_names is not None:
+        name = printable(cgroup_label(action.path, pod_names))
+        victim = f"{name} (score {score_label(action.score)})"
     verb = _VERBS.get(action.outcome)
     if verb is not None:
         return f"trigger fired: {verb} {victim}"
