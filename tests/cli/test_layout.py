@@ -4,13 +4,17 @@ import json
 import re
 import shutil
 import tarfile
+from contextlib import nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from memqos_cli.main import COMMANDS
+from memqos_cli.plugin.main import run_plugin
+from tests.support.cluster import TIERED, node_object, pod_object
 from tests.support.examples import EXAMPLES, STATIC_CONFIG
-from tests.support.program import memqos
+from tests.support.program import CommandResult, memqos
 
 
 NODE = "--root worker-1/before.tar.gz"
@@ -95,8 +99,42 @@ def test_every_command_with_a_verdict_is_covered() -> None:
 def test_screen_starts_with_the_exit_codes_verdict_and_fits_80_columns(
     command: str, verdict: str
 ) -> None:
-    result = memqos(*command.split())
+    check_layout(memqos(*command.split()), verdict)
 
+
+@pytest.mark.parametrize(
+    ("options", "config", "verdict"),
+    [
+        ("", {"maxPods": 110}, "OK"),
+        ("--fail-on warning", {"maxPods": 110}, "FAIL"),
+        ("--diff ci/kubelet-next.yaml --diff-version 1.38", {"maxPods": 110}, "OK"),
+        ("", None, "UNKNOWN"),
+    ],
+)
+def test_status_starts_with_the_exit_codes_verdict_and_fits_80_columns(
+    options: str,
+    config: object,
+    verdict: str,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    configz = {"worker-1": {"kubeletconfig": TIERED}, "worker-2": {"kubeletconfig": config}}
+    objects = {
+        "nodes": [node_object(name) for name in configz],
+        "pods": [pod_object("shop/web-a", "worker-1", "1Gi", "1Gi", "web")],
+    }
+    api = SimpleNamespace(
+        list=lambda resource, **_: objects[resource],
+        fetch_configz=lambda _names, **_: configz.items(),
+    )
+    monkeypatch.setattr("memqos_cli.plugin.status.open_proxy", lambda _: nullcontext(api))
+
+    code = run_plugin(["status", *options.split()])
+
+    check_layout(CommandResult(code, *capsys.readouterr()), verdict)
+
+
+def check_layout(result: CommandResult, verdict: str) -> None:
     lines = [line for line in result.out.splitlines() if not COMMAND_TO_COPY.match(line)]
     assert result.out.startswith(f"{verdict}: "), result
     assert result.code == {"OK": 0, "FAIL": 1, "UNKNOWN": 3}[verdict]

@@ -17,7 +17,7 @@ from pathlib import Path
 import click
 import pytest
 
-from memqos_cli.main import cli
+from memqos_cli.main import COMMANDS, cli
 from memqos_cli.run import run
 from tests.support.examples import EXAMPLES
 from tests.support.program import PROGRAM, memqos
@@ -36,6 +36,23 @@ TESTED_LANGUAGES = ("console", "python", "cel", "trigger", "ranking")
 UNTESTED_BLOCKS = {("docs/concepts.md", "text"): "formulas and a diagram, not commands"}
 #: Their commands build releases and run benchmarks, which takes too long for a test.
 DEVELOPER_PAGES = {"CONTRIBUTING.md", "benchmarks.md", "oom-watchers.md", "verification.md"}
+#: Values for the placeholders of the commands in prose.
+PLACEHOLDERS = {
+    "CAUSE": "bystander",
+    "CODE": "min-equals-max",
+    "COMMAND": "plan-cgroups",
+    "FILE": "kubelet.yaml",
+    "REASON": "total_differs",
+}
+#: The inputs that commands in prose get in place of the reader's node, from examples/worker-1.
+PROSE_INPUTS = {
+    "derive-tolerance": ["--root=before.tar.gz"],
+    "effective-protection": ["--root=before.tar.gz"],
+    "explain-oom": ["../dmesg.txt"],
+    "rebaseline-checkpoint": ["--root=rebooted"],
+    "validate-checkpoint": ["--root=before.tar.gz"],
+}
+DAEMONS = ("serve-metrics", "watch-oom")
 
 
 def page_id(page: Path) -> str:
@@ -113,6 +130,29 @@ def test_commands_named_in_prose_exist_with_their_options(page: Path) -> None:
             assert re.search(rf" {option}[ ,\n]", usage.out), f"{command} {option}"
 
 
+def commands_in_prose() -> list[str]:
+    """Return the inline commands of the README and the guides, without the program name."""
+    pages = [ROOT / "README.md", *ROOT.glob("docs/*.md"), *ROOT.glob("examples/*.md")]
+    text = "".join(page.read_text(encoding="utf-8") for page in pages)
+    pattern = rf"(?<!`)`(?:(?:sudo )?memqos\s|(?=(?:{'|'.join(COMMANDS)})\s-))([^`]+)`"
+    return sorted({" ".join(command.split()) for command in re.findall(pattern, text)})
+
+
+@pytest.mark.parametrize("command", commands_in_prose())
+def test_command_in_prose_runs_on_the_example_node(
+    command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(shutil.copytree(EXAMPLES / "worker-1", tmp_path / "worker-1"))
+    shutil.copy(EXAMPLES / "dmesg.txt", tmp_path)
+    name, *arguments = (PLACEHOLDERS.get(word, word) for word in shlex.split(command))
+    inputs = ["--help"] if name in DAEMONS else PROSE_INPUTS.get(name, [])
+
+    result = memqos(name, *inputs, *arguments)
+
+    only_names_an_option = "requires an argument" in result.err
+    assert only_names_an_option or (result.code == 0 and result.out), result.err
+
+
 @pytest.mark.parametrize("page", PAGES, ids=page_id)
 def test_make_targets_exist(page: Path) -> None:
     makefile = (ROOT / "Makefile").read_text(encoding="utf-8")
@@ -133,6 +173,12 @@ def test_options_named_in_prose_exist() -> None:
     for page in set(PAGES) - {ROOT / "CHANGELOG.md"}:
         named = re.findall(r"`(?:[a-z]+-[a-z]+ )?(--[a-z][a-z-]+)", page.read_text("utf-8"))
         assert set(named) <= options, page.name
+
+
+@pytest.mark.parametrize("page", PAGES, ids=page_id)
+def test_console_blocks_start_with_a_prompt(page: Path) -> None:
+    # check_screens would not see an indented block, or a command without its prompt.
+    assert [block for block in code_blocks(page, "console") if not block.startswith("$ ")] == []
 
 
 @pytest.mark.parametrize("page", PAGES, ids=page_id)
