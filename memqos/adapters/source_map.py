@@ -122,7 +122,8 @@ def _sets_resources(workload: Workload, container: str | None) -> bool:
 
 def _locate_in_config(texts: Mapping[str, str], message: str) -> Location:
     """Find the line that takes effect for a field named in the message. Default to line 1."""
-    for key in re.findall(r"\b[A-Z]?[a-z]+[A-Z]\w*", message):
+    keys = re.findall(r"\b[A-Z]?[a-z]+[A-Z]\w*", message)
+    for key in sorted(keys, key=lambda key: key == "featureGates"):  # the least specific goes last
         if location := find_last_key(flag_name(key), texts) or find_last_key(key, texts):
             return Location(*location)
     return Location(next(iter(texts)), 1)

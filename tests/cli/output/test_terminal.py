@@ -191,14 +191,19 @@ def test_bar_runs_while_idle_unless_input_may_be_typed(statements: str, is_runni
 
 
 @pytest.mark.parametrize(
-    ("options", "expected"),
-    [(["--trigger=true"], "would kill shop/report-worker-1 (score 45.9Mi)"), ([], "enable PSI")],
+    ("trigger", "expected"),
+    [
+        ("true", "would kill shop/report-worker-1 (score 45.9Mi)"),
+        ("qos_memory_full_avg10[System] > 5.0", "enable PSI"),
+    ],
 )
 def test_watcher_dry_run_uses_pod_names_and_fits_80_columns(
-    options: list[str], expected: str, tmp_path: Path
+    trigger: str, expected: str, tmp_path: Path
 ) -> None:
     subprocess.run(["tar", "-xf", EXAMPLES / "worker-1/before.tar.gz"], cwd=tmp_path, check=True)
-    arguments = ["watch-oom", f"--root={tmp_path}", "--once", *options]
+    config = tmp_path / "oom.yaml"
+    config.write_text(f"apiVersion: v1alpha1\nkind: OOMConfig\ntriggerExpression: '{trigger}'\n")
+    arguments = ["watch-oom", f"--root={tmp_path}", f"--config={config}", "--once"]
     with on_terminal("-m", "memqos_cli", *arguments) as (_, screen):
         text = read(screen)
 
