@@ -57,7 +57,7 @@ if TYPE_CHECKING:
         keep_reservation,
         reserve_memory,
     )
-    from memqos.memory_manager.remediation.steps import NodeAccess, main_command, plan_steps
+    from memqos.memory_manager.remediation.steps import NodeAccess, plan_steps
     from memqos.memory_manager.result import NodeDrift, ValidationResult
     from memqos.memory_manager.validate import (
         NothingCheckedError,
@@ -108,7 +108,6 @@ __all__ = [
     "explain_log",
     "forecast_reboot",
     "keep_reservation",
-    "main_command",
     "memory_loss_warnings",
     "node_result",
     "parse_iomem",
@@ -132,7 +131,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "config": "DriftAssumption",
             "admission": "parse_requests Admission admit_container",
             "allocation": "Allocation Holding summarize_allocation",
-            "remediation.steps": "NodeAccess main_command plan_steps",
+            "remediation.steps": "NodeAccess plan_steps",
             "fleet.report": "DriftReport report_drift",
             "fleet.results": "NodeFailure NodeResult node_result what_if",
             "iomem": "KernelImage parse_iomem",

@@ -29,8 +29,6 @@ class NodeAccess:
         is_local: Whether memqos is running on the node itself.
         needs_root: Whether changing the checkpoint requires root.
         recheck_helps: Whether running again as root on the node could provide more data.
-        program: The argument list that runs memqos.
-        options: The arguments that select this node's inputs.
     """
 
     name: str | None = None
@@ -40,16 +38,16 @@ class NodeAccess:
     is_local: bool = False
     needs_root: bool = True
     recheck_helps: bool = True
-    program: tuple[str, ...] = ("memqos",)
-    options: tuple[str, ...] = ()
 
 
-def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
+def plan_steps(remedy: Remedy, node: NodeAccess, command: Command | None = None) -> Advice:
     """Expand a remedy into the commands and edits that apply it.
 
     Args:
         remedy: The result of `advise`.
         node: The paths and privileges to use in commands.
+        command: The caller's own command that re-baselines the checkpoint or repeats the check.
+            Without it, that step has only a description.
 
     Returns:
         The steps in order, including any drain and restart, and their side effects.
@@ -57,10 +55,10 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
     if remedy.action is Action.NONE:
         return Advice(AdviceType.NO_ACTION, remedy.explanation)
     effects = remedy.side_effects
-    command = main_command(remedy, node)
     if remedy.action is Action.INVESTIGATE:
         summary = "Confirm the cause before you change the node."
-        steps = [Step("Run the check on the node as root.", command)] if command else []
+        recheck = Step("Run the check on the node as root.", command)
+        steps = [recheck] if remedy.needs_recheck and node.recheck_helps else []
     elif remedy.action is Action.CONFIGURE:
         summary = "Correct the kubelet configuration."
         steps = [_edit(remedy), _control("restart", node)]
@@ -86,30 +84,13 @@ def plan_steps(remedy: Remedy, node: NodeAccess) -> Advice:
     return Advice(remedy.type, summary, tuple(steps), effects)
 
 
-def main_command(remedy: Remedy, node: NodeAccess) -> Command | None:
-    """Return a remedy's main command, without the drain and restart steps.
-
-    Args:
-        remedy: The result of `advise`.
-        node: The paths and privileges to use in the command.
-
-    Returns:
-        The command, or None if the remedy has none, as with a configuration change.
-    """
-    if remedy.action is Action.RESET:
-        path = node.checkpoint
-        if remedy.state_file:
-            path = posixpath.join(posixpath.dirname(path), remedy.state_file)
-        if path.startswith("-"):
-            path = f"./{path}"
-        return Command(("mv", path, f"{path}.old"), node.needs_root)
-    if remedy.action is Action.REBASELINE:
-        tolerance = ("--drift-tolerance", remedy.tolerance) if remedy.tolerance else ()
-        argv = (*node.program, "rebaseline-checkpoint", *node.options, *tolerance, "--write")
-        return Command(argv, node.needs_root)
-    if remedy.needs_recheck and node.recheck_helps:
-        return Command((*node.program, "validate-checkpoint", *node.options), needs_root=True)
-    return None
+def _move_state_file(remedy: Remedy, node: NodeAccess) -> Command:
+    path = node.checkpoint
+    if remedy.state_file:
+        path = posixpath.join(posixpath.dirname(path), remedy.state_file)
+    if path.startswith("-"):
+        path = f"./{path}"
+    return Command(("mv", path, f"{path}.old"), node.needs_root)
 
 
 def _reset_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
@@ -119,7 +100,7 @@ def _reset_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:
     yield _control("stop", node)
     if remedy.fields:
         yield _edit(remedy)
-    yield Step("Move the state file aside.", main_command(remedy, node))
+    yield Step("Move the state file aside.", _move_state_file(remedy, node))
     yield _control("start", node)
     if remedy.needs_drain:
         yield Step("Uncordon the node.", Command(("kubectl", "uncordon", name)))

@@ -56,8 +56,7 @@ def _missing_cgroup(cgroup: AuditedCgroup) -> Finding:
     advice = fix("Start kubelet, which creates the cgroup.")
     if cgroup.pod is not None:
         command = Command(
-            ("kubectl", "get", "pods", "-A", "-o", "json"),
-            pipe_to=("memqos", "audit-cgroups", "-f", "-"),
+            ("kubectl", "get", "pods", "-A", "-o", "json"), output_file="current-pods.json"
         )
         advice = fix(
             "Audit again with a current pod list. If the cgroup is still missing, check the "

@@ -99,7 +99,7 @@ class Node:
             self.arguments[self.arguments.index("--no-memory-recursiveprot")] = (
                 "--memory-recursiveprot"
             )
-        elif command == "kubectl get pods -A -o json | memqos audit-cgroups -f -":
+        elif command == "kubectl get pods -A -o json > current-pods.json":
             self.pods = []  # the pod has terminated
         elif command.startswith("kubectl -n default delete pod "):
             self.remove_pods()

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any
 
 import click
-from attrs import evolve
+from attrs import evolve, frozen
 
 from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host
@@ -24,7 +24,7 @@ from memqos.kubelet.edits import config_source_in_log, locate_edits
 from memqos.kubelet.loader import parse_fragment
 from memqos.kubelet.merge import ConfigFragment
 from memqos.memory_manager import Action, NodeAccess, Remedy, plan_steps
-from memqos.results import Advice, Edit, Step
+from memqos.results import Advice, Command, Edit, Step
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.results import advice_fields, advice_text, command_line, edit_lines
 from memqos_cli.output.screen import paragraph
@@ -53,6 +53,19 @@ def _is_snapshot(path: str) -> bool:
     return path.endswith(tuple(ARCHIVES)) or os.path.isdir(os.path.join(path, "sys"))
 
 
+@frozen(kw_only=True)
+class _InputAccess(NodeAccess):
+    """A node whose files the current command read, so a suggested command can read them too.
+
+    Attributes:
+        program: The argument list that runs memqos.
+        options: The arguments that select the node's inputs.
+    """
+
+    program: tuple[str, ...]
+    options: tuple[str, ...]
+
+
 def node_access(inputs: NodeInputs) -> NodeAccess:
     """Return the paths and privileges that suggested commands must use."""
     path = inputs.checkpoint_file
@@ -64,7 +77,7 @@ def node_access(inputs: NodeInputs) -> NodeAccess:
     needs_root = is_hidden or not os.access(os.path.dirname(path) or ".", os.W_OK)
     host = click.get_current_context().params["host"]
     is_collected = read_recorded_root_dir(host) is not None
-    return NodeAccess(
+    return _InputAccess(
         name=inputs.node_name,
         checkpoint=inputs.node_checkpoint if is_collected else path,
         local_copy=path if is_collected else None,
@@ -77,9 +90,22 @@ def node_access(inputs: NodeInputs) -> NodeAccess:
     )
 
 
+def _memqos_command(remedy: Remedy, node: NodeAccess) -> Command:
+    """Return the command that performs a re-baseline. For other remedies, repeat the check."""
+    program: tuple[str, ...] = ("memqos",)
+    options: tuple[str, ...] = ()
+    if isinstance(node, _InputAccess):
+        program, options = node.program, node.options
+    if remedy.action is not Action.REBASELINE:
+        return Command((*program, "validate-checkpoint", *options), needs_root=True)
+    if remedy.tolerance:
+        options += ("--drift-tolerance", remedy.tolerance)
+    return Command((*program, "rebaseline-checkpoint", *options, "--write"), node.needs_root)
+
+
 def remedy_fields(remedy: Remedy, node: NodeAccess) -> dict[str, Any]:
     """Convert a remedy to JSON, as ``nextStep`` in the shared schema defines it."""
-    advice = plan_steps(remedy, node)
+    advice = plan_steps(remedy, node, _memqos_command(remedy, node))
     fields = advice_fields(advice)
     return {
         "action": remedy.action,
@@ -108,7 +134,7 @@ def remedy_text(
     remedy: Remedy, node: NodeAccess, *, host: Host | None = None, log: str = "", indent: int = 0
 ) -> str:
     """Format the steps of a remedy, naming the file or flags that each edit belongs in."""
-    advice = plan_steps(remedy, node)
+    advice = plan_steps(remedy, node, _memqos_command(remedy, node))
     steps = []
     for step in advice.steps:
         if step.edit is None:
