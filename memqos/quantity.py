@@ -147,6 +147,12 @@ def format_bytes(size: int) -> str:
     return str(size)
 
 
+def format_change(change_bytes: int, *, exact: bool = False) -> str:
+    """Format a signed size, such as ``+36.8Mi``. If `exact` is set, show the number of bytes."""
+    sign = "+" if change_bytes > 0 else ""
+    return sign + (str(change_bytes) if exact else format_bytes(change_bytes))
+
+
 def _scale(suffix: str) -> tuple[int, int, QuantityFormat] | None:
     """Return a suffix's binary exponent, decimal exponent and notation, or None if unknown."""
     if suffix in _BINARY_SUFFIXES:
@@ -202,3 +208,8 @@ def _canonical_decimal(nanos: int, *, exponent: bool) -> str:
     if exponent:
         return str(nanos) if power == 0 else f"{nanos}e{power}"
     return f"{nanos}{_SUFFIX_OF_EXPONENT[power]}"
+
+
+def is_hugepages(resource: str) -> bool:
+    """Return whether a resource name refers to hugepages."""
+    return resource.startswith("hugepages-")

@@ -6,7 +6,7 @@ never become shell syntax.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from attrs import frozen
@@ -209,3 +209,18 @@ class SkippedCheck:
 
     check: str
     needs: MissingInput
+
+
+def fix(explanation: str, *steps: Step, side_effects: Iterable[str] = ()) -> Advice:
+    """Build advice that removes the cause of a finding."""
+    return Advice(AdviceType.FIX, explanation, steps, tuple(side_effects))
+
+
+def workaround(explanation: str, *steps: Step, side_effects: Iterable[str] = ()) -> Advice:
+    """Build advice that relieves a symptom."""
+    return Advice(AdviceType.WORKAROUND, explanation, steps, tuple(side_effects))
+
+
+def no_action(explanation: str) -> Advice:
+    """Build the advice for a finding that needs no action."""
+    return Advice(AdviceType.NO_ACTION, explanation)

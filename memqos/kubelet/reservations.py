@@ -16,6 +16,7 @@ from memqos.quantity import (
     Quantity,
     QuantityFormat,
     bytes_quantity,
+    is_hugepages,
     nearest_quantity,
     parse_quantity,
 )
@@ -27,11 +28,10 @@ _HUGEPAGES = "hugepages-"
 
 def reservation_error(resource: str, amount: str, minor_version: int) -> str | None:
     """Return kubelet's error for one reserved amount, or None if the amount is valid."""
-    is_hugepages = resource.startswith(_HUGEPAGES)
-    if is_hugepages and not kubelet_has(minor_version, Feature.RESERVED_HUGEPAGES):
+    if is_hugepages(resource) and not kubelet_has(minor_version, Feature.RESERVED_HUGEPAGES):
         first = first_kubelet(Feature.RESERVED_HUGEPAGES)
         return f'cannot reserve "{resource}" resource before kubelet 1.{first}'
-    if not is_hugepages and resource not in RESERVABLE:
+    if not is_hugepages(resource) and resource not in RESERVABLE:
         similar = nearest(resource, RESERVABLE)
         hint = f"; did you mean {similar}?" if similar else ""
         return f'cannot reserve "{resource}" resource{hint}'
@@ -41,7 +41,7 @@ def reservation_error(resource: str, amount: str, minor_version: int) -> str | N
         return f"{resource}: {error.message}"
     if quantity.nanos < 0:
         return f'resource quantity for "{resource}" cannot be negative: {amount}'
-    if not is_hugepages:
+    if not is_hugepages(resource):
         return None
     page_size = _page_size(resource)
     if not page_size:
@@ -61,7 +61,7 @@ def repair_reservation(amounts: Mapping[str, str], minor_version: int) -> dict[s
         if reservation_error(name, text, minor_version) is None:
             repaired[name] = text
             continue
-        resource = name if name.startswith(_HUGEPAGES) else nearest(name, RESERVABLE)
+        resource = name if is_hugepages(name) else nearest(name, RESERVABLE)
         amount = (
             nearest_quantity(text) if reservation_error("memory", text, minor_version) else text
         )
@@ -83,7 +83,7 @@ def reserved_hugepages(config: KubeletConfig) -> dict[str, int]:
     """
     totals: dict[str, int] = {}
     for resource, amount in (*config.system_reserved.items(), *config.kube_reserved.items()):
-        if resource.startswith(_HUGEPAGES):
+        if is_hugepages(resource):
             totals[resource] = totals.get(resource, 0) + parse_quantity(amount).value
     return {resource: total for resource, total in totals.items() if total}
 

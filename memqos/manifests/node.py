@@ -16,6 +16,7 @@ from memqos.errors import (
 )
 from memqos.formats import fields
 from memqos.manifests.names import parse_name
+from memqos.quantity import is_hugepages
 
 
 @frozen(kw_only=True)
@@ -97,7 +98,7 @@ def parse_node(document: object, path: str = "$") -> NodeFacts:
     sizes = {
         name: _size(amount, fields.member(f"{path}.status.capacity", name))
         for name, amount in capacity.items()
-        if name == "memory" or name.startswith("hugepages-")
+        if name == "memory" or is_hugepages(name)
     }
 
     def text(body: Mapping[str, object], name: str) -> str | None:

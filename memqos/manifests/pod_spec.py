@@ -28,7 +28,8 @@ from memqos.manifests.pod import (
     Resources,
     to_bytes,
 )
-from memqos.manifests.resource_lists import Requirements, ResourceList, is_hugepages
+from memqos.manifests.resource_lists import Requirements, ResourceList
+from memqos.quantity import is_hugepages
 
 
 NULL_AMOUNT_HINT = (

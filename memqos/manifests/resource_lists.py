@@ -28,11 +28,6 @@ class Requirements:
     limits: ResourceList
 
 
-def is_hugepages(name: str) -> bool:
-    """Return whether a resource is a hugepage size."""
-    return name.startswith("hugepages-")
-
-
 def requirements_of(owner: Container | Pod) -> Requirements:
     """Return a container's requests and limits. For a pod, return the pod-level values."""
     return Requirements(

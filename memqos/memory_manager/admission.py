@@ -16,8 +16,8 @@ from memqos._util import StrEnum
 from memqos.errors import InputError
 from memqos.kubelet.config import KubeletConfig
 from memqos.memory_manager.allocation import Allocation, Holding, NUMAUsage
-from memqos.memory_manager.state import MEMORY, is_hugepages
-from memqos.quantity import bytes_quantity, parse_quantity
+from memqos.memory_manager.state import MEMORY
+from memqos.quantity import bytes_quantity, is_hugepages, parse_quantity
 from memqos.versions import DEFAULT_KUBELET, Feature, kubelet_has
 
 

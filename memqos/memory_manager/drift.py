@@ -19,9 +19,9 @@ from memqos.memory_manager.state import (
     MachineState,
     MemoryTable,
     NUMANodeState,
-    is_hugepages,
     memory_map,
 )
+from memqos.quantity import is_hugepages
 
 
 Cells = tuple[int, ...]

@@ -21,9 +21,9 @@ from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.log_lines import BOOT_MARKERS, is_json_line, startup_lines
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.remediation.advice import Action, Remedy, explain_large_drift
-from memqos.memory_manager.result import NodeDrift, ValidationResult, format_change
+from memqos.memory_manager.result import NodeDrift, ValidationResult
 from memqos.memory_manager.state import MEMORY
-from memqos.quantity import format_bytes
+from memqos.quantity import format_bytes, format_change
 from memqos.results import MissingInput, SkippedCheck
 from memqos.versions import Feature, first_kubelet
 

@@ -13,7 +13,7 @@ from memqos.memory_manager.drift import Difference
 from memqos.memory_manager.other_managers import StartupFailure
 from memqos.memory_manager.reasons import ConfigRejection, Reason, Verdict
 from memqos.memory_manager.state import MachineState, memory_map
-from memqos.quantity import format_bytes
+from memqos.quantity import format_bytes, format_change
 from memqos.results import SkippedCheck
 
 
@@ -283,9 +283,3 @@ def _describe_values(difference: Difference, location: str) -> str:
         f"{field} of {location} changed from {format_bytes(recorded)} "
         f"to {format_bytes(expected)} ({format_change(change)})"
     )
-
-
-def format_change(size_bytes: int) -> str:
-    """Format a size with its sign, such as ``+36.8Mi``."""
-    sign = "+" if size_bytes > 0 else ""
-    return sign + format_bytes(size_bytes)

@@ -80,11 +80,6 @@ class CheckpointContent:
         return sum(len(blocks or ()) for blocks in lists)
 
 
-def is_hugepages(resource: str) -> bool:
-    """Return whether a resource name refers to hugepages."""
-    return resource.startswith("hugepages-")
-
-
 def memory_map(node: NUMANodeState | None) -> Mapping[str, MemoryTable | None]:
     """Return a NUMA node's tables by resource, treating a nil node or map as empty."""
     if node is None or node.memory_map is None:

@@ -61,13 +61,8 @@ from memqos.memory_manager.other_managers import (
 )
 from memqos.memory_manager.reasons import ConfigRejection, Reason, UnknownReason, Verdict
 from memqos.memory_manager.result import CORRUPT, STARTING, NodeDrift, ValidationResult
-from memqos.memory_manager.state import (
-    CheckpointContent,
-    MachineState,
-    is_hugepages,
-    memory_map,
-    memory_totals,
-)
+from memqos.memory_manager.state import CheckpointContent, MachineState, memory_map, memory_totals
+from memqos.quantity import is_hugepages
 from memqos.results import MissingInput, MissingInputError, SkippedCheck
 from memqos.versions import (
     DEFAULT_KUBELET,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
 
 from attrs import evolve
 
@@ -14,10 +13,10 @@ from memqos.results import (
     KERNEL_COMMAND_LINE,
     KUBELET_CONFIGURATION,
     Advice,
-    AdviceType,
     Command,
     Edit,
     Step,
+    fix,
 )
 
 
@@ -31,21 +30,6 @@ _UNIT_PROPERTIES = {
     "memory.max": "MemoryMax",
     "memory.swap.max": "MemorySwapMax",
 }
-
-
-def fix(explanation: str, *steps: Step, side_effects: Iterable[str] = ()) -> Advice:
-    """Build advice that removes the cause of a finding."""
-    return Advice(AdviceType.FIX, explanation, steps, tuple(side_effects))
-
-
-def workaround(explanation: str, *steps: Step, side_effects: Iterable[str] = ()) -> Advice:
-    """Build advice that relieves a symptom."""
-    return Advice(AdviceType.WORKAROUND, explanation, steps, tuple(side_effects))
-
-
-def no_action(explanation: str) -> Advice:
-    """Build the advice for a finding that needs no action."""
-    return Advice(AdviceType.NO_ACTION, explanation)
 
 
 def configure(explanation: str, /, *side_effects: str, **fields: object) -> Advice:

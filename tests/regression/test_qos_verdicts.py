@@ -13,7 +13,8 @@ from pyfakefs.fake_filesystem import FakeFilesystem
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.page_size import read_page_size
 from memqos.memory_qos import Finding, FindingCode, Severity
-from memqos.memory_qos.advice import no_action, pod_command
+from memqos.memory_qos.advice import pod_command
+from memqos.results import no_action
 from tests.cli.commands.test_audit_cgroups import audit, pod_list, pods_of, rolled_back
 from tests.support.cgroups import captured, changed, scenario, write_tree
 from tests.support.program import CommandResult, memqos

@@ -12,7 +12,7 @@ from memqos.adapters.manifests import read_manifests
 from memqos.errors import InputError
 from memqos.manifests import ManifestReader, NodeFacts
 from memqos.manifests.node import resolve_node
-from memqos.quantity import parse_quantity
+from memqos.quantity import is_hugepages, parse_quantity
 from memqos_cli.options.common import (
     file_option,
     kubelet_version_option,
@@ -118,7 +118,7 @@ def _parse_resource(item: str) -> tuple[str, int]:
 
 
 def _is_resource(name: str) -> bool:
-    if name.startswith("hugepages-"):
+    if is_hugepages(name):
         return parse_quantity(name.removeprefix("hugepages-")).value > 0
     return name in ("memory", "swap")
 

@@ -13,7 +13,7 @@ from memqos.kubelet.config import (
 )
 from memqos.kubelet.reservations import allocatable_reservation
 from memqos.kubelet.validation.error import ConfigError, ManagerError, reject
-from memqos.quantity import Quantity, bytes_quantity, parse_quantity
+from memqos.quantity import Quantity, bytes_quantity, is_hugepages, parse_quantity
 
 
 _MEMORY = "memory"
@@ -167,7 +167,7 @@ def _nearest_policy(config: KubeletConfig) -> str:
 
 
 def _is_memory(resource: str) -> bool:
-    return resource == _MEMORY or resource.startswith("hugepages-")
+    return resource == _MEMORY or is_hugepages(resource)
 
 
 def whole_reservations(config: KubeletConfig) -> dict[str, object]:

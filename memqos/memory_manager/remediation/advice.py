@@ -27,10 +27,16 @@ from memqos.memory_manager.remediation.config_fixes import (
     repair_config,
 )
 from memqos.memory_manager.remediation.rebaseline import try_rebaseline
-from memqos.memory_manager.result import STARTING, ValidationResult, format_change
-from memqos.memory_manager.state import MEMORY, is_hugepages
+from memqos.memory_manager.result import STARTING, ValidationResult
+from memqos.memory_manager.state import MEMORY
 from memqos.memory_manager.validate import ValidationInput, evaluate, require_verdict
-from memqos.quantity import bytes_quantity, format_bytes, parse_quantity
+from memqos.quantity import (
+    bytes_quantity,
+    format_bytes,
+    format_change,
+    is_hugepages,
+    parse_quantity,
+)
 from memqos.results import AdviceType
 
 

@@ -130,7 +130,7 @@ def _unrelated_errors(inputs: ValidationInput, reservation: Reservation) -> Iter
     """Yield the configuration errors in fields that the reservation does not set."""
     if inputs.config is None:
         return
-    has_kep = evaluate(inputs).assumption is not None
+    has_kep = inputs.drift_assumption is not None
     for error in validate_config(inputs.config, inputs.minor_version, kep_6232=has_kep):
         if not error.fields.keys() & reservation.fields.keys():
             yield f"kubelet rejects another setting: {error.message}"

@@ -10,14 +10,14 @@ from attrs import frozen
 from memqos._util import counted
 from memqos.cgroup import MAX, MOUNT, is_below, parent_of
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
-from memqos.memory_qos.advice import fix, no_action, workaround, write_file
+from memqos.memory_qos.advice import write_file
 from memqos.memory_qos.audit.events import CgroupState, EventDelta
 from memqos.memory_qos.duplicates import merge_findings
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS
 from memqos.quantity import format_bytes
-from memqos.results import Advice, AdviceType, Command, Step
+from memqos.results import Advice, AdviceType, Command, Step, fix, no_action, workaround
 
 
 #: The stall percentages at which KEP-2570 reports significant throttling and suspects a livelock.

@@ -6,19 +6,13 @@ from collections.abc import Iterable, Iterator
 
 from memqos._util import counted
 from memqos.cgroup import MAX, CgroupTree
-from memqos.memory_qos.advice import (
-    enable_cgroup_v2,
-    no_action,
-    while_drained,
-    workaround,
-    write_file,
-)
+from memqos.memory_qos.advice import enable_cgroup_v2, while_drained, write_file
 from memqos.memory_qos.audit.expected import PROTECTION, AuditedCgroup, AuditedNode
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.hierarchy import stray_containers
 from memqos.memory_qos.plan.node_checks import kernel_livelock
 from memqos.quantity import format_bytes
-from memqos.results import Command, Step
+from memqos.results import Command, Step, no_action, workaround
 
 
 _REMOUNT = ("mount", "-o", "remount,nsdelegate,memory_recursiveprot", "none")

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from memqos.cgroup import parse_size
-from memqos.memory_qos.advice import fix, pod_command, while_drained, workaround, write_file
+from memqos.memory_qos.advice import pod_command, while_drained, write_file
 from memqos.memory_qos.audit.expected import PROTECTION, SIZES, AuditedCgroup, AuditedNode
 from memqos.memory_qos.calculator import page_floor
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
@@ -18,7 +18,7 @@ from memqos.memory_qos.model import (
 )
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
-from memqos.results import Advice, Command, Step
+from memqos.results import Advice, Command, Step, fix, workaround
 
 
 _OOM_GROUP = "memory.oom.group"

@@ -7,13 +7,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from attrs import evolve
 
 from memqos._util import counted
-from memqos.memory_qos.advice import fix
 from memqos.memory_qos.config import MemoryQOSConfig, resolve_config
 from memqos.memory_qos.duplicates import expand_findings
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import BURSTABLE
 from memqos.memory_qos.verdict import ACTIVE_STALE_CODES, STALE_CODES
+from memqos.results import fix
 from memqos.versions import DEFAULT_KUBELET, VERIFIED_KUBELETS
 
 

@@ -10,12 +10,12 @@ from collections.abc import Iterator, Sequence
 
 from memqos._util import counted, parse_int
 from memqos.cgroup import MOUNT
-from memqos.memory_qos.advice import configure, fix, while_drained, write_file
+from memqos.memory_qos.advice import configure, while_drained, write_file
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import KERNEL_DEFAULTS, Plan, PlanChange
 from memqos.memory_qos.updates import When, describe_event, update_event
 from memqos.quantity import format_bytes
-from memqos.results import Advice, Step
+from memqos.results import Advice, Step, fix
 
 
 def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:

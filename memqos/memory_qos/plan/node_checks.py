@@ -19,21 +19,14 @@ from memqos.kubelet.validation.node import (
 )
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod import Pod, pod_request, to_bytes
-from memqos.memory_qos.advice import (
-    configure,
-    disable_throttling,
-    enable_cgroup_v2,
-    fix,
-    no_action,
-    while_drained,
-)
+from memqos.memory_qos.advice import configure, disable_throttling, enable_cgroup_v2, while_drained
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import KUBE_RESERVED, SYSTEM_RESERVED, Plan, PlannedCgroup
 from memqos.memory_qos.paths import Driver, kubepods_path
 from memqos.memory_qos.plan.pod_checks import fits_node
 from memqos.memory_qos.plan.swap_checks import stall_findings, unused_swap_findings
 from memqos.quantity import format_bytes
-from memqos.results import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step
+from memqos.results import KUBELET_CONFIGURATION, NODE, Advice, Edit, Step, fix, no_action
 
 
 # Alpha feature gates whose cgroups and values are not modeled.

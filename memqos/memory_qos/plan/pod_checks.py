@@ -15,14 +15,13 @@ from memqos.manifests.pod import (
     pod_request,
     to_bytes,
 )
-from memqos.memory_qos.advice import fix, no_action
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.plan.pod_edits import edit_memory, memory_field, scale_requests
 from memqos.memory_qos.plan.resize_checks import resize_findings
 from memqos.memory_qos.plan.swap_checks import container_swap_findings
 from memqos.quantity import NANO, format_bytes
-from memqos.results import Advice, Edit, Step
+from memqos.results import Advice, Edit, Step, fix, no_action
 
 
 # Ratios of request to limit: one that leaves almost no range for throttling, and the advised one.

@@ -7,9 +7,8 @@ from collections.abc import Mapping
 from attrs import evolve
 
 from memqos.manifests.pod import Pod, Resources, to_bytes
-from memqos.memory_qos.advice import fix
 from memqos.quantity import bytes_quantity, parse_quantity
-from memqos.results import Advice, Edit, Step
+from memqos.results import Advice, Edit, Step, fix
 
 
 _MIB = 1 << 20

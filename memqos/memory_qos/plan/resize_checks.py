@@ -14,10 +14,10 @@ from memqos.manifests.pod import (
     Resources,
     to_bytes,
 )
-from memqos.memory_qos.advice import fix, no_action, pod_command
+from memqos.memory_qos.advice import pod_command
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.quantity import Quantity, QuantityFormat, bytes_quantity
-from memqos.results import Advice, Step
+from memqos.results import Advice, Step, fix, no_action
 
 
 def resize_findings(pod: Pod) -> Iterator[Finding]:

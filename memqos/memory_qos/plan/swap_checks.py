@@ -9,11 +9,12 @@ from attrs import evolve
 from memqos._util import counted
 from memqos.kubelet.validation.features import WORKLOAD_SWAP
 from memqos.manifests.pod import Container, Pod, QOSClass
-from memqos.memory_qos.advice import disable_throttling, no_action
+from memqos.memory_qos.advice import disable_throttling
 from memqos.memory_qos.calculator import plan_files
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
 from memqos.memory_qos.model import Plan, PlannedCgroup
 from memqos.memory_qos.swap import explicit_swap_limit
+from memqos.results import no_action
 
 
 # Stands in for an unknown size where only the presence of a value matters.

@@ -6,12 +6,7 @@ import re
 
 from memqos.oom.postmortem.events import CONTAINER_ID, KillCause
 from memqos.oom.postmortem.incident import Incident
-from memqos.results import Advice, AdviceType, Command, Step
-
-
-def fix(explanation: str, *steps: Step, side_effect: str | None = None) -> Advice:
-    """Build advice that removes a cause."""
-    return Advice(AdviceType.FIX, explanation, steps, (side_effect,) if side_effect else ())
+from memqos.results import Advice, AdviceType, Command, Step, fix
 
 
 def run(description: str, *argv: str, needs_root: bool = False) -> Step:
@@ -41,13 +36,13 @@ HUGEPAGES = fix(
     Step("Lower vm.nr_hugepages, or hugepages= on the kernel command line."),
     Step("Reboot, or restart kubelet, so that it reports the new capacity."),
     Step("Uncordon the node."),
-    side_effect="With the Static memory manager policy, kubelet rejects its old checkpoint.",
+    side_effects=["With the Static memory manager policy, kubelet rejects its old checkpoint."],
 )
 POD_TMPFS = fix(
     "Keep the total size of memory-backed emptyDir volumes and /dev/shm below the limit.",
     Step("Set sizeLimit on the emptyDir well below the memory limit, or move it to disk."),
     Step("Delete the pod to free the existing files."),
-    side_effect="The files are lost, and writes beyond sizeLimit fail.",
+    side_effects=["The files are lost, and writes beyond sizeLimit fail."],
 )
 HOST_TMPFS = fix(
     "Delete the files, then cap the mount with size= or the emptyDir with sizeLimit.",
@@ -57,7 +52,7 @@ HOST_TMPFS = fix(
 DIRTY_PAGES = fix(
     "Make the writer sync regularly or use direct I/O, or lower vm.dirty_bytes. On cgroup v1, "
     "migrate to cgroup v2, which throttles writers per cgroup.",
-    side_effect="Writes slow down, and vm.dirty_bytes affects the whole node.",
+    side_effects=["Writes slow down, and vm.dirty_bytes affects the whole node."],
 )
 UNACCOUNTED = fix(
     "Check for a hypervisor balloon, the ZFS ARC, and GPU or network drivers. Collect "
@@ -90,7 +85,7 @@ SYSRQ = fix("Find the program that writes f to /proc/sysrq-trigger, such as a wa
 OVERCOMMITTED = fix(
     "Set the memory requests of the node's pods to their real usage, and reserve memory for the "
     "host with systemReserved.",
-    side_effect="Fewer pods fit on the node.",
+    side_effects=["Fewer pods fit on the node."],
 )
 COLLECT_STATISTICS = fix(
     "Collect /proc/meminfo and the cgroup's memory.stat while usage is high. "
@@ -114,7 +109,7 @@ def resize(incident: Incident) -> Advice:
         return fix(
             f"Set resources.requests.memory of {subject} to its normal usage, and set a limit "
             "that the node can provide.",
-            side_effect="Fewer pods fit on the node, and the pod's QoS class can change.",
+            side_effects=["Fewer pods fit on the node, and the pod's QoS class can change."],
         )
     if incident.is_shared:
         return fix(f"Reduce the usage of {subject}, or cap it with {_limit_setting(subject)}.")
@@ -125,7 +120,7 @@ def resize(incident: Incident) -> Advice:
         return fix("Reduce the usage, or raise the limit.")
     return fix(
         f"Reduce the usage, or raise resources.limits.memory of {subject}.",
-        side_effect="A Guaranteed pod becomes Burstable unless you also raise the request.",
+        side_effects=["A Guaranteed pod becomes Burstable unless you also raise the request."],
     )
 
 

@@ -12,8 +12,8 @@ from memqos.oom.config import parse_config
 from memqos.oom.killable import find_killable
 from memqos.oom.postmortem.events import Eviction, Killer, KillOutcome
 from memqos.oom.postmortem.incident import Diagnosis, DiagnosisCode, Incident
-from memqos.oom.postmortem.remedies import fix, kubectl_pod, run
-from memqos.results import Advice, AdviceType, Command, MissingInput, SkippedCheck, Step
+from memqos.oom.postmortem.remedies import kubectl_pod, run
+from memqos.results import Advice, AdviceType, Command, MissingInput, SkippedCheck, Step, fix
 
 
 _HANDLER_ADVICE = {
@@ -71,7 +71,7 @@ def _eviction(incident: Incident, eviction: Eviction) -> Diagnosis:
         evidence = " ".join(["Available memory fell below the eviction threshold.", *usages])
         advice = fix(
             f"Set resources.requests.memory of {incident.subject} to its real usage.",
-            side_effect="Fewer pods fit on the node, and the pod's QoS class can change.",
+            side_effects=["Fewer pods fit on the node, and the pod's QoS class can change."],
         )
     elif eviction.resource:
         evidence = f"The node was low on {eviction.resource}, not on memory."

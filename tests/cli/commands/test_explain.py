@@ -13,7 +13,6 @@ from memqos.memory_manager.other_managers import CPU_STATE_CHECK, NUMA_LIMIT_CHE
 from memqos.memory_manager.reasons import Reason, UnknownReason, Verdict
 from memqos.memory_manager.reboot.forecast import RebootOutcome
 from memqos.memory_manager.remediation.advice import Action
-from memqos.memory_qos.advice import fix
 from memqos.memory_qos.findings import PLAN_CODES, Finding, FindingCode, Severity
 from memqos.oom.action_log import ActionOutcome
 from memqos.oom.config import ProblemCode, parse_config
@@ -22,6 +21,7 @@ from memqos.oom.lint import LintCode, lint_config
 from memqos.oom.postmortem.events import KillCause
 from memqos.oom.postmortem.incident import DiagnosisCode
 from memqos.oom.victim import Eligibility
+from memqos.results import fix
 from memqos_cli import exit_codes
 from memqos_cli.main import cli
 from tests.support.program import memqos

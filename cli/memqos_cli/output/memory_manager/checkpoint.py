@@ -20,14 +20,10 @@ from memqos.memory_manager import (
     Verdict,
     advise_failure,
 )
-from memqos.quantity import format_bytes
+from memqos.quantity import format_bytes, format_change
 from memqos_cli.output import document
 from memqos_cli.output.memory_manager.allocation import allocation_fields, allocation_text
-from memqos_cli.output.memory_manager.formatting import (
-    assumption_text,
-    format_change,
-    verdict_message,
-)
+from memqos_cli.output.memory_manager.formatting import assumption_text, verdict_message
 from memqos_cli.output.memory_manager.location import remedy_location, result_location
 from memqos_cli.output.memory_manager.next_step import node_access, remedy_fields, remedy_text
 from memqos_cli.output.results import skipped_fields, skipped_text

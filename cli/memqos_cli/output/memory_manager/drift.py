@@ -17,13 +17,10 @@ from memqos.memory_manager import (
     NodeResult,
     Verdict,
 )
-from memqos.quantity import format_bytes
+from memqos.quantity import format_bytes, format_change
 from memqos.results import MissingInput
 from memqos.versions import kubelet_warning
-from memqos_cli.output.memory_manager.formatting import (
-    format_change,
-    verdict_message,
-)
+from memqos_cli.output.memory_manager.formatting import verdict_message
 from memqos_cli.output.results import HINTS, append_hint, skipped_fields
 from memqos_cli.output.screen import labeled, paragraph, sections, sentence, verdict_line
 from memqos_cli.output.terminal import is_verbose, printable, table

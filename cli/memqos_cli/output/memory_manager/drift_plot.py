@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from memqos._util import counted
 from memqos.memory_manager import DriftReport, KernelImage, Verdict
+from memqos.quantity import format_change
 from memqos_cli.output.memory_manager.drift import largest_drift
-from memqos_cli.output.memory_manager.formatting import format_change
 from memqos_cli.output.plot import BLUE, GRAY, INK, VERMILION, save_plot
 from memqos_cli.output.terminal import escape
 

@@ -12,14 +12,10 @@ from memqos._util import counted
 from memqos.adapters.fleet.forecast import NodeForecast
 from memqos.adapters.fs.host import Host
 from memqos.memory_manager import Forecast, Placement, RebootOutcome, Remedy
-from memqos.quantity import format_bytes
+from memqos.quantity import format_bytes, format_change
 from memqos.results import MissingInput
 from memqos_cli.output import document
-from memqos_cli.output.memory_manager.formatting import (
-    assumption_text,
-    format_change,
-    verdict_message,
-)
+from memqos_cli.output.memory_manager.formatting import assumption_text, verdict_message
 from memqos_cli.output.memory_manager.location import remedy_location, result_location
 from memqos_cli.output.memory_manager.next_step import remedy_fields, remedy_text
 from memqos_cli.output.results import HINTS, append_hint, skipped_fields, skipped_text

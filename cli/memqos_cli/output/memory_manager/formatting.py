@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from memqos.memory_manager import DriftAssumption
-from memqos.quantity import format_bytes
 from memqos_cli.output.screen import paragraph, sentence
 
 
@@ -19,9 +18,3 @@ def assumption_text(assumption: DriftAssumption | None) -> str:
     if assumption is None:
         return ""
     return paragraph(sentence(verdict_message(assumption.message, assumption)), indent=2)
-
-
-def format_change(change_bytes: int, *, exact: bool = False) -> str:
-    """Format a size with its sign, as a quantity or, with `exact`, in bytes."""
-    sign = "+" if change_bytes > 0 else ""
-    return sign + (str(change_bytes) if exact else format_bytes(change_bytes))
