@@ -9,7 +9,9 @@ from collections import deque
 from collections.abc import Callable, Container, Iterator, Mapping
 from functools import cache
 from io import BytesIO
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Protocol
+
+from attrs import frozen
 
 from memqos.errors import InputError, YAMLSyntaxError
 from memqos.formats.fields import MAX_DEPTH
@@ -31,7 +33,8 @@ _SYNTAX_HINTS = {
 }
 
 
-class Document(NamedTuple):
+@frozen
+class Document:
     """One document of a stream.
 
     Attributes:

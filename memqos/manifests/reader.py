@@ -150,8 +150,7 @@ class ManifestReader:
                     "a list of manifests must contain mappings; join YAML strings with --- instead"
                 )
             documents = [
-                wrap_mapping(item)._replace(number=number)
-                for number, item in enumerate(objects, 1)
+                evolve(wrap_mapping(item), number=number) for number, item in enumerate(objects, 1)
             ]
         for document in documents:
             self.add(document, source="text")
