@@ -56,10 +56,13 @@ def diagnose_userspace_kill(incident: Incident) -> Diagnosis:
 def _eviction(incident: Incident, eviction: Eviction) -> Diagnosis:
     if eviction.reason and eviction.reason.startswith("The node"):
         evidence = f"The pod was rejected before it started: {eviction.reason}."
-        advice = fix(
-            "Relieve the pressure on the node. Alternatively, "
-            "set a memory request: MemoryPressure rejects only BestEffort pods."
-        )
+        explanation = "Relieve the pressure on the node."
+        if "[MemoryPressure]" in eviction.reason:  # any other condition rejects every QoS class
+            explanation += (
+                " Alternatively, set a memory request: MemoryPressure rejects only BestEffort "
+                "pods."
+            )
+        advice = fix(explanation)
     elif eviction.reason:
         evidence = f"{eviction.reason}."
         advice = fix("Raise the pod's storage limit, or reduce the data that it writes.")

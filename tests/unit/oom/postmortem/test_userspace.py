@@ -91,6 +91,14 @@ def test_event_table_row_gives_the_reason(reason: str, advice: str) -> None:
     assert advice in kill.diagnoses[0].advice.explanation
 
 
+@pytest.mark.parametrize("conditions", ["DiskPressure", "MemoryPressure PIDPressure"])
+def test_rejection_for_another_condition_does_not_advise_a_memory_request(conditions: str) -> None:
+    row = f"5m  Warning  Evicted  pod/web-0  The node had condition: [{conditions}]. "
+    (kill,) = explain(row, prefix="")
+
+    assert kill.diagnoses[0].advice.explanation == "Relieve the pressure on the node."
+
+
 @pytest.mark.parametrize("pod", ["shop/db$(touch marker)", "shop/--all", "`id`/db"])
 def test_invalid_pod_name_is_not_an_eviction(pod: str) -> None:
     assert explain(EVICTED.replace("shop/web", pod), prefix=KLOG) == ()
