@@ -92,7 +92,7 @@ def numa_limit_error(
 def _option_problem(
     name: str, value: str, gates: Collection[str], minor_version: int
 ) -> str | None:
-    if name == _LIMIT_OPTION:
+    if name == _LIMIT_OPTION and kubelet_has(minor_version, Feature.NUMA_LIMIT_OPTION):
         return None
     if name == _CLOSEST_OPTION:
         return None if re.fullmatch(_GO_BOOLEAN, value) else f"{name} must be true or false"

@@ -130,3 +130,13 @@ def test_fraction_in_reserved_memory_is_accepted_only_after_a_merge() -> None:
 
     assert "such as 1536Mi" in plan_cgroups(base.parse("kubelet.yaml")).findings[0].message
     assert plan_cgroups(merged.parse("kubelet.yaml")).kubelet_starts
+
+
+@pytest.mark.parametrize(("minor_version", "starts"), [(30, False), (31, True)])
+def test_numa_limit_option_is_rejected_before_1_31(minor_version: int, starts: bool) -> None:
+    config = KubeletConfig(
+        topology_manager_policy="restricted",
+        topology_manager_policy_options={"max-allowable-numa-nodes": "16"},
+    )
+
+    assert validate_checkpoint(first_start(config, minor_version, MACHINE)).starts is starts
