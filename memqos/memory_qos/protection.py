@@ -13,7 +13,7 @@ from typing import NamedTuple
 from attrs import frozen
 
 from memqos.cgroup import MAX, CgroupFiles, CgroupTree, parent_of, parse_size
-from memqos.errors import InputError, require_type
+from memqos.errors import InputError, require_page_size, require_type
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 
 
@@ -113,6 +113,8 @@ def effective_protection(
         4096
     """
     require_type(tree, CgroupTree, "tree")
+    if page_size is not None:
+        require_page_size(page_size)
     if tree.version == 1:
         raise InputError("a cgroup v1 hierarchy is not supported; use cgroup v2")
     tree = tree.ordered()

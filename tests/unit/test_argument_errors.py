@@ -12,6 +12,7 @@ from memqos.cgroup import CgroupTree
 from memqos.errors import InputError
 from memqos.manifests import NodeFacts
 from memqos.memory_manager import Hugepages, Machine, NUMANode
+from memqos.memory_qos import effective_protection
 from memqos.oom import parse_config
 
 
@@ -64,6 +65,7 @@ def test_wrong_type_raises_type_error(
         (validation_input, "minor_version", -1),
         (NodeFacts, "capacity_bytes", -1),
         (NodeFacts, "page_size", 0),
+        (partial(effective_protection, CgroupTree()), "page_size", -4096),
         (NodeFacts, "cgroup_version", 3),
         (numa_node, "id", -1),
         (numa_node, "memory_bytes", 2**64),
