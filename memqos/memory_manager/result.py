@@ -191,7 +191,7 @@ def _message(decision: ValidationResult) -> str:
         )
         return (
             f"the startup checks pass, and kubelet re-baselines the checkpoint: {drifted}, "
-            f"within the tolerance of {format_bytes(tolerance)}"
+            f"within the tolerance of {_format_size(tolerance)}"
         )
     return f"kubelet refuses to start: {_describe_cause(decision, tolerance)}"
 
@@ -208,7 +208,7 @@ def _describe_cause(decision: ValidationResult, tolerance: int) -> str:
         return text + (f" ({cause.hint})" if cause.hint else "")
     if isinstance(cause, AssignmentFailure):
         shortfall = (
-            f", short by {format_bytes(cause.missing_bytes)}" if cause.missing_bytes else ""
+            f", short by {_format_size(cause.missing_bytes)}" if cause.missing_bytes else ""
         )
         detail = f" ({cause.resource}{shortfall})" if cause.resource is not None else ""
         location = f" on NUMA node {cause.node}" if cause.node is not None else ""
@@ -253,7 +253,7 @@ def _describe_difference(difference: Difference, tolerance: int) -> str:
         )
     if difference.reason is Reason.DRIFT_EXCEEDS_TOLERANCE:
         text = _describe_values(difference, location)
-        return f"{text}, which exceeds the tolerance of {format_bytes(tolerance)}"
+        return f"{text}, which exceeds the tolerance of {_format_size(tolerance)}"
     return _describe_values(difference, location)
 
 
@@ -272,7 +272,7 @@ def _describe_values(difference: Difference, location: str) -> str:
         node = "a NUMA node" if difference.node is None else f"NUMA node {difference.node}"
         direction = "less" if change < 0 else "more"
         return (
-            f"{node} has {format_bytes(abs(change))} {direction} "
+            f"{node} has {_format_size(abs(change))} {direction} "
             f"{difference.resource or 'memory'} than the checkpoint records"
         )
     if difference.reason in (Reason.GROUP_FREE_DIFFERS, Reason.GROUP_RESERVED_DIFFERS):
@@ -283,3 +283,8 @@ def _describe_values(difference: Difference, location: str) -> str:
         f"{field} of {location} changed from {format_bytes(recorded)} "
         f"to {format_bytes(expected)} ({format_change(change)})"
     )
+
+
+def _format_size(size_bytes: int) -> str:
+    """Format a size for a sentence, where a number needs a unit."""
+    return format_bytes(size_bytes) if size_bytes >= 1024 else counted(size_bytes, "byte")

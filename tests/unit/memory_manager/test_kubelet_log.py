@@ -294,17 +294,13 @@ def test_log_without_a_specific_error_raises() -> None:
             "running with swap on is not ok",
         ),
         ('level=fatal msg="kubelet exited: no swap"', "no swap"),
-        (
-            r'"Failed to start ContainerManager" err="start cpu manager error: \"0-7\" differ"',
-            'start cpu manager error: "0-7" differ',
-        ),
         ("failed to run Kubelet: [cpumanager] no reserved CPU", "no reserved CPU"),
     ],
 )
 def test_fatal_error_of_another_component_is_quoted(line: str, words: str) -> None:
     started = f'{HEAD}"Starting Kubelet Plugin Manager"\n'
     rejected = f'{HEAD}"Allocate error" err="[memorymanager] no node has it"\n'
-    with pytest.raises(InputError, match=f"ends with an .*: .*{words}(; for the fix|$)"):
+    with pytest.raises(InputError, match=f"unrelated error: .*{words}$"):
         explain_log(f"{started}{rejected}{HEAD}{line}\nkubelet.service: Failed\n", None)
 
 
@@ -446,3 +442,9 @@ def test_error_about_another_checkpoint_names_that_file() -> None:
     )
     with pytest.raises(InputError, match="pod_status_manager_state"):
         explain_log(f"goroutine\n{text}", None)
+
+
+def test_cpu_manager_error_is_quoted_and_names_its_state_file() -> None:
+    line = r'"Failed to start ContainerManager" err="start cpu manager error: \"0-7\" differ"'
+    with pytest.raises(InputError, match=r'about cpu_manager_state: .*"0-7" differ; for the fix'):
+        explain_log(HEAD + line, None)

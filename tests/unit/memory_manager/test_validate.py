@@ -339,7 +339,7 @@ def test_assignment_short_by_one_byte_fails_despite_tolerance() -> None:
     result = validate(loaded, machine=shrunk, tolerance="1Gi")
     assert result.reason is Reason.ASSIGNMENT_DOES_NOT_FIT
     assert {drift.numa_node: drift.drift_bytes for drift in result.drifts} == {0: -1, 1: 0}
-    assert "short by 1)" in result.message
+    assert "short by 1 byte)" in result.message
     assert result.expected == {0: node(0, (0,), size - 1, 1, 8 * GI - 1), 1: node(1, (1,))}
     assert validate(loaded, machine=shrunk, tolerance="1").reason is Reason.ASSIGNMENT_DOES_NOT_FIT
 
