@@ -15,10 +15,7 @@ from typing import TypeVar
 from attrs import evolve, frozen
 
 from memqos._util import parse_int
-from memqos.errors import (
-    InputError,
-    require_items,
-)
+from memqos.errors import InputError, require_items
 
 
 __all__ = ["CgroupFiles", "CgroupTree", "Pressure", "PressureLine"]

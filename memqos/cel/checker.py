@@ -290,9 +290,7 @@ class Checker:
         if args and (name, args[0].kind) in UNSUPPORTED_OVERLOADS:
             raise UnsupportedError(f"'{name}' applied to ({', '.join(shown)})", call.offset)
         results = {
-            known_name.apply(args)
-            for known_name in self._signatures
-            if known_name.name == call.name
+            signature.apply(args) for signature in self._signatures if signature.name == call.name
         }
         matching = [result for result in results if result]
         if matching and _is_supported(call.name, args):
@@ -300,7 +298,7 @@ class Checker:
         if matching:
             hint = "do not mix integers and decimals; write 8.0 instead of 8"
             raise UnsupportedError(f"mixed number types in '{name}'", call.offset, hint)
-        known = {known_name.name.lstrip(".") for known_name in self._signatures}
+        known = {signature.name.lstrip(".") for signature in self._signatures}
         if name not in known:
             raise self._undeclared(name, call.offset, known)
         receiver = f"{shown.pop(0)}." if name != call.name else ""

@@ -216,8 +216,8 @@ def _node_pool(tool: str, *pools: ConfigFragment) -> ConfigFragment:
     return evolve(pool, fields=pool.fields or {}, notes=(*pool.notes, note), is_partial=True)
 
 
-def _embedded_configs(*fields: Field) -> list[ConfigFragment]:
-    configs = (extract(document) for text in fields for document in text.documents())
+def _embedded_configs(*sources: Field) -> list[ConfigFragment]:
+    configs = (extract(document) for source in sources for document in source.documents())
     return [config for config in configs if config is not None]
 
 

@@ -8,12 +8,7 @@ from collections.abc import Mapping, Sequence
 from attrs import asdict, evolve, frozen
 
 from memqos._util import parse_int
-from memqos.errors import (
-    InputError,
-    require_optional,
-    require_page_size,
-    require_unsigned,
-)
+from memqos.errors import InputError, require_optional, require_page_size, require_unsigned
 from memqos.formats import fields
 from memqos.manifests.names import parse_name
 from memqos.quantity import is_hugepages

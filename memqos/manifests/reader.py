@@ -20,11 +20,7 @@ from memqos.manifests.admission import (
     parse_limit_range,
     parse_overhead,
 )
-from memqos.manifests.kinds import (
-    creates_no_pods,
-    is_supported,
-    nearest_kind,
-)
+from memqos.manifests.kinds import creates_no_pods, is_supported, nearest_kind
 from memqos.manifests.node import NodeFacts, parse_node
 from memqos.manifests.objects import APIObject, iterate_objects
 from memqos.manifests.pod import NO_RESOURCES, Pod, Resources

@@ -8,14 +8,9 @@ from attrs import evolve, frozen
 
 from memqos._util import StrEnum
 from memqos.errors import InputError, QuantityError
-from memqos.kubelet.config import (
-    KubeletConfig,
-    MemoryReservation,
-)
+from memqos.kubelet.config import KubeletConfig, MemoryReservation
 from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
-from memqos.kubelet.reservations import (
-    allocatable_reservation,
-)
+from memqos.kubelet.reservations import allocatable_reservation
 from memqos.kubelet.validation import validate_config
 from memqos.kubelet.validation.memory_manager import static_policy_error
 from memqos.kubelet.validation.node import capacity_errors
@@ -25,18 +20,10 @@ from memqos.memory_manager.iomem import KernelImage
 from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.state import memory_map
-from memqos.quantity import (
-    Quantity,
-    parse_quantity,
-)
-from memqos.versions import (
-    DEFAULT_KUBELET,
-    NEWEST_KUBELET,
-    may_have_kep_6232,
-)
+from memqos.quantity import Quantity, parse_quantity
+from memqos.versions import DEFAULT_KUBELET, NEWEST_KUBELET, may_have_kep_6232
 
 
-GATE = DRIFT_TOLERANCE_GATE
 POD_LEVEL_GATE = "PodLevelResourceManagers"
 
 
@@ -65,7 +52,7 @@ def configured_assumption(
     They apply if the configuration uses the KEP and the kubelet version is unknown (None) or newer
     than any verified release.
     """
-    uses_kep = GATE in gates or bool(options)
+    uses_kep = DRIFT_TOLERANCE_GATE in gates or bool(options)
     if not uses_kep or not may_have_kep_6232(minor_version):
         return None
     return (
@@ -135,7 +122,7 @@ def settings_from_config(
     return MemoryManagerConfig(
         policy_name=config.memory_manager_policy,
         policy_options=options,
-        drift_tolerance_gate=drift_tolerance is not None or GATE in gates.on,
+        drift_tolerance_gate=drift_tolerance is not None or DRIFT_TOLERANCE_GATE in gates.on,
         pod_level_gate=POD_LEVEL_GATE in gates.on,
         system_reserved=reserved,
         config_rejection=rejection,
@@ -158,7 +145,7 @@ def assume_settings(
     return MemoryManagerConfig(
         policy_name=content.policy_name if content else "Static",
         policy_options={} if drift_tolerance is None else {DRIFT_TOLERANCE: drift_tolerance},
-        drift_tolerance_gate=drift_tolerance is not None or GATE in gates.on,
+        drift_tolerance_gate=drift_tolerance is not None or DRIFT_TOLERANCE_GATE in gates.on,
         pod_level_gate=POD_LEVEL_GATE in gates.on,
         system_reserved=recorded_reservations(checkpoint),
         config_rejection=_first_config_error(config, minor_version, kep_6232=kep_6232),

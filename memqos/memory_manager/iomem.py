@@ -8,12 +8,7 @@ from typing import ClassVar
 from attrs import frozen
 
 from memqos._util import StrEnum, parse_int
-from memqos.errors import (
-    InputError,
-    require_items,
-    require_optional,
-    require_type,
-)
+from memqos.errors import InputError, require_items, require_optional, require_type
 
 
 # Kernel images are tens of MiB. A span above this limit indicates a stray entry.

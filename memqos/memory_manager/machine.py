@@ -8,12 +8,7 @@ from collections.abc import Mapping
 from attrs import frozen
 
 from memqos._util import parse_int
-from memqos.errors import (
-    InputError,
-    require_booleans,
-    require_items,
-    require_unsigned,
-)
+from memqos.errors import InputError, require_booleans, require_items, require_unsigned
 from memqos.formats import fields
 from memqos.memory_manager.state import MEMORY, UINT64, MachineState, MemoryTable, NUMANodeState
 from memqos.quantity import bytes_quantity

@@ -21,7 +21,7 @@ from memqos.errors import (
     require_unsigned,
 )
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.feature_gates import resolve_gates
+from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE, resolve_gates
 from memqos.kubelet.loader import parse_kubelet
 from memqos.kubelet.validation.memory_manager import policy_error
 from memqos.kubelet.validation.policy_options import option_error
@@ -35,7 +35,6 @@ from memqos.memory_manager.assignments import (
 from memqos.memory_manager.checkpoint.encoder import encode_v1
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
 from memqos.memory_manager.config import (
-    GATE,
     POD_LEVEL_GATE,
     DriftAssumption,
     MemoryManagerConfig,
@@ -64,12 +63,7 @@ from memqos.memory_manager.result import CORRUPT, STARTING, NodeDrift, Validatio
 from memqos.memory_manager.state import CheckpointContent, MachineState, memory_map, memory_totals
 from memqos.quantity import is_hugepages
 from memqos.results import MissingInput, MissingInputError, SkippedCheck
-from memqos.versions import (
-    DEFAULT_KUBELET,
-    Feature,
-    kubelet_has,
-    kubelet_warning,
-)
+from memqos.versions import DEFAULT_KUBELET, Feature, kubelet_has, kubelet_warning
 
 
 _NO_TOLERANCE = Tolerance(0, ToleranceSource.UNSET)
@@ -202,8 +196,8 @@ class ValidationInput:
             return
         if self.config is not None and self.config.memory_manager_policy_options:
             yield f"kubelet 1.{self.minor_version} ignores memoryManagerPolicyOptions"
-        if GATE in self.gates and self.drift_tolerance is not None:
-            yield f"kubelet 1.{self.minor_version} does not start with the gate {GATE}; remove it"
+        if DRIFT_TOLERANCE_GATE in self.gates and self.drift_tolerance is not None:
+            yield f"kubelet 1.{self.minor_version} does not start with the gate {DRIFT_TOLERANCE_GATE}; remove it"
 
     @property
     def gates(self) -> Mapping[str, bool]:

@@ -44,12 +44,7 @@ from memqos.memory_qos.model import (
 from memqos.memory_qos.paths import Driver, kubepods_path, pod_path, qos_path, reserved_path
 from memqos.memory_qos.swap import container_swap_max, pod_swap_max
 from memqos.quantity import MAX_INT64
-from memqos.versions import (
-    DEFAULT_KUBELET,
-    Feature,
-    first_kubelet,
-    kubelet_has,
-)
+from memqos.versions import DEFAULT_KUBELET, Feature, first_kubelet, kubelet_has
 
 
 _UNKNOWN = "?"

@@ -193,8 +193,7 @@ def compile_expression(
     """
     try:  # celpy is slow to load, and missing in the zipapp.
         from memqos.cel.program import Program, parse_and_check  # noqa: PLC0415 - needs celpy
-        from memqos.oom.clauses import map_keys, path_literals, split  # noqa: PLC0415 - needs
-
+        from memqos.oom.clauses import map_keys, path_literals, split  # noqa: PLC0415 - celpy
     except ModuleNotFoundError as error:
         raise MissingDependencyError(
             "OOM expressions need cel-python, which is not installed (the zipapp cannot include "

@@ -17,9 +17,9 @@ sys.path.insert(0, str(Path(__file__).parents[2]))
 
 from attrs import evolve, fields_dict
 
+from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
 from memqos.memory_manager.assignments import AppliedAssignments, apply_assignments, assignments
 from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v3
-from memqos.memory_manager.config import GATE
 from memqos.memory_manager.machine import Hugepages, Machine, NUMANode, default_state
 from memqos.memory_manager.state import Block, CheckpointContent, MachineState, MemoryTable
 from tests.support import vectors
@@ -77,7 +77,7 @@ def vector_queries(minor: int) -> Iterator[tuple[str, Query]]:
                 "gates": {
                     name: on
                     for name, on in case["gates"].items()
-                    if name != GATE and minor >= _FIRST_MINOR_WITH_POD_LEVEL_GATE
+                    if name != DRIFT_TOLERANCE_GATE and minor >= _FIRST_MINOR_WITH_POD_LEVEL_GATE
                 },
                 "checkpoint": _file(case, minor),
                 "nodes": case["machine"]["nodes"],
@@ -221,7 +221,7 @@ def _changed(state: MachineState, rng: Random) -> MachineState:
 def random_gates(rng: Random, minor: int) -> dict[str, bool]:
     """Choose feature gates, occasionally ones that this version rejects."""
     probabilities = {"MemoryQoS": 0.6, "PodLevelResources": 0.06, "AllAlpha": 0.03}
-    probabilities |= dict.fromkeys((GATE, "NodeSwap", "MemoryQOS"), 0.02)
+    probabilities |= dict.fromkeys((DRIFT_TOLERANCE_GATE, "NodeSwap", "MemoryQOS"), 0.02)
     probabilities |= dict.fromkeys(_GATES_OF_1_38, 0.5 if minor >= 38 else 0.01)
     return {
         name: rng.random() < 0.85

@@ -150,10 +150,8 @@ def test_talosctl_table_works_for_select_victim_but_not_for_audit() -> None:
     command_result = memqos(
         "select-victim", "--root", "-", stdin=table.replace("MemMax", "").encode()
     )
-    assert (command_result.code, "'talosctl cgroups --preset memory'" in command_result.err) == (
-        3,
-        True,
-    )
+    assert command_result.code == 3
+    assert "'talosctl cgroups --preset memory'" in command_result.err
     command_result = memqos("audit-cgroups", "--root", REPORTS / "talosctl-cgroups.txt")
     assert (command_result.code, "talosctl rounds sizes" in command_result.err) == (3, True)
 

@@ -76,14 +76,14 @@ def test_fix_edits_the_flag_that_overrides_a_field() -> None:
     """The fix edits the flag. Swap is not reported, because k3s allows it by default."""
     flags = ["memory-manager-policy=Static", "system-reserved=memory=2Gi"]
     options = ("--kubelet-config=k3s.json", "--capacity=memory=8Gi,swap=1Gi")
-    answers = []
+    results = []
     for size in ("1Gi", "2Gi"):
         arguments = [*flags, f"reserved-memory=0:memory={size}"]
         Path("k3s.json").write_text(json.dumps({"kubelet-arg": arguments}))
-        answers.append(memqos("plan-cgroups", *options))
+        results.append(memqos("plan-cgroups", *options))
 
-    assert "reserved-memory=0:memory=2Gi" in answers[0].out
-    assert [result.code for result in answers] == [1, 0]
+    assert "reserved-memory=0:memory=2Gi" in results[0].out
+    assert [result.code for result in results] == [1, 0]
 
 
 def test_reserved_memory_on_more_numa_nodes_than_allowed_fails() -> None:

@@ -10,13 +10,10 @@ from typing import Any, TypeAlias
 import pytest
 
 from memqos.kubelet.config import MemoryReservation
+from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure, load
-from memqos.memory_manager.config import (
-    GATE,
-    MemoryManagerConfig,
-    check_reserved_memory,
-)
+from memqos.memory_manager.config import MemoryManagerConfig, check_reserved_memory
 from memqos.memory_manager.iomem import KernelImage, parse_iomem
 from memqos.memory_manager.machine import Hugepages, Machine, NUMANode
 from memqos.memory_manager.state import CheckpointContent
@@ -122,7 +119,9 @@ def policy_options(case: Case) -> dict[str, str]:
 
 def gates(case: Case) -> dict[str, bool]:
     """Return the feature gates, with the drift gate enabled if the case sets a tolerance."""
-    return dict(case["gates"]) | ({GATE: True} if case.get("tolerance_bytes") else {})
+    return dict(case["gates"]) | (
+        {DRIFT_TOLERANCE_GATE: True} if case.get("tolerance_bytes") else {}
+    )
 
 
 def settings(case: Case) -> MemoryManagerConfig:
@@ -137,7 +136,7 @@ def settings(case: Case) -> MemoryManagerConfig:
     return MemoryManagerConfig(
         policy_name=case["policy_name"],
         policy_options=policy_options(case),
-        drift_tolerance_gate=gates(case).get(GATE, False),
+        drift_tolerance_gate=gates(case).get(DRIFT_TOLERANCE_GATE, False),
         pod_level_gate=gates(case).get("PodLevelResourceManagers", False),
         system_reserved=check_reserved_memory(reserved, wanted, machine(case)),
     )

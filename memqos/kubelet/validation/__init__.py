@@ -15,10 +15,7 @@ from memqos.kubelet.validation.cpu_manager import cpu_manager_error
 from memqos.kubelet.validation.error import ConfigError
 from memqos.kubelet.validation.eviction import eviction_errors
 from memqos.kubelet.validation.features import gate_errors, gated_field_errors, swap_errors
-from memqos.kubelet.validation.memory_manager import (
-    memory_manager_errors,
-    reserved_memory_errors,
-)
+from memqos.kubelet.validation.memory_manager import memory_manager_errors, reserved_memory_errors
 from memqos.kubelet.validation.node import capacity_errors
 from memqos.kubelet.validation.policy_options import policy_option_errors
 from memqos.kubelet.validation.topology import numa_limit_error, topology_errors

@@ -6,9 +6,7 @@ import re
 from collections.abc import Iterator
 
 from memqos._util import nearest
-from memqos.kubelet.config import (
-    KubeletConfig,
-)
+from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.reservations import repair_reservation, reservation_error
 from memqos.kubelet.validation.error import INVALID, ConfigError, reject
 

@@ -8,20 +8,10 @@ from attrs import evolve
 
 from memqos._util import StrEnum, nearest
 from memqos.formats.fields import number_text, redact
-from memqos.kubelet.config import (
-    KubeletConfig,
-)
-from memqos.kubelet.feature_gates import (
-    describe_gate_repair,
-    repair_gates,
-    resolve_gates,
-)
+from memqos.kubelet.config import KubeletConfig
+from memqos.kubelet.feature_gates import describe_gate_repair, repair_gates, resolve_gates
 from memqos.kubelet.validation.error import INVALID, ConfigError, reject
-from memqos.versions import (
-    Feature,
-    first_kubelet,
-    kubelet_has,
-)
+from memqos.versions import Feature, first_kubelet, kubelet_has
 
 
 class Policy(StrEnum):

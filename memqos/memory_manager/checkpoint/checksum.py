@@ -9,12 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import NamedTuple, TypeVar
 
-from memqos.memory_manager.state import (
-    Block,
-    CheckpointContent,
-    MemoryTable,
-    NUMANodeState,
-)
+from memqos.memory_manager.state import Block, CheckpointContent, MemoryTable, NUMANodeState
 
 
 #: The Go type name that all formats hash.

@@ -11,9 +11,7 @@ from memqos.formats.gojson import Object, fold, parse
 from memqos.formats.terminal import strip_colors
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, load
 from memqos.results import MissingInput, MissingInputError
-from memqos.versions import (
-    NEWEST_KUBELET,
-)
+from memqos.versions import NEWEST_KUBELET
 
 
 _FIELDS = {"policyname", "machinestate", "podentries"}

@@ -17,10 +17,7 @@ from memqos.memory_manager.checkpoint.checksum import (
 )
 from memqos.memory_manager.checkpoint.decoder import Decoded, decode
 from memqos.memory_manager.state import CheckpointContent
-from memqos.versions import (
-    Feature,
-    kubelet_has,
-)
+from memqos.versions import Feature, kubelet_has
 
 
 class Format(StrEnum):

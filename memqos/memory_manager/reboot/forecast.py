@@ -26,9 +26,7 @@ from memqos.memory_manager.assignments import (
     assignments,
 )
 from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint
-from memqos.memory_manager.config import (
-    MemoryManagerConfig,
-)
+from memqos.memory_manager.config import MemoryManagerConfig
 from memqos.memory_manager.iomem import ImageStatus, KernelImage
 from memqos.memory_manager.machine import Machine, NUMANode, default_state
 from memqos.memory_manager.reasons import ConfigRejection, Reason

@@ -25,11 +25,7 @@ from memqos.memory_manager.validate import (
     evaluate,
     require_verdict,
 )
-from memqos.versions import (
-    NEWEST_KUBELET,
-    Feature,
-    kubelet_has,
-)
+from memqos.versions import NEWEST_KUBELET, Feature, kubelet_has
 
 
 _ENCODERS = {Format.V1: encode_v1, Format.V2: encode_v2, Format.V3: encode_v3}

@@ -9,12 +9,7 @@ from attrs import evolve, field, frozen
 
 from memqos._util import counted
 from memqos.cgroup import MAX, CgroupTree, is_below, parse_pressure
-from memqos.errors import (
-    InputError,
-    require_booleans,
-    require_optional,
-    require_type,
-)
+from memqos.errors import InputError, require_booleans, require_optional, require_type
 from memqos.formats.meminfo import DEFAULT_PAGE_SIZE
 from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts

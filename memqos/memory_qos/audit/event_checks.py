@@ -87,7 +87,7 @@ class _Cgroup:
         return owners[-1].path, "limit"
 
     @property
-    def temporary(self) -> str:
+    def expiry_note(self) -> str:
         """A note that explains how long a manual change to this cgroup lasts."""
         event = "the container restarts" if self.in_pod else "the node reboots"
         return f"The command's effect ends when {event}."
@@ -339,7 +339,7 @@ def _check_low(cgroup: _Cgroup) -> Iterator[Finding]:
         "Use memory.min, which Guaranteed pods get under TieredReservation. For now, run:",
         Step(command=copy),
         side_effects=[
-            cgroup.temporary,
+            cgroup.expiry_note,
             "The kernel OOM-kills instead of reclaiming below memory.min.",
         ],
     )
@@ -372,7 +372,7 @@ def _stop_throttling(cgroup: _Cgroup) -> Advice:
         f"Raise {setting}. To stop the throttling now, run:",
         write_file(f"{cgroup.mount}{cgroup.path}/memory.high", "max"),
         side_effects=[
-            f"The {subject} can then reach its limit and be OOM-killed. {cgroup.temporary}"
+            f"The {subject} can then reach its limit and be OOM-killed. {cgroup.expiry_note}"
         ],
     )
 
@@ -396,7 +396,7 @@ def _raise_limit(cgroup: _Cgroup) -> Advice:
     return workaround(
         f"Reduce memory usage or raise {setting}. To raise it now, run:",
         *(write_file(f"{cgroup.mount}{path}/memory.max", new_limit) for path in paths),
-        side_effects=[cgroup.temporary],
+        side_effects=[cgroup.expiry_note],
     )
 
 

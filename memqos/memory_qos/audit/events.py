@@ -12,14 +12,7 @@ from typing import NamedTuple
 from attrs import evolve, frozen
 
 from memqos._util import StrEnum
-from memqos.cgroup import (
-    CgroupFiles,
-    CgroupTree,
-    Pressure,
-    parse_flat,
-    parse_pressure,
-    parse_size,
-)
+from memqos.cgroup import CgroupFiles, CgroupTree, Pressure, parse_flat, parse_pressure, parse_size
 from memqos.errors import InputError, require_type
 from memqos.memory_qos.hierarchy import identify
 from memqos.memory_qos.model import KUBEPODS

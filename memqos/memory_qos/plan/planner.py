@@ -6,10 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from memqos.errors import (
-    InputError,
-    require_booleans,
-)
+from memqos.errors import InputError, require_booleans
 from memqos.kubelet.edits import redirect_to_flags
 from memqos.kubelet.validation.node import SWAP_CHECK
 from memqos.manifests import NodeFacts

@@ -20,12 +20,7 @@ from memqos.memory_qos.model import BESTEFFORT, BURSTABLE, KUBEPODS, Plan, Plann
 from memqos.memory_qos.plan.planner import plan_cgroups
 from memqos.memory_qos.protection import CgroupMemory, protect
 from memqos.results import MissingInput, SkippedCheck
-from memqos.versions import (
-    DEFAULT_KUBELET,
-    Feature,
-    first_kubelet,
-    kubelet_has,
-)
+from memqos.versions import DEFAULT_KUBELET, Feature, first_kubelet, kubelet_has
 
 
 _CLASS_PATHS = {

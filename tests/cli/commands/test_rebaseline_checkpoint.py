@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 from attrs import evolve
 
+from memqos.kubelet.feature_gates import DRIFT_TOLERANCE_GATE
 from memqos.memory_manager.checkpoint.encoder import encode_v1, encode_v2, encode_v3
 from memqos.memory_manager.checkpoint.loader import Format, LoadedCheckpoint, load
-from memqos.memory_manager.config import GATE
 from tests.cli.commands.test_validate_checkpoint import kubelet_config, machine_info
 from tests.support.program import memqos, run_program
 from tests.support.vectors import Case, content, vectors
@@ -47,7 +47,7 @@ def inputs(case: Case, directory: Path, *, tolerance: bool) -> list[str]:
     """Write a vector's input files, and return the options that read them."""
     config = kubelet_config(case)
     if not tolerance:
-        config["featureGates"] = dict(case["gates"]) | {GATE: False}
+        config["featureGates"] = dict(case["gates"]) | {DRIFT_TOLERANCE_GATE: False}
         del config["memoryManagerPolicyOptions"]
     options = ["--kubelet-version", "1.39"]
     for option, text in (
