@@ -113,7 +113,7 @@ class TypeErrors:
             self.add(value, "an object", path)
 
     def string(self, value: Value, current: str, path: str) -> str:
-        """Decode a Go string; return `current` for null or a mismatch."""
+        """Decode a Go string. Null or a wrong type keeps the `current` value."""
         if isinstance(value, str) and not isinstance(value, Number):
             return value
         if value is not None:
@@ -121,7 +121,7 @@ class TypeErrors:
         return current
 
     def integer(self, value: Value, current: int, path: str, *, signed: bool) -> int:
-        """Decode a Go int64 (signed) or uint64; return `current` for null or a mismatch."""
+        """Decode a Go int64 (signed) or uint64. Null or a wrong type keeps the `current` value."""
         if isinstance(value, Number):
             number = _integer(value, signed=signed)
             if number is not None:

@@ -51,6 +51,8 @@ _UNSUPPORTED_KEYS: Final = {
 def parse_kubelet(text: str | Mapping[str, Any]) -> KubeletConfig:
     """Parse a kubelet configuration in any format listed in ``docs/inputs.md``.
 
+    Source: ``SetDefaults_KubeletConfiguration`` and ``AddKubeletConfigFlags`` in kubelet.
+
     >>> parse_kubelet("--kube-reserved=memory=1Gi").kube_reserved
     {'memory': '1Gi'}
     >>> parse_kubelet({"memoryThrottlingFactor": 0.9}).memory_throttling_factor

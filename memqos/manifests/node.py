@@ -74,6 +74,8 @@ class NodeFacts:
 def parse_node(document: object, path: str = "$") -> NodeFacts:
     """Parse the capacity and versions of a Node object.
 
+    Source: ``NodeStatus`` in the core/v1 API.
+
     Args:
         document: The decoded Node.
         path: Its JSON path, for error messages.

@@ -48,7 +48,7 @@ Hugepages = tuple[tuple[str, int], ...]
 
 @frozen
 class DRAMemory:
-    """Memory allocated through a pod's DRA devices, in 10^-9 bytes."""
+    """Memory allocated through a pod's DRA devices, in the units of `Quantity.nanos`."""
 
     request: int = 0
     limit: int = 0

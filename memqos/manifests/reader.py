@@ -59,6 +59,8 @@ def parse_manifests(
 ) -> Manifests:
     """Parse pods, workloads and nodes, and apply the API server's defaults.
 
+    Source: ``SetDefaults_Pod``, and the LimitRanger and RuntimeClass admission plugins.
+
     Args:
         text: YAML or JSON text, one decoded object, or several decoded objects.
         node: The name of a node. Pods that are bound to a different node are skipped.

@@ -71,6 +71,8 @@ def summarize_allocation(
 ) -> Allocation:
     """List the assignments and free memory that a checkpoint records.
 
+    Source: the types in kubelet's ``memorymanager/state``.
+
     Args:
         content: The decoded checkpoint.
         pod_names: ``namespace/name`` by pod UID, as far as known.

@@ -28,6 +28,8 @@ def is_crash_kernel_loss(drifts: Sequence[NodeDrift], image: KernelImage | None)
 def explain_drift(drifts: Sequence[NodeDrift], image: KernelImage | None) -> str:
     """Describe the likely cause of a memory drift, such as KASLR or a kdump reservation.
 
+    Source: KEP-6232 for KASLR, and the ``Crash kernel`` ranges in ``/proc/iomem`` for kdump.
+
     Args:
         drifts: The drift of every NUMA node.
         image: The running kernel's image, or None if it is unknown.

@@ -205,6 +205,8 @@ def is_kubelet_log(data: bytes) -> bool:
 def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
     """Explain why kubelet failed to start, using only its log.
 
+    Source: the messages in kubelet's ``policy_static.go`` and ``memory_manager.go``.
+
     Args:
         text: kubelet's output, or any journalctl output format.
         image: The kernel image of the logged boot, if known.

@@ -31,7 +31,7 @@ NUMA_LIMIT_CHECK: Final = "numa-node-limit"
 
 @frozen
 class StartupFailure:
-    """A CPU Manager or Topology Manager error that prevents kubelet from starting.
+    """An error outside the Memory Manager that prevents kubelet from starting.
 
     Attributes:
         check: The name of the check, such as ``cpu-manager-state`` or ``numa-node-limit``.
@@ -60,7 +60,7 @@ def check_numa_limit(
 def check_swap(
     config: KubeletConfig | None, *, has_swap: bool | None
 ) -> StartupFailure | SkippedCheck | None:
-    """Check ``failSwapOn``. `has_swap` is None if the node may have swap."""
+    """Check that ``failSwapOn`` is false if the node has swap. `has_swap` is None if unknown."""
     if has_swap is False or (config is not None and not config.fail_swap_on):
         return None
     if has_swap is None:
@@ -114,7 +114,10 @@ def check_cpu_state(
 def _check_without_config(
     state: CPUState, online: frozenset[int] | None
 ) -> StartupFailure | SkippedCheck | None:
-    """Check only for removed CPUs. Unrecorded CPUs may be due to strict-cpu-reservation."""
+    """Check that every recorded CPU is still online.
+
+    Additional online CPUs are not an error, because strict-cpu-reservation could exclude them.
+    """
     recorded = state.shared | state.assigned
     if state.policy == "static" and online is not None and not recorded <= online:
         return _changed_cpus(recorded, online)

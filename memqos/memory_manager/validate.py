@@ -162,7 +162,7 @@ class ValidationInput:
 
     @property
     def configured_assumption(self) -> DriftAssumption | None:
-        """Like `drift_assumption`, but ignoring a simulated `drift_tolerance`."""
+        """Why the configuration implies KEP-6232, or None. `drift_tolerance` is ignored."""
         options = self.config.memory_manager_policy_options if self.config else {}
         return configured_assumption(self.gates, options, self._minor_version)
 
@@ -197,7 +197,10 @@ class ValidationInput:
         if self.config is not None and self.config.memory_manager_policy_options:
             yield f"kubelet 1.{self.minor_version} ignores memoryManagerPolicyOptions"
         if DRIFT_TOLERANCE_GATE in self.gates and self.drift_tolerance is not None:
-            yield f"kubelet 1.{self.minor_version} does not start with the gate {DRIFT_TOLERANCE_GATE}; remove it"
+            yield (
+                f"kubelet 1.{self.minor_version} does not start with the gate "
+                f"{DRIFT_TOLERANCE_GATE}; remove it"
+            )
 
     @property
     def gates(self) -> Mapping[str, bool]:
@@ -319,9 +322,6 @@ def evaluate(
 
     Returns:
         The verdict, its reason and any skipped checks.
-
-    Raises:
-        InputError: The configured CPU reservation cannot be parsed.
     """
     assumption = inputs.drift_assumption if settings is None else None
     settings = settings or inputs.settings

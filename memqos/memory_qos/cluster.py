@@ -70,8 +70,7 @@ class NodeSettings:
         kubelet_version: The version, such as ``1.37``.
         memory_throttling_factor: None if throttling is off.
         factor_is_old_default: Whether the configured factor is 0.9, the default before 1.37.
-            configz
-            does not show whether it was set explicitly.
+            configz does not show whether it was set explicitly.
         memory_reservation_policy: The policy in effect, or ``Legacy``.
         memory_manager_policy: The Memory Manager policy. Drift affects only ``Static``.
         swap_behavior: ``NoSwap`` or ``LimitedSwap``.
@@ -232,6 +231,8 @@ def cluster_status(
     """Plan the cgroups of every node and summarize the results.
 
     Missing or unreadable input makes the affected node UNKNOWN; it does not raise.
+
+    Source: KEP-2570; see `plan_cgroups`.
 
     Args:
         nodes: The nodes to evaluate; see `memqos.manifests.parse_node`.

@@ -26,7 +26,10 @@ _SEVERITY_RANK = {severity: rank for rank, severity in enumerate(reversed(Severi
 
 
 def merge_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
-    """Return the most severe finding of each cause, with the others as its `Finding.symptoms`."""
+    """Merge findings that have the same cause.
+
+    The most severe one is kept, and the others become its `Finding.symptoms`.
+    """
     problems: dict[object, list[Finding]] = defaultdict(list)
     for index, finding in enumerate(expand_findings(findings)):
         problems[finding.cause or index].append(finding)

@@ -170,11 +170,14 @@ class Finding:
 
     @property
     def codes(self) -> tuple[FindingCode, ...]:
-        """The finding's code, followed by the other codes of its symptoms."""
+        """The distinct codes of this finding and its symptoms, starting with its own."""
         return tuple(dict.fromkeys(item.code for item in (self, *self.symptoms)))
 
     def matches(self, selectors: Collection[str]) -> bool:
-        """Return whether the finding or a symptom has one of these codes or minimum severities."""
+        """Return whether any selector matches this finding or one of its symptoms.
+
+        A selector is a finding code or a minimum severity.
+        """
         reached = _SEVERITIES[: _SEVERITIES.index(self.severity) + 1]
         return any(name in selectors for name in (*self.codes, *reached))
 

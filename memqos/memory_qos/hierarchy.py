@@ -233,6 +233,8 @@ def name_cgroups(
 ) -> CgroupNames:
     """Map cgroups to the names of their pods and containers.
 
+    Source: ``GetPodContainerName`` in kubelet's cm package.
+
     Args:
         paths: Absolute paths within the cgroup mount. Missing ancestors are added.
         pods: Pods with UIDs and container IDs, or None to take the names from `logs`.

@@ -1,4 +1,4 @@
-"""Convert the text and mappings that the public functions accept to parsed records."""
+"""Parse the configuration and pod arguments of the public functions."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def as_config(kubelet: object) -> KubeletConfig:
 
 
 class PlanInputs(NamedTuple):
-    """The active pods of a node, notes about skipped input, and whether manifests were passed."""
+    """The pods and the node to plan. `has_manifests` is False if the pods were already parsed."""
 
     pods: tuple[Pod, ...]
     node: NodeFacts

@@ -163,7 +163,7 @@ class Plan:
     def has_values(self) -> bool:
         """Whether the plan has cgroup values.
 
-        Startup errors prevent the calculation, except for a ``failSwapOn`` error.
+        A rejected configuration has none, unless its only error is about ``failSwapOn``.
         """
         errors = {finding.code for finding in self.findings if finding.prevents_startup}
         return errors <= {FindingCode.SWAP_REFUSED}

@@ -74,7 +74,7 @@ class EffectiveProtection:
 
     @property
     def shortfalls(self) -> tuple[Shortfall, ...]:
-        """The settings that an ancestor limits."""
+        """The memory.min and memory.low values that are reduced by an ancestor."""
         return tuple(
             Shortfall(setting, effective, limited_by)
             for setting, claimed, effective, limited_by in (
@@ -272,7 +272,7 @@ def _distribute(
 
 
 def _limiter(parent: _Pages, inherited: _Effective, field: str) -> str:
-    """Return the cgroup whose setting limits the protection available to a parent's children."""
+    """Find the cgroup that limits the children's protection: the parent or an ancestor."""
     if inherited.limited_by is None or inherited.pages >= getattr(parent, field):
         return parent.path
     return inherited.limited_by

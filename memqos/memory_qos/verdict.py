@@ -18,11 +18,11 @@ def failing_findings(
     *,
     rollback: bool = False,
 ) -> tuple[Finding, ...]:
-    """Return the findings that fail a check. Errors always fail it.
+    """Return all errors, and any other findings that `fail_on` selects.
 
     Args:
         findings: The findings that are not suppressed.
-        fail_on: The finding codes and minimum severities that also fail it.
+        fail_on: The finding codes and minimum severities that also fail the check.
         rollback: Whether active stale values also fail the check.
 
     Returns:

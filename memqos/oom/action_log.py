@@ -212,6 +212,8 @@ def _parse_action(body: Mapping[str, object]) -> ActionRecord:
 def evaluate_action(config: OOMConfig, action: ActionRecord) -> Cycle:
     """Evaluate the configuration's trigger on the variables logged with an action.
 
+    Source: the Talos OOM controller and its ``OOMAction`` resource.
+
     Args:
         config: The OOM configuration to test.
         action: An action from `parse_actions`.

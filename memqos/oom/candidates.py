@@ -241,6 +241,8 @@ def select_victim_in_tree(
 ) -> Selection:
     """Find the candidates in a cgroup tree and pass them to `select_victim`.
 
+    Source: ``RankCgroups`` in the Talos OOM controller.
+
     Args:
         config: The OOM configuration.
         tree: The cgroup files, including at least ``memory.current`` and ``memory.max``.

@@ -155,6 +155,8 @@ def parse_config(
 ) -> OOMConfig:
     """Parse and validate an OOMConfig, and apply the Talos defaults.
 
+    Source: the ``OOMConfig`` document of the Talos machine configuration.
+
     >>> parse_config("{apiVersion: v1alpha1, kind: OOMConfig, sampleInterval: 1s}").interval_ns
     1000000000
 

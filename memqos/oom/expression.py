@@ -222,6 +222,8 @@ def compile_expression(
 def expression_names(*, swap: bool = False) -> dict[str, Any]:
     """List the variables, constants and functions available in expressions.
 
+    Source: ``OOMTrigger`` and ``OOMCgroupScoring`` in the Talos package celenv.
+
     Args:
         swap: Whether to include the swap variables, which Talos does not have.
 

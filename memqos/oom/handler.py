@@ -111,6 +111,8 @@ def run_cycle(
 
     As in Talos, ``time_since_trigger`` restarts when the trigger fires, even without a victim.
 
+    Source: the Talos OOM controller.
+
     Args:
         config: The OOM configuration.
         tree: The cgroup files.

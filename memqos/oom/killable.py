@@ -70,6 +70,8 @@ class KillablePod:
 def find_killable(config: OOMConfig, pods: Iterable[Pod]) -> tuple[KillablePod, ...]:
     """Evaluate the ranking for each pod, at a typical and at a very high memory usage.
 
+    Source: the Talos OOM controller for the ranking, and kubelet for each pod's memory.max.
+
     Args:
         config: The OOM configuration.
         pods: Pods with the API server's defaults applied; see `memqos.manifests`.

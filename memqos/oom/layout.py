@@ -106,6 +106,8 @@ def detect_layout(
 ) -> Layout:
     """Detect which cgroups belong to each OOM class.
 
+    Source: the Talos OOM controller. The layouts of other distributions are specific to memqos.
+
     Args:
         directories: The cgroup paths, relative to the mount. Pod cgroups may be omitted.
         name: One of `LAYOUTS`, or ``auto`` to detect it.
@@ -180,6 +182,8 @@ def _with_parents(directories: Iterable[str]) -> set[str]:
 
 def pod_uid(path: str) -> str | None:
     """Extract the pod UID from a cgroup path.
+
+    Source: ``GetPodContainerName`` in kubelet's cm package.
 
     Args:
         path: The cgroup path, in the format of either cgroup driver.

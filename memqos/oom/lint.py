@@ -126,6 +126,8 @@ _ranking_warning = partial(_warning, RANKING_FIELD)
 def lint_config(config: OOMConfig) -> Iterator[LintWarning]:
     """Check a valid OOM configuration for risky expressions.
 
+    Source: see the references in ``memqos/codes/oom-config.md``.
+
     Args:
         config: The result of `parse_config`.
 
@@ -156,6 +158,8 @@ def lint_config(config: OOMConfig) -> Iterator[LintWarning]:
 
 def lint_variables(config: OOMConfig) -> Iterator[LintWarning]:
     """Check for variables that do not behave on Talos as their names suggest.
+
+    Source: the Talos OOM controller.
 
     Args:
         config: The result of `parse_config`.

@@ -209,6 +209,8 @@ def replay(
 ) -> Iterator[Step]:
     """Run the OOM handler over recorded samples, and yield one step per sample.
 
+    Source: the Talos OOM controller; see `run_cycle`.
+
     Args:
         config: The OOM configuration.
         samples: The samples, oldest first. A single step back in time is treated as a restart.

@@ -29,7 +29,7 @@ from memqos_cli.output.terminal import write
 def command(log: str, filenames: tuple[str, ...], output: str) -> None:
     """Find the cause of the OOM kills in LOG.
 
-    LOG is the unfiltered kernel log of one or more nodes. It can be the log of kubelet, Talos,
+    LOG is the unfiltered kernel log of one or more nodes. It can also be a log of kubelet, Talos,
     earlyoom, nohang, systemd-oomd or memqos, or Pods and Events as JSON or YAML. Kills are grouped
     by workload and cause; -o wide shows each one. Exits 1 if LOG has no OOM events.
 

@@ -76,8 +76,8 @@ def command(
 
     This is a dry run unless you pass --write, which saves a backup and replaces CHECKPOINT
     atomically. Its assignments, format, owner and mode are preserved. Drift above the tolerance is
-    refused. Unless one is configured or passed, the tolerance is the one that derive-tolerance
-    prints. -o wide lists every changed field.
+    refused. The tolerance comes from --drift-tolerance or the kubelet configuration, and defaults
+    to the result of derive-tolerance. -o wide lists every changed field.
 
     Exits 0 if the checkpoint was updated, can be updated or already matches, and 1 if the update
     is refused.

@@ -58,6 +58,8 @@ def read_kubelet_config(
 ) -> KubeletConfig | None:
     """Read kubelet's configuration files, and merge them with its flags.
 
+    Source: ``mergeKubeletConfigurations`` in ``cmd/kubelet/app/server.go``.
+
     Args:
         names: One or more files or drop-in directories, in the order that kubelet merges them.
             ``-`` is standard input. See `parse_fragment` for the formats.

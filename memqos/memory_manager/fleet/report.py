@@ -87,7 +87,10 @@ class DriftReport:
 
     @property
     def passed(self) -> bool | None:
-        """Whether kubelet starts on every node. None if none fails, but a verdict is missing."""
+        """The verdict for the fleet.
+
+        False if kubelet fails on any node. Otherwise, None if any verdict is unknown, or True.
+        """
         if self.refused:
             return False
         return True if self.results and self.is_complete else None

@@ -79,7 +79,7 @@ class NodeResult:
 
     @property
     def is_refused(self) -> bool:
-        """Whether kubelet is known not to start."""
+        """Whether kubelet fails to start. False if the verdict is unknown."""
         return self.starts is False
 
     @property
@@ -89,7 +89,7 @@ class NodeResult:
 
     @property
     def needs_attention(self) -> bool:
-        """Whether the node has drifted or is not certain to start."""
+        """Whether the node's memory has drifted, or kubelet may fail to start."""
         return not self.starts or self.order_dependent or self.worst_bytes > 0
 
     def anonymize(self, key: bytes) -> NodeResult:
@@ -128,7 +128,7 @@ class NodeFailure:
 
     @property
     def boot_ids(self) -> tuple[str, ...]:
-        """Always empty, because an unreadable input does not identify its node."""
+        """The node's boot IDs. An unreadable input has none."""
         return ()
 
     def anonymize(self, key: bytes) -> NodeFailure:
@@ -311,7 +311,10 @@ def _parse_skipped(checks: object) -> Iterator[SkippedCheck]:
 
 
 def _skipped_check(fields: Mapping[str, object]) -> SkippedCheck:
-    """Parse the fields or labels ``check`` and ``needs``; raise KeyError or ValueError."""
+    """Build a `SkippedCheck` from JSON fields or metric labels.
+
+    Invalid input raises KeyError or ValueError.
+    """
     check = str(fields["check"])
     if not re.fullmatch(r"[a-z0-9-]{1,63}", check):
         raise ValueError("invalid check name")
@@ -481,7 +484,7 @@ def _result(option: str | None, name: str, metrics: Mapping[str, Sequence[Sample
 
 
 def _applied_version(label: str | None) -> int | None:
-    """Return the kubelet minor version that a node was validated for, from its metric label."""
+    """Parse the ``kubelet`` metric label into a minor version."""
     if label == "unknown":
         return DEFAULT_KUBELET
     return None if label is None else parse_int(label.removeprefix("1."))

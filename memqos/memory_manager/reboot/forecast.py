@@ -334,6 +334,8 @@ def forecast_reboot(
 ) -> Forecast:
     """Predict kubelet startup for each NUMA node that the kernel could be loaded on.
 
+    Source: KEP-6232 and kubernetes/kubernetes#131253.
+
     Args:
         inputs: The node in its current state.
         boots: The boot history, ending with the current boot.

@@ -107,7 +107,7 @@ def add_boot(boots: Iterable[Boot], boot: Boot) -> tuple[Boot, ...]:
 
 
 def largest_move(boots: Sequence[Boot]) -> int | None:
-    """Return the largest change of a NUMA node between consecutive boots, in bytes, or None."""
+    """Return the most bytes that a NUMA node gained or lost in one reboot, or None if unknown."""
     return max(
         (
             abs(size - before.memory_bytes[node])

@@ -24,6 +24,8 @@ def memory_loss_warnings(
 ) -> tuple[str, ...]:
     """Return a warning if small memory losses have added up over several boots.
 
+    Source: KEP-6232 for the tolerance. kubelet has no such check.
+
     Args:
         inputs: The node in its current state.
         boots: The boot history, oldest first.

@@ -94,7 +94,7 @@ class WhatIf:
 
 @frozen(kw_only=True)
 class Remedy:
-    """The cause of a result and the recommended action. `plan_steps` expands it into steps.
+    """A diagnosis and its recommended action. `plan_steps` expands it into steps.
 
     Attributes:
         action: The kind of remedy.
@@ -129,6 +129,9 @@ class Remedy:
 def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     """Recommend a remedy, preferring one that keeps the pods' memory assignments.
 
+    Source: kubelet's errors, which advise a drain and reset. Other remedies are specific to
+    memqos.
+
     Args:
         inputs: The node that was validated.
         decision: The result of `validate_checkpoint` for those inputs.
@@ -158,6 +161,8 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
 
 def advise_failure(inputs: ValidationInput, failure: StartupFailure) -> Remedy:
     """Recommend a remedy for a failure outside the Memory Manager.
+
+    Source: the Kubernetes documentation on changing the CPU Manager policy.
 
     Args:
         inputs: The node that was validated.

@@ -169,9 +169,10 @@ def _fix_hugepages(inputs: ValidationInput, config: KubeletConfig) -> KubeletCon
 def build_reserved_memory(
     config: KubeletConfig, machine: Machine, memory: Mapping[int, int], recorded: SystemReserved
 ) -> tuple[MemoryReservation, ...]:
-    """Build ``reservedMemory`` from the bytes of `memory` per NUMA node, and add hugepages.
+    """Build the ``reservedMemory`` entries for regular memory and hugepages.
 
-    Hugepages keep their `recorded` or configured NUMA nodes if those amounts add up.
+    `memory` gives the bytes to reserve on each NUMA node. Hugepages keep their recorded or
+    configured distribution if it has the required total.
     """
     configured = configured_reservations(config)
     shares = {MEMORY: memory}

@@ -60,6 +60,8 @@ class RebaselineResult:
 def rebaseline(inputs: ValidationInput) -> RebaselineResult:
     """Build a checkpoint that matches the current boot and keeps all assignments.
 
+    Source: KEP-6232, which specifies the same update inside kubelet.
+
     Args:
         inputs: The node. If it has no drift tolerance, the automatic one of KEP-6232 applies.
 

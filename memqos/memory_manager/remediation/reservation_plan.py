@@ -64,8 +64,10 @@ def plan_reservation(
 ) -> ReservationPlan:
     """Calculate a valid ``reservedMemory``, or check whether kubelet would admit a pod.
 
-    With only `requests`, the current reservation and assignments apply if they are usable.
-    Otherwise, `reserve_memory` proposes a reservation, and the node is assumed to be empty.
+    To test a pod against the node's current state, pass only `requests`. If you also change the
+    reservation, or the current one is invalid, the pod is tested on an empty node.
+
+    Source: kubelet's Memory Manager; see `reserve_memory` and `admit_container`.
 
     Args:
         inputs: The node.
@@ -127,7 +129,7 @@ def _warnings(inputs: ValidationInput, reservation: Reservation) -> Iterator[str
 
 
 def _unrelated_errors(inputs: ValidationInput, reservation: Reservation) -> Iterator[str]:
-    """Yield the configuration errors in fields that the reservation does not set."""
+    """Yield the configuration errors that the new reservation does not fix."""
     if inputs.config is None:
         return
     has_kep = inputs.drift_assumption is not None

@@ -161,6 +161,8 @@ def audit_cgroups(
     also reveals stale values. With a configuration and pods, every value is compared with the
     result of `plan_cgroups`.
 
+    Source: KEP-2570, and the memory controller in the kernel's ``admin-guide/cgroup-v2.rst``.
+
     Args:
         tree: The node's cgroups.
         kubelet: The kubelet configuration, as YAML or JSON text, a mapping or a `KubeletConfig`.

@@ -33,7 +33,7 @@ _ERROR_CODES = (FindingCode.LIVELOCK_SUSPECTED, FindingCode.OOM, FindingCode.OOM
 
 @frozen(kw_only=True)
 class _Cgroup:
-    """A cgroup's activity, in the context of its tree.
+    """A cgroup's events during the window, with a link to its parent.
 
     Attributes:
         path: The absolute path within the mount.
@@ -79,7 +79,7 @@ class _Cgroup:
     def limit_cause(self) -> tuple[str, str]:
         """The `Finding.cause` for findings about this cgroup's memory.max.
 
-        A pod and its container can have the same cause.
+        If a container and its pod have the same limit, their findings are merged.
         """
         if self.delta.limit in (None, MAX):
             return self.path, "limit"
@@ -120,6 +120,9 @@ def event_findings(
 
     Stalls are evaluated as the time stalled over the window. If the window's length is unknown,
     the final 10-second average is used, and a stall is never reported as negligible.
+
+    Source: the memory controller in the kernel's ``admin-guide/cgroup-v2.rst``. The stall
+    thresholds are specific to memqos.
 
     Args:
         deltas: The result of `measure_events`.

@@ -141,6 +141,8 @@ class EventDelta:
 def measure_events(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventDelta]:
     """Calculate each cgroup's events, stalls and usage between two readings.
 
+    Source: the kernel's ``admin-guide/cgroup-v2.rst`` and ``accounting/psi.rst``.
+
     Args:
         before: The earlier reading, with memory.events, memory.events.local, memory.pressure and
             memory.current. Missing files yield None values.
@@ -186,6 +188,8 @@ def event_deltas(before: CgroupTree, after: CgroupTree) -> Mapping[str, EventDel
 
 def pod_events(tree: CgroupTree) -> Mapping[str, int]:
     """Return the total event counts of a node's pods, including deleted pods.
+
+    Source: the memory controller in the kernel's ``admin-guide/cgroup-v2.rst``.
 
     Args:
         tree: The node's cgroups, with memory.events.

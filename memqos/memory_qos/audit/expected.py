@@ -306,7 +306,10 @@ def _files_by_kind(plan: Plan) -> Mapping[str, Mapping[str, str]]:
 def _expect_disabled(
     item: CgroupFiles, role: str, files_by_kind: Mapping[str, Mapping[str, str]], plan: Plan
 ) -> AuditedCgroup:
-    """Expect default values in the files of disabled features, and skip all other files."""
+    """Expect the kernel's defaults for protection or throttling if that feature is off.
+
+    All other files are left unchecked.
+    """
     cgroup = _parse_cgroup(item, role, None, plan)
     written = files_by_kind.get(cgroup.kind, {})
     disabled: set[str] = set()

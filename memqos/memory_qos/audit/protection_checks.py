@@ -62,7 +62,8 @@ def _check_effective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Findi
 def _limiting_ancestor(cgroup: AuditedCgroup, file: str, claim: int, node: AuditedNode) -> str:
     """Return the ancestor that limits a cgroup's protection.
 
-    This is the nearest one whose own protection is too small or, failing that, is overcommitted.
+    Look first for the nearest ancestor that protects less than `claim`, and then for the nearest
+    overcommitted one.
     """
     overcommitted = None
     path = cgroup.parent

@@ -28,6 +28,8 @@ class ThrottledPod:
 def throttled_pods(tree: CgroupTree) -> tuple[ThrottledPod, ...]:
     """Return the pods that have exceeded memory.high at least once.
 
+    Source: the memory controller in the kernel's ``admin-guide/cgroup-v2.rst``.
+
     Args:
         tree: The node's cgroups, with memory.events and memory.pressure.
 

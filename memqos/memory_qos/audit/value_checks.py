@@ -113,7 +113,10 @@ def _wrong_value(
 
 
 def _format_difference(file: str, *values: str) -> tuple[str, ...]:
-    """Format sizes as quantities, unless rounding would make them look equal."""
+    """Format the values of a cgroup file for a message.
+
+    Sizes become quantities such as 128Mi. If rounding hides their difference, they stay in bytes.
+    """
     if file not in SIZES:
         return values
     quantities = tuple(

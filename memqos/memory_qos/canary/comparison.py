@@ -164,6 +164,8 @@ def compare_measurements(
 
     Containers are matched by workload and name, so their pods may have been recreated.
 
+    The thresholds for a significant change are specific to memqos.
+
     Args:
         earlier: The baseline, from `measure_workloads` or `parse_measurement`.
         current: The measurement after the change.

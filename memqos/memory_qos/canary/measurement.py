@@ -82,6 +82,8 @@ def measure_workloads(
 ) -> Measurement:
     """Summarize what happened to each container between two readings of a node's cgroups.
 
+    Source: the kernel's counters; see `measure_events`.
+
     Args:
         before: The earlier reading of the whole tree.
         after: The later reading.

@@ -47,7 +47,7 @@ def changes_between(old: Plan, new: Plan) -> tuple[PlanChange, ...]:
 
 
 def change_findings(old: Plan, new: Plan, changes: Sequence[PlanChange]) -> Iterator[Finding]:
-    """Report the values that a new configuration or version drops, delays or leaves stale."""
+    """Report throttling or protection that is lost, delayed or stale after a change."""
     was_default = old.config.throttles and old.config.kubelet.memory_throttling_factor is None
     if was_default and new.config.enabled and not new.config.throttles:
         yield _warning(

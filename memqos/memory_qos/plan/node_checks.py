@@ -53,9 +53,10 @@ def kernel_livelock(node: NodeFacts, severity: Severity) -> Finding | None:
 
 
 def startup_errors(plan: Plan, *, is_running: bool) -> Iterator[Finding]:
-    """Yield the reasons why kubelet does not start on this node, except `swap_rejection`.
+    """Yield the reasons why kubelet does not start on this node.
 
-    If `is_running` is set, memoryManagerPolicyOptions is assumed to be valid.
+    `swap_rejection` checks swap separately. If kubelet is running, it has already accepted
+    memoryManagerPolicyOptions, so that field is not checked.
     """
     config, node = plan.config, plan.node
     errors = config.errors or manager_errors(
@@ -81,7 +82,10 @@ def startup_errors(plan: Plan, *, is_running: bool) -> Iterator[Finding]:
 
 
 def swap_rejection(plan: Plan, *, may_have_flag: bool) -> Iterator[Finding]:
-    """Check ``failSwapOn``. The finding is only a warning if a flag may override the field."""
+    """Report a node that has swap although ``failSwapOn`` is true.
+
+    The finding is an error, or a warning if a kubelet flag might override the field.
+    """
     error = active_swap_error(plan.config.kubelet)
     if error is None or not plan.node.swap_bytes:
         return

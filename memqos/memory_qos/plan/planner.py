@@ -220,6 +220,8 @@ def _skipped_swap_checks(config: MemoryQOSConfig, node: NodeFacts) -> Iterator[S
 def compare_plans(current: Plan, proposed: Plan) -> Plan:
     """Determine which values change, and when, if a running node switches to a new plan.
 
+    Source: kubelet's cm package, and ``doPodResizeAction`` in its kuberuntime package.
+
     Args:
         current: The plan under which the running pods were started.
         proposed: The plan for the same pods with a new configuration or kubelet version.

@@ -106,6 +106,8 @@ def compare_policies(
 ) -> PolicyComparison:
     """Calculate the memory that each ``memoryReservationPolicy`` protects under node pressure.
 
+    Source: KEP-2570 for the values, and the kernel's ``mm/page_counter.c`` for their effect.
+
     Args:
         kubelet: The kubelet configuration. The MemoryQoS gate is treated as enabled.
         node: Facts about the node.

@@ -114,6 +114,9 @@ class OOMReport:
 def explain_oom(text: str, pods: Iterable[Pod] = ()) -> OOMReport:
     """Find the OOM kills and evictions in a log, and diagnose their causes.
 
+    Source: the kernel's ``mm/oom_kill.c``, kubelet's eviction manager and the Talos OOM
+    controller.
+
     Args:
         text: The kernel, kubelet or OOM handler log of one or more nodes, or Pods or Events as
             JSON or YAML.
