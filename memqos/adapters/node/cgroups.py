@@ -63,6 +63,7 @@ SWAP_FILES = ("memory.swap.current",)
 #: Every cgroup file that memqos reads.
 TREE_FILES = frozenset({*AUDIT_FILES, *EVENT_FILES, *OOM_FILES, *SWAP_FILES})
 
+_NO_TREE = "no cgroup tree found: no directory contains memory.current"
 _MAX_FILE_BYTES = 256 * 1024
 _CHUNK_BYTES = 16 * 1024  # fits most files; larger buffers are slower
 _FILE_FLAGS = os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC
@@ -196,7 +197,9 @@ def _read_files(
             finally:
                 os.close(descriptor)
         except OSError as error:
-            if error.errno not in _SKIPPED_ERRORS:
+            # A pod with a delegated subtree can give a cgroup the name of a memory file.
+            is_cgroup = os.path.exists(f"{location}/{name}/cgroup.procs")
+            if error.errno not in _SKIPPED_ERRORS and not is_cgroup:
                 unreadable(f"{prefix}/{name}", host_io_error(f"{location}/{name}", error))
             continue
         contents[name] = data.decode("ascii", "replace")
@@ -327,26 +330,23 @@ def _reject_empty_files(cgroups: Iterable[CgroupFiles], location: str) -> None:
                 )
 
 
-def read_capture(name: str) -> CgroupTree:
+def read_capture(host: Root) -> CgroupTree:
     """Read event counters from a snapshot or from a copy of /sys/fs/cgroup.
 
     Raises:
         HostIOError: The path does not contain a cgroup v2 tree.
     """
-    host = open_host(name)
+    host = open_host(host)
     host.check()
     is_snapshot = host.exists(CGROUP_MOUNT)
     if not is_snapshot and host.is_archive:
         _reject_bare_tree(host)
-        raise HostIOError(name, _NO_TREE)
-    root = None if is_snapshot else name
+        raise HostIOError(host.root, _NO_TREE)
+    root = None if is_snapshot else host.root
     check_v2(host, root=root)
     tree = read_cgroups(host, EVENT_FILES, root=root)
     # A copy's inodes do not identify the original cgroups.
     return evolve(tree, cgroups=tuple(evolve(cgroup, inode=0) for cgroup in tree.cgroups))
-
-
-_NO_TREE = "no cgroup tree found: no directory contains memory.current"
 
 
 def read_mount(host: Host, *, root: str | None = None) -> Mount:
@@ -368,7 +368,7 @@ def read_mount(host: Host, *, root: str | None = None) -> Mount:
         if is_v1 or (unified and not is_v2):
             return Mount(1, hybrid=unified, options=None)
         return Mount(2, hybrid=False, options=None)
-    v1 = v2 = hybrid = False
+    v1 = v2 = hybrid = has_v1_memory = False
     options = None
     for line in _read_mount_table(host):
         fields = line.split(" ")
@@ -380,7 +380,11 @@ def read_mount(host: Host, *, root: str | None = None) -> Mount:
             options = tuple(fields[3].split(","))
         elif fields[2] == "cgroup":
             v1 = True
-    if v2 or (not v1 and host.exists(f"{CGROUP_MOUNT}/cgroup.controllers")):
+            has_v1_memory |= "memory" in fields[3].split(",")
+    # Calico mounts cgroup2 at /run/calico/cgroup, even on a node that uses cgroup v1.
+    if (v2 and not has_v1_memory) or (
+        not v1 and host.exists(f"{CGROUP_MOUNT}/cgroup.controllers")
+    ):
         return Mount(2, hybrid=False, options=options)
     if v1 or host.exists(f"{CGROUP_MOUNT}/memory/cgroup.procs"):
         hybrid = hybrid or host.exists(f"{CGROUP_MOUNT}/unified/cgroup.controllers")

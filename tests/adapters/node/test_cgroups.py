@@ -191,6 +191,7 @@ def test_missing_root_raises(tmp_path: Path) -> None:
 # --- the mount -----------------------------------------------------------------------------------
 
 V2 = "cgroup2 /sys/fs/cgroup cgroup2 rw,nsdelegate,memory_recursiveprot 0 0\n"
+CALICO = "none /run/calico/cgroup cgroup2 rw,relatime 0 0\n"
 UNIFIED = "cgroup2 /sys/fs/cgroup/unified cgroup2 rw 0 0\n"
 V1 = "tmpfs /sys/fs/cgroup tmpfs ro 0 0\ncgroup /sys/fs/cgroup/memory cgroup rw,memory 0 0\n"
 
@@ -202,6 +203,9 @@ V1 = "tmpfs /sys/fs/cgroup tmpfs ro 0 0\ncgroup /sys/fs/cgroup/memory cgroup rw,
         (V2.replace(",memory_recursiveprot", ""), (2, False, False)),
         (V1, (1, False, None)),
         (V1 + UNIFIED, (1, True, False)),
+        (V1 + CALICO, (1, False, False)),
+        (V1 + UNIFIED + CALICO, (1, True, False)),
+        (V2 + "cgroup /run/net_cls cgroup rw,net_cls 0 0\n", (2, False, True)),
         ("", (None, False, None)),
         ("garbage\n\n", (None, False, None)),
     ],
@@ -293,3 +297,11 @@ def test_tree_with_files_emptied_by_tar_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "kubepods" / "memory.min").touch()
     with pytest.raises(HostIOError, match="tar cannot copy cgroup files"):
         read_cgroups(root=str(tmp_path))
+
+
+def test_cgroup_named_like_a_memory_file_does_not_abort_the_walk(tmp_path: Path) -> None:
+    write_tree(tmp_path, {"/pod/memory.min": {"cgroup.procs": ""}, "/web": {"memory.min": "0"}})
+
+    cgroups = read_tree(Host(), ["memory.min"], root=str(tmp_path))
+
+    assert [cgroup.path for cgroup in cgroups if cgroup.files] == ["/web"]
