@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from memqos.adapters.node.boot_history import OTHER_UNITS
+from memqos.adapters.node.kubelet_flags import DISTRIBUTION_UNITS
 from tests.support.examples import SYSTEMD, check_command, commands
 from tests.support.tools import run_tool, tool
 
@@ -158,7 +158,7 @@ def test_rebaseline_comes_before_each_start_of_kubelet() -> None:
     assigned = dict(assignments)
     before = {unit for name, units in assignments if name == "Before" for unit in units.split()}
 
-    assert before == {f"{unit}.service" for unit in ("kubelet", *OTHER_UNITS)}
+    assert before == {f"{unit}.service" for unit in ("kubelet", *DISTRIBUTION_UNITS)}
     assert assigned["WantedBy"] == "kubelet.service"
     assert "RemainAfterExit" not in assigned
 

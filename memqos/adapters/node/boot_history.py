@@ -9,9 +9,10 @@ import re
 from attrs import evolve
 
 from memqos._util import parse_int
-from memqos.adapters.fs.files import write_atomically
+from memqos.adapters.fs.files import host_io_error, write_atomically
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
+from memqos.adapters.node.kubelet_flags import DISTRIBUTION_UNITS, UNIT_DIRECTORIES
 from memqos.adapters.node.memory import read_kernel, read_machine
 from memqos.adapters.node.page_size import read_page_size
 from memqos.errors import HostIOError, MemqosError
@@ -30,16 +31,6 @@ from memqos.memory_manager.reboot.history import (
 
 #: The boot record, relative to the root.
 BOOTS = "var/lib/memqos/boots.jsonl"
-#: Units of distributions that embed or supervise kubelet.
-OTHER_UNITS = (
-    *("k3s", "k3s-agent", "rke2-server", "rke2-agent", "k0sworker", "k0scontroller"),
-    "snap.microk8s.daemon-kubelite",
-)
-_UNIT_DIRECTORIES = (
-    "etc/systemd/system",
-    "usr/lib/systemd/system",
-    "usr/local/lib/systemd/system",
-)
 _REBASELINE_LINE = re.compile(r"^ExecStartPre=.*\brebaseline-checkpoint\b.* --write", re.MULTILINE)
 #: Marks a snapshot of a node that re-baselines before each start of kubelet.
 REBASELINED = "etc/systemd/system/kubelet.service.wants/memqos-rebaseline.service"
@@ -106,14 +97,14 @@ def is_rebaselined(host: Host) -> bool:
     """
     installed_units = [
         unit
-        for unit in OTHER_UNITS
-        if any(host.exists(f"{directory}/{unit}.service") for directory in _UNIT_DIRECTORIES)
+        for unit in DISTRIBUTION_UNITS
+        if any(host.exists(f"{directory}/{unit}.service") for directory in UNIT_DIRECTORIES)
     ]
     return any(_wants_rebaseline(host, unit) for unit in installed_units or ["kubelet"])
 
 
 def _wants_rebaseline(host: Host, unit: str) -> bool:
-    unit_path = f"{_UNIT_DIRECTORIES[0]}/{unit}.service"
+    unit_path = f"etc/systemd/system/{unit}.service"
     for kind in ("wants", "requires"):
         if host.exists(f"{unit_path}.{kind}/memqos-rebaseline.service"):
             return True
@@ -155,6 +146,6 @@ def record_boot(host: Host) -> tuple[str, BootRecord]:
     try:
         os.makedirs(directory, mode=0o700, exist_ok=True)
     except OSError as error:
-        raise HostIOError(directory, error.strerror or str(error), error.errno) from error
+        raise host_io_error(directory, error) from error
     write_atomically(path, encode_boots(record.boots).encode(), mode=0o600)
     return path, record

@@ -22,6 +22,7 @@ from memqos.adapters.node.cpus import read_cpu_checkpoint, read_online_cpus
 from memqos.adapters.node.kubelet_config import find_node_config, read_kubelet_config
 from memqos.adapters.node.kubelet_flags import (
     DEFAULT_ROOT_DIR,
+    DISTRIBUTION_UNITS,
     find_root_dir,
     read_recorded_root_dir,
 )
@@ -56,16 +57,6 @@ from memqos.memory_manager.validate import require_matching_machine
 from memqos.results import MissingInput, MissingInputError
 
 
-_DISTRIBUTION_UNITS = (
-    "k3s",
-    "k3s-agent",
-    "rke2-server",
-    "rke2-agent",
-    "k0sworker",
-    "k0scontroller",
-    "microshift",
-    "snap.microk8s.daemon-kubelite",
-)
 _LOCAL_MACHINE = "the checkpoint is compared with this machine, which may not be its node"
 _NO_IOMEM = "the kernel image size is unknown without the node's /proc/iomem"
 #: The input that resolves a warning in `NodeInputs.warnings`.
@@ -395,7 +386,7 @@ def find_unit(host: Host) -> str | None:
     match = re.search(r"/([\w@.-]+)\.service", cgroup)
     if match:
         return match[1]
-    for unit in _DISTRIBUTION_UNITS:
+    for unit in DISTRIBUTION_UNITS:
         if host.is_link(f"etc/systemd/system/multi-user.target.wants/{unit}.service"):
             return unit
     return "kubelet"

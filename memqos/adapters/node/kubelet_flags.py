@@ -24,7 +24,7 @@ DEFAULT_ROOT_DIR = "/var/lib/kubelet"
 ROOT_DIR_RECORD = "memqos/kubelet-root-dir"
 
 #: In order of increasing precedence, as in systemd.unit(5).
-_UNIT_DIRECTORIES = (
+UNIT_DIRECTORIES = (
     "lib/systemd/system",
     "usr/lib/systemd/system",
     "usr/local/lib/systemd/system",
@@ -32,6 +32,9 @@ _UNIT_DIRECTORIES = (
     "etc/systemd/system",
 )
 _RANCHER_UNITS = ("k3s", "k3s-agent", "rke2-server", "rke2-agent")
+_K0S_UNITS = ("k0sworker", "k0scontroller")
+#: Units of distributions that embed or supervise kubelet.
+DISTRIBUTION_UNITS = (*_RANCHER_UNITS, *_K0S_UNITS, "microshift", "snap.microk8s.daemon-kubelite")
 #: Files with kubelet's flags, in order of increasing precedence.
 _FLAG_FILES = (
     "var/snap/microk8s/current/args/kubelet",
@@ -74,14 +77,14 @@ def read_unit_flags(host: Host, name: str) -> Flags:
 
 def _read_units(host: Host, names: Iterable[str]) -> Iterator[tuple[str, Unit]]:
     """Yield the name and contents of each installed unit."""
-    directories = list(filter(host.exists, _UNIT_DIRECTORIES))
+    directories = list(filter(host.exists, UNIT_DIRECTORIES))
     for name in names:
         if unit := _read_unit(host, name, directories):
             yield name, unit
 
 
 def _read_unit(
-    host: Host, name: str, directories: Sequence[str] = _UNIT_DIRECTORIES
+    host: Host, name: str, directories: Sequence[str] = UNIT_DIRECTORIES
 ) -> Unit | None:
     def read(path: str) -> str:
         try:
@@ -149,7 +152,7 @@ def read_rancher_file_arguments(host: Host, config_file: str) -> list[str]:
 
 def read_k0s_flags(host: Host) -> Flags:
     """Return the flags in the k0s unit, including those in ``--kubelet-extra-args``."""
-    for _, unit in _read_units(host, ("k0sworker", "k0scontroller")):
+    for _, unit in _read_units(host, _K0S_UNITS):
         if flags := split_flags(unit.text):
             return flags
     return {}
@@ -233,4 +236,4 @@ def _as_strings(value: object) -> list[str]:
 
 
 def _display_unit(host: Host, name: str) -> str:
-    return host.display(f"{_UNIT_DIRECTORIES[-1]}/{name}.service")
+    return host.display(f"{UNIT_DIRECTORIES[-1]}/{name}.service")

@@ -10,7 +10,13 @@ from pyfakefs.helpers import set_uid
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
-from memqos.adapters.node.boot_history import BOOTS, read_boot, read_boots, record_boot
+from memqos.adapters.node.boot_history import (
+    BOOTS,
+    is_rebaselined,
+    read_boot,
+    read_boots,
+    record_boot,
+)
 from memqos.adapters.node.snapshot import save_snapshot, take_snapshot
 from memqos.errors import HostIOError
 from memqos.memory_manager.reboot.history import BootRecord
@@ -140,3 +146,15 @@ def test_record_that_only_root_can_read_gives_a_warning(fs: FakeFilesystem) -> N
 
     assert record.boots == ()
     assert "Permission denied" in str(record.warning)
+
+
+@pytest.mark.parametrize(("directory", "unit"), [("usr/lib", "microshift"), ("lib", "rke2-agent")])
+def test_rebaseline_counts_only_if_the_unit_that_runs_kubelet_wants_it(
+    directory: str, unit: str, fs: FakeFilesystem
+) -> None:
+    fs.create_file(f"/{directory}/systemd/system/{unit}.service")
+    fs.create_file("/etc/systemd/system/kubelet.service.wants/memqos-rebaseline.service")
+    assert not is_rebaselined(Host())
+
+    fs.create_file(f"/etc/systemd/system/{unit}.service.wants/memqos-rebaseline.service")
+    assert is_rebaselined(Host())
