@@ -51,6 +51,13 @@ def test_plugin_supplies_only_options_that_the_command_has(name: str) -> None:
     assert set(COMMAND_INPUTS[name].options) <= set(memqos(name, "--help").out.split())
 
 
+@pytest.mark.parametrize("name", COMMAND_INPUTS)
+def test_plugin_supplies_the_kubelet_version_if_the_command_uses_it(name: str) -> None:
+    inputs = COMMAND_INPUTS[name]
+
+    assert bool(inputs.node or inputs.version) == ("--kubelet-version" in memqos(name, "-h").out)
+
+
 def test_repeated_options_are_all_forwarded() -> None:
     arguments = parse_arguments(["--as-group", "a", "--as-group=b", "-lapp=web", "-A=false"])
 
@@ -69,6 +76,8 @@ def test_repeated_options_are_all_forwarded() -> None:
         ("audit-cgroups --node node-1 --image memqos -o jsn", 2, "did you mean json?"),
         ("audit-cgroups --node node-1 --image memqos --root /", 2, "remove --root"),
         ("watch-oom --once", 2, "run 'memqos watch-oom' on the node"),
+        ("measure-events", 2, "run 'memqos measure-events' on the node"),
+        ("measure-events --before=none --after=none", 3, "none: No such file"),
         ("stauts", 2, "did you mean status?"),
         ("status -n shop", 2, "status does not take --namespace"),
         ("status", 3, "kubectl: not found on PATH"),

@@ -72,7 +72,7 @@ COMMAND_INPUTS: Final = {
     "plan-cgroups": CommandInputs(
         pods="--filename", node="--node-file", config="--kubelet-config"
     ),
-    "reserve-memory": CommandInputs(snapshot="--root"),
+    "reserve-memory": CommandInputs(version="--kubelet-version", snapshot="--root"),
     "select-victim": CommandInputs(pods="--filename", snapshot="--root", reads_cgroups=True),
     "validate-checkpoint": CommandInputs(version="--kubelet-version", snapshot="--root"),
 }

@@ -85,7 +85,7 @@ def _dispatch(words: list[str], name: str) -> int:
     if command == "status":
         return _run_status(arguments, ["--help"] if wants_help else options)
     if command not in COMMAND_INPUTS:
-        if command in _NODE_ONLY_COMMANDS and not wants_help:
+        if _acts_on_this_machine(command, options) and not wants_help:
             raise click.UsageError(
                 f"{command} would act on this machine; run 'memqos {command}' on the node"
             )
@@ -102,6 +102,12 @@ def _dispatch(words: list[str], name: str) -> int:
         inputs, hidden_pods = fetch_inputs(command, arguments, Path(directory))
         start_stage("Working")
         return invoke(cli, [command, *inputs, *options], name, hidden_pods)
+
+
+def _acts_on_this_machine(command: str, options: list[str]) -> bool:
+    if command == "measure-events":
+        return not any(option.startswith(("--before", "--after")) for option in options)
+    return command in _NODE_ONLY_COMMANDS
 
 
 def _run_status(arguments: PluginArguments, options: list[str]) -> int:
