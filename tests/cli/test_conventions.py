@@ -1,5 +1,6 @@
 """Tests for help, typo hints and the options that all commands share."""
 
+import os
 import re
 from pathlib import Path
 
@@ -148,3 +149,46 @@ def test_snapshot_argument_is_the_same_as_root(name: str) -> None:
 
     assert memqos(name, snapshot) == memqos(name, "--root", snapshot)
     assert memqos(name, snapshot, "--root", snapshot).code == 2
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "audit-cgroups - --before -",
+        "derive-tolerance --root - --iomem -",
+        "measure-events --before - --after -",
+        "plan-cgroups - --baseline -",
+        "select-victim - -f -",
+        "snapshot - --root - --iomem -",
+    ],
+)
+def test_two_inputs_on_standard_input_are_a_usage_error(line: str) -> None:
+    result = memqos(*line.split(), stdin=(ROOT / "examples/worker-1/after.tar.gz").read_bytes())
+
+    assert result.code == 2
+    assert "only one input can be '-'" in result.err
+
+
+def test_later_snapshot_can_come_from_standard_input() -> None:
+    after = ROOT / "examples/worker-1/after.tar.gz"
+    command = ("measure-events", "--before", after.with_name("before.tar.gz"), "--after")
+
+    assert memqos(*command, "-", stdin=after.read_bytes()) == memqos(*command, after)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "forecast-reboot nodes --kubelet-config",
+        "replay-oom --diff oom.yaml",
+        "report-drift --prometheus http://localhost:1 --bearer-token-file",
+        "serve-metrics --root missing --kubelet-config",
+    ],
+)
+def test_pipe_that_would_be_read_twice_is_a_usage_error(line: str, tmp_path: Path) -> None:
+    os.mkfifo(tmp_path / "pipe")
+
+    result = memqos(*line.split(), tmp_path / "pipe")
+
+    assert result.code == 2
+    assert "cannot be read repeatedly" in result.err

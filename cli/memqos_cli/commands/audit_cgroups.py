@@ -105,7 +105,7 @@ def command(
       memqos audit-cgroups --rollback
       memqos audit-cgroups --before yesterday.tar --pod default/web
     """
-    require_one_stdin(*selection.filenames, *kubelet_config, node.file)
+    require_one_stdin(*selection.filenames, *kubelet_config, node.file, before, baseline)
     if rollback and before is not None:
         raise click.UsageError("--rollback and --before cannot be used together")
     selector = selection.load(host, cgroup_root)

@@ -9,7 +9,13 @@ from memqos.adapters.node.memory import IOMEM, read_image, read_image_file
 from memqos.memory_manager import KernelImage
 from memqos.quantity import format_bytes
 from memqos_cli.exit_codes import FAIL, OK
-from memqos_cli.options.common import debug_option, file_option, output_option, snapshot_options
+from memqos_cli.options.common import (
+    debug_option,
+    file_option,
+    output_option,
+    require_one_stdin,
+    snapshot_options,
+)
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.screen import paragraph, sections, verdict_line
@@ -37,6 +43,7 @@ def command(host: Host, iomem: str | None, output: str) -> None:
       memqos derive-tolerance
       memqos derive-tolerance --iomem - < iomem.txt
     """
+    require_one_stdin(iomem)
     if iomem is None:
         host.check()
         image = read_image(host)

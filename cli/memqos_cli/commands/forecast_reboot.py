@@ -28,6 +28,7 @@ from memqos_cli.options.common import (
     kubelet_version_option,
     output_option,
     require_one_stdin,
+    require_rereadable,
     root_option,
     size_option,
     valid_drift_tolerance_option,
@@ -57,7 +58,7 @@ from memqos_cli.output.terminal import note, write
 )
 @size_option(
     "--kernel-image-size",
-    what="the size of a kernel image, such as 44Mi",
+    expected="the size of a kernel image, such as 44Mi",
     help_text="Size of the new kernel image, for a kernel upgrade. To find it, run "
     "derive-tolerance on a node that has that kernel.",
 )
@@ -97,8 +98,8 @@ def command(
     """
     if snapshots and host.root != "/":
         raise click.UsageError("--root and SNAPSHOT cannot be used together")
-    if snapshots and "-" in options["kubelet_config"]:
-        raise click.UsageError("with SNAPSHOT, --kubelet-config must be a file")
+    if snapshots:
+        require_rereadable(*options["kubelet_config"])
     require_one_stdin(*filenames, *options["kubelet_config"])
     settings = ForecastOptions(**options)
     if snapshots:

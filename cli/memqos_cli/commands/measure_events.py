@@ -33,6 +33,8 @@ from memqos_cli.options.common import (
     fail_on_option,
     live_root_option,
     output_option,
+    require_one_stdin,
+    require_rereadable,
 )
 from memqos_cli.options.comparison import ComparisonOptions, comparison_options
 from memqos_cli.output.help import GroupedCommand
@@ -105,14 +107,17 @@ def command(
         raise click.UsageError("PATH, --pod and --pid cannot be used together")
     if comparison.diff is not None and output == "prometheus":
         raise click.UsageError("--diff does not support -o prometheus")
+    require_one_stdin(*selection.filenames, before, after, comparison.diff)
+    require_rereadable(comparison.bearer_token_file)
     baseline = comparison.read_baseline()
     if before is not None and after is not None:
         if watch or selection.pid is not None or cgroup_root is not None:
             raise click.UsageError(
                 "--before and --after cannot be used with --watch, --pid or --cgroup-root"
             )
-        selector = selection.load(open_host(after), None)
-        readings: Iterator[CgroupTree] = map(read_capture, (before, after))
+        later_host = open_host(after)
+        selector = selection.load(later_host, None)
+        readings: Iterator[CgroupTree] = map(read_capture, (before, later_host))
     else:
         selector = selection.load(host, cgroup_root)
         readings = _read_live(host, cgroup_root, interval / 1e9)

@@ -163,7 +163,7 @@ def command(
             "nothing to plan; pass manifests with -f, a configuration with --kubelet-config, "
             "or both"
         )
-    require_one_stdin(*filenames, *kubelet_config, node.file, diff)
+    require_one_stdin(*filenames, *kubelet_config, node.file, diff, baseline)
 
     # The kubectl plugin passes temporary files, whose line numbers would not help anyone.
     is_plugin = context.find_object(HiddenPods) is not None

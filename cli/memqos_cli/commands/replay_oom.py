@@ -27,6 +27,7 @@ from memqos_cli.options.common import (
     file_option,
     output_option,
     require_one_stdin,
+    require_rereadable,
     size_option,
 )
 from memqos_cli.options.oom import (
@@ -119,8 +120,8 @@ def command(
       talosctl get oomactions -o yaml | memqos replay-oom - --config oom.yaml
     """
     require_one_stdin(recording, *filenames, policy.config, diff, guard_args.preferences)
-    if diff is not None and recording == "-":
-        raise click.UsageError("--diff cannot read the recording from standard input; pass a file")
+    if diff is not None:
+        require_rereadable(recording)
     pod_names = load_pod_names(filenames)
     configs = [policy.require()]
     if diff is not None:

@@ -12,7 +12,7 @@ import click
 from memqos.adapters.metrics_server import MetricsServer
 from memqos.adapters.process import SignalClock
 from memqos_cli.collectors import MetricsCache, NodeCollectors
-from memqos_cli.options.common import duration_option
+from memqos_cli.options.common import duration_option, require_rereadable
 from memqos_cli.options.kubelet import checkpoint_options
 from memqos_cli.options.listen import listen_option
 from memqos_cli.output.help import GroupedCommand
@@ -54,8 +54,7 @@ def command(
     """
     disable_progress()
     files = (options["checkpoint"], options["iomem"], options["machine_info"])
-    if "-" in (*files, *options["kubelet_config"]):
-        raise click.UsageError("standard input cannot be read repeatedly; pass a file")
+    require_rereadable(*files, *options["kubelet_config"])
     options["host"].check()
     node = NodeCollectors(options)
     collectors: dict[str, Callable[[], str]] = {}

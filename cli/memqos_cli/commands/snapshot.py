@@ -1,4 +1,4 @@
-"""``memqos snapshot``: save a node's files for offline analysis."""
+"""The ``memqos snapshot`` command."""
 
 from __future__ import annotations
 
@@ -14,7 +14,13 @@ from memqos.adapters.node.snapshot import save_snapshot, take_snapshot, write_ar
 from memqos.adapters.process import exit_on_signals
 from memqos.errors import HostIOError, InputError
 from memqos_cli.exit_codes import OK
-from memqos_cli.options.common import debug_option, file_option, output_option, root_option
+from memqos_cli.options.common import (
+    debug_option,
+    file_option,
+    output_option,
+    require_one_stdin,
+    root_option,
+)
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.screen import verdict_line
@@ -57,6 +63,7 @@ def command(
       memqos validate-checkpoint --root node-1.tar
       memqos audit-cgroups --root node-1.tar
     """
+    require_one_stdin(iomem)
     host.check()
     iomem_content = None if iomem is None else read_input(iomem)
     snapshot = take_snapshot(host, cgroups=cgroups, iomem=iomem_content)

@@ -6,6 +6,7 @@ import gc
 import sys
 from collections.abc import Callable, Iterable
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import click
@@ -146,6 +147,8 @@ def reload_preferences(watcher: Watcher, name: str) -> None:
 def _require_file(name: str | None) -> None:
     if name == "-":
         raise InputError("standard input cannot be read again")
+    if name is not None and Path(name).is_fifo():  # it would now be empty, which is valid
+        raise InputError("a pipe cannot be read again", source=name)
 
 
 @click.command(cls=GroupedCommand)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import stat
 import sys
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from functools import partial, wraps
 from typing import Any, TypeVar
 
@@ -291,9 +293,23 @@ def require_one_stdin(*names: str | None) -> None:
     Raises:
         click.UsageError: more than one input is ``-``.
     """
-    host = click.get_current_context().params.get("host")
-    if [*names, host and host.root].count("-") > 1:
+    values = click.get_current_context().params.values()
+    roots = [value.root for value in values if isinstance(value, Host)]
+    if [*names, *roots].count("-") > 1:
         raise click.UsageError("only one input can be '-' (standard input)")
+
+
+def require_rereadable(*names: str | None) -> None:
+    """Reject standard input and pipes for inputs that are read more than once.
+
+    Raises:
+        click.UsageError: An input is ``-`` or a pipe, such as ``<(command)``.
+    """
+    for name in filter(None, names):
+        with suppress(OSError):  # the reader reports a missing file
+            if name == "-" or stat.S_ISFIFO(os.stat(name).st_mode):
+                source = "standard input" if name == "-" else f"the pipe {name}"
+                raise click.UsageError(f"{source} cannot be read repeatedly; pass a file")
 
 
 textfile_option = click.option(
@@ -351,17 +367,17 @@ def duration_option(
 
 
 def size_option(
-    *names: str, help_text: str, default: str | None = None, what: str = "above 0"
+    *names: str, help_text: str, default: str | None = None, expected: str = "above 0"
 ) -> Callable[[Command], Command]:
     """Create an option that converts a positive quantity to bytes.
 
-    `what` describes the valid values in the error message.
+    `expected` describes the valid values in the error message.
     """
 
     def parse(text: str) -> int:
         return parse_quantity(text).value
 
-    return _amount_option(names, "QUANTITY", parse, 1, default, help_text, what)
+    return _amount_option(names, "QUANTITY", parse, 1, default, help_text, expected)
 
 
 def _amount_option(
@@ -371,7 +387,7 @@ def _amount_option(
     minimum: int,
     default: str | None,
     help_text: str,
-    what: str = "above 0",
+    expected: str = "above 0",
 ) -> Callable[[Command], Command]:
     def convert(_ctx: Any, _param: Any, value: str | None) -> int | None:
         if value is None:
@@ -381,7 +397,7 @@ def _amount_option(
         except InputError as error:
             raise click.BadParameter(str(error)) from None
         if amount < minimum:
-            problem = f"not {what}" if minimum else "negative"
+            problem = f"not {expected}" if minimum else "negative"
             raise click.BadParameter(f"{value} is {problem}")
         return amount
 

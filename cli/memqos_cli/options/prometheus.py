@@ -11,7 +11,7 @@ import click
 from click.core import ParameterSource
 
 from memqos.memory_manager import NodeFailure, NodeResult
-from memqos_cli.options.common import combine
+from memqos_cli.options.common import combine, require_rereadable
 from memqos_cli.output.progress import start_stage
 
 
@@ -103,6 +103,7 @@ def read_prometheus(
         raise click.UsageError("with --prometheus, --drift-tolerance must be auto or off")
     from memqos.adapters.fleet.prometheus import Prometheus  # loads OpenSSL  # noqa: PLC0415
 
+    require_rereadable(bearer_token_file)
     start_stage("Querying Prometheus", waits=True)
     timestamp = None if at is None else at.timestamp()
     server = Prometheus(url=prometheus, token_file=bearer_token_file, time=timestamp)

@@ -23,6 +23,7 @@ from unittest.mock import Mock
 import pytest
 
 from memqos.adapters.process import SignalClock
+from memqos.oom import Guards, Preference
 from memqos.oom.handler import next_tick
 from memqos_cli.commands import watch_oom
 from memqos_cli.commands.watch_oom import watch
@@ -923,3 +924,15 @@ def test_once_prints_a_verdict_without_any_action(
     config = config_file(tmp_path, trigger)
     result = memqos("watch-oom", "--once", "--cgroup-root", mount, "--config", config)
     assert (result.code, result.out) == (code, verdict)
+
+
+def test_reload_keeps_preferences_that_came_from_a_pipe() -> None:
+    guards = Guards(preferences={"5f0c9a1e": Preference.NEVER})
+    watcher = Mock(guards=guards, missing_pod_warnings=list)
+    reader, writer = os.pipe()
+    os.close(writer)
+
+    with os.fdopen(reader):
+        watch_oom.reload_preferences(watcher, f"/dev/fd/{reader}")
+
+    assert watcher.guards == guards
