@@ -326,8 +326,9 @@ def small_files(number: int) -> Snapshot:
 def test_writer_stays_within_the_limits_of_the_reader(
     limit: str, values: range, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    length, path = tmp_path / "whole.tar", tmp_path / "x.tar"
-    save_snapshot(small_files(200), str(length))
+    existing = tmp_path / "existing.tar"
+    path = tmp_path / "x.tar"
+    save_snapshot(small_files(200), str(existing))
 
     def error_message(step: Callable[[], object]) -> str:
         try:
@@ -341,9 +342,11 @@ def test_writer_stays_within_the_limits_of_the_reader(
         monkeypatch.setattr(archive, limit, value)
         path.write_bytes(b"old")
         refused = error_message(lambda: save_snapshot(small_files(200), str(path)))
-        unread = error_message(lambda: Archive(str(length)))
+        unread = error_message(lambda: Archive(str(existing)))
         assert refused in ("", f"{path}: too large for an archive; save a directory instead")
-        assert unread == "" or unread.startswith(f"{length}: too large for a snapshot: more than ")
+        assert unread == "" or unread.startswith(
+            f"{existing}: too large for a snapshot: more than "
+        )
         assert (path.read_bytes() == b"old") is (refused != "")
         outcomes.append((not refused, not unread))
     assert outcomes[0] == (False, False)

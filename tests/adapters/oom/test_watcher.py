@@ -1,14 +1,13 @@
 """Tests for the watcher's decisions, and for their agreement with a replay."""
 
 import json
-from collections.abc import Iterator
-from contextlib import contextmanager
+import os
 from functools import partial
 from pathlib import Path
 from random import Random
-from typing import Any
 
 import pytest
+from pyfakefs.helpers import set_uid
 
 from memqos.adapters.oom import kill
 from memqos.adapters.oom import watcher as watch
@@ -21,6 +20,7 @@ from memqos.cgroup import MOUNT
 from memqos.oom import detect_layout, parse_config, replay
 from memqos.oom.action_log import ActionOutcome
 from memqos_cli.output.oom.watch import WatchOutputs
+from tests.support.cgroups import write_tree
 
 
 PODS = "kubepods/besteffort"
@@ -64,10 +64,8 @@ def action_summary(observation: Observation) -> tuple[str, str]:
 
 
 @pytest.mark.parametrize("kills", [True, False])
-def test_watcher_skips_its_own_cgroup(
-    kills: bool, mount: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(watch, "contains_self", lambda _mount, path: path == LARGE)
+def test_watcher_skips_its_own_cgroup(kills: bool, mount: Path) -> None:
+    (mount / LARGE / "cgroup.procs").write_text(f"{os.getpid()}\n")
     watcher = make_watcher(mount)
     watcher.kill = kills
     assert action_summary(run(watcher)) == ("killed" if kills else "dry-run", SMALL)
@@ -75,22 +73,15 @@ def test_watcher_skips_its_own_cgroup(
     assert action_summary(run(watcher)) == ("none", "")
 
 
-def test_removed_victim_is_replaced_in_the_same_cycle(
-    mount: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    opened = []
+def test_removed_victim_is_replaced_in_the_same_cycle(mount: Path) -> None:
+    watcher = make_watcher(mount)
+    observation = watcher.observe()
+    assert observation.cycle.selection is not None
+    assert observation.cycle.selection.victim.path.endswith(LARGE)
 
-    @contextmanager
-    def open_target(mount_: str, relative: str, *rest: Any) -> Iterator[kill.KillTarget]:
-        opened.append(relative)
-        if relative == LARGE:
-            (mount / LARGE).rename(mount / "elsewhere")
-        with kill.open_target(mount_, relative, *rest) as target:
-            yield target
+    (mount / LARGE).rename(mount / "elsewhere")
 
-    monkeypatch.setattr(watch, "open_target", open_target)
-    assert action_summary(run(make_watcher(mount))) == ("killed", SMALL)
-    assert opened == [LARGE, SMALL]
+    assert action_summary(watcher.act(observation)) == ("killed", SMALL)
 
 
 def test_victim_that_gains_a_limit_is_spared(mount: Path) -> None:
@@ -128,15 +119,17 @@ def test_cooldown_starts_after_the_kill_and_its_hooks(mount: Path) -> None:
 
 @pytest.mark.parametrize("xattrs", [True, False])
 def test_extended_attributes_apply_only_when_enabled(
-    xattrs: bool, mount: Path, monkeypatch: pytest.MonkeyPatch
+    xattrs: bool, request: pytest.FixtureRequest
 ) -> None:
-    def read(directory: str, path: str) -> tuple[str, ...]:
-        assert directory == str(mount)
-        return ("user.oomd_omit",) if path == LARGE else ()
+    config = parse_config(trigger="true")  # celpy reads its grammar from the real file system
+    request.getfixturevalue("fs")
+    set_uid(0)
+    for path, size in ((LARGE, "9"), (SMALL, "5")):
+        write_tree(Path(MOUNT), {f"/{path}": {"memory.current": size, "memory.max": "max"}})
+    os.setxattr(f"{MOUNT}/{LARGE}", "user.oomd_omit", b"1")
 
-    monkeypatch.setattr(watch, "read_attributes", read)
-    watcher = make_watcher(mount)
-    watcher.kill, watcher.xattrs = False, xattrs
+    watcher = Watcher(mount=MOUNT, detect=detect_layout, config=config, xattrs=xattrs)
+
     assert action_summary(run(watcher)) == ("dry-run", SMALL if xattrs else LARGE)
 
 

@@ -27,8 +27,8 @@ def compare_exactly(root: Path) -> None:
     lines = path.read_text().splitlines(keepends=True)
     options = ("featureGates:", "  MemoryM", "memoryManagerPolicyOptions:", "  memory-drift")
     path.write_text("".join(line for line in lines if not line.startswith(options)))
-    process = memqos("rebaseline-checkpoint", "--root", root, "--write", "--no-backup", "--force")
-    assert process.code == 0, process.err
+    result = memqos("rebaseline-checkpoint", "--root", root, "--write", "--no-backup", "--force")
+    assert result.code == 0, result.err
 
 
 def test_kubelet_with_drift_tolerance_passes(root: Path) -> None:

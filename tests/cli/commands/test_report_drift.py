@@ -224,8 +224,8 @@ def test_node_with_two_snapshots_counts_once(tmp_path: Path) -> None:
     for boot, name in (("first", "b-old.tar"), ("second", "a-new.tar")):
         (root / "proc/sys/kernel/random/boot_id").write_text(f"{boot}\n")
         assert memqos("record-boot", "--root", root).code == 0
-        process = memqos("snapshot", tmp_path / "fleet" / name, "--root", root, "--no-cgroups")
-        assert process.code == 0
+        result = memqos("snapshot", tmp_path / "fleet" / name, "--root", root, "--no-cgroups")
+        assert result.code == 0
     paths = [tmp_path / "fleet", NODES, NODES / "drifted"]
 
     for command in (COMMAND, "forecast-reboot"):

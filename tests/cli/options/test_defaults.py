@@ -161,11 +161,11 @@ def test_pod_template_annotation_suppresses_the_finding(directory: Path) -> None
     assert (result.code, "ignored 1 request-below-page" in result.err) == (0, True)
 
 
-@pytest.mark.parametrize("pattern", ["file", "annotation"])
-def test_audit_matches_ignore_rules_by_pod_name(directory: Path, pattern: str) -> None:
+@pytest.mark.parametrize("source", ["file", "annotation"])
+def test_audit_matches_ignore_rules_by_pod_name(directory: Path, source: str) -> None:
     uid = "5f0c9a1e-0001-4b6d-9c3a-0d2e6f7a0001"
     meta: dict[str, object] = {"name": "db-0", "namespace": "shop", "uid": uid}
-    if pattern == "annotation":
+    if source == "annotation":
         meta["annotations"] = {"memqos/ignore": "min-equals-max: writes no files"}
     pod = {"kind": "Pod", "metadata": meta}
     (directory / "pods.json").write_text(
@@ -173,7 +173,7 @@ def test_audit_matches_ignore_rules_by_pod_name(directory: Path, pattern: str) -
     )
     tree = Path(__file__).parents[3] / "examples" / "memory-qos.tar.gz"
     audit = ("audit-cgroups", "--root", tree, "-f", "pods.json", "-o", "json")
-    if pattern == "file":
+    if source == "file":
         (directory / ".memqos.yaml").write_text(
             "ignore: [{code: min-equals-max, object: shop/db-0, reason: writes no files}]"
         )

@@ -166,7 +166,7 @@ def pressure(ancestors: bool) -> dict[str, Any]:
     before = {name: file_cache(path) for name, path in leaves.items()}
     size = available_mib() - 230
     run("hog", "memtool", "anon", str(size), "8", "20")
-    process = wait_for_usage("hog", size)
+    has_grown = wait_for_usage("hog", size)
     time.sleep(1)
     answer = {
         "predicted": {
@@ -175,7 +175,7 @@ def pressure(ancestors: bool) -> dict[str, Any]:
         },
         "before": before,
         "kept": {name: file_cache(path) for name, path in leaves.items()},
-        "grown": process,
+        "grown": has_grown,
         "size": size,
     }
     clear("hog", "kubepods", "other")

@@ -81,12 +81,10 @@ def write_while_kubelet_runs() -> dict[str, Any]:
 
 def main(command: str) -> None:
     """Write the results as JSON to the file `answer`."""
-    earlier_boots = Path("/job/in/checkpoint")
+    saved = Path("/job/in/checkpoint")
     answer = facts()
     (KUBELET / "config.yaml").write_text(CONFIG)
-    CHECKPOINT.write_text(
-        earlier_boots.read_text() if earlier_boots.exists() else checkpoint(ENTRIES)
-    )
+    CHECKPOINT.write_text(saved.read_text() if saved.exists() else checkpoint(ENTRIES))
     if command == "record":
         answer["checkpoint"] = CHECKPOINT.read_text()
         answer["exact"] = memqos("validate-checkpoint")

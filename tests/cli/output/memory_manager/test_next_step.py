@@ -38,8 +38,8 @@ def follow(step: dict[str, Any], config: Path) -> None:
     assert step["command"] == " && ".join(map(shlex.join, commands))  # includes any drain
     program, *arguments = next(argv for argv in commands if argv[0] != "kubectl")
     if program == "memqos":
-        process = memqos(*arguments)
-        assert process.code == 0, process
+        step_result = memqos(*arguments)
+        assert step_result.code == 0, step_result
     else:
         subprocess.run([program, *arguments], check=True)
 
