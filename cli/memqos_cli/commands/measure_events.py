@@ -117,7 +117,7 @@ def command(
             )
         later_host = open_host(after)
         selector = selection.load(later_host, None)
-        readings: Iterator[CgroupTree] = map(read_capture, (before, later_host))
+        readings: Iterator[CgroupTree] = iter([read_capture(before), read_capture(later_host)])
     else:
         selector = selection.load(host, cgroup_root)
         readings = _read_live(host, cgroup_root, interval / 1e9)
