@@ -78,6 +78,8 @@ class NodeCollectors:
         audit = audit_cgroups(
             tree, config, read_facts(host), kubelet_version=version, reread=read_tree
         )
+        if audit.all_skipped:
+            raise InputError("found no cgroups to audit; check --root")
         return audit_metrics(audit, tree)
 
 

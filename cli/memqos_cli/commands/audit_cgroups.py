@@ -144,7 +144,8 @@ def command(
     report_suppressed(suppressed)
     audit = evolve(audit, findings=active)
     if textfile is not None:
-        write_atomically(textfile, audit_metrics(audit, tree).encode())
+        metrics = "" if audit.all_skipped else audit_metrics(audit, tree)
+        write_atomically(textfile, metrics.encode())
     is_screen = output in ("text", "wide")
     if is_screen:
         view = FindingsView(audit.findings, fail_on, display_names(names), wide=output == "wide")

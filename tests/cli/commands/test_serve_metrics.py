@@ -7,8 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from memqos_cli.collectors import MetricsCache
-from tests.support.cgroups import make_cgroup_host
+from memqos.adapters.fs.host import Host
+from memqos.errors import InputError
+from memqos_cli.collectors import MetricsCache, NodeCollectors
+from tests.support.cgroups import make_cgroup_host, write_tree
 from tests.support.control_plane import wait_for
 from tests.support.network import needs_loopback
 from tests.support.program import PROGRAM, memqos
@@ -67,3 +69,19 @@ def test_assumed_kubelet_version_is_published_as_unknown(tmp_path: Path) -> None
 
 def test_standard_input_is_rejected() -> None:
     assert memqos("serve-metrics", "--iomem", "-").code == 2
+
+
+def test_audit_that_checked_nothing_publishes_no_metrics(tmp_path: Path) -> None:
+    files = {"memory.current": "4096", "cgroup.controllers": "memory"}
+    write_tree(tmp_path, {"/sys/fs/cgroup": files})  # as seen from inside a container
+    defaults: dict[str, object] = {
+        "kubelet_config": (),
+        "feature_gates": {},
+        "kubelet_version": None,
+    }
+    textfile = tmp_path / "audit.prom"
+
+    assert memqos("audit-cgroups", "--root", tmp_path, "--textfile", textfile).code == 3
+    assert textfile.read_text() == ""
+    with pytest.raises(InputError, match="no cgroups to audit"):
+        NodeCollectors({"host": Host(tmp_path), **defaults}).audit()
