@@ -12,7 +12,9 @@ import click
 
 from memqos.adapters.fleet.reader import (
     FleetOptions,
+    Input,
     LatestPerNode,
+    ResultDocument,
     available_cores,
     find_inputs,
     read_fleet,
@@ -127,7 +129,7 @@ def command(
     else:
         require_prometheus()
         options = FleetOptions(kubelet_version=kubelet_version, drift_tolerance=drift_tolerance)
-        inputs = chain.from_iterable(map(find_inputs, snapshots))
+        inputs = _note_ignored_options(chain.from_iterable(map(find_inputs, snapshots)), options)
         results = read_fleet(inputs, options, jobs=jobs or available_cores())
     fleet = LatestPerNode(progress(results, "Reading nodes"))
     outcomes = iter(fleet)
@@ -147,8 +149,6 @@ def command(
         notes += report_assumptions(report)
     if output in ("json", "yaml"):
         write(document.render("DriftReport", report_fields(report, nodes), output))
-    if drift_tolerance is not None and any(map(_is_result_file, snapshots)):
-        notes.append("--drift-tolerance has no effect on saved results; pass snapshots instead")
     code = BY_VERDICT[report.passed]
     for text in notes[:1] if code == UNKNOWN else notes:  # exit code 3 has a single error line
         note(text)
@@ -167,5 +167,14 @@ def _tee(
         yield outcome
 
 
-def _is_result_file(name: str) -> bool:
-    return name == "-" or name.endswith((".json", ".jsonl"))
+def _note_ignored_options(inputs: Iterator[Input], options: FleetOptions) -> Iterator[Input]:
+    """Pass the inputs through, and warn once about options that saved results ignore."""
+    values = {
+        "--drift-tolerance": options.drift_tolerance,
+        "--kubelet-version": options.kubelet_version,
+    }
+    pending = [option for option, value in values.items() if value is not None]
+    for item in inputs:
+        while pending and isinstance(item, ResultDocument):
+            note(f"{pending.pop()} has no effect on saved results; pass snapshots instead")
+        yield item

@@ -341,6 +341,13 @@ def test_tolerance_and_version_options_change_the_verdict(
     assert report["verdicts"][verdict] == 1
 
 
+@pytest.mark.parametrize("option", ["--drift-tolerance=off", "--kubelet-version=1.38"])
+def test_option_warns_once_for_a_directory_of_saved_results(option: str, tmp_path: Path) -> None:
+    (tmp_path / "nodes.jsonl").write_text(results(2))
+
+    assert memqos(COMMAND, tmp_path, option).err.count("has no effect on saved results") == 1
+
+
 def test_tolerance_option_warns_for_saved_results() -> None:
     result = memqos(COMMAND, "-", "--drift-tolerance", "off", stdin=results(1).encode())
 
