@@ -42,6 +42,7 @@ if TYPE_CHECKING:
         Placement,
         RebootOutcome,
         forecast_reboot,
+        is_reboot_safe,
         prepare_reboot,
     )
     from memqos.memory_manager.reboot.history import Boot
@@ -107,6 +108,7 @@ __all__ = [
     "explain_drift",
     "explain_log",
     "forecast_reboot",
+    "is_reboot_safe",
     "keep_reservation",
     "memory_loss_warnings",
     "node_result",
@@ -139,7 +141,8 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "machine": "Hugepages Machine NUMANode parse_machine_info",
             "reasons": "Reason Verdict",
             "drift": "DriftResult compare_drift",
-            "reboot.forecast": "Forecast forecast_reboot Placement RebootOutcome prepare_reboot",
+            "reboot.forecast": "Forecast forecast_reboot is_reboot_safe Placement "
+            "RebootOutcome prepare_reboot",
             "reboot.history": "Boot",
             "remediation.advice": "advise_failure Action Remedy advise",
             "remediation.rebaseline": "RebaselineResult rebaseline",

@@ -9,7 +9,6 @@ from attrs import evolve
 
 from memqos.adapters.fleet.forecast import (
     ForecastOptions,
-    NodeForecast,
     forecast_fleet,
     forecast_node,
 )
@@ -17,9 +16,9 @@ from memqos.adapters.fleet.reader import LatestPerNode
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.errors import InputError
-from memqos.memory_manager import RebootOutcome
+from memqos.memory_manager import is_reboot_safe
 from memqos.memory_qos import name_cgroups
-from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
+from memqos_cli.exit_codes import BY_VERDICT
 from memqos_cli.options.cgroup import read_pods
 from memqos_cli.options.common import (
     debug_option,
@@ -125,11 +124,5 @@ def command(
         note(text)
     for text in fleet_warnings(reports) if len(reports) > 1 else reports[0].warnings:
         note(text)
-    click.get_current_context().exit(_exit_code(reports))
-
-
-def _exit_code(reports: list[NodeForecast]) -> int:
-    outcomes = {report.forecast.outcome for report in reports if report.forecast is not None}
-    if outcomes - {RebootOutcome.STARTS}:
-        return FAIL
-    return UNKNOWN if any(report.error is not None for report in reports) else OK
+    is_safe = is_reboot_safe(report.forecast for report in reports)
+    click.get_current_context().exit(BY_VERDICT[is_safe])

@@ -6,7 +6,7 @@ node, which changes the memory totals that kubelet compares with its checkpoint.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve, frozen
 
@@ -431,6 +431,28 @@ def forecast_reboot(
         image_source=source,
         placements=placements,
     )
+
+
+def is_reboot_safe(forecasts: Iterable[Forecast | None]) -> bool | None:
+    """Return whether kubelet is forecast to start on every node after a reboot.
+
+    Args:
+        forecasts: The forecast for each node, or None for a node that could not be read.
+
+    Returns:
+        False if kubelet may fail on any node. Otherwise, None if a forecast is missing or there
+        are no nodes.
+
+    Raises:
+        TypeError: An item is neither a `Forecast` nor None.
+    """
+    outcomes = set()
+    for forecast in forecasts:
+        require_optional(forecast, Forecast, "forecast")
+        outcomes.add(forecast.outcome if forecast else None)
+    if outcomes - {RebootOutcome.STARTS, None}:
+        return False
+    return True if outcomes == {RebootOutcome.STARTS} else None
 
 
 def measure_image(boots: Sequence[Boot]) -> Span | None:
