@@ -6,8 +6,6 @@ import click
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.memory import IOMEM, read_image, read_image_file
-from memqos.memory_manager import KernelImage
-from memqos.quantity import format_bytes
 from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import (
     debug_option,
@@ -18,8 +16,8 @@ from memqos_cli.options.common import (
 )
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.screen import paragraph, sections, verdict_line
-from memqos_cli.output.terminal import note, table, write
+from memqos_cli.output.memory_manager.tolerance import tolerance_fields, tolerance_text
+from memqos_cli.output.terminal import note, write
 
 
 @click.command(cls=GroupedCommand)
@@ -53,46 +51,7 @@ def command(host: Host, iomem: str | None, output: str) -> None:
     if image.warning:
         note(f"{source}: {image.warning}")
     if output in ("text", "wide"):
-        write(_text(image, source, wide=output == "wide"))
+        write(tolerance_text(image, source, wide=output == "wide"))
     else:
-        write(document.render("DriftTolerance", _fields(image), output))
+        write(document.render("DriftTolerance", tolerance_fields(image), output))
     click.get_current_context().exit(FAIL if image.size_bytes is None else OK)
-
-
-def _fields(image: KernelImage) -> dict[str, object]:
-    return {
-        "status": image.status,
-        "kernelImageBytes": image.size_bytes,
-        "graceBytes": KernelImage.GRACE_BYTES,
-        "toleranceBytes": image.tolerance_bytes,
-        "segments": [
-            {"name": segment.name, "start": segment.start, "end": segment.end}
-            for segment in image.segments
-        ],
-    }
-
-
-def _text(image: KernelImage, source: str, *, wide: bool) -> str:
-    if image.size_bytes is None or image.tolerance_bytes is None:
-        return _failure_text(image, source)
-    size = str if wide else format_bytes
-    rows = [
-        (segment.name, f"{segment.start:#x}", f"{segment.end:#x}", size(segment.size_bytes))
-        for segment in image.segments
-    ]
-    return sections(
-        verdict_line(True, f"the automatic drift tolerance is {size(image.tolerance_bytes)}."),
-        table(("SEGMENT", "START", "END", "SIZE"), rows, align_right=(3,)),
-        f"{size(image.size_bytes)} kernel image (including gaps) + "
-        f"{size(image.GRACE_BYTES)} safety margin",
-    )
-
-
-def _failure_text(image: KernelImage, source: str) -> str:
-    if image.is_incomplete:
-        reason = f"{source} is not a complete /proc/iomem."
-    elif image.status == "hidden":
-        reason = f"The addresses of the kernel image are hidden in {source}."
-    else:
-        reason = f"{source} has no entry for the kernel image, so no drift can be tolerated."
-    return verdict_line(False, "cannot calculate the drift tolerance.") + paragraph(reason, 2)

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from itertools import groupby
-
 import click
 
 from memqos._util import did_you_mean
 from memqos.adapters.package_data import CodeText, code_texts
 from memqos_cli.options.common import debug_option
+from memqos_cli.output.codes import entry_text, index_text
 from memqos_cli.output.help import GroupedCommand
-from memqos_cli.output.screen import labeled, paragraph, sections
-from memqos_cli.output.terminal import color, write
+from memqos_cli.output.screen import sections
+from memqos_cli.output.terminal import write
 
 
 def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
@@ -32,7 +31,10 @@ def command(code: str | None, list_all: bool) -> None:
     """
     if list_all == (code is not None):
         raise click.UsageError("pass either a CODE or --list")
-    write(_index_text() if code is None else sections(*map(_entry_text, _look_up(code))))
+    if code is None:
+        write(index_text(code_texts()))
+    else:
+        write(sections(*map(entry_text, _look_up(code))))
 
 
 def _look_up(code: str) -> list[CodeText]:
@@ -52,29 +54,3 @@ def _look_up(code: str) -> list[CodeText]:
 
 def _normalize(code: str) -> str:
     return code.lower().replace("_", "-")
-
-
-def _index_text() -> str:
-    parts = []
-    for family, entries in groupby(code_texts(), key=lambda entry: entry.family):
-        lines = [f"{entry.code}\n{paragraph(_plain(entry.meaning), 4)}" for entry in entries]
-        parts += [color(family.upper(), bold=True), "".join(lines)]
-    return sections(*parts)
-
-
-def _entry_text(entry: CodeText) -> str:
-    heading = f"{color(entry.code, bold=True)} ({entry.family})\n"
-    details = {
-        "Cause": entry.cause,
-        "Fix": entry.remedy,
-        "Example": entry.example,
-        "Source": entry.source,
-    }
-    return sections(
-        heading + paragraph(_plain(entry.meaning)),
-        "".join(labeled(label, _plain(text)) for label, text in details.items()),
-    )
-
-
-def _plain(markdown: str) -> str:
-    return markdown.replace("`", "")

@@ -1,0 +1,38 @@
+"""Render the explanations of finding, reason and exit codes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import groupby
+
+from memqos.adapters.package_data import CodeText
+from memqos_cli.output.screen import labeled, paragraph, sections
+from memqos_cli.output.terminal import color
+
+
+def index_text(explanations: Iterable[CodeText]) -> str:
+    """List every code with its meaning, by family."""
+    parts = []
+    for family, entries in groupby(explanations, key=lambda entry: entry.family):
+        lines = [f"{entry.code}\n{paragraph(_plain(entry.meaning), 4)}" for entry in entries]
+        parts += [color(family.upper(), bold=True), "".join(lines)]
+    return sections(*parts)
+
+
+def entry_text(entry: CodeText) -> str:
+    """Format the explanation of one code."""
+    heading = f"{color(entry.code, bold=True)} ({entry.family})\n"
+    details = {
+        "Cause": entry.cause,
+        "Fix": entry.remedy,
+        "Example": entry.example,
+        "Source": entry.source,
+    }
+    return sections(
+        heading + paragraph(_plain(entry.meaning)),
+        "".join(labeled(label, _plain(text)) for label, text in details.items()),
+    )
+
+
+def _plain(markdown: str) -> str:
+    return markdown.replace("`", "")
