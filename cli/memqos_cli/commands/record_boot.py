@@ -30,15 +30,14 @@ def command(host: Host) -> None:
     """
     host.check()
     path, history = record_boot(host)
-    boots, warning = history.boots, history.warning
-    boot = boots[-1]
+    boot = history.boots[-1]
     location = "on an unknown NUMA node"
     if boot.image_node is not None:
         location = f"on NUMA node {boot.image_node}"
     write(verdict_line(True, f"recorded this boot. Kernel {boot.kernel} is {location}."))
-    write(f"{counted(len(boots), 'boot')} in {printable(path)}\n")
+    write(f"{counted(len(history.boots), 'boot')} in {printable(path)}\n")
     if boot.image_bytes is None:
         note("the kernel image addresses are hidden without CAP_SYS_ADMIN; run as root")
-    if warning:
-        note(warning)
+    if history.warning:
+        note(history.warning)
     click.get_current_context().exit(OK)

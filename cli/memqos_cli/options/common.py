@@ -274,7 +274,7 @@ def require_distinct_files(*named: tuple[str, str | None]) -> None:
         named: Pairs of an option name and its path, which is None if the option is unset.
 
     Raises:
-        click.UsageError: a path is empty, or two paths refer to the same file.
+        click.UsageError: A path is empty, or two paths refer to the same file.
     """
     options: dict[str, str] = {}
     for option, name in named:
@@ -291,7 +291,7 @@ def require_one_stdin(*names: str | None) -> None:
     """Check that at most one input, including --root, reads standard input.
 
     Raises:
-        click.UsageError: more than one input is ``-``.
+        click.UsageError: More than one input is ``-``.
     """
     values = click.get_current_context().params.values()
     roots = [value.root for value in values if isinstance(value, Host)]

@@ -175,7 +175,6 @@ def _documents(file: BinaryIO, source: str) -> Iterator[Input]:
 
 def _failure(name: str, error: OSError | ValueError) -> NodeFailure:
     if isinstance(error, OSError):
-        error = OSError(error.errno, error.strerror or str(error))
         return NodeFailure(name, str(host_io_error(name, error)))
     return NodeFailure(name, f"{name}: {error}")
 

@@ -142,8 +142,8 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
     if page_size := read_page_size(host):
         snapshot.files[SMAPS] = f"KernelPageSize: {page_size // 1024} kB\n".encode()
     if cgroups:
-        for read in (read_capacity, read_mglru):
-            read(recorder)
+        read_capacity(recorder)
+        read_mglru(recorder)
         _add_cgroups(host, snapshot)
     return snapshot
 
@@ -206,11 +206,10 @@ def _add_kubelet(host: Host, snapshot: Snapshot) -> None:
     if is_rebaselined(host):
         snapshot.files[REBASELINED] = b""
     history = read_boots(host)
-    boots, warning = history.boots, history.warning
-    if boots:
-        snapshot.files[BOOTS] = encode_boots(boots).encode()
-    if warning:
-        snapshot.missing.append(warning)
+    if history.boots:
+        snapshot.files[BOOTS] = encode_boots(history.boots).encode()
+    if history.warning:
+        snapshot.missing.append(history.warning)
     version = read_kubelet_version(host)
     if version is not None:
         snapshot.files[VERSION_RECORD] = f"Kubernetes v1.{version[0]}.0\n".encode()

@@ -426,25 +426,24 @@ def test_unreadable_input_exits_3_and_names_the_file(
         COMMAND, "--root", root, *FLAGS, f"{option}{bad}", preexec_fn=limit_memory
     )
 
-    assert assert_unknown(process.returncode, process.stdout, process.stderr, str(bad))
+    assert_unknown(process.returncode, process.stdout, process.stderr, str(bad))
     assert message in process.stderr
 
 
-def assert_unknown(code: int, out: str, err: str, location: str) -> bool:
+def assert_unknown(code: int, out: str, err: str, location: str) -> None:
     """Assert exit code 3, no output, and one error line that contains `location`."""
     assert code == 3, err
     assert out == ""
     assert err.count("\n") == 1, err
     assert location in err
     assert "Traceback" not in err
-    return True
 
 
 @pytest.mark.parametrize("option", ["--machine-info=", "--iomem=", "--kubelet-config=", ""])
 def test_missing_input_exits_3(option: str, root: Path, tmp_path: Path) -> None:
     result = memqos(COMMAND, "--root", root, *FLAGS, f"{option}{tmp_path}/no/such")
 
-    assert assert_unknown(result.code, result.out, result.err, f"{tmp_path}/no")
+    assert_unknown(result.code, result.out, result.err, f"{tmp_path}/no")
 
 
 @pytest.mark.parametrize(
@@ -479,7 +478,7 @@ def test_malformed_input_exits_3_with_its_location(
 
     result = memqos(COMMAND, "--root", root, option, bad)
 
-    assert assert_unknown(result.code, result.out, result.err, str(bad))
+    assert_unknown(result.code, result.out, result.err, str(bad))
     assert location in result.err
 
 
@@ -493,7 +492,7 @@ def test_permission_error_exits_3_and_names_the_file(
 
     result = as_nobody(tmp_path, COMMAND, "--root", root.name, *FLAGS, f"{location}{secret.name}")
 
-    assert assert_unknown(result.code, result.out, result.err, secret.name)
+    assert_unknown(result.code, result.out, result.err, secret.name)
     assert "ermission denied" in result.err
 
 
@@ -626,7 +625,7 @@ def test_unwritable_textfile_exits_3(root: Path) -> None:
 
     result = memqos(COMMAND, "--root", root, *FLAGS, "--textfile", target)
 
-    assert assert_unknown(result.code, result.out, result.err, str(target))
+    assert_unknown(result.code, result.out, result.err, str(target))
 
 
 def test_control_characters_in_a_checkpoint_are_escaped(root: Path) -> None:

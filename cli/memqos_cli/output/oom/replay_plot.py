@@ -241,7 +241,7 @@ def _draw_clauses(axes: Axes, steps: list[Step], label: str) -> None:
                 is_adjacent = bool(spans) and spans[-1][1] == step.seconds
                 start = spans.pop()[0] if is_adjacent else step.seconds  # Merge adjacent bars.
                 spans.append((start, after.seconds))
-        bars = [(start, ends - start) for start, ends in spans]
+        bars = [(start, end - start) for start, end in spans]
         axes.broken_barh(bars, (row - 0.1, 0.3), color=VERMILION, linewidth=0.6)
         text = printable(" ".join(clause.text.split()))
         text = text if len(text) <= _MAX_CLAUSE_LENGTH else f"{text[: _MAX_CLAUSE_LENGTH - 1]}…"
