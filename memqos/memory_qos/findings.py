@@ -209,5 +209,5 @@ _STARTUP_ERRORS = frozenset(
     }
 )
 
-#: The codes that a plan can report.
-PLAN_CODES = tuple(FindingCode)[: tuple(FindingCode).index(FindingCode.CGROUP_V1_REFUSED) + 1]
+#: The codes that a plan can report: those declared before the first audit code.
+PLAN_CODES = tuple(FindingCode)[: tuple(FindingCode).index(FindingCode.CGROUP_HYBRID)]

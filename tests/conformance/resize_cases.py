@@ -10,11 +10,12 @@ import json
 from pathlib import Path
 from typing import Any
 
+from memqos.versions import VERIFIED_KUBELETS
 from tests.conformance.compare import Oracle
 
 
 RECORDS = Path(__file__).parents[1] / "data" / "conformance" / "resize"
-MINORS = (37, 38)
+MINORS = tuple(minor for minor in VERIFIED_KUBELETS if minor >= 37)  # older Go APIs differ
 
 _GATE = {"featureGates": {"NodeMemoryReservationPolicy": True}}
 _CONFIGS: dict[str, dict[str, Any]] = {

@@ -10,6 +10,7 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.manifests import NodeFacts
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos import Driver, plan_cgroups
+from memqos.versions import VERIFIED_KUBELETS
 from tests.conformance import admission_cases
 from tests.support.conformance import memqos_response
 
@@ -32,7 +33,7 @@ def test_results_match_recorded_kubelet_responses(path: Path) -> None:
 
 
 def test_every_verified_version_has_recorded_responses() -> None:
-    assert [path.stem for path in RECORDS] == ["1.34", "1.35", "1.36", "1.37", "1.38"]
+    assert [path.stem for path in RECORDS] == [f"1.{minor}" for minor in VERIFIED_KUBELETS]
 
 
 @pytest.mark.parametrize("minor", admission_cases.MINORS)
