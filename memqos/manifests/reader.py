@@ -381,7 +381,9 @@ class ManifestReader:
             )
         if self.kustomizations:
             files = _format_names(self.kustomizations)
-            yield f"not applied: {files}; pass the output of 'kustomize build' instead"
+            yield (
+                f"kustomization not applied: {files}; pass the output of 'kustomize build' instead"
+            )
 
     def _admission_notes(self) -> Iterator[str]:
         pods = [item.pod for item in self._workloads.values() if item.pod.uid is None]

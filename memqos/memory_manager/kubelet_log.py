@@ -562,7 +562,7 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
         )
     if "no such file or directory" in cause.message:
         text = (
-            f"{node} has no configuration for kubelet; kubeadm init or kubeadm join creates "
+            f"{node} has no kubelet configuration; kubeadm init or kubeadm join creates "
             "it. kubelet keeps restarting until then"
         )
         return Remedy(action=Action.CONFIGURE, explanation=text)

@@ -187,7 +187,7 @@ def _message(decision: ValidationResult) -> str:
             f"the largest drift is {format_change(worst.drift_bytes)}"
             f" on NUMA node {worst.numa_node}"
             if worst is not None and worst.drift_bytes
-            else "only the distribution of assignments differs"
+            else "only the distribution of assignments across NUMA nodes differs"
         )
         return (
             f"the startup checks pass, and kubelet re-baselines the checkpoint: {drifted}, "

@@ -174,7 +174,8 @@ class ValidationInput:
         return (
             "no kubelet configuration found: policy and reservations are taken from the checkpoint"
             if isinstance(self.loaded, LoadedCheckpoint)
-            else "no kubelet configuration found: policy Static and no reservations are assumed",
+            else "no kubelet configuration found: the policy is assumed to be Static, without "
+            "reservations",
         )
 
     @property

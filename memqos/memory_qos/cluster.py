@@ -468,7 +468,7 @@ def _assumptions(results: Sequence[NodeStatus], proposal: Proposal | None) -> tu
     is_ambiguous = any(node.settings and node.settings.factor_is_old_default for node in results)
     if is_ambiguous and proposal.minor_version and "memoryThrottlingFactor" not in proposal.patch:
         assumptions.append(
-            "A factor of 0.9 is assumed to be the old default, which 1.37 removes. "
-            "If you set 0.9 explicitly, add it to the proposal."
+            "A factor of 0.9 is assumed to be the old default. kubelet 1.37 has no default, so "
+            "add the factor to the proposal to keep it."
         )
     return tuple(assumptions)

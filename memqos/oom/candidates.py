@@ -261,8 +261,9 @@ def select_victim_in_tree(
     require_type(tree, Mapping, "tree")
     if "path" in config.ranking.names and not has_real_paths:
         raise InputError(
-            "the ranking reads path, which contains pod UIDs, but the talosctl table shows only "
-            "pod names; pass a snapshot or the output of 'grep -r . "
+            "the ranking reads the path variable, which contains pod UIDs, but the talosctl "
+            "table shows only pod names; "
+            "pass a snapshot or the output of 'grep -r . "
             "/sys/fs/cgroup' instead"
         )
     node_layout = layout(tree)

@@ -53,7 +53,7 @@ def _validate_bytes(_candidate: object, attribute: Attribute[Any], value: object
         actual = type(value).__name__
         raise TypeError(f"{attribute.name} is of type {actual}; expected int (bytes) or None")
     if not 0 <= value < 2**64:
-        raise InputError(f"{attribute.name} must be between 0 and 2**64 - 1 bytes")
+        raise InputError(f"{attribute.name} must be between 0 and 2^64-1 bytes")
 
 
 @frozen

@@ -280,3 +280,23 @@ def test_replay_notes_a_victim_that_is_not_in_the_pod_list(pods: str, is_missing
     text = memqos("replay-oom", "recordings/storm.jsonl.gz", "-f", pods).out
 
     assert ("not in the pod list" in text) == is_missing
+
+
+@pytest.mark.parametrize("options", [[], ["--capacity=64Gi"]])
+def test_plan_without_capacity_notes_that_high_is_not_calculated(options: list[str]) -> None:
+    result = memqos(
+        "plan-cgroups", "ci/pods.yaml", "--kubelet-config=ci/kubelet-next.yaml", *options
+    )
+
+    assert ("HIGH is not calculated" in result.out) == (not options)
+
+
+def test_oversized_pod_points_to_its_largest_container(tmp_path: Path) -> None:
+    pod = tmp_path / "pod.yaml"
+    pod.write_text(
+        "apiVersion: v1\nkind: Pod\nmetadata: {name: web}\nspec:\n  containers:\n"
+        "  - {name: proxy, resources: {requests: {memory: 64Mi}}}\n"
+        "  - {name: app, resources: {requests: {memory: 100Gi}}}\n"
+    )
+
+    assert locations("plan-cgroups", pod, "--capacity=16Gi") == [f"{pod}:7"]

@@ -17,7 +17,7 @@ def test_checkpoint_compared_with_this_machine_suggests_root(tmp_path: Path) -> 
     checkpoint = tmp_path / "memory_manager_state"
     checkpoint.write_text("{")
     result = memqos("validate-checkpoint", checkpoint, "--memory-manager-policy", "None")
-    assert "its node. Specify the node that wrote the checkpoint with --root" in result.err
+    assert "a different node. Use --root or --machine-info" in result.err
 
 
 def test_machine_info_without_iomem_suggests_iomem_on_stderr_only() -> None:

@@ -36,8 +36,9 @@ _USAGE_ASSUMED = "assuming each container uses its limit or request; measure wit
     "--root",
     type=click.Path(readable=False),
     metavar="DIR|TAR",
-    help="Read the memory usage, capacity and kubelet configuration from this host root or "
-    "snapshot. Without it, each container is assumed to use its limit, or else its request.",
+    help="Read memory usage, capacity and kubelet configuration from a node's root or "
+    "snapshot. By default, usage is assumed to equal the limit (or the request, if there "
+    "is no limit).",
 )
 @kubelet_config_option
 @node_options

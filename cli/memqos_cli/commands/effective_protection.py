@@ -43,7 +43,7 @@ from memqos_cli.output.terminal import note, write
     default="/",
     show_default=True,
     metavar="PATH",
-    help="Simulate reclaim at this cgroup's limit. Use '/' for node-wide pressure.",
+    help="Simulate this cgroup reaching its memory limit. Use '/' for node-wide pressure.",
 )
 @selector_options
 @page_size_option

@@ -92,7 +92,8 @@ _NO_PODS = (
 @click.option(
     "--replicas/--per-workload",
     default=False,
-    help="Plan every replica on the node, or one pod for each workload.  [default: per workload]",
+    help="Place all replicas on one node, instead of planning one pod per workload.  "
+    "[default: per workload]",
 )
 @file_option(
     "--diff",
@@ -112,7 +113,7 @@ _NO_PODS = (
     type=click.Path(),
     default=".",
     metavar="DIR",
-    help="The Helm chart or kustomization, so that findings point to its files.",
+    help="The Helm chart or kustomization directory. Findings then point to its files.",
 )
 @validate_option
 @click.option(

@@ -165,7 +165,7 @@ def _require_file(name: str | None) -> None:
 @click.option(
     "--protect-self/--no-protect-self",
     default=None,
-    help="Lock memqos in memory. The unit in examples/systemd also sets the OOM score and "
+    help="Lock memqos in memory. The systemd unit in examples/systemd also sets the OOM score and "
     "memory.min.  [default: with --kill]",
 )
 @debug_option

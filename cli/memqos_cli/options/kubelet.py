@@ -81,7 +81,7 @@ checkpoint_options = combine(
     click.option(
         "--first-start",
         is_flag=True,
-        help="Accept a missing CHECKPOINT, as at kubelet's first start.",
+        help="Treat a missing CHECKPOINT as kubelet's first start.",
     ),
     kubelet_config_option,
     click.option(

@@ -257,15 +257,15 @@ _OPTIONS: dict[str, Callable[[Any], Any]] = {
         "--config-patch",
         "patches",
         multiple=True,
-        help="An OOMConfig patch, as a file or as text. Talos resets any expression that a patch "
-        "omits to its default.  Repeatable.",
+        help="An OOMConfig patch, as a file or as text. If a patch omits an expression, Talos "
+        "resets it to the default.  Repeatable.",
     ),
     "talos": click.option(
         "--talos-version",
         "talos",
         metavar="1.NN",
         callback=_validate_talos_version,
-        help=f"The Talos version to follow, 1.12 or later.  [default: {DEFAULT_TALOS}]",
+        help=f"The Talos version to check against, 1.12 or later.  [default: {DEFAULT_TALOS}]",
     ),
     "trigger": click.option("--trigger", metavar="EXPR", help="Override triggerExpression."),
     "ranking": click.option("--ranking", metavar="EXPR", help="Override cgroupRankingExpression."),

@@ -62,7 +62,7 @@ prometheus_options = combine(
         show_default=True,
         callback=_check_duration,
         metavar="DURATION",
-        help="Report nodes as silent if they stopped reporting within this time.",
+        help="How far back to look for nodes that have stopped reporting.",
     ),
     click.option(
         "--at",

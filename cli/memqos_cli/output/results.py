@@ -33,11 +33,11 @@ HINTS: Final = {
     MissingInput.CGROUP_DRIVER: "Needs cgroupDriver in the kubelet configuration.",
     MissingInput.CGROUP_ROOT: "Pass the directory with --cgroup-root.",
     MissingInput.CHECKPOINT: "Pass the node's memory_manager_state file.",
-    MissingInput.COMPLETE_KUBELET_CONFIG: "Pass the file that kubelet reads with "
-    "--kubelet-config, or the missing flags, such as --memory-manager-policy.",
+    MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's configuration file with "
+    "--kubelet-config, or add the missing flags, such as --memory-manager-policy.",
     MissingInput.EXISTING_CHECKPOINT: "Use --first-start to validate without a checkpoint.",
-    MissingInput.MATCHING_MACHINE: "Specify the node that wrote the checkpoint with --root or "
-    "--machine-info.",
+    MissingInput.MATCHING_MACHINE: "Use --root or --machine-info to specify the node that "
+    "wrote the checkpoint.",
     MissingInput.CPU_CHECKPOINT: "Needs the node's cpu_manager_state file.",
     MissingInput.CPU_TOPOLOGY: "Needs the node's /sys/devices/system/cpu/online.",
     MissingInput.HIGHER_SAMPLE_LIMIT: "Increase --max-samples.",

@@ -162,8 +162,8 @@ def _require_permissions(kubectl: Kubectl) -> None:
     if missing:
         raise HostIOError(
             "reader pod",
-            f"you cannot {', '.join(missing)} in this namespace; "
-            "use one in which you have the memqos-node-reader role",
+            f"you cannot {', '.join(missing)} in this namespace; use a namespace where you have "
+            "the memqos-node-reader role",
         )
 
 

@@ -57,7 +57,7 @@ from memqos.memory_manager.validate import require_matching_machine
 from memqos.results import MissingInput, MissingInputError
 
 
-_LOCAL_MACHINE = "the checkpoint is compared with this machine, which may not be its node"
+_LOCAL_MACHINE = "the checkpoint is compared with this machine, but may come from a different node"
 _NO_IOMEM = "the kernel image size is unknown without the node's /proc/iomem"
 #: The input that resolves a warning in `NodeInputs.warnings`.
 WARNING_NEEDS = {

@@ -133,7 +133,8 @@ def memory_manager_errors(
         "reserved-memory-invalid",
         f"reservedMemory: {error.message}",
         {**fields, "reservedMemory": _matching_entries(config.reserved_memory, reservation)},
-        "Reserve whole amounts that add up to systemReserved, kubeReserved and evictionHard.",
+        "Reserve whole numbers that add up to the sum of systemReserved, kubeReserved and "
+        "evictionHard.",
         (_INVALIDATES_CHECKPOINT,),
     )
 

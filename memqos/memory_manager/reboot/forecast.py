@@ -307,7 +307,7 @@ class Forecast:
             for outcome in (RebootOutcome.FAILS, RebootOutcome.UNCERTAIN)
         )
         if len(failing) == len(self.placements):
-            return "kubelet does not start, wherever the kernel is loaded"
+            return "kubelet does not start, no matter which NUMA node holds the kernel"
         if failing:
             *others, last = map(str, failing)
             nodes = f"{', '.join(others)} or {last}" if others else last
@@ -322,7 +322,7 @@ class Forecast:
             )
         if uncertain:
             return "kubelet does not start if a NUMA node's memory changes by a single page"
-        return "the startup checks pass, wherever the kernel is loaded"
+        return "the startup checks pass, no matter which NUMA node holds the kernel"
 
 
 def forecast_reboot(

@@ -361,7 +361,7 @@ def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> str | No
     if abs(drift_bytes) <= limit_bytes:
         return None
     return (
-        f"the change of {format_change(drift_bytes)} is more than a moved kernel image explains "
+        f"the change of {format_change(drift_bytes)} is too large for a moved kernel image "
         f"({format_bytes(limit_bytes)}). Check whether memory was added, was removed, "
         "or has failed"
     )

@@ -314,7 +314,10 @@ def _audit(
     if is_preview:
         notes.append("the kubelet configuration still enables Memory QoS; previewing a rollback")
     elif rollback and not has_config:
-        notes.append("assuming that the MemoryQoS gate is off, which affects what a resize clears")
+        notes.append(
+            "assuming that the MemoryQoS gate is off; with the gate on, a resize clears "
+            "different values"
+        )
     plan = validate_and_calculate(
         _turned_off(config) if is_preview else config, node, node_pods, driver, is_running=True
     )

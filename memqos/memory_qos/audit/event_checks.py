@@ -280,7 +280,9 @@ def _check_oom(cgroup: _Cgroup) -> Iterator[Finding]:
         result = "nothing was killed. Processes with oom_score_adj -1000 hang until you kill them"
         if cgroup.subtree_kills:
             result = f"the OOM killer killed {counted(cgroup.subtree_kills, 'process')} below it"
-        message = f"{counted(failures, 'allocation')} failed at its memory.max, and {result}."
+        message = (
+            f"{counted(failures, 'allocation')} failed at the cgroup's memory.max, and {result}."
+        )
         yield cgroup.finding(
             FindingCode.OOM, message, failures, _raise_limit(cgroup), cgroup.limit_cause
         )
@@ -339,7 +341,7 @@ def _check_low(cgroup: _Cgroup) -> Iterator[Finding]:
         ("cat", f"{directory}/memory.low"), needs_root=True, output_file=f"{directory}/memory.min"
     )
     advice = workaround(
-        "Use memory.min, which Guaranteed pods get under TieredReservation. For now, run:",
+        "Use memory.min. TieredReservation sets it for Guaranteed pods. To set it now, run:",
         Step(command=copy),
         side_effects=[
             cgroup.expiry_note,
@@ -356,7 +358,9 @@ def _check_pressure(cgroup: _Cgroup) -> Iterator[Finding]:
     source = cgroup.nearest_with("high", "max")
     if source is None:
         cause = cgroup.throttling_cause  # Shared only with the throttling of a removed child.
-        advice = _measure(cgroup, "Check whether a limit or the node's memory causes the stalls.")
+        advice = _measure(
+            cgroup, "Check whether the stalls come from a limit or from low memory on the node."
+        )
     elif source.count("high"):
         cause = source.throttling_cause
         advice = _stop_throttling(source)

@@ -53,8 +53,8 @@ def _check_effective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Findi
             actual=str(effective),
             ancestor=ancestor,
             message=f"{file} ({format_bytes(setting)}) protects {format_bytes(effective)} "
-            f"instead of {format_bytes(claim)}, because {ancestor} has "
-            f"{format_bytes(available)}.",
+            f"instead of {format_bytes(claim)}. It is limited by its ancestor "
+            f"{ancestor}, where {file} is {format_bytes(available)}.",
             advice=_protect_parent(ancestor, file, node),
         )
 

@@ -92,8 +92,8 @@ def swap_rejection(plan: Plan, *, may_have_flag: bool) -> Iterator[Finding]:
     finding = _rejection(error)
     if may_have_flag:
         message = (
-            "The Node reports swap, but failSwapOn is true in this configuration. kubelet starts "
-            "with it only if the flag --fail-swap-on=false overrides the field."
+            "The Node reports swap, but failSwapOn is true in this configuration. kubelet "
+            "starts only if it also has the flag --fail-swap-on=false."
         )
         finding = evolve(finding, severity=Severity.WARNING, message=message)
     yield finding
@@ -226,8 +226,8 @@ def _check_cgroup_root(plan: Plan) -> Iterator[Finding]:
         yield _finding(
             FindingCode.CGROUP_ROOT_UNPROTECTED,
             Severity.WARNING,
-            f"Pod protection has no effect because kubepods is below {parent}, whose memory.min "
-            "and memory.low kubelet leaves at 0.",
+            f"Pod protection has no effect because kubepods is below {parent}. kubelet leaves "
+            "that cgroup's memory.min and memory.low at 0.",
             _move_root(plan, f"Use the default cgroupRoot, or protect {parent} yourself.", "/"),
         )
 
@@ -268,7 +268,8 @@ def _check_reserved_cgroup(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Findin
         yield _finding(
             FindingCode.RESERVED_NESTED,
             Severity.WARNING,
-            f"memory.min of {cgroup.path} has no effect, because kubelet sets none on its parent.",
+            f"memory.min of {cgroup.path} has no effect, because kubelet does not protect its "
+            "parent.",
             advice,
         )
 

@@ -138,8 +138,8 @@ def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[F
         yield Finding(
             code=FindingCode.BESTEFFORT_OVERHEAD,
             severity=Severity.INFO,
-            message="The pod's overhead sets memory.low, which has no effect because the "
-            "besteffort cgroup has none.",
+            message="The pod gets a memory.low for its overhead. It has no effect because the "
+            "parent besteffort cgroup is not protected.",
             pod=pod.path,
             advice=no_action("BestEffort pods are not meant to be protected."),
         )

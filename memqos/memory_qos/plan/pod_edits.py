@@ -39,7 +39,8 @@ def scale_requests(pod: Pod, explanation: str, factor: float) -> Advice:
         for name, resources in requests
         if resources and resources.memory
     }
-    return edit_memory(pod, explanation, sizes)
+    largest_first = sorted(sizes.items(), key=lambda item: -item[1])  # the finding points to it
+    return edit_memory(pod, explanation, dict(largest_first))
 
 
 def apply_edit(pod: Pod, edit: Edit) -> Pod:

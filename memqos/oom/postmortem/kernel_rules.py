@@ -37,7 +37,7 @@ _KERNEL_MEMORY = {
 def diagnose_kernel_kill(incident: Incident) -> tuple[Diagnosis, ...]:
     """Apply the rules, and return at least one diagnosis, starting with the main cause."""
     if incident.cause is KillCause.SYSRQ:
-        evidence = "The report has order=-1, so no allocation failed."
+        evidence = "No allocation failed: order=-1 in the report indicates a manual trigger."
         return (Diagnosis(code=DiagnosisCode.SYSRQ, evidence=evidence, advice=remedies.SYSRQ),)
     causes = [diagnosis for rule in CAUSE_RULES if (diagnosis := rule(incident))]
     causes.sort(key=lambda diagnosis: not diagnosis.certain)
@@ -97,8 +97,8 @@ def _numa_exhausted(incident: Incident) -> Diagnosis | None:
         return None
     return Diagnosis(
         code=DiagnosisCode.NUMA_EXHAUSTED,
-        evidence="A cpuset or memory policy kept the allocation off the other NUMA nodes, which "
-        "may have had free memory.",
+        evidence="A cpuset or memory policy prevented the use of other NUMA nodes, which may "
+        "have had free memory.",
         advice=remedies.NUMA,
     )
 

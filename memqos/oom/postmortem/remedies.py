@@ -71,7 +71,9 @@ GROUP_KILL = Advice(
     AdviceType.WORKAROUND,
     "To kill only the largest process, set singleProcessOOMKill: true in the kubelet "
     "configuration (1.32 or later), restart kubelet, and recreate the pod.",
-    side_effects=("Any container on the node can then keep running with a process missing.",),
+    side_effects=(
+        "Any container on the node can then keep running after one of its processes is killed.",
+    ),
 )
 TALOS_SERVICE = fix(
     "Upgrade Talos; newer releases raised these limits. If the kills continue, reduce the load on "
@@ -81,7 +83,9 @@ NOTHING_KILLABLE = fix(
     "Stop the protected process or give it more memory. Keep oom_score_adj above -1000 for "
     "processes that can grow."
 )
-SYSRQ = fix("Find the program that writes f to /proc/sysrq-trigger, such as a watchdog or a test.")
+SYSRQ = fix(
+    "Find the program that writes 'f' to /proc/sysrq-trigger, such as a watchdog or a test."
+)
 OVERCOMMITTED = fix(
     "Set the memory requests of the node's pods to their real usage, and reserve memory for the "
     "host with systemReserved.",

@@ -78,7 +78,9 @@ def test_text_output_shows_the_workaround_within_80_columns(tmp_path: Path) -> N
     )  # fmt: skip
 
     assert result.out.startswith("FAIL: ")
-    assert "496 allocations failed at its memory.max, and nothing was killed" in result.out
+    assert (
+        "496 allocations failed at the cgroup's memory.max, and nothing was killed" in result.out
+    )
     assert "Workaround: Reduce memory usage" in result.out
     sentences = [
         line for line in result.out.splitlines() if line[:4].strip() and "/kubepods" not in line

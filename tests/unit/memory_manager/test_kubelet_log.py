@@ -128,7 +128,7 @@ def test_each_known_error_maps_to_its_reason_and_never_advises_a_reset(line: str
     [
         (8 << 30, Action.REBASELINE, "may explain"),
         ((8 << 30) + (100 << 20), Action.REBASELINE, "cause is unknown"),
-        ((8 << 30) - (109 << 20), Action.INVESTIGATE, "more than a moved kernel image explains"),
+        ((8 << 30) - (109 << 20), Action.INVESTIGATE, "too large for a moved kernel image"),
     ],
 )
 def test_advice_depends_on_drift_relative_to_the_kernel_image(
@@ -158,7 +158,7 @@ def test_loss_of_gigabytes_is_not_attributed_to_kaslr() -> None:
     advice = explain_log(lines, None).advice
 
     assert advice.action is Action.INVESTIGATE
-    assert "-4Gi is more than a moved kernel image explains" in advice.explanation
+    assert "-4Gi is too large for a moved kernel image" in advice.explanation
 
 
 def test_errors_before_a_successful_start_or_reboot_are_ignored() -> None:

@@ -50,7 +50,7 @@ def validation_metrics(
         ),
         gauge(
             "memqos_checkpoint_decision",
-            "Checkpoint verdict and reason, for the configured and for what-if drift tolerances.",
+            "Checkpoint verdict and reason for each drift tolerance, configured or simulated.",
             tuple((_decision_labels(option, result), 1) for option, result in results.items()),
         ),
         gauge(

@@ -96,7 +96,7 @@ def rollback_text(audit: Audit, tree: CgroupTree, view: FindingsView) -> str:
         )
         fix = labeled(
             "Fix",
-            "See CLEARED BY, or pass -v for commands that clear the values in place.",
+            "See the CLEARED BY column. For commands that clear the values, pass -v.",
             width=0,
         )
     summary = (

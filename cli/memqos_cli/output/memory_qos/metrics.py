@@ -22,7 +22,7 @@ def audit_metrics(audit: Audit, tree: CgroupTree) -> str:
     metrics = [
         gauge(
             "memqos_cgroup_findings",
-            "Problems in the last audit that have this code, as their cause or as a symptom.",
+            "Problems in the last audit, by finding code. Includes symptoms of other findings.",
             [
                 ({"code": code, "severity": severity}, count)
                 for (code, severity), count in sorted(counts.items())
@@ -40,7 +40,7 @@ def audit_metrics(audit: Audit, tree: CgroupTree) -> str:
         ),
         counter(
             "memqos_pod_throttling_events_total",
-            "Times that a pod exceeded memory.high. Pods that never did are omitted.",
+            "Times that a pod exceeded memory.high. Pods with a count of 0 are omitted.",
             [({"uid": pod.uid}, pod.high_events) for pod in throttled],
         ),
         counter(

@@ -149,7 +149,18 @@ def _workload_table(plan: Plan) -> str:
                 labels = (names[workload], cgroup.container or "(pod)", str(cgroup.qos))
                 rows.append((*labels, *_cells(cgroup.files, files)))
     header = ("WORKLOAD", "CONTAINER", "QOS", *_titles(files))
-    return table(header, rows, align_right=range(3, len(header))) if rows else ""
+    if not rows:
+        return ""
+    return table(header, rows, align_right=range(3, len(header))) + _unknown_high_note(plan)
+
+
+def _unknown_high_note(plan: Plan) -> str:
+    """Explain that a dash under HIGH can mean "unknown" instead of "not throttled"."""
+    if not plan.config.throttles or plan.node.capacity_bytes is not None:
+        return ""
+    if all("memory.max" in cgroup.files for cgroup in plan.cgroups if cgroup.container):
+        return ""
+    return "HIGH is not calculated for containers without a limit. Pass --capacity.\n"
 
 
 def _is_sum(pod: PlannedCgroup, containers: Sequence[PlannedCgroup]) -> bool:

@@ -92,4 +92,4 @@ def _totals(comparison: PolicyComparison, capacity_bytes: int | None) -> str:
         if capacity_bytes is not None and effect.hard_bytes > capacity_bytes:
             text += " These pods do not fit on one node."
         lines.append(paragraph(text, hanging=2))
-    return "".join(lines) or "No policy prevents the kernel from reclaiming memory."
+    return "".join(lines) or "Under every policy, the kernel can reclaim the memory of these pods."

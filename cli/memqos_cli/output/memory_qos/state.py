@@ -52,7 +52,7 @@ def state_text(config: MemoryQOSConfig, cgroup_version: int, *, version_assumed:
     elif config.throttles or config.protects:
         return features
     else:
-        reason = "the gate is on, but no factor or policy enables it"
+        reason = "the gate is on, but no factor or policy is set"
     return f"Memory QoS is INACTIVE: {reason}.\n{features}"
 
 

@@ -91,7 +91,7 @@ def _verdict(report: OOMReport) -> str:
     events = ", ".join(parts)
     if all(group.example.diagnoses[0].certain for group in report.groups):
         return verdict_line(True, f"found the cause of {events}.")
-    return verdict_line(True, f"found {events}, but the log does not prove every cause.")
+    return verdict_line(True, f"found {events}, but the log does not show the cause of each one.")
 
 
 def _group_table(groups: Sequence[KillGroup]) -> str:
