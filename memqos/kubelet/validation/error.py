@@ -16,7 +16,7 @@ _EFFECT_OF_FIELD = {
     "systemReserved": _ALLOCATABLE_CHANGES,
     "kubeReserved": _ALLOCATABLE_CHANGES,
     "reservedSystemCPUs": _ALLOCATABLE_CHANGES,
-    "evictionHard": "The threshold at which kubelet evicts pods changes.",
+    "evictionHard": "This changes the threshold at which kubelet evicts pods.",
 }
 _EFFECT_OF_NO_POLICY = {
     "memoryManagerPolicy": UNPINNED,
