@@ -39,7 +39,7 @@ DERIVE = ("derive-tolerance", "--root", str(ROOT))
         ["validate-checkpoint", "--feature-gates", "X=maybe"],
         ["validate-checkpoint", "--feature-gates", "X"],
         ["derive-tolerance", "--iomem"],
-        ["derive-tolerance", "extra"],
+        ["derive-tolerance", "snapshot", "extra"],
         ["validate-checkpoint", "a\0b"],
     ],
 )
