@@ -132,6 +132,7 @@ class MissingInput(StrEnum):
     CEL_ENGINE = "cel-engine"
     CGROUP_DRIVER = "cgroup-driver"
     CGROUP_ROOT = "cgroup-root"
+    CGROUP_VERSION = "cgroup-version"
     CHECKPOINT = "checkpoint"
     CPU_CHECKPOINT = "cpu-checkpoint"
     CPU_TOPOLOGY = "cpu-topology"

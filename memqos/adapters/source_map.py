@@ -11,7 +11,7 @@ from attrs import field, frozen
 
 from memqos.adapters.fs.files import read_file
 from memqos.adapters.manifests import KUSTOMIZATIONS, read_manifests
-from memqos.adapters.node.kubelet_config import find_last_key, flag_name
+from memqos.adapters.node.kubelet_config import find_last_flag, find_last_key
 from memqos.errors import HostIOError, MemqosError
 from memqos.manifests import ManifestReader, Workload
 from memqos.manifests.pod import NO_RESOURCES
@@ -124,7 +124,7 @@ def _locate_in_config(texts: Mapping[str, str], message: str) -> Location:
     """Find the line that takes effect for a field named in the message. Default to line 1."""
     keys = re.findall(r"\b[A-Z]?[a-z]+[A-Z]\w*", message)
     for key in sorted(keys, key=lambda key: key == "featureGates"):  # the least specific goes last
-        if location := find_last_key(flag_name(key), texts) or find_last_key(key, texts):
+        if location := find_last_flag(key, texts) or find_last_key(key, texts):
             return Location(*location)
     return Location(next(iter(texts)), 1)
 

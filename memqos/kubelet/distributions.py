@@ -327,7 +327,7 @@ def _eksctl(document: Field) -> ConfigFragment | None:
 
 def _k0s(document: Field) -> ConfigFragment | None:
     profiles = document.get("spec", "workerProfiles").elements()
-    pools = [_loose_config(profile.get("values")) for profile in profiles]
+    pools = [reserialize(_loose_config(profile.get("values"))) for profile in profiles]
     return _node_pool("worker profile", *pools) if pools else None
 
 
@@ -352,7 +352,7 @@ def _kind(document: Field) -> ConfigFragment | None:
     shared = merge_fragments([base, *_kind_patches(document)])
     nodes = document.get("nodes").elements()
     pools = [merge_fragments([shared, *_kind_patches(node)]) for node in nodes]
-    return evolve(require_one_pool(pools or [shared]), is_partial=True)
+    return evolve(reserialize(require_one_pool(pools or [shared])), is_partial=True)
 
 
 def _kind_patches(owner: Field) -> list[ConfigFragment]:

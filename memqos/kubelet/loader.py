@@ -18,7 +18,7 @@ from memqos.formats.api_fields import has_known_field
 from memqos.formats.documents import Document, parse_documents, wrap_mapping
 from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.distributions import Field, extract, require_one_pool
-from memqos.kubelet.merge import CONFIGZ_HINT, KIND, ConfigFragment, merge_fragments
+from memqos.kubelet.merge import CONFIGZ_HINT, KIND, ConfigFragment, merge_fragments, reserialize
 
 
 __all__ = ["KubeletConfig", "parse_fragment", "parse_kubelet"]
@@ -136,7 +136,14 @@ def _extract_all(documents: Sequence[Document]) -> ConfigFragment | None:
     for kind, pools in by_kind.items():
         if kind not in _INHERITING_KINDS or any(pool.fields for pool in pools):
             configs += pools
+    if any(map(_is_kubeadm_input, documents)):
+        configs = [reserialize(config) for config in configs]
     return _select(configs, config_maps)
+
+
+def _is_kubeadm_input(document: Document) -> bool:
+    data = document.data
+    return isinstance(data, dict) and str(data.get("apiVersion")).startswith("kubeadm.k8s.io/")
 
 
 def _select(configs: list[ConfigFragment], config_maps: Sequence[Field]) -> ConfigFragment | None:
@@ -182,7 +189,9 @@ def _extract_config_map(config_map: Field, keys: Sequence[str]) -> Iterator[Conf
         for document in documents:
             is_typed = isinstance(document.value, dict) and "kind" in document.value
             if is_typed and (config := extract(document)) is not None:
-                yield config
+                # kubeadm and k0s decode the text, and write a new file for kubelet.
+                is_rewritten = key in ("kubelet", "kubeletConfiguration")
+                yield reserialize(config) if is_rewritten else config
 
 
 def _combine(configs: Sequence[ConfigFragment]) -> ConfigFragment:

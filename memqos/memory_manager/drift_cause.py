@@ -55,7 +55,14 @@ def explain_drift(drifts: Sequence[NodeDrift], image: KernelImage | None) -> str
             f"{format_bytes(abs(net_bytes))}, and the cause is unknown (KASLR leaves the total "
             "unchanged); check for hardware, firmware, kernel or boot parameter changes"
         )
-    if image and image.size_bytes and moved_bytes <= image.size_bytes + BOOT_NOISE_BYTES:
+    image_bytes = (image.size_bytes or 0) if image else 0
+    # The kernel frees parts of its image during boot, but keeps far more than half.
+    if moved_bytes < image_bytes // 2:
+        return (
+            f"{format_bytes(moved_bytes)} moved between NUMA nodes, and the cause is unknown "
+            f"(KASLR would move most of the {format_bytes(image_bytes)} kernel image)"
+        )
+    if image_bytes and moved_bytes <= image_bytes + BOOT_NOISE_BYTES:
         return (
             f"a moved kernel image explains the drift (KASLR): {format_bytes(moved_bytes)} moved "
             "between NUMA nodes, and total memory is unchanged"

@@ -100,8 +100,13 @@ _QUANTITY = re.compile(
     r"\{\{(\d{1,20}) 0\}[^{}]{0,9}(?:\{<nil>\}[^{}]{0,20})?\}"
 )  # as Go prints it
 _NAME = r"(?:\[memorymanager\] )?"  # often omitted from pasted messages
+_NUMA_LIMIT = r"unsupported on machines with more than \d+ NUMA Nodes"
+_FRACTION = "could not covert a variable of type Quantity to int64"
 # If a pattern has exactly one group, that group captures the message.
 _ERRORS = (
+    (r'(start cpu manager error: .{1,400}?)(?:, please drain|"?$)', Reason.CPU_MANAGER_FAILED),
+    (_NUMA_LIMIT, Reason.CONFIG_INVALID),
+    (_FRACTION, Reason.RESERVED_MEMORY_MISMATCH),
     (r'initialize memory manager" err="(unknown policy: "[^"]*")', Reason.UNKNOWN_POLICY),
     # The final error names no manager. The CPU Manager would accept these two policies.
     (r'(?:^\W*|run [Kk]ubelet: )(unknown policy: "(?:static|none)")', Reason.UNKNOWN_POLICY),
@@ -167,7 +172,15 @@ _ERRORS = (
     ),
 )
 # A fast filter for large logs: every relevant line contains one of these strings.
-_RELEVANT = re.compile("emory|onfig|gate|policy|reservation|checkpoint|Node |v1[.]|-- ")
+_RELEVANT = re.compile(
+    "emory|onfig|gate|policy|reservation|checkpoint|Node |Nodes|cpu m|Quantity|v1[.]|-- "
+)
+# The causes of errors whose fix depends on data that the log lacks.
+_CAUSES = {
+    "start cpu manager": "the CPU Manager rejects cpu_manager_state",
+    _NUMA_LIMIT: "the machine has more NUMA nodes than max-allowable-numa-nodes allows",
+    _FRACTION: "reservedMemory has an amount that is not written as a whole number, such as 1.5Gi",
+}
 _CHECK_NODE = "run memqos validate-checkpoint on {node} to find the cause and the fix"
 _UNEXPLAINED = (
     "the expected machine state is different from the real one",
@@ -215,7 +228,7 @@ def explain_log(text: str, image: KernelImage | None = None) -> LogDiagnosis:
         The verdict of the last failed start, and the recommended action.
 
     Raises:
-        InputError: The last start has no Memory Manager error, or the log covers several nodes.
+        InputError: The last start has no known error, or the log covers several nodes.
     """
     require_type(text, str, "text")
     failure = _find_failure(text)
@@ -374,19 +387,6 @@ def _last_failures(lines: Sequence[tuple[int, str]]) -> tuple[list[str], str | N
     return messages[started:], hosts[0] if hosts else None
 
 
-def _describe_fatal_error(error: str) -> str:
-    if "start cpu manager error" in error:
-        subject = "cpu_manager_state"
-    elif "unsupported on machines with more than" in error:
-        subject = "max-allowable-numa-nodes"
-    else:
-        return f"ends with an unrelated error: {error}"
-    return (
-        f"ends with an error about {subject}: {error}; for the fix, run memqos "
-        "validate-checkpoint on the node"
-    )
-
-
 def _describe_unrelated_log(text: str, messages: Sequence[str]) -> str:
     if any(phrase in line for line in messages for phrase in _UNEXPLAINED):
         return (
@@ -399,7 +399,7 @@ def _describe_unrelated_log(text: str, messages: Sequence[str]) -> str:
     if other := next(filter(None, map(_OTHER_FILE.search, reversed(kubelet_lines))), None):
         return f"ends with an error about another file: {other[1]}"
     if last := next(filter(None, map(_FATAL_ERROR.search, reversed(kubelet_lines))), None):
-        return _describe_fatal_error(last[1] or last[2])
+        return f"ends with an unrelated error: {last[1] or last[2]}"
     if rejected := _REJECTED_POD.search(text):
         return (
             f"shows a running kubelet whose Memory Manager rejects a pod: {rejected[1]}; "
@@ -507,6 +507,10 @@ def _advice(
 ) -> Remedy:
     """Choose a remedy. `drift_bytes` is the largest drift of any NUMA node, if known."""
     if isinstance(cause, ConfigRejection):
+        for pattern, problem in _CAUSES.items():
+            if re.match(pattern, cause.message):
+                text = f"{problem}; for the fix, run memqos validate-checkpoint on {node}"
+                return Remedy(action=Action.INVESTIGATE, explanation=text)
         return _config_advice(cause, node)
     if _is_truncated(cause):
         text = "the log line is truncated; use journalctl --no-pager"

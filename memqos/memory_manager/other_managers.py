@@ -17,7 +17,14 @@ from memqos.kubelet.config import KubeletConfig
 from memqos.kubelet.validation import ConfigError
 from memqos.kubelet.validation.cpu_manager import cpu_manager_error
 from memqos.kubelet.validation.error import describe_changes
-from memqos.kubelet.validation.node import SWAP_CHECK, active_swap_error, systemd_driver_errors
+from memqos.kubelet.validation.node import (
+    CGROUP_V1_CHECK,
+    SWAP_CHECK,
+    active_swap_error,
+    cgroup_v1_errors,
+    requires_cgroup_v2,
+    systemd_driver_errors,
+)
 from memqos.kubelet.validation.topology import DEFAULT_NUMA_LIMIT, numa_limit_error
 from memqos.memory_manager.checkpoint.cpu import CPUState, parse_cpu_state
 from memqos.quantity import Quantity, parse_quantity
@@ -27,6 +34,16 @@ from memqos.results import MissingInput, SkippedCheck
 CPU_CHECKPOINT: Final = "cpu_manager_state"
 CPU_STATE_CHECK: Final = "cpu-manager-state"
 NUMA_LIMIT_CHECK: Final = "numa-node-limit"
+#: The KubeletConfiguration fields that decide these checks, and do not affect the Memory Manager.
+CHECKED_FIELDS: Final = (
+    "cpuManagerPolicy",
+    "cpuManagerPolicyOptions",
+    "reservedSystemCPUs",
+    "topologyManagerPolicy",
+    "topologyManagerPolicyOptions",
+    "failSwapOn",
+    "failCgroupV1",
+)
 
 
 @frozen
@@ -64,10 +81,39 @@ def check_swap(
     if has_swap is False or (config is not None and not config.fail_swap_on):
         return None
     if has_swap is None:
-        return SkippedCheck(SWAP_CHECK, MissingInput.SWAP_DEVICES)
+        return SkippedCheck("swap", MissingInput.SWAP_DEVICES)
     if config is not None and (error := active_swap_error(config)):
         return _failure(SWAP_CHECK, error)
-    return SkippedCheck(SWAP_CHECK, MissingInput.KUBELET_CONFIG)
+    return SkippedCheck("swap", MissingInput.KUBELET_CONFIG)
+
+
+def check_cgroup_version(
+    config: KubeletConfig | None,
+    cgroup_version: int | None,
+    minor_version: int,
+    *,
+    version_assumed: bool,
+) -> StartupFailure | SkippedCheck | None:
+    """Check the settings that require cgroup v2. `cgroup_version` is None if it is unknown."""
+    check = "cgroup-version"
+    settings = config or KubeletConfig(is_partial=True)
+    error = next(cgroup_v1_errors(settings), None)
+    if cgroup_version == 2 or not (error or requires_cgroup_v2(settings, minor_version)):
+        return None
+    if cgroup_version is None:
+        return SkippedCheck(check, MissingInput.CGROUP_VERSION)
+    if error is not None:
+        return _failure(CGROUP_V1_CHECK, error)
+    if settings.fail_cgroup_v1 is None and settings.is_partial:
+        return SkippedCheck(check, MissingInput.KUBELET_CONFIG)
+    if settings.fail_cgroup_v1 is None and version_assumed:
+        return SkippedCheck(check, MissingInput.KUBELET_VERSION)
+    return StartupFailure(
+        CGROUP_V1_CHECK,
+        "the node uses cgroup v1, but failCgroupV1 is true",
+        {"failCgroupV1": False},
+        ("The node stays on cgroup v1, which is deprecated and does not support Memory QoS.",),
+    )
 
 
 def check_reserved_cgroups(config: KubeletConfig | None) -> StartupFailure | SkippedCheck | None:
@@ -127,6 +173,14 @@ def _check_without_config(
 def _check_with_config(
     state: CPUState, config: KubeletConfig, online: frozenset[int] | None
 ) -> StartupFailure | SkippedCheck | None:
+    if state.policy != "static" and _lacks_reserved_cpus(config):
+        # A drain and a new state file would not be enough.
+        return StartupFailure(
+            CPU_STATE_CHECK,
+            f"{CPU_CHECKPOINT} was written with the policy {state.policy}, and the new "
+            "cpuManagerPolicy static also requires a CPU reservation",
+            {"systemReserved": {**config.system_reserved, "cpu": "1"}},
+        )
     if state.policy != config.cpu_manager_policy:
         failure = _stale(
             f"was written with the policy {state.policy}, but cpuManagerPolicy is now "
@@ -184,6 +238,12 @@ def _compare_cpu_count(
     if state.shared == online:
         return None
     return SkippedCheck("reserved-cpus", MissingInput.RESERVED_CPUS)
+
+
+def _lacks_reserved_cpus(config: KubeletConfig) -> bool:
+    if config.cpu_manager_policy != "static" or config.is_partial or config.reserved_system_cpus:
+        return False
+    return "cpu" not in config.system_reserved and "cpu" not in config.kube_reserved
 
 
 def _is_strict(config: KubeletConfig) -> bool:

@@ -49,6 +49,7 @@ class Reason(StrEnum):
     HUGEPAGES_DIFFER = "hugepages_differ"
     DRIFT_EXCEEDS_TOLERANCE = "drift_exceeds_bound"
 
+    CPU_MANAGER_FAILED = "cpu_manager_failed"  # only in the diagnosis of a log
     CHECKPOINT_CORRUPT = "checkpoint_corrupt"
     CHECKPOINT_INVALID_JSON = "checkpoint_invalid_json"
     POLICY_MISMATCH = "policy_mismatch"

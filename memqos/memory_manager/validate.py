@@ -53,6 +53,7 @@ from memqos.memory_manager.machine import Machine, default_state
 from memqos.memory_manager.other_managers import (
     NUMA_LIMIT_CHECK,
     StartupFailure,
+    check_cgroup_version,
     check_cpu_state,
     check_numa_limit,
     check_reserved_cgroups,
@@ -109,6 +110,7 @@ class ValidationInput:
         cpu_checkpoint: The contents of ``cpu_manager_state``, or None if unknown.
         online_cpus: The IDs of the online CPUs, or None if unknown.
         has_swap: Whether the node has active swap. None lists that check as skipped.
+        cgroup_version: 1 or 2. None lists that check as skipped.
         machine_known: False if `machine` is a placeholder for checking a configuration alone.
         missing_inputs: The inputs that were assumed because a copy of the node lacks them. If
             there are any, `advise` never recommends removing the checkpoint.
@@ -123,7 +125,8 @@ class ValidationInput:
     drift_tolerance: str | None = None
     cpu_checkpoint: bytes | None = None
     online_cpus: frozenset[int] | None = None
-    has_swap: bool | None = False
+    has_swap: bool | None = None
+    cgroup_version: int | None = None
     machine_known: bool = True
     missing_inputs: tuple[MissingInput, ...] = ()
 
@@ -135,6 +138,7 @@ class ValidationInput:
         require_optional(self.cpu_checkpoint, bytes, "cpu_checkpoint")
         require_optional(self.online_cpus, frozenset, "online_cpus")
         require_optional(self.has_swap, bool, "has_swap")
+        require_optional(self.cgroup_version, int, "cgroup_version")
         require_unsigned(self.minor_version, "minor_version")
         require_booleans(machine_known=self.machine_known)
         require_items(self.missing_inputs, MissingInput, "missing_inputs")
@@ -338,6 +342,12 @@ def evaluate(
             pod_level_gate=settings.pod_level_gate,
         ),
         check_swap(inputs.config, has_swap=inputs.has_swap),
+        check_cgroup_version(
+            inputs.config,
+            inputs.cgroup_version,
+            inputs.minor_version,
+            version_assumed=inputs.version_assumed,
+        ),
         check_reserved_cgroups(inputs.config),
     )
     other_skipped = [check for check in other_checks if isinstance(check, SkippedCheck)]

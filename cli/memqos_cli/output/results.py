@@ -32,6 +32,7 @@ HINTS: Final = {
     MissingInput.CEL_ENGINE: "Needs cel-python: use the wheel, the binary or the image.",
     MissingInput.CGROUP_DRIVER: "Needs cgroupDriver in the kubelet configuration.",
     MissingInput.CGROUP_ROOT: "Pass the directory with --cgroup-root.",
+    MissingInput.CGROUP_VERSION: "Needs the node's /proc/mounts.",
     MissingInput.CHECKPOINT: "Pass the node's memory_manager_state file.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's configuration file with "
     "--kubelet-config, or add the missing flags, such as --memory-manager-policy.",

@@ -102,11 +102,14 @@ def _forecast_input(item: Input, options: ForecastOptions) -> NodeForecast:
             name=location, error=f"{location}: expected a snapshot, got a validation result"
         )
     try:
-        return forecast_node(item.path, open_host(item.path), options)
+        report = forecast_node(item.path, open_host(item.path), options)
     except MissingInputError as error:
         return NodeForecast(name=item.path, error=str(error), needs=error.needs)
     except Exception as error:  # noqa: BLE001  # one bad snapshot must not stop the others
         return NodeForecast(name=item.path, error=describe_failure(item.path, error))
+    if report.forecast is not None and report.forecast.is_config_only:
+        return NodeForecast(name=item.path, error=f"{item.path}: the snapshot has no NUMA nodes")
+    return report
 
 
 def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForecast:

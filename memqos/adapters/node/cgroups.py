@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 CGROUP_MOUNT = "sys/fs/cgroup"
 #: Files that identify a cgroup tree and its version.
 CGROUP_MARKERS = ("cgroup.controllers", "memory/cgroup.procs", "unified/cgroup.controllers")
+#: The file in which a snapshot without cgroups records the cgroup version.
+HIERARCHY_RECORD = "memqos/hierarchy-version"
 #: PID 1 has the host's mount table. Our own is the fallback.
 MOUNT_TABLES = ("proc/1/mounts", "proc/mounts")
 #: The entries in these directories are named after pods and containers.
@@ -374,7 +376,8 @@ def read_mount(host: Host, *, root: str | None = None) -> Mount:
         fields = line.split(" ")
         if len(fields) < 4:
             continue
-        if fields[2] == "cgroup2" and fields[1].endswith(("/cgroup", "/unified")):
+        # Calico mounts cgroup2 at /run/calico/cgroup, even on a node with cgroup v1.
+        if fields[2] == "cgroup2" and fields[1].endswith((CGROUP_MOUNT, "/unified")):
             v2 = v2 or fields[1].endswith("/cgroup")
             hybrid = hybrid or fields[1].endswith("/unified")
             options = tuple(fields[3].split(","))
@@ -390,6 +393,12 @@ def read_mount(host: Host, *, root: str | None = None) -> Mount:
         hybrid = hybrid or host.exists(f"{CGROUP_MOUNT}/unified/cgroup.controllers")
         return Mount(1, hybrid=hybrid, options=options)
     return Mount(None, hybrid=False, options=None)
+
+
+def read_cgroup_version(host: Host) -> int | None:
+    """Return the node's cgroup version, 1 or 2, or None if it is unknown."""
+    recorded = host.find_text(HIERARCHY_RECORD).strip()
+    return read_mount(host).version or {"1": 1, "2": 2}.get(recorded)
 
 
 def check_v2(host: Host, *, root: str | None = None) -> None:

@@ -18,8 +18,13 @@ from memqos.adapters.fs.files import (
 )
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
+from memqos.adapters.node.cgroups import read_cgroup_version
 from memqos.adapters.node.cpus import read_cpu_checkpoint, read_online_cpus
-from memqos.adapters.node.kubelet_config import find_node_config, read_kubelet_config
+from memqos.adapters.node.kubelet_config import (
+    apply_node_flags,
+    find_node_config,
+    read_kubelet_config,
+)
 from memqos.adapters.node.kubelet_flags import (
     DEFAULT_ROOT_DIR,
     DISTRIBUTION_UNITS,
@@ -53,6 +58,7 @@ from memqos.memory_manager import (
 from memqos.memory_manager.checkpoint.detect import extract_checkpoint
 from memqos.memory_manager.config import placeholder_machine
 from memqos.memory_manager.machine import find_logged_machine
+from memqos.memory_manager.other_managers import CHECKED_FIELDS
 from memqos.memory_manager.validate import require_matching_machine
 from memqos.results import MissingInput, MissingInputError
 
@@ -76,6 +82,7 @@ class NodeInputs(NamedTuple):
         checkpoint_path: The path to display.
         checkpoint_file: The file that a re-baseline replaces, or None if there is no such file.
         node_checkpoint: The absolute path of the checkpoint on its node.
+        is_copy: Whether the checkpoint was found in a copy of the node, not on the node itself.
         node_name: The name of the Node object, if known.
         unit: kubelet's systemd unit, if known.
         pod_names: The known ``namespace/name`` of each pod, by UID.
@@ -89,6 +96,7 @@ class NodeInputs(NamedTuple):
     checkpoint_path: str
     checkpoint_file: str | None
     node_checkpoint: str
+    is_copy: bool
     node_name: str | None
     unit: str | None
     pod_names: Mapping[str, str]
@@ -161,8 +169,9 @@ def read_node_inputs(
     # A log or a MachineInfo file usually comes from a different machine.
     is_remote = host.root == "/" and (is_log or machine_info is not None)
     image, image_warning = _read_image(host, iomem, is_remote=is_remote)
+    is_live = _is_live(host, checkpoint, root_dir)
     # A copied checkpoint may belong to a different node than this machine.
-    is_own = host.root != "/" or _is_live(host, checkpoint, root_dir)
+    is_own = host.root != "/" or is_live
     inputs = NodeInputs(
         validation=None,
         log=decode_log(data or b"", path) if is_log else None,
@@ -170,6 +179,7 @@ def read_node_inputs(
         checkpoint_path=path,
         checkpoint_file=file,
         node_checkpoint="/" + locate_checkpoint(read_recorded_root_dir(host) or root_dir),
+        is_copy=checkpoint is None and not is_live,
         node_name=read_node_name(host) if is_own and not is_remote else None,
         unit=None if is_remote else find_unit(host),
         pod_names=read_pod_names(host),
@@ -185,7 +195,7 @@ def read_node_inputs(
         path,
         is_explicit=checkpoint is not None,
         missing_ok=first_start,
-        is_live=_is_live(host, checkpoint, root_dir),
+        is_live=is_live,
     )
     if content != data:  # rewriting would discard the surrounding text
         inputs = inputs._replace(checkpoint_file=None)
@@ -204,18 +214,18 @@ def read_node_inputs(
         minor_version=minor_version,
         drift_tolerance=drift_tolerance,
         missing_inputs=_missing_inputs(host, config, minor_version),
-        has_swap=is_node and is_own and not is_remote and has_swap(host),
+        cpu_checkpoint=_read_cpu_checkpoint(host, root_dir, checkpoint),
         machine_known=machine is not None,
     )
-    if machine_info is None:
-        validation = _add_cpu_inputs(validation, host, root_dir, checkpoint)
+    if is_node and is_own and not is_remote:  # not for a laptop or a CI runner
+        validation = _add_node_state(validation, host, has_user_config=bool(kubelet_config))
     if machine is None:
         notes, inputs = (), inputs._replace(warnings=())
     local_warnings = _check_local_machine(host, checkpoint, machine_info, validation)
     warnings = (
         *notes,
         *local_warnings,
-        *(config.notes if config else ()),
+        *(validation.config.notes if validation.config else ()),
         *machine_warnings,
         *validation.warnings,
         *check_memory_loss(None if is_remote else host, file, validation),
@@ -262,18 +272,29 @@ def _find_machine(
         return None, ()
 
 
-def _add_cpu_inputs(
-    validation: ValidationInput, host: Host, root_dir: str, checkpoint: str | None
-) -> ValidationInput:
-    """Add the online CPUs and the CPU Manager checkpoint to the validation inputs."""
+def _read_cpu_checkpoint(host: Host, root_dir: str, checkpoint: str | None) -> bytes | None:
+    """Read the ``cpu_manager_state`` that is next to the Memory Manager's checkpoint."""
     if checkpoint is None:
-        data = read_cpu_checkpoint(host, root_dir)
-    elif os.path.basename(checkpoint) == os.path.basename(CHECKPOINT):
-        data = read_cpu_checkpoint(Host(os.path.dirname(checkpoint) or "."), "")
-    else:
-        return validation
-    online_cpus = read_online_cpus(host, (node.id for node in validation.machine.nodes))
-    return evolve(validation, cpu_checkpoint=data, online_cpus=online_cpus)
+        return read_cpu_checkpoint(host, root_dir)
+    if os.path.basename(checkpoint) == os.path.basename(CHECKPOINT):
+        return read_cpu_checkpoint(Host(os.path.dirname(checkpoint) or "."), "")
+    return None
+
+
+def _add_node_state(
+    validation: ValidationInput, host: Host, *, has_user_config: bool
+) -> ValidationInput:
+    """Add the inputs of the checks outside the Memory Manager."""
+    config = validation.config
+    if config is not None and has_user_config:
+        config = apply_node_flags(config, host, CHECKED_FIELDS)
+    return evolve(
+        validation,
+        config=config,
+        online_cpus=read_online_cpus(host, (node.id for node in validation.machine.nodes)),
+        has_swap=has_swap(host),
+        cgroup_version=read_cgroup_version(host),
+    )
 
 
 def read_node_access(host: Host, configured_dir: str | None = None) -> NodeAccess:

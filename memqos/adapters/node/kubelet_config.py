@@ -17,6 +17,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.kubelet_flags import (
     find_rancher_config,
     read_k0s_flags,
+    read_kubeadm_flags,
     read_process_flags,
     read_rancher_file_arguments,
     read_rancher_unit_arguments,
@@ -25,7 +26,7 @@ from memqos.adapters.node.kubelet_flags import (
 from memqos.errors import HostIOError, MemqosError
 from memqos.formats.api_fields import FieldValidation
 from memqos.kubelet.config import KubeletConfig
-from memqos.kubelet.flags import has_flag, parse_flags, split_flags
+from memqos.kubelet.flags import flag_name, has_flag, parse_flags, split_flags
 from memqos.kubelet.loader import parse_fragment
 from memqos.kubelet.merge import ConfigFragment, apply_overlay, reserialize
 
@@ -42,11 +43,16 @@ KUBELET_CONFIGS = (
     ("etc/rancher/rke2/config.yaml", "etc/rancher/rke2/config.yaml.d"),
     ("etc/rancher/k3s/config.yaml", "etc/rancher/k3s/config.yaml.d"),
     ("var/snap/microk8s/current/args/kubelet", ""),
-    ("var/lib/k0s/kubelet-config.yaml", ""),
+    ("run/k0s/kubelet/config.yaml", ""),
+    ("var/lib/k0s/kubelet-config.yaml", ""),  # older k0s
 )
 _DROP_IN = ".conf"
 #: k3s and RKE2 use kubelet drop-ins since 1.32.
 _RANCHER_DROP_INS = "var/lib/rancher/{}/agent/etc/kubelet.conf.d"
+#: At each start, k3s and RKE2 copy the paths in these flags to their drop-in directory.
+_RANCHER_COPIES = {"config": "10-cli-config.conf", "config-dir": "20-cli-config-dir"}
+#: The base for a kubelet without --config, which has no default eviction thresholds.
+_NO_CONFIG_FILE = ConfigFragment(fields={"evictionHard": {}}, is_merged=True)
 
 
 def read_kubelet_config(
@@ -128,6 +134,10 @@ def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
     flags = read_process_flags(host)
     if "kubelet-arg" in flags:
         return "k3s", _read_arguments(host, "k3s", flags["kubelet-arg"], source="k3s")
+    if flags.get("config-dir") == [f"/{_RANCHER_DROP_INS.format('rke2')}"]:
+        # RKE2 regenerates these flags and files, so advice must point to its own configuration.
+        source = host.display(find_rancher_config(host, "rke2"))
+        return source, _read_arguments(host, "rke2", _as_arguments(flags), source)
     if flags:
         return _read_command(host, flags)
     unit, arguments = read_rancher_unit_arguments(host)
@@ -139,7 +149,33 @@ def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
         return _read_command(host, flags)
     if "config" not in flags and "memory-manager-policy" in flags:
         return _read_command(host, flags)
+    # The unit is not visible from a container, or in a partial copy of the node.
+    kubeadm_file = KUBELET_CONFIGS[0][0]
+    if host.has_file(kubeadm_file) and has_flag(flags := read_kubeadm_flags(host)):
+        return _read_command(host, {**flags, "config": [kubeadm_file]})
     return _read_known_paths(host)
+
+
+def apply_node_flags(config: KubeletConfig, host: Host, names: Iterable[str]) -> KubeletConfig:
+    """Override the named fields of a user's configuration file with the node's kubelet flags.
+
+    A configuration that has flags of its own is returned unchanged.
+    """
+    if config.flag_fields:
+        return config
+    try:
+        _, own = find_node_config(host) or ("", ConfigFragment())
+        settings = {**own.flags}
+        if own.defaults.get("failSwapOn") is False:  # k3s and RKE2
+            settings.setdefault("failSwapOn", False)
+        fields = {name: settings[name] for name in names if name in settings}
+        merged = config.with_fields(fields)
+    except MemqosError:  # the user's file may replace one that is unreadable
+        return config
+    if merged == config:
+        return config
+    note = f"using {', '.join(fields)} from the node's kubelet flags, which override the file"
+    return evolve(merged, notes=(*merged.notes, note))
 
 
 def _read_known_paths(host: Host) -> tuple[str, ConfigFragment] | None:
@@ -175,10 +211,10 @@ def _read_command(host: Host, flags: Mapping[str, list[str]]) -> tuple[str, Conf
     files = [value.lstrip("/") for value in flags.get("config", ())[-1:]]
     directories = [value.lstrip("/") for value in flags.get("config-dir", ())[-1:]]
     paths = _with_drop_ins(host, files, directories[0] if directories else "")
-    config = _read_files(host, paths)
+    config = _read_files(host, paths, has_main_file=bool(files))
     overrides = ConfigFragment(flags=parse_flags(flags))
     if config is None:
-        return "kubelet's command line", overrides
+        return "kubelet's command line", evolve(overrides, defaults={"evictionHard": {}})
     if directories and paths == files:  # kubelet merges even an empty directory
         config = reserialize(config)
     return host.display(paths[-1]), apply_overlay(config, overrides)  # the last file wins
@@ -197,22 +233,42 @@ def _read_arguments(
 ) -> ConfigFragment:
     """Merge the file, drop-ins and arguments that k3s or RKE2 passes to kubelet."""
     flags = split_flags("".join(f"--{str(text).removeprefix('--')}\0" for text in arguments))
-    files = [value.lstrip("/") for value in flags.pop("config", ())[-1:]]
-    directories = flags.pop("config-dir", [_RANCHER_DROP_INS.format(distribution)])
-    config = _read_files(host, _with_drop_ins(host, files, directories[-1].lstrip("/")))
-    other_flags = [f"{name}={value}" for name, values in flags.items() for value in values]
-    overrides = parse_fragment(json.dumps({"kubelet-arg": other_flags}).encode(), source)
+    paths = _rancher_files(host, distribution, flags)
+    config = _read_files(host, paths, has_main_file=False)
+    other_flags = {name: flags[name] for name in flags if name not in _RANCHER_COPIES}
+    document = {"kubelet-arg": _as_arguments(other_flags)}
+    overrides = parse_fragment(json.dumps(document).encode(), source)
     if config is not None:
         merged = apply_overlay(config, overrides)
         # Advice must edit the arguments, because they override the files.
         overrides = evolve(
             overrides,
             node_files=config.node_files,
-            flags={},
+            flags={name: merged.document()[name] for name in overrides.flags},
             defaults=merged.document(),
             notes=merged.notes,
         )
     return evolve(overrides, is_partial=False)
+
+
+def _as_arguments(flags: Mapping[str, list[str]]) -> list[str]:
+    return [f"{name}={value}" for name, values in flags.items() for value in values]
+
+
+def _rancher_files(host: Host, distribution: str, flags: Mapping[str, list[str]]) -> list[str]:
+    """List the drop-ins of the next start in order, with originals in place of stale copies.
+
+    Source: extractConfigArgs in pkg/daemons/agent/agent.go of k3s.
+    """
+    directory = _RANCHER_DROP_INS.format(distribution)
+    originals = {path: path for path in _with_drop_ins(host, (), directory)}
+    for flag, copy_name in _RANCHER_COPIES.items():
+        source = flags.get(flag, [""])[-1].strip("/")
+        if not source or source.startswith(directory):
+            continue
+        for path in [source] if flag == "config" else _with_drop_ins(host, (), source):
+            originals[f"{directory}/{copy_name}{path.removeprefix(source)}"] = path
+    return [originals[path] for path in sorted(originals, key=lambda path: path.split("/"))]
 
 
 def _read_rancher(host: Host, distribution: str, file: str) -> ConfigFragment | None:
@@ -248,9 +304,29 @@ def _list_if_directory(host: Host, path: str) -> list[str] | None:
         return None
 
 
-def _read_files(host: Host, paths: Sequence[str]) -> ConfigFragment | None:
-    config = _merge(parse_fragment(host.read(path), host.display(path)) for path in paths)
-    return config and evolve(config, node_files=tuple(paths))
+def _read_files(
+    host: Host, paths: Sequence[str], *, has_main_file: bool = True
+) -> ConfigFragment | None:
+    """Merge the files. If `has_main_file` is false, the first one is a drop-in too."""
+    if not paths:
+        return None
+    fragments = [parse_fragment(host.read(path), host.display(path)) for path in paths]
+    if not has_main_file:
+        fragments.insert(0, _NO_CONFIG_FILE)
+    return evolve(reduce(apply_overlay, fragments), node_files=tuple(paths))
+
+
+def find_edit_target(names: Sequence[str]) -> tuple[str, ConfigFragment]:
+    """Return the file among `names` whose settings take precedence, and the merged settings.
+
+    Raises:
+        HostIOError: A file cannot be read.
+        InputError: A file is malformed, or is standard input that was already read.
+    """
+    files = [file for name in names for file in _files(name)]
+    fragments = {file: parse_fragment(read_input(file), file) for file in files}
+    with_fields = [file for file in files if fragments[file].fields is not None]
+    return (with_fields or files)[-1], reduce(apply_overlay, fragments.values())
 
 
 def locate_setting(keys: Iterable[str], names: Sequence[str], host: Host) -> str | None:
@@ -270,7 +346,7 @@ def locate_setting(keys: Iterable[str], names: Sequence[str], host: Host) -> str
         return None
     for key in keys:
         # Flags override fields, and later files override earlier ones.
-        flag = find_last_key(flag_name(key), texts)
+        flag = find_last_flag(key, texts)
         if flag is None and key in flags:
             return "kubelet's flags"
         if location := flag or find_last_key(key, texts):
@@ -290,21 +366,28 @@ def _read_texts(names: Sequence[str], host: Host) -> tuple[dict[str, str], Mappi
     return {host.display(path): host.find_text(path) for path in paths}, config.flags
 
 
+def find_last_flag(field: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
+    """Return the last file and line that set a field's flag, given the text of each file."""
+    flag = flag_name(field)
+    if flag is None:
+        return None
+    # The bare name is not enough: system-reserved is also a value of enforceNodeAllocatable.
+    return _find_last(rf"""(?:--|name: ["']?){flag}(?![\w-])|\b{flag}["']? ?[:=]""", texts)
+
+
 def find_last_key(key: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
-    """Return the last file and line that set a field or flag, given the text of each file."""
-    pattern = re.compile(rf"""\b{re.escape(key)}["']?[:= ]""")
+    """Return the last file and line that set a field, given the text of each file."""
+    return _find_last(rf"""\b{re.escape(key)}["']?[:= ]""", texts)
+
+
+def _find_last(pattern: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
     locations = [
         (name, number)
         for name, text in texts.items()
         for number, line in enumerate(text.split("\n"), start=1)
-        if pattern.search(line.partition("#")[0])
+        if re.search(pattern, line.partition("#")[0])
     ]
     return locations[-1] if locations else None
-
-
-def flag_name(field: str) -> str:
-    """Return the flag of a KubeletConfiguration field, without its leading dashes."""
-    return re.sub("([A-Z]+)", r"-\1", field).lower()
 
 
 def read_config_texts(names: Iterable[str]) -> dict[str, str]:

@@ -36,12 +36,12 @@ _K0S_UNITS = ("k0sworker", "k0scontroller")
 #: Units of distributions that embed or supervise kubelet.
 DISTRIBUTION_UNITS = (*_RANCHER_UNITS, *_K0S_UNITS, "microshift", "snap.microk8s.daemon-kubelite")
 #: Files with kubelet's flags, in order of increasing precedence.
-_FLAG_FILES = (
-    "var/snap/microk8s/current/args/kubelet",
+_KUBEADM_FLAG_FILES = (
     "var/lib/kubelet/kubeadm-flags.env",
     "etc/default/kubelet",
     "etc/sysconfig/kubelet",
 )
+_MICROK8S_FLAG_FILE = "var/snap/microk8s/current/args/kubelet"
 _CONFIG_FLAGS = frozenset({"config", "config-dir", "kubelet-arg", *FLAGS})
 
 
@@ -158,6 +158,15 @@ def read_k0s_flags(host: Host) -> Flags:
     return {}
 
 
+def read_kubeadm_flags(host: Host) -> Flags:
+    """Return the flags in the environment files that kubeadm's unit passes to kubelet."""
+    flags: dict[str, list[str]] = {}
+    for path in _KUBEADM_FLAG_FILES:
+        for name, values in split_flag_file(host.find_text(path)).items():
+            flags.setdefault(name, []).extend(values)
+    return flags
+
+
 def find_root_dir(host: Host, configured: str | None = None) -> str:
     """Return kubelet's ``--root-dir``, the absolute path of the directory with its checkpoints.
 
@@ -203,10 +212,7 @@ def _read_start_flags(host: Host) -> Flags:
     if flags := read_k0s_flags(host):
         data_dir = flags.get("data-dir", ["/var/lib/k0s"])[-1]
         return {"root-dir": flags.get("kubelet-root-dir", [f"{data_dir}/kubelet"]), **flags}
-    file_flags: dict[str, list[str]] = {}
-    for path in _FLAG_FILES:
-        file_flags |= split_flag_file(host.find_text(path))
-    return file_flags
+    return {**split_flag_file(host.find_text(_MICROK8S_FLAG_FILE)), **read_kubeadm_flags(host)}
 
 
 def _resolve_root_dir(host: Host, process_flags: Flags) -> str:

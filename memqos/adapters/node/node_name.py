@@ -20,6 +20,13 @@ def read_node_name(host: Host) -> str | None:
         flags = read_process_flags(host) or read_unit_flags(host, "kubelet")
     except MemqosError:
         return None
-    # In a container, this file shows the container's hostname, even in the node's /proc.
-    is_on_host = host.root == "/" and host.exists("run/systemd/system")
-    return node_name(flags, host.find_text("proc/sys/kernel/hostname") if is_on_host else "")
+    return node_name(flags, _read_hostname(host))
+
+
+def _read_hostname(host: Host) -> str:
+    """Return the node's hostname, or an empty string if it could be that of a container."""
+    if host.root != "/" or not host.exists("run/systemd/system"):
+        return ""
+    # After "chroot /host", the files are the node's, but the kernel reports the pod's hostname.
+    hostname = host.find_text("proc/sys/kernel/hostname").strip()
+    return hostname if hostname in host.find_text("etc/hostname").split() else ""

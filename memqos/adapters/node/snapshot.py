@@ -31,9 +31,11 @@ from memqos.adapters.node.capture_time import CAPTURE_TIME, encode_capture_time
 from memqos.adapters.node.cgroups import (
     CGROUP_MARKERS,
     CGROUP_MOUNT,
+    HIERARCHY_RECORD,
     LOG_DIRECTORIES,
     MOUNT_TABLES,
     TREE_FILES,
+    read_cgroup_version,
     read_mglru,
     read_mount,
     read_tree,
@@ -145,6 +147,8 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
         read_capacity(recorder)
         read_mglru(recorder)
         _add_cgroups(host, snapshot)
+    elif cgroup_version := read_cgroup_version(host):
+        snapshot.files[HIERARCHY_RECORD] = f"{cgroup_version}\n".encode()
     return snapshot
 
 

@@ -13,10 +13,10 @@ SWAPS = "proc/swaps"
 def has_swap(host: Host) -> bool | None:
     """Return whether the node has active swap, based on ``/proc/swaps`` as in kubelet.
 
-    Return None if that file is unavailable but ``/proc/meminfo`` shows swap. kubelet's flags are
+    Without that file, return None unless ``/proc/meminfo`` rules out swap. kubelet's flags are
     then unavailable too, and they could allow swap.
     """
     if host.exists(SWAPS):
         return len(host.find_text(SWAPS).strip().splitlines()) > 1
-    shows_swap = re.search(r"^SwapTotal: *[1-9]", host.find_text("proc/meminfo"), re.MULTILINE)
-    return None if shows_swap else False
+    has_none = re.search(r"^SwapTotal: *0 ", host.find_text("proc/meminfo"), re.MULTILINE)
+    return False if has_none else None

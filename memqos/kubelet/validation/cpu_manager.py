@@ -11,13 +11,19 @@ from memqos.kubelet.validation.error import ConfigError, reject
 def cpu_manager_error(
     config: KubeletConfig, online_cpus: frozenset[int] | None = None
 ) -> ConfigError | None:
-    """Return the first error in ``cpuManagerPolicy`` and ``reservedSystemCPUs``, or None."""
+    """Return the first error in the CPU Manager's settings, or None."""
     policy = config.cpu_manager_policy
     if policy not in ("none", "static"):
         return reject(
             "manager-policy-invalid",
             "cpuManagerPolicy must be none or static",
             cpuManagerPolicy="static" if policy.lower().startswith("s") else "none",
+        )
+    if policy == "none" and config.cpu_manager_policy_options and not config.is_partial:
+        return reject(
+            "manager-policy-invalid",
+            "cpuManagerPolicyOptions requires cpuManagerPolicy static",
+            cpuManagerPolicyOptions=None,
         )
     try:
         reserved = parse_cpu_list(config.reserved_system_cpus)

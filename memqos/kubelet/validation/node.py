@@ -20,6 +20,7 @@ from memqos.versions import Feature, kubelet_has
 
 
 SWAP_CHECK = "swap-refused"
+CGROUP_V1_CHECK = "cgroup-v1-refused"
 
 
 def capacity_errors(
@@ -76,13 +77,12 @@ def requires_cgroup_v2(config: KubeletConfig, minor_version: int) -> bool:
 
 def cgroup_v1_errors(config: KubeletConfig) -> Iterator[ConfigError]:
     """Yield an error for each setting that requires cgroup v2."""
-    code = "cgroup-v1-refused"
     if config.single_process_oom_kill is False:
         message = "singleProcessOOMKill must not be false on cgroup v1"
-        yield reject(code, message, singleProcessOOMKill=None)
+        yield reject(CGROUP_V1_CHECK, message, singleProcessOOMKill=None)
     if config.swap_behavior in (LIMITED_SWAP, WORKLOAD_SWAP):
         message = f"{config.swap_behavior} is not supported on cgroup v1"
-        yield reject(code, message, memorySwap={"swapBehavior": "NoSwap"})
+        yield reject(CGROUP_V1_CHECK, message, memorySwap={"swapBehavior": "NoSwap"})
 
 
 def systemd_driver_errors(config: KubeletConfig) -> Iterator[ConfigError]:

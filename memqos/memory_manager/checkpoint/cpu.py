@@ -56,7 +56,7 @@ def parse_cpu_state(checkpoint: bytes, minor_version: int) -> CPUState:
             data = _string(document, "data")
             is_valid = document.get("dataChecksum") == data_checksum(data)
             return _state(fields.mapping(json.loads(data), "$.data"), is_valid=is_valid)
-        return _legacy_state(document)
+        return _legacy_state(document, minor_version)
     except (ValueError, RecursionError):
         raise InputError("not a valid CPU Manager checkpoint") from None
 
@@ -74,8 +74,11 @@ def legacy_checksum(document: Mapping[str, object], *, has_pods: bool, suffix: s
     return fnv1a_32(f"{dump}Checksum:(checksum.Checksum)0}}".encode())
 
 
-def _legacy_state(document: Mapping[str, object]) -> CPUState:
+def _legacy_state(document: Mapping[str, object], minor_version: int) -> CPUState:
     checksum = document.get("checksum")
+    if not kubelet_has(minor_version, Feature.CHECKPOINT_V2):  # predates pod entries
+        is_valid = not checksum or checksum == legacy_checksum(document, has_pods=False)
+        return _state({**document, "podEntries": None}, is_valid=is_valid)
     if checksum in [legacy_checksum(document, has_pods=True, suffix=name) for name in ("", "V3")]:
         return _state(document, is_valid=True)
     accepted = [legacy_checksum(document, has_pods=False, suffix=name) for name in ("", "V2")]

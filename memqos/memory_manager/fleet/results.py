@@ -30,6 +30,7 @@ from memqos.versions import DEFAULT_KUBELET
 _GIB = 1024**3
 _UINT64 = 2**64 - 1
 _MAX_NODE_ID = 2**31 - 1
+_CHECK_NAME = "[a-z0-9-]{1,63}"
 
 Code = TypeVar("Code", Verdict, Reason)
 
@@ -49,6 +50,7 @@ class NodeResult:
         auto_tolerance_bytes: The automatic tolerance, if known.
         order_dependent: Whether a different pod order changes the verdict.
         assumed: Whether the kubelet configuration was assumed.
+        failed_checks: The failed checks outside the Memory Manager. Metrics do not name them.
         skipped: The checks that lacked an input.
         drift_assumption: Why the verdict follows KEP-6232, if it does.
         kubelet_version: The minor version, such as 37 for 1.37, if known.
@@ -69,6 +71,7 @@ class NodeResult:
     auto_tolerance_bytes: int | None = None
     order_dependent: bool = False
     assumed: bool = False
+    failed_checks: tuple[str, ...] = ()
     skipped: tuple[SkippedCheck, ...] = ()
     drift_assumption: DriftAssumption | None = None
     kubelet_version: int | None = None
@@ -190,6 +193,7 @@ def node_result(
         auto_tolerance_bytes=image.tolerance_bytes if image else None,
         order_dependent=decision.other_order is not None,
         assumed=bool(inputs.assumptions),
+        failed_checks=tuple(failure.check for failure in decision.other_failures),
         skipped=decision.skipped,
         drift_assumption=decision.assumption,
         kubelet_version=inputs.minor_version,
@@ -296,9 +300,19 @@ def parse_validation(document: object, name: str) -> NodeResult:
         auto_tolerance_bytes=None if image is None else image + KernelImage.GRACE_BYTES,
         order_dependent=boolean(data.get("orderDependent", False), "$.orderDependent"),
         assumed=bool(items(data.get("assumptions"), "$.assumptions")),
+        failed_checks=tuple(_parse_failed(data.get("otherFailures"))),
         skipped=tuple(_parse_skipped(data.get("skippedChecks"))),
         kubelet_version=_minor_version(data.get("kubeletVersion")),
     )
+
+
+def _parse_failed(failures: object) -> Iterator[str]:
+    for index, item in enumerate(items(failures, "$.otherFailures")):
+        path = f"$.otherFailures[{index}]"
+        check = string(mapping(item, path).get("check"), f"{path}.check")
+        if not re.fullmatch(_CHECK_NAME, check):
+            raise InputError("expected a check name", path=f"{path}.check")
+        yield check
 
 
 def _parse_skipped(checks: object) -> Iterator[SkippedCheck]:
@@ -316,7 +330,7 @@ def _skipped_check(fields: Mapping[str, object]) -> SkippedCheck:
     Invalid input raises KeyError or ValueError.
     """
     check = str(fields["check"])
-    if not re.fullmatch(r"[a-z0-9-]{1,63}", check):
+    if not re.fullmatch(_CHECK_NAME, check):
         raise ValueError("invalid check name")
     return SkippedCheck(check, MissingInput(str(fields["needs"])))
 

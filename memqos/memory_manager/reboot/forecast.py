@@ -37,11 +37,12 @@ from memqos.memory_manager.remediation.rebaseline import rebaseline
 from memqos.memory_manager.result import ValidationResult
 from memqos.memory_manager.state import memory_totals
 from memqos.memory_manager.validate import ValidationInput, evaluate, validate_checkpoint
-from memqos.results import AdviceType
+from memqos.results import AdviceType, MissingInput, SkippedCheck
 
 
 # MemTotal varies by a few pages between boots. 12Ki was observed, and a page can be 64Ki.
 _JITTER_BYTES = 64 * 1024
+_SKIPPED_FORECAST = SkippedCheck("reboot-forecast", MissingInput.NUMA_TOPOLOGY)
 
 
 class RebootOutcome(StrEnum):
@@ -284,6 +285,11 @@ class Forecast:
     placements: tuple[Placement, ...] = ()
 
     @property
+    def is_config_only(self) -> bool:
+        """Whether only the configuration was checked, because the NUMA nodes are unknown."""
+        return _SKIPPED_FORECAST in self.decision.skipped
+
+    @property
     def failure_probability(self) -> float:
         """The probability that kubelet fails, from 0 to 1, excluding uncertain placements."""
         if not self.placements:
@@ -296,6 +302,11 @@ class Forecast:
     @property
     def message(self) -> str:
         """A short summary of the forecast."""
+        if self.is_config_only:
+            return (
+                "only the configuration was checked; with the Static policy, a reboot can still "
+                "invalidate the checkpoint"
+            )
         if not self.placements:
             return f"with or without a reboot, {self.decision.message}"
         assumption = self.decision.assumption
@@ -369,10 +380,7 @@ def forecast_reboot(
     inputs = with_recorded_image(inputs, boots)
     current = validate_checkpoint(inputs)
     if current.starts and not inputs.machine_known and inputs.settings.policy_name == "Static":
-        raise InputError(
-            "the configuration checks pass, but the forecast is skipped because the NUMA nodes "
-            "are unknown; run memqos on the node, or on its snapshot"
-        )
+        current = evolve(current, skipped=(_SKIPPED_FORECAST, *current.skipped))
     if (
         current.excess or current.other_failures or current.expected is None
     ):  # the reboot changes nothing

@@ -156,6 +156,10 @@ def advise(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
         remedy = advise_failure(inputs, decision.other_failures[0])
     elif remedy.fields:
         remedy = evolve(remedy, side_effects=describe_side_effects(inputs, remedy.fields))
+    elif decision.other_failures and remedy.action in (Action.RESET, Action.REBASELINE):
+        checks = " and ".join(failure.check for failure in decision.other_failures)
+        caution = f"Also fix {checks} before you start kubelet, or it will still fail."
+        remedy = evolve(remedy, side_effects=(*remedy.side_effects, caution))
     return evolve(remedy, what_if=_try_tolerances(inputs))
 
 

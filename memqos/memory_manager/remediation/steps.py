@@ -90,7 +90,7 @@ def _move_state_file(remedy: Remedy, node: NodeAccess) -> Command:
         path = posixpath.join(posixpath.dirname(path), remedy.state_file)
     if path.startswith("-"):
         path = f"./{path}"
-    return Command(("mv", path, f"{path}.old"), node.needs_root)
+    return Command(("mv", path, f"{path}.old"), node.needs_root or bool(node.local_copy))
 
 
 def _reset_steps(remedy: Remedy, node: NodeAccess) -> Iterator[Step]:

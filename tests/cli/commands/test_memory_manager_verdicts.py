@@ -14,11 +14,20 @@ from tests.support.program import CommandResult, memqos
 
 CASES = Path(__file__).parents[2] / "data/reports/verdicts"
 KUBELET = "var/lib/kubelet"
+SWAPS_HEADER = "Filename Type Size Used Priority\n"
+CGROUP_V2 = "cgroup2 /sys/fs/cgroup cgroup2 rw 0 0\n"
+
+
+def write_files(root: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
 
 
 def copy_node(case: str, directory: Path, **fields: object) -> Path:
     root = shutil.copytree(CASES / case / "node", directory / "node")
     configure(root, fields)
+    write_files(root, {"proc/swaps": SWAPS_HEADER, "proc/mounts": CGROUP_V2})
     return root
 
 
@@ -51,6 +60,7 @@ STRICT = {"cpuManagerPolicyOptions": {"strict-cpu-reservation": "true"}}
         ({"cpuManagerPolicy": "none"}, "0-5", "cpuManagerPolicy is now none"),
         ({"reservedSystemCPUs": "0,7"}, "0-5", "assigns CPUs 7"),
         ({"cpuManagerPolicy": "Static"}, "0-5", "must be none or static"),
+        (STRICT | {"cpuManagerPolicy": "none"}, "1-5", "requires cpuManagerPolicy static"),
         (STRICT, "1-5", None),
         (STRICT, "0-5", "but CPUs 1-7"),
         (STRICT | {"reservedSystemCPUs": "", "kubeReserved": {"cpu": "1500m"}}, "1-3,5", None),
@@ -73,7 +83,8 @@ def test_cpu_state_advice_drains_first_and_fixes_the_node(tmp_path: Path) -> Non
         step["argv"] for step in validate(root).json["next"]["steps"] if step["argv"]
     )
     assert (drain[1], move[0], uncordon[1]) == ("drain", "mv", "uncordon")
-    Path(move[1]).rename(move[2])
+    assert move[1] == "/var/lib/kubelet/cpu_manager_state"  # the node's file, not the copy
+    Path(f"{root}{move[1]}").rename(f"{root}{move[2]}")
     result = validate(root)
     assert result.code == 0
     assert [item["needs"] for item in result.json["skippedChecks"]] == ["cpu-checkpoint"]
@@ -89,6 +100,7 @@ def test_other_failure_is_reported_but_allows_a_rebaseline(
     root = copy_node(case, tmp_path)
     resize(root, -1)
     assert text in validate(root).json["otherFailures"][0]["message"]
+    assert "before you start kubelet" in validate(root).json["next"]["sideEffects"][0]
     result = memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json")
     assert (result.code, result.json["written"], result.json["kubeletStarts"]) == (0, True, False)
 
@@ -158,7 +170,6 @@ def test_drain_step_names_the_node_of_a_snapshot(name: str, drained: str, tmp_pa
         assert f"kubectl uncordon {drained}\n" in result.out
 
 
-SWAPS_HEADER = "Filename Type Size Used Priority\n"
 ACTIVE_SWAP = SWAPS_HEADER + "/swap.img file 1024 0 -2\n"
 
 
@@ -178,6 +189,7 @@ def test_swap_fails_only_with_a_swap_device_and_a_known_configuration(
     root = copy_node("admission", tmp_path, **fields or {})
     meminfo = root / "proc/meminfo"
     meminfo.write_text(meminfo.read_text() + "SwapTotal: 1024 kB\n")
+    (root / "proc/swaps").unlink()
     if swaps is not None:
         (root / "proc/swaps").write_text(swaps)
     if fields is None:
@@ -186,7 +198,7 @@ def test_swap_fails_only_with_a_swap_device_and_a_known_configuration(
 
     for result in (validate(root), validate(tmp_path / "node.tar")):
         skipped = {item["check"]: item["needs"] for item in result.json["skippedChecks"]}
-        assert (result.code, skipped.get("swap-refused")) == (exit_code, needs)
+        assert (result.code, skipped.get("swap")) == (exit_code, needs)
     resize(root, -1)
     assert memqos("rebaseline-checkpoint", "--root", root, "--write", "-o", "json").json["written"]
 
@@ -225,12 +237,17 @@ def test_cpu_state_reset_announces_the_loss_of_exclusive_cpus(tmp_path: Path) ->
     [
         ("start cpu manager error: default cpuset cannot be empty", "cpu_manager_state"),
         ("unsupported on machines with more than 8 NUMA Nodes", "max-allowable-numa-nodes"),
+        ("could not covert a variable of type Quantity to int64", "reservedMemory"),
     ],
 )
-def test_log_of_another_managers_failure_names_its_subject(error: str, subject: str) -> None:
+def test_log_of_a_known_failure_fails_and_names_its_subject(error: str, subject: str) -> None:
     log = (CASES / "stale-log-error/log.txt").read_text()
     log = re.sub('running with swap[^"]*', error, log)
-    assert subject in memqos("validate-checkpoint", "-", stdin=log.encode()).err
+    result = memqos("validate-checkpoint", "-", stdin=log.encode())
+    assert result.code == 1
+    assert subject in result.out
+    assert "stdin:3: error" in result.out
+    assert "total_differs" not in result.out
 
 
 def test_numa_limit_does_not_apply_without_a_topology_policy(tmp_path: Path) -> None:
@@ -244,6 +261,7 @@ def test_numa_limit_does_not_apply_without_a_topology_policy(tmp_path: Path) -> 
         ((-37, 0), "total memory fell by 37Mi"),
         ((50, 50), "total memory grew by 100Mi"),
         ((-90, 90), "cause is unknown"),
+        ((-6, 6), "cause is unknown"),
         ((-1, 0), "normal variation"),
     ],
 )
@@ -410,3 +428,216 @@ def test_log_error_of_an_earlier_process_is_not_current(message: str) -> None:
 def test_log_text_written_by_a_pod_is_not_a_kubelet_error(log: str) -> None:
     assert memqos("validate-checkpoint", "-", stdin=FORGED.encode()).code == 1
     assert memqos("validate-checkpoint", "-", stdin=log.encode()).code == 3
+
+
+HEAD = "kind: KubeletConfiguration\n"
+STATIC = f"{HEAD}memoryManagerPolicy: Static\n"
+FRACTION = (
+    f"{STATIC}systemReserved: {{memory: 1436Mi}}\n"
+    "reservedMemory: [{numaNode: 0, limits: {memory: 1.5Gi}}]\n"
+)
+#: The reservation of the admission case, for a kubelet without an eviction threshold.
+NO_THRESHOLD = FRACTION.replace("1436Mi", "1124Mi").replace("1.5Gi", "1124Mi")
+
+
+@pytest.mark.parametrize("command", ["validate-checkpoint", "forecast-reboot"])
+def test_configuration_alone_is_not_compared_with_the_local_machine(
+    command: str, tmp_path: Path
+) -> None:
+    write_files(tmp_path, {"sys/devices/system/cpu/online": "0-1\n", "proc/swaps": ACTIVE_SWAP})
+    config = FRACTION.replace("1.5Gi", "1536Mi") + "reservedSystemCPUs: 0,64\n"
+    result = memqos(command, "--root", tmp_path, "--kubelet-config", "-", stdin=config.encode())
+    assert result.code == 0
+    assert result.out.startswith("OK: the configuration checks pass.")
+    assert "Skipped: swap." in result.out
+    assert "Skipped: cgroup-version." in result.out
+    assert ("reboot-forecast" in result.out) == (command == "forecast-reboot")
+
+
+@pytest.mark.parametrize(
+    ("config", "code"),
+    [
+        (FRACTION, 1),
+        (f"apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\n---\n{FRACTION}", 0),
+        (json.dumps({"kind": "ConfigMap", "data": {"kubelet": FRACTION}}), 0),
+        (json.dumps({"kind": "ConfigMap", "data": {"kubelet.yaml": FRACTION}}), 1),
+        (
+            json.dumps(
+                {
+                    "kind": "ClusterConfig",
+                    "spec": {
+                        "workerProfiles": [
+                            {"values": yaml.safe_load(FRACTION) | {"kubeReserved": {}}}
+                        ]
+                    },
+                }
+            ),
+            0,
+        ),
+    ],
+    ids=["file", "kubeadm", "kubeadm-config-map", "other-config-map", "k0s"],
+)
+def test_fraction_in_reserved_memory_passes_if_a_tool_rewrites_it(
+    config: str, code: int, tmp_path: Path
+) -> None:
+    options = ("--root", tmp_path, "--kubelet-config", "-")
+    assert memqos("validate-checkpoint", *options, stdin=config.encode()).code == code
+
+
+@pytest.mark.parametrize("file", ["etc/default/kubelet", f"{KUBELET}/kubeadm-flags.env"])
+def test_flags_in_an_environment_file_override_any_configuration_file(
+    file: str, tmp_path: Path
+) -> None:
+    root = copy_node("cpu-state", tmp_path, cpuManagerPolicy=None)
+    write_files(root, {"sys/devices/system/cpu/online": "0-3\n", "proc/swaps": ACTIVE_SWAP})
+    assert len(validate(root).json["otherFailures"]) == 2
+
+    write_files(root, {file: 'ARGS="--fail-swap-on=false --cpu-manager-policy=static"\n'})
+    config = root / KUBELET / "config.yaml"
+    assert validate(root).code == 0
+    assert memqos("validate-checkpoint", "--root", root, "--kubelet-config", config).code == 0
+
+
+def rancher_files(name: str, argument: str) -> dict[str, str]:
+    drop_ins = f"var/lib/rancher/{name}/agent/etc/kubelet.conf.d"
+    is_directory = argument.startswith("config-dir")
+    stale_copy = "20-cli-config-dir/a.conf" if is_directory else "10-cli-config.conf"
+    return {
+        f"etc/rancher/{name}/config.yaml": f"kubelet-arg: [{argument}]\n",
+        "etc/own/a.conf": NO_THRESHOLD,
+        f"{drop_ins}/00-{name}-defaults.conf": HEAD + "evictionHard: {nodefs.available: 5%}\n",
+        f"{drop_ins}/{stale_copy}": FRACTION,
+    }
+
+
+UNIT_PATH = "etc/systemd/system/kubelet.service"
+UNIT = "[Service]\nExecStart=/bin/kubelet --fail-swap-on=false --memory-manager-policy=Static"
+RESERVATION_FLAGS = "--system-reserved=memory=1124Mi --reserved-memory=0:memory=1124Mi"
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        rancher_files("k3s", "config=/etc/own/a.conf"),
+        rancher_files("rke2", "config-dir=/etc/own"),
+        {"run/k0s/kubelet/config.yaml": NO_THRESHOLD + "evictionHard: {}\nfailSwapOn: false\n"},
+        {
+            "var/snap/microk8s/current/args/kubelet": "--fail-swap-on=false\n"
+            "--memory-manager-policy=Static\n"
+            f'--eviction-hard="nodefs.available<1Gi"\n{RESERVATION_FLAGS}\n'
+        },
+        # kubelet 1.34.3 applies its default eviction thresholds only with --config.
+        {UNIT_PATH: f"{UNIT} {RESERVATION_FLAGS}\n"},
+        {UNIT_PATH: f"{UNIT} --config-dir=/etc/own\n", "etc/own/a.conf": NO_THRESHOLD},
+    ],
+    ids=["k3s", "rke2", "k0s", "microk8s", "flags-only", "drop-ins-only"],
+)
+def test_healthy_node_with_swap_passes_in_each_layout(
+    files: dict[str, str], tmp_path: Path
+) -> None:
+    root = copy_node("admission", tmp_path)
+    for name in ("config.yaml", "cpu_manager_state"):
+        (root / KUBELET / name).unlink()
+    write_files(root, files | {"proc/swaps": ACTIVE_SWAP})
+    memqos("snapshot", "--root", root, tmp_path / "node.tar")
+    for result in (validate(root), validate(tmp_path / "node.tar")):
+        assert (result.code, result.json["reason"], result.json["assumptions"]) == (0, "equal", [])
+
+
+def test_fix_for_a_running_rke2_avoids_its_generated_files(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path)
+    process = {
+        "proc/7/comm": "kubelet\n",
+        "proc/7/cmdline": "kubelet\0--config-dir=/var/lib/rancher/rke2/agent/etc/kubelet.conf.d\0",
+        "proc/7/status": "Uid: 0 0 0 0\nNSpid: 7\n",
+        "proc/7/cgroup": "0::/system.slice/rke2-agent.service\n",
+    }
+    write_files(root, rancher_files("rke2", "v=2") | process)
+    result = memqos("validate-checkpoint", "--root", root)
+    assert re.search(r"Set in\s+\S+/etc/rancher/rke2/config.yaml:\s+reserved-memory=", result.out)
+
+
+@pytest.mark.parametrize(
+    ("version", "fields", "code"),
+    [
+        ("1.35", {}, 1),
+        ("1.35", {"failCgroupV1": False}, 0),
+        ("1.34", {}, 0),
+        ("1.34", {"singleProcessOOMKill": False}, 1),
+        ("unknown", {}, 0),
+        ("unknown", {"failCgroupV1": True}, 1),
+    ],
+)
+def test_cgroup_v1_fails_only_if_kubelet_is_known_to_refuse_it(
+    version: str, fields: dict[str, Any], code: int, tmp_path: Path
+) -> None:
+    root = copy_node("admission", tmp_path, **fields)
+    mounts = "none /sys/fs/cgroup/memory cgroup rw 0 0\nnone /run/calico/cgroup cgroup2 rw 0 0\n"
+    write_files(root, {"proc/mounts": mounts, "memqos/kubelet-release": f"v{version}.0"})
+    resize(root, -1)
+    assert memqos("rebaseline-checkpoint", "--root", root, "--write").code == 0
+    result = validate(root)
+    assert result.code == code
+    configure(root, result.json["next"]["kubeletConfiguration"] or {})
+    assert validate(root).code == 0
+
+
+def test_switch_to_static_cpus_adds_a_reservation_before_the_drain(tmp_path: Path) -> None:
+    root = copy_node("cpu-state", tmp_path, reservedSystemCPUs=None)
+    state = '{"policyName":"none","defaultCpuSet":"","checksum":1353318690}'
+    (root / KUBELET / "cpu_manager_state").write_text(state)
+    advice = validate(root).json["next"]
+    assert advice["kubeletConfiguration"] == {"systemReserved": {"memory": "1Gi", "cpu": "1"}}
+    assert "will still fail" in advice["sideEffects"][-1]
+    configure(root, advice["kubeletConfiguration"])
+    assert validate(root).json["next"]["action"] == "reset"
+
+
+@pytest.mark.parametrize(
+    ("checksum", "code"), [(12673971, 0), (0, 0), (5, 1), (3226596149, 1), (3052788175, 1)]
+)
+def test_cpu_state_checksum_matches_real_kubelet_1_34(
+    checksum: int, code: int, tmp_path: Path
+) -> None:
+    root = copy_node("cpu-state", tmp_path)
+    state = {"policyName": "static", "defaultCpuSet": "0", "entries": {"u": {"c": "1"}}}
+    (root / KUBELET / "cpu_manager_state").write_text(json.dumps({**state, "checksum": checksum}))
+    (root / "sys/devices/system/cpu/online").write_text("0-1\n")
+    assert memqos("validate-checkpoint", "--root", root, "--kubelet-version", "1.34").code == code
+
+
+def test_report_names_a_failed_check_outside_the_memory_manager() -> None:
+    root = CASES / "many-numa-nodes/node"
+    saved = validate(root).out.encode()
+    for result in (memqos("report-drift", root), memqos("report-drift", "-", stdin=saved)):
+        assert re.search(r"fails\s+numa-node-limit", result.out)
+
+
+@pytest.mark.parametrize(
+    ("case", "fields", "setting"),
+    [
+        ("many-numa-nodes", {}, "topologyManagerPolicy"),
+        ("cpu-state", {"memoryManagerPolicy": "None"}, "memoryManagerPolicy"),
+        (
+            "cpu-state",
+            {"cpuManagerPolicy": "none", "kubeReserved": {"memory": "1Gi"}},
+            "reservedMemory",
+        ),
+    ],
+)
+def test_location_is_the_line_of_the_responsible_setting(
+    case: str, fields: dict[str, Any], setting: str, tmp_path: Path
+) -> None:
+    root = copy_node(case, tmp_path, **fields)
+    lines = (root / KUBELET / "config.yaml").read_text().splitlines()
+    for command in ("validate-checkpoint", "forecast-reboot"):
+        (number,) = re.findall(r"config.yaml:(\d+):", memqos(command, "--root", root).out)
+        assert lines[int(number) - 1].startswith(f"{setting}:")
+
+
+def test_fix_edits_the_drop_in_that_overrides_the_main_file(tmp_path: Path) -> None:
+    write_files(tmp_path, {"main.yaml": STATIC, "conf.d/10.conf": FRACTION})
+    options = [f"--kubelet-config={tmp_path / name}" for name in ("main.yaml", "conf.d")]
+    result = memqos("validate-checkpoint", "--root", tmp_path, *options)
+    assert "conf.d/10.conf:4:" in result.out
+    assert re.search(r"Set in\s+\S+/conf.d/10.conf:", result.out)

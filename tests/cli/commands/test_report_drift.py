@@ -563,7 +563,7 @@ def test_matplotlib_is_not_imported_without_plot() -> None:
 
 
 def test_skipped_checks_are_listed_in_text_and_json() -> None:
-    (skipped,) = memqos(COMMAND, NODES, "-o", "json").json["skippedChecks"]
+    skipped = memqos(COMMAND, NODES, "-o", "json").json["skippedChecks"]
 
-    assert skipped["check"] == "cpu-manager-state"
+    assert "cpu-manager-state" in [item["check"] for item in skipped]
     assert "Skipped on 3 nodes: cpu-manager-state." in memqos(COMMAND, NODES).out

@@ -270,7 +270,7 @@ def _attention_row(result: NodeResult, *, wide: bool) -> tuple[str, ...]:
     return (
         result.name,
         "may fail" if result.order_dependent else status,
-        "(another check)" if fails_elsewhere else result.reason,
+        next(iter(result.failed_checks), "(another check)") if fails_elsewhere else result.reason,
         format_change(drift.drift_bytes, exact=wide) if drift else "-",
         str(drift.numa_node) if drift else "-",
         str(result.auto_tolerance_bytes or "unknown"),

@@ -215,7 +215,9 @@ def node_text(report: NodeForecast, host: Host, *, wide: bool) -> str:
     forecast = report.forecast
     assert forecast is not None  # noqa: S101  # the caller raises report.error instead
     passes = forecast.outcome is RebootOutcome.STARTS
-    if passes:
+    if forecast.is_config_only:
+        headline = "the configuration checks pass. The forecast was skipped."
+    elif passes:
         headline = "the startup checks pass after a reboot."
     elif _always_fails(forecast):
         headline = "kubelet will not start after a reboot."

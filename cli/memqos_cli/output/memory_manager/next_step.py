@@ -12,16 +12,13 @@ from typing import Any
 import click
 from attrs import evolve, frozen
 
-from memqos.adapters.fs.files import read_input
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import ARCHIVES, open_host
 from memqos.adapters.node.checkpoint_reader import NodeInputs
-from memqos.adapters.node.kubelet_config import find_node_config
-from memqos.adapters.node.kubelet_flags import read_recorded_root_dir
+from memqos.adapters.node.kubelet_config import find_edit_target, find_node_config
 from memqos.adapters.node.memory import KUBELET_CONFIG
 from memqos.errors import MemqosError
 from memqos.kubelet.edits import config_source_in_log, locate_edits
-from memqos.kubelet.loader import parse_fragment
 from memqos.kubelet.merge import ConfigFragment
 from memqos.memory_manager import Action, NodeAccess, Remedy, plan_steps
 from memqos.results import Advice, Command, Edit, Step
@@ -76,11 +73,10 @@ def node_access(inputs: NodeInputs) -> NodeAccess:
     is_hidden = inputs.image is not None and inputs.image.status == "hidden"
     needs_root = is_hidden or not os.access(os.path.dirname(path) or ".", os.W_OK)
     host = click.get_current_context().params["host"]
-    is_collected = read_recorded_root_dir(host) is not None
     return _InputAccess(
         name=inputs.node_name,
-        checkpoint=inputs.node_checkpoint if is_collected else path,
-        local_copy=path if is_collected else None,
+        checkpoint=inputs.node_checkpoint if inputs.is_copy else path,
+        local_copy=path if inputs.is_copy else None,
         unit=inputs.unit,
         is_local=host.root == "/",
         needs_root=needs_root,
@@ -186,9 +182,12 @@ def _find_config(host: Host | None, log: str) -> tuple[str, ConfigFragment | Non
         if source := config_source_in_log(log):
             return source, ConfigFragment()
         on_node = f"/{KUBELET_CONFIG}" if host.is_archive else host.display(KUBELET_CONFIG)
-        return find_node_config(host) or (on_node, None)
-    with suppress(MemqosError):  # a directory, or standard input that was already read
-        return names[0], parse_fragment(read_input(names[0]), names[0])
+        source, config = find_node_config(host) or (on_node, None)
+        if host.is_archive and config is not None:  # a snapshot merges the files and flags
+            source = "the node's kubelet configuration"
+        return source, config
+    with suppress(MemqosError):  # standard input was already read
+        return find_edit_target(names)
     return " and ".join(names), None
 
 
