@@ -25,12 +25,30 @@ def locate_edits(
     Args:
         fields: The KubeletConfiguration fields to set.
         config: The current configuration, or None if it is unknown.
-        source: The name of its file.
+        source: The name of the file for fields that are not set yet.
     """
     if config is not None and config.fields is None:
         flag_fields = [name for name in fields if flag_name(name)]
         return _split(fields, flag_fields, "kubelet's configuration file", source)
-    return _split(fields, config.flags if config else (), source, _FLAGS)
+    config = config or ConfigFragment()
+    by_target: dict[str, dict[str, object]] = {}
+    for name, value in fields.items():
+        for target in _targets(name, value, config) or [source]:
+            by_target.setdefault(target, {})[name] = value
+    edits = [
+        Edit(target, values, as_flags=target == _FLAGS) for target, values in by_target.items()
+    ]
+    return sorted(edits, key=lambda edit: edit.as_flags)
+
+
+def _targets(name: str, value: object, config: ConfigFragment) -> list[str]:
+    """List the places that set a field now, and must change for `value` to take effect."""
+    files = [file for file, names in config.fields_by_file.items() if name in names]
+    if name in config.flags:
+        # A flag replaces its field, except that feature gates are merged.
+        return [*files, _FLAGS] if name == "featureGates" else [_FLAGS]
+    # Maps are merged by key, so the last file alone cannot drop a key of an earlier one.
+    return files if isinstance(value, Mapping) else files[-1:]
 
 
 def redirect_to_flags(advice: Advice, flag_fields: Collection[str]) -> Advice:

@@ -50,6 +50,7 @@ class ConfigFragment:
         notes: Assumptions made during parsing.
         referenced_files: Other files that kubelet reads according to this source.
         node_files: The files on a node that were merged, in order, relative to its root.
+        fields_by_file: The names of the fields that each merged file sets, in merge order.
         root_dir: The value of ``--root-dir``, or None if it is not set.
         locate: Returns the line of a JSON path such as ``$.evictionHard``.
         is_merged: Whether drop-ins have been applied.
@@ -62,6 +63,7 @@ class ConfigFragment:
     notes: tuple[str, ...] = ()
     referenced_files: tuple[str, ...] = ()
     node_files: tuple[str, ...] = ()
+    fields_by_file: Mapping[str, frozenset[str]] = Factory(dict)
     root_dir: str | None = None
     locate: Callable[[str], int | None] | None = None
     is_merged: bool = False

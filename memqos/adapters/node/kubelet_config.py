@@ -310,23 +310,29 @@ def _read_files(
     """Merge the files. If `has_main_file` is false, the first one is a drop-in too."""
     if not paths:
         return None
-    fragments = [parse_fragment(host.read(path), host.display(path)) for path in paths]
-    if not has_main_file:
-        fragments.insert(0, _NO_CONFIG_FILE)
-    return evolve(reduce(apply_overlay, fragments), node_files=tuple(paths))
+    contents = {host.display(path): host.read(path) for path in paths}
+    base = None if has_main_file else _NO_CONFIG_FILE
+    return evolve(_merge_files(base, contents), node_files=tuple(paths))
+
+
+def _merge_files(base: ConfigFragment | None, contents: Mapping[str, bytes]) -> ConfigFragment:
+    """Merge one or more files into `base`, and record which fields each one sets."""
+    fragments = {file: parse_fragment(data, file) for file, data in contents.items()}
+    merged = reduce(apply_overlay, filter(None, [base, *fragments.values()]))
+    names = {file: frozenset(item.fields) for file, item in fragments.items() if item.fields}
+    return evolve(merged, fields_by_file=names)
 
 
 def find_edit_target(names: Sequence[str]) -> tuple[str, ConfigFragment]:
-    """Return the file among `names` whose settings take precedence, and the merged settings.
+    """Return the main configuration file among `names`, and the merged settings.
 
     Raises:
         HostIOError: A file cannot be read.
         InputError: A file is malformed, or is standard input that was already read.
     """
     files = [file for name in names for file in _files(name)]
-    fragments = {file: parse_fragment(read_input(file), file) for file in files}
-    with_fields = [file for file in files if fragments[file].fields is not None]
-    return (with_fields or files)[-1], reduce(apply_overlay, fragments.values())
+    config = _merge_files(None, {file: read_input(file) for file in files})
+    return next(iter(config.fields_by_file), files[-1]), config
 
 
 def locate_setting(keys: Iterable[str], names: Sequence[str], host: Host) -> str | None:

@@ -15,7 +15,6 @@ from tests.support.program import CommandResult, memqos
 CASES = Path(__file__).parents[2] / "data/reports/verdicts"
 KUBELET = "var/lib/kubelet"
 SWAPS_HEADER = "Filename Type Size Used Priority\n"
-CGROUP_V2 = "cgroup2 /sys/fs/cgroup cgroup2 rw 0 0\n"
 
 
 def write_files(root: Path, files: dict[str, str]) -> None:
@@ -27,7 +26,7 @@ def write_files(root: Path, files: dict[str, str]) -> None:
 def copy_node(case: str, directory: Path, **fields: object) -> Path:
     root = shutil.copytree(CASES / case / "node", directory / "node")
     configure(root, fields)
-    write_files(root, {"proc/swaps": SWAPS_HEADER, "proc/mounts": CGROUP_V2})
+    write_files(root, {"proc/swaps": SWAPS_HEADER, "sys/fs/cgroup/cgroup.controllers": "memory"})
     return root
 
 
@@ -641,3 +640,11 @@ def test_fix_edits_the_drop_in_that_overrides_the_main_file(tmp_path: Path) -> N
     result = memqos("validate-checkpoint", "--root", tmp_path, *options)
     assert "conf.d/10.conf:4:" in result.out
     assert re.search(r"Set in\s+\S+/conf.d/10.conf:", result.out)
+
+
+def test_fix_removes_a_gate_from_the_file_that_sets_it(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path, featureGates={"NoSuchGate": True})
+    unit = f"{UNIT} --config=/{KUBELET}/config.yaml --config-dir=/etc/own\n"
+    write_files(root, {UNIT_PATH: unit, "etc/own/a.conf": f"{HEAD}maxPods: 9\n"})
+    result = memqos("validate-checkpoint", "--root", root)
+    assert re.search(r"Set in\s+\S+/config.yaml:\s+featureGates: \{\}", result.out)

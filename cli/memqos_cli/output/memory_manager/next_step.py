@@ -184,7 +184,7 @@ def _find_config(host: Host | None, log: str) -> tuple[str, ConfigFragment | Non
         on_node = f"/{KUBELET_CONFIG}" if host.is_archive else host.display(KUBELET_CONFIG)
         source, config = find_node_config(host) or (on_node, None)
         if host.is_archive and config is not None:  # a snapshot merges the files and flags
-            source = "the node's kubelet configuration"
+            return "the node's kubelet configuration", evolve(config, fields_by_file={})
         return source, config
     with suppress(MemqosError):  # standard input was already read
         return find_edit_target(names)
