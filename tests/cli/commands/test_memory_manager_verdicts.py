@@ -187,7 +187,7 @@ def test_swap_fails_only_with_a_swap_device_and_a_known_configuration(
 ) -> None:
     root = copy_node("admission", tmp_path, **fields or {})
     meminfo = root / "proc/meminfo"
-    meminfo.write_text(meminfo.read_text() + "SwapTotal: 1024 kB\n")
+    meminfo.write_text(re.sub("SwapTotal:.*", "SwapTotal: 1024 kB", meminfo.read_text()))
     (root / "proc/swaps").unlink()
     if swaps is not None:
         (root / "proc/swaps").write_text(swaps)
