@@ -106,6 +106,7 @@ _FRACTION = "could not covert a variable of type Quantity to int64"
 _ERRORS = (
     (r'(start cpu manager error: .{1,400}?)(?:, please drain|"?$)', Reason.CPU_MANAGER_FAILED),
     (_NUMA_LIMIT, Reason.CONFIG_INVALID),
+    (r'the minimum value of "max-allowable-numa-nodes"[\w ]*', Reason.CONFIG_INVALID),
     (_FRACTION, Reason.RESERVED_MEMORY_MISMATCH),
     (r'initialize memory manager" err="(unknown policy: "[^"]*")', Reason.UNKNOWN_POLICY),
     # The final error names no manager. The CPU Manager would accept these two policies.
@@ -173,7 +174,7 @@ _ERRORS = (
 )
 # A fast filter for large logs: every relevant line contains one of these strings.
 _RELEVANT = re.compile(
-    "emory|onfig|gate|policy|reservation|checkpoint|Node |Nodes|cpu m|Quantity|v1[.]|-- "
+    "emory|onfig|gate|policy|reservation|checkpoint|Node |Nodes|numa-|cpu m|Quantity|v1[.]|-- "
 )
 # The causes of errors whose fix depends on data that the log lacks.
 _CAUSES = {

@@ -381,9 +381,7 @@ def forecast_reboot(
     current = validate_checkpoint(inputs)
     if current.starts and not inputs.machine_known and inputs.settings.policy_name == "Static":
         current = evolve(current, skipped=(_SKIPPED_FORECAST, *current.skipped))
-    if (
-        current.excess or current.other_failures or current.expected is None
-    ):  # the reboot changes nothing
+    if _is_decided(inputs, current):
         outcome = RebootOutcome.STARTS if current.starts else RebootOutcome.FAILS
         return Forecast(outcome=outcome, decision=current)
     image_node = _image_node(inputs.machine, boots)
@@ -461,6 +459,16 @@ def is_reboot_safe(forecasts: Iterable[Forecast | None]) -> bool | None:
     if outcomes - {RebootOutcome.STARTS, None}:
         return False
     return True if outcomes == {RebootOutcome.STARTS} else None
+
+
+def _is_decided(inputs: ValidationInput, current: ValidationResult) -> bool:
+    """Return whether the outcome is known without simulating the kernel's placements."""
+    if current.excess or current.other_failures or current.expected is None:
+        return True
+    if current.starts or (inputs.kernel_image and inputs.kernel_image.size_bytes):
+        return False
+    # An unknown image size must not hide a failure that no placement can repair.
+    return not current.order_dependent and advise(inputs, current).action is Action.RESET
 
 
 def measure_image(boots: Sequence[Boot]) -> Span | None:

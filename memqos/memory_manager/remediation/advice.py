@@ -364,11 +364,14 @@ def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> str | No
     limit_bytes = _MAX_TOLERANCE_BYTES if auto_bytes is None else auto_bytes
     if abs(drift_bytes) <= limit_bytes:
         return None
-    return (
+    text = (
         f"the change of {format_change(drift_bytes)} is too large for a moved kernel image "
         f"({format_bytes(limit_bytes)}). Check whether memory was added, was removed, "
         "or has failed"
     )
+    if auto_bytes is None and drift_bytes < 0:
+        text += ". Also check /proc/iomem for memory that a boot parameter reserves"
+    return text
 
 
 def _lost_assignment(cause: object) -> str:

@@ -236,6 +236,7 @@ def test_cpu_state_reset_announces_the_loss_of_exclusive_cpus(tmp_path: Path) ->
     [
         ("start cpu manager error: default cpuset cannot be empty", "cpu_manager_state"),
         ("unsupported on machines with more than 8 NUMA Nodes", "max-allowable-numa-nodes"),
+        ('the minimum value of "max-allowable-numa-nodes" should not be less than 8', "minimum"),
         ("could not covert a variable of type Quantity to int64", "reservedMemory"),
     ],
 )
@@ -648,3 +649,12 @@ def test_fix_removes_a_gate_from_the_file_that_sets_it(tmp_path: Path) -> None:
     write_files(root, {UNIT_PATH: unit, "etc/own/a.conf": f"{HEAD}maxPods: 9\n"})
     result = memqos("validate-checkpoint", "--root", root)
     assert re.search(r"Set in\s+\S+/config.yaml:\s+featureGates: \{\}", result.out)
+
+
+@pytest.mark.parametrize(("case", "code"), [("crashkernel", 1), ("admission", 3)])
+def test_forecast_without_iomem_fails_if_no_placement_can_help(
+    case: str, code: int, tmp_path: Path
+) -> None:
+    root = copy_node(case, tmp_path)
+    (root / "proc/iomem").unlink()
+    assert memqos("forecast-reboot", "--root", root).code == code
