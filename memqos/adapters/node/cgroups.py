@@ -397,8 +397,9 @@ def read_mount(host: Host, *, root: str | None = None) -> Mount:
 
 def read_cgroup_version(host: Host) -> int | None:
     """Return the node's cgroup version, 1 or 2, or None if it is unknown."""
-    recorded = host.find_text(HIERARCHY_RECORD).strip()
-    return read_mount(host).version or {"1": 1, "2": 2}.get(recorded)
+    if version := read_mount(host).version:
+        return version
+    return {"1": 1, "2": 2}.get(host.find_text(HIERARCHY_RECORD).strip())
 
 
 def check_v2(host: Host, *, root: str | None = None) -> None:

@@ -446,5 +446,6 @@ def test_error_about_another_checkpoint_names_that_file() -> None:
 
 def test_cpu_manager_error_is_quoted_and_names_its_state_file() -> None:
     line = r'"Failed to start ContainerManager" err="start cpu manager error: \"0-7\" differ"'
-    with pytest.raises(InputError, match=r'about cpu_manager_state: .*"0-7" differ; for the fix'):
-        explain_log(HEAD + line, None)
+    result = explain_log(HEAD + line, None)
+    assert '"0-7" differ' in result.decision.message
+    assert "cpu_manager_state" in result.advice.explanation
