@@ -118,6 +118,7 @@ def command(
       memqos report-drift --prometheus http://localhost:9090 --anonymous -o json
     """
     snapshots += roots
+    input_types: set[type] = set()
     if prometheus["prometheus"] is not None:
         if snapshots or kubelet_version is not None:
             raise click.UsageError(
@@ -129,7 +130,7 @@ def command(
     else:
         require_prometheus()
         options = FleetOptions(kubelet_version=kubelet_version, drift_tolerance=drift_tolerance)
-        inputs = _note_ignored_options(chain.from_iterable(map(find_inputs, snapshots)), options)
+        inputs = _track_types(chain.from_iterable(map(find_inputs, snapshots)), input_types)
         results = read_fleet(inputs, options, jobs=jobs or available_cores())
     fleet = LatestPerNode(progress(results, "Reading nodes"))
     outcomes = iter(fleet)
@@ -149,6 +150,10 @@ def command(
         notes += report_assumptions(report)
     if output in ("json", "yaml"):
         write(document.render("DriftReport", report_fields(report, nodes), output))
+    snapshot_only = {"--drift-tolerance": drift_tolerance, "--kubelet-version": kubelet_version}
+    for option, value in snapshot_only.items():
+        if value is not None and ResultDocument in input_types:
+            notes.append(f"{option} has no effect on saved results; pass snapshots instead")
     code = BY_VERDICT[report.passed]
     for text in notes[:1] if code == UNKNOWN else notes:  # exit code 3 has a single error line
         note(text)
@@ -167,14 +172,8 @@ def _tee(
         yield outcome
 
 
-def _note_ignored_options(inputs: Iterator[Input], options: FleetOptions) -> Iterator[Input]:
-    """Pass the inputs through, and warn once about options that saved results ignore."""
-    values = {
-        "--drift-tolerance": options.drift_tolerance,
-        "--kubelet-version": options.kubelet_version,
-    }
-    pending = [option for option, value in values.items() if value is not None]
+def _track_types(inputs: Iterator[Input], types: set[type]) -> Iterator[Input]:
+    """Pass each input through, adding its type to `types`."""
     for item in inputs:
-        while pending and isinstance(item, ResultDocument):
-            note(f"{pending.pop()} has no effect on saved results; pass snapshots instead")
+        types.add(type(item))
         yield item
