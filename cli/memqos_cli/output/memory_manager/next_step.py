@@ -186,9 +186,9 @@ def _find_config(host: Host | None, log: str) -> tuple[str, ConfigFragment | Non
         if host.is_archive and config is not None:  # a snapshot merges the files and flags
             return "the node's kubelet configuration", evolve(config, fields_by_file={})
         return source, config
-    with suppress(MemqosError):  # standard input was already read
+    with suppress(MemqosError):  # standard input or a pipe was already read
         return find_edit_target(names)
-    return " and ".join(names), None
+    return "kubelet's configuration, or in the flag that overrides it", None
 
 
 def _program(*, as_root: bool) -> list[str]:

@@ -359,3 +359,12 @@ def test_command_for_an_archive_targets_the_node(tmp_path: Path) -> None:
 
     assert "memqos rebaseline-checkpoint --write" in memqos(*command, archive).out
     assert f"rebaseline-checkpoint --root {node} --write" in memqos(*command, node).out
+
+
+def test_fix_for_piped_flags_does_not_name_the_pipe_as_the_file_to_edit() -> None:
+    flags = b"kubelet --memory-manager-policy=Static --reserved-memory=0:memory=1Gi"
+    node = ROOT / "examples/nodes/drifted"
+
+    result = memqos("validate-checkpoint", "--root", node, "--kubelet-config", "-", stdin=flags)
+
+    assert "Set in kubelet's configuration, or in the flag that overrides it:" in result.out
