@@ -28,13 +28,13 @@ from memqos_cli.options.cgroup import (
 )
 from memqos_cli.options.common import (
     cgroup_root_option,
-    debug_option,
     fail_on_option,
     kubelet_config_option,
     output_option,
     require_one_stdin,
     snapshot_options,
     validate_option,
+    verbosity_options,
 )
 from memqos_cli.options.hidden_pods import hidden_pods
 from memqos_cli.options.node import NodeOptions, node_options
@@ -73,7 +73,7 @@ from memqos_cli.output.terminal import note, write
 @suppression_options
 @validate_option
 @output_option("wide", "prometheus")
-@debug_option
+@verbosity_options
 def command(
     host: Host,
     cgroup_root: str | None,

@@ -20,10 +20,10 @@ from memqos.oom import (
 )
 from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
 from memqos_cli.options.common import (
-    debug_option,
     fail_on_option,
     output_option,
     require_one_stdin,
+    verbosity_options,
 )
 from memqos_cli.options.oom import Policy, is_inline_patch, policy_options
 from memqos_cli.output import document
@@ -45,7 +45,7 @@ from memqos_cli.output.terminal import note, write
 @policy_options("patches", "swap", "talos")
 @fail_on_option(LintCode)
 @output_option()
-@debug_option
+@verbosity_options
 def command(
     file: str | None,
     list_names: bool,

@@ -13,11 +13,11 @@ from memqos.manifests import ManifestReader, replicate
 from memqos.memory_qos import compare_policies, compare_policies_on_node
 from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import (
-    debug_option,
     kubelet_config_option,
     manifests_option,
     output_option,
     require_one_stdin,
+    verbosity_options,
 )
 from memqos_cli.options.node import NodeOptions, node_options
 from memqos_cli.output import document
@@ -43,7 +43,7 @@ _USAGE_ASSUMED = "assuming each container uses its limit or request; measure wit
 @kubelet_config_option
 @node_options
 @output_option("wide")
-@debug_option
+@verbosity_options
 def command(
     filenames: tuple[str, ...],
     root: str | None,

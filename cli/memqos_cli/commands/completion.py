@@ -5,14 +5,14 @@ from __future__ import annotations
 import click
 from click.shell_completion import get_completion_class
 
-from memqos_cli.options.common import debug_option
+from memqos_cli.options.common import verbosity_options
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.terminal import write
 
 
 @click.command(cls=GroupedCommand)
 @click.argument("shell", type=click.Choice(["bash", "fish", "zsh"]))
-@debug_option
+@verbosity_options
 @click.pass_context
 def command(context: click.Context, shell: str) -> None:
     """Print a shell completion script.

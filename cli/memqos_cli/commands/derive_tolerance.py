@@ -8,11 +8,11 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.node.memory import IOMEM, read_image, read_image_file
 from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import (
-    debug_option,
     file_option,
     output_option,
     require_one_stdin,
     snapshot_options,
+    verbosity_options,
 )
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
@@ -24,7 +24,7 @@ from memqos_cli.output.terminal import note, write
 @snapshot_options
 @file_option("--iomem", help="Read this file instead of ROOT/proc/iomem.")
 @output_option("wide")
-@debug_option
+@verbosity_options
 def command(host: Host, iomem: str | None, output: str) -> None:
     """Calculate this node's automatic drift tolerance from /proc/iomem.
 

@@ -20,11 +20,11 @@ from memqos_cli.options.cgroup import (
 )
 from memqos_cli.options.common import (
     cgroup_root_option,
-    debug_option,
     output_option,
     page_size_option,
     require_one_stdin,
     snapshot_options,
+    verbosity_options,
 )
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
@@ -55,7 +55,7 @@ from memqos_cli.output.terminal import note, write
     metavar="FILE.svg|.html|.png",
     help="Also save a plot. Requires matplotlib.",
 )
-@debug_option
+@verbosity_options
 def command(
     host: Host,
     cgroup_root: str | None,

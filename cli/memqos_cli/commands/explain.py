@@ -6,7 +6,7 @@ import click
 
 from memqos._util import did_you_mean
 from memqos.adapters.package_data import CodeText, code_texts
-from memqos_cli.options.common import debug_option
+from memqos_cli.options.common import verbosity_options
 from memqos_cli.output.codes import entry_text, index_text
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.screen import sections
@@ -20,7 +20,7 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
 @click.command(cls=GroupedCommand)
 @click.argument("code", required=False, shell_complete=_complete)
 @click.option("--list", "list_all", is_flag=True, help="List all codes with their meaning.")
-@debug_option
+@verbosity_options
 def command(code: str | None, list_all: bool) -> None:
     """Explain a finding, reason, outcome or exit CODE, with its cause and fix.
 

@@ -10,7 +10,12 @@ from memqos.errors import InputError
 from memqos.manifests import ManifestReader
 from memqos.oom import explain_oom
 from memqos_cli.exit_codes import FAIL, OK
-from memqos_cli.options.common import debug_option, file_option, output_option, require_one_stdin
+from memqos_cli.options.common import (
+    file_option,
+    output_option,
+    require_one_stdin,
+    verbosity_options,
+)
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.oom.postmortem import render
 from memqos_cli.output.terminal import write
@@ -25,7 +30,7 @@ from memqos_cli.output.terminal import write
     help="A PodList, used for pod names and to explain Talos kills. Repeatable.",
 )
 @output_option("wide")
-@debug_option
+@verbosity_options
 def command(log: str, filenames: tuple[str, ...], output: str) -> None:
     """Find the cause of the OOM kills in LOG.
 

@@ -21,7 +21,6 @@ from memqos.memory_qos import name_cgroups
 from memqos_cli.exit_codes import BY_VERDICT
 from memqos_cli.options.cgroup import read_pods
 from memqos_cli.options.common import (
-    debug_option,
     file_option,
     kubelet_config_option,
     kubelet_version_option,
@@ -31,6 +30,7 @@ from memqos_cli.options.common import (
     root_option,
     size_option,
     valid_drift_tolerance_option,
+    verbosity_options,
 )
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
@@ -71,7 +71,7 @@ from memqos_cli.output.terminal import note, write
 @kubelet_config_option
 @kubelet_version_option
 @output_option("wide")
-@debug_option
+@verbosity_options
 def command(
     *,
     snapshots: tuple[str, ...],

@@ -11,10 +11,10 @@ from memqos.manifests import ManifestReader
 from memqos.oom import find_killable, lint_variables
 from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import (
-    debug_option,
     manifests_option,
     output_option,
     require_one_stdin,
+    verbosity_options,
 )
 from memqos_cli.options.oom import Policy, policy_options
 from memqos_cli.output import document
@@ -33,7 +33,7 @@ from memqos_cli.output.terminal import note, write
     help="Exit 1 if a matching pod could be killed. Supports * and ? wildcards. Repeatable.",
 )
 @output_option("wide")
-@debug_option
+@verbosity_options
 def command(
     filenames: tuple[str, ...],
     policy: Policy,

@@ -28,13 +28,13 @@ from memqos_cli.exit_codes import BY_VERDICT
 from memqos_cli.options.cgroup import CgroupSelector, SelectorOptions, selector_options
 from memqos_cli.options.common import (
     cgroup_root_option,
-    debug_option,
     duration_option,
     fail_on_option,
     live_root_option,
     output_option,
     require_one_stdin,
     require_rereadable,
+    verbosity_options,
 )
 from memqos_cli.options.comparison import ComparisonOptions, comparison_options
 from memqos_cli.output.help import GroupedCommand
@@ -72,7 +72,7 @@ _SNAPSHOT_PATH = click.Path(readable=False)
 @comparison_options
 @fail_on_option(FindingCode)
 @output_option("wide", "prometheus")
-@debug_option
+@verbosity_options
 def command(
     paths: tuple[str, ...],
     host: Host,

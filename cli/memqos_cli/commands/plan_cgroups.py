@@ -29,13 +29,13 @@ from memqos.memory_qos import (
 from memqos_cli.exit_codes import FAIL, OK
 from memqos_cli.options.common import (
     KubeletVersion,
-    debug_option,
     fail_on_option,
     file_option,
     kubelet_config_option,
     output_option,
     require_one_stdin,
     validate_option,
+    verbosity_options,
 )
 from memqos_cli.options.hidden_pods import HiddenPods, hidden_pods
 from memqos_cli.options.node import NodeOptions, node_options
@@ -123,7 +123,7 @@ _NO_PODS = (
     help="Reject objects of unknown kinds instead of skipping them.",
 )
 @output_option("wide", "tree", "table", *CI_FORMATS)
-@debug_option
+@verbosity_options
 def command(
     paths: tuple[str, ...],
     filenames: tuple[str, ...],

@@ -8,7 +8,7 @@ from memqos._util import counted
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.boot_history import record_boot
 from memqos_cli.exit_codes import OK
-from memqos_cli.options.common import debug_option, live_root_option
+from memqos_cli.options.common import live_root_option, verbosity_options
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.screen import verdict_line
 from memqos_cli.output.terminal import note, printable, write
@@ -16,7 +16,7 @@ from memqos_cli.output.terminal import note, printable, write
 
 @click.command(cls=GroupedCommand)
 @live_root_option()
-@debug_option
+@verbosity_options
 def command(host: Host) -> None:
     """Record this boot's kernel placement and NUMA memory sizes.
 

@@ -22,13 +22,13 @@ from memqos.oom import (
 from memqos.versions import DEFAULT_TALOS
 from memqos_cli.exit_codes import OK
 from memqos_cli.options.common import (
-    debug_option,
     duration_option,
     file_option,
     output_option,
     require_one_stdin,
     require_rereadable,
     size_option,
+    verbosity_options,
 )
 from memqos_cli.options.oom import (
     GuardOptions,
@@ -89,7 +89,7 @@ from memqos_cli.output.terminal import note, write
     help="Also save a plot of the timeline. Requires matplotlib.",
 )
 @output_option("wide")
-@debug_option
+@verbosity_options
 def command(
     recording: str,
     filenames: tuple[str, ...],

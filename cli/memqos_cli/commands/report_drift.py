@@ -22,10 +22,10 @@ from memqos.adapters.fleet.reader import (
 from memqos.memory_manager import NodeFailure, NodeResult, report_drift
 from memqos_cli.exit_codes import BY_VERDICT, UNKNOWN
 from memqos_cli.options.common import (
-    debug_option,
     kubelet_version_option,
     output_option,
     valid_drift_tolerance_option,
+    verbosity_options,
 )
 from memqos_cli.options.prometheus import prometheus_options, read_prometheus, require_prometheus
 from memqos_cli.output import document
@@ -88,7 +88,7 @@ from memqos_cli.output.terminal import note, write
     metavar="N",
     help="Number of worker processes.  [default: available CPUs]",
 )
-@debug_option
+@verbosity_options
 def command(
     *,
     snapshots: tuple[str, ...],

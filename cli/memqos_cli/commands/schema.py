@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from memqos.adapters.package_data import schema_kinds, schema_text
-from memqos_cli.options.common import debug_option
+from memqos_cli.options.common import verbosity_options
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.terminal import write
 
@@ -16,7 +16,7 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
 
 @click.command(cls=GroupedCommand)
 @click.argument("kind", required=False, shell_complete=_complete)
-@debug_option
+@verbosity_options
 def command(kind: str | None) -> None:
     """Print the JSON Schema of an output KIND, or list the kinds.
 

@@ -17,10 +17,10 @@ from memqos.oom import LintCode, lint_variables, select_victim_in_tree
 from memqos_cli.exit_codes import OK
 from memqos_cli.options.common import (
     cgroup_root_option,
-    debug_option,
     output_option,
     require_one_stdin,
     snapshot_options,
+    verbosity_options,
 )
 from memqos_cli.options.oom import (
     GuardOptions,
@@ -46,7 +46,7 @@ from memqos_cli.output.terminal import note, write
 @guard_options
 @xattrs_option
 @output_option("wide")
-@debug_option
+@verbosity_options
 def command(
     host: Host,
     cgroup_root: str | None,

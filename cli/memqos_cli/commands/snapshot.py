@@ -15,11 +15,11 @@ from memqos.adapters.process import exit_on_signals
 from memqos.errors import HostIOError, InputError
 from memqos_cli.exit_codes import OK
 from memqos_cli.options.common import (
-    debug_option,
     file_option,
     output_option,
     require_one_stdin,
     root_option,
+    verbosity_options,
 )
 from memqos_cli.output import document
 from memqos_cli.output.help import GroupedCommand
@@ -45,7 +45,7 @@ from memqos_cli.output.terminal import note, note_replaced, printable, write, wr
     help="Save the snapshot even if required files are missing.",
 )
 @output_option()
-@debug_option
+@verbosity_options
 def command(
     target: str, host: Host, cgroups: bool, iomem: str | None, allow_incomplete: bool, output: str
 ) -> None:

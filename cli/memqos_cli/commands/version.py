@@ -5,13 +5,13 @@ from __future__ import annotations
 import click
 
 from memqos import __version__
-from memqos_cli.options.common import debug_option
+from memqos_cli.options.common import verbosity_options
 from memqos_cli.output.help import GroupedCommand
 from memqos_cli.output.terminal import write
 
 
 @click.command(cls=GroupedCommand)
-@debug_option
+@verbosity_options
 def command() -> None:
     """Print the version of memqos."""
     write(f"memqos, version {__version__}\n")

@@ -29,10 +29,10 @@ from memqos.oom import ConfigError
 from memqos.versions import DEFAULT_TALOS
 from memqos_cli.options.common import (
     cgroup_root_option,
-    debug_option,
     live_root_option,
     require_distinct_files,
     require_one_stdin,
+    verbosity_options,
 )
 from memqos_cli.options.oom import (
     GuardOptions,
@@ -168,7 +168,7 @@ def _require_file(name: str | None) -> None:
     help="Lock memqos in memory. The systemd unit in examples/systemd also sets the OOM score and "
     "memory.min.  [default: with --kill]",
 )
-@debug_option
+@verbosity_options
 def command(
     host: Host,
     cgroup_root: str | None,

@@ -231,7 +231,7 @@ def _log_opened_file(event: str, arguments: tuple[Any, ...]) -> None:
 
 
 #: The options that every command accepts.
-debug_option = combine(
+verbosity_options = combine(
     click.option(
         *("-q", "--quiet"),
         is_flag=True,

@@ -13,7 +13,6 @@ from memqos.errors import InputError
 from memqos.kubelet.flags import parse_flags
 from memqos_cli.options.common import (
     combine,
-    debug_option,
     drift_tolerance_option,
     file_option,
     kubelet_config_option,
@@ -21,6 +20,7 @@ from memqos_cli.options.common import (
     require_one_stdin,
     root_option,
     snapshot_options,
+    verbosity_options,
 )
 from memqos_cli.output.results import HINTS
 from memqos_cli.output.terminal import note
@@ -109,13 +109,13 @@ checkpoint_options = combine(
     _MACHINE_INFO,
     file_option("--iomem", help=f"Read this file instead of ROOT/{IOMEM}."),
     kubelet_version_option,
-    debug_option,
+    verbosity_options,
 )
 
 
 #: The options that select a machine and its memory reservations.
 reservation_options = combine(
-    snapshot_options, kubelet_config_option, *_RESERVATIONS, _MACHINE_INFO, debug_option
+    snapshot_options, kubelet_config_option, *_RESERVATIONS, _MACHINE_INFO, verbosity_options
 )
 
 

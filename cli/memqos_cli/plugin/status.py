@@ -19,11 +19,11 @@ from memqos.memory_qos import PLAN_CODES, Health, Proposal, cluster_status
 from memqos_cli.exit_codes import FAIL, OK, UNKNOWN
 from memqos_cli.options.common import (
     KubeletVersion,
-    debug_option,
     duration_option,
     fail_on_option,
     file_option,
     output_option,
+    verbosity_options,
 )
 from memqos_cli.output import document
 from memqos_cli.output.help import CONTEXT_SETTINGS, GroupedCommand
@@ -57,7 +57,7 @@ _CONCURRENCY: Final = 16
     help_text="How long to wait for each kubelet.",
 )
 @output_option("wide")
-@debug_option
+@verbosity_options
 @click.pass_obj
 def command(
     kubectl: Kubectl,

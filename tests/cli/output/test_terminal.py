@@ -102,11 +102,11 @@ def test_slow_step_shows_a_bar_that_leaves_no_trace(
 def test_bar_counts_items_unless_quiet(arguments: list[str]) -> None:
     script = """
 import click, sys
-from memqos_cli.options.common import debug_option
+from memqos_cli.options.common import verbosity_options
 from memqos_cli.output.progress import progress, progress_bar
 
 @click.command()
-@debug_option
+@verbosity_options
 def command():
     print(*progress("ab", "Reading", immediately=True))
 
