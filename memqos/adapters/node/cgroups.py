@@ -370,7 +370,7 @@ def read_mount(host: Host, *, root: str | None = None) -> Mount:
         if is_v1 or (unified and not is_v2):
             return Mount(1, hybrid=unified, options=None)
         return Mount(2, hybrid=False, options=None)
-    v1 = v2 = hybrid = has_v1_memory = False
+    v1 = v2 = hybrid = False
     options = None
     for line in _read_mount_table(host):
         fields = line.split(" ")
@@ -383,11 +383,7 @@ def read_mount(host: Host, *, root: str | None = None) -> Mount:
             options = tuple(fields[3].split(","))
         elif fields[2] == "cgroup":
             v1 = True
-            has_v1_memory |= "memory" in fields[3].split(",")
-    # Calico mounts cgroup2 at /run/calico/cgroup, even on a node that uses cgroup v1.
-    if (v2 and not has_v1_memory) or (
-        not v1 and host.exists(f"{CGROUP_MOUNT}/cgroup.controllers")
-    ):
+    if v2 or (not v1 and host.exists(f"{CGROUP_MOUNT}/cgroup.controllers")):
         return Mount(2, hybrid=False, options=options)
     if v1 or host.exists(f"{CGROUP_MOUNT}/memory/cgroup.procs"):
         hybrid = hybrid or host.exists(f"{CGROUP_MOUNT}/unified/cgroup.controllers")
