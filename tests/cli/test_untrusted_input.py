@@ -200,7 +200,9 @@ def test_presentation_never_changes_a_verdict_or_value(
     expected = plan(json.dumps(config), POD_YAML)
     actual = plan(disguised(config, noise, random), disguised(POD, noise, random))
     assert actual.code == expected.code
-    assert json.loads(actual.out) == json.loads(expected.out)
+    document = json.loads(actual.out)
+    assert document["skippedChecks"].pop()["check"] == "unknown-kinds"  # for the Note
+    assert document == json.loads(expected.out)
 
 
 @settings(max_examples=40, deadline=None)
