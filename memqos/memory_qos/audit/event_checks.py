@@ -140,7 +140,7 @@ def _check_tree(
 ) -> Iterator[Finding]:
     children: dict[str, list[str]] = defaultdict(list)
     for path in deltas:
-        children[parent_of(path)].append(path)
+        children[_measured_parent(path, deltas)].append(path)
     own_events = {
         path: _own_events(delta, [deltas[child] for child in children[path]])
         for path, delta in deltas.items()
@@ -157,7 +157,7 @@ def _check_tree(
             delta=deltas[path],
             own_events=own_events[path],
             subtree_kills=kills[path],
-            parent=cgroups.get(parent_of(path)),
+            parent=cgroups.get(_measured_parent(path, deltas)),
             role=identities[path].role,
             in_pod=identities[path].uid is not None,
             mount=mount,
@@ -174,6 +174,14 @@ def _check_tree(
             yield from _check_low(cgroup)
         if not any(_is_under_pressure(deltas[child]) for child in children[path]):
             yield from _check_pressure(cgroup)
+
+
+def _measured_parent(path: str, deltas: Mapping[str, EventDelta]) -> str:
+    """Return the nearest ancestor that was measured. A partial capture can omit a level."""
+    parent = parent_of(path)
+    while parent not in deltas and parent.strip("/"):
+        parent = parent_of(parent)
+    return parent
 
 
 def _own_events(delta: EventDelta, children: Sequence[EventDelta]) -> Mapping[str, int]:
@@ -302,7 +310,9 @@ def _check_removed(cgroup: _Cgroup, children: Sequence[EventDelta]) -> Iterator[
             "no longer exists."
         )
         advice, cause = _read_kernel_log(), None
-        if exhausted := cgroup.nearest_with("oom"):
+        exhausted = cgroup.nearest_with("oom")
+        child_reached_limit = events.get("oom", 0) > cgroup.count("oom")
+        if exhausted and not child_reached_limit:
             message += f" Its ancestor {exhausted.path} reached its limit."
             advice, cause = _raise_limit(exhausted), exhausted.limit_cause
         yield cgroup.finding(FindingCode.OOM_KILL, message, kills, advice, cause)

@@ -170,3 +170,31 @@ def test_nodes_that_need_different_fixes_are_not_grouped() -> None:
     status = cluster_status(nodes, configz, [], proposal=proposal)
 
     assert [group.nodes for group in status.findings] == [("a", "c"), ("b",)]
+
+
+def test_kill_is_reported_once_if_a_capture_omits_a_level() -> None:
+    before, after = (
+        tree(
+            {
+                "/kubepods": {"events": f"oom_kill {count}", "events.local": "oom_kill 0"},
+                CONTAINER: {"events": f"oom_kill {count}", "events.local": f"oom_kill {count}"},
+            }
+        )
+        for count in (0, 1)
+    )
+
+    findings = event_findings(measure_events(before, after))
+
+    assert [finding.path for finding in findings] == [CONTAINER]
+
+
+@pytest.mark.parametrize(("failures", "blames_pod"), [(1, True), (2, False)])
+def test_pod_limit_is_not_blamed_if_a_removed_container_reached_its_own(
+    failures: int, blames_pod: bool
+) -> None:
+    before = tree({POD: {"events": "oom 0\noom_kill 0", "events.local": "oom 0"}})
+    after = tree({POD: {"events": f"oom {failures}\noom_kill 1", "events.local": "oom 1"}})
+
+    findings = event_findings(measure_events(before, after))
+
+    assert any("reached its limit" in finding.message for finding in findings) is blames_pod
