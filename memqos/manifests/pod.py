@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from attrs import frozen
 
 from memqos._util import StrEnum
+from memqos.manifests.affinity import ANY_NODE, NodeTerms
 from memqos.quantity import MAX_INT64, NANO
 from memqos.versions import DEFAULT_KUBELET, Feature, kubelet_has
 
@@ -113,6 +114,7 @@ class Pod:
         owner: The name of the workload that controls the pod, if any.
         node: ``spec.nodeName``, None before it is scheduled.
         node_selector: The (label, value) pairs of ``spec.nodeSelector``.
+        node_affinity: The required node affinity. It is read only for DaemonSets.
         uid: The UID in the pod's cgroup name; None before the pod is created. For a static pod,
             this is kubelet's hash and not the UID of the mirror pod.
         containers: App, init, sidecar and ephemeral containers, in the order of the manifest.
@@ -143,6 +145,7 @@ class Pod:
     owner: str | None = None
     node: str | None = None
     node_selector: tuple[tuple[str, str], ...] = ()
+    node_affinity: NodeTerms = ANY_NODE
     uid: str | None = None
     containers: tuple[Container, ...] = ()
     requests: Resources | None = None

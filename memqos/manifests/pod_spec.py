@@ -12,6 +12,7 @@ from attrs import evolve
 from memqos._util import nearest
 from memqos.errors import InputError
 from memqos.formats import fields
+from memqos.manifests.affinity import parse_node_affinity
 from memqos.manifests.names import parse_name
 from memqos.manifests.owners import owner_name
 from memqos.manifests.pod import (
@@ -108,6 +109,9 @@ def parse_pod(
         has_empty_resources=is_empty and spec.get("resources") is not None,
         has_null_amount=_has_null_amount(spec),
     )
+    if kind == "DaemonSet":
+        affinity = parse_node_affinity(spec.get("affinity"), f"{path}.spec.affinity")
+        pod = evolve(pod, node_affinity=affinity)
     return _apply_status(pod, status, f"{path}.status") if status else pod
 
 

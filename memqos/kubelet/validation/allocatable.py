@@ -32,13 +32,13 @@ def enforce_errors(config: KubeletConfig) -> Iterator[ConfigError]:
             "reservation-invalid",
             f"{INVALID}can't use reservedSystemCPUs with systemReservedCgroup or "
             "kubeReservedCgroup",
-            enforceNodeAllocatable=_enforceable(config.with_fields(fields)),
+            enforceNodeAllocatable=enforceable_keys(config),
             **fields,
         )
     is_rejected = False
     for code, message in _enforce_problems(config):
         is_rejected = True
-        yield reject(code, INVALID + message, enforceNodeAllocatable=_enforceable(config))
+        yield reject(code, INVALID + message, enforceNodeAllocatable=enforceable_keys(config))
     if is_rejected:
         return
     # kubelet makes the remaining checks only after validation has passed.
@@ -50,7 +50,7 @@ def enforce_errors(config: KubeletConfig) -> Iterator[ConfigError]:
             yield reject(
                 "enforce-nothing-reserved",
                 f'{INVALID}"{name}" in enforceNodeAllocatable requires a matching reservation',
-                enforceNodeAllocatable=_enforceable(config),
+                enforceNodeAllocatable=enforceable_keys(config),
             )
 
 
@@ -89,7 +89,7 @@ def _enforce_problems(config: KubeletConfig) -> Iterator[tuple[str, str]]:
         )
 
 
-def _enforceable(config: KubeletConfig) -> list[str]:
+def enforceable_keys(config: KubeletConfig) -> list[str]:
     """Return ``enforceNodeAllocatable`` with typos corrected and invalid values removed."""
     keys: list[str] = []
     for key in config.enforce_node_allocatable if config.cgroups_per_qos else ():
@@ -100,7 +100,7 @@ def _enforceable(config: KubeletConfig) -> list[str]:
         ("system-reserved", config.system_reserved_cgroup, config.system_reserved),
         ("kube-reserved", config.kube_reserved_cgroup, config.kube_reserved),
     ):
-        if not cgroup or not amounts:
+        if not cgroup or not amounts or config.reserved_system_cpus:
             keys = [key for key in keys if not key.startswith(name)]
         elif name in keys and f"{name}-compressible" in keys:
             keys.remove(name)

@@ -13,6 +13,7 @@ from memqos.kubelet.reservations import (
     reserved_hugepages,
     without_reservation,
 )
+from memqos.kubelet.validation.allocatable import enforceable_keys
 from memqos.kubelet.validation.error import ConfigError, reject
 from memqos.kubelet.validation.features import LIMITED_SWAP, WORKLOAD_SWAP
 from memqos.quantity import bytes_quantity, format_bytes
@@ -87,14 +88,17 @@ def cgroup_v1_errors(config: KubeletConfig) -> Iterator[ConfigError]:
 
 def systemd_driver_errors(config: KubeletConfig) -> Iterator[ConfigError]:
     """Check that each enforced reservation names a cgroup that the systemd driver can find."""
-    keys = config.enforce_node_allocatable
-    for key, cgroup in (
-        ("system-reserved", config.system_reserved_cgroup),
-        ("kube-reserved", config.kube_reserved_cgroup),
-    ):
-        others = [name for name in keys if not name.startswith(key)]
-        unit = cgroup.rstrip("/").rpartition("/")[2]
-        if len(others) < len(keys) and unit.endswith(".service"):
+    units = {
+        "system-reserved": config.system_reserved_cgroup.rstrip("/").rpartition("/")[2],
+        "kube-reserved": config.kube_reserved_cgroup.rstrip("/").rpartition("/")[2],
+    }
+    services = {key: unit for key, unit in units.items() if unit.endswith(".service")}
+    for key, unit in services.items():
+        if any(name.startswith(key) for name in config.enforce_node_allocatable):
+            # The edit replaces the whole list, so it must include the other fixes to that list.
+            others = [
+                name for name in enforceable_keys(config) if not name.startswith(tuple(services))
+            ]
             yield ConfigError(
                 "reserved-service",
                 f"the {key} cgroup {unit}.slice does not exist; the systemd driver requires a "

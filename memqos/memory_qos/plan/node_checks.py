@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 
 from attrs import evolve
 
@@ -18,6 +18,7 @@ from memqos.kubelet.validation.node import (
     systemd_driver_errors,
 )
 from memqos.manifests import NodeFacts
+from memqos.manifests.affinity import NodeRequirement, NodeTerms, can_match
 from memqos.manifests.pod import Pod, pod_request, to_bytes
 from memqos.memory_qos.advice import configure, disable_throttling, enable_cgroup_v2, while_drained
 from memqos.memory_qos.findings import Finding, FindingCode, Severity
@@ -116,9 +117,9 @@ def node_findings(
     yield from _check_platform(plan)
     yield from _check_ignored_settings(plan)
     yield from _check_cgroup_root(plan)
-    yield from _check_pods_enforced(plan)
     for cgroup in _reserved_cgroups(plan):
         yield from _check_reserved_cgroup(plan, cgroup)
+    yield from _check_pods_enforced(plan)  # Its edit includes the previous ones.
     if plan.node.cgroup_version != 2:
         return
     yield from unused_swap_findings(plan)
@@ -196,7 +197,7 @@ def _check_pods_enforced(plan: Plan) -> Iterator[Finding]:
     allocatable, kubelet = plan.allocatable, plan.config.kubelet
     if not kubelet.cgroups_per_qos or allocatable.kubepods_max == allocatable.absolute:
         return
-    keys = [key for key in kubelet.enforce_node_allocatable if key != "none"]
+    keys, side_effects = _enforce_only_cpu(plan)
     yield _finding(
         FindingCode.PODS_NOT_ENFORCED,
         Severity.INFO,
@@ -205,6 +206,7 @@ def _check_pods_enforced(plan: Plan) -> Iterator[Finding]:
         configure(
             "Enforce node allocatable on pods.",
             "Pods are evicted or OOM-killed if their total usage exceeds node allocatable.",
+            *side_effects,
             enforceNodeAllocatable=["pods", *keys],
         ),
     )
@@ -237,15 +239,28 @@ def _move_root(plan: Plan, explanation: str, root: str) -> Advice:
     return while_drained(explanation, plan.node.name, Step("Restart kubelet with:", edit=edit))
 
 
-def _check_reserved_cgroup(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Finding]:
+def _enforce_only_cpu(plan: Plan) -> tuple[list[str], list[str]]:
+    """Return enforceNodeAllocatable without memory limits on reservations, and the side effects.
+
+    An edit replaces the whole list, so separate edits for each reservation would undo each other.
+    """
+    paths = {cgroup.role: cgroup.path for cgroup in _reserved_cgroups(plan)}
     keys = [
-        f"{key}-compressible" if key == cgroup.role else key
+        f"{key}-compressible" if key in paths else key
         for key in plan.config.kubelet.enforce_node_allocatable
+        if key != "none"
     ]
+    side_effects = [
+        f"kubelet stops managing the memory of {path}, and does not reset its values."
+        for path in paths.values()
+    ]
+    return keys, side_effects
+
+
+def _check_reserved_cgroup(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Finding]:
+    keys, side_effects = _enforce_only_cpu(plan)
     advice = configure(
-        "Enforce only the CPU reservation.",
-        f"kubelet stops managing the memory of {cgroup.path}, and does not reset its values.",
-        enforceNodeAllocatable=keys,
+        "Enforce only the CPU reservation.", *side_effects, enforceNodeAllocatable=keys
     )
     limit = format_bytes(parse_int(cgroup.files["memory.max"]))
     if "memory.min" not in cgroup.files:
@@ -283,29 +298,41 @@ def _requests_on_one_node(plan: Plan, pods: Sequence[Pod], *, colocated: bool) -
     if colocated:
         return sum(requests)
     by_node: Counter[str] = Counter()
-    by_selector: Counter[tuple[tuple[str, str], ...]] = Counter()
+    by_selector: Counter[NodeTerms] = Counter()
     for pod, request in zip(pods, requests):
         if pod.kind == "DaemonSet":
-            by_selector[pod.node_selector] += request
+            by_selector[_node_terms(pod)] += request
         elif pod.node:
             by_node[pod.node] += request
-    daemons = max(
-        (_daemon_requests(dict(selector), by_selector) for selector in by_selector), default=0
-    )
+    daemons = max((_daemon_requests(selector, by_selector) for selector in by_selector), default=0)
     bound = max(by_node.values(), default=0)
     return max([daemons + bound, *requests])
 
 
-def _daemon_requests(
-    labels: Mapping[str, str], by_selector: Mapping[tuple[tuple[str, str], ...], int]
-) -> int:
-    """Add up the requests of DaemonSets that can run together on a node with these labels."""
-    node_labels = dict(labels)
+def _node_terms(pod: Pod) -> NodeTerms:
+    """Combine a pod's nodeSelector and nodeName with its node affinity."""
+    labels = dict(pod.node_selector)
+    if pod.node:
+        labels["metadata.name"] = pod.node
+    selector = tuple(NodeRequirement(key, "In", (value,)) for key, value in labels.items())
+    return tuple(selector + term for term in pod.node_affinity)
+
+
+def _daemon_requests(first: NodeTerms, by_selector: Counter[NodeTerms]) -> int:
+    """Add up the requests of DaemonSets that can run together on a node that matches `first`.
+
+    The search is greedy. It can miss the largest total, but never returns an impossible one.
+    """
+    requirements = {NodeRequirement("kubernetes.io/os", "In", ("linux",))}
+    others = [terms for terms, _ in by_selector.most_common() if terms != first]
     total = 0
-    for selector, request in by_selector.items():
-        if all(node_labels.get(label, value) == value for label, value in selector):
-            node_labels.update(selector)
-            total += request
+    for terms in (first, *others):
+        for term in terms:
+            combined = requirements.union(term)
+            if all(can_match(combined, item.key) for item in term):
+                requirements = combined
+                total += by_selector[terms]
+                break
     return total
 
 

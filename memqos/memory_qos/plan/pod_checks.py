@@ -28,6 +28,8 @@ from memqos.results import Advice, Edit, Step, fix, no_action
 _NEAR_LIMIT = 0.95
 _ADVISED_RATIO = 0.9
 _MIB = 1 << 20
+# The plain numbers that are plausible as a size in Mi.
+_PLAUSIBLE_MIB = range(10, 100_000)
 
 
 def pod_findings(plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]) -> Iterator[Finding]:
@@ -200,21 +202,26 @@ def _check_units(
 
 
 def _use_mebibytes(pod: Pod, container: Container) -> Advice:
+    explanation = "Use Mi. A plain number means bytes, and m means millibytes."
+    if any(resources and resources.memory for resources in (pod.requests, pod.limits)):
+        return fix(explanation)  # The API server rejects a size above the pod-level values.
     request, limit = container.requests.memory, container.limits.memory
     sizes = {}
     if request:
         size = min(_intended_bytes(request), _intended_bytes(limit or request))
         sizes[memory_field(container.name)] = size
-    if limit and to_bytes(limit) < _MIB:
+    if limit and to_bytes(limit) < _PLAUSIBLE_MIB.stop:
         sizes[memory_field(container.name, "limits")] = _intended_bytes(limit)
-    return edit_memory(pod, "Use Mi. A plain number means bytes, and m means millibytes.", sizes)
+    return edit_memory(pod, explanation, sizes)
 
 
 def _intended_bytes(nanos: int) -> int:
     """Guess the intended size of a mistyped quantity: ``128`` and ``128m`` both mean 128Mi."""
-    if to_bytes(nanos) >= _MIB:
-        return to_bytes(nanos)
-    return to_bytes(nanos * 1000 if nanos % NANO else nanos) * _MIB
+    size = to_bytes(nanos)
+    if size >= _PLAUSIBLE_MIB.stop:
+        return size
+    is_milli = nanos % NANO or size < _PLAUSIBLE_MIB.start  # 2000m equals 2.
+    return to_bytes(nanos * 1000 if is_milli else nanos) * _MIB
 
 
 def _check_throttling(

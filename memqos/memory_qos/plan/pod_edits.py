@@ -33,14 +33,30 @@ def edit_memory(pod: Pod, explanation: str, sizes: Mapping[str, int]) -> Advice:
 
 def scale_requests(pod: Pod, explanation: str, factor: float) -> Advice:
     """Build a fix that multiplies all memory requests of a pod by a factor."""
-    requests = [(None, pod.requests), *((item.name, item.requests) for item in pod.containers)]
-    sizes = {
-        memory_field(name): int(to_bytes(resources.memory) * factor)
-        for name, resources in requests
-        if resources and resources.memory
+    requests = {
+        memory_field(item.name): to_bytes(item.requests.memory)
+        for item in pod.containers
+        if item.requests.memory
     }
+    sizes = {}
+    if pod.requests and pod.requests.memory:
+        sizes[memory_field(None)] = int(to_bytes(pod.requests.memory) * factor)
+    sizes.update(_scale(requests, factor))
     largest_first = sorted(sizes.items(), key=lambda item: -item[1])  # the finding points to it
     return edit_memory(pod, explanation, dict(largest_first))
+
+
+def _scale(requests: Mapping[str, int], factor: float) -> dict[str, int]:
+    """Return the changed requests. Small ones stop at 1Mi, and the others make room for them."""
+    small = {path: size for path, size in requests.items() if size * factor < _MIB}
+    reduced_factor = factor - len(small) * _MIB / max(requests.values(), default=1)
+    if reduced_factor < factor / 2:  # No request is large enough to make room.
+        return {path: max(1, int(size * factor)) for path, size in requests.items()}
+    return {
+        path: _MIB if path in small else int(size * reduced_factor)
+        for path, size in requests.items()
+        if size > _MIB
+    }
 
 
 def apply_edit(pod: Pod, edit: Edit) -> Pod:

@@ -26,6 +26,7 @@ from tests.unit.memory_qos.plan.test_planner import (
     TIERED,
     planned,
     pod,
+    resources,
 )
 
 
@@ -213,3 +214,70 @@ def test_fix_resolves_a_finding_about_a_configuration_change(
             name = setting.replace("Memory", "memory.").lower().partition("=")[0]
             change = files[f"{unit}/{name}"]
             assert (change.when, setting[9:]) == ("never", f"={change.after or 0}")
+
+
+def advised_values(code: str, workload: Any) -> list[object]:
+    """Return the values that the fix for a pod's finding sets."""
+    (finding,) = (item for item in planned(TIERED, workload).findings if code in item.codes)
+    return [value for edit in finding.advice.edits for value in edit.fields.values()]
+
+
+@pytest.mark.parametrize(
+    ("large", "small", "expected"),
+    [("32Gi", "128m", []), ("32Gi", "512Ki", []), ("512Gi", "16Mi", ["1Mi"])],
+)
+def test_scaling_does_not_lower_a_request_below_one_mebibyte(
+    large: str, small: str, expected: list[str]
+) -> None:
+    workload = pod(resources(large), resources(small))
+
+    # 16284Mi is schedulable. The small container needs 1Mi, and the rest is rounded down.
+    assert advised_values("request-above-allocatable", workload) == ["16282Mi", *expected]
+    assert check_fixes(TIERED, {"pods": [workload]})
+
+
+@pytest.mark.parametrize(
+    ("code", "workload", "expected"),
+    [
+        ("limit-below-page", pod(resources("500m", "1000m")), ["500Mi", "1000Mi"]),
+        ("limit-below-page", pod(resources("128", "256")), ["128Mi", "256Mi"]),
+        ("request-below-page", pod(resources("2000m", "4Gi")), ["2000Mi"]),
+        ("request-below-page", pod(resources("2048", "8192")), ["2Gi", "8Gi"]),
+        ("request-below-page", pod(resources("128", "512Ki")), ["512Ki"]),
+        ("request-below-page", pod(resources("512"), resources=resources("64Mi", "128Mi")), []),
+    ],
+)
+def test_unit_fix_advises_a_plausible_size(code: str, workload: Any, expected: list[str]) -> None:
+    assert advised_values(code, workload) == expected
+
+
+COMPRESSIBLE = ["pods", "system-reserved-compressible", "kube-reserved-compressible"]
+
+
+@pytest.mark.parametrize(
+    ("keys", "unit", "extra", "expected"),
+    [
+        (["pods"], "slice", {}, COMPRESSIBLE),
+        ([], "slice", {}, COMPRESSIBLE),
+        (["pods"], "service", {}, ["pods"]),
+        (["podz"], "service", {}, ["pods"]),
+        (["podz"], "slice", {"reservedSystemCPUs": "0"}, ["pods"]),
+    ],
+)
+def test_enforcement_fixes_applied_in_order_do_not_undo_each_other(
+    keys: list[str], unit: str, extra: Any, expected: list[str]
+) -> None:
+    settings = extra | {
+        "cgroupDriver": "systemd",
+        "enforceNodeAllocatable": [*keys, "system-reserved", "kube-reserved"],
+        "systemReserved": {"memory": "1Gi"},
+        "kubeReserved": {"memory": "1Gi"},
+        "systemReservedCgroup": f"/system.{unit}",
+        "kubeReservedCgroup": f"/kubelet.{unit}",
+    }
+
+    for finding in planned(settings).findings:
+        settings, _ = follow(finding.advice, settings, {})
+
+    assert settings["enforceNodeAllocatable"] == expected
+    assert not planned(settings).findings

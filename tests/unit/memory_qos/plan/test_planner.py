@@ -733,3 +733,46 @@ def test_daemonsets_add_up_unless_their_selectors_conflict(
     assert (
         any(item.code == "protection-exceeds-allocatable" for item in plan.findings) is is_reported
     )
+
+
+def affinity(*terms: str, field: str = "matchExpressions") -> dict[str, Any]:
+    """Build a required node affinity from terms such as ``pool In a b``."""
+    selector = {
+        "nodeSelectorTerms": [
+            {field: [{"key": key, "operator": operator, "values": values}]}
+            for key, operator, *values in map(str.split, terms)
+        ]
+    }
+    required = {"requiredDuringSchedulingIgnoredDuringExecution": selector}
+    return {"affinity": {"nodeAffinity": required}}
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_reported"),
+    [
+        (affinity("pool In a b"), affinity("pool In c"), False),
+        (affinity("pool In a b"), affinity("pool In b c"), True),
+        (affinity("pool NotIn a"), {"nodeSelector": {"pool": "a"}}, False),
+        (affinity("pool NotIn a"), affinity("pool Exists"), True),
+        (affinity("pool NotIn a"), affinity("pool DoesNotExist"), True),
+        (affinity("gpu Exists"), affinity("gpu DoesNotExist"), False),
+        (affinity("cpus Gt 8"), affinity("cpus Lt 9"), False),
+        (affinity("cpus Gt 8"), affinity("cpus Lt 10"), True),
+        (affinity("pool In a", "pool In b"), affinity("pool In b"), True),
+        (affinity("pool In a"), {}, True),
+        (affinity("kubernetes.io/os In windows"), {}, False),
+        (affinity("metadata.name In a", field="matchFields"), {"nodeName": "b"}, False),
+    ],
+)
+def test_daemonsets_add_up_unless_their_node_affinities_conflict(
+    first: Any, second: Any, is_reported: bool
+) -> None:
+    daemons = [
+        parse_pod("DaemonSet", {"name": name}, pod(resources("9Gi"), **placement)["spec"])
+        for name, placement in (("first", first), ("second", second))
+    ]
+
+    plan = plan_cgroups(TIERED, NodeFacts(capacity_bytes=16 << 30), daemons)
+
+    codes = {item.code for item in plan.findings}
+    assert ("protection-exceeds-allocatable" in codes) is is_reported

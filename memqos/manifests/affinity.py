@@ -1,0 +1,93 @@
+"""Parse required node affinity, and check whether one node can satisfy several pods.
+
+Source: the package component-helpers/scheduling/corev1/nodeaffinity.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+
+from attrs import frozen
+
+from memqos.formats import fields
+
+
+_INTEGER = re.compile(r"[+-]?[0-9]{1,19}")
+_REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+
+
+@frozen
+class NodeRequirement:
+    """A ``NodeSelectorRequirement``: a condition on one label or field of a node."""
+
+    key: str
+    operator: str
+    values: tuple[str, ...]
+
+    def matches(self, value: str | None) -> bool:
+        """Return whether a label value meets the condition. None means that it is not set."""
+        if self.operator in ("Gt", "Lt"):
+            operands = (value or "", *self.values)
+            if len(self.values) != 1 or not all(map(_INTEGER.fullmatch, operands)):
+                return False
+            actual, bound = map(int, operands)
+            return actual > bound if self.operator == "Gt" else actual < bound
+        return {
+            "In": value in self.values,
+            "NotIn": value not in self.values,
+            "Exists": value is not None,
+            "DoesNotExist": value is None,
+        }.get(self.operator, False)
+
+
+#: A node must meet all requirements of at least one term.
+NodeTerms = tuple[tuple[NodeRequirement, ...], ...]
+ANY_NODE: NodeTerms = ((),)
+
+
+def parse_node_affinity(affinity: object, path: str) -> NodeTerms:
+    """Parse the required node affinity in a pod's ``spec.affinity``.
+
+    Raises:
+        InputError: A field has the wrong type.
+    """
+    value = affinity
+    for name in ("nodeAffinity", _REQUIRED, "nodeSelectorTerms"):
+        value = fields.mapping(value, path).get(name)
+        path = f"{path}.{name}"
+    terms = [
+        _parse_term(term, f"{path}[{index}]")
+        for index, term in enumerate(fields.items(value, path))
+    ]
+    # An empty term matches no node.
+    return tuple(filter(None, terms)) if terms else ANY_NODE
+
+
+def _parse_term(term: object, path: str) -> tuple[NodeRequirement, ...]:
+    body = fields.mapping(term, path)
+    return tuple(
+        _parse_requirement(item, f"{path}.{name}[{index}]")
+        for name in ("matchExpressions", "matchFields")
+        for index, item in enumerate(fields.items(body.get(name), f"{path}.{name}"))
+    )
+
+
+def _parse_requirement(item: object, path: str) -> NodeRequirement:
+    body = fields.mapping(item, path)
+    values = fields.items(body.get("values"), f"{path}.values")
+    return NodeRequirement(
+        fields.string(body.get("key"), f"{path}.key"),
+        fields.string(body.get("operator"), f"{path}.operator"),
+        tuple(value for value in values if isinstance(value, str)),
+    )
+
+
+def can_match(requirements: Collection[NodeRequirement], key: str) -> bool:
+    """Return whether some value of the label `key`, or its absence, meets all requirements."""
+    conditions = [item for item in requirements if item.key == key]
+    listed = {value for item in conditions for value in item.values}
+    numbers = map(int, filter(_INTEGER.fullmatch, listed))
+    neighbors = (str(number + step) for number in numbers for step in (-1, 1))
+    candidates = (None, "any other value", *listed, *neighbors)
+    return any(all(item.matches(value) for item in conditions) for value in candidates)
