@@ -150,12 +150,16 @@ def resolve_node(
     nodes = select_nodes(nodes, name=overrides.name, pod_node=pod_node)
     detected = detected or NodeFacts()
     nodes = select_nodes(nodes, pod_node=detected.name)
-    nodes = sorted(nodes, key=lambda node: (node.system == "windows", -(node.capacity_bytes or 0)))
+    nodes = sorted(nodes, key=lambda node: (node.system == "windows", -_regular_memory(node)))
     facts = merge_node_facts(detected, *nodes[:1], overrides)
     if len(nodes) > 1:
         note = f"using the largest of {len(nodes)} nodes ({nodes[0].name or 'unnamed'})"
         return evolve(facts, is_assumed=overrides.name is None), (note,)
     return facts, ()
+
+
+def _regular_memory(node: NodeFacts) -> int:
+    return (node.capacity_bytes or 0) - (node.hugepage_bytes or 0)
 
 
 def select_nodes(

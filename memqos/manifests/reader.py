@@ -232,7 +232,8 @@ class ManifestReader:
             yield SkippedCheck("duplicate-objects", MissingInput.RENDERED_MANIFESTS)
         if self.kustomizations:
             yield SkippedCheck("kustomizations", MissingInput.RENDERED_MANIFESTS)
-        if self._node.name is None and self._controllers_of_bound_pods():
+        running = (item for item in self._workloads.values() if item.pod.active and item.pod.node)
+        if self._node.name is None and any(map(self._controller, running)):
             # A running pod can differ from its template, for example after a resize.
             yield SkippedCheck("running-pods", MissingInput.NODE_NAME)
         if self.unknown_kinds:

@@ -7,7 +7,7 @@ import pytest
 
 from memqos.errors import InputError
 from memqos.kubelet.config import parse_kubelet_config
-from memqos.manifests import NodeFacts
+from memqos.manifests import NodeFacts, resolve_node
 from memqos.manifests.pod_spec import parse_pod
 from memqos.memory_qos import (
     PLAN_CODES,
@@ -776,3 +776,28 @@ def test_daemonsets_add_up_unless_their_node_affinities_conflict(
 
     codes = {item.code for item in plan.findings}
     assert ("protection-exceeds-allocatable" in codes) is is_reported
+
+
+def test_largest_node_is_chosen_without_counting_hugepages() -> None:
+    nodes = [
+        NodeFacts(name="dpdk", capacity_bytes=64 << 30, hugepage_bytes=56 << 30),
+        NodeFacts(name="general", capacity_bytes=16 << 30),
+    ]
+
+    node, _ = resolve_node(nodes, NodeFacts())
+
+    assert node.name == "general"
+
+
+@pytest.mark.parametrize(("phase", "is_skipped"), [("Running", True), ("Succeeded", False)])
+def test_pod_of_a_controller_is_a_skipped_check_only_while_it_runs(
+    phase: str, is_skipped: bool
+) -> None:
+    owner = {"apiVersion": "batch/v1", "kind": "Job", "name": "a", "controller": True}
+    job = {"kind": "Job", "metadata": {"name": "a"}, "spec": {"template": {"spec": SMALL["spec"]}}}
+    owned = {"kind": "Pod", "metadata": {"name": "a-1", "ownerReferences": [owner]}}
+    owned |= pod({}, nodeName="worker", status={"phase": phase})
+
+    plan = plan_cgroups(TIERED, NodeFacts(), [job, owned])
+
+    assert any(item.check == "running-pods" for item in plan.skipped) is is_skipped
