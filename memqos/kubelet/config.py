@@ -112,6 +112,7 @@ class KubeletConfig:
         fail_cgroup_v1: None if unset. The default depends on the kubelet version.
         root_dir: The value of kubelet's ``--root-dir`` flag, or None.
         flag_fields: The fields that flags set, so that editing the file has no effect on them.
+        is_flags_only: Whether the source has only flags, and no configuration file.
         notes: Assumptions made and input skipped during parsing.
         is_partial: Whether kubelet may have settings that the input does not show.
         unspecified_fields: The Memory Manager fields that a partial input does not specify.
@@ -149,6 +150,7 @@ class KubeletConfig:
     fail_cgroup_v1: bool | None = None
     root_dir: str | None = None
     flag_fields: frozenset[str] = field(default=frozenset(), eq=False)
+    is_flags_only: bool = field(default=False, eq=False)
     notes: tuple[str, ...] = ()
     unspecified_fields: tuple[str, ...] = ()
     is_partial: bool = False

@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping
 
 from attrs import evolve
 
+from memqos.kubelet.config import FIELDS, KubeletConfig
 from memqos.kubelet.flags import flag_name
 from memqos.kubelet.merge import ConfigFragment
 from memqos.results import KUBELET_CONFIGURATION, Advice, Edit
@@ -39,6 +40,13 @@ def locate_edits(
         Edit(target, values, as_flags=target == _FLAGS) for target, values in by_target.items()
     ]
     return sorted(edits, key=lambda edit: edit.as_flags)
+
+
+def fields_to_set_as_flags(config: KubeletConfig | None) -> frozenset[str]:
+    """Return the fields to change with flags, because a flag sets them or there is no file."""
+    if config is None:
+        return frozenset()
+    return frozenset(filter(flag_name, FIELDS)) if config.is_flags_only else config.flag_fields
 
 
 def _targets(name: str, value: object, config: ConfigFragment) -> list[str]:

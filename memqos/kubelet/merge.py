@@ -115,6 +115,7 @@ class ConfigFragment:
                 unspecified_fields=tuple(unspecified_fields),
                 root_dir=self.root_dir,
                 flag_fields=frozenset(self.flags),
+                is_flags_only=self.fields is None,
                 is_partial=self.is_partial,
             )
         except InputError as error:

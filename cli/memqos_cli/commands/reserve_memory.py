@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import click
+from attrs import evolve
 
 from memqos.adapters.fs.host import Host
 from memqos.adapters.node.checkpoint_reader import (
@@ -13,6 +14,7 @@ from memqos.adapters.node.checkpoint_reader import (
     read_reservation_input,
 )
 from memqos.errors import InputError
+from memqos.kubelet.edits import fields_to_set_as_flags
 from memqos.memory_manager import (
     NodeAccess,
     parse_requests,
@@ -111,6 +113,7 @@ def command(
     if plan.rollout:
         supplied = validation.config if kubelet_config else None
         node = read_node_access(host, supplied.root_dir if supplied else None)
+    node = evolve(node, flag_fields=fields_to_set_as_flags(validation.config))
     if output in ("text", "wide"):
         write(plan_text(plan, node, wide=output == "wide"))
     else:

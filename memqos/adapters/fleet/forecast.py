@@ -19,6 +19,7 @@ from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.boot_history import is_rebaselined, read_boots
 from memqos.adapters.node.checkpoint_reader import read_node_inputs
+from memqos.kubelet.edits import fields_to_set_as_flags
 from memqos.memory_manager import (
     Forecast,
     NodeAccess,
@@ -151,6 +152,7 @@ def forecast_node(name: str, host: Host, options: ForecastOptions) -> NodeForeca
             checkpoint=inputs.node_checkpoint,
             unit=inputs.unit,
             is_local=host.root == "/",
+            flag_fields=fields_to_set_as_flags(validation.config),
         ),
         kubelet_version=validation.minor_version,
         rebaselined=rebaselined,

@@ -152,7 +152,7 @@ def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
     # The unit is not visible from a container, or in a partial copy of the node.
     kubeadm_file = KUBELET_CONFIGS[0][0]
     if host.has_file(kubeadm_file) and has_flag(flags := read_kubeadm_flags(host)):
-        return _read_command(host, {**flags, "config": [kubeadm_file]})
+        return _read_command(host, {"config": [kubeadm_file], **flags})
     return _read_known_paths(host)
 
 
@@ -169,13 +169,29 @@ def apply_node_flags(config: KubeletConfig, host: Host, names: Iterable[str]) ->
         if own.defaults.get("failSwapOn") is False:  # k3s and RKE2
             settings.setdefault("failSwapOn", False)
         fields = {name: settings[name] for name in names if name in settings}
-        merged = config.with_fields(fields)
+        flag_fields = frozenset(fields)
+        fields |= _supporting_fields(config, own.flags)
+        merged = evolve(config.with_fields(fields), flag_fields=flag_fields)
     except MemqosError:  # the user's file may replace one that is unreadable
         return config
-    if merged == config:
-        return config
+    if merged == config:  # flag_fields is not compared
+        return merged
     note = f"using {', '.join(fields)} from the node's kubelet flags, which override the file"
     return evolve(merged, notes=(*merged.notes, note))
+
+
+def _supporting_fields(config: KubeletConfig, flags: Mapping[str, Any]) -> dict[str, object]:
+    """Add the CPU reservations and feature gates that the policies in `flags` may require."""
+    fields: dict[str, object] = {}
+    for name, current, prefix in (
+        ("systemReserved", config.system_reserved, "cpu"),
+        ("kubeReserved", config.kube_reserved, "cpu"),
+        ("featureGates", config.feature_gates, "TopologyManagerPolicy"),
+    ):
+        entries = flags.get(name, {})
+        if added := {key: entries[key] for key in entries if key.startswith(prefix)}:
+            fields[name] = {**current, **added}
+    return fields
 
 
 def _read_known_paths(host: Host) -> tuple[str, ConfigFragment] | None:
@@ -203,7 +219,10 @@ def _read_known_paths(host: Host) -> tuple[str, ConfigFragment] | None:
 def _read_if_present(host: Host, file: str, directory: str) -> ConfigFragment | None:
     if not host.has_file(file):
         return None
-    return _read_files(host, _with_drop_ins(host, [file], directory))
+    config = _read_files(host, _with_drop_ins(host, [file], directory))
+    if config is not None and config.fields is None and not config.referenced_files:
+        return evolve(config, defaults={"evictionHard": {}})  # MicroK8s passes no --config
+    return config
 
 
 def _read_command(host: Host, flags: Mapping[str, list[str]]) -> tuple[str, ConfigFragment]:

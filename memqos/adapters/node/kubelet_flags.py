@@ -12,7 +12,7 @@ from memqos.adapters.node.processes import find_kubelet
 from memqos.errors import HostIOError, InputError
 from memqos.formats.documents import parse_documents
 from memqos.kubelet.flags import FLAGS, list_flags, split_flags
-from memqos.kubelet.systemd import Unit, parse_unit, split_flag_file
+from memqos.kubelet.systemd import Unit, parse_environment, parse_unit, split_flag_file
 from memqos.results import MissingInput, MissingInputError
 
 
@@ -41,6 +41,8 @@ _KUBEADM_FLAG_FILES = (
     "etc/default/kubelet",
     "etc/sysconfig/kubelet",
 )
+#: The variables in the ExecStart of kubeadm's unit, in order.
+_KUBEADM_VARIABLES = ("KUBELET_CONFIG_ARGS", "KUBELET_KUBEADM_ARGS", "KUBELET_EXTRA_ARGS")
 _MICROK8S_FLAG_FILE = "var/snap/microk8s/current/args/kubelet"
 _CONFIG_FLAGS = frozenset({"config", "config-dir", "kubelet-arg", *FLAGS})
 
@@ -160,11 +162,8 @@ def read_k0s_flags(host: Host) -> Flags:
 
 def read_kubeadm_flags(host: Host) -> Flags:
     """Return the flags in the environment files that kubeadm's unit passes to kubelet."""
-    flags: dict[str, list[str]] = {}
-    for path in _KUBEADM_FLAG_FILES:
-        for name, values in split_flag_file(host.find_text(path)).items():
-            flags.setdefault(name, []).extend(values)
-    return flags
+    variables = parse_environment("\n".join(map(host.find_text, _KUBEADM_FLAG_FILES)))
+    return split_flags(" ".join(variables.get(name, "") for name in _KUBEADM_VARIABLES))
 
 
 def find_root_dir(host: Host, configured: str | None = None) -> str:
@@ -212,7 +211,10 @@ def _read_start_flags(host: Host) -> Flags:
     if flags := read_k0s_flags(host):
         data_dir = flags.get("data-dir", ["/var/lib/k0s"])[-1]
         return {"root-dir": flags.get("kubelet-root-dir", [f"{data_dir}/kubelet"]), **flags}
-    return {**split_flag_file(host.find_text(_MICROK8S_FLAG_FILE)), **read_kubeadm_flags(host)}
+    file_flags: dict[str, list[str]] = {}
+    for path in (_MICROK8S_FLAG_FILE, *_KUBEADM_FLAG_FILES):
+        file_flags |= split_flag_file(host.find_text(path))
+    return file_flags
 
 
 def _resolve_root_dir(host: Host, process_flags: Flags) -> str:

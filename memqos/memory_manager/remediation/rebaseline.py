@@ -78,11 +78,14 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
 
 def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     """Run `rebaseline` on hypothetical inputs, assuming that they are complete."""
+    is_static = inputs.settings.policy_name == "Static"
+    if not is_static:  # other policies reject a tolerance
+        inputs = evolve(inputs, drift_tolerance=None)
     settings = inputs.settings
     # Here `drift_tolerance` limits the re-baseline; it does not simulate KEP-6232.
     decision = evolve(evaluate(inputs), assumption=inputs.configured_assumption)
     is_exact = decision.tolerance is not None and not decision.tolerance.bytes
-    if decision.verdict not in STARTING and is_exact:
+    if decision.verdict not in STARTING and is_exact and is_static:
         settings = settings.with_tolerance("auto")
         decision = evaluate(inputs, settings)
     if decision.verdict is Verdict.EXACT:

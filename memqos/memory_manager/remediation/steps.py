@@ -29,6 +29,7 @@ class NodeAccess:
         is_local: Whether memqos is running on the node itself.
         needs_root: Whether changing the checkpoint requires root.
         recheck_helps: Whether running again as root on the node could provide more data.
+        flag_fields: The KubeletConfiguration fields that must be changed with flags.
     """
 
     name: str | None = None
@@ -38,6 +39,7 @@ class NodeAccess:
     is_local: bool = False
     needs_root: bool = True
     recheck_helps: bool = True
+    flag_fields: frozenset[str] = frozenset()
 
 
 def plan_steps(remedy: Remedy, node: NodeAccess, command: Command | None = None) -> Advice:

@@ -492,7 +492,9 @@ def test_flags_in_an_environment_file_override_any_configuration_file(
     write_files(root, {"sys/devices/system/cpu/online": "0-3\n", "proc/swaps": ACTIVE_SWAP})
     assert len(validate(root).json["otherFailures"]) == 2
 
-    write_files(root, {file: 'ARGS="--fail-swap-on=false --cpu-manager-policy=static"\n'})
+    write_files(
+        root, {file: 'KUBELET_EXTRA_ARGS="--fail-swap-on=false --cpu-manager-policy=static"\n'}
+    )
     config = root / KUBELET / "config.yaml"
     assert validate(root).code == 0
     assert memqos("validate-checkpoint", "--root", root, "--kubelet-config", config).code == 0
@@ -658,3 +660,67 @@ def test_forecast_without_iomem_fails_if_no_placement_can_help(
     root = copy_node(case, tmp_path)
     (root / "proc/iomem").unlink()
     assert memqos("forecast-reboot", "--root", root).code == code
+
+
+def test_variable_that_kubeadm_does_not_pass_is_ignored(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path)
+    write_files(root, {"etc/default/kubelet": "OLD_ARGS=--memory-manager-policy=None\n"})
+    assert validate(root).code == 0
+
+
+def test_config_flag_in_extra_args_replaces_the_kubeadm_file(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path)
+    shutil.copy(root / KUBELET / "config.yaml", root / "own.yaml")
+    configure(root, {"memoryManagerPolicy": "None"})
+    write_files(root, {"etc/default/kubelet": "KUBELET_EXTRA_ARGS=--config=/own.yaml\n"})
+    assert validate(root).code == 0
+
+
+def test_microk8s_has_no_default_eviction_threshold(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path)
+    (root / KUBELET / "config.yaml").unlink()
+    flags = (
+        "--memory-manager-policy=Static\n--kube-reserved=memory=1124Mi\n"
+        "--reserved-memory=0:memory=1124Mi\n"
+    )
+    write_files(root, {"var/snap/microk8s/current/args/kubelet": flags})
+    assert validate(root).json["reason"] == "equal"
+
+
+def test_rebaseline_after_a_change_to_policy_none_reports_the_mismatch(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path, memoryManagerPolicy="None")
+    assert memqos("rebaseline-checkpoint", root, "-o", "json").json["reason"] == "policy_mismatch"
+
+
+def test_rebaseline_with_a_tolerance_passes_without_the_static_policy(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path, memoryManagerPolicy="None")
+    (root / KUBELET / "memory_manager_state").unlink()
+    assert memqos("rebaseline-checkpoint", root, "--drift-tolerance", "200Mi").code == 0
+
+
+def validate_file_with_node_flags(root: Path, flags: str) -> CommandResult:
+    write_files(root, {"etc/default/kubelet": f"KUBELET_EXTRA_ARGS={flags}\n"})
+    config = root / KUBELET / "config.yaml"
+    return memqos(
+        "validate-checkpoint", root, "--kubelet-config", config, "--kubelet-version=1.38"
+    )
+
+
+def test_supplied_file_keeps_the_cpu_reservation_in_node_flags(tmp_path: Path) -> None:
+    root = copy_node("cpu-state", tmp_path, reservedSystemCPUs="", **STRICT)
+    flags = "--kube-reserved=cpu=4"  # the state has 4 of the 8 CPUs
+    assert validate_file_with_node_flags(root, flags).code == 0
+
+
+def test_supplied_file_keeps_the_gate_that_a_node_flag_requires(tmp_path: Path) -> None:
+    root = copy_node("admission", tmp_path, topologyManagerPolicy="restricted")
+    option = "--topology-manager-policy-options=numa-allocation-strategy=most-allocated"
+    gate = "--feature-gates=TopologyManagerPolicyAlphaOptions=true"
+    assert validate_file_with_node_flags(root, option).code == 1
+    assert validate_file_with_node_flags(root, f"{option} {gate}").code == 0
+
+
+def test_fix_for_supplied_file_edits_the_node_flag_that_overrides_it(tmp_path: Path) -> None:
+    root = copy_node("many-numa-nodes", tmp_path)
+    flag = "topology-manager-policy-options=max-allowable-numa-nodes"
+    assert f"{flag}=9" in validate_file_with_node_flags(root, f"--{flag}=8").out

@@ -6,7 +6,6 @@ import json
 import os
 import sys
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Any
 
 import click
@@ -18,7 +17,7 @@ from memqos.adapters.node.checkpoint_reader import NodeInputs
 from memqos.adapters.node.kubelet_config import find_edit_target, find_node_config
 from memqos.adapters.node.memory import KUBELET_CONFIG
 from memqos.errors import MemqosError
-from memqos.kubelet.edits import config_source_in_log, locate_edits
+from memqos.kubelet.edits import config_source_in_log, fields_to_set_as_flags, locate_edits
 from memqos.kubelet.merge import ConfigFragment
 from memqos.memory_manager import Action, NodeAccess, Remedy, plan_steps
 from memqos.results import Advice, Command, Edit, Step
@@ -66,9 +65,13 @@ class _InputAccess(NodeAccess):
 def node_access(inputs: NodeInputs) -> NodeAccess:
     """Return the paths and privileges that suggested commands must use."""
     path = inputs.checkpoint_file
+    flag_fields = fields_to_set_as_flags(inputs.validation.config if inputs.validation else None)
     if inputs.log is not None or path is None:  # the commands are for another machine
         return NodeAccess(
-            name=inputs.node_name, checkpoint=inputs.node_checkpoint, unit=inputs.unit
+            name=inputs.node_name,
+            checkpoint=inputs.node_checkpoint,
+            unit=inputs.unit,
+            flag_fields=flag_fields,
         )
     is_hidden = inputs.image is not None and inputs.image.status == "hidden"
     needs_root = is_hidden or not os.access(os.path.dirname(path) or ".", os.W_OK)
@@ -81,6 +84,7 @@ def node_access(inputs: NodeInputs) -> NodeAccess:
         is_local=host.root == "/",
         needs_root=needs_root,
         recheck_helps=is_hidden and os.geteuid() != 0,
+        flag_fields=flag_fields,
         program=tuple(_program(as_root=needs_root and os.geteuid() != 0)),
         options=tuple(_forwarded_arguments()),
     )
@@ -136,15 +140,15 @@ def remedy_text(
         if step.edit is None:
             steps.append(step)
             continue
-        edits = _locate_edits(step.edit.fields, host, log)
+        edits = _locate_edits(step.edit.fields, node, host, log)
         steps += [Step(f"Set in {edit.target}:", edit=edit) for edit in edits]
     return advice_text(evolve(advice, steps=tuple(steps)), indent)
 
 
-def config_text(fields: Mapping[str, object]) -> str:
+def config_text(fields: Mapping[str, object], node: NodeAccess) -> str:
     """Format configuration fields to copy, with a heading that names their file."""
     text = ""
-    for edit in _locate_edits(fields, None, ""):
+    for edit in _locate_edits(fields, node, None, ""):
         text += paragraph(f"Set in {edit.target}:")
         lines = edit_lines(edit) if edit.as_flags else _yaml_lines(edit.fields)
         text += "".join(f"  {escape(line)}\n" for line in lines)
@@ -161,19 +165,24 @@ def _yaml_lines(fields: Mapping[str, object]) -> list[str]:
     return lines
 
 
-def _locate_edits(fields: Mapping[str, object], host: Host | None, log: str) -> list[Edit]:
+def _locate_edits(
+    fields: Mapping[str, object], node: NodeAccess, host: Host | None, log: str
+) -> list[Edit]:
     """Read kubelet's configuration, and return the edits that set the fields.
 
     Args:
         fields: The fields to set.
+        node: Names the fields that must be changed with flags.
         host: The node, or None for the one that the command's options select.
         log: kubelet's log, if that was the input.
     """
-    source, config = _find_config(host, log)
+    source, config = _find_config(node, host, log)
     return locate_edits(fields, config, source)
 
 
-def _find_config(host: Host | None, log: str) -> tuple[str, ConfigFragment | None]:
+def _find_config(
+    node: NodeAccess, host: Host | None, log: str
+) -> tuple[str, ConfigFragment | None]:
     """Return the name of the kubelet configuration file, and its content if readable."""
     params = click.get_current_context().params
     names = params["kubelet_config"]
@@ -186,9 +195,11 @@ def _find_config(host: Host | None, log: str) -> tuple[str, ConfigFragment | Non
         if host.is_archive and config is not None:  # a snapshot merges the files and flags
             return "the node's kubelet configuration", evolve(config, fields_by_file={})
         return source, config
-    with suppress(MemqosError):  # standard input or a pipe was already read
-        return find_edit_target(names)
-    return "kubelet's configuration, or in the flag that overrides it", None
+    try:
+        source, config = find_edit_target(names)
+    except MemqosError:  # standard input or a pipe was already read
+        source, config = "kubelet's configuration file", ConfigFragment(fields={})
+    return source, evolve(config, flags=dict.fromkeys(node.flag_fields))
 
 
 def _program(*, as_root: bool) -> list[str]:

@@ -45,7 +45,7 @@ def plan_text(plan: ReservationPlan, node: NodeAccess, *, wide: bool) -> str:
     if rollout := plan.rollout:
         steps = paragraph(sentence(rollout.explanation)) + remedy_text(rollout, node)
     elif reservation.refusal is None:
-        steps = config_text(reservation.fields)
+        steps = config_text(reservation.fields, node)
     return sections(verdict, proposal, steps, skipped_text(reservation.skipped, _HINTS))
 
 

@@ -361,10 +361,24 @@ def test_command_for_an_archive_targets_the_node(tmp_path: Path) -> None:
     assert f"rebaseline-checkpoint --root {node} --write" in memqos(*command, node).out
 
 
-def test_fix_for_piped_flags_does_not_name_the_pipe_as_the_file_to_edit() -> None:
-    flags = b"kubelet --memory-manager-policy=Static --reserved-memory=0:memory=1Gi"
+@pytest.mark.parametrize(
+    "command",
+    ["validate-checkpoint", "rebaseline-checkpoint", "forecast-reboot", "reserve-memory"],
+)
+@pytest.mark.parametrize(
+    ("config", "target"),
+    [
+        (b"kubelet --memory-manager-policy=Static --reserved-memory=0:memory=1Gi", "flags"),
+        (b"kubelet --memory-manager-policy=Static --kube-reserved=memory=1Gi", "flags"),
+        (b"kind: KubeletConfiguration\nmemoryManagerPolicy: Static", "configuration file"),
+    ],
+)
+def test_fix_for_piped_configuration_uses_its_syntax(
+    command: str, config: bytes, target: str
+) -> None:
     node = ROOT / "examples/nodes/drifted"
 
-    result = memqos("validate-checkpoint", "--root", node, "--kubelet-config", "-", stdin=flags)
+    result = memqos(command, "--root", node, "--kubelet-config", "-", stdin=config)
 
-    assert "Set in kubelet's configuration, or in the flag that overrides it:" in result.out
+    assert f"Set in kubelet's {target}:" in result.out
+    assert ("reserved-memory=0:" in result.out) == (target == "flags")
