@@ -165,7 +165,7 @@ class YAMLDocument:
             raise YAMLSyntaxError("found undefined alias", line=_line(event))
         (value,) = self._anchors[event.anchor]
         if value is _UNFINISHED:
-            raise InputError("an alias is inside its own anchor", line=_line(event))
+            raise InputError("a YAML alias refers to itself", line=_line(event))
         self._count_expansion(value, depth, _line(event))
         return value
 

@@ -137,7 +137,9 @@ def _parse_unit(text: str) -> ConfigFragment:
     else:
         config = _parse_arguments(unit.arguments)
     if unit.is_drop_in:
-        note = "assuming that no other unit file sets variables; check with 'systemctl cat'"
+        note = (
+            "assuming that no other systemd drop-in sets kubelet flags; check with 'systemctl cat'"
+        )
         config = evolve(config, notes=(*config.notes, note))
     return evolve(
         config,
@@ -167,7 +169,7 @@ def _parse_variables(variables: Mapping[str, str]) -> ConfigFragment:
                 if flag in FLAGS:
                     memory_variables.add(name)
     if len(memory_variables) > 1:
-        notes.append(f"assuming that the unit uses all of {', '.join(sorted(memory_variables))}")
+        notes.append(f"assuming that kubelet's unit uses {', '.join(sorted(memory_variables))}")
     config = _parse_kubelet_flags(flags)
     return evolve(config, notes=(*config.notes, *notes))
 

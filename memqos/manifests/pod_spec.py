@@ -34,8 +34,7 @@ from memqos.quantity import is_hugepages
 
 
 NULL_AMOUNT_HINT = (
-    "an amount without a value (null) is read as 0, although client-side apply "
-    "would drop it; set a value or remove the key"
+    "a null quantity is read as 0, but client-side apply drops it; set a value or remove the key"
 )
 #: The API server rounds every amount up to a thousandth, which is this many 10^-9 units.
 _MILLI = 10**6

@@ -189,7 +189,7 @@ def _decide(allocation: Allocation, requests: Mapping[str, int], policy: str) ->
     else:
         message = (
             "Enough memory is free, but not within one NUMA group. "
-            "kubelet cannot regroup NUMA nodes that already hold an assignment."
+            "kubelet cannot regroup NUMA nodes while containers are pinned to them."
         )
     candidate_ids = {
         node.id for nodes in large_enough if len(nodes) == preferred_width for node in nodes

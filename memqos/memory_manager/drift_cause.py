@@ -41,7 +41,7 @@ def explain_drift(drifts: Sequence[NodeDrift], image: KernelImage | None) -> str
     moved_bytes = sum(abs(drift.drift_bytes) for drift in drifts) // 2
     largest_bytes = max((abs(drift.drift_bytes) for drift in drifts), default=0)
     if not largest_bytes:
-        return "no NUMA node changed its size; only the recorded accounting differs"
+        return "no NUMA node changed its size; only the free and reserved amounts differ"
     if largest_bytes <= BOOT_NOISE_BYTES:
         return f"a drift of {format_bytes(largest_bytes)} is normal variation between boots"
     if is_crash_kernel_loss(drifts, image):

@@ -403,9 +403,8 @@ def _describe_unrelated_log(text: str, messages: Sequence[str]) -> str:
         return f"ends with an unrelated error: {last[1] or last[2]}"
     if rejected := _REJECTED_POD.search(text):
         return (
-            f"shows a running kubelet whose Memory Manager rejects a pod: {rejected[1]}; "
-            "run memqos reserve-memory with the pod's size on that node to list the "
-            "blocking assignments"
+            f"shows a running kubelet whose Memory Manager rejects a pod: {rejected[1]}; to see "
+            "which pods hold the memory, run memqos reserve-memory on that node"
         )
     if any(_STARTED in line for _, line in startup_lines(text)):
         return "shows that the last start succeeded"

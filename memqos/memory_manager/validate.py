@@ -621,7 +621,7 @@ def require_matching_machine(inputs: ValidationInput) -> None:
         result.expected or result.excess or result.reason is Reason.RESERVED_MEMORY_UNKNOWN_NODE
     )
     if depends_on_machine and not result.starts:
-        message = "the checkpoint does not match this machine, where no kubelet has run"
+        message = "the checkpoint does not match this machine, and no kubelet has run here"
         raise MissingInputError(MissingInput.MATCHING_MACHINE, message)
 
 

@@ -44,9 +44,9 @@ def disable_throttling(explanation: str, config: MemoryQOSConfig) -> Advice:
     side_effects = ["Running containers keep their memory.high until they restart."]
     if "featureGates" in fields:
         side_effects.append(
-            f"kubelet 1.{config.minor_version} can only disable all of Memory QoS, so "
-            "protection ends too. System and kubelet reservations lose their protection and keep "
-            "only their limit (reserved-limited)."
+            f"kubelet 1.{config.minor_version} cannot disable throttling alone, so protection "
+            "ends too. The reserved cgroups lose memory.min but keep memory.max "
+            "(reserved-limited)."
         )
     return configure(explanation, *side_effects, **fields)
 

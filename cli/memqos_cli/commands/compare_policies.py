@@ -27,7 +27,7 @@ from memqos_cli.output.terminal import note, write
 
 
 _NO_CONFIG = "no kubelet configuration: kubelet's defaults are assumed"
-_USAGE_ASSUMED = "assuming each container uses its limit or request; measure with --root"
+_USAGE_ASSUMED = "assuming each container uses its limit or request; pass --root for actual usage"
 
 
 @click.command(cls=GroupedCommand)

@@ -104,7 +104,7 @@ _NO_PODS = (
     "--diff-version",
     type=KubeletVersion(),
     metavar="1.NN",
-    help="Show the changes under this kubelet version.",
+    help="Preview an upgrade or downgrade to this kubelet version.",
 )
 @fail_on_option(PLAN_CODES)
 @suppression_options

@@ -66,8 +66,7 @@ from memqos_cli.output.terminal import note, write
 @click.option(
     "--sum-children/--no-sum-children",
     default=None,
-    help="Sum each class's child cgroups instead of reading the parent.  [default: only for a "
-    "slice that contains the container runtime]",
+    help="Calculate each QoS class's pressure from its child cgroups.  [default: detected]",
 )
 @click.option("--follow-kills", is_flag=True, help="Remove each victim from later samples.")
 @timed_guard_options

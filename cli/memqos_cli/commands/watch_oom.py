@@ -238,7 +238,7 @@ def command(
     if protect_self is None:
         protect_self = kill
     if protect_self and (problem := lock_memory()):
-        note(f"cannot protect memqos from reclaim: {problem}; raise the memlock limit")
+        note(f"cannot lock memqos in memory: {problem}; raise the memlock limit")
     outputs.start_ns = clock.now_ns()  # startup time is not a missed tick
     context.call_on_close(partial(notify, "STOPPING=1"))
     reloads = [partial(reload_config, watcher, policy)]

@@ -86,7 +86,7 @@ def write_nonblocking(stream: TextIO, line: str) -> None:
     poll = select.poll()
     poll.register(descriptor, select.POLLOUT)
     if not poll.poll(0):
-        raise BlockingIOError(errno.EAGAIN, "the reader is not consuming the output")
+        raise BlockingIOError(errno.EAGAIN, "the output pipe is full")
     data = line.encode("utf-8", "replace")
     if len(data) > select.PIPE_BUF:
         data = data[: select.PIPE_BUF - 1] + b"\n"

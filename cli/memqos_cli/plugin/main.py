@@ -87,7 +87,7 @@ def _dispatch(words: list[str], name: str) -> int:
     if command not in COMMAND_INPUTS:
         if _acts_on_this_machine(command, options) and not wants_help:
             raise click.UsageError(
-                f"{command} would act on this machine; run 'memqos {command}' on the node"
+                f"{command} cannot run through kubectl; run 'memqos {command}' on the node"
             )
         return invoke(cli, words, name)
     if wants_help:

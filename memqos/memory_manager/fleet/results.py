@@ -321,7 +321,9 @@ def _parse_skipped(checks: object) -> Iterator[SkippedCheck]:
         try:
             yield _skipped_check(mapping(item, path))
         except (KeyError, ValueError):
-            raise InputError("expected a check name and a known input", path=path) from None
+            raise InputError(
+                "invalid skipped check; save the result again with this memqos version", path=path
+            ) from None
 
 
 def _skipped_check(fields: Mapping[str, object]) -> SkippedCheck:

@@ -308,7 +308,7 @@ class Forecast:
                 "invalidate the checkpoint"
             )
         if not self.placements:
-            return f"with or without a reboot, {self.decision.message}"
+            return f"even without a reboot, {self.decision.message}"
         assumption = self.decision.assumption
         return f"{self._summary()}. {assumption.message}" if assumption else self._summary()
 

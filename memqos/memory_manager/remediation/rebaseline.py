@@ -118,8 +118,8 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     )
     if verification.reason is not Reason.EQUAL or verification.order_dependent:
         return refuse(
-            "pinned pods use overlapping NUMA groups, and kubelet applies them in random "
-            "order, so no checkpoint guarantees a start"
+            "pinned pods use overlapping NUMA groups, and kubelet applies them in random order, "
+            "so startup could still fail after a re-baseline"
         )
     text = _ENCODERS[original.format](evolve(original.content, machine_state=state)).encode()
     changes = _changes(loaded.content.machine_state or {}, state)

@@ -263,8 +263,8 @@ def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit
     matches = [audit for audit in better if count_mismatches(audit.findings) == fewest]
     versions = " or ".join(f"1.{audit.config.minor_version}" for audit in matches)
     note = (
-        f"the kubelet version is unknown; values that would be errors in "
-        f"1.{assumed.config.minor_version} match {versions}"
+        f"the kubelet version is unknown; the cgroup values match {versions}, "
+        f"but not 1.{assumed.config.minor_version}"
     )
     audit = matches[0]
     warnings = possibly_stale(assumed.findings, audit.findings, versions, assumed.protected)
@@ -315,8 +315,8 @@ def _audit(
         notes.append("the kubelet configuration still enables Memory QoS; previewing a rollback")
     elif rollback and not has_config:
         notes.append(
-            "assuming that the MemoryQoS gate is off; with the gate on, a resize clears "
-            "different values"
+            "assuming that the MemoryQoS gate is off, which affects the values that a resize "
+            "clears"
         )
     plan = validate_and_calculate(
         _turned_off(config) if is_preview else config, node, node_pods, driver, is_running=True
@@ -470,14 +470,14 @@ def _pod_notes(
     if len(listed) < len(pods):
         yield f"skipped {counted(len(pods) - len(listed), 'object')} without a pod UID"
     if listed and not node_pods and node.name is None:
-        yield "none of the listed pods has a cgroup here; specify the node to select its pods"
+        yield "none of the listed pods has a cgroup here; pass the pods of this node"
     elif len(node_pods) < len(listed):
         yield f"skipped {counted(len(listed) - len(node_pods), 'pod')} on other nodes"
     present = {identity.uid for identity in identities.values() if identity.uid}
     if unlisted := present - {pod.uid for pod in node_pods}:
         yield (
-            f"skipped the expected values of {counted(len(unlisted), 'pod')} missing from the pod "
-            "list, and the node's protection totals"
+            f"skipped {counted(len(unlisted), 'pod')} missing from the pod list, so the node's "
+            "protection totals were not checked"
         )
     kubelets = sum(identity.role == KUBEPODS for identity in identities.values())
     if kubelets > 1:

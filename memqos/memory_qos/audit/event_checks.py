@@ -232,7 +232,7 @@ def _is_negligible(delta: EventDelta) -> bool:
 def _check_reset(cgroup: _Cgroup) -> Iterator[Finding]:
     if cgroup.delta.state is CgroupState.RESET:
         message = "The cgroup was recreated during the window."
-        advice = no_action("Its counts cover only the time since then.")
+        advice = no_action("Only the events since it was recreated are counted.")
         yield cgroup.finding(FindingCode.COUNTER_RESET, message, "reset", advice)
 
 
@@ -323,7 +323,7 @@ def _check_removed(cgroup: _Cgroup, children: Sequence[EventDelta]) -> Iterator[
             "A child cgroup that no longer exists was throttled at memory.high "
             f"{counted(throttles, 'time')}. {_describe_stall(delta)}"
         )
-        advice = _measure(cgroup, "Check whether its replacement is throttled too.")
+        advice = _measure(cgroup, "Check whether the restarted container is also throttled.")
         if _is_negligible(delta):
             advice = no_action("The stalls were negligible.")
         yield cgroup.finding(
@@ -355,7 +355,7 @@ def _check_low(cgroup: _Cgroup) -> Iterator[Finding]:
         Step(command=copy),
         side_effects=[
             cgroup.expiry_note,
-            "The kernel OOM-kills instead of reclaiming below memory.min.",
+            "Memory below memory.min is never reclaimed, so OOM kills become more likely.",
         ],
     )
     message = f"Memory protected by memory.low was reclaimed {counted(count, 'time')}."

@@ -117,7 +117,8 @@ def _check_total(node: AuditedNode) -> Iterator[Finding]:
             message=f"memory.min of the top-level cgroups totals {format_bytes(total)}, but the "
             f"node has only {format_bytes(capacity)}.",
             advice=workaround(
-                "Lower the largest memory.min for now. Then reduce the reservations or move pods.",
+                "Temporarily lower the largest memory.min. Then reduce the reservations or move "
+                "pods.",
                 write_file(node.file(largest.path, "memory.min"), reduced),
             ),
         )

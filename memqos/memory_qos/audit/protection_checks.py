@@ -270,7 +270,7 @@ def _check_leak(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Finding]:
             file="memory.min",
             expected=str(protection.claimed_min),
             actual=str(effective),
-            message=f"memory_recursiveprot gives this cgroup {format_bytes(effective)} of hard "
-            "protection that its siblings do not use.",
+            message=f"The cgroup inherits {format_bytes(effective)} of its parent's unused "
+            "memory.min (memory_recursiveprot).",
             advice=no_action("The kernel shares unused protection with sibling cgroups."),
         )

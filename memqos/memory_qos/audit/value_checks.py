@@ -139,14 +139,14 @@ def _correct_value(cgroup: AuditedCgroup, file: str, expected: str, node: Audite
     if file in _LIMITS and not _is_safe_limit(cgroup, file, parse_size(expected)):
         return _recreate(cgroup, node)
     if cgroup.kind == "container":
-        lasting_fix = "To have kubelet apply it, restart the container."
+        lasting_fix = "Restart the container to apply the value."
         if runtime == "cri-o":
             lasting_fix += " CRI-O before March 2026 does not apply it on a resize."
     elif cgroup.kind == "pod":
-        lasting_fix = "To have kubelet apply it, recreate the pod."
+        lasting_fix = "Recreate the pod to apply the value."
     else:
         lasting_fix = (
-            "If it reverts, check the kubelet log, and look for another program that writes it."
+            "If the value changes again, check the kubelet log and other cgroup managers."
         )
     return workaround(
         f"Write the value directly. {lasting_fix}",
@@ -162,7 +162,7 @@ def _is_safe_limit(cgroup: AuditedCgroup, file: str, limit: int) -> bool:
 def _recreate(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
     reason = "Writing the value now could throttle or kill running processes."
     if cgroup.pod is None:
-        explanation = f"Restart kubelet on an empty node. {reason}"
+        explanation = f"Drain the node and restart kubelet. {reason}"
         return while_drained(explanation, node.plan.node.name, Step("Restart kubelet."))
     pod = node.pods[cgroup.pod]
     return fix(
@@ -188,7 +188,9 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
             code=FindingCode.UNEXPECTED,
             severity=Severity.WARNING,
             message=f"{file} is {size}, but kubelet sets no value here.",
-            advice=workaround("Reset the value. If it returns, find what writes it.", reset),
+            advice=workaround(
+                "Reset the value. If it reappears, find the program that sets it.", reset
+            ),
         )
     is_written = file in (cgroup.desired or {})
     event = update_event(

@@ -82,8 +82,8 @@ def possibly_stale(
         yield evolve(
             finding,
             severity=Severity.WARNING,
-            message=f"{counted(len(stale), 'value')} ({files}) would be left over from a rollback "
-            f"in kubelet 1.{DEFAULT_KUBELET}, but correct in {versions}.",
+            message=f"{counted(len(stale), 'value')} ({files}) may be left over from a rollback. "
+            f"This is normal in kubelet {versions}, but not in 1.{DEFAULT_KUBELET}.",
             advice=fix("Audit again with the node's kubelet version before resetting any value."),
             cleared_by=None,
             cause=("kubelet", "version"),

@@ -275,8 +275,9 @@ def _check_reserved_cgroup(plan: Plan, cgroup: PlannedCgroup) -> Iterator[Findin
     yield _finding(
         FindingCode.RESERVED_PROTECTED,
         Severity.WARNING,
-        f"{cgroup.path} gets memory.min={limit}, equal to its memory.max, whenever the MemoryQoS "
-        "gate is on (the default since 1.37). Turning the gate off does not reset the value.",
+        f"{cgroup.path} gets memory.min={limit}, equal to its memory.max. This happens whenever "
+        "the MemoryQoS gate is on (the default since 1.37). Turning the gate off does not reset "
+        "the value.",
         advice,
     )
     if "/" in cgroup.path:

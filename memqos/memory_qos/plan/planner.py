@@ -139,7 +139,10 @@ def _preview_fix(finding: Finding, plan: Plan, pods: Sequence[Pod], *, colocated
     codes = sorted({item.code for item in fixed.findings if item.message not in known})
     if not codes:
         return finding
-    effects = (*finding.advice.side_effects, f"The fix reveals new findings: {', '.join(codes)}.")
+    effects = (
+        *finding.advice.side_effects,
+        f"After this fix, the plan also reports: {', '.join(codes)}.",
+    )
     return evolve(finding, advice=evolve(finding.advice, side_effects=effects))
 
 

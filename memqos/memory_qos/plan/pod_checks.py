@@ -237,13 +237,13 @@ def _check_throttling(
             else FindingCode.BESTEFFORT_THROTTLED,
             message=f"The container has no limit and is throttled at {format_bytes(high)}, "
             f"{plan.config.factor:.0%} of node allocatable memory.",
-            advice=no_action("The container is not throttled below that usage."),
+            advice=no_action("Throttling starts only at that usage."),
         )
     request = to_bytes(container.requests.memory)
     if _NEAR_LIMIT * limit <= request < limit:
         effect = "kubelet sets no memory.high"
         if high:
-            effect = f"throttling starts only {format_bytes(limit - high)} below it"
+            effect = f"throttling starts only {format_bytes(limit - high)} below the limit"
         sizes = {memory_field(container.name): int(limit * _ADVISED_RATIO)}
         yield info(
             code=FindingCode.REQUEST_NEAR_LIMIT,

@@ -88,7 +88,7 @@ def container_swap_findings(
     elif container.requests.memory == container.limits.memory:
         reason = "its memory request equals its limit"
     else:
-        reason = "its requests and limits yield a swap limit of 0 on this node"
+        reason = "its calculated swap limit is 0 on this node"
     yield Finding(
         code=FindingCode.NO_SWAP,
         severity=Severity.INFO,

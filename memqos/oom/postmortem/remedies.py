@@ -21,8 +21,8 @@ def kubectl_pod(verb: str, pod: str) -> tuple[str, ...]:
 
 
 KERNEL_MEMORY = fix(
-    "Find the slab cache that grows, then fix the workload or update the kernel or driver that "
-    "fills it. More memory only delays the next kill.",
+    "Find the growing slab cache. Then fix the workload, or update the kernel or driver. Adding "
+    "memory only delays the next kill.",
     run("", "slabtop", "--once", "--sort=c", needs_root=True),
 )
 PAGE_TABLES = fix("Run fewer processes that map the same large region, or back it with hugepages.")

@@ -48,7 +48,7 @@ def diagnose_userspace_kill(incident: Incident) -> Diagnosis:
         return evolve(_talos(incident), notes=_TALOS_NOTES)
     return Diagnosis(
         code=DiagnosisCode.HANDLER,
-        evidence=f"The thresholds of {event.killer} were reached before the kernel had to act.",
+        evidence=f"The thresholds of {event.killer} were reached before a kernel OOM kill.",
         advice=_HANDLER_ADVICE[event.killer],
     )
 

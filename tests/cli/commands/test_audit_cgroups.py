@@ -556,8 +556,7 @@ def test_empty_node_expects_pods_only_if_it_is_named(named: bool, tmp_path: Path
     assert result.err.splitlines()[0] == (
         "memqos: skipped 2 pods on other nodes"
         if named
-        else "memqos: none of the listed pods has a cgroup here; "
-        "specify the node to select its pods"
+        else "memqos: none of the listed pods has a cgroup here; pass the pods of this node"
     )
 
 

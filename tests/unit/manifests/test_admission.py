@@ -79,7 +79,7 @@ def test_null_amount_is_zero_and_reported(owner: str) -> None:
     pod_spec = spec({}, **{owner: {**GUARANTEED, "requests": {"cpu": None}}})
     manifests = parse_manifests({"kind": "Pod", "metadata": {"name": "p"}, "spec": pod_spec})
     assert qos_class(manifests.pods[0]) == "Burstable"
-    assert "without a value" in manifests.notes[0]
+    assert "null quantity" in manifests.notes[0]
 
 
 @pytest.mark.parametrize(

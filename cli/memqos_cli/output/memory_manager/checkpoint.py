@@ -257,7 +257,7 @@ def _checkpoint_summary(validation: ValidationInput, result: ValidationResult) -
     if validation.loaded is None:
         return "There is no checkpoint to compare."
     if result.verdict is Verdict.EXACT and result.reason is not Reason.EQUAL:
-        return "The checkpoint has no state to compare, which counts as an exact match."
+        return "The checkpoint has no machine state to compare, so the verdict is exact."
     count = validation.loaded.assignments
     assignments = "" if count is None else f" ({counted(count, 'memory assignment')})"
     return f"The checkpoint{assignments} {_OUTCOMES[result.verdict]}."

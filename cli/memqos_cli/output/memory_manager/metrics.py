@@ -40,7 +40,7 @@ def validation_metrics(
     gauges += [
         gauge(
             "memqos_numa_node_memory_drift_bytes",
-            "Current minus recorded memory of a NUMA node, regardless of the verdict.",
+            "Change in a NUMA node's memory since the checkpoint was written.",
             tuple(({"numa_node": str(drift.numa_node)}, drift.drift_bytes) for drift in drifts),
         ),
         gauge(
@@ -55,7 +55,7 @@ def validation_metrics(
         ),
         gauge(
             "memqos_checkpoint_skipped_check",
-            "1 for each startup check that was skipped, with the input that it needs.",
+            "Skipped startup checks, labeled with the missing input. Always 1.",
             tuple(({"check": item.check, "needs": item.needs}, 1) for item in skipped),
         ),
         gauge(
@@ -82,7 +82,7 @@ def _verdict_gauges(decision: ValidationResult) -> list[Metric]:
     return [
         gauge(
             "kubelet_memory_manager_drift_tolerance_bytes",
-            "Tolerated drift of a NUMA node's memory; 0 is exact comparison.",
+            "Maximum tolerated drift per NUMA node. 0 requires an exact match.",
             () if tolerance is None else (({}, tolerance.bytes),),
         ),
         gauge(

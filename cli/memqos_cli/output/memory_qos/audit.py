@@ -96,7 +96,7 @@ def rollback_text(audit: Audit, tree: CgroupTree, view: FindingsView) -> str:
         )
         fix = labeled(
             "Fix",
-            "See the CLEARED BY column. For commands that clear the values, pass -v.",
+            "Clear the values as shown under CLEARED BY. Pass -v for the commands.",
             width=0,
         )
     summary = (

@@ -22,7 +22,7 @@ def audit_metrics(audit: Audit, tree: CgroupTree) -> str:
     metrics = [
         gauge(
             "memqos_cgroup_findings",
-            "Problems in the last audit, by finding code. Includes symptoms of other findings.",
+            "Findings in the last audit, by code. One problem can have several codes.",
             [
                 ({"code": code, "severity": severity}, count)
                 for (code, severity), count in sorted(counts.items())

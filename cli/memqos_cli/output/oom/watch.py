@@ -72,7 +72,7 @@ class Counters:
                 ),
                 counter(
                     "memqos_oom_missed_ticks_total",
-                    "Ticks that were missed because a cycle was late.",
+                    "Samples that were skipped because a cycle took too long.",
                     (({}, self._missed_ticks),),
                 ),
             )

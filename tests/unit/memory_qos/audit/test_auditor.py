@@ -366,7 +366,7 @@ def test_values_of_either_an_older_version_or_a_rollback_are_one_warning() -> No
     audit = audit_cgroups(tree({"/kubepods": protected, "/kubepods/poda": protected}), ON)
 
     assert summarize(audit) == [POSSIBLE_ROLLBACK]
-    assert "rollback in kubelet 1.37" in audit.findings[0].message
+    assert "1.34 or 1.35, but not in 1.37" in audit.findings[0].message
     assert audit.findings[0].advice.commands == ()
     assert audit.version_assumed
     assert "match 1.34 or 1.35" in audit.notes[0]

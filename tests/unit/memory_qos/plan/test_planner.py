@@ -655,7 +655,7 @@ def test_finding_names_its_container_and_sizes() -> None:
     assert finding.subject == "Pod/default/p/c0"
     # 100Mi - (95Mi + 0.9 * 5Mi), page-aligned
     assert "The request is 95% of the limit" in finding.message
-    assert "throttling starts only 512Ki below it" in finding.message
+    assert "throttling starts only 512Ki below the limit" in finding.message
     # a gap of less than a page has no memory.high at all
     near = findings(FACTOR, pod(resources("1048570", "1Mi")))["request-near-limit"]
     assert "sets no memory.high" in near.message
