@@ -36,7 +36,8 @@ class CgroupFiles:
 
     Attributes:
         path: The absolute path within the cgroup mount.
-        inode: Identifies a recreated cgroup with the same path; 0 if unknown, as in a snapshot.
+        inode: The inode number, which changes if the cgroup is recreated at the same path. It is 0
+            if unknown, as in a snapshot.
         files: The content of each file, by name.
     """
 
@@ -192,7 +193,7 @@ def parse_flat(text: str) -> Mapping[str, int]:
 
 @frozen
 class PressureLine:
-    """One line of a PSI file: average stall percentages, and the total in microseconds."""
+    """One line of a PSI file: average stall percentages, and total stall time in microseconds."""
 
     avg10: float
     avg60: float
@@ -235,7 +236,10 @@ _PRESSURE = r"([a-z]+)((?: [a-z0-9_]+=[0-9.]{1,20})+)"
 
 
 def has_mglru(text: str) -> bool | None:
-    """Parse the `MGLRU` file. Return whether the feature is enabled, or None if malformed."""
+    """Return whether the multi-generational LRU is enabled, given the text of the `MGLRU` file.
+
+    Return None if the text is malformed.
+    """
     match = re.fullmatch(r"0x([0-9a-f]{1,8})\s*", text)
     return None if match is None else bool(parse_int(match[1], 16) & 1)
 
@@ -254,8 +258,8 @@ def parse_listing(text: str) -> dict[str, str]:
     """Parse the output of ``grep -r . /sys/fs/cgroup``, or of ``tail -n +1`` on cgroup files.
 
     Returns:
-        The content of each file by its path within the mount. An additional empty file marks the
-        cgroup version.
+        The content of each file, keyed by its path within the mount. An extra empty entry marks
+        the cgroup version: ``memory/cgroup.procs`` for v1, or ``cgroup.controllers`` for v2.
     """
     files: dict[str, list[str]] = defaultdict(list)
     prefix = ""
@@ -269,7 +273,7 @@ def parse_listing(text: str) -> dict[str, str]:
 
 
 def table_to_listing(text: str) -> str:
-    """Convert the output of ``talosctl cgroups --preset memory`` to the format of grep.
+    """Convert the output of ``talosctl cgroups --preset memory`` to ``PATH:VALUE`` lines.
 
     The table has rounded sizes, and pod names instead of UIDs. A slash in a name becomes ``_``.
     """

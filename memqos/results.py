@@ -1,4 +1,4 @@
-"""Records that every subsystem's results share: advice and skipped checks.
+"""Advice and skipped checks: the result types that all subsystems share.
 
 Commands are argument lists. They are quoted only when printed, so a name that a pod controls can
 never become shell syntax.
@@ -75,7 +75,7 @@ class Edit:
         target: `KUBELET_CONFIGURATION`, `KERNEL_COMMAND_LINE`, `NODE`, or a workload.
         fields: The new value of each field; None removes the field. In a workload, a field is a
             path such as ``containers[NAME].resources.requests.memory``.
-        as_flags: Whether the target has kubelet's flags instead of configuration fields.
+        as_flags: Whether to write `fields` as kubelet flags instead of configuration fields.
     """
 
     target: str

@@ -32,13 +32,16 @@ class NodeCollectors:
     """The metric collectors for one node. Each returns the Prometheus text format.
 
     Attributes:
-        options: The values of `checkpoint_options`.
+        options: The command-line values that `checkpoint_options` defines, by parameter name.
     """
 
     options: dict[str, Any]
 
     def version(self, node_name: str) -> str:
-        """Update the kubelet version, which can change without restarting this pod."""
+        """Read the kubelet version from the Node object, for the other collectors to use.
+
+        kubelet can be upgraded while this pod keeps running. This collector returns no metrics.
+        """
         node = parse_node(in_cluster_client().get_node(node_name, _API_TIMEOUT_SECONDS))
         if node.minor_version is None:
             raise InputError("the Node object does not report a kubelet version", source=node_name)
@@ -97,7 +100,7 @@ class MetricsCache:
     Attributes:
         collectors: The collectors by name, in the order in which they run.
         now_ns: A monotonic clock.
-        max_age_ns: Output older than this counts as failed, because its collector hangs.
+        max_age_ns: If a collector's metrics are older than this, it is reported as failed.
     """
 
     collectors: Mapping[str, Callable[[], str]]

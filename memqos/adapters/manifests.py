@@ -102,7 +102,11 @@ def _read_directory(directory: str, reader: ManifestReader) -> Iterator[None]:
 
 
 def _read_discovered_file(path: str, reader: ManifestReader) -> Iterator[None]:
-    """Read a file from a directory scan. Skip non-manifests, but reject invalid manifests."""
+    """Read a file that was found by searching a directory.
+
+    An invalid manifest is an error. Content that is not a manifest is skipped, unless the reader
+    is strict.
+    """
     with _open_stream(path) as stream:
         content = _read_all(stream)
     has_manifests = False

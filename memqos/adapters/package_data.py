@@ -1,4 +1,4 @@
-"""Read the code explanations and JSON Schemas that ship with the package."""
+"""Read the packaged JSON Schemas and the explanations of verdict, reason and finding codes."""
 
 from __future__ import annotations
 
@@ -40,7 +40,11 @@ class CodeText:
 
 
 def code_texts() -> tuple[CodeText, ...]:
-    """Return the explanations of all codes, by family. A code can be in several families."""
+    """Return the explanations of all codes, grouped by family.
+
+    A family is the group of codes in one file of ``memqos/codes``. A code can be in several
+    families.
+    """
     pages = sorted(files("memqos").joinpath("codes").iterdir(), key=lambda page: page.name)
     return tuple(
         text

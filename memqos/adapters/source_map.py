@@ -32,7 +32,7 @@ class SourceMap:
     Attributes:
         workloads: The workloads by ``Kind/namespace/name``, parsed with line numbers.
         config: The text of each kubelet configuration file, in merge order.
-        config_by_code: The files of a different configuration, for findings with these codes.
+        config_by_code: Configuration files to search instead of `config`, keyed by finding code.
         root: The directory that the paths in Helm and kustomize output are relative to.
     """
 
@@ -54,7 +54,10 @@ class SourceMap:
         return self.locate_pod(finding.pod, finding.container or (edited[1] if edited else None))
 
     def locate_pod(self, pod: str | None, container: str | None = None) -> Location | None:
-        """Return where a pod or container is defined. If `pod` is None, locate the config."""
+        """Return the file and line that define a pod or container.
+
+        If `pod` is None, return line 1 of the first kubelet configuration file.
+        """
         if pod is None:
             return Location(next(iter(self.config)), 1) if self.config else None
         workload = self.workloads.get(pod)
@@ -103,7 +106,11 @@ class SourceMap:
         )
 
     def _resolve(self, name: str) -> str:
-        """Find a source file under the root, also trying its path without the Helm chart name."""
+        """Return the path of a source file under `root`.
+
+        If the file does not exist, try again without the first directory in `name`. In Helm
+        output, that directory is the chart's name.
+        """
         candidates = [os.path.normpath(os.path.join(self.root, name))]
         candidates.append(os.path.normpath(os.path.join(self.root, name.partition("/")[2])))
         return next((path for path in candidates if os.path.isfile(path)), candidates[0])
@@ -121,7 +128,11 @@ def _sets_resources(workload: Workload, container: str | None) -> bool:
 
 
 def _locate_in_config(texts: Mapping[str, str], message: str) -> Location:
-    """Find the line that takes effect for a field named in the message. Default to line 1."""
+    """Find the configuration line that sets a field named in `message`.
+
+    If several lines set the field, return the one that takes precedence. If no line does, return
+    line 1 of the first file.
+    """
     keys = re.findall(r"\b[A-Z]?[a-z]+[A-Z]\w*", message)
     for key in sorted(keys, key=lambda key: key == "featureGates"):  # the least specific goes last
         if location := find_last_flag(key, texts) or find_last_key(key, texts):

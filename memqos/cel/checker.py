@@ -308,7 +308,10 @@ class Checker:
 
 
 def _is_supported(name: str, args: list[Type]) -> bool:
-    """Return whether celpy evaluates a call like cel-go. They differ for most dyn arguments."""
+    """Return whether celpy and cel-go give the same result for a call.
+
+    The two libraries differ for most calls with a dynamically typed (``dyn``) argument.
+    """
     if name == "_?_:_" and args[0] == BOOL:
         args = args[1:]
     if DYN in args:

@@ -48,7 +48,7 @@ class CompileError(MemqosError):
 
 
 class UnsupportedError(CompileError):
-    """The expression uses a construct for which memqos cannot guarantee Talos' result."""
+    """The expression uses a construct that memqos may not evaluate the same way as Talos."""
 
     def __init__(self, construct: str, offset: int, hint: str = "") -> None:
         super().__init__(

@@ -31,7 +31,10 @@ class TalosEvaluator(Evaluator):
         return FUNCTIONS["_&&_"](left, self.visit(tree.children[1])) if left else left
 
     def mapinits(self, tree: Node) -> Any:
-        """Build a map. Propagate entry errors, and keep the last value of a duplicate key."""
+        """Evaluate the entries of a map literal, and return the map.
+
+        If an entry fails to evaluate, return its error. If a key repeats, its last value is used.
+        """
         items: Any = self.exprlist(tree)
         if isinstance(items, CELEvalError):
             return items
@@ -53,7 +56,10 @@ class TalosEvaluator(Evaluator):
         return value if isinstance(value, CELEvalError) else BoolType(str(field) in value)
 
     def method_eval(self, target: Any, name: Any, args: Any = None) -> Any:
-        """Call a method. ``or`` and ``orValue`` ignore their argument if a value is present."""
+        """Call a method on `target`.
+
+        ``or`` and ``orValue`` ignore their argument if `target` is an optional that holds a value.
+        """
         is_unused = name in ("or", "orValue") and target
         return super().method_eval(target, name, [None] if is_unused else args)
 

@@ -94,7 +94,10 @@ def has_known_field(type_name: str, body: Mapping[str, object]) -> bool:
 
 
 def require_known(type_name: str, body: Mapping[str, object], path: str = "$") -> None:
-    """Raise InputError if an object has fields, but none that belongs to the expected type."""
+    """Raise InputError if none of an object's fields belongs to the expected type.
+
+    ``apiVersion`` and ``kind`` are ignored. An object with no other fields is accepted.
+    """
     names = [field for field in body if field not in ("apiVersion", "kind")]
     if names and not has_known_field(type_name, body):
         example = f"; found {names[0]!r}" if is_field_name(names[0]) else ""

@@ -186,7 +186,10 @@ class _HelmSources:
         self._partial_line = partial_line[:_MAX_PATH_LENGTH]
 
     def pop_before(self, line: int) -> str | None:
-        """Return the file named by the last comment before a line, and discard those comments."""
+        """Return the file named by the last ``# Source:`` comment before `line`, or None.
+
+        All comments before that line are then discarded.
+        """
         file = None
         while self._comments and self._comments[0][0] < line:
             _, file = self._comments.popleft()

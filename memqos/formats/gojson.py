@@ -101,7 +101,7 @@ class TypeErrors:
 
         Args:
             value: The JSON object. Null yields nothing.
-            names: The fields of the struct, by folded name.
+            names: The struct's field names, keyed by their lowercase form from `fold`.
             path: The JSON path of the object.
         """
         if isinstance(value, Object):

@@ -100,7 +100,8 @@ class KubeletConfig:
 
     Attributes:
         reserved_system_cpus: A CPU list such as ``0-1,8``; empty if unset.
-        system_reserved: Quantity strings by resource name, like `kube_reserved`.
+        system_reserved: The reserved quantities as strings, keyed by resource name.
+            `kube_reserved` has the same form.
         eviction_hard: Thresholds by signal. None means unset, so kubelet's defaults apply.
         feature_gates: The gates that are set explicitly.
         memory_throttling_factor: None if unset. The default depends on the kubelet version.
@@ -111,7 +112,8 @@ class KubeletConfig:
         swap_behavior: ``memorySwap.swapBehavior``; empty if unset.
         fail_cgroup_v1: None if unset. The default depends on the kubelet version.
         root_dir: The value of kubelet's ``--root-dir`` flag, or None.
-        flag_fields: The fields that flags set, so that editing the file has no effect on them.
+        flag_fields: The fields that are set by command-line flags. Changing these fields in the
+            configuration file has no effect.
         is_flags_only: Whether the source has only flags, and no configuration file.
         notes: Assumptions made and input skipped during parsing.
         is_partial: Whether kubelet may have settings that the input does not show.
@@ -185,7 +187,7 @@ class KubeletConfig:
 
 
 def _attribute(name: str) -> str:
-    """Return the attribute of `KubeletConfig` for a field."""
+    """Return the name of the `KubeletConfig` attribute that holds a KubeletConfiguration field."""
     if name == "memorySwap":
         return "swap_behavior"
     if name == "reservedSystemCPUs":
@@ -342,7 +344,7 @@ def parse_percentage(text: str) -> float:
 
 
 def reservation_bytes(amounts: Mapping[str, str]) -> int:
-    """Return the memory of ``systemReserved`` or ``kubeReserved`` in bytes, 0 for none.
+    """Return the memory in ``systemReserved`` or ``kubeReserved`` in bytes, or 0 if unset.
 
     Raises:
         InputError: The amount is negative or not a quantity.
@@ -356,7 +358,11 @@ def reservation_bytes(amounts: Mapping[str, str]) -> int:
 
 
 def smaller_reservations(config: KubeletConfig, capacity_bytes: int) -> dict[str, dict[str, str]]:
-    """Return the field changes that cap each reservation at one eighth of the capacity."""
+    """Return new values for the fields that reserve more than one eighth of the node's memory.
+
+    ``systemReserved``, ``kubeReserved`` and ``evictionHard`` are checked separately. A memory
+    amount that is too large is lowered to one eighth of `capacity_bytes`.
+    """
     limit = capacity_bytes // 8
     size = str(bytes_quantity(limit))
     changes: dict[str, dict[str, str]] = {}

@@ -1,6 +1,6 @@
 """Extract kubelet settings from the objects of Kubernetes distributions and cluster tools.
 
-Each format keeps its settings at a fixed path. To add one, write an extractor and list it in
+Each format keeps its settings at a fixed path. To add a format, write an extractor and list it in
 `_BY_KIND`, or in `_BY_KEY` if its documents have no ``kind``.
 """
 
@@ -32,7 +32,8 @@ from memqos.kubelet.merge import API_VERSION, KIND, ConfigFragment, merge_fragme
 EKS_NOTE: Final = "EKS sets kubeReserved by instance type; assuming none unless it is specified"
 _NO_THRESHOLD_NOTE: Final = "assuming no eviction threshold for memory, the default of {}"
 _BOTTLEROCKET_NOTE: Final = (
-    "Bottlerocket sets reservedMemory with memory-manager-reserved-memory.NODE and enabled = true"
+    "on Bottlerocket, set reservedMemory in the table memory-manager-reserved-memory.NODE, "
+    "and add enabled = true to that table"
 )
 _MINIKUBE_FIELDS: Final = {
     "evictionHard": {
@@ -210,7 +211,10 @@ def _flags(field: Field) -> ConfigFragment:
 
 
 def _node_pool(tool: str, *pools: ConfigFragment) -> ConfigFragment:
-    """Return the configuration that a tool's node pools share, marked as partial."""
+    """Return the kubelet configuration that all node pools share.
+
+    The result is marked as partial, because kubelet may have settings that the input omits.
+    """
     pool = require_one_pool(pools)
     note = f"assuming kubelet's defaults for fields that the {tool} does not set"
     return evolve(pool, fields=pool.fields or {}, notes=(*pool.notes, note), is_partial=True)

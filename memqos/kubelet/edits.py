@@ -21,12 +21,12 @@ _RANCHER_LOG_LINE = r"(?<!\S)(k3s|rke2)\[[0-9]+\]: |\"kubelet exited: "
 def locate_edits(
     fields: Mapping[str, object], config: ConfigFragment | None, source: str
 ) -> list[Edit]:
-    """Split changes between the configuration file and the flags that override it.
+    """Return the edits that set `fields`, each in the file or flag where it takes effect.
 
     Args:
         fields: The KubeletConfiguration fields to set.
         config: The current configuration, or None if it is unknown.
-        source: The name of the file for fields that are not set yet.
+        source: The name of the file to edit when no file or flag sets a field yet.
     """
     if config is not None and config.fields is None:
         flag_fields = [name for name in fields if flag_name(name)]
@@ -43,14 +43,21 @@ def locate_edits(
 
 
 def fields_to_set_as_flags(config: KubeletConfig | None) -> frozenset[str]:
-    """Return the fields to change with flags, because a flag sets them or there is no file."""
+    """Return the fields that must be changed with kubelet's flags.
+
+    These are the fields that a flag already sets. If there is no configuration file, the result
+    has every field for which a flag exists.
+    """
     if config is None:
         return frozenset()
     return frozenset(filter(flag_name, FIELDS)) if config.is_flags_only else config.flag_fields
 
 
 def _targets(name: str, value: object, config: ConfigFragment) -> list[str]:
-    """List the places that set a field now, and must change for `value` to take effect."""
+    """List the files or flags that must be edited to change the field `name` to `value`.
+
+    The list is empty if no file or flag is known to set the field.
+    """
     files = [file for file, names in config.fields_by_file.items() if name in names]
     if name in config.flags:
         # A flag replaces its field, except that feature gates are merged.
@@ -60,7 +67,7 @@ def _targets(name: str, value: object, config: ConfigFragment) -> list[str]:
 
 
 def redirect_to_flags(advice: Advice, flag_fields: Collection[str]) -> Advice:
-    """Rewrite the configuration edits of `advice` so that `flag_fields` are changed as flags."""
+    """Rewrite `advice` to change `flag_fields` in kubelet's flags instead of its config file."""
     steps = []
     for step in advice.steps:
         if step.edit is None or step.edit.target != KUBELET_CONFIGURATION:
@@ -81,7 +88,10 @@ def _split(
 
 
 def config_source_in_log(log: str) -> str | None:
-    """Return where kubelet's flags are set if the log is from k3s or RKE2, otherwise None."""
+    """Return the setting and file in which k3s or RKE2 keeps kubelet's flags.
+
+    Return None if the log is not from k3s or RKE2.
+    """
     match = re.search(_RANCHER_LOG_LINE, log)
     if match is None:
         return None

@@ -39,7 +39,8 @@ def resolve_gates(
 ) -> FeatureGates:
     """Apply ``featureGates`` to the defaults of a kubelet version.
 
-    An unlisted version uses the nearest table, and accepts any gate that could exist in it.
+    A version that is not in `KNOWN_GATES` uses the gates of the nearest known version. An unknown
+    gate is then accepted if the requested version could have it.
     With `kep_6232`, the kubelet is assumed to have `DRIFT_TOLERANCE_GATE`.
     """
     return _resolve_gates(tuple(configured.items()), minor_version, kep_6232=kep_6232)
@@ -67,7 +68,7 @@ def _resolve_gates(
 
 
 def is_upstream_gate(name: str) -> bool:
-    """Return whether any known Kubernetes release has a gate."""
+    """Return whether the named feature gate exists in any known Kubernetes release."""
     return name in _STAGE_GATES or bool(_versions_with(name))
 
 
@@ -86,7 +87,7 @@ def _gate_error(name: str, minor_version: int, *, value: bool) -> str | None:
 
 
 def _may_exist(name: str, minor_version: int) -> bool:
-    """Return whether an unlisted gate could exist in this kubelet version."""
+    """Return whether this kubelet version could have a gate that `KNOWN_GATES` omits for it."""
     if name == DRIFT_TOLERANCE_GATE:
         return may_have_kep_6232(minor_version)
     if minor_version > _NEWEST:
@@ -160,7 +161,10 @@ def _nearest(name: str) -> str | None:
 
 @cache
 def _gates(minor_version: int) -> Mapping[str, str]:
-    """Return the table entry of each gate. `memqos.kubelet._gate_table` has the notation."""
+    """Return the encoded stage, default and dependencies of each gate, keyed by gate name.
+
+    `memqos.kubelet._gate_table` explains the encoding.
+    """
     table_version = min(max(minor_version, min(KNOWN_GATES)), _NEWEST)
     words = [words for minor, words in KNOWN_GATES.items() if minor <= table_version]
     pairs = (word.split(":") for word in " ".join(words).split())

@@ -208,7 +208,7 @@ def _unquote(word: str) -> str:
 
 
 def split_flags(text: str) -> dict[str, list[str]]:
-    """Return the values of each flag of a process, by name without dashes.
+    """Return the flag values of a process, keyed by flag name without the leading dashes.
 
     The flags inside ``--kubelet-extra-args`` are included. Other arguments are skipped.
 
@@ -224,7 +224,7 @@ def split_flags(text: str) -> dict[str, list[str]]:
 
 
 def group_literal_flags(words: Sequence[str]) -> dict[str, list[str]]:
-    """Return the values of each flag, by name without dashes.
+    """Return the values of each flag, keyed by flag name without the leading dashes.
 
     Raises:
         InputError: A word, such as a shell variable, is neither a flag nor a flag's value.
@@ -274,8 +274,8 @@ def list_flags(value: object) -> dict[str, list[str]]:
     """Return the values of each flag in a cluster tool's list of kubelet arguments.
 
     Args:
-        value: A mapping of names to values, a ``NAME=VALUE`` string, or a list of such strings or
-            of objects with ``name`` and ``value``.
+        value: A mapping of names to values, a ``NAME=VALUE`` string, or a list. Each list item is
+            either a ``NAME=VALUE`` string or an object with ``name`` and ``value``.
     """
     if isinstance(value, dict):
         value = [

@@ -86,7 +86,8 @@ def parse_fragment(data: bytes, source: str) -> ConfigFragment:
         source: Its name, for error messages.
 
     Raises:
-        InputError: The format is not supported, or the file does not determine one configuration.
+        InputError: The format is not supported, or the settings are ambiguous. For example, the
+            file has node pools with different settings.
     """
     try:
         config = _parse(data, source)
@@ -198,7 +199,7 @@ def _combine(configs: Sequence[ConfigFragment]) -> ConfigFragment:
     """Merge a file's KubeletConfiguration with any kubelet flags in the same file."""
     parts = [config for config in configs if config.fields is not None]
     if len(parts) > 1:
-        raise InputError(f"{len(parts)} KubeletConfigurations or node pools; pass only one")
+        raise InputError(f"found {len(parts)} KubeletConfigurations or node pools; pass only one")
     if flag_sets := [config for config in configs if config.fields is None]:
         parts.append(require_one_pool(flag_sets))
     return merge_fragments(parts)
@@ -214,14 +215,19 @@ def _describe(documents: Sequence[Document]) -> str:
     kind = data.get("kind")
     if not fields.is_field_name(kind):
         keys = ", ".join([key for key in data if fields.is_field_name(key)][:4])
-        hint = f" (add kind: {KIND} if it is one)" if has_known_field(KIND, data) else ""
+        hint = (
+            f" (add kind: {KIND} if it configures kubelet)" if has_known_field(KIND, data) else ""
+        )
         return f"an object without a kind ({keys}){hint}"
     if kind == "KubeletConfig":
         return "a KubeletConfig without spec.kubeletConfig"
     if kind == "Status" and "message" in data:
         return f"the input is an API server error: {str(data['message'])[:80]!r}"
     if kind == "PerformanceProfile":
-        return "a PerformanceProfile; pass the generated kubeletconfig/performance-NAME"
+        return (
+            "a PerformanceProfile is not supported; "
+            "pass the generated kubeletconfig/performance-NAME"
+        )
     if kind == KIND:
         return "unexpected plain text between the documents"
     hint = f" (did you mean {KIND}?)" if nearest(str(kind), [KIND], 0.8) else ""

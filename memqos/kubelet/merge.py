@@ -49,7 +49,8 @@ class ConfigFragment:
         defaults: The distribution's defaults for fields that are not set otherwise.
         notes: Assumptions made during parsing.
         referenced_files: Other files that kubelet reads according to this source.
-        node_files: The files on a node that were merged, in order, relative to its root.
+        node_files: The paths of the merged files, in merge order. Each path is relative to the
+            node's root directory.
         fields_by_file: The names of the fields that each merged file sets, in merge order.
         root_dir: The value of ``--root-dir``, or None if it is not set.
         locate: Returns the line of a JSON path such as ``$.evictionHard``.

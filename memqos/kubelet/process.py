@@ -54,7 +54,8 @@ class KubeletProcesses(NamedTuple):
     """The result of looking for kubelet among processes.
 
     Attributes:
-        candidates: Processes that may be kubelet. Each one blocks writing the checkpoint.
+        candidates: Processes that may be kubelet. memqos does not write the Memory Manager
+            checkpoint while any of them is running.
         verified: The candidates that passed every check. Only their arguments can be trusted.
         is_complete: Whether all of the node's processes were visible.
     """

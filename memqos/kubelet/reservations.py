@@ -76,7 +76,9 @@ def repair_reservation(amounts: Mapping[str, str], minor_version: int) -> dict[s
 
 
 def reserved_hugepages(config: KubeletConfig) -> dict[str, int]:
-    """Sum the hugepages in ``systemReserved`` and ``kubeReserved``, in bytes by resource name.
+    """Return the total bytes of hugepages in ``systemReserved`` and ``kubeReserved``.
+
+    The result is keyed by resource name, such as ``hugepages-2Mi``.
 
     Raises:
         InputError: An amount is not a quantity.
@@ -91,7 +93,9 @@ def reserved_hugepages(config: KubeletConfig) -> dict[str, int]:
 def allocatable_reservation(
     config: KubeletConfig, capacity_bytes: int, hugepages: Collection[str] | None
 ) -> Mapping[str, Quantity]:
-    """Sum both reservations and the hard eviction threshold, by resource name.
+    """Add up ``systemReserved``, ``kubeReserved`` and the hard eviction threshold.
+
+    The result covers memory and hugepages, and is keyed by resource name.
 
     `hugepages` has the node's hugepage resource names, or is None if they are unknown.
 

@@ -91,7 +91,7 @@ def parse_environment(text: str, *, strict: bool = False) -> dict[str, str]:
 
     Args:
         text: The environment file.
-        strict: Reject other lines, which systemd skips, and accept ``export``. Use this for a
+        strict: Reject lines that are not assignments, and accept ``export``. Use this for a
             file that could be a shell script.
 
     Raises:
@@ -128,7 +128,7 @@ def _is_drop_in(text: str) -> bool:
 
 
 def _service_settings(text: str) -> tuple[dict[str, list[str]], list[int]]:
-    """Return the values of the relevant settings, and the numbers of invalid lines."""
+    """Return a unit's command and environment settings, and the line numbers of invalid lines."""
     settings: dict[str, list[str]] = {
         "ExecStart": [],
         "Environment": [],

@@ -43,7 +43,7 @@ def parse_text(text: str) -> ConfigFragment | None:
     """Parse one of the text formats, or return None if the text is in none of them.
 
     Raises:
-        InputError: The text is a script, or does not follow the format that it starts in.
+        InputError: The text is a script, or does not match the format of its first line.
     """
     if text.startswith("#!"):
         raise InputError("shell scripts are not supported")
@@ -67,7 +67,11 @@ def _parse_command_line(text: str) -> ConfigFragment:
 
 
 def _parse_arguments(arguments: Sequence[str]) -> ConfigFragment:
-    """Parse bare flags, or the arguments of kubelet or of a program that starts it."""
+    """Parse the kubelet settings in a command line.
+
+    The command can be kubelet itself or a launcher such as k3s. A list of flags without a program
+    name is also accepted.
+    """
     command = list(takewhile(lambda word: not word.startswith("-"), arguments))
     if not command:
         return _parse_kubelet_flags(group_literal_flags(arguments))
@@ -165,7 +169,9 @@ def _parse_variables(variables: Mapping[str, str]) -> ConfigFragment:
             for flag, values in group_literal_flags(split_words(value)).items():
                 # The unit decides the order of the variables.
                 if flags.setdefault(flag, values) != values and flag in FLAGS:
-                    raise InputError(f"several variables set --{flag}, in an unknown order")
+                    raise InputError(
+                        f"several variables set --{flag}; cannot tell which value kubelet uses"
+                    )
                 if flag in FLAGS:
                     memory_variables.add(name)
     if len(memory_variables) > 1:
@@ -193,7 +199,10 @@ def _parse_service_status(text: str) -> ConfigFragment:
 
 
 def _parse_flag_log(text: str) -> ConfigFragment:
-    """Parse the ``FLAG:`` lines that kubelet logs at startup. The last start wins."""
+    """Parse the ``FLAG:`` lines that kubelet logs at startup.
+
+    If kubelet started more than once, use the last logged value of each flag.
+    """
     flags = {name: [value.strip("[]")] for name, value in re.findall(_LOGGED_FLAG, text)}
     if config_paths(flags):
         raise InputError("kubelet logs flag defaults, not the values from its --config file")

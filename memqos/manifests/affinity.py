@@ -1,4 +1,4 @@
-"""Parse required node affinity, and check whether one node can satisfy several pods.
+"""Parse required node affinity, and check whether one node can match several pods' rules.
 
 Source: the package component-helpers/scheduling/corev1/nodeaffinity.
 """
@@ -84,7 +84,10 @@ def _parse_requirement(item: object, path: str) -> NodeRequirement:
 
 
 def can_match(requirements: Collection[NodeRequirement], key: str) -> bool:
-    """Return whether some value of the label `key`, or its absence, meets all requirements."""
+    """Return whether a node could meet all requirements on the label `key` at the same time.
+
+    The node may have any value for the label, or may not have the label at all.
+    """
     conditions = [item for item in requirements if item.key == key]
     listed = {value for item in conditions for value in item.values}
     numbers = map(int, filter(_INTEGER.fullmatch, listed))

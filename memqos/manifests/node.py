@@ -31,7 +31,8 @@ class NodeFacts:
         system: ``linux`` or ``windows``.
         page_size: The page size in bytes.
         cgroup_version: 1 or 2.
-        is_assumed: Whether this is one of several Node objects, none of which was selected.
+        is_assumed: Whether memqos chose this node from several Node objects because the user did
+            not name one.
     """
 
     name: str | None = None
@@ -130,14 +131,15 @@ def resolve_node(
     detected: NodeFacts | None = None,
     pod_node: str | None = None,
 ) -> tuple[NodeFacts, tuple[str, ...]]:
-    """Select a Node object, and combine it with the other sources of facts.
+    """Select a Node object, and merge its properties with `overrides` and `detected`.
 
-    If several nodes match, the largest Linux node is assumed, so that a pod is too large only if
-    it exceeds that node.
+    If several nodes match, the Linux node with the most memory is used. A pod is then reported as
+    too large only if it does not fit on that node.
 
     Args:
         nodes: The Node objects to select from.
-        overrides: The facts with the highest precedence. Their name selects the Node object.
+        overrides: The values with the highest precedence. `overrides.name` selects the Node
+            object.
         detected: The facts read from a host, which have the lowest precedence.
         pod_node: The name of the node that the pods are bound to.
 
@@ -145,7 +147,7 @@ def resolve_node(
         The facts, and a note if several nodes matched.
 
     Raises:
-        InputError: No Node object has the name, or the node runs Windows.
+        InputError: No Node object is named `overrides.name`, or the node runs Windows.
     """
     nodes = select_nodes(nodes, name=overrides.name, pod_node=pod_node)
     detected = detected or NodeFacts()

@@ -82,7 +82,7 @@ def _looks_like_object(data: object) -> bool:
 
 
 def _children(data: object, path: str) -> dict[str, object] | None:
-    """Return the items of a list by JSON path, or None if the data is not a list."""
+    """Return the items of a list, keyed by JSON path, or None if the data is not a list."""
     if isinstance(data, list):  # the output of jq
         return {f"{path}[{index}]": item for index, item in enumerate(data)}
     if not isinstance(data, dict):

@@ -128,7 +128,8 @@ class Pod:
         status_qos: ``status.qosClass``, which overrides the computed class.
         active: False if the pod has no cgroup, for example because it has terminated.
         critical: Whether the pod is static or has system priority. Such pods never swap.
-        resize: An unfinished resize; the pod's own amounts are then those of its status.
+        resize: An unfinished in-place resize, or None. During a resize, the requests and limits of
+            this object come from the pod's status instead of its spec.
         runtime: The prefix of the container IDs, such as ``containerd``; None if unknown.
         container_ids: (name, ID) pairs of running containers, without the runtime prefix.
         ended_ids: (name, ID) pairs of terminated containers.
@@ -185,7 +186,8 @@ def pod_request(pod: Pod, *, pod_level: bool = True, dra: bool = False) -> int:
     Args:
         pod: The pod.
         pod_level: Whether the PodLevelResources gate is enabled.
-        dra: Add the memory of devices. A pod-level amount already includes it.
+        dra: Whether to add the memory allocated through DRA devices. Nothing is added to a
+            pod-level request, which already includes that memory.
     """
     total = largest_phase(pod.containers, requests=True) + (pod.dra.request if dra else 0)
     if pod_level and pod.requests is not None and pod.requests.memory is not None:
@@ -194,7 +196,10 @@ def pod_request(pod: Pod, *, pod_level: bool = True, dra: bool = False) -> int:
 
 
 def pod_limit(pod: Pod, *, pod_level: bool = True, dra: bool = False) -> int:
-    """Return the effective memory limit in 10^-9 bytes. Valid only if `limits_declared`."""
+    """Return the pod's effective memory limit in units of 10^-9 bytes.
+
+    The result is meaningful only if `limits_declared` returns True for the pod.
+    """
     total = largest_phase(pod.containers, requests=False) + (pod.dra.limit if dra else 0)
     if pod_level and pod.limits is not None and pod.limits.memory is not None:
         total = pod.limits.memory
@@ -230,7 +235,7 @@ def limits_declared(
 
 
 def largest_phase(containers: Iterable[Container], *, requests: bool) -> int:
-    """Return the highest total of memory requests or limits among concurrent containers.
+    """Return the largest sum of memory requests or limits over containers that run together.
 
     Each init container runs with the sidecars before it. App containers run with all sidecars.
     """

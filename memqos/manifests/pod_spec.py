@@ -225,7 +225,7 @@ def _terminated_id(state: object) -> object:
 
 
 def namespace_of(metadata: Mapping[str, object], path: str) -> str:
-    """Return the namespace in the metadata of the object at a JSON path, or ``default``."""
+    """Return the namespace in an object's metadata, or ``default`` if none is set."""
     return _optional_name(metadata.get("namespace"), f"{path}.metadata.namespace") or "default"
 
 

@@ -160,7 +160,8 @@ class ManifestReader:
         a named node, the pods are yielded instead, because only they record where they run.
 
         Args:
-            node: The target node. The API server is assumed to have its kubelet's version.
+            node: The target node. The API server is assumed to run the same version as the kubelet
+                on this node.
 
         Raises:
             InputError: The API server would reject a pod; see `admit`.
@@ -186,7 +187,10 @@ class ManifestReader:
         return tuple(default_requests(pod) for pod in pods if _is_stored(pod))
 
     def require_running(self, source: str) -> tuple[Pod, ...]:
-        """Return the running pods. Raise InputError if there are objects, but no such pods."""
+        """Return the pods that exist in a cluster, like `running`.
+
+        Raise InputError if the input has objects, but none of them is a pod with a UID.
+        """
         pods = self.running()
         if self.objects and not pods:
             raise InputError(
@@ -203,7 +207,7 @@ class ManifestReader:
 
     @property
     def pod_node(self) -> str | None:
-        """The node that all bound pods run on, or None unless there is exactly one."""
+        """The node that all scheduled pods run on. None if there are several nodes or none."""
         names = self.pod_nodes
         return names.pop() if len(names) == 1 else None
 
@@ -227,7 +231,7 @@ class ManifestReader:
         yield from self._admission_notes()
 
     def skipped_checks(self) -> Iterator[SkippedCheck]:
-        """Name the input that may define pods, but is missing from `workloads`."""
+        """Yield a skipped check for each type of input whose pods `workloads` may omit."""
         if self._duplicates:
             yield SkippedCheck("duplicate-objects", MissingInput.RENDERED_MANIFESTS)
         if self.kustomizations:
@@ -288,7 +292,11 @@ class ManifestReader:
                 self._unknown_field_notes.append(str(error.locate(source=source, line=line)))
 
     def _skip_object(self, item: APIObject, source: str) -> None:
-        """Count an object of an unsupported kind; raise InputError if it looks like a mistake."""
+        """Record that an object was skipped because its kind is not supported.
+
+        Raise InputError if the kind looks misspelled, or if the object is an API server error.
+        With `strict`, any unknown kind is an error.
+        """
         if item.kind in ("KubeletConfiguration", "KubeletConfig"):
             self.kubelet_config_files.add(source)
         if creates_no_pods(item.kind, item.group):
@@ -401,7 +409,7 @@ class ManifestReader:
         if paths := [pod.path for pod in pods if pod.status_qos and pod.node is None]:
             yield (
                 f"{_format_names(paths)}: using status.qosClass, which the API server ignores in "
-                "a new pod; remove the status to compute the class"
+                "a new pod; remove the status so that memqos computes the QoS class"
             )
         if self._missing_runtime_classes:
             names = _format_names(self._missing_runtime_classes)

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
         Placement,
         RebootOutcome,
         forecast_reboot,
-        is_reboot_safe,
+        forecasts_pass,
         prepare_reboot,
     )
     from memqos.memory_manager.reboot.history import Boot
@@ -108,7 +108,7 @@ __all__ = [
     "explain_drift",
     "explain_log",
     "forecast_reboot",
-    "is_reboot_safe",
+    "forecasts_pass",
     "keep_reservation",
     "memory_loss_warnings",
     "node_result",
@@ -141,7 +141,7 @@ if not TYPE_CHECKING:  # with a visible __getattr__, type checkers would accept 
             "machine": "Hugepages Machine NUMANode parse_machine_info",
             "reasons": "Reason Verdict",
             "drift": "DriftResult compare_drift",
-            "reboot.forecast": "Forecast forecast_reboot is_reboot_safe Placement "
+            "reboot.forecast": "Forecast forecast_reboot forecasts_pass Placement "
             "RebootOutcome prepare_reboot",
             "reboot.history": "Boot",
             "remediation.advice": "advise_failure Action Remedy advise",

@@ -1,7 +1,8 @@
 """Predict whether the Memory and Topology Managers admit a Guaranteed container.
 
-The model covers one container's memory and hugepages. CPUs and devices can narrow the result.
-Source: ``memorymanager/policy_static.go`` and ``topologymanager/policy.go`` in kubelet.
+The model covers one container's memory and hugepages. It ignores CPU and device requests, which
+can rule out more NUMA nodes. Source: ``memorymanager/policy_static.go`` and
+``topologymanager/policy.go`` in kubelet.
 """
 
 from __future__ import annotations
@@ -43,7 +44,8 @@ class Admission:
     """kubelet's decision on one container.
 
     Attributes:
-        message: The placement, or why there is none.
+        message: A sentence that says where the container fits, or why it is rejected or not
+            pinned.
         numa_nodes: Where its memory is pinned; empty if it is rejected or not pinned.
         rejection: None if it is admitted.
         blocked_by: The assignments that prevent admission. Empty if the container would not fit on
@@ -231,15 +233,19 @@ def _respects_groups(nodes: tuple[NUMAUsage, ...]) -> bool:
 
 
 def _narrowness(affinity: _Affinity) -> tuple[int, list[int]]:
-    """Return a sort key that orders NUMA affinities like kubelet's bit masks: narrowest first."""
+    """Return a sort key that puts the affinity with the fewest NUMA nodes first.
+
+    The order matches kubelet's comparison of bit masks.
+    """
     return len(affinity), sorted(affinity, reverse=True)
 
 
 def _admit_best_effort(hints: list[_Affinity], resource_count: int) -> Admission:
     """Choose NUMA nodes for a container that has no preferred topology hint.
 
-    The Topology Manager intersects one hint per resource, which can yield NUMA nodes without
-    enough memory. The Memory Manager then extends them to a hint.
+    A hint is a set of NUMA nodes that can satisfy the request. The Topology Manager intersects one
+    hint per resource. The intersection may have too little memory, so the Memory Manager uses the
+    narrowest hint that contains the intersection.
     """
     if resource_count > 1 and len(hints) > _MAX_MERGED_HINTS:
         return evolve(_admit(hints[0]), assumptions=("kubelet may choose different NUMA nodes.",))

@@ -71,8 +71,9 @@ def assignments(
 
     Args:
         entries: The container blocks, by pod UID.
-        pod_entries: The pod-level blocks, or None if PodLevelResourceManagers is disabled. They
-            replace the pod's container blocks. Pods that are not in `entries` are ignored.
+        pod_entries: The pod-level blocks, or None if PodLevelResourceManagers is disabled. If a
+            pod has pod-level blocks, its container blocks are not listed. Pods that are not in
+            `entries` are ignored.
     """
     result = []
     for pod in sorted(entries):
@@ -163,8 +164,9 @@ def apply_assignments(
 ) -> AppliedAssignments | AssignmentFailure:
     """Apply assignments to the default machine state, in the given order.
 
-    Each block fills its NUMA nodes in affinity order. A node's `cells` becomes the affinity of its
-    last block. A missing NUMA node or resource returns an `AssignmentFailure`.
+    Each block takes memory from NUMA nodes in the order that its affinity lists them. A NUMA
+    node's `cells` is set to the affinity of the last block that uses the node. Return an
+    `AssignmentFailure` if a block refers to a NUMA node or resource that does not exist.
     """
     nodes = {node_id: node for node_id, node in state.items() if node is not None}
     usage = {node_id: _Usage(Counter(), []) for node_id in nodes}
@@ -182,7 +184,10 @@ def apply_assignments(
 
 
 class _Usage(NamedTuple):
-    """The bytes assigned on one NUMA node by resource, and the affinity of each block."""
+    """The assignments on one NUMA node.
+
+    This holds the assigned bytes of each resource and the NUMA affinity of each memory block.
+    """
 
     sizes: Counter[str]
     groups: list[tuple[int, ...]]

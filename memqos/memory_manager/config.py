@@ -28,7 +28,10 @@ POD_LEVEL_GATE = "PodLevelResourceManagers"
 
 
 class DriftAssumption(StrEnum):
-    """The reason for assuming that kubelet implements KEP-6232. No verified release does."""
+    """The reason for assuming that kubelet implements the drift tolerance of KEP-6232.
+
+    None of the kubelet releases that memqos was verified against implements the KEP.
+    """
 
     WHAT_IF = "what-if"
     UNKNOWN_VERSION = "unknown-version"
@@ -49,8 +52,9 @@ def configured_assumption(
 ) -> DriftAssumption | None:
     """Return why the rules of KEP-6232 apply to a configuration, or None if they do not.
 
-    They apply if the configuration uses the KEP and the kubelet version is unknown (None) or newer
-    than any verified release.
+    The rules apply if two conditions hold. First, the configuration sets the
+    MemoryManagerDriftTolerance feature gate or any Memory Manager policy option. Second, the
+    kubelet version is unknown (None) or newer than every release that memqos was verified against.
     """
     uses_kep = DRIFT_TOLERANCE_GATE in gates or bool(options)
     if not uses_kep or not may_have_kep_6232(minor_version):
@@ -240,7 +244,10 @@ def check_reserved_memory(
 
 
 class ToleranceSource(StrEnum):
-    """The origin of a tolerance. `UNDERIVABLE` means ``auto`` with an unknown kernel size."""
+    """Where the value of a drift tolerance comes from.
+
+    `UNDERIVABLE` means that the tolerance is ``auto``, but the kernel image size is unknown.
+    """
 
     UNSET = "unset"
     OFF = "off"

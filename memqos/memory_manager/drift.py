@@ -50,7 +50,7 @@ class DriftResult:
 
     @property
     def within_tolerance(self) -> bool:
-        """Whether the NUMA nodes are the same, and none of them exceeds the tolerance."""
+        """Whether the set of NUMA nodes is unchanged and every drift is within the tolerance."""
         return not (self.exceeded_nodes or self.added_nodes or self.removed_nodes)
 
 
@@ -298,7 +298,11 @@ def _compare_sums(
 
 
 def _group_sum(state: MachineState, cells: Cells, resource: str, field: str) -> int | None:
-    """Sum a field over a NUMA group with uint64 wraparound. None means a kubelet panic."""
+    """Sum the free or reserved bytes of `resource` over the NUMA nodes in `cells`.
+
+    The sum wraps at 2^64. Return None if a NUMA node has no table for the resource, which makes
+    kubelet panic.
+    """
     total = 0
     for node_id in cells:
         table = memory_map(state.get(node_id)).get(resource)

@@ -15,7 +15,10 @@ BOOT_NOISE_BYTES: Final = 2 << 20
 
 
 def is_crash_kernel_loss(drifts: Sequence[NodeDrift], image: KernelImage | None) -> bool:
-    """Return whether the net loss equals the ``Crash kernel`` ranges in ``/proc/iomem``."""
+    """Return whether the machine lost as much memory as is reserved for kdump.
+
+    ``/proc/iomem`` lists that reservation as ``Crash kernel`` ranges.
+    """
     if image is None or not image.crash_kernel_bytes:
         return False
     changes = [drift.drift_bytes for drift in drifts]

@@ -88,12 +88,18 @@ class KernelImage:
 
     @property
     def tolerance_bytes(self) -> int | None:
-        """The automatic drift tolerance: the size plus 64Mi, or None if the size is unknown."""
+        """The automatic drift tolerance, which is the kernel image size plus 64Mi.
+
+        None if the image size is unknown.
+        """
         return None if self.size_bytes is None else self.size_bytes + self.GRACE_BYTES
 
     @property
     def is_inconclusive(self) -> bool:
-        """Whether the size is unknown only because the text was redacted or truncated."""
+        """Whether the image size is unknown only because ``/proc/iomem`` was not fully read.
+
+        Either the addresses were hidden from the reader, or the text is empty or truncated.
+        """
         return self.is_incomplete or (
             self.status is ImageStatus.HIDDEN and not any(segment.end for segment in self.segments)
         )
@@ -134,7 +140,7 @@ def strip_line_prefixes(text: str) -> str:
 def parse_iomem(text: str) -> KernelImage:
     """Measure the kernel image in ``/proc/iomem``, as KEP-6232 specifies.
 
-    Malformed lines are skipped. A single zeroed kernel entry makes the size unknown.
+    Malformed lines are skipped. The size is unknown if the addresses of any kernel entry are zero.
 
     Args:
         text: The contents of ``/proc/iomem``, read as root.

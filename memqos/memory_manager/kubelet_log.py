@@ -1,7 +1,7 @@
 """Diagnose a Memory Manager startup failure from kubelet's log.
 
 The patterns cover ``policy_static.go``, ``memory_manager.go`` and the checkpoint code of kubelet
-1.21 to 1.37. In their messages, state 1 is the recorded state.
+1.21 to 1.37. In those messages, fields such as ``memoryState1`` hold the checkpoint's values.
 """
 
 from __future__ import annotations

@@ -39,7 +39,11 @@ BOOT_MARKERS = ("-- Boot ", "-- Reboot")
 
 
 def startup_lines(text: str) -> Iterator[tuple[int, str]]:
-    """Yield each line's number and plain text. Strip unrelated messages down to their headers."""
+    """Yield the line number and plain text of kubelet's log lines.
+
+    If a message is not about startup, yield only its log header. Skip the lines of other programs
+    and the continuation lines of multi-line values.
+    """
     in_value = False
     follows_other_message = False
     for number, raw_line in enumerate(re.split("\r?\n", strip_colors(text)), start=1):

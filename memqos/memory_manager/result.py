@@ -56,7 +56,8 @@ class ValidationResult:
         expected: The state calculated for this machine, or None if kubelet does not calculate it.
             It has no assignments if they cannot be applied.
         order_dependent: Whether the verdict may depend on kubelet's random pod order.
-        other_order: The verdict and reason for a pod order with a different verdict, if found.
+        other_order: A different verdict, with its reason, that kubelet reaches if it processes the
+            pods in another order. None if no such order was found.
         excess: An error message if the reservations exceed the node's capacity.
         other_failures: The errors outside the Memory Manager. They do not affect `verdict`.
         skipped: The checks that lacked an input.
@@ -248,7 +249,7 @@ def _describe_difference(difference: Difference, tolerance: int) -> str:
         )
     if difference.reason is Reason.CELLS_DIFFER:
         return (
-            f"the group of {location} is recorded as {_format_list(recorded)}, "
+            f"the NUMA group of {location} is recorded as {_format_list(recorded)}, "
             f"but the assignments imply {_format_list(expected)}"
         )
     if difference.reason is Reason.DRIFT_EXCEEDS_TOLERANCE:
@@ -286,5 +287,5 @@ def _describe_values(difference: Difference, location: str) -> str:
 
 
 def _format_size(size_bytes: int) -> str:
-    """Format a size for a sentence, where a number needs a unit."""
+    """Format a size for use in a message, always with a unit."""
     return format_bytes(size_bytes) if size_bytes >= 1024 else counted(size_bytes, "byte")

@@ -109,11 +109,11 @@ class ValidationInput:
         drift_tolerance: A ``memory-drift-tolerance`` to simulate on any kubelet version.
         cpu_checkpoint: The contents of ``cpu_manager_state``, or None if unknown.
         online_cpus: The IDs of the online CPUs, or None if unknown.
-        has_swap: Whether the node has active swap. None lists that check as skipped.
-        cgroup_version: 1 or 2. None lists that check as skipped.
+        has_swap: Whether the node has active swap. If None, the swap check is reported as skipped.
+        cgroup_version: 1 or 2. If None, the cgroup version check is reported as skipped.
         machine_known: False if `machine` is a placeholder for checking a configuration alone.
-        missing_inputs: The inputs that were assumed because a copy of the node lacks them. If
-            there are any, `advise` never recommends removing the checkpoint.
+        missing_inputs: The inputs that were assumed because the snapshot or copied directory lacks
+            them. If there are any, `advise` never recommends removing the checkpoint.
     """
 
     machine: Machine
@@ -166,7 +166,10 @@ class ValidationInput:
 
     @property
     def configured_assumption(self) -> DriftAssumption | None:
-        """Why the configuration implies KEP-6232, or None. `drift_tolerance` is ignored."""
+        """Why the rules of KEP-6232 apply to the kubelet configuration, or None if they do not.
+
+        Unlike `drift_assumption`, this ignores a tolerance simulated with `drift_tolerance`.
+        """
         options = self.config.memory_manager_policy_options if self.config else {}
         return configured_assumption(self.gates, options, self._minor_version)
 

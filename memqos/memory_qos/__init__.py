@@ -15,8 +15,8 @@
 | `throttled_pods` | List the pods that have exceeded memory.high. |
 | `name_cgroups` | Map cgroups to pod and container names. |
 
-Sizes are in bytes. Malformed input raises `memqos.errors.InputError`. A configuration that kubelet
-rejects is not an exception: the result lists the reasons as findings.
+Sizes are in bytes. Malformed input raises `memqos.errors.InputError`. If kubelet would reject a
+configuration, no exception is raised. The result lists the reasons as findings.
 """
 
 from typing import TYPE_CHECKING

@@ -83,7 +83,7 @@ def write_file(path: str, value: object) -> Step:
     """Build a step that writes a kernel file, through systemd if it manages the cgroup.
 
     systemd restores its own values on every daemon-reload (kubernetes/kubernetes#104289). A cgroup
-    counts as a unit of the host only if all of its ancestors are slices.
+    is treated as a unit of the host's systemd only if all of its ancestors are slices.
     """
     directory, _, file = path.rpartition("/")
     unit = _UNIT.fullmatch(directory)

@@ -96,22 +96,22 @@ def container_memory(
         throttling_factor: ``memoryThrottlingFactor``, above 0 and at most 1. None is kubelet's
             default: no throttling from 1.37, and 0.9 before.
         reservation_policy: ``None`` (the default), ``TieredReservation``, or from 1.38 ``Hard``
-            or ``Soft``. Before 1.36, memory.min protects every request regardless.
+            or ``Soft``. Before 1.36, memory.min protects every request under any policy.
         node_allocatable_bytes: Node capacity minus ``systemReserved`` and ``kubeReserved``.
             Required to throttle a container that has no limit.
         page_size: The node's page size in bytes. memory.high is rounded down to it.
         kubelet_version: A version such as ``"1.38"``, or its minor number. Defaults to
             `memqos.versions.DEFAULT_KUBELET`.
         pod_limit_bytes: The pod-level limit, which a container without a limit inherits.
-        dra_request_bytes: Memory of devices, which is added to the request.
-        dra_limit_bytes: Memory of devices, which is added to the container's own limit.
+        dra_request_bytes: The memory of DRA devices, which is added to the request.
+        dra_limit_bytes: The memory of DRA devices, which is added to the container's own limit.
 
     Returns:
         The values that kubelet passes to the container runtime.
 
     Raises:
         TypeError: An argument has the wrong type.
-        InputError: An argument is out of range, or `node_allocatable_bytes` is required.
+        InputError: An argument is out of range, or `node_allocatable_bytes` is needed but missing.
 
     Example:
         >>> container_memory(qos_class="Burstable", request_bytes=256 << 20, limit_bytes=512 << 20,

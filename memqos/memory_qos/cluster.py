@@ -53,8 +53,8 @@ class Proposal:
     """A change to evaluate on every node.
 
     Attributes:
-        patch: KubeletConfiguration fields, merged over each node's own as a drop-in file is.
-            A value of None removes the field.
+        patch: KubeletConfiguration fields to merge into each node's configuration, like a kubelet
+            drop-in file. A value of None removes the field.
         minor_version: The kubelet minor version to upgrade to; None keeps each node's version.
     """
 
@@ -72,7 +72,8 @@ class NodeSettings:
         factor_is_old_default: Whether the configured factor is 0.9, the default before 1.37.
             configz does not show whether it was set explicitly.
         memory_reservation_policy: The policy in effect, or ``Legacy``.
-        memory_manager_policy: The Memory Manager policy. Drift affects only ``Static``.
+        memory_manager_policy: The Memory Manager policy. Only ``Static`` is affected when the
+            memory of a NUMA node changes across a reboot.
         swap_behavior: ``NoSwap`` or ``LimitedSwap``.
     """
 
@@ -113,7 +114,8 @@ class NodeChange:
     Attributes:
         settings: The new settings.
         protection: The protection once all pods have been recreated.
-        changed_values: The number of cgroup files that change, by when they do.
+        changed_values: The number of cgroup files that change, keyed by the event that applies the
+            change.
     """
 
     settings: NodeSettings
@@ -134,7 +136,8 @@ class NodeStatus:
         pods: The number of pods that have not finished.
         proposed: The state after the proposal. None without a proposal, or if kubelet would reject
             it.
-        findings: The findings for the proposed state, or without a proposal, the current state.
+        findings: The findings for the proposed state. Without a proposal, they describe the
+            current state.
         ignored: The number of findings that ``memqos/ignore`` annotations suppress.
         skipped: The checks whose input the API does not provide.
     """
@@ -236,8 +239,8 @@ def cluster_status(
 
     Args:
         nodes: The nodes to evaluate; see `memqos.manifests.parse_node`.
-        configz: By node name, the decoded response of kubelet's /configz, or the `MemqosError`
-            that prevented reading it.
+        configz: The decoded response of each kubelet's /configz, keyed by node name. If a request
+            failed, the value is its `MemqosError`.
         pods: The v1 Pod objects of all namespaces, or the error that prevented listing them.
             They are iterated once and not kept.
         proposal: A configuration change or upgrade to evaluate.

@@ -129,12 +129,13 @@ class Finding:
         container: The container's name.
         path: The cgroup's path. Only audits and measurements set it.
         file: The cgroup file, such as ``memory.min``.
-        expected: The expected value. For ineffective protection, the claimed bytes.
+        expected: The expected value. For ineffective protection, the bytes that should be
+            protected.
         actual: The observed value. For ineffective protection, the effective bytes.
         ancestor: The cgroup that makes the protection ineffective.
         cleared_by: The event that clears a stale value.
-        cause: The cgroup or pod, and its setting, that cause the problem. Results merge the
-            findings that have the same cause.
+        cause: The origin of the problem, as (cgroup or pod, setting). Findings that have the same
+            cause are merged.
         symptoms: The other findings with this cause. They do not count as separate problems.
     """
 

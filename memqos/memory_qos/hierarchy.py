@@ -139,7 +139,7 @@ def node_of(pods: Iterable[Pod], identities: Mapping[str, Identity]) -> str | No
     """Infer which node a cgroup tree came from, or return None.
 
     Use the most common ``spec.nodeName`` of the pods in the tree. If the tree contains none of the
-    pods, the name is known only if all bound pods agree.
+    pods, return a name only if all scheduled pods have the same ``spec.nodeName``.
     """
     present = {item.uid for item in identities.values()}
     bound = [pod for pod in pods if pod.node]

@@ -49,8 +49,8 @@ def pods_to_plan(
 ) -> PlanInputs:
     """Resolve manifests to the pods that would run on a node.
 
-    `node` overrides the facts of the Node object in the manifests. `minor_version` selects the API
-    server's defaults.
+    `node` overrides the facts of the Node object in the manifests. `minor_version` selects the
+    Kubernetes version whose API defaults are applied to the pods.
     """
     require_optional(node, NodeFacts, "node")
     node = node or NodeFacts()

@@ -142,7 +142,10 @@ class Plan:
     notes: tuple[str, ...] = ()
 
     def without_pods(self, pods: Collection[str]) -> Plan:
-        """Omit pods by ``Kind/namespace/name``. They still count toward the node's totals."""
+        """Return the plan without the given pods, each named as ``Kind/namespace/name``.
+
+        The values of the node-level cgroups still include these pods' requests.
+        """
         roles = {cgroup.role for cgroup in self.cgroups if cgroup.pod in pods}
         changes = self.changes
         if changes is not None:

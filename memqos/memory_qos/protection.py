@@ -60,7 +60,8 @@ class EffectiveProtection:
         min_limited_by: The path of the cgroup whose memory.min limits the protection: this cgroup
             or an ancestor. None if all usage is protected.
         low_limited_by: The same for memory.low.
-        claimed_min: The smaller of memory.min and usage. It is 0 for the reclaim root.
+        claimed_min: The smaller of memory.min and usage. It is 0 for the cgroup that was passed to
+            `effective_protection` as `reclaim_root`.
         claimed_low: The same for memory.low.
     """
 
@@ -243,7 +244,11 @@ def _distribute(
     *,
     recursive: bool,
 ) -> list[_Effective]:
-    """Divide a parent's protection among its children. The reclaim root is passed as None."""
+    """Divide a parent's protection among its children.
+
+    `parent` is None for the cgroup where reclaim starts. That cgroup does not limit the protection
+    of its children.
+    """
     settings = [getattr(cgroup, field) for cgroup in children]
     claims = [min(setting, cgroup.usage) for setting, cgroup in zip(settings, children)]
     if parent is None:

@@ -76,8 +76,9 @@ def apply_suppressions(
 ) -> tuple[tuple[Finding, ...], tuple[SuppressedFinding, ...]]:
     """Split findings into active and suppressed ones.
 
-    A finding that prevents kubelet from starting is always active. Symptoms are matched
-    separately, so that a rule for one pod or code does not suppress the others.
+    A finding that prevents kubelet from starting is always active. Each finding in
+    `Finding.symptoms` is matched separately. A rule for one pod or code therefore does not
+    suppress other findings that have the same cause.
 
     Args:
         findings: The findings of a plan or an audit.
@@ -140,7 +141,7 @@ def parse_ignore_annotations(
 
     Returns:
         The value for `Suppressions.annotations`, and an error for each invalid annotation. Errors
-        are returned, so that one running pod cannot block the audit of a node.
+        are returned instead of raised, so that one running pod cannot block the audit of a node.
 
     Raises:
         InputError: An annotation is invalid, and the pods are manifests instead of running pods.
@@ -175,7 +176,7 @@ def parse_baseline(documents: Iterable[object]) -> frozenset[FindingKey]:
         The value for `Suppressions.baseline`.
 
     Raises:
-        InputError: There is no document, or one of a different kind.
+        InputError: There are no documents, or a document is not a CgroupPlan or CgroupAudit.
     """
     keys: set[FindingKey] = set()
     for document in list(documents) or [None]:
@@ -188,7 +189,10 @@ def parse_baseline(documents: Iterable[object]) -> frozenset[FindingKey]:
 
 
 def _parse_keys(item: object, path: str) -> Iterator[FindingKey]:
-    """Yield a key for each severity up to the recorded one, so that a worse finding is new."""
+    """Yield a baseline key for the finding's recorded severity and for each lower severity.
+
+    If the finding becomes more severe, it matches no key and is reported again.
+    """
     finding = fields.mapping(item, path)
     identity = [
         None if finding.get(name) is None else fields.string(finding[name], f"{path}.{name}")

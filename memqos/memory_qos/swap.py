@@ -79,7 +79,7 @@ def _swappable_pod_request(config: MemoryQOSConfig, pod: Pod) -> int:
 
 
 def _share(node: NodeFacts, request: int) -> str | None:
-    """Return the part of the node's swap that is proportional to a memory request."""
+    """Return the swap limit for a memory request: request / node memory * node swap."""
     if not request:
         return "0"
     if node.capacity_bytes is None or node.swap_bytes is None:

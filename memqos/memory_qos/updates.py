@@ -1,13 +1,16 @@
-"""Determine when a running node applies a changed value. Plans and audits share this model.
+"""Determine which event, such as a restart, writes a changed value to an existing cgroup.
 
-A resize sends the runtime exactly the files that a new container would get, and leaves the others
-unchanged (generateLinuxContainerResources in kuberuntime_container_linux.go). So in 1.37:
+During an in-place resize, kubelet sends the runtime the same cgroup values that a new container
+would get. All other files keep their old values (generateLinuxContainerResources in
+kuberuntime_container_linux.go). In 1.37, this determines which stale values a resize clears:
 
-- With the gate on, but no factor or policy, it clears memory.min and memory.low only.
-- With the gate off, it clears memory.high only.
+- If the MemoryQoS feature gate is on, but neither memoryThrottlingFactor nor
+  memoryReservationPolicy is set, a resize clears only memory.min and memory.low.
+- If the MemoryQoS feature gate is off, a resize clears only memory.high.
 
-A resize never clears a value in the pod's cgroup. It writes new protection there if the memory
-limit changes and, since 1.38, if the request does. tests/conformance/test_resize.py verifies this.
+A resize never clears a value in the pod's cgroup. kubelet writes the pod's new memory.min or
+memory.low when the memory limit changes. Since 1.38, kubelet also does so when the memory request
+changes. tests/conformance/test_resize.py verifies this.
 """
 
 from __future__ import annotations

@@ -23,7 +23,7 @@ def failing_findings(
     Args:
         findings: The findings that are not suppressed.
         fail_on: The finding codes and minimum severities that also fail the check.
-        rollback: Whether active stale values also fail the check.
+        rollback: Whether stale values fail the check if they still throttle or protect a cgroup.
 
     Returns:
         The failing findings. The check passes if there are none.

@@ -88,8 +88,8 @@ class ActionRecord:
 def trigger_context(values: Mapping[str, Any], trigger: CompiledExpression) -> str:
     """Serialize the variables that a trigger reads as JSON.
 
-    As in Talos, classes are keys "0" to "4", and numbers that are not finite are 0. Talos also
-    writes the variables that the trigger does not read.
+    As in Talos, per-class values use the keys "0" to "4", and NaN and infinity are written as 0.
+    Unlike Talos, memqos omits the variables that the trigger does not read.
     """
 
     def to_json(value: Any) -> Any:

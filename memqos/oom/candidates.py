@@ -1,6 +1,7 @@
 """Find the OOM candidates in a cgroup tree, and apply preferences and guards.
 
-Preferences and guards are features of memqos; Talos has neither.
+A preference marks a pod to be killed first, last or never. A guard is an optional safety
+restriction on kills (see `Guards`). Both are features of memqos that Talos does not have.
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ _UIDS = re.compile(f"(?=({_UID.pattern}))")
 
 
 def parse_preferences(text: str) -> dict[str, Preference]:
-    """Parse lines of ``UID prefer|avoid|never`` into preferences by pod UID.
+    """Parse lines of ``UID prefer|avoid|never``. Return the preferences, keyed by pod UID.
 
     ``#`` starts a comment. Only LF and CRLF end a line.
 
@@ -171,7 +172,10 @@ def guarded_candidates(
     guards: Guards,
     attributes: Callable[[str], Iterable[str]] | None = None,
 ) -> Iterator[Candidate]:
-    """Yield the candidates with their preferences, omitting those that a guard skips.
+    """Yield the cgroups that can be ranked, each with its kill preference.
+
+    Depending on `guards`, cgroups are omitted if they have no processes or if their memory.max is
+    unreadable.
 
     Protected candidates are included, so that the result can explain why they were not selected.
 
@@ -198,7 +202,7 @@ def guarded_candidates(
 
 
 def unknown_uid_warnings(guards: Guards, paths: Iterable[str]) -> Iterator[str]:
-    """Warn about UIDs in the guards that match none of the cgroup paths.
+    """Warn about pod UIDs that are listed in `guards` but appear in no cgroup path.
 
     A recreated pod gets a new UID, and would otherwise lose its protection silently.
     """
@@ -255,7 +259,8 @@ def select_victim_in_tree(
         The victim, if there is one, and the score and eligibility of every candidate.
 
     Raises:
-        InputError: The layout is ambiguous, or the ranking reads paths that the tree lacks.
+        InputError: The layout is ambiguous, or the ranking expression uses the ``path`` variable
+            while `has_real_paths` is False.
     """
     require_type(config, OOMConfig, "config")
     require_type(tree, Mapping, "tree")

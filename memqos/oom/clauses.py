@@ -21,7 +21,10 @@ def split(source: Source, node: Node) -> tuple[str, list[Node]]:
 
 
 def map_keys(source: Source, root: Node, environment: Environment) -> frozenset[int] | None:
-    """Return the keys that are looked up in map variables, or None if they are not constant."""
+    """Return the OOM classes that an expression looks up in its per-class map variables.
+
+    Return None if the classes cannot be determined without evaluating the expression.
+    """
     maps = {name for name, type_ in environment.variables.items() if type_.kind == "map"}
     unexplained = sum(identifier(node) in maps for node in root.find_data("ident"))
     keys: list[Node] = []

@@ -164,7 +164,8 @@ def parse_config(
         source: YAML or JSON text, a mapping, or a list of documents. Accepts an OOMConfig, a
             machine configuration, or talosctl output. None selects the defaults. A mapping of
             OOMConfig fields needs no ``kind`` or ``apiVersion``.
-        patches: OOMConfig patches, applied in order. An omitted expression is reset.
+        patches: OOMConfig patches, applied in order. If a patch omits an expression, that
+            expression is reset to the Talos default.
         trigger: Overrides ``triggerExpression``.
         ranking: Overrides ``cgroupRankingExpression``.
         strict: Overrides ``strictCgroupClassOrdering``.

@@ -130,7 +130,9 @@ def _is_oom_config(document: object) -> bool:
 
 
 def find_configs(source: str | bytes | Iterable[object]) -> list[Mapping[str, Any]]:
-    """Return the OOMConfigs in the input. A complete machine configuration may have none.
+    """Return the OOMConfig documents in the input.
+
+    The list is empty if the input is a complete machine configuration without an OOMConfig.
 
     Raises:
         InputError: The input has neither an OOMConfig nor a complete machine configuration, or
@@ -170,7 +172,7 @@ def field_lines(source: bytes) -> dict[str, int]:
         source: The YAML or JSON text.
 
     Returns:
-        The 1-based line number by key. Keys that occur more than once are omitted.
+        The 1-based line numbers, keyed by field name. Names that occur more than once are omitted.
     """
     lines: dict[str, list[int]] = {}
     for number, line in enumerate(source.split(b"\n"), start=1):
@@ -202,7 +204,11 @@ def _describe(document: Mapping[Any, Any]) -> str:
 
 
 def _merge(base: Mapping[str, object], patch: Mapping[str, object]) -> dict[str, object]:
-    """Apply a patch as Talos does: omitted fields are kept, except for the expressions."""
+    """Apply a patch to an OOMConfig as Talos does.
+
+    If the patch omits the trigger or ranking expression, that expression is removed. Any other
+    field that the patch omits keeps its value.
+    """
     if patch.get("$patch") == "delete":
         return {}
 
@@ -222,7 +228,10 @@ def set_expressions(document: Mapping[str, object]) -> list[str]:
 def apply_patches(
     documents: Iterable[Mapping[str, Any]], patches: Iterable[str | bytes | Iterable[object]]
 ) -> tuple[Mapping[str, object], list[str], list[str]]:
-    """Return the patched OOMConfig, the expressions that patches reset, and notes.
+    """Apply patches to an OOMConfig in order.
+
+    Return three values: the patched document, the names of the expression fields that a patch
+    reset to their defaults, and notes for the user.
 
     Raises:
         InputError: There is no OOMConfig in a patch.

@@ -142,7 +142,7 @@ class CompiledExpression:
         keys: The classes it looks up in map variables, or None if it may read any.
         path_literals: The strings that it tests ``path`` against.
         clauses: The operands of the outermost ``&&`` or ``||``, or the expression itself.
-        joined: That operator, or an empty string.
+        joined: The operator between the clauses, or an empty string if there is only one clause.
         constant: The result if it depends on no variable, otherwise None.
         evaluate: Takes variable values by name and returns the result; raises EvaluationError.
     """
@@ -184,10 +184,11 @@ def compile_expression(
 ) -> CompiledExpression:
     """Compile an expression and split it into clauses.
 
-    The first call imports celpy, which reads its grammar file. No other pure code does I/O.
+    The first call imports celpy, which reads its grammar file. This is an exception to the rule
+    that memqos' core logic does no I/O.
 
     Raises:
-        UnsupportedError: memqos cannot guarantee Talos' result.
+        UnsupportedError: memqos cannot guarantee the same result as Talos.
         CompileError: Talos rejects the expression.
         MissingDependencyError: celpy is not installed, as in the zipapp.
     """

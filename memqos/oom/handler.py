@@ -84,7 +84,10 @@ class Cycle:
     state: HandlerState = HandlerState()
 
     def acted(self, now_ns: int) -> Cycle:
-        """Return a copy whose cooldown starts at `now_ns`. Talos starts it when the kill ends."""
+        """Return a copy of this cycle in which ``time_since_trigger`` counts from `now_ns`.
+
+        Talos counts from the moment the kill finishes, not from the moment the trigger fires.
+        """
         return evolve(self, state=evolve(self.state, last_trigger_ns=now_ns))
 
 
@@ -179,7 +182,10 @@ def run_cycle(
 
 
 def _restrict_to_classes(values: Variables, keys: Collection[int] | None) -> Variables:
-    """Drop the classes that the trigger does not read, to avoid summing their cgroups."""
+    """Limit the variables to the OOM classes that the trigger reads.
+
+    This avoids adding up pressure and memory values that would not be used.
+    """
     if keys is None:
         return values
     return evolve(values, members=tuple(member for member in values.members if member[1] in keys))

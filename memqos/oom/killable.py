@@ -63,12 +63,18 @@ class KillablePod:
         return fnmatchcase(self.name, pattern)
 
     def violates(self, protected: Iterable[str]) -> bool:
-        """Return whether the pod must be protected, but can or might be killed."""
+        """Return whether the pod matches a pattern in `protected` and yet can be killed.
+
+        If the ranking expression fails for the pod, the pod is treated as killable.
+        """
         return self.eligible is not False and any(map(self.matches, protected))
 
 
 def find_killable(config: OOMConfig, pods: Iterable[Pod]) -> tuple[KillablePod, ...]:
-    """Evaluate the ranking for each pod, at a typical and at a very high memory usage.
+    """Determine which pods the OOM handler can kill.
+
+    Each pod is scored at a typical memory usage. If that score is not positive, the pod is scored
+    again at its memory limit, or at a very high usage if it has no limit.
 
     Source: the Talos OOM controller for the ranking, and kubelet for each pod's memory.max.
 
@@ -80,7 +86,7 @@ def find_killable(config: OOMConfig, pods: Iterable[Pod]) -> tuple[KillablePod, 
         One result for each pod that has not finished, in input order.
 
     Raises:
-        InputError: There are no such pods.
+        InputError: `pods` is empty, or every pod has finished.
     """
     require_type(config, OOMConfig, "config")
     results = [_evaluate_pod(pod, config) for pod in pods if pod.active]

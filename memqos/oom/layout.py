@@ -46,8 +46,8 @@ class CgroupSelector:
         select_children: Whether to select the direct children instead of the cgroup itself.
         include: If set, select only the children whose names match this pattern.
         exclude: If set, omit the children whose names match this pattern.
-        split_on: If set, select the children only if one matches this pattern. Otherwise, select
-            the cgroup itself.
+        split_on: If set, select the children only if at least one child's name matches this
+            pattern. If none matches, select the cgroup itself.
     """
 
     path: str
@@ -106,15 +106,17 @@ def detect_layout(
 ) -> Layout:
     """Detect which cgroups belong to each OOM class.
 
-    Source: the Talos OOM controller. The layouts of other distributions are specific to memqos.
+    Source: the Talos OOM controller. For other distributions, memqos defines the assignment.
 
     Args:
         directories: The cgroup paths, relative to the mount. Pod cgroups may be omitted.
         name: One of `LAYOUTS`, or ``auto`` to detect it.
         runtime: Overrides the detected cgroups of kubelet and the container runtime.
         system: Overrides the detected cgroups of system services.
-        summed: True sums each class's child cgroups, which can report more pressure. False reads
-            the parent cgroup. None sums only the slices that contain runtime units.
+        summed: How to measure the memory pressure and usage of a class. True adds up the values of
+            its child cgroups, which can give a higher pressure than their parent reports.
+            False reads the parent cgroup's own values. None is like False, but adds up the
+            children of any systemd slice that contains kubelet or the container runtime.
 
     Returns:
         The cgroups to measure and the cgroups to rank, with their classes.
@@ -275,7 +277,7 @@ def _service_selectors(
 
 
 def _is_runtime(path: str) -> bool:
-    """Return whether a path is a runtime unit directly under a top-level slice."""
+    """Return whether a path is a kubelet or container runtime unit in a top-level slice."""
     return path.count("/") == 1 and re.fullmatch(_RUNTIME, path.partition("/")[2]) is not None
 
 
@@ -284,7 +286,10 @@ def _is_unit(path: str) -> bool:
 
 
 def _apply_summing(selector: CgroupSelector, summed: bool | None) -> CgroupSelector:
-    """Apply the `summed` argument of `detect_layout` to a selector."""
+    """Make a selector read either its own cgroup or that cgroup's children.
+
+    See `detect_layout` for the meaning of `summed`.
+    """
     if summed is True and not _is_unit(selector.path) and selector.path != "init":
         return evolve(selector, select_children=True, split_on=None)
     return (
@@ -362,7 +367,10 @@ def _matches(pattern: str, name: str) -> bool:
 
 
 def class_sources(layout: Layout, tree: Tree) -> dict[OOMClass, tuple[str, ...]]:
-    """Return the cgroups that are read for each class. ``/*`` means the sum of the children."""
+    """Return the paths of the cgroups that are measured for each OOM class.
+
+    A path that ends in ``/*`` means that the values of the child cgroups are added up.
+    """
     child_names = children(tree)
     sources: dict[OOMClass, list[str]] = {oom_class: [] for oom_class in OOMClass}
     for selector in layout.metrics:

@@ -111,7 +111,7 @@ class LintWarning:
     fix: str
 
     def matches(self, fail_on: Collection[str]) -> bool:
-        """Return whether this warning matches a code or minimum severity in `fail_on`."""
+        """Return whether `fail_on` contains this warning's code, ``warning`` or ``info``."""
         return not {"warning", "info", self.code}.isdisjoint(fail_on)
 
 
@@ -272,7 +272,10 @@ def _can_be_true(branch: Sequence[CompiledExpression]) -> bool:
 
 
 def _lint_branch(branch: Sequence[CompiledExpression]) -> Iterator[LintWarning]:
-    """Check the cool-down and the pressure variables of one branch."""
+    """Check how often one trigger branch can fire, and which pressure variables it reads.
+
+    A branch is a set of clauses that fires the trigger when all of them are true.
+    """
     names = {name for clause in branch for name in clause.names}
     cooldown_ns = _cooldown(branch)
     if cooldown_ns == 0:
@@ -286,7 +289,9 @@ def _lint_branch(branch: Sequence[CompiledExpression]) -> Iterator[LintWarning]:
     has_derivative = any(name.startswith("d_") for name in names)
     if not has_derivative and (cooldown_ns or 0) < _DECAYED_NS:
         yield _trigger_warning(
-            LintCode.NO_GROWTH_TERM, "the handler keeps killing while the pressure average decays"
+            LintCode.NO_GROWTH_TERM,
+            "the handler can keep killing after the pressure ends, "
+            "because the pressure average falls slowly",
         )
     pressure = {name for name in names if "_some_" in name or "_full_" in name}
     if pressure and not any("qos_" in name for name in pressure):
@@ -371,7 +376,7 @@ def _lint_ranking(config: OOMConfig) -> Iterator[LintWarning]:
 
 
 def _lint_scores(scores: Sequence[ScoredCandidate]) -> Iterator[LintWarning]:
-    """Warn if a score is infinite, or if node services or pods with limits can be killed."""
+    """Warn about infinite scores, killable node services, and killable pods that have limits."""
     if any(scored.score == inf for scored in scores):
         message = "a cgroup can get an infinite score and be killed before larger ones"
         yield _ranking_warning(LintCode.SCORE_INFINITE, message)

@@ -53,7 +53,8 @@ class Sample:
         tree: The cgroup files.
         proc: The contents of files in /proc and /sys, by path.
         acted: The monotonic time at which this cycle's action ended, if there was one.
-        restarts: Whether the watcher or the file starts here, which resets the derivatives.
+        restarts: Whether this is the first sample of a watcher run or of a recording file. The
+            ``d_*`` rates are reset to 0 at such a sample.
         last_trigger: The monotonic time of the previous trigger. Used only with `restarts`.
         time: Seconds since the epoch, if recorded.
     """
@@ -213,9 +214,11 @@ def replay(
 
     Args:
         config: The OOM configuration.
-        samples: The samples, oldest first. A single step back in time is treated as a restart.
-        layout: Detects the layout. Called again whenever the set of cgroups changes; if such a
-            call raises InputError, the previous layout is kept.
+        samples: The samples, oldest first. If a sample's time is earlier than that of the previous
+            sample, the handler is assumed to have restarted. If this happens twice in a row, the
+            samples are rejected as out of order.
+        layout: A function that detects the cgroup layout. It is called again whenever the set of
+            cgroups changes. If a repeated call raises InputError, the previous layout is kept.
         guards: The restrictions on victim selection.
         since_trigger_ns: ``time_since_trigger`` at the first sample. None means never triggered.
         follow_kills: Whether to remove each victim from later samples.
@@ -343,7 +346,8 @@ class ReplaySummary:
         outcomes: The number of steps for each outcome.
         fires: The monotonic times, in seconds, at which the trigger fired.
         victims: The victims' cgroup paths, in order.
-        notes: Warnings about repeated kills, missed shortages and incomplete data.
+        notes: Warnings about repeated kills, incomplete data, and memory shortages during which
+            the trigger did not fire.
         layout: The name of the layout in the last step.
         sources: The cgroups that were read for each class in the last step.
     """

@@ -47,10 +47,12 @@ class TalosRules:
         default_trigger: The trigger used when the configuration sets none.
         has_qos_variables: Whether the trigger can read the ``qos_*`` variables.
         has_class_ordering: Whether ``strictCgroupClassOrdering`` exists.
-        spares_zero_scores: Whether scores of 0 or less are safe without class ordering.
+        spares_zero_scores: Whether a cgroup that scores 0 or less is never killed, even when
+            ``strictCgroupClassOrdering`` is false.
         needs_both_expressions: Whether an expression only works if the other one is set, too.
         ignored_classes: Classes whose cgroups are neither measured nor killed.
-        legacy_cel: Whether cel-go is older than 0.30, so that ordering a NaN is an error.
+        legacy_cel: Whether cel-go is older than 0.30, in which case comparing NaN with an operator
+            such as ``<`` is an error.
         warning: Set if the version is newer than any known one.
     """
 

@@ -56,8 +56,9 @@ class Variables(Mapping[str, Any]):
     Attributes:
         tree: The cgroup files.
         previous: The previous sample's files. Derivatives are 0 for a new cgroup.
-        members: The cgroups to sum, with their classes.
-        interval_ns: The configured interval. Talos divides by this, not by the elapsed time.
+        members: The cgroups whose values are added up for each class, as (path, class) pairs.
+        interval_ns: The configured interval. To compute a rate, Talos divides the change in a
+            value by this interval, not by the time that actually elapsed.
         since_trigger_ns: The time since the last trigger.
         swap: Whether to include the swap variables. They are 0 on a node without swap.
         meminfo: The contents of /proc/meminfo, used for the swap totals.

@@ -233,7 +233,11 @@ def score_candidate(candidate: Candidate, config: OOMConfig) -> ScoredCandidate:
 def _keep_first_group(
     scored: tuple[ScoredCandidate, ...], attribute: str, reason: Eligibility
 ) -> tuple[ScoredCandidate, ...]:
-    """Mark eligible candidates with `reason` unless they have the lowest `attribute` value."""
+    """Keep only the eligible candidates with the lowest `attribute` value as possible victims.
+
+    All candidates are returned. Eligible candidates with a higher value have their eligibility
+    changed to `reason`, so they are not selected as the victim.
+    """
     group_of = attrgetter(f"candidate.{attribute}")
     eligible = [item for item in scored if item.eligibility is Eligibility.ELIGIBLE]
     first_group = min(map(group_of, eligible), default=None)

@@ -60,7 +60,7 @@ def test_pasted_checkpoint_is_validated_but_never_written(
     assert validated.code == 0
     assert "is an exact match" in validated.out
     assert "valid checksum and ignored the surrounding text" in validated.err
-    assert (written.code, "a file with extra text" in written.err) == (2, True)
+    assert (written.code, "a file with text around the checkpoint" in written.err) == (2, True)
 
 
 def test_file_with_two_checkpoints_exits_3(tmp_path: Path) -> None:
@@ -143,7 +143,8 @@ def test_root_without_kubelet_files_suggests_a_snapshot(tmp_path: Path) -> None:
 
     assert (result.code, result.out) == (3, "")
     assert (
-        "check that kubelet has run on this node, and copy it with 'memqos snapshot'" in result.err
+        "check that kubelet has run on the node; use 'memqos snapshot' to copy the node's files"
+        in result.err
     )
 
 

@@ -213,7 +213,7 @@ def _forecast_reboot(root: str, *, rebaselined: bool = False, **options: Any) ->
         "landings": _rows(forecast.placements, "numa_node outcome reason"),
         "next": list(map(_remedy, steps)),
     }
-    return memory_manager.is_reboot_safe([forecast]), {"nodes": [node]}
+    return memory_manager.forecasts_pass([forecast]), {"nodes": [node]}
 
 
 def _reserve_memory(

@@ -94,8 +94,8 @@ def command(
 
     Checks for values left over from disabled features, ineffective or overcommitted protection,
     conflicting values and memory pressure. With -f, also compares each value with the one that
-    kubelet should have set. Never changes a cgroup. Exits 1 if a finding matches --fail-on and,
-    with --rollback, while a stale value is active.
+    kubelet should have set. Never changes a cgroup. Exits 1 if a finding matches --fail-on. With
+    --rollback, also exits 1 if a stale value is still active.
 
     SNAPSHOT is the same as --root. The default is the local node.
 

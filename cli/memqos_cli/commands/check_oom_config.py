@@ -111,7 +111,10 @@ def _check(file: str, policy: Policy, fail_on: tuple[str, ...], output: str) -> 
 
 
 def _field_locations(file: str, source: bytes, patches: Sequence[str]) -> dict[str, str]:
-    """Map each field to its ``file:line`` in the last input that sets it."""
+    """Return the ``file:line`` where each OOMConfig field is set, keyed by field name.
+
+    If a patch sets a field again, the location in the last such patch is returned.
+    """
     inputs = [(file, source)]
     for patch in patches:
         path = patch.removeprefix("@")

@@ -22,7 +22,9 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
 @click.option("--list", "list_all", is_flag=True, help="List all codes with their meaning.")
 @verbosity_options
 def command(code: str | None, list_all: bool) -> None:
-    """Explain a finding, reason, outcome or exit CODE, with its cause and fix.
+    """Explain a code that memqos reports, including its cause and fix.
+
+    CODE identifies a finding, a reason, an outcome or an exit status.
 
     \b
     Examples:

@@ -35,8 +35,9 @@ def command(log: str, filenames: tuple[str, ...], output: str) -> None:
     """Find the cause of the OOM kills in LOG.
 
     LOG is the unfiltered kernel log of one or more nodes. It can also be a log of kubelet, Talos,
-    earlyoom, nohang, systemd-oomd or memqos, or Pods and Events as JSON or YAML. Kills are grouped
-    by workload and cause; -o wide shows each one. Exits 1 if LOG has no OOM events.
+    earlyoom, nohang, systemd-oomd or memqos. Pod and Event objects in JSON or YAML are accepted
+    too. Kills are grouped by workload and cause; -o wide shows each kill. Exits 1 if LOG has no
+    OOM events.
 
     \b
     Examples:

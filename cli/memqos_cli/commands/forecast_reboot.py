@@ -16,7 +16,7 @@ from memqos.adapters.fleet.reader import LatestPerNode
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import open_host
 from memqos.errors import InputError
-from memqos.memory_manager import is_reboot_safe
+from memqos.memory_manager import forecasts_pass
 from memqos.memory_qos import name_cgroups
 from memqos_cli.exit_codes import BY_VERDICT
 from memqos_cli.options.cgroup import read_pods
@@ -124,5 +124,5 @@ def command(
         note(text)
     for text in fleet_warnings(reports) if len(reports) > 1 else reports[0].warnings:
         note(text)
-    is_safe = is_reboot_safe(report.forecast for report in reports)
+    is_safe = forecasts_pass(report.forecast for report in reports)
     click.get_current_context().exit(BY_VERDICT[is_safe])

@@ -149,7 +149,9 @@ def _read_live(host: Host, cgroup_root: str | None, interval: float) -> Iterator
     check_v2(host, root=cgroup_root)
     mount = Path(host.resolve(CGROUP_MOUNT))
     if cgroup_root is None and mount.is_dir() and not mount.is_mount():
-        raise click.UsageError(f"{mount} is a copy, not a live cgroup mount; {_SNAPSHOT_HINT}")
+        raise click.UsageError(
+            f"{mount} is a copied directory, not a live cgroup mount; {_SNAPSHOT_HINT}"
+        )
     epoch = time.time() - time.monotonic()  # Adjusting the clock must not distort a window.
     while True:
         tree = read_cgroups(host, EVENT_FILES, root=cgroup_root)

@@ -147,8 +147,8 @@ def command(
 
     PATH is a file, a directory, or - for standard input. Omit it to check only the kubelet
     configuration. LimitRange, RuntimeClass and Node objects in the manifests are applied. With
-    --diff or --diff-version, also shows which values change and when. Exits 1 if kubelet would not
-    start, or if a finding matches --fail-on.
+    --diff or --diff-version, also shows which values change and when each change takes effect.
+    Exits 1 if kubelet would not start, or if a finding matches --fail-on.
 
     \b
     Examples:
@@ -237,7 +237,11 @@ def command(
 
 
 def _error_files(plan: Plan, paths: tuple[str, ...]) -> dict[str, dict[str, str]]:
-    """Map the errors of a rejected configuration to its files, so that --diff is not blamed."""
+    """If kubelet rejects the current configuration, return its files, keyed by finding code.
+
+    This makes those findings point to the --kubelet-config files instead of the --diff file. Each
+    value maps a file name to the file's text.
+    """
     if plan.has_values or not (texts := read_config_texts(paths)):
         return {}
     return {finding.code: texts for finding in plan.findings}

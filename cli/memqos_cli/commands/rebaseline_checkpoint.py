@@ -75,12 +75,13 @@ def command(
     """Repair a drifted Memory Manager checkpoint without draining the node.
 
     This is a dry run unless you pass --write, which saves a backup and replaces CHECKPOINT
-    atomically. Its assignments, format, owner and mode are preserved. Drift above the tolerance is
-    refused. The tolerance comes from --drift-tolerance or the kubelet configuration, and defaults
-    to the result of derive-tolerance. -o wide lists every changed field.
+    atomically. The checkpoint keeps its assignments, format, owner and mode. The update is refused
+    if the drift exceeds the tolerance. The tolerance comes from --drift-tolerance or the kubelet
+    configuration, and defaults to the result of derive-tolerance. -o wide lists every changed
+    field.
 
-    Exits 0 if the checkpoint was updated, can be updated or already matches, and 1 if the update
-    is refused.
+    Exits 0 if the checkpoint was updated, can be updated or already matches the node. Exits 1 if
+    the update is refused.
 
     \b
     Examples:
@@ -104,7 +105,7 @@ def command(
         )
     if do_write and path is None:
         raise click.UsageError(
-            "--write cannot change an archive or a file with extra text; "
+            "--write cannot change an archive or a file with text around the checkpoint; "
             "run the command on the node, or on the unpacked files"
         )
     update = rebaseline(validation)
@@ -194,7 +195,7 @@ def _report(
     except OSError:
         if outcome.written:
             file = inputs.checkpoint_file
-            note(f"{file} is re-baselined, but standard output cannot be written")
+            note(f"{file} was re-baselined, but writing to standard output failed")
         raise
     if outcome.refusal and not is_text:
         note(f"refused: {outcome.refusal}")

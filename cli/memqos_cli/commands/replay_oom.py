@@ -68,7 +68,7 @@ from memqos_cli.output.terminal import note, write
     default=None,
     help="Calculate each QoS class's pressure from its child cgroups.  [default: detected]",
 )
-@click.option("--follow-kills", is_flag=True, help="Remove each victim from later samples.")
+@click.option("--follow-kills", is_flag=True, help="Remove each killed cgroup from later samples.")
 @timed_guard_options
 @size_option(
     "--max-size", help_text="Maximum size of the decompressed recording.", default="512Mi"
@@ -109,7 +109,8 @@ def command(
 
     Shows when the trigger would fire and which pod would be killed. RECORDING is a file from
     "memqos watch-oom --record", optionally gzipped. It can also be an action log from
-    "watch-oom --actions" or "talosctl get oomactions -o yaml", to show why the trigger fired.
+    "watch-oom --actions" or "talosctl get oomactions -o yaml". For an action log, the command
+    shows why the trigger fired.
 
     \b
     Examples:

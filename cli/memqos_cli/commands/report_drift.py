@@ -104,10 +104,10 @@ def command(
 ) -> None:
     """Summarize NUMA memory drift across nodes, and list those where kubelet would fail.
 
-    SNAPSHOT is the output of "memqos snapshot", a directory of snapshots, or a .json or .jsonl
-    file with results of "validate-checkpoint -o json" ("-" reads results from standard input). Add
-    a "name" field to a result to identify its node. -o wide adds exact bytes and a histogram.
-    -o csv prints one row per NUMA node.
+    SNAPSHOT is the output of "memqos snapshot", or a directory of snapshots. It can also be a
+    .json or .jsonl file with results of "validate-checkpoint -o json". Use "-" to read such
+    results from standard input. Add a "name" field to a result to identify its node. -o wide adds
+    exact bytes and a histogram. -o csv prints one row per NUMA node.
 
     Exits 1 if kubelet would fail on any node. Otherwise, exits 3 if any verdict is unknown.
 
@@ -163,7 +163,10 @@ def command(
 def _tee(
     outcomes: Iterator[NodeResult | NodeFailure], output: str, nodes: list[NodeResult]
 ) -> Iterator[NodeResult | NodeFailure]:
-    """Pass each outcome through, printing it as CSV or saving it for JSON and YAML output."""
+    """Yield each node's outcome unchanged, and also send it to the selected output.
+
+    For CSV, print the rows immediately. For JSON and YAML, append each `NodeResult` to `nodes`.
+    """
     for number, outcome in enumerate(outcomes):
         if output == "csv":
             write(("" if number else csv_header()) + csv_rows(outcome))

@@ -76,12 +76,12 @@ def command(
 
     The Static policy requires reservedMemory to equal the sum of systemReserved, kubeReserved and
     the hard eviction threshold. These are read from the options, --kubelet-config or the node.
-    Pods that stay within SAFE FOR PODS still fit if the kernel moves to their NUMA node at boot.
-    kubelet does not enforce that limit.
+    The SAFE FOR PODS column shows how much memory remains for pods on a NUMA node, even if a
+    reboot loads the kernel there. kubelet does not enforce that limit.
 
     --pod-size uses the current checkpoint and topology policy, and lists the assignments that
-    block the pod. With a new reservation, it assumes an empty node. CPUs and devices are not
-    modeled.
+    block the pod. If you specify a new reservation, the check assumes that the node has no pods.
+    CPUs and devices are not modeled.
 
     SNAPSHOT is the same as --root. The default is the local node.
 

@@ -44,8 +44,8 @@ def command(
 ) -> None:
     """Serve the metrics of validate-checkpoint and audit-cgroups on /metrics.
 
-    Collects on a timer and on SIGHUP, and writes nothing. If a collection fails, its metrics are
-    omitted and memqos_collection_success is 0.
+    Collects the metrics every --interval and on SIGHUP. Writes no files. If a collection fails,
+    its metrics are omitted and memqos_collection_success is 0.
 
     \b
     Examples:

@@ -100,7 +100,7 @@ def _validate(inputs: NodeInputs, *, first_start: bool) -> tuple[ValidationResul
 
 
 def _evaluate_scenarios(inputs: NodeInputs, host: Host) -> Mapping[str, memory_manager.NodeResult]:
-    """Validate with each drift tolerance that the metrics report."""
+    """Validate the checkpoint once for each drift tolerance shown in the Prometheus metrics."""
     from memqos.adapters.node.boot_history import read_boots  # startup time  # noqa: PLC0415
 
     if inputs.validation is None:

@@ -166,7 +166,7 @@ def _require_file(name: str | None) -> None:
     "--protect-self/--no-protect-self",
     default=None,
     help="Lock memqos in memory. The systemd unit in examples/systemd also sets the OOM score and "
-    "memory.min.  [default: with --kill]",
+    "memory.min.  [default: enabled if --kill is set]",
 )
 @verbosity_options
 def command(
@@ -186,7 +186,7 @@ def command(
 
     Each cycle reads memory metrics and evaluates the trigger. If it fires, memqos selects a
     victim, and kills it if --kill is set. SIGHUP reloads the configuration and preferences, and
-    SIGTERM stops the watcher. With --layout auto, it can start before kubelet.
+    SIGTERM stops the watcher. With --layout auto, the watcher can start before kubelet.
 
     With --once, exits 0 if the trigger did not fire, 1 if it fired, and 3 if it could not be
     evaluated.
@@ -249,7 +249,10 @@ def command(
 
 
 def _prepare_preview(outputs: WatchOutputs, host: Host, *, once: bool) -> None:
-    """Show pod names in a dry run on a terminal, where reading them cannot delay a kill."""
+    """Set up a dry run on a terminal to show pod names.
+
+    Only dry runs show the names, because reading them could delay a kill.
+    """
     from memqos.adapters.node.checkpoint_reader import read_pod_names  # noqa: PLC0415 - slow
 
     outputs.pod_names = partial(read_pod_names, host)

@@ -145,7 +145,10 @@ def snapshot_options(command: Callable[..., None]) -> Callable[..., None]:
 
 
 def live_root_option(instead: str = "") -> Callable[[Command], Command]:
-    """Create a --root option that rejects snapshots. `instead` is appended to that error."""
+    """Create a --root option that rejects snapshots.
+
+    `instead` is a hint that is appended to the error message when the user passes a snapshot.
+    """
     return click.option(
         "--root",
         "host",

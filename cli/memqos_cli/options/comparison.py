@@ -40,7 +40,7 @@ def _parse_queries(_context: Any, _parameter: Any, values: tuple[str, ...]) -> d
 
 @frozen
 class Baseline:
-    """The earlier measurement, and the mean of each query over its window."""
+    """The earlier measurement, and the mean value of each --query during that measurement."""
 
     measurement: Measurement
     means: Mapping[str, float | None]
@@ -56,7 +56,7 @@ class ComparisonOptions:
     bearer_token_file: str | None
 
     def read_baseline(self) -> Baseline | None:
-        """Read the earlier measurement and run its queries.
+        """Read the earlier measurement from --diff, and run each --query for that time range.
 
         Call this before measuring, so that errors are reported without a long wait.
         """
@@ -68,7 +68,7 @@ class ComparisonOptions:
         return Baseline(measurement, self._query_means(measurement))
 
     def compare(self, baseline: Baseline, current: Measurement) -> MeasurementComparison:
-        """Query the current window, and compare it with the baseline."""
+        """Compare the current measurement and its --query results with the earlier ones."""
         queries = [
             QueryComparison(name, self.query[name], baseline.means[name], mean)
             for name, mean in self._query_means(current).items()
@@ -107,7 +107,7 @@ comparison_options = option_group(
             multiple=True,
             metavar="NAME=PROMQL",
             callback=_parse_queries,
-            help="With --diff: show this query's mean over both windows. Repeatable.",
+            help="With --diff, show this query's mean during each measurement. Repeatable.",
         ),
         "bearer_token_file": file_option(
             "--bearer-token-file", help="A file with the token for Prometheus."

@@ -1,4 +1,4 @@
-"""Pods that the kubectl plugin counts in node totals but omits from the output."""
+"""Pods that the kubectl plugin includes in node totals but omits from the output."""
 
 from __future__ import annotations
 

@@ -147,7 +147,7 @@ def read_node(
 
 
 def note_missing_inputs(inputs: NodeInputs) -> None:
-    """Print the options that would supply the inputs missing from a snapshot."""
+    """If node files are missing, print a note that names the options that can supply them."""
     if inputs.validation is not None and inputs.validation.missing_inputs:
         hints = " ".join(HINTS[name] for name in inputs.validation.missing_inputs)
         note(f"some node files are missing, so this result is based on assumptions. {hints}")

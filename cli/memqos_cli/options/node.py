@@ -43,7 +43,7 @@ class NodeOptions:
         detected: NodeFacts | None = None,
         pod_node: str | None = None,
     ) -> NodeFacts:
-        """Select a Node object and apply the options to it.
+        """Select a Node object, and override its values with those from the command line.
 
         Args:
             nodes: The Node objects in the manifests. --node-file replaces them.

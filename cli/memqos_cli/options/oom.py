@@ -1,4 +1,7 @@
-"""Options of the OOM commands: the policy, the cgroup layout and the guards."""
+"""Options of the OOM commands: the policy, the cgroup layout and the guards.
+
+Guards are rules that prevent a kill or change which pod is killed first.
+"""
 
 from __future__ import annotations
 
@@ -44,18 +47,18 @@ _UID = re.compile(r"[0-9a-f][0-9a-f-]{7,35}")
 
 @frozen(kw_only=True)
 class GuardOptions:
-    """The options that exclude or reorder candidates.
+    """The options that protect pods from the OOM handler or change the kill order.
 
     Attributes:
         preferences: The path of the preferences file, or None.
-        guards: The guards that need no file.
+        guards: The rules that are set directly on the command line, such as --protect-uid.
     """
 
     preferences: str | None
     guards: Guards
 
     def read(self) -> Guards:
-        """Read the preferences file and return the complete guards.
+        """Read the preferences file and return `guards` with those preferences added.
 
         Raises:
             HostIOError: The file cannot be read.
@@ -122,7 +125,7 @@ xattrs_option = click.option(
 def _parse_cgroup_paths(_ctx: Any, _param: Any, values: tuple[str, ...]) -> tuple[str, ...]:
     paths = tuple(value.removeprefix("/sys/fs/cgroup").strip("/") for value in values)
     if "" in paths:
-        raise click.BadParameter("the root cgroup contains all classes; pass a child cgroup")
+        raise click.BadParameter("the root cgroup contains every QoS class; pass a child cgroup")
     return paths
 
 
@@ -291,5 +294,8 @@ _OPTIONS: dict[str, Callable[[Any], Any]] = {
 
 
 def policy_options(*names: str) -> Callable[[Command], Command]:
-    """Add the options for the given `Policy` fields. The command receives one `policy`."""
+    """Create a decorator that adds an option for each named `Policy` field.
+
+    The command receives the values as one `Policy` object, in its `policy` parameter.
+    """
     return option_group("policy", Policy, {name: _OPTIONS[name] for name in names})

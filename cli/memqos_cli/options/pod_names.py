@@ -1,4 +1,4 @@
-"""The ``-f`` option of commands that use a pod list only for its names."""
+"""The ``-f`` option of commands that read a PodList only to look up pod names."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ pod_names_option = file_option(
 
 
 def load_pod_names(filenames: Sequence[str]) -> dict[str, str]:
-    """Read ``namespace/name`` by pod UID from pod lists."""
+    """Read PodList files and return each running pod's ``namespace/name``, keyed by UID."""
     reader = ManifestReader()
     read_manifests(filenames, reader)
     return {pod.uid: f"{pod.namespace}/{pod.name}" for pod in reader.running() if pod.uid}

@@ -42,7 +42,7 @@ suppression_options = combine(
 def load_suppressions(
     pods: Iterable[Pod], baseline: str | None, *, no_ignores: bool
 ) -> Suppressions:
-    """Read the baseline, the settings file and the annotations of the pods.
+    """Read which findings to suppress from --baseline, .memqos.yaml and pod annotations.
 
     Raises:
         HostIOError: A file cannot be read.
@@ -56,7 +56,7 @@ def load_suppressions(
     for error in errors:
         note(str(error))
     if rules:
-        note(f"{SETTINGS_FILE} sets ignore ({counted(len(rules), 'rule')})", always=True)
+        note(f"{SETTINGS_FILE} sets {counted(len(rules), 'ignore rule')}", always=True)
     return Suppressions(rules=rules, annotations=annotations, baseline=keys)
 
 

@@ -11,7 +11,7 @@ from memqos_cli.output.terminal import color
 
 
 def index_text(explanations: Iterable[CodeText]) -> str:
-    """List every code with its meaning, by family."""
+    """List every code with its meaning, grouped by code family."""
     parts = []
     for family, entries in groupby(explanations, key=lambda entry: entry.family):
         lines = [f"{entry.code}\n{paragraph(_plain(entry.meaning), 4)}" for entry in entries]

@@ -77,7 +77,10 @@ def _json(document: Mapping[str, Any], *, escape: bool = False) -> str:
 
 
 def number(value: float | None) -> float | str | None:
-    """Convert NaN and infinity, which JSON lacks, to "NaN", "Infinity" or "-Infinity"."""
+    """Return a number in a form that JSON supports.
+
+    NaN and infinite values become "NaN", "Infinity" or "-Infinity". Other values are unchanged.
+    """
     if value is None or isfinite(value):
         return value
     if isnan(value):

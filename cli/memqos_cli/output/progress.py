@@ -100,7 +100,11 @@ def progress_bar() -> Iterator[None]:
 
 
 def start_stage(label: str, total: int | None = None, *, waits: bool = False) -> None:
-    """Set the progress bar's label. Set `waits` if the next step waits instead of using CPU."""
+    """Set the progress bar's label and total, and reset its count.
+
+    Set `waits` if the next step waits instead of using CPU. The bar is then redrawn based on
+    elapsed time instead of CPU time.
+    """
     _bar.label = label
     _bar.done = 0
     _bar.total = total
@@ -123,7 +127,8 @@ def progress(
         items: The items to count.
         label: The text before the bar.
         length: The total, if `items` has no length.
-        waits: Whether to keep drawing while idle. Turn it off for input that a user may type.
+        waits: Whether to redraw the bar while memqos waits instead of using CPU. Pass False if
+            a user may be typing the input.
         immediately: Whether to skip the initial delay.
     """
     total = len(items) if isinstance(items, Sized) else length

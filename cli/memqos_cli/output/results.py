@@ -29,7 +29,7 @@ from memqos_cli.output.terminal import color, escape, fill
 #: How to supply each input. A command with different options passes ``HINTS | {...}``.
 HINTS: Final = {
     MissingInput.CAPTURE_TIME: "Pass two snapshots of the node, taken at different times.",
-    MissingInput.CEL_ENGINE: "Needs cel-python: use the wheel, the binary or the image.",
+    MissingInput.CEL_ENGINE: "Needs cel-python. Use the memqos wheel, binary or container image.",
     MissingInput.CGROUP_DRIVER: "Needs cgroupDriver in the kubelet configuration.",
     MissingInput.CGROUP_ROOT: "Pass the directory with --cgroup-root.",
     MissingInput.CGROUP_VERSION: "Needs the node's /proc/mounts.",
@@ -56,7 +56,7 @@ HINTS: Final = {
     MissingInput.NUMA_TOPOLOGY: "Run on the node, or pass a snapshot with --root.",
     MissingInput.PODS: "Pass the pods with -f.",
     MissingInput.PRESSURE: "Needs memory.pressure; boot the kernel with psi=1.",
-    MissingInput.REMOTE_IOMEM: "Pass a copy with --iomem.",
+    MissingInput.REMOTE_IOMEM: "Pass a copy of that file with --iomem.",
     MissingInput.QUERIES: "Latency was not measured. Pass --prometheus and --query.",
     MissingInput.POD_PLACEMENT: "Pass --replicas to place all pods on one node.",
     MissingInput.POD_CGROUPS: "Needs the node's kubepods cgroup, which is not in this tree.",
@@ -90,7 +90,7 @@ def command_line(command: Command) -> str:
 
 
 def edit_lines(edit: Edit) -> list[str]:
-    """Format the fields of an edit in the syntax of its target."""
+    """Format an edit's fields as kernel parameters, kubelet flags or YAML lines."""
     if edit.target == NODE:
         return []
     if edit.target == KERNEL_COMMAND_LINE:
@@ -158,7 +158,7 @@ def error_text(error: MemqosError) -> str:
 
 
 def append_hint(message: str, needs: MissingInput | None) -> str:
-    """Append the option that supplies the missing input, if there is one."""
+    """Append a hint on how to supply the missing input `needs`, unless `needs` is None."""
     return message if needs is None else f"{message}. {HINTS[needs]}"
 
 

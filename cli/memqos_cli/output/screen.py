@@ -26,7 +26,10 @@ def sections(*parts: str) -> str:
 
 
 def sentence(text: str) -> str:
-    """Add a final period, and capitalize the first word unless it is an identifier."""
+    """Format text as a sentence that starts with a capital letter and ends with punctuation.
+
+    If the first word is an identifier, it is not capitalized.
+    """
     word = text.partition(" ")[0]
     if word.isalpha() and word.islower() and word not in ("kubelet", "memqos"):
         text = text[0].upper() + text[1:]

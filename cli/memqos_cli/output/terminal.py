@@ -160,7 +160,10 @@ def _fill(text: str, width: int, first_indent: int, indent: int) -> str:
 
 
 def wrap(text: str, indent: int = 0) -> str:
-    """Wrap text that continues a line at column `indent`."""
+    """Wrap text for appending to a line that already has `indent` characters.
+
+    Every line except the first is indented by `indent` spaces.
+    """
     return fill(text, indent, indent)[indent:]
 
 

@@ -75,7 +75,7 @@ class PluginArguments:
 
     @property
     def pod_running_timeout(self) -> float:
-        """How long to wait for the reader pod, in seconds."""
+        """How long to wait for the pod that reads the node's files to start, in seconds."""
         try:
             return parse_duration(self.value("--pod-running-timeout") or "2m") / 1e9
         except InputError as error:

@@ -30,7 +30,10 @@ from memqos_cli.plugin.arguments import CONNECTION_OPTIONS, SELECTORS, PluginArg
 
 @frozen(kw_only=True)
 class CommandInputs:
-    """The option name for each input of a command; None if the input is unsupported."""
+    """The names of the options through which the plugin passes cluster data to a command.
+
+    An attribute is None if the plugin does not pass that input to the command.
+    """
 
     pods: str | None = None
     node: str | None = None
@@ -129,7 +132,7 @@ def fetch_inputs(
         options += [inputs.snapshot, "-"]
     else:
         pods = _pods_on_node(kubectl, name)
-        note(f"totals for {name} count {counted(len(pods), 'pod')} in all namespaces")
+        note(f"totals for {name} include {counted(len(pods), 'pod')} in all namespaces")
         hidden = []
     if command == "plan-cgroups":
         hidden = _unselected(kubectl, arguments, name, pods)
@@ -154,7 +157,7 @@ def _image(command: str, arguments: PluginArguments) -> str | None:
 
 
 def _get_node(kubectl: Kubectl, arguments: PluginArguments) -> Any:
-    """Return the node named by --node, or else the only node of the selected pods."""
+    """Return the Node named by --node. By default, return the one the selected pods run on."""
     if name := arguments.value("--node"):
         return kubectl.get(f"node/{name}")
     pods = _require_pods(_selected_pods(kubectl, arguments, ""))
@@ -212,7 +215,10 @@ def _unselected(
 def _read_node(
     kubectl: Kubectl, command: str, arguments: PluginArguments, node: str, image: str
 ) -> tuple[bytes, list[Any], list[Any]]:
-    """Run a reader pod. Return the snapshot, the node's pods, and the pods to hide."""
+    """Take a snapshot of the node by running a temporary pod on it.
+
+    Return the snapshot, the node's pods, and the pods to omit from the output.
+    """
     inputs = COMMAND_INPUTS[command]
     timeout = arguments.pod_running_timeout
     # The cgroup commands work without a checkpoint, and the others without cgroups.

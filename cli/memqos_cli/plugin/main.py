@@ -39,7 +39,7 @@ _NODE_ONLY_COMMANDS: Final = (
 _OPTIONS_HELP: Final = """\
 Plugin options:
   --node NAME    The node to inspect. Optional if the selected pods share one.
-  -n, -A, -l     Select pods, as in kubectl get. Node totals count all pods.
+  -n, -A, -l     Select pods, as in kubectl get. Node totals include all pods.
   --image IMAGE  Read the node's files with a temporary privileged pod that
                  runs this memqos image. -n sets the namespace of that pod.
   --pod-running-timeout DURATION
@@ -129,7 +129,7 @@ def _check_syntax(name: str, options: list[str]) -> None:
         context = click.Context(command, info_name=f"{_NAME} {name}", **cli.context_settings)
         values, _, params = command.make_parser(context).parse_args(list(options))
         if isinstance(values.get("snapshot"), str):
-            context.fail("the node is read from the cluster; select it with --node")
+            context.fail("SNAPSHOT is not supported through kubectl; select a node with --node")
         for param in params:
             if conflicts := {"--root", "--cgroup-root", "--node-file"}.intersection(param.opts):
                 context.fail(f"the node is read from the cluster; remove {conflicts.pop()}")

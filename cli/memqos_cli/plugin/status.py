@@ -74,8 +74,8 @@ def command(
     """Show memory settings and findings for every node.
 
     Reads nodes, pods and each kubelet's running configuration. Nothing needs to be installed in
-    the cluster. Accepts kubectl's connection options, such as --context. Exits 1 for findings
-    that match --fail-on, and otherwise 3 if a node is UNKNOWN.
+    the cluster. Accepts kubectl's connection options, such as --context. Exits 1 if a finding
+    matches --fail-on. Otherwise, exits 3 if a node is UNKNOWN.
 
     \b
     Examples:

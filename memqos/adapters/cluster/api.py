@@ -60,7 +60,10 @@ class APIClient:
     def fetch_configz(
         self, nodes: Iterable[str], *, concurrency: int, timeout: float
     ) -> Iterator[tuple[str, object]]:
-        """Fetch /configz from each node, and yield (name, response or error) as each completes."""
+        """Fetch /configz from the nodes in parallel.
+
+        As each request completes, yield the node's name with either the response or the error.
+        """
 
         def fetch(node: str) -> tuple[str, object]:
             path = f"/api/v1/nodes/{quote(node)}/proxy/configz"

@@ -72,8 +72,8 @@ class ReaderPod:
     def wait_until_deleted(self) -> None:
         """Wait briefly for the pod's deletion to finish.
 
-        Until then, kubelet counts the pod in the parent cgroups' totals, which the next audit
-        would report as wrong.
+        Until the pod is gone, kubelet includes its resources in the settings of the parent
+        cgroups. An audit during that time would report those settings as wrong.
         """
         deadline = time.monotonic() + _DELETION_TIMEOUT_SECONDS
         while time.monotonic() < deadline and self.kubectl.run("get", "pod", self.name).stdout:
@@ -117,7 +117,7 @@ def reader_pod(
 
 
 def remove_pod(snapshot: bytes, uid: str) -> bytes:
-    """Return a snapshot archive without a pod's cgroups.
+    """Remove the cgroups of the pod with this UID from a snapshot, and return the new archive.
 
     Raises:
         HostIOError: The archive is damaged.
@@ -141,7 +141,7 @@ def remove_pod(snapshot: bytes, uid: str) -> bytes:
 
 
 def record_node_name(snapshot: bytes, node: str) -> bytes:
-    """Add the node's name to a snapshot archive, because the reader pod cannot detect it."""
+    """Add the node's name to a snapshot archive. The reader pod cannot detect the name."""
     content = f"{node}\n".encode()
     record = tarfile.TarInfo(NODE_NAME_RECORD)
     record.size = len(content)

@@ -59,7 +59,7 @@ class NodeForecast:
         name: The path of the root directory or snapshot.
         forecast: The forecast, or None if there is an error.
         steps: The remedies to apply before the reboot.
-        access: The paths and unit that those remedies act on.
+        access: The paths and the systemd unit that those remedies act on.
         checkpoint_path: The checkpoint's path, for display.
         error: Why there is no forecast.
         needs: The input that would resolve the error, if known.

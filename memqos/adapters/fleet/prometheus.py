@@ -90,10 +90,11 @@ class Prometheus:
             return [Sample(item["metric"], float(item["value"][1])) for item in series]
 
     def mean(self, expression: str, start: float, end: float) -> float | None:
-        """Return the mean of an expression over a window and over all of its series.
+        """Evaluate an expression from `start` to `end`, and average the samples of all series.
 
-        NaN and infinite values, such as a quantile without requests, are ignored. Returns None if
-        no value remains. `start` and `end` are seconds since the epoch.
+        NaN and infinite values are ignored. For example, a latency quantile is NaN while there are
+        no requests. Returns None if no value remains. `start` and `end` are seconds since the
+        epoch.
 
         Raises:
             HostIOError: The server is unreachable or rejects the expression.

@@ -234,7 +234,10 @@ class Archive(Host):
             pass
 
     def display(self, path: str) -> str:
-        """Return the path to show in messages. An archive on standard input adds no prefix."""
+        """Return the path to show in messages.
+
+        The path starts with the archive's name, unless the archive came from standard input.
+        """
         return f"/{path}" if self.root == "-" else super().display(path)
 
     def check(self) -> None:
@@ -279,7 +282,7 @@ class Archive(Host):
         return isinstance(self._entry_at(path), _Link)
 
     def is_directory(self, path: str) -> bool:
-        """Return whether a path is a directory, without following a final link."""
+        """Return whether a path is a directory. A link to a directory does not count."""
         return self._entry_at(path) is None
 
     def writable_path(self, path: str) -> str | None:
@@ -288,7 +291,7 @@ class Archive(Host):
         return None
 
     def _entry_at(self, path: str) -> _Entry:
-        """Return the entry at a path, without following a final link."""
+        """Return the entry at a path. If that entry is a link, return the link itself."""
         directory, name = os.path.split(path)
         try:
             current = "/".join(filter(None, (self._follow(directory), name)))
@@ -306,7 +309,7 @@ class Archive(Host):
         return self._entries[name]
 
     def _follow(self, path: str) -> str:
-        """Resolve all links in a path, and return the target's name. It may not exist."""
+        """Resolve all links in a path, and return the target's name. The target may not exist."""
         resolved = ""
         pending = _components(path)[::-1]
         links = 0

@@ -179,7 +179,10 @@ def files_below(directory: str, suffixes: tuple[str, ...]) -> Iterator[str]:
 
 
 def write_atomically(path: str, data: bytes, *, mode: int = 0o644, sync: bool = True) -> None:
-    """Replace a file with `data`, or leave it unchanged. See `atomic_writer`."""
+    """Replace a file's content with `data`, using `atomic_writer`.
+
+    If the write fails, the file is unchanged.
+    """
     with atomic_writer(path, mode=mode, sync=sync) as file:
         file.write(data)
 

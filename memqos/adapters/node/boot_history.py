@@ -1,4 +1,7 @@
-"""Read and update a node's boot record, and detect the boot-time re-baseline unit."""
+"""Read and update a node's boot record, which lists its NUMA memory sizes at each boot.
+
+Also detect whether systemd runs ``memqos rebaseline-checkpoint`` before kubelet starts.
+"""
 
 from __future__ import annotations
 
@@ -93,7 +96,8 @@ def read_boots(host: Root = "/") -> BootRecord:
 def is_rebaselined(host: Host) -> bool:
     """Return whether the checkpoint is re-baselined before each start of kubelet.
 
-    Detects memqos-rebaseline.service, and a drop-in that runs the same command.
+    This is true if kubelet's systemd unit depends on memqos-rebaseline.service. It is also true if
+    a drop-in for kubelet's unit runs ``rebaseline-checkpoint --write``.
     """
     installed_units = [
         unit

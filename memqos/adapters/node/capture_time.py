@@ -18,9 +18,10 @@ _BOOT_TIME = re.compile(r"^btime ([0-9]{1,10})$", re.MULTILINE)
 
 
 def read_capture_time(host: Host, cgroup_root: str | None = None) -> float | None:
-    """Return the current time for a live cgroup tree, and the recorded time for a copy.
+    """Return when the cgroup counters were read, in seconds since the epoch.
 
-    The result is in seconds since the epoch, or None if a copy does not record its time.
+    For a live cgroup tree, this is the current time. For a snapshot or copied directory, it is the
+    time recorded there, or None if no time was recorded.
     """
     if cgroup_root is not None:
         return time.time() if os.path.ismount(cgroup_root) else None
@@ -37,8 +38,9 @@ def read_capture_time(host: Host, cgroup_root: str | None = None) -> float | Non
 def encode_capture_time(host: Host) -> bytes:
     """Return the content of a new snapshot's `CAPTURE_TIME` file.
 
-    If the source has no recorded time, a directory gets the current time, and an archive gets an
-    empty file.
+    The content is the time from `read_capture_time`. If that time is unknown and `host` is a
+    directory, the current time is used. If it is unknown and `host` is an archive, the content is
+    empty.
     """
     seconds = read_capture_time(host)
     if seconds is None and not host.is_archive:

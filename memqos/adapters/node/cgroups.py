@@ -121,7 +121,8 @@ def read_tree(
 ) -> Iterator[CgroupFiles]:
     """Walk a cgroup tree depth-first, with siblings sorted by name.
 
-    Symbolic links and directories named like one of `TREE_FILES` are not treated as cgroups.
+    Symbolic links are not treated as cgroups. Neither are directories whose name is in
+    `TREE_FILES`.
 
     Args:
         host: The node.
@@ -303,7 +304,7 @@ def _reject_bare_tree(host: Host) -> None:
 def _mount_point(host: Host) -> str:
     """Return the cgroup mount point to use in suggested commands.
 
-    A snapshot has no real mount, so it uses /sys/fs/cgroup.
+    A snapshot has no real mount point, so the result for a snapshot is /sys/fs/cgroup.
     """
     location = MOUNT if host.is_archive else host.resolve(CGROUP_MOUNT)
     return location if os.path.ismount(location) else MOUNT
@@ -313,7 +314,7 @@ def require_cgroups(cgroups: Iterable[CgroupFiles], location: str) -> None:
     """Check that a directory tree contains cgroups, rather than ordinary directories.
 
     Raises:
-        HostIOError: No directory has a requested file or a kubepods name.
+        HostIOError: None of the requested files was found, and no path contains "kubepods".
     """
     if not any(cgroup.files or "kubepods" in cgroup.path for cgroup in cgroups):
         raise HostIOError(location, _NO_TREE)
@@ -402,7 +403,8 @@ def check_v2(host: Host, *, root: str | None = None) -> None:
     """Check that the node uses cgroup v2. An unknown version passes.
 
     Raises:
-        HostIOError: The node uses cgroup v1, or its root directory is a bare cgroup tree.
+        HostIOError: The node uses cgroup v1, or `host` is a cgroup tree instead of a node's
+            root directory.
     """
     mount = read_mount(host, root=root)
     if mount.version is None:

@@ -82,7 +82,8 @@ class NodeInputs(NamedTuple):
         checkpoint_path: The path to display.
         checkpoint_file: The file that a re-baseline replaces, or None if there is no such file.
         node_checkpoint: The absolute path of the checkpoint on its node.
-        is_copy: Whether the checkpoint was found in a copy of the node, not on the node itself.
+        is_copy: Whether the checkpoint was found in a snapshot or copied directory, rather than
+            on the live node.
         node_name: The name of the Node object, if known.
         unit: kubelet's systemd unit, if known.
         pod_names: The known ``namespace/name`` of each pod, by UID.
@@ -250,7 +251,7 @@ def _missing_inputs(
 
 
 def _is_live(host: Host, checkpoint: str | None, root_dir: str) -> bool:
-    """Return whether the checkpoint is in kubelet's real root directory, rather than a copy."""
+    """Return whether the checkpoint is in kubelet's root directory on a live node."""
     if checkpoint is None:
         return host.root == "/" or host.exists(f"{root_dir}/pods".lstrip("/"))
     return os.path.isdir(os.path.join(os.path.dirname(checkpoint), "pods"))
@@ -259,7 +260,10 @@ def _is_live(host: Host, checkpoint: str | None, root_dir: str) -> bool:
 def _find_machine(
     host: Host, machine_info: str | None, config: KubeletConfig | None, *, is_node: bool
 ) -> tuple[Machine | None, tuple[str, ...]]:
-    """Return the NUMA nodes and any warnings. The nodes are None in a config-only check."""
+    """Return the machine's NUMA topology and any warnings.
+
+    The topology is None if only the kubelet configuration can be checked.
+    """
     if config is None or machine_info is not None:
         return _read_machine(host, machine_info)
     if host.root == "/" and not is_node:  # the NUMA nodes of a CI runner are irrelevant
@@ -284,7 +288,11 @@ def _read_cpu_checkpoint(host: Host, root_dir: str, checkpoint: str | None) -> b
 def _add_node_state(
     validation: ValidationInput, host: Host, *, has_user_config: bool
 ) -> ValidationInput:
-    """Add the inputs of the checks outside the Memory Manager."""
+    """Add the node's online CPUs, swap state and cgroup version to `validation`.
+
+    kubelet's startup checks outside the Memory Manager need these values. If the user supplied the
+    configuration, also apply the node's kubelet flags that affect those checks.
+    """
     config = validation.config
     if config is not None and has_user_config:
         config = apply_node_flags(config, host, CHECKED_FIELDS)
@@ -314,7 +322,10 @@ def read_node_access(host: Host, configured_dir: str | None = None) -> NodeAcces
 
 
 def read_pod_names(host: Host) -> Mapping[str, str]:
-    """Read ``namespace/name`` by pod UID from the names of the log directories."""
+    """Return each pod's ``namespace/name``, keyed by pod UID.
+
+    The values come from the directory names in /var/log/pods.
+    """
     try:
         directories = [name.split("_") for name in host.list("var/log/pods")]
     except HostIOError:
@@ -373,7 +384,7 @@ def read_reservation_input(
     machine_info: str | None = None,
     with_checkpoint: bool = False,
 ) -> ValidationInput:
-    """Read the inputs of `plan_reservation`, from a node on which kubelet may never have run.
+    """Read the inputs of `plan_reservation`. This works even if kubelet has never run.
 
     The checkpoint is read only if `with_checkpoint` is set, because that requires root. The other
     arguments and the errors are the same as for `read_node_inputs`.

@@ -69,11 +69,12 @@ def replace_checkpoint(
 
     Args:
         path: The checkpoint.
-        expected: Its content when it was read. The write is rejected if that has changed.
+        expected: The checkpoint's content when it was read. The write is rejected if the file
+            has changed since then.
         new: The new content.
         backup_dir: The directory for the backup, or None for no backup.
         host: The node whose processes are checked; this machine by default.
-        force: Whether to write even if kubelet is running or processes are hidden.
+        force: Whether to skip the check that kubelet is stopped.
 
     Returns:
         The path of the backup.
@@ -81,7 +82,8 @@ def replace_checkpoint(
     Raises:
         KubeletRunningError: kubelet is running, or that cannot be ruled out.
         StateFileError: The file is a symbolic link, has changed, or is locked by another run.
-        HostIOError: A system call failed. The file is unchanged unless stated otherwise.
+        HostIOError: A system call failed. The file is unchanged unless the message says that it
+            was replaced.
     """
     if not force:
         _require_stopped_kubelet(host or Host(), path)
@@ -283,7 +285,7 @@ def _locked(directory: str, path: str) -> Iterator[int]:
             if error.errno != errno.EWOULDBLOCK:
                 raise
             raise StateFileError(
-                path, "another memqos process is re-baselining it; wait for it to finish"
+                path, "another memqos process is re-baselining this file; try again later"
             ) from None
         yield descriptor
 

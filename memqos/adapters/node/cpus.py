@@ -25,7 +25,10 @@ def read_cpu_checkpoint(host: Host, root_dir: str) -> bytes | None:
 
 
 def read_online_cpus(host: Host, numa_nodes: Iterable[int]) -> frozenset[int] | None:
-    """Return the online CPUs, falling back to the NUMA nodes' CPU lists. None if unknown."""
+    """Return the IDs of the online CPUs, or None if they are unknown.
+
+    If the kernel's list of online CPUs is missing, combine the CPU lists of the NUMA nodes.
+    """
     cpu_lists = [host.find_text(ONLINE_CPUS)]
     if not all(cpu_lists):
         paths = (f"sys/devices/system/node/node{node_id}/cpulist" for node_id in numa_nodes)

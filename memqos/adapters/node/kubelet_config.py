@@ -125,7 +125,8 @@ def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
     The search order is the running process, the systemd unit, and the default paths.
 
     Returns:
-        The source, for messages, and the configuration; None if there is none.
+        The name of the source to show in messages, and the configuration. None if no
+        configuration is found.
 
     Raises:
         HostIOError: A file cannot be read.
@@ -181,7 +182,11 @@ def apply_node_flags(config: KubeletConfig, host: Host, names: Iterable[str]) ->
 
 
 def _supporting_fields(config: KubeletConfig, flags: Mapping[str, Any]) -> dict[str, object]:
-    """Add the CPU reservations and feature gates that the policies in `flags` may require."""
+    """Return the configuration fields that the policies in `flags` may depend on.
+
+    These are the CPU reservations and Topology Manager feature gates that `flags` sets, merged
+    with the existing entries in `config`.
+    """
     fields: dict[str, object] = {}
     for name, current, prefix in (
         ("systemReserved", config.system_reserved, "cpu"),
@@ -275,7 +280,11 @@ def _as_arguments(flags: Mapping[str, list[str]]) -> list[str]:
 
 
 def _rancher_files(host: Host, distribution: str, flags: Mapping[str, list[str]]) -> list[str]:
-    """List the drop-ins of the next start in order, with originals in place of stale copies.
+    """List the drop-ins that kubelet will read when k3s or RKE2 next starts, in merge order.
+
+    At each start, k3s and RKE2 copy the files from ``--config`` and ``--config-dir`` into their
+    own drop-in directory. Those copies may be outdated, so the list has the original files
+    instead.
 
     Source: extractConfigArgs in pkg/daemons/agent/agent.go of k3s.
     """
@@ -326,7 +335,11 @@ def _list_if_directory(host: Host, path: str) -> list[str] | None:
 def _read_files(
     host: Host, paths: Sequence[str], *, has_main_file: bool = True
 ) -> ConfigFragment | None:
-    """Merge the files. If `has_main_file` is false, the first one is a drop-in too."""
+    """Merge kubelet configuration files in order.
+
+    The first file is the main configuration file, and the rest are drop-ins. If `has_main_file` is
+    false, all of the files are drop-ins.
+    """
     if not paths:
         return None
     contents = {host.display(path): host.read(path) for path in paths}
@@ -363,7 +376,8 @@ def locate_setting(keys: Iterable[str], names: Sequence[str], host: Host) -> str
         host: The node to discover the configuration on if `names` is empty.
 
     Returns:
-        The location. It has no line if no file sets a key, and is None if there is no file.
+        The location. If none of the keys is set, this is the name of the first file, without a
+        line number. If there are no files either, it is None.
     """
     try:
         texts, flags = _read_texts(names, host)
@@ -392,7 +406,10 @@ def _read_texts(names: Sequence[str], host: Host) -> tuple[dict[str, str], Mappi
 
 
 def find_last_flag(field: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
-    """Return the last file and line that set a field's flag, given the text of each file."""
+    """Return the file and line that last set the kubelet flag equivalent to `field`.
+
+    `texts` holds the text of each file, keyed by file name.
+    """
     flag = flag_name(field)
     if flag is None:
         return None
@@ -416,6 +433,9 @@ def _find_last(pattern: str, texts: Mapping[str, str]) -> tuple[str, int] | None
 
 
 def read_config_texts(names: Iterable[str]) -> dict[str, str]:
-    """Read configuration files and drop-ins in merge order. Skip pipes, which can be read once."""
+    """Return the text of each configuration file and drop-in, in merge order.
+
+    Pipes are skipped, because they cannot be read a second time.
+    """
     files = (file for name in names for file in _files(name) if os.path.isfile(file))
     return {file: read_input(file).decode("utf-8", "replace") for file in files}

@@ -117,7 +117,10 @@ def _read_unit(
 
 
 def find_rancher_config(host: Host, distribution: str) -> str:
-    """Return the path of the k3s or RKE2 configuration file, honoring the unit's override."""
+    """Return the path of the k3s or RKE2 configuration file.
+
+    A path that is set in the systemd unit takes precedence over the default path.
+    """
     names = [name for name in _RANCHER_UNITS if name.startswith(distribution)]
     for _, unit in _read_units(host, names):
         flags = split_flags(unit.text)

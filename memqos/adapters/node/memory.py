@@ -38,7 +38,10 @@ _GONE = (errno.ENOENT, errno.ENODEV, errno.ENOTDIR)
 
 
 def locate_checkpoint(root_dir: str) -> str:
-    """Return the checkpoint's path, relative to the node's root, for kubelet's ``--root-dir``."""
+    """Return the path of the checkpoint in `root_dir`, which is kubelet's ``--root-dir``.
+
+    The path is relative to the node's root directory.
+    """
     return os.path.join(root_dir, os.path.basename(CHECKPOINT)).lstrip("/")
 
 
@@ -56,7 +59,8 @@ def read_checkpoint(
         host: The node.
         path: A local file to read instead of the node's checkpoint.
         location: The node's checkpoint, relative to the root. See `locate_checkpoint`.
-        directory_required: Whether a missing directory is an error, as it suggests a wrong mount.
+        directory_required: Whether a missing directory is an error. A missing directory
+            suggests that the wrong path was mounted.
         limit: The maximum size, in bytes.
 
     Raises:
@@ -98,7 +102,7 @@ def _suggest_location(host: Host) -> str:
                 return f"the node's files are below {inner}/; pass that directory"
     if host.root == "/":
         return "check that kubelet has run on this node"
-    return "check that kubelet has run on this node, and copy it with 'memqos snapshot'"
+    return "check that kubelet has run on the node; use 'memqos snapshot' to copy the node's files"
 
 
 def read_image(host: Host) -> KernelImage:
@@ -180,7 +184,10 @@ def _read_node(host: Host, node_id: int, path: str, warnings: list[str]) -> NUMA
 
 
 def _read_pages(host: Host, path: str) -> dict[str, str] | None:
-    """Read ``nr_hugepages`` for each page size, or return None if it was not collected."""
+    """Read ``nr_hugepages`` for each page size.
+
+    Return None if the hugepages directory was not copied from the node.
+    """
     try:
         names = host.list(path)
     except HostIOError as error:
@@ -210,6 +217,6 @@ def read_capacity(host: Host) -> int | None:
 
 
 def _read_capacity(host: Host, nodes: list[NUMANode]) -> int:
-    """Return the machine's MemTotal in bytes, falling back to the sum of the NUMA nodes."""
+    """Return the machine's MemTotal in bytes. If it is unknown, sum the NUMA nodes' memory."""
     capacity = read_capacity(host)
     return sum(node.memory_bytes for node in nodes) if capacity is None else capacity

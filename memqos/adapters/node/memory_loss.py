@@ -16,11 +16,12 @@ from memqos.memory_manager.reboot.loss import memory_loss_warnings
 def check_memory_loss(
     host: Host | None, checkpoint_file: str | None, inputs: ValidationInput
 ) -> tuple[str, ...]:
-    """Return a warning if memory losses have added up over several boots.
+    """Return a warning if the node has gradually lost memory over several boots.
 
     Args:
         host: The node to read the boot record from, or None to skip the record.
-        checkpoint_file: The checkpoint's path. Its backups provide the sizes of earlier boots.
+        checkpoint_file: The checkpoint's path. Its backups provide the memory sizes at
+            earlier boots.
         inputs: The current checkpoint and machine.
     """
     boots = read_boots(host).boots if host else ()

@@ -24,7 +24,11 @@ def read_node_name(host: Host) -> str | None:
 
 
 def _read_hostname(host: Host) -> str:
-    """Return the node's hostname, or an empty string if it could be that of a container."""
+    """Return the node's hostname.
+
+    Return an empty string if the hostname that this process sees might not be the node's, as in a
+    container.
+    """
     if host.root != "/" or not host.exists("run/systemd/system"):
         return ""
     # After "chroot /host", the files are the node's, but the kernel reports the pod's hostname.

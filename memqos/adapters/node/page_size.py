@@ -13,7 +13,10 @@ SMAPS = "proc/self/smaps"
 
 
 def read_page_size(host: Host) -> int | None:
-    """Read the node's page size in bytes; return None if a copy does not record it."""
+    """Return the node's page size in bytes.
+
+    Return None for a snapshot or copied directory that does not record the page size.
+    """
     if not host.is_archive and os.path.ismount(host.resolve("proc")):
         return os.sysconf("SC_PAGE_SIZE")
     return meminfo_bytes(host.find_text(SMAPS), "KernelPageSize") or None

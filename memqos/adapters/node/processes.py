@@ -11,7 +11,7 @@ from memqos.kubelet.process import KubeletProcesses, Process, identify_kubelet, 
 
 
 def find_kubelet(host: Host) -> KubeletProcesses:
-    """Find the running kubelet. An unreadable ``/proc`` gives an incomplete result."""
+    """Find the running kubelet. If ``/proc`` is unreadable, mark the result as incomplete."""
     try:
         names = host.list("proc")
     except HostIOError:

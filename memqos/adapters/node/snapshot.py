@@ -1,7 +1,8 @@
 """Save the files that memqos reads from a node, so that commands can run elsewhere.
 
-A snapshot records what the regular readers access. To keep secrets out, it has only the relevant
-kubelet configuration fields, only the cgroup mounts, and only the names of pod logs.
+A snapshot contains the files that the other commands would read on the node. To keep secrets out,
+it omits unused kubelet configuration fields, mounts other than cgroup mounts, and the contents of
+pod logs.
 """
 
 from __future__ import annotations
@@ -282,7 +283,7 @@ def _reduced_config(host: Host) -> bytes | None:
 def save_snapshot(snapshot: Snapshot, target: str) -> None:
     """Write a snapshot as a tar archive or a new directory, depending on the target's suffix.
 
-    Only the owner can read it, because ``/proc/iomem`` reveals the kernel's address.
+    Only the owner can read the snapshot, because ``/proc/iomem`` reveals the kernel's address.
 
     Raises:
         HostIOError: The write failed, the archive would be too large, or the directory is not
@@ -306,8 +307,8 @@ def save_snapshot(snapshot: Snapshot, target: str) -> None:
 def _locked(target: str) -> Iterator[tuple[str, bool]]:
     """Lock a directory that only this user can write to.
 
-    Yields a path that a rename cannot redirect, and whether the lock was acquired. Some network
-    file systems do not support locks.
+    Yields a path to the directory, and whether the lock was acquired. The path stays valid even if
+    the directory is renamed. Some network file systems do not support locks.
     """
     flags = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
     descriptor = os.open(target.rstrip("/") or "/", flags)
@@ -321,7 +322,9 @@ def _locked(target: str) -> Iterator[tuple[str, bool]]:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise HostIOError(target, "another memqos process is writing it") from None
+            raise HostIOError(
+                target, "another memqos process is writing to this directory"
+            ) from None
         except OSError:
             has_lock = False
         yield f"/proc/self/fd/{descriptor}", has_lock
@@ -339,7 +342,10 @@ def _clear(target: str, location: str, *, has_lock: bool) -> None:
 
 
 def _save_directory(snapshot: Snapshot, target: str) -> None:
-    """Write a snapshot to a directory, so that a partial write cannot pass as complete."""
+    """Write a snapshot to a temporary directory, then move its contents into `target`.
+
+    This keeps a partly written snapshot from being mistaken for a complete one.
+    """
     stage = mkdtemp(prefix=_STAGING_PREFIX, dir=target)
     created = [stage]
     try:

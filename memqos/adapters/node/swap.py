@@ -13,8 +13,9 @@ SWAPS = "proc/swaps"
 def has_swap(host: Host) -> bool | None:
     """Return whether the node has active swap, based on ``/proc/swaps`` as in kubelet.
 
-    Without that file, return None unless ``/proc/meminfo`` rules out swap. kubelet's flags are
-    then unavailable too, and they could allow swap.
+    If that file is missing, return False if ``/proc/meminfo`` shows no swap, and None otherwise. A
+    snapshot without ``/proc/swaps`` also lacks kubelet's flags, so memqos could not tell whether
+    kubelet allows swap.
     """
     if host.exists(SWAPS):
         return len(host.find_text(SWAPS).strip().splitlines()) > 1

@@ -78,7 +78,11 @@ def _run(command: str, seconds: float, victim: str, outcome: str) -> str | None:
 
 
 def _prepare_child() -> None:
-    """Reset the hook's oom_score_adj and make it a subreaper. Runs before exec."""
+    """Prepare the hook's process before exec.
+
+    Reset a negative oom_score_adj to 0. Make the process a subreaper, so that it adopts its
+    orphaned descendants.
+    """
     raise_oom_score()
     _LIBC.prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 

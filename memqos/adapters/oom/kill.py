@@ -105,7 +105,7 @@ def open_target(
     """
     path = os.path.join(mount, relative)
     if any(part in ("", ".", "..") for part in relative.split("/")):
-        raise HostIOError(path, "is not a cgroup below the mount")
+        raise HostIOError(path, "is not a cgroup below the mount point")
     if relative in protected:
         raise HostIOError(path, "is a parent cgroup, which is never killed")
     try:
@@ -257,7 +257,8 @@ def _poll_until(descriptor: int, event: int, deadline: float) -> bool:
 def _start_release(pids: Iterable[int]) -> None:
     """Free the memory of killed processes early, with process_mrelease(2).
 
-    The call can block indefinitely on a victim's lock, so it runs in a single background thread.
+    The call can block indefinitely on a lock that a killed process holds, so it runs in a
+    background thread. If the previous thread is still running, do nothing.
     """
     name = "process_mrelease"
     if all(thread.name != name for thread in threading.enumerate()):

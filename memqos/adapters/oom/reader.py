@@ -66,9 +66,9 @@ def read_preferences(name: str | None) -> dict[str, Preference]:
 def read_attributes(mount: str, path: str) -> tuple[str, ...]:
     """Return the names of the OOM preference attributes that are set to "1" on a cgroup.
 
-    As in systemd-oomd, ``user.*`` attributes are ignored unless root owns the directory.
-    Otherwise, a delegated cgroup could exempt itself. They need Linux 5.7, and reading
-    ``trusted.*`` attributes needs CAP_SYS_ADMIN.
+    As in systemd-oomd, ``user.*`` attributes are ignored unless root owns the directory. Without
+    this rule, a delegated cgroup could exempt itself from kills. ``user.*`` attributes need Linux
+    5.7. Reading ``trusted.*`` attributes needs CAP_SYS_ADMIN.
     """
     directory = os.path.join(mount, path)
     try:
@@ -98,7 +98,8 @@ def read_oom_tree(host: Root = "/", *, root: str | None = None) -> Tree:
         root: A directory with a cgroup tree to read instead of the node's.
 
     Returns:
-        File contents by relative cgroup path and file name. The root cgroup's path is ``""``.
+        The file contents, keyed first by relative cgroup path and then by file name. The root
+        cgroup's path is ``""``.
 
     Raises:
         HostIOError: The tree cannot be read, has no cgroups, or uses cgroup v1.
@@ -150,7 +151,9 @@ def _members(
 
 
 def list_layout_cgroups(mount: str) -> list[str]:
-    """List the upper levels of the tree for layout detection, down to kubepods and services.
+    """List the cgroups near the top of the tree, which are used to detect the cgroup layout.
+
+    The search does not descend into kubepods or into systemd services.
 
     Raises:
         HostIOError: The mount point cannot be listed.
@@ -250,7 +253,7 @@ def read_history(
         name: The file, or ``-`` for standard input.
         limits: The size limits for a recording.
         on_truncated: Receives a warning if the last sample is incomplete, as after a node crash.
-            Without it, a truncated recording is an error.
+            Without this callback, a truncated recording is an error.
 
     Raises:
         HostIOError: The file cannot be read.

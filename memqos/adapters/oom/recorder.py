@@ -24,8 +24,11 @@ _CHUNK_BYTES = 64 * 1024
 class Recorder:
     """A writer that appends samples to a JSON Lines file.
 
-    An existing recording is continued, after removing a partial last line. The first sample in
-    a file or after a gap includes the last trigger time, which a replay could not derive.
+    If the file exists, an incomplete last line is removed and new samples are appended. The file
+    is rotated to ``FILE.1`` when it reaches `limit` bytes.
+
+    The first sample in each file includes the time when the trigger last fired. So does the first
+    sample after a gap in the recording. A replay has no other way to know that time.
 
     The file is rotated to ``FILE.1`` when it reaches `limit` bytes.
 

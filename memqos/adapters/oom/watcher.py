@@ -52,7 +52,8 @@ class Observation(NamedTuple):
     Attributes:
         time_ns: The monotonic start time.
         time: The start time, in seconds since the epoch.
-        tree: The cgroup files that were read. Candidates are included only when recording.
+        tree: The cgroup files that were read. The files of the kill candidates are included
+            only when recording.
         proc: The /proc and /sys files that were read, by path.
         cycle: The policy's decision.
         action: The action taken, or None if the trigger did not fire.
@@ -120,7 +121,10 @@ class Watcher:
         self.layout = self.detect(list_layout_cgroups(self.mount))
 
     def startup_warnings(self) -> Iterator[str]:
-        """Yield a warning for each condition that makes the trigger or a guard ineffective."""
+        """Yield a warning for each condition that makes a setting ineffective.
+
+        This covers the trigger expression and the rules in `guards`.
+        """
         tree = {path: {"": ""} for path in list_layout_cgroups(self.mount)}
         yield from missing_cgroup_warnings(self.layout, tree, self.config.trigger.keys)
         yield from mglru_warnings(self.config, self._read_proc(MGLRU).get(MGLRU, ""))
@@ -129,7 +133,7 @@ class Watcher:
         yield from self.missing_pod_warnings()
 
     def missing_pod_warnings(self) -> Iterator[str]:
-        """Yield warnings about protected or preferred pods that are not on the node."""
+        """Warn about pod UIDs that are listed in `guards` but are not on the node."""
         if self.guards.protected or self.guards.preferences:
             yield from unknown_uid_warnings(
                 self.guards, (candidate.path for candidate in self._candidates())

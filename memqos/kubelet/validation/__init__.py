@@ -30,7 +30,7 @@ def validate_config(
     """Return the configuration errors that prevent kubelet from starting on any machine.
 
     If there are none, kubelet goes on to the checks of `manager_errors`. With `kep_6232`,
-    kubelet is assumed to know that KEP's feature gate.
+    kubelet is assumed to have the MemoryManagerDriftTolerance feature gate.
 
     >>> [error.code for error in validate_config(KubeletConfig(memory_throttling_factor=90), 37)]
     ['factor-range']
@@ -66,7 +66,7 @@ def manager_errors(
         config: A configuration that `validate_config` accepts.
         minor_version: The kubelet version, such as 37 for 1.37.
         capacity_bytes: The node's memory, or None if it is unknown.
-        hugepages: The node's bytes of hugepages by resource name, or None if they are unknown.
+        hugepages: The node's hugepage capacity in bytes, keyed by resource name; None if unknown.
         kep_6232: Whether to assume that kubelet implements KEP-6232.
     """
     # The Static policy requires every NUMA node in reservedMemory to exist.

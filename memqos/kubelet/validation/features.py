@@ -60,7 +60,11 @@ def gated_field_errors(config: KubeletConfig, minor_version: int) -> Iterator[Co
 
 
 def factor_errors(config: KubeletConfig, *, enabled: bool, beta: bool) -> Iterator[ConfigError]:
-    """Validate ``memoryThrottlingFactor`` against the state and stage of the MemoryQoS gate."""
+    """Validate ``memoryThrottlingFactor``.
+
+    `enabled` is whether the MemoryQoS feature gate is on. `beta` is whether that gate has reached
+    beta in this kubelet version.
+    """
     factor = config.memory_throttling_factor
     if factor is None:
         return

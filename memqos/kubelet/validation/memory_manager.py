@@ -95,12 +95,14 @@ def _fraction_error(reserved_memory: Sequence[MemoryReservation]) -> str | None:
 def memory_manager_errors(
     config: KubeletConfig, capacity_bytes: int | None, hugepages: Collection[str] | None = None
 ) -> Iterator[ConfigError]:
-    """Check a configuration that `validate_config` accepts, without the node's NUMA topology.
+    """Validate the Memory Manager settings that do not depend on the node's NUMA topology.
 
-    The totals are skipped for a partial configuration, and for a percentage of unknown capacity.
+    The ``reservedMemory`` totals are not checked if a partial configuration omits a Memory Manager
+    field. They are also not checked if the hard eviction threshold is a percentage and the node's
+    capacity is unknown.
 
     Args:
-        config: The configuration.
+        config: A configuration that `validate_config` accepts.
         capacity_bytes: The node's memory, or None if it is unknown.
         hugepages: The node's hugepage resource names, or None if they are unknown.
     """
@@ -172,7 +174,10 @@ def _is_memory(resource: str) -> bool:
 
 
 def whole_reservations(config: KubeletConfig) -> dict[str, object]:
-    """Round fractional byte amounts, such as 1.1Gi, up to whole bytes."""
+    """Return new values for the reservation fields that are not a whole number of bytes.
+
+    An amount such as 1.1Gi is rounded up to the next byte.
+    """
     fields: dict[str, object] = {}
     for name, amounts in (
         ("systemReserved", config.system_reserved),
@@ -191,7 +196,11 @@ def whole_reservations(config: KubeletConfig) -> dict[str, object]:
 def _matching_entries(
     reserved_memory: Sequence[MemoryReservation], reservation: Mapping[str, Quantity]
 ) -> list[dict[str, object]]:
-    """Adjust the first NUMA node's ``reservedMemory`` so that the totals match."""
+    """Return ``reservedMemory`` entries that add up to `reservation`.
+
+    The amount on the first NUMA node is adjusted. If the other NUMA nodes already reserve more
+    than the total, the entire reservation moves to the first NUMA node.
+    """
     first_node = min((item.numa_node for item in reserved_memory), default=0)
     limits: dict[int, dict[str, str]] = {}
     for resource, total in reservation.items():

@@ -17,7 +17,10 @@ DRIFT_TOLERANCE = "memory-drift-tolerance"
 
 
 def option_error(policy: str, options: Mapping[str, str], *, gate: bool) -> ManagerError | None:
-    """Return the first error in a policy's options. `gate` is MemoryManagerDriftTolerance."""
+    """Return the first error in ``memoryManagerPolicyOptions``, or None.
+
+    `gate` is whether the MemoryManagerDriftTolerance feature gate is enabled.
+    """
     if not options:
         return None
     if policy != "Static":
@@ -38,7 +41,7 @@ def option_error(policy: str, options: Mapping[str, str], *, gate: bool) -> Mana
 
 
 def policy_option_errors(config: KubeletConfig, *, gate: bool) -> Iterator[ConfigError]:
-    """Yield the `option_error` of a configuration, with its correction."""
+    """Yield the first error in ``memoryManagerPolicyOptions``, with the corrected options."""
     options = config.memory_manager_policy_options
     if error := option_error(config.memory_manager_policy, options, gate=gate):
         yield ConfigError(

@@ -42,8 +42,8 @@ def extract_checkpoint(
 
     Args:
         data: The contents of the file.
-        has_other_name: Whether the file is not named memory_manager_state. A file with that name
-            is never rejected, because kubelet would read it.
+        has_other_name: True if the file name differs from memory_manager_state. A file named
+            memory_manager_state is never rejected, because kubelet would read it.
         is_live: Whether this is kubelet's own file instead of a copy.
 
     Raises:

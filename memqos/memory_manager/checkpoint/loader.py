@@ -89,7 +89,7 @@ class LoadFailure:
         checksum_status: `INVALID` if a checksum was compared, otherwise None.
         policy_name: The recorded policy, if it was decoded.
         hint: The likely cause, if known.
-        assignments: Always None, for symmetry with `LoadedCheckpoint`.
+        assignments: Always None. It exists because `LoadedCheckpoint` has the same attribute.
     """
 
     kind: LoadFailureKind

@@ -44,13 +44,15 @@ class DriftReport:
             of n times `BUCKET_BYTES`. The last bucket starts at `OVERFLOW_BYTES`.
         histogram_over_tolerance: The same, for NUMA nodes that exceed their automatic tolerance.
         unchanged: The number of NUMA nodes without drift.
-        grace_used_bytes: The most that any node used of the 64Mi safety margin, or None without
-            data.
+        grace_used_bytes: The largest amount by which a NUMA node's memory change exceeded the
+            kernel image size, or None without data. Only changes within the automatic tolerance
+            (the image size plus 64Mi) count.
         tolerance_unknown: The number of NUMA nodes whose automatic tolerance is unknown.
         drift_range: The lowest and highest signed drift in bytes, or None without data.
         tolerance_range: The lowest and highest automatic tolerance in bytes, or None without data.
         reboots: The number of recorded reboots.
-        largest_move_bytes: The largest change of a NUMA node in those reboots, if any.
+        largest_move_bytes: The largest change in a NUMA node's memory across one recorded reboot,
+            if any.
         attention: The nodes that need attention, most urgent first.
     """
 
@@ -89,7 +91,8 @@ class DriftReport:
     def passed(self) -> bool | None:
         """The verdict for the fleet.
 
-        False if kubelet fails on any node. Otherwise, None if any verdict is unknown, or True.
+        False if kubelet fails on any node. Otherwise, None if any verdict is unknown or there are
+        no nodes. True if every node passes.
         """
         if self.refused:
             return False
@@ -107,12 +110,12 @@ class DriftReport:
 
     @property
     def over_tolerance(self) -> int:
-        """The number of NUMA nodes that exceed their automatic tolerance."""
+        """The number of NUMA nodes whose drift exceeds the automatic tolerance."""
         return sum(self.histogram_over_tolerance.values())
 
 
 def report_drift(outcomes: Iterable[NodeOutcome], *, attention: int = 20) -> DriftReport:
-    """Summarize the results of many nodes in constant memory.
+    """Summarize the results of many nodes without keeping all of them in memory.
 
     Args:
         outcomes: The results, in any order. They are iterated once.
@@ -233,8 +236,9 @@ class _Smallest(Generic[Item]):
 def _attention_key(result: NodeResult) -> tuple[int, Fraction, str, str]:
     """Return the sort key that lists the most urgent nodes first.
 
-    The order is failing, unknown, order-dependent, and then all others. Ties are sorted by the
-    fraction of the tolerance used, assuming 64Mi for an unknown tolerance.
+    The order is failing, unknown, order-dependent, and then all others. Within each group, the
+    node with the highest ratio of drift to automatic tolerance comes first. An unknown tolerance
+    counts as 64Mi.
     """
     tolerance_used = Fraction(
         result.worst_bytes, result.auto_tolerance_bytes or KernelImage.GRACE_BYTES

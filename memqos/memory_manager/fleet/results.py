@@ -56,7 +56,8 @@ class NodeResult:
         kubelet_version: The minor version, such as 37 for 1.37, if known.
         kernel_release: The output of ``uname -r``, if known.
         reboots: The number of recorded reboots.
-        largest_move_bytes: The largest change of a NUMA node in those reboots, if any.
+        largest_move_bytes: The largest change in a NUMA node's memory across one recorded reboot,
+            if any.
         boot_ids: The boot IDs that identify the node, oldest first. A snapshot without a boot
             history uses its name. Empty for documents and metrics.
     """
@@ -98,8 +99,9 @@ class NodeResult:
     def anonymize(self, key: bytes) -> NodeResult:
         """Return a copy without identifying details.
 
-        The name becomes a keyed hash, and totals are rounded to GiB. The kernel release suffix is
-        removed, as is the message, which can contain pod names and paths.
+        The name becomes a keyed hash, and NUMA node sizes are rounded to GiB. The boot IDs and the
+        suffix of the kernel release are removed. If the node has a verdict, the message is also
+        removed, because it can contain pod names and paths.
 
         Args:
             key: A random key, shared by all nodes of one report.
@@ -266,7 +268,9 @@ def _round_total(drift: NodeDrift) -> NodeDrift:
 
 
 def parse_validation(document: object, name: str) -> NodeResult:
-    """Parse a ``CheckpointValidation`` document. Use `name` if it has no ``name`` field.
+    """Parse a ``CheckpointValidation`` document.
+
+    The `name` argument is used if the document has no ``name`` field.
 
     Raises:
         InputError: The document has a different kind or an invalid field.
@@ -338,7 +342,10 @@ def _skipped_check(fields: Mapping[str, object]) -> SkippedCheck:
 
 
 def _minor_version(version: object) -> int | None:
-    """Parse ``1.37`` into 37. Results from a kubelet log have no version."""
+    """Parse ``1.37`` into 37.
+
+    Return None if `version` is None, as it can be in a result that comes from a kubelet log.
+    """
     match = re.fullmatch(r"1\.(\d{1,3})", str(version))
     if version is not None and match is None:
         raise InputError(f"{version!r} is not 1.NN", path="$.kubeletVersion")

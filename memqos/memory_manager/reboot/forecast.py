@@ -72,7 +72,8 @@ class Placement:
 
     Attributes:
         numa_node: The NUMA node that holds the kernel.
-        probability: The node's share of memory, from 0 to 1, because KASLR chooses uniformly.
+        probability: The chance that the kernel is loaded on this NUMA node, from 0 to 1. It is
+            proportional to the node's memory, because KASLR chooses an address uniformly.
         outcome: Whether kubelet starts.
         memory: The predicted memory of every NUMA node.
         reason: The reason code in the worst case.
@@ -153,7 +154,10 @@ def _rebaseline_helps(inputs: ValidationInput, machines: Sequence[Machine]) -> b
 
 
 def _evaluate_on(inputs: ValidationInput, machine: Machine, *, tolerant: bool) -> ValidationResult:
-    """Validate the checkpoint against `machine`. `tolerant` applies the automatic tolerance."""
+    """Validate the checkpoint against `machine`.
+
+    If `tolerant` is true, use the automatic drift tolerance instead of the configured one.
+    """
     settings = _settings(inputs, machine)
     if tolerant:
         settings = settings.with_tolerance("auto")
@@ -291,7 +295,10 @@ class Forecast:
 
     @property
     def failure_probability(self) -> float:
-        """The probability that kubelet fails, from 0 to 1, excluding uncertain placements."""
+        """The probability that kubelet fails to start, from 0 to 1.
+
+        A kernel placement with an uncertain outcome does not count as a failure.
+        """
         if not self.placements:
             return float(self.outcome is RebootOutcome.FAILS)
         failing = (
@@ -439,15 +446,18 @@ def forecast_reboot(
     )
 
 
-def is_reboot_safe(forecasts: Iterable[Forecast | None]) -> bool | None:
-    """Return whether kubelet is forecast to start on every node after a reboot.
+def forecasts_pass(forecasts: Iterable[Forecast | None]) -> bool | None:
+    """Return whether the forecast of every node passes.
+
+    True does not prove that a reboot is safe. A configuration-only forecast also passes, although
+    its reboot check was skipped. Use `Forecast.is_config_only` to detect that case.
 
     Args:
         forecasts: The forecast for each node, or None for a node that could not be read.
 
     Returns:
-        False if kubelet may fail on any node. Otherwise, None if a forecast is missing or there
-        are no nodes.
+        False if any outcome is `FAILS` or `UNCERTAIN`. Otherwise, None if a forecast is missing or
+        there are no nodes. True if every outcome is `STARTS`.
 
     Raises:
         TypeError: An item is neither a `Forecast` nor None.

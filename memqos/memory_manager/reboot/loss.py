@@ -1,4 +1,7 @@
-"""Detect memory that is lost gradually, in steps that each stay within the tolerance."""
+"""Detect memory that is lost gradually over several boots.
+
+The loss at each boot can stay within the drift tolerance while the total exceeds it.
+"""
 
 from __future__ import annotations
 

@@ -104,11 +104,13 @@ class Remedy:
             tolerance is omitted if it is unknown or unsafely large.
         type: Whether the action is a fix or a workaround.
         side_effects: Other consequences, one sentence each.
-        needs_drain: For `RESET`, whether pods may be pinned.
+        needs_drain: For `RESET`, whether the node must be drained because it may have pinned pods.
         state_file: For `RESET`, the file's name if it is not the Memory Manager's.
         tolerance: For `REBASELINE`, the tolerance to use if the automatic one is too small.
-        at_every_boot: For `REBASELINE`, whether the remedy concerns future boots.
-        suggests_boot_unit: For a one-time `REBASELINE`, whether to add a step for future boots.
+        at_every_boot: For `REBASELINE`, whether to re-baseline before each start of kubelet
+            instead of once.
+        suggests_boot_unit: For a one-time `REBASELINE`, whether to also suggest enabling
+            memqos-rebaseline.service for future boots.
         needs_recheck: Whether the user should repeat the check as root on the node.
     """
 
@@ -260,7 +262,10 @@ def _with_tolerance(inputs: ValidationInput, option: str) -> ValidationResult:
 
 
 def _reset(inputs: ValidationInput, explanation: str) -> Remedy:
-    """Recommend resetting the checkpoint. If inputs are missing, recommend checking first."""
+    """Recommend resetting the checkpoint.
+
+    If inputs are missing, recommend confirming kubelet's configuration and version instead.
+    """
     if inputs.missing_inputs:
         caution = "Confirm kubelet's configuration and version before you change the node"
         return Remedy(action=Action.INVESTIGATE, explanation=f"{explanation}. {caution}")
@@ -388,7 +393,11 @@ def _lost_assignment(cause: object) -> str:
 
 
 def _assignments_differ(inputs: ValidationInput) -> Remedy:
-    """Choose a remedy for mismatched assignments. Toggling PodLevelResourceManagers may help."""
+    """Choose a remedy for assignments that do not add up to the recorded machine state.
+
+    Recommend toggling the PodLevelResourceManagers feature gate if that makes the memory checks
+    pass. Otherwise, fall back to `_reset`.
+    """
     enabled = inputs.settings.pod_level_gate
     explanation = "the assignments of the pods do not add up to the recorded machine state"
     if inputs.content.pod_entries:

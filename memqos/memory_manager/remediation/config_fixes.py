@@ -114,7 +114,10 @@ def _fields(config: KubeletConfig) -> dict[str, object]:
 
 
 def _fix_policy(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    """Correct the policy's capitalization, or fall back to the checkpoint's policy."""
+    """Correct the capitalization of ``memoryManagerPolicy``.
+
+    Replace an unknown name with the checkpoint's policy. If that is also unknown, use ``None``.
+    """
     names = {"static": "Static", "none": "None"}
     recorded = names.get(inputs.content.policy_name.lower(), "None")
     policy = names.get(config.memory_manager_policy.lower(), recorded)
@@ -128,7 +131,10 @@ def _fix_options(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfi
 
 
 def _fix_reservations(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
-    """Shrink reservations that exceed the machine, and add any that the Static policy needs."""
+    """Reduce or remove reservations that exceed the machine's capacity.
+
+    If the policy is Static and no memory is reserved, add a default amount to ``systemReserved``.
+    """
     hugepages = reserved_hugepages(config)
     for resource, capacity in (inputs.machine.hugepages_bytes or {}).items():
         if hugepages.get(resource, 0) > capacity:
@@ -225,8 +231,8 @@ def _place_hugepages(
 def _fix_reserved_memory(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
     """Adjust ``reservedMemory`` to the sum that Node Allocatable requires.
 
-    Prefer the recorded amounts, which keep the checkpoint valid. Otherwise, apply the entire
-    difference to one NUMA node.
+    Use the amounts in the checkpoint if they have the required sum, because they keep the
+    checkpoint valid. Otherwise, change one NUMA node's amount to reach that sum.
     """
     if config.memory_manager_policy != "Static" or not inputs.machine.nodes:
         settings = settings_from_config(

@@ -66,8 +66,9 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
         inputs: The node. If it has no drift tolerance, the automatic one of KEP-6232 applies.
 
     Returns:
-        The new checkpoint if it passes an exact comparison in every pod order, otherwise the
-            reason for declining. No file is written.
+        The new checkpoint, or the reason why a re-baseline is unsafe. A new checkpoint must match
+        the machine exactly, regardless of the order in which kubelet processes the pods. No file
+        is written.
 
     Raises:
         MissingInputError: The result depends on unknown configuration fields or node data.

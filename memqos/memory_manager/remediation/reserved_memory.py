@@ -277,7 +277,10 @@ def _changed_fields(
 def _valid_shares(
     config: KubeletConfig, required: int, headroom: Mapping[int, int]
 ) -> dict[int, int]:
-    """Return the configured bytes per NUMA node, if they are valid for this machine."""
+    """Return the bytes of memory that ``reservedMemory`` reserves on each NUMA node.
+
+    Return an empty dict unless the amounts are positive, fit `headroom` and add up to `required`.
+    """
     shares = {
         entry.numa_node: entry.limits[MEMORY].value
         for entry in config.reserved_memory
@@ -288,9 +291,10 @@ def _valid_shares(
 
 
 def _distribute(required: int, headroom: Mapping[int, int]) -> dict[int, int]:
-    """Split bytes into equal MiB shares, limited by each NUMA node's headroom.
+    """Split `required` bytes evenly across the NUMA nodes, rounding down to whole MiB.
 
-    The first node with enough headroom also gets the remainder.
+    No NUMA node gets more than its `headroom`. The first node with enough headroom also gets the
+    remainder.
     """
     shares: dict[int, int] = {}
     open_nodes = dict(headroom)

@@ -126,7 +126,10 @@ class Audit:
         return self._select(lambda path: is_below(path, roots))
 
     def without_pods(self, uids: Collection[str]) -> Audit:
-        """Omit the cgroups of some pods. They still count toward the sums of their parents."""
+        """Return the audit without the cgroups of the given pods.
+
+        The expected protection of their parent cgroups still includes these pods' requests.
+        """
         identities = identify(sorted(self.protected)) if uids else {}
         omitted = {path for path, identity in identities.items() if identity.uid in uids}
         return self._select(lambda path: not is_below(path, omitted))
@@ -171,14 +174,16 @@ def audit_cgroups(
         pods: A pod list from the API server, as text, mappings or parsed pods. Pods of other
             nodes are skipped.
         kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37. If
-            another supported version explains values that are errors in 1.37, that version is
-            assumed instead, with a note and a skipped check. Values that would be stale in 1.37
-            still get a warning. A `rollback` audit never assumes another version.
+            the version is unknown and the values show errors under 1.37, the audit tries the other
+            supported versions. If one matches better, the audit assumes that version and adds a
+            note and a skipped check. Values that would be stale in 1.37 still get a warning. A
+            `rollback` audit never assumes another version.
         before: An earlier reading of the tree, to report throttling and OOM kills since then.
         rollback: Report only the values that remain after Memory QoS is turned off. Without a
-            configuration, the feature gate is assumed to be off.
-        reread: Returns a new reading of the tree. Usage changes during a reading, so ineffective
-            protection is then reported only if both readings show it.
+            configuration, the MemoryQoS feature gate is assumed to be off.
+        reread: A function that reads the tree again. If it is given, ineffective protection is
+            reported only if both readings show it. This avoids false findings caused by usage that
+            changes while the tree is being read.
 
     Returns:
         The findings, each container's values, and the checks that lacked their input.
@@ -186,7 +191,7 @@ def audit_cgroups(
     Raises:
         InputError: An input is malformed, the tree starts at kubepods, or the kubelet version is
             not supported.
-        MissingInputError: The node is only one of several candidates.
+        MissingInputError: `node` was guessed from several Node objects (`NodeFacts.is_assumed`).
         TypeError: An argument has the wrong type.
 
     Example:
@@ -247,7 +252,7 @@ def audit_cgroups(
 
 
 def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit]) -> Audit:
-    """Audit again as other kubelet versions, and return the result with the fewest mismatches."""
+    """Repeat the audit assuming other kubelet versions, and return the best-matching result."""
     others = map(audit_with, other_versions(assumed.config, assumed.findings))
     better = [audit for audit in others if matches_better(audit.findings, assumed.findings)]
     skipped = SkippedCheck("version-dependent-values", MissingInput.KUBELET_VERSION)
@@ -315,8 +320,8 @@ def _audit(
         notes.append("the kubelet configuration still enables Memory QoS; previewing a rollback")
     elif rollback and not has_config:
         notes.append(
-            "assuming that the MemoryQoS gate is off, which affects the values that a resize "
-            "clears"
+            "assuming that the MemoryQoS gate is off; the gate determines which stale values "
+            "a pod resize clears"
         )
     plan = validate_and_calculate(
         _turned_off(config) if is_preview else config, node, node_pods, driver, is_running=True
@@ -434,7 +439,7 @@ def _run_checks(node: AuditedNode, before: CgroupTree | None) -> Iterator[Findin
 
 
 def _event_findings(tree: CgroupTree, before: CgroupTree | None) -> Iterator[Finding]:
-    """Check the events since the earlier reading, or only the pressure if there is none."""
+    """Check the memory events since `before`. If `before` is None, check only memory.pressure."""
     if before is not None:
         old = evolve(before, local_events=tree.local_events)
         deltas = event_deltas(old, tree)

@@ -100,7 +100,7 @@ class _Cgroup:
         advice: Advice,
         cause: tuple[str, str] | None = None,
     ) -> Finding:
-        """Build a finding about this cgroup. One that needs no action is informational."""
+        """Build a finding about this cgroup. Its severity is info if no action is needed."""
         severity = Severity.ERROR if code in _ERROR_CODES else Severity.WARNING
         return Finding(
             code=code,
@@ -118,16 +118,20 @@ def event_findings(
 ) -> Iterator[Finding]:
     """Report throttling, limit hits, OOM kills and stalls at the cgroup responsible for each.
 
-    Stalls are evaluated as the time stalled over the window. If the window's length is unknown,
-    the final 10-second average is used, and a stall is never reported as negligible.
+    A stall is time in which all of a cgroup's tasks waited for memory. It is measured as a
+    percentage of the whole window, and as the kernel's 10-second average at the end of the window.
+    The higher of the two is compared with the thresholds. If the window's length is unknown, only
+    the 10-second average is available, and a stall is never reported as negligible.
 
     Source: the memory controller in the kernel's ``admin-guide/cgroup-v2.rst``. The stall
-    thresholds are specific to memqos.
+    thresholds for significant pressure (5%) and a suspected livelock (10%) come from KEP-2570.
+    The thresholds for a negligible stall (below both 1% and 10 seconds) are specific to memqos.
 
     Args:
         deltas: The result of `measure_events`.
         mount: The directory of the tree, for suggested commands.
-        subtrees: Report only these cgroups and their descendants. The cause can be above them.
+        subtrees: Report only these cgroups and their descendants. A finding can still name an
+            ancestor outside these subtrees as its cause.
 
     Yields:
         The findings, each with its cgroup path and advice.
@@ -205,7 +209,7 @@ def _final_avg10(delta: EventDelta) -> float:
 
 
 def _stall_level(delta: EventDelta) -> float:
-    """Return the higher of two stall percentages: the whole window and its last 10 seconds."""
+    """Return the stall percentage of the window or of its last 10 seconds, whichever is higher."""
     recent = _final_avg10(delta)
     if delta.stall_seconds is not None:
         # The average decays slowly, so it can still reflect a stall from before the window.
@@ -395,7 +399,7 @@ def _stop_throttling(cgroup: _Cgroup) -> Advice:
 
 
 def _raise_limit(cgroup: _Cgroup) -> Advice:
-    """Advise raising a cgroup's limit by 25%, along with the pod's limit."""
+    """Advise raising a cgroup's limit by 25%, and also the pod's limit if that would be lower."""
     if cgroup.role in (KUBEPODS, BURSTABLE, BESTEFFORT):
         # kubelet derives these limits from the node's reservations.
         return fix("Move pods to other nodes, or raise their requests to match their usage.")

@@ -41,7 +41,10 @@ class Window:
         return self.end - self.start
 
     def percent(self, stall_us: int) -> float | None:
-        """Return a stall as a percentage of the window, or None if it exceeds the window."""
+        """Return the stall time as a percentage of the window's length, capped at 100.
+
+        Return None if the stall time exceeds the window's length by more than 60 seconds.
+        """
         stall_seconds = stall_us / 1e6
         if stall_seconds > self.seconds + _CAPTURE_SKEW_SECONDS:
             return None
@@ -230,7 +233,7 @@ _EMPTY = CounterSample(events={}, local={})
 def event_delta(
     before: CounterSample | None, after: CounterSample | None, window: Window | None = None
 ) -> EventDelta:
-    """Compare two samples of one cgroup. None means that the cgroup did not exist at that time.
+    """Compare two samples of one cgroup. A sample is None if the cgroup did not exist then.
 
     If the ID changed or a counter decreased, the cgroup was recreated and counts start from 0.
     """

@@ -87,7 +87,7 @@ class AuditedNode:
 
     Attributes:
         tree: The cgroup tree.
-        plan: The plan for the listed pods, which may be none.
+        plan: The plan for the node and the pods in the pod list. The list may be empty.
         cgroups: All cgroups, with parents before their children.
         by_path: The cgroups by path.
         children: The cgroups by their parent's path.
@@ -95,8 +95,9 @@ class AuditedNode:
         protected: The effective protection under node-wide pressure, by path.
         pods: The listed pods, by ``Kind/namespace/name``.
         has_config: Whether the values can be compared with the plan's configuration.
-        is_resizing: Whether a resize is in progress. kubelet updates the node's totals before the
-            pod, so they can be smaller than the protection that the pods claim.
+        is_resizing: Whether a resize is in progress. kubelet updates kubepods and the QoS class
+            cgroups before the pod's cgroup. Their protection can therefore be temporarily smaller
+            than the total protection of their pods.
     """
 
     tree: CgroupTree
@@ -274,8 +275,8 @@ def expect_config(
 ) -> list[AuditedCgroup]:
     """Pair each cgroup with the values expected from the configuration alone, without pods.
 
-    An administrator may protect a reserved cgroup that kubelet does not enforce, so such a cgroup
-    is checked only for an explicit `rollback`.
+    A reserved cgroup that is not listed in enforceNodeAllocatable is checked only if `rollback` is
+    true. An administrator may have protected that cgroup on purpose.
     """
     kubelet = plan.config.kubelet
     reserved = {
@@ -306,7 +307,7 @@ def _files_by_kind(plan: Plan) -> Mapping[str, Mapping[str, str]]:
 def _expect_disabled(
     item: CgroupFiles, role: str, files_by_kind: Mapping[str, Mapping[str, str]], plan: Plan
 ) -> AuditedCgroup:
-    """Expect the kernel's defaults for protection or throttling if that feature is off.
+    """Expect kernel defaults in the protection and throttling files that kubelet does not use.
 
     All other files are left unchecked.
     """
@@ -333,7 +334,7 @@ def _expect_disabled(
 def _skip_partition_totals(
     cgroups: list[AuditedCgroup], identities: Mapping[str, Identity]
 ) -> list[AuditedCgroup]:
-    """Skip memory.low of the QoS class cgroups if the node has a system partition."""
+    """Leave memory.low of the QoS class cgroups unchecked if the node uses NodeSystemPartition."""
     if not any(item.role.startswith(PARTITION) for item in identities.values()):
         return cgroups
     return _skip_files(cgroups, (BURSTABLE, BESTEFFORT), {"memory.low"})

@@ -62,8 +62,8 @@ def _check_effective(cgroup: AuditedCgroup, node: AuditedNode) -> Iterator[Findi
 def _limiting_ancestor(cgroup: AuditedCgroup, file: str, claim: int, node: AuditedNode) -> str:
     """Return the ancestor that limits a cgroup's protection.
 
-    Look first for the nearest ancestor that protects less than `claim`, and then for the nearest
-    overcommitted one.
+    Prefer the nearest ancestor that protects less than `claim` bytes. Otherwise, use the nearest
+    ancestor that protects less than its children do in total. The default is the parent.
     """
     overcommitted = None
     path = cgroup.parent
@@ -77,7 +77,7 @@ def _limiting_ancestor(cgroup: AuditedCgroup, file: str, claim: int, node: Audit
 
 
 def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
-    """Advise raising a cgroup's protection to the sum of its children's."""
+    """Advise raising a cgroup's protection to the total protection of its children."""
     cgroup = node.by_path.get(path)
     role = "" if cgroup is None else cgroup.role
     if role in (KUBEPODS, BURSTABLE) and not node.has_config:
@@ -207,7 +207,10 @@ def _lower_min(cgroup: AuditedCgroup, node: AuditedNode) -> Advice:
 def _burstable_effects(node: AuditedNode) -> Iterator[str]:
     yield "A Guaranteed pod becomes Burstable."
     if not node.has_config:
-        yield "Depending on the configuration, it is throttled and loses CPU and NUMA pinning."
+        yield (
+            "Depending on the configuration, the pod may be throttled "
+            "and may lose CPU and NUMA pinning."
+        )
         return
     yield from guaranteed_losses(node.plan.config.kubelet)
     if node.plan.config.throttles:

@@ -115,7 +115,8 @@ def _wrong_value(
 def _format_difference(file: str, *values: str) -> tuple[str, ...]:
     """Format the values of a cgroup file for a message.
 
-    Sizes become quantities such as 128Mi. If rounding hides their difference, they stay in bytes.
+    Sizes become quantities such as 128Mi. If two sizes would look equal after rounding, all sizes
+    are shown in bytes.
     """
     if file not in SIZES:
         return values
@@ -222,6 +223,8 @@ def _stale_protection(
             f"still protects {format_bytes(min(effective, cgroup.sizes[file]))}",
         )
     effect = (
-        "applies only at its pod's own limit" if cgroup.kind == "container" else "has no effect"
+        "applies only when the pod reaches its memory limit"
+        if cgroup.kind == "container"
+        else "has no effect"
     )
     return FindingCode.STALE_PROTECTION_NEUTRAL, Severity.INFO, effect

@@ -83,7 +83,7 @@ def possibly_stale(
             finding,
             severity=Severity.WARNING,
             message=f"{counted(len(stale), 'value')} ({files}) may be left over from a rollback. "
-            f"This is normal in kubelet {versions}, but not in 1.{DEFAULT_KUBELET}.",
+            f"Such values are normal in kubelet {versions}, but not in 1.{DEFAULT_KUBELET}.",
             advice=fix("Audit again with the node's kubelet version before resetting any value."),
             cleared_by=None,
             cause=("kubelet", "version"),
@@ -91,7 +91,10 @@ def possibly_stale(
 
 
 def may_throttle_by_default(config: MemoryQOSConfig, findings: Iterable[Finding]) -> bool:
-    """Return whether a memory.high that looks stale could come from an older default factor."""
+    """Return whether an older kubelet could have set a memory.high that looks stale.
+
+    Before 1.37, memoryThrottlingFactor has a default value.
+    """
     has_stale_high = any(FindingCode.STALE_HIGH in finding.codes for finding in findings)
     if not config.version_assumed or config.throttles or not has_stale_high:
         return False

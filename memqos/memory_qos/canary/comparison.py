@@ -31,7 +31,8 @@ class Change(StrEnum):
     Attributes:
         BETTER: Throttling, limit hits, OOM kills or stalls fell, and none rose.
         WORSE: At least one rose, and none fell.
-        TRADE_OFF: Some fell and others rose. Any rise in the workload's throttling counts.
+        TRADE_OFF: Some fell and others rose. This also replaces BETTER if throttling rose at all
+            in any container of the same workload.
         UNCHANGED: All are within their tolerance.
         NOT_COMPARABLE: The conditions differ too much, or counters are missing.
         UNMATCHED: The container is in only one measurement.
@@ -147,8 +148,8 @@ def measurement_passes(
         fail_on: Finding codes and minimum severities; see `failing_findings`.
 
     Returns:
-        False if a finding fails the check, None if no containers could be compared, otherwise
-        True.
+        False if a finding fails the check. None if the compared measurements have no container in
+        common. Otherwise True.
     """
     if failing_findings(findings, fail_on):
         return False
@@ -318,7 +319,7 @@ def _container_caveats(earlier: ContainerRates, current: ContainerRates) -> Iter
     if earlier.partial or current.partial:
         yield "A container started or stopped during a window, so its counts are incomplete."
     elif earlier.throttles_per_minute is None or current.throttles_per_minute is None:
-        yield "Throttling was not measured in both windows."
+        yield "Throttling was not measured in at least one of the two windows."
 
 
 def _node_caveats(earlier: float | None, current: float | None) -> Iterator[str]:

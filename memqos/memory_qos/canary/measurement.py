@@ -61,8 +61,9 @@ class Measurement:
 
     Attributes:
         window: The start and end, or None if the capture times are unknown.
-        node_stall_percent: The share of the window in which some task waited for memory, less the
-            stalls of pods at their own memory.high or memory.max. None without PSI or a window.
+        node_stall_percent: The percentage of the window in which at least one task waited for
+            memory. The stall time of pods that reached their own memory.high or memory.max is
+            subtracted. None if pressure data (PSI) or the window is unavailable.
         containers: One sample per pod and container.
         skipped: The checks that lacked an input.
     """
@@ -159,8 +160,10 @@ def _pod_samples(
 ) -> Iterator[ContainerSample]:
     """Yield a sample for each container, and one for events counted only at the pod level.
 
-    The counters of an OOM-killed container vanish with its cgroup, and a pod with one container
-    usually reaches the pod's limit before the container's.
+    An event can appear only in the pod's counters for two reasons. The counters of an OOM-killed
+    container vanish with its cgroup. Also, a pod with one container usually reaches the pod's
+    limit before the container's. If the pod has one container, these events are added to that
+    container's sample instead.
     """
     remainder = {}
     for event, count in (pod.events or {}).items():

@@ -220,7 +220,7 @@ def _check_cgroup_root(plan: Plan) -> Iterator[Finding]:
             Severity.WARNING,
             f"cgroupRoot {root} becomes {root.lstrip('/')}.slice with the systemd driver.",
             _move_root(
-                plan, "Remove the suffix, which kubelet adds.", root.removesuffix(".slice")
+                plan, "Remove the .slice suffix. kubelet adds it.", root.removesuffix(".slice")
             ),
         )
     if root and plan.config.protects and plan.node.cgroup_version == 2:
@@ -240,9 +240,10 @@ def _move_root(plan: Plan, explanation: str, root: str) -> Advice:
 
 
 def _enforce_only_cpu(plan: Plan) -> tuple[list[str], list[str]]:
-    """Return enforceNodeAllocatable without memory limits on reservations, and the side effects.
+    """Return an enforceNodeAllocatable list that limits only the CPU of the reserved cgroups.
 
-    An edit replaces the whole list, so separate edits for each reservation would undo each other.
+    Also return the side effects of using that list. The list covers all reserved cgroups at once,
+    because each edit replaces the whole list and would undo an earlier edit.
     """
     paths = {cgroup.role: cgroup.path for cgroup in _reserved_cgroups(plan)}
     keys = [
@@ -322,7 +323,8 @@ def _node_terms(pod: Pod) -> NodeTerms:
 def _daemon_requests(first: NodeTerms, by_selector: Counter[NodeTerms]) -> int:
     """Add up the requests of DaemonSets that can run together on a node that matches `first`.
 
-    The search is greedy. It can miss the largest total, but never returns an impossible one.
+    The search is greedy. It can miss the largest total, but it never combines DaemonSets whose
+    node requirements conflict.
     """
     requirements = {NodeRequirement("kubernetes.io/os", "In", ("linux",))}
     others = [terms for terms, _ in by_selector.most_common() if terms != first]
@@ -365,7 +367,7 @@ def _check_protection(plan: Plan) -> Iterator[Finding]:
             f"kubelet 1.{plan.config.minor_version} leaves memory.low of kubepods at 0, so the "
             "memory.low of every Burstable pod has no effect (kubernetes/kubernetes#140267).",
             fix(
-                "Upgrade to kubelet 1.37, which sets it.",
+                "Upgrade to kubelet 1.37, which sets memory.low of kubepods.",
                 Step(edit=Edit(NODE, {"kubelet": "1.37"})),
                 side_effects=["In 1.37, throttling is off unless memoryThrottlingFactor is set."],
             ),

@@ -44,8 +44,8 @@ def plan_cgroups(
         pods: Manifests as text, mappings or a `ManifestReader`, or parsed pods.
         kubelet_version: Such as ``"1.38"``. Defaults to the version of `node`, then to 1.37.
         driver: The cgroup driver. Defaults to the configured one, then to systemd.
-        colocated: Whether all pods and their replicas run on this node. By default, only bound
-            pods and DaemonSets count toward findings about node totals.
+        colocated: Whether all pods and their replicas run on this node. By default, the check of
+            the node's total requests adds up only DaemonSets and pods with ``spec.nodeName``.
         allow_empty: Whether to accept manifests that define no pods, such as an unrendered chart.
 
     Returns:
@@ -164,7 +164,7 @@ def validate_and_calculate(
 
 
 def _check_pods(plan: Plan, pods: Sequence[Pod]) -> Iterator[Finding]:
-    """Check each pod, but only the first replica of a workload."""
+    """Check each pod. If a workload has several replicas, check only the first."""
     cgroups: dict[str | None, list[PlannedCgroup]] = {}
     for cgroup in plan.cgroups:
         cgroups.setdefault(cgroup.pod, []).append(cgroup)

@@ -33,7 +33,7 @@ _PLAUSIBLE_MIB = range(10, 100_000)
 
 
 def pod_findings(plan: Plan, pod: Pod, cgroups: Sequence[PlannedCgroup]) -> Iterator[Finding]:
-    """Check a pod, given its planned cgroup followed by those of its containers."""
+    """Check a pod. `cgroups` lists the pod's cgroup first, then the cgroup of each container."""
     has_qos = plan.node.cgroup_version == 2 and plan.config.enabled
     yield from _check_schedulable(plan, pod)
     yield from _check_empty_resources(pod)
@@ -237,7 +237,7 @@ def _check_throttling(
             else FindingCode.BESTEFFORT_THROTTLED,
             message=f"The container has no limit and is throttled at {format_bytes(high)}, "
             f"{plan.config.factor:.0%} of node allocatable memory.",
-            advice=no_action("Throttling starts only at that usage."),
+            advice=no_action("Throttling starts only if the container uses that much memory."),
         )
     request = to_bytes(container.requests.memory)
     if _NEAR_LIMIT * limit <= request < limit:

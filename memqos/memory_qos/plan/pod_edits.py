@@ -47,7 +47,11 @@ def scale_requests(pod: Pod, explanation: str, factor: float) -> Advice:
 
 
 def _scale(requests: Mapping[str, int], factor: float) -> dict[str, int]:
-    """Return the changed requests. Small ones stop at 1Mi, and the others make room for them."""
+    """Multiply the requests by `factor`, and return the new sizes by field path.
+
+    Small requests are not reduced below 1Mi. The larger requests are reduced further to
+    compensate. If no request is large enough for that, the 1Mi minimum does not apply.
+    """
     small = {path: size for path, size in requests.items() if size * factor < _MIB}
     reduced_factor = factor - len(small) * _MIB / max(requests.values(), default=1)
     if reduced_factor < factor / 2:  # No request is large enough to make room.

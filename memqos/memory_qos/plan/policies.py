@@ -58,7 +58,8 @@ class PolicyEffect:
 
     Attributes:
         policy: The value of ``memoryReservationPolicy``.
-        needs_upgrade: Whether the policy requires a later kubelet, whose rules were then used.
+        needs_upgrade: Whether the policy requires a later kubelet. If so, `shares` is calculated
+            for the first version that supports the policy.
         shares: The protection for each QoS class and reserved cgroup.
     """
 
@@ -78,9 +79,10 @@ class PolicyComparison:
 
     Attributes:
         minor_version: The kubelet minor version.
-        version_assumed: Whether that is the default version instead of the node's.
+        version_assumed: Whether `minor_version` is the default version instead of the node's.
         effects: One entry per policy. Empty if kubelet does not start.
-        throttled: The containers and pods whose usage exceeds memory.high, under any policy.
+        throttled: The containers and pods whose usage exceeds memory.high. The list is the same
+            for every policy.
         startup_errors: The reasons why kubelet does not start.
         notes: Assumptions, and conditions that make protection ineffective.
         skipped: The checks that lacked their input.
@@ -176,7 +178,7 @@ def compare_policies(
     )
     notes = [*inputs.notes, *tiered.config.warnings, *(item.message for item in root_findings)]
     if not is_enabled:
-        notes.append("assuming that you enable the MemoryQoS feature gate, which is off")
+        notes.append("assuming that you enable the MemoryQoS feature gate, which is currently off")
     if usage is None and any(not pod.node for pod in pods):
         notes.append("assuming one pod of each workload runs on the same node")
     return PolicyComparison(

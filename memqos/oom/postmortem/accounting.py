@@ -57,7 +57,8 @@ class MemoryAccount:
     Attributes:
         total_bytes: The node's usable memory or the cgroup's usage; None if it was not logged.
         breakdown: Bytes by kind; empty if the log has no statistics.
-        consumers: The task table by process name, largest first. Shared pages count repeatedly.
+        consumers: The processes in the kernel's task table, grouped by name and oom_score_adj,
+            largest first. A shared page is counted once for each process that maps it.
     """
 
     total_bytes: int | None
@@ -76,7 +77,11 @@ class MemoryAccount:
 
 
 def account_memory(event: OOMEvent) -> MemoryAccount:
-    """Combine an event's task table with its Mem-Info or its cgroup statistics."""
+    """Break down the memory usage in a kernel OOM report by kind of memory and by process.
+
+    If a cgroup reached its limit, the breakdown uses that cgroup's statistics. Otherwise, it uses
+    the node-wide Mem-Info section of the report.
+    """
     page_size = event.page_size or DEFAULT_PAGE_SIZE
     if event.by_limit:
         total = event.usage_bytes or 0

@@ -46,7 +46,7 @@ class KillCause(StrEnum):
         OTHER_LIMIT: A cgroup that kubelet does not manage reached its limit.
         NODE: The node, or the NUMA nodes that a process may use, ran out of memory.
         SYSRQ: The OOM killer was triggered manually.
-        NOT_LOGGED: The input does not contain the trigger.
+        NOT_LOGGED: The input does not show what triggered the event.
         HANDLER: A userspace OOM handler acted.
         EVICTION: kubelet evicted the pod.
     """
@@ -136,7 +136,8 @@ class OOMEvent:
         limited_cgroup: The cgroup that reached its limit.
         usage_bytes: That cgroup's usage.
         limit_bytes: That cgroup's limit.
-        cgroup_stats: That cgroup's statistics in bytes, by cgroup v2 ``memory.stat`` key.
+        cgroup_stats: That cgroup's statistics in bytes, keyed by their names in the cgroup v2
+            ``memory.stat`` file.
         node_pages: The Mem-Info counters in pages, including ``RAM`` and ``reserved``.
         slab_caches: The size of each unreclaimable slab cache in bytes, by name.
         hugepages_bytes: The size of the node's hugepage pools.

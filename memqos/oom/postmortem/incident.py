@@ -68,7 +68,8 @@ class Incident:
         event: What the log states.
         cause: What triggered the event.
         memory: The breakdown of memory usage.
-        pod: The victim's ``namespace/name``, its UID if the name is unknown, None outside pods.
+        pod: The ``namespace/name`` of the victim's pod, or the pod's UID if the name is unknown.
+            None if the victim is not in a pod.
         container: The victim's container name, or its short ID if the name is unknown.
         manifest: The victim's pod, if the caller supplied it.
         next_kills: The node-level kills that followed within a minute on the same node.

@@ -348,7 +348,10 @@ class KernelLogParser:
 
 
 def _parse_v1_stats(text: str) -> dict[str, int]:
-    """Parse one line of cgroup v1 statistics into bytes by cgroup v2 key."""
+    """Parse one line of cgroup v1 memory statistics.
+
+    Return sizes in bytes, keyed by their cgroup v2 names.
+    """
     stats = {
         _V2_STAT_NAMES.get(name, name): _kilobytes(size) for name, size in _V1_STAT.findall(text)
     }
@@ -361,7 +364,10 @@ def _parse_v1_stats(text: str) -> dict[str, int]:
 
 
 def _apply_summary(event: OOMEvent, constraint: str, text: str) -> OOMEvent:
-    """Add the fields of an ``oom-kill:`` line, which a pager may have truncated."""
+    """Return the event with the details from the kernel's ``oom-kill:`` summary line added.
+
+    Any field may be missing, because a pager such as less can cut off long lines.
+    """
     if scope := _SUMMARY_SCOPE.search(text):
         event = evolve(event, limited_cgroup=scope[1], by_limit=scope[1] is not None)
     elif constraint != "NONE":  # Before Linux 5.2, NONE also appears for a cgroup's limit.

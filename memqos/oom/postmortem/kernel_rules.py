@@ -1,6 +1,7 @@
 """Diagnose a kill by the kernel's OOM killer.
 
-Each rule requires positive evidence, so an incomplete log cannot prove the wrong cause.
+Each rule requires positive evidence, so lines that are missing from a log never count as proof of
+a cause.
 """
 
 from __future__ import annotations
@@ -159,7 +160,11 @@ def _bystander(incident: Incident) -> Diagnosis | None:
 
 
 def _bystander_by_next_kill(incident: Incident) -> Diagnosis | None:
-    """Detect a small victim from a much larger kill soon after, if the task table is missing."""
+    """Detect a victim that probably did not cause the memory shortage.
+
+    The evidence is that the kernel killed a much larger process soon afterward. This rule applies
+    only if the log has no task table.
+    """
     victim = incident.event.victim
     if victim is None or not victim.rss_bytes or incident.memory.consumers:
         return None
@@ -326,8 +331,8 @@ def missing_statistics(incident: Incident) -> tuple[SkippedCheck, ...]:
 def explain_victim_choice(incident: Incident) -> str | None:
     """Explain why the kernel killed a small process instead of the largest one, if it did.
 
-    The kernel kills the process with the highest RSS plus oom_score_adj thousandths of the total
-    memory (oom_badness in mm/oom_kill.c).
+    The kernel kills the process with the highest score. The score is approximately
+    ``RSS + total memory * oom_score_adj / 1000`` (oom_badness in mm/oom_kill.c).
     """
     victim, memory = incident.event.victim, incident.memory
     if victim is None:

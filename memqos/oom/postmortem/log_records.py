@@ -40,7 +40,8 @@ def parse_records(text: str) -> tuple[list[Any], str]:
     """Decode JSON, YAML, CSV, or journalctl's verbose and export formats.
 
     Returns:
-        The decoded documents, and the text that follows them. For a text log, that is all of it.
+        The decoded documents, and the text that follows them. For a plain text log, there are no
+        documents and the whole input is returned as text.
 
     Raises:
         InputError: The text is malformed YAML.

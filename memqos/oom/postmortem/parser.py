@@ -112,7 +112,10 @@ def _is_newest_first(lines: Sequence[LogLine]) -> bool:
 
 
 def _require_conclusive(text: str, lines: Sequence[LogLine]) -> None:
-    """Raise InputError if no events were found, but the input cannot rule out an OOM kill."""
+    """Raise InputError unless the input supports the conclusion that no OOM kill occurred.
+
+    This check runs only when no OOM events were found.
+    """
     if _KILL_NOTICE.search(text):
         raise InputError(f"the input reports an OOM kill but not its cause; {_USE_KERNEL_LOG}")
     if _EXIT_137.search(text) and not any(line.program == "kernel" for line in lines):

@@ -48,7 +48,8 @@ class KillExplanation:
         cause: What triggered the event.
         workload: The ``namespace/name`` of the pod's workload. If that is unknown, the victim's
             process name, the start of the pod's UID, or the cgroup.
-        pod: The pod's ``namespace/name``, its UID if the name is unknown, None outside pods.
+        pod: The pod's ``namespace/name``, or its UID if the name is unknown. None if the victim is
+            not in a pod.
         container: The container's name, its short ID if the name is unknown, or None.
         message: What happened, in complete sentences.
         memory: The breakdown of memory usage.
@@ -120,7 +121,8 @@ def explain_oom(text: str, pods: Iterable[Pod] = ()) -> OOMReport:
     Args:
         text: The kernel, kubelet or OOM handler log of one or more nodes, or Pods or Events as
             JSON or YAML.
-        pods: Pods from the API server, used for names and to explain the choice of Talos.
+        pods: Pods from the API server. They are used to look up pod and container names, and to
+            explain why Talos chose a victim.
 
     Returns:
         Every event with its diagnosis, and the events grouped by workload and cause.

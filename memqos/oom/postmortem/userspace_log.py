@@ -112,7 +112,11 @@ class UserspaceLogParser:
         return event is not None
 
     def events(self) -> Iterator[OOMEvent]:
-        """Yield the parsed events. Talos triggers are included only if no result was logged."""
+        """Yield the parsed events.
+
+        Talos logs "OOM controller triggered" and the outcome as separate lines. The "triggered"
+        lines count as events only if the node's log has no Talos outcome lines.
+        """
         has_outcomes = any(
             event.killer is Killer.TALOS and event.outcome is not KillOutcome.UNKNOWN
             for event in self._events

@@ -34,8 +34,9 @@ _LIMIT_SIDE_EFFECT = "The kernel's OOM killer still kills a container that excee
 _NODE_ADDRESS = re.compile(r"\w[\w.:-]*", re.ASCII)
 _BEST_EFFORT = "The pod is BestEffort, the class that Talos kills first."
 _NOT_ELIGIBLE = (
-    "The default ranking does not choose {victim}. Check for a custom ranking, a changed pod "
-    "spec, or a Talos release before 1.12.9 or 1.13.4, which can kill a cgroup that scores 0."
+    "The default ranking does not choose {victim}. The node may use a custom ranking, or the "
+    "pod's spec may have changed since the kill. Also check the Talos version: 1.12 before "
+    "1.12.9 and 1.13 before 1.13.4 can kill a cgroup even if it scores 0."
 )
 
 
@@ -48,7 +49,8 @@ def diagnose_userspace_kill(incident: Incident) -> Diagnosis:
         return evolve(_talos(incident), notes=_TALOS_NOTES)
     return Diagnosis(
         code=DiagnosisCode.HANDLER,
-        evidence=f"The thresholds of {event.killer} were reached before a kernel OOM kill.",
+        evidence=f"{event.killer} acted because its own thresholds were reached. "
+        "This was not a kernel OOM kill.",
         advice=_HANDLER_ADVICE[event.killer],
     )
 
@@ -84,7 +86,7 @@ def _eviction(incident: Incident, eviction: Eviction) -> Diagnosis:
         return Diagnosis(
             code=DiagnosisCode.UNDETERMINED,
             certain=False,
-            evidence="The log does not name the resource.",
+            evidence="The log does not name the resource that the node was low on.",
             advice=fix("Pass the pod's status to memqos explain-oom.", get_pod),
         )
     return Diagnosis(code=DiagnosisCode.EVICTION, evidence=evidence, advice=advice)
@@ -98,7 +100,7 @@ def _talos(incident: Incident) -> Diagnosis:
             evidence='"no eligible cgroup to kill" means that no cgroup scored above 0. Pods with '
             "memory limits and system services score 0, so the pressure continued.",
             advice=fix(
-                "Find the cgroup under pressure, and give it more memory or less load.",
+                "Find the cgroup under pressure. Give it more memory, or reduce its load.",
                 run("", *_talosctl(incident.event.node), "cgroups", "--preset=psi"),
             ),
         )
@@ -123,7 +125,7 @@ def _talos_by_class(incident: Incident, replay: Step, missing: MissingInput) -> 
     if "/besteffort/" in incident.event.cgroup:
         evidence = _BEST_EFFORT
     elif "/burstable/" in incident.event.cgroup:
-        evidence = "A Burstable pod is eligible if any container has no limit."
+        evidence = "Talos can kill a Burstable pod if any container lacks a memory limit."
     else:
         return _talos_not_eligible("Guaranteed pods or system services", replay)
     return Diagnosis(

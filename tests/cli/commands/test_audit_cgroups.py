@@ -376,7 +376,7 @@ def test_rollback_table_has_one_row_per_stale_value(tmp_path: Path) -> None:
     lines = result.out.splitlines()
     rows = {" ".join(line.split()) for line in lines}
 
-    assert lines[0] == "FAIL: the rollback left 5 active values."
+    assert lines[0] == "FAIL: the rollback left 5 stale values in effect."
     assert rows >= {
         "CGROUP FILE VALUE ACTIVE CLEARED BY",
         "pod5f0c9a1e…0002 020102010201 memory.high 243.2Mi yes restart/resize",

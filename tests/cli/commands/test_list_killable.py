@@ -79,7 +79,7 @@ def test_failing_ranking_without_protect_is_ok(manifests: Path, tmp_path: Path) 
     config = config_file(tmp_path, cgroupRankingExpression="double(memory_max.value())")
     result = memqos("list-killable", "-f", manifests, "--config", config)
     assert (result.code, result.out[:3]) == (0, "OK:")
-    assert "The ranking fails for 1 pod." in unwrap(result.out)
+    assert "The ranking expression fails for 1 pod." in unwrap(result.out)
 
 
 def test_namespace_in_path_gets_a_warning(manifests: Path, tmp_path: Path) -> None:

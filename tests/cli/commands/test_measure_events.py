@@ -360,4 +360,7 @@ def test_measuring_a_copied_tree_exits_2(tmp_path: Path) -> None:
     result = memqos("measure-events", "--root", live(tmp_path))
 
     assert (result.code, result.out) == (2, "")
-    assert "sys/fs/cgroup is a copy, not a live cgroup mount; compare two snapshots" in result.err
+    assert (
+        "sys/fs/cgroup is a copied directory, not a live cgroup mount; compare two snapshots"
+        in result.err
+    )

@@ -102,7 +102,9 @@ def test_preferred_pod_is_selected_first(tree: Path, tmp_path: Path) -> None:
         ("never", "never"),
         ("plain", "another-preference-goes-first"),
     ]
-    assert "Preferences were applied first" in " ".join(memqos(*arguments).out.split())
+    assert "Kill preferences were applied before scores" in " ".join(
+        memqos(*arguments).out.split()
+    )
 
 
 def test_extended_attributes_apply_only_on_request_to_a_live_tree(

@@ -283,6 +283,6 @@ def test_quiet_still_names_settings_and_counts_suppressions(
     assert memqos("plan-cgroups", "-f", "pod.yaml", "--quiet").err.splitlines() == [
         "memqos: environment variable MEMQOS_KUBELET_VERSION sets kubelet-version",
         "memqos: .memqos.yaml sets kubelet-config, capacity",
-        "memqos: .memqos.yaml sets ignore (1 rule)",
+        "memqos: .memqos.yaml sets 1 ignore rule",
         "memqos: 1 finding suppressed",
     ]

@@ -213,7 +213,11 @@ def _headline(result: ValidationResult) -> str:
 
 
 def _memory_message(result: ValidationResult) -> str:
-    """Return the Memory Manager's message, without the parts that are printed separately."""
+    """Return the message about the Memory Manager's checks.
+
+    The verdict, the KEP-6232 assumption and the failures of other managers are omitted, because
+    they are printed separately.
+    """
     if result.starts and result.state_after is None:
         return "Only the configuration was checked."
     message = evolve(result, assumption=None, other_failures=()).message
@@ -257,7 +261,7 @@ def _checkpoint_summary(validation: ValidationInput, result: ValidationResult) -
     if validation.loaded is None:
         return "There is no checkpoint to compare."
     if result.verdict is Verdict.EXACT and result.reason is not Reason.EQUAL:
-        return "The checkpoint has no machine state to compare, so the verdict is exact."
+        return "The checkpoint has no machine state to compare, so it counts as an exact match."
     count = validation.loaded.assignments
     assignments = "" if count is None else f" ({counted(count, 'memory assignment')})"
     return f"The checkpoint{assignments} {_OUTCOMES[result.verdict]}."

@@ -112,12 +112,15 @@ def _scale(report: DriftReport) -> tuple[int, int]:
 
 
 def _margin(limit: int) -> float:
-    """Return the gap in MiB that separates the histogram from the bar on each side of it."""
+    """Return the gap, in MiB, between the histogram and the "no drift" and overflow bars."""
     return limit / 25
 
 
 def _bars(histogram: Mapping[int, int], limit: int, step: int) -> Counter[float]:
-    """Merge buckets into bars, keyed by each bar's center. Overflow gets a single bar."""
+    """Return the number of NUMA nodes in each bar, keyed by the bar's center in MiB.
+
+    Each bar covers `step` MiB. All drift of `limit` MiB or more is counted in one overflow bar.
+    """
     bars: Counter[float] = Counter()
     for bucket, count in histogram.items():
         start = bucket * DriftReport.BUCKET_BYTES // _MIB

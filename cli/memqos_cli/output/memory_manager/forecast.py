@@ -103,7 +103,10 @@ def _placement_fields(placement: Placement, pods: Mapping[str, str]) -> dict[str
 
 
 def fleet_text(reports: Sequence[NodeForecast], *, wide: bool) -> str:
-    """Format one row per node, worst first, then the fixes. `wide` adds each node's message."""
+    """Format a table of nodes with the worst forecast first, followed by the fixes.
+
+    `wide` adds each node's message.
+    """
     reports = sorted(reports, key=lambda report: list(_STATUS).index(_outcome(report)))
     forecasts = [report.forecast for report in reports if report.forecast]
     fixes = Counter(_fix_summary(remedy) for report in reports for remedy in report.steps)
@@ -138,7 +141,10 @@ def fleet_text(reports: Sequence[NodeForecast], *, wide: bool) -> str:
 
 
 def fleet_warnings(reports: Sequence[NodeForecast]) -> Iterator[str]:
-    """Yield each distinct warning once, with the first affected node and a count."""
+    """Yield each distinct warning once.
+
+    Each warning is prefixed with the first affected node and the number of other affected nodes.
+    """
     nodes_by_warning: dict[str, list[str]] = {}
     for report in reports:
         for warning in report.warnings:

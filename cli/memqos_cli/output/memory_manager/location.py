@@ -27,7 +27,10 @@ _REQUIRED_BY = {
 def result_location(
     result: ValidationResult, remedies: Iterable[Remedy], checkpoint: str, host: Host | None = None
 ) -> str | None:
-    """Return the ``file:line`` of the rejected setting, falling back to the checkpoint."""
+    """Return the ``file:line`` of the setting that kubelet rejects.
+
+    If kubelet accepts the configuration, return the location of the checkpoint instead.
+    """
     if not result.rejects_config:
         return file_location(checkpoint, 1)
     named = re.findall(_CAMEL_CASE, evolve(result, other_failures=()).message)

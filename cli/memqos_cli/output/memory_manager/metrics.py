@@ -29,7 +29,8 @@ def validation_metrics(
         inputs: The node's files.
         decision: The validation result, or None if a required input is missing.
         results: The output of `memqos.memory_manager.what_if`; empty for a kubelet log.
-        before: The result before a re-baseline. If set, its drift is reported.
+        before: The validation result from before a re-baseline. If set,
+            memqos_numa_node_memory_drift_bytes is taken from this result instead of `decision`.
     """
     gauges = _verdict_gauges(decision) if decision else []
     drifts = (before or decision or results["configured"]).drifts

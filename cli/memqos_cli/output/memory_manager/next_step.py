@@ -51,7 +51,7 @@ def _is_snapshot(path: str) -> bool:
 
 @frozen(kw_only=True)
 class _InputAccess(NodeAccess):
-    """A node whose files the current command read, so a suggested command can read them too.
+    """Node details, plus the arguments that point a suggested command at the same input files.
 
     Attributes:
         program: The argument list that runs memqos.
@@ -91,7 +91,10 @@ def node_access(inputs: NodeInputs) -> NodeAccess:
 
 
 def _memqos_command(remedy: Remedy, node: NodeAccess) -> Command:
-    """Return the command that performs a re-baseline. For other remedies, repeat the check."""
+    """Return the memqos command to suggest for a remedy.
+
+    The command is rebaseline-checkpoint for a re-baseline, and validate-checkpoint otherwise.
+    """
     program: tuple[str, ...] = ("memqos",)
     options: tuple[str, ...] = ()
     if isinstance(node, _InputAccess):
@@ -206,7 +209,7 @@ def _program(*, as_root: bool) -> list[str]:
     """Return the argument list that runs this memqos, which may not be on PATH.
 
     Args:
-        as_root: Whether it will run under sudo, which searches only system directories.
+        as_root: Whether memqos will run under sudo, which searches only system directories.
     """
     if getattr(sys, "frozen", False):
         return [sys.executable]

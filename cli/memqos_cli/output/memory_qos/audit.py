@@ -82,7 +82,10 @@ def audit_text(audit: Audit, tree: CgroupTree, view: FindingsView) -> str:
 
 
 def rollback_text(audit: Audit, tree: CgroupTree, view: FindingsView) -> str:
-    """Format each stale value, whether it is active, and the event that clears it."""
+    """Format the values left over from a previous configuration, and what clears each one.
+
+    A value is shown as active if it still throttles or protects a cgroup.
+    """
     stale = [item for item in expand_findings(audit.findings) if item.code in STALE_CODES]
     active = sum(finding.code in ACTIVE_STALE_CODES for finding in stale)
     verdict = _rollback_verdict(audit, view, active)
@@ -118,12 +121,12 @@ def _rollback_verdict(audit: Audit, view: FindingsView, active: int) -> str:
     if passed is None:
         return verdict_line(None, "the rollback could not be verified.")
     if active:
-        return verdict_line(False, f"{outcome} {counted(active, 'active value')}.")
+        return verdict_line(False, f"{outcome} {counted(active, 'stale value')} in effect.")
     if failing_findings(audit.findings, [Severity.WARNING, *view.fail_on]):
         return view.verdict()
     if audit.is_preview:
-        return verdict_line(True, f"{outcome} no active value.")
-    return verdict_line(True, "no stale value is active.")
+        return verdict_line(True, f"{outcome} no stale throttling or protection in effect.")
+    return verdict_line(True, "no stale value still throttles or protects a cgroup.")
 
 
 def _state(audit: Audit, tree: CgroupTree) -> str:
@@ -176,7 +179,10 @@ def _without_sandboxes(
 def _findings_by_container(
     containers: Sequence[AuditedContainer], findings: Sequence[Finding]
 ) -> dict[str, list[Finding]]:
-    """Return the findings about each container, the cgroups inside it, and its pod."""
+    """Return the findings for each container, keyed by the container's cgroup path.
+
+    Each list includes the findings about the container's descendant cgroups and its pod cgroup.
+    """
     in_cgroup = defaultdict(list)
     in_subtree = defaultdict(list)
     for finding in findings:

@@ -47,7 +47,9 @@ def render(
 def _junit(
     plan: Plan, sources: SourceMap, times: tuple[float, float], fail_on: Collection[str]
 ) -> str:
-    """Format a test case for the node and for each pod. A case fails if it fails the command.
+    """Format a test case for the node and for each pod.
+
+    A test case fails if any of its findings matches `fail_on`.
 
     GitLab reads `file` and `time` from each case; Jenkins reads `timestamp` and `hostname` from
     the suite. GitLab adds up the times, so only the node's case carries the run time.

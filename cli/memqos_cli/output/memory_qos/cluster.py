@@ -115,7 +115,7 @@ def _state_cells(state: NodeStatus | NodeChange, *, wide: bool) -> list[str]:
 
 
 def _findings_cell(status: NodeStatus) -> str:
-    """Count the findings of the highest severity."""
+    """Format a node's FINDINGS cell, such as ``2 errors``. Only the top severity is counted."""
     if status.reason:
         return status.health
     counts = Counter(finding.severity for finding in status.findings)
@@ -177,7 +177,11 @@ def _shown_groups(status: ClusterStatus, *, verbose: bool) -> list[FindingGroup]
 
 
 def _findings(status: ClusterStatus, *, verbose: bool) -> Iterator[str]:
-    """Format the findings. Unless `verbose`, show one per code and list its other workloads."""
+    """Format the findings, grouped by code.
+
+    Unless `verbose` is set, only the first finding in each group is shown in full. For the rest,
+    only the affected workloads or nodes are listed.
+    """
     by_code = defaultdict(list)
     for group in _shown_groups(status, verbose=verbose):
         finding = group.example

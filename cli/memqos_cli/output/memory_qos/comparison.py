@@ -31,7 +31,10 @@ _RATE_FIELDS = (
 
 
 def comparison_text(comparison: MeasurementComparison) -> str:
-    """Format both windows of each container, the caveats and the queries."""
+    """Format each container's earlier and current measurements.
+
+    Caveats and the results of the Prometheus queries follow the table.
+    """
     windows = (("Earlier", comparison.earlier_window), ("Current", comparison.current_window))
     heading = "".join(
         f"{name}: {window.seconds:.1f}s from {utc(window.start, '%Y-%m-%d %H:%M:%S')} UTC\n"
@@ -64,7 +67,7 @@ def comparison_fields(comparison: MeasurementComparison) -> dict[str, Any]:
 
 
 def window_fields(window: Window | None) -> dict[str, str | None]:
-    """Convert a window to RFC 3339 times with microseconds."""
+    """Return a measurement's start and end times in RFC 3339 format, with microseconds."""
     if window is None:
         return {"startTime": None, "endTime": None}
     times = {"startTime": window.start, "endTime": window.end}

@@ -44,7 +44,10 @@ _COMPARISON_HINTS = HINTS | {MissingInput.PODS: "Pass -f for both measurements."
 
 @frozen(kw_only=True)
 class EventReport:
-    """The results for one window. `deltas` and `names` are indexed by cgroup path."""
+    """The memory events and findings for one measurement interval.
+
+    `deltas` and `names` are keyed by cgroup path.
+    """
 
     deltas: Mapping[str, EventDelta]
     names: Mapping[str, DisplayName]
@@ -56,7 +59,10 @@ class EventReport:
 
     @property
     def passed(self) -> bool | None:
-        """Whether no finding matches `fail_on`. None if a comparison matched no containers."""
+        """Whether the report passes, which means that no finding matches `fail_on`.
+
+        None if two measurements were compared and have no container in common.
+        """
         return measurement_passes(self.findings, self.comparison, self.fail_on)
 
 
@@ -148,7 +154,10 @@ def _event_table(report: EventReport, *, wide: bool) -> str:
 
 
 def _stall(delta: EventDelta) -> str:
-    """Format the stall time as a share of the window, or in seconds if the window is unknown."""
+    """Format the time stalled on memory as a percentage of the measurement interval.
+
+    If the length of the interval is unknown, format the stall time in seconds.
+    """
     if delta.stall_percent is not None:
         return f"{delta.stall_percent:.1f}%"
     return "-" if delta.stall_full_us is None else f"{delta.stall_full_us / 1e6:.2f}s"

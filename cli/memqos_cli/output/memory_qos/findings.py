@@ -130,7 +130,8 @@ class FindingsView:
 def finding_entries(findings: Iterable[Finding], names: str) -> Iterator[dict[str, Any]]:
     """Convert findings to JSON, with the attributes in `names`.
 
-    Scripts look findings up by code, so each symptom has its own entry, marked as a duplicate.
+    A symptom is a finding that has the same cause as a main finding. Each symptom gets its own
+    entry, so that scripts can look it up by code. Its ``duplicateOf`` is the main finding's code.
     """
     for main in findings:
         for finding in (main, *main.symptoms):

@@ -134,7 +134,10 @@ def _workload_names(plan: Plan) -> dict[str, str]:
 
 
 def _workload_table(plan: Plan) -> str:
-    """Format a row for each container. A pod gets a row if its values are not their sum."""
+    """Format a table with a row for each container.
+
+    A pod gets its own row only if its values differ from the sum of its containers' values.
+    """
     has_swap = any(cgroup.files.get(_SWAP_FILE, "0") != "0" for cgroup in plan.cgroups)
     files = (*_MAIN_FILES, _SWAP_FILE) if has_swap or plan.node.swap_bytes else _MAIN_FILES
     names = _workload_names(plan)
@@ -176,7 +179,11 @@ def _is_sum(pod: PlannedCgroup, containers: Sequence[PlannedCgroup]) -> bool:
 
 
 def _node_table(plan: Plan) -> str:
-    """Format the node's cgroups. Omit the pod totals unless the pods share a node."""
+    """Format a table of the node-level cgroups.
+
+    The values of kubepods and the QoS class cgroups depend on which pods share a node. These
+    cgroups are omitted if pod placement is unknown.
+    """
     has_totals = all(item.needs is not MissingInput.POD_PLACEMENT for item in plan.skipped)
     rows = [
         (cgroup.role, *_cells(cgroup.files, _MAIN_FILES))
@@ -190,7 +197,10 @@ def _node_table(plan: Plan) -> str:
 
 
 def _cells(values: Mapping[str, str], files: Iterable[str]) -> list[str]:
-    """Format the values. A protection of 0 is the kernel's default, so it appears as unset."""
+    """Format the values of `files` as table cells.
+
+    A memory.min or memory.low of 0 is shown as a dash, because 0 is the kernel's default.
+    """
     defaults = {("memory.min", "0"), ("memory.low", "0")}
     shown = dict(values.items() - defaults)
     return [value_cell(shown.get(file)) for file in files]
@@ -237,7 +247,7 @@ def _tree_line(cgroup: PlannedCgroup, depth: int) -> str:
 
 
 def _changes(plan: Plan, *, exact: bool) -> str:
-    """Format one table of changed values for each event that applies them."""
+    """Format the changed values in tables, grouped by when the changes take effect."""
     if plan.changes is None:
         return ""
     if not plan.changes:

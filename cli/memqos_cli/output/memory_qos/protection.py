@@ -18,12 +18,12 @@ _HEADER = ("CGROUP", "USAGE", "MIN", "EFF. MIN", "LOW", "EFF. LOW")
 
 
 def is_ineffective(item: EffectiveProtection) -> bool:
-    """Return whether a cgroup has a setting that protects nothing."""
+    """Return whether an ancestor reduces a cgroup's effective memory.min or memory.low to 0."""
     return any(shortfall.effective == 0 for shortfall in item.shortfalls)
 
 
 def protection_summary(cgroups: Sequence[EffectiveProtection]) -> str:
-    """Return a sentence that counts the ineffective and the reduced settings."""
+    """Summarize how many memory.min and memory.low settings are limited by parent cgroups."""
     limited = [shortfall for item in cgroups for shortfall in item.shortfalls]
     if not limited:
         return "No protection is limited by a parent cgroup."
@@ -89,7 +89,7 @@ def _highlight(line: str, item: EffectiveProtection) -> str:
 
 
 def _causes(cgroups: Sequence[EffectiveProtection], names: Mapping[str, DisplayName]) -> str:
-    """Format one footnote for each limiting ancestor and setting."""
+    """Format footnotes that name the ancestor cgroups that limit memory.min or memory.low."""
     counts = Counter(
         (shortfall.limited_by, shortfall.setting, shortfall.effective > 0)
         for item in cgroups

@@ -47,7 +47,7 @@ class Row(NamedTuple):
     """One row of the plot. Sizes are in bytes.
 
     Attributes:
-        label: The name of the cgroup, or the number of cgroups that the row sums up.
+        label: The name of the cgroup. A row that combines several cgroups shows their count.
         depth: The indentation level.
         usage: memory.current.
         configured: memory.min and memory.low.
@@ -91,7 +91,11 @@ def plot_rows(
     max_rows: int = _MAX_ROWS,
     names: Mapping[str, DisplayName] = MappingProxyType({}),
 ) -> list[Row]:
-    """Return rows for the largest cgroups in tree order, and sum up the remaining siblings."""
+    """Return a row for each of the largest cgroups, in tree order.
+
+    The remaining children of each parent share one row, which shows their total usage and
+    protection.
+    """
     known = {item.cgroup.path: item for item in cgroups}
     children: dict[str, list[EffectiveProtection]] = {}
     for item in cgroups:
@@ -121,7 +125,10 @@ def plot_rows(
 
 
 def _size(item: EffectiveProtection) -> int:
-    """Return the largest of a cgroup's usage and its finite protection settings."""
+    """Return the largest of a cgroup's usage, memory.min and memory.low.
+
+    A setting of ``max`` is ignored.
+    """
     cgroup = item.cgroup
     return max(cgroup.usage or 0, *(value for value in (cgroup.min, cgroup.low) if value < MAX), 0)
 
@@ -197,7 +204,11 @@ def _with_descendants(
 def draw_tree(
     figure: Figure, cgroups: tuple[EffectiveProtection, ...], names: Mapping[str, DisplayName]
 ) -> None:
-    """Draw usage in gray, configured protection as outlines, and effective protection filled."""
+    """Draw horizontal bars for each cgroup.
+
+    Usage is a gray bar. Configured protection is an outline. Effective protection is a colored
+    bar.
+    """
     rows = plot_rows(cgroups, names=names)
     width = 1 - _LABEL_COLUMN - (_NOTE_COLUMN if any(row.note for row in rows) else _MARGIN)
     height = _HEADER_HEIGHT + _FOOTER_HEIGHT + _ROW_HEIGHT * max(len(rows), 2)

@@ -52,7 +52,10 @@ def state_text(config: MemoryQOSConfig, cgroup_version: int, *, version_assumed:
     elif config.throttles or config.protects:
         return features
     else:
-        reason = "the gate is on, but no factor or policy is set"
+        reason = (
+            "the gate is on, but throttling and protection are off.\n"
+            "They are controlled by memoryThrottlingFactor and memoryReservationPolicy"
+        )
     return f"Memory QoS is INACTIVE: {reason}.\n{features}"
 
 

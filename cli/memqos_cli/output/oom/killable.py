@@ -41,7 +41,11 @@ def killable_text(
     talos: str,
     is_wide: bool,
 ) -> str:
-    """Format the pods in kill order. `violations` are killable pods that must be protected."""
+    """Format the pods in the order in which they would be killed.
+
+    `violations` lists the pods that should be protected but could be killed. They are reported as
+    errors.
+    """
     pods = sorted(pods, key=_kill_order)
     errors = [pod for pod in pods if pod in violations]
     warnings = [pod for pod in pods if pod.eligible is not False and pod not in violations]
@@ -68,7 +72,7 @@ def _verdict(pods: Sequence[KillablePod], nodes: Mapping[str, str], violations: 
         total += f" on {counted(len(set(nodes.values())), 'node')}"
     text = f"{sum(pod.eligible is True for pod in pods)} of {total} can be killed."
     if unknown := sum(pod.eligible is None for pod in pods):
-        text += f" The ranking fails for {counted(unknown, 'pod')}."
+        text += f" The ranking expression fails for {counted(unknown, 'pod')}."
     return verdict_line(True, text)
 
 

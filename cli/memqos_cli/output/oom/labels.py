@@ -24,7 +24,7 @@ _HINTS = {
 
 
 def with_hint(message: str) -> str:
-    """Append the option that resolves a library message, if there is one."""
+    """If a command-line option helps with the problem in `message`, append a hint about it."""
     for notice, hint in _HINTS.items():
         if message.endswith(notice):
             return f"{message}; {hint}"
@@ -47,7 +47,11 @@ def class_label(oom_class: OOMClass) -> str:
 
 
 def cgroup_label(path: str, pod_names: Mapping[str, str], *, full_uid: bool = False) -> str:
-    """Return the name or UID of a cgroup's pod, or a short path for other cgroups."""
+    """Return a display name for a cgroup.
+
+    A pod's cgroup is shown as the pod's name, or as its UID if the name is unknown. Any other
+    cgroup is shown as a shortened path.
+    """
     uid = pod_uid(path)
     if uid is not None:
         return pod_names.get(uid) or f"pod {uid if full_uid else uid[:_SHORT_UID_LENGTH]}"
@@ -66,7 +70,11 @@ def size_label(size: int | None, *, exact: bool = False) -> str:
 
 
 def score_label(score: float | None, *, exact: bool = False) -> str:
-    """Format a score. Large scores are usually weighted sizes, so they appear as quantities."""
+    """Format an OOM ranking score.
+
+    A large score is usually a memory size multiplied by a weight. Unless `exact` is set, such a
+    score is shown as a Kubernetes quantity, such as ``512Mi``.
+    """
     if score is None:
         return "-"
     if exact:

@@ -91,7 +91,7 @@ def _verdict(report: OOMReport) -> str:
     events = ", ".join(parts)
     if all(group.example.diagnoses[0].certain for group in report.groups):
         return verdict_line(True, f"found the cause of {events}.")
-    return verdict_line(True, f"found {events}, but the log does not show the cause of each one.")
+    return verdict_line(True, f"found {events}, but at least one cause is uncertain.")
 
 
 def _group_table(groups: Sequence[KillGroup]) -> str:
@@ -158,7 +158,10 @@ def _generic_advice(item: KillExplanation, diagnosis: Diagnosis) -> Advice:
 
 
 def _group_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
-    """Describe the largest groups, plus any smaller group whose cause is not yet shown."""
+    """Describe the largest groups of OOM events.
+
+    A smaller group is described only if it has a cause that has not been shown yet.
+    """
     shown_advice: dict[Advice, str] = {}
     shown_codes: set[DiagnosisCode] = set()
     hidden = 0

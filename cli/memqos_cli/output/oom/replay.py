@@ -41,7 +41,9 @@ class Replay(NamedTuple):
 
 
 def collect_replay(steps: Iterable[Step], *, keep_all: bool, metrics: bool) -> Replay:
-    """Run a replay and keep only the data to display. One day has about 170,000 steps.
+    """Run a replay and keep only the data to display.
+
+    The rest is discarded to save memory, because a one-day recording has about 170,000 steps.
 
     Args:
         steps: The steps of the replay.

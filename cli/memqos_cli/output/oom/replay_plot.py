@@ -81,7 +81,10 @@ def _names(replays: Sequence[list[Step]]) -> tuple[str, ...]:
 
 
 def _use_wall_clock(steps: list[Step]) -> list[Step]:
-    """Switch to wall-clock time if it was recorded, because restarts reset monotonic time."""
+    """Return the steps with `seconds` based on wall-clock time, if every step recorded it.
+
+    Wall-clock time is preferred because a restart resets the recorded monotonic time.
+    """
     dates = [step.time for step in steps if step.time is not None]
     if len(dates) < len(steps):
         return [evolve(step, time=None) for step in steps]
@@ -182,7 +185,7 @@ def _draw_panels(
 def _draw_triggers(
     rows: Sequence[Axes], clause_axes: Axes, steps: list[Step], number: int, name: str
 ) -> None:
-    """Draw a vertical line at each trigger, labeled with its number in the caption."""
+    """Draw a vertical line each time the trigger fired. The labels refer to the caption."""
     fires = [step for step in steps if step.fired]
     for step in fires:
         for axes in rows:

@@ -100,7 +100,7 @@ def _reason(selection: Selection, *, strict: bool) -> str:
     scope = "in the lowest eligible class" if strict else "across all classes"
     text = f"The victim has the highest score {scope}."
     if any(item.candidate.preference is not Preference.DEFAULT for item in selection.scored):
-        text += " Preferences were applied first."
+        text += " Kill preferences were applied before scores."
     if selection.tied:
         text += f" Talos chooses at random among {len(selection.tied) + 1} tied candidates."
     return text

@@ -48,7 +48,7 @@ class Counters:
             self._processes += len(action.processes)
 
     def add_missed_ticks(self, ticks: int) -> None:
-        """Count ticks that were missed."""
+        """Add to the count of samples that were skipped because a cycle took too long."""
         self._missed_ticks += ticks
 
     def render(self) -> str:
@@ -101,8 +101,8 @@ class WatchOutputs:
         start_ns: The monotonic time of the first tick. Recorded times are relative to it.
         stdout_only: Whether standard output is the only output. If so, a closed pipe stops the
             watcher.
-        pod_names: Returns pod names by UID, to show in place of cgroup paths. None for a log,
-            which needs the exact paths.
+        pod_names: Returns pod names by UID, to show in place of cgroup paths. If None, the
+            exact paths are printed, as needed for a log.
     """
 
     start_ns: int
@@ -117,7 +117,10 @@ class WatchOutputs:
     _problems: dict[str, str] = field(factory=dict)
 
     def report(self, observation: Observation) -> None:
-        """Count and record a cycle. Write errors, such as a full disk, are only logged."""
+        """Add a cycle to the metrics and to the recording.
+
+        A failed write, for example to a full disk, is logged and does not stop the watcher.
+        """
         self.counters.add(observation.cycle, observation.action)
         self.warn_once(
             "cycle", _NO_PRESSURE if observation.cycle.is_psi_missing else observation.cycle.error
@@ -177,7 +180,7 @@ class WatchOutputs:
                 raise host_io_error("standard output", error) from error
 
     def report_missed(self, missed: int, now_ns: int) -> None:
-        """Count missed ticks, and log a rate-limited warning."""
+        """Count the samples that a slow cycle skipped, and log a rate-limited warning."""
         self.counters.add_missed_ticks(missed)
         seconds = self._seconds(now_ns)
         if seconds >= self._next_late_warning:
@@ -195,7 +198,10 @@ class WatchOutputs:
                 write_atomically(self.textfile, self.counters.render().encode(), sync=False)
 
     def warn_once(self, topic: str, problem: str | None) -> None:
-        """Log a problem unless it repeats the last one for its topic. None clears the topic."""
+        """Log `problem`, unless it is the same as the last problem logged for `topic`.
+
+        Pass None when the problem is resolved, so that it is logged again if it recurs.
+        """
         if problem is None:
             self._problems.pop(topic, None)
         elif self._problems.get(topic) != problem:
