@@ -337,6 +337,7 @@ def test_signal_leaves_no_partial_snapshot(
 ) -> None:
     child = os.fork()
     if child == 0:
+        signal.signal(signal.SIGHUP, signal.SIG_DFL)  # nohup ignores it
         code = 0
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(os, call, lambda *_, **__: os.kill(os.getpid(), number))
