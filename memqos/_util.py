@@ -47,7 +47,7 @@ def parse_int(text: str | bytes, base: int = 10) -> int:
         ValueError: The text is not an integer. Callers check the syntax first.
     """
     if len(text) > _MAX_DIGITS:
-        raise InputError(f"a number of {len(text)} characters is too long")
+        raise InputError(f"the number is too long ({len(text)} characters)")
     return int(text, base)
 
 

@@ -140,8 +140,8 @@ class CgroupTree:
             notes.append("mount options are unknown; assuming memory_recursiveprot")
         if self.is_subtree:
             notes.append(
-                "only part of the cgroup tree is visible, as in a container; hidden ancestors "
-                "may reduce the protection shown"
+                "only part of the cgroup tree is visible, as in a container; hidden parent "
+                "cgroups may make the actual memory protection lower than shown"
             )
         return tuple(notes)
 
@@ -203,7 +203,10 @@ class PressureLine:
 
 @frozen
 class Pressure:
-    """The content of ``memory.pressure``. A line that the kernel omits is None."""
+    """The content of ``memory.pressure``.
+
+    `some` or `full` is None if the file does not have that line.
+    """
 
     some: PressureLine | None
     full: PressureLine | None

@@ -167,7 +167,7 @@ class MissingInput(StrEnum):
 
 
 class MissingInputError(InputError):
-    """A verdict requires an input that was not provided.
+    """Raised when memqos cannot reach a verdict because an input was not provided.
 
     Attributes:
         needs: The input to supply.

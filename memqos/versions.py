@@ -119,9 +119,10 @@ def kubelet_has(minor: int, feature: Feature) -> bool:
 
 
 def may_have_kep_6232(minor: int | None) -> bool:
-    """Return whether a kubelet could implement the drift tolerance of KEP-6232.
+    """Return whether a kubelet version might implement the drift tolerance of KEP-6232.
 
-    No verified release does, so this is true only for a newer or unknown (None) version.
+    None of the releases that memqos was verified against implements it. The result is therefore
+    true only if the version is newer than those releases, or is None (unknown).
     """
     return minor is None or minor > NEWEST_KUBELET
 

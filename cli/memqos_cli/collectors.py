@@ -29,7 +29,7 @@ _API_TIMEOUT_SECONDS: Final = 15
 
 @define
 class NodeCollectors:
-    """The metric collectors for one node. Each returns the Prometheus text format.
+    """The metric collectors for one node. Each returns metrics as Prometheus text.
 
     Attributes:
         options: The command-line values that `checkpoint_options` defines, by parameter name.
@@ -100,7 +100,7 @@ class MetricsCache:
     Attributes:
         collectors: The collectors by name, in the order in which they run.
         now_ns: A monotonic clock.
-        max_age_ns: If a collector's metrics are older than this, it is reported as failed.
+        max_age_ns: A collector is reported as failed once its metrics are older than this.
     """
 
     collectors: Mapping[str, Callable[[], str]]
@@ -109,7 +109,7 @@ class MetricsCache:
     _latest: dict[str, _Collection] = field(init=False, factory=dict)
 
     def collect(self) -> None:
-        """Run every collector, and log those that fail."""
+        """Run every collector and cache its metrics. Log each collector that fails."""
         for name, collector in self.collectors.items():
             previous = self._latest.get(name, _Collection())
             try:

@@ -89,7 +89,7 @@ class _LazyGroup(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args[:1] == ["status"]:
-            ctx.fail("status reads a cluster; run 'kubectl memqos status'")
+            ctx.fail("status is a command of the kubectl plugin; run 'kubectl memqos status'")
         if args and args[0] not in COMMANDS and not args[0].startswith("-"):
             hint = did_you_mean(args[0], [*COMMANDS, "status"])
             ctx.fail(f"unknown command {args[0]!r}; {hint}".rstrip("; "))

@@ -115,7 +115,7 @@ def _fail(line: str, code: int) -> int:
 
 
 def drop_unwritten(stream: TextIO) -> None:
-    """Discard output that cannot be written, so that Python does not fail on it again at exit."""
+    """Flush `stream`. If that fails, redirect it to /dev/null to avoid another error at exit."""
     try:
         stream.flush()
     except OSError:

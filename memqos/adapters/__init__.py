@@ -9,7 +9,8 @@
 | `read_recording` | a recording from `memqos watch-oom` |
 | `read_kubelet_config` | a KubeletConfiguration with its drop-ins and flags |
 
-The first four take the root of a node: ``/``, a mounted host, or a snapshot.
+`read_validation_input`, `read_boots`, `read_cgroups` and `read_oom_tree` take the root of a node:
+``/``, a mounted host, or a snapshot.
 """
 
 from typing import TYPE_CHECKING

@@ -34,7 +34,7 @@ KUSTOMIZATIONS = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 def read_manifests(
     names: Iterable[str], reader: ManifestReader, *, directories: bool = True
 ) -> None:
-    """Add every document in files and directories to a reader.
+    """Read the given files and directories, and add each manifest to `reader`.
 
     Directories are searched recursively. Files in them that are not manifests, such as a chart's
     values, are skipped and counted. Naming such a file explicitly is an error.
@@ -83,7 +83,7 @@ def _read_named_file(name: str, reader: ManifestReader, *, allow_empty: bool) ->
             yield
     if is_empty and not allow_empty:
         raise InputError(
-            "empty; expected Kubernetes objects, such as those that 'helm template' renders",
+            "empty; expected Kubernetes objects, such as the output of 'helm template'",
             source=name,
         )
 
@@ -129,7 +129,7 @@ def _read_all(stream: Stream) -> bytes:
 
 
 class _BoundedStream:
-    """An input stream that fails after `MAX_STREAM_BYTES`."""
+    """An input stream that raises HostIOError if the input exceeds `MAX_STREAM_BYTES`."""
 
     def __init__(self, read: Callable[[int], bytes], name: str) -> None:
         self.read_chunk = read

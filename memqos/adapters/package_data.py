@@ -1,4 +1,7 @@
-"""Read the packaged JSON Schemas and the explanations of verdict, reason and finding codes."""
+"""Read the data files that ship with memqos.
+
+These are the JSON Schemas, and the help text for each verdict, reason and finding code.
+"""
 
 from __future__ import annotations
 
@@ -79,7 +82,7 @@ _SHARED = "_shared"
 
 
 def schema_kinds() -> tuple[str, ...]:
-    """List the kinds that have a schema."""
+    """List the kinds of output document that have a JSON Schema."""
     names = (entry.name for entry in files("memqos").joinpath("schemas").iterdir())
     kinds = {name.removesuffix(".json") for name in names if name.endswith(".json")}
     return tuple(sorted(kinds - {_SHARED}))

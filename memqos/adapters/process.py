@@ -19,8 +19,8 @@ _MAX_WAIT_MS = 86_400_000
 class SignalClock:
     """A monotonic clock whose waits are interrupted by signals.
 
-    Inside its ``with`` block, SIGTERM and SIGINT raise SystemExit in the main thread, with
-    codes 0 and 130. SIGHUP requests a reload.
+    Inside the clock's ``with`` block, SIGTERM and SIGINT raise SystemExit in the main thread. The
+    exit code is 0 for SIGTERM and 130 for SIGINT. SIGHUP requests a reload.
     """
 
     def __init__(self) -> None:

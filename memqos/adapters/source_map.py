@@ -27,7 +27,7 @@ class Location(NamedTuple):
 
 @frozen(kw_only=True)
 class SourceMap:
-    """The input files of a plan, for locating its findings.
+    """A lookup from the findings of a Memory QoS plan to lines in the input files.
 
     Attributes:
         workloads: The workloads by ``Kind/namespace/name``, parsed with line numbers.

@@ -16,7 +16,7 @@ class TalosEvaluator(Evaluator):
     """celpy's evaluator with cel-go's error handling. Methods are named after grammar rules."""
 
     def sub_evaluator(self, ast: Node) -> TalosEvaluator:
-        """Return the evaluator for the body of a macro."""
+        """Return the evaluator for the expression inside a CEL macro such as ``exists()``."""
         return TalosEvaluator(ast, self.activation)
 
     def constant(self, tree: Node) -> Any:

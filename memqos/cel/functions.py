@@ -28,7 +28,7 @@ _UNIT_NS = {"Hours": 3600 * 10**9, "Minutes": 60 * 10**9, "Seconds": 10**9, "Mil
 
 
 def propagate_errors(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Wrap a function so that it returns errors as values, as celpy expects."""
+    """Wrap a function so that it returns errors instead of raising them, as celpy expects."""
 
     def wrapper(*args: Any) -> Any:
         for arg in args:

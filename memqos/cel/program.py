@@ -95,7 +95,7 @@ class Program:
             raise EvaluationError(error.args[0]) from None
 
     def constant(self) -> Any:
-        """Return the result if it does not depend on any variable, else None."""
+        """Return the expression's value, or None if the value depends on a variable."""
         try:
             return self.evaluate({})
         except EvaluationError:

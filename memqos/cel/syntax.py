@@ -31,7 +31,7 @@ _PRECEDENCE_RULES = {"expr", "unary", "member", *_BINARY_RULES}
 
 
 class Call(NamedTuple):
-    """An operator, function or method applied to arguments, named as in `Signature`."""
+    """A call to an operator, function or method. A method's name starts with a dot."""
 
     name: str
     args: list[Node]
@@ -114,7 +114,10 @@ class Source:
         return match[0], match.start()
 
     def as_call(self, node: Node) -> Call | None:
-        """Convert an operator, function or method node to a `Call`. Return None for others."""
+        """Convert an operator, function or method node to a `Call`.
+
+        Return None for any other kind of node.
+        """
         node = unwrap(node)
         children: list[Any] = node.children
         if node.data in _BINARY_RULES:
@@ -168,7 +171,10 @@ def string_value(node: Node) -> str | None:
 
 
 def elements(node: Node) -> list[Node]:
-    """Return the elements of a list literal, or the alternating keys and values of a map."""
+    """Return the elements of a list or map literal.
+
+    For a map, the result alternates between keys and values.
+    """
     return node.children[0].children if node.children else []
 
 

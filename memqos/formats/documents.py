@@ -132,7 +132,7 @@ class _TextStream:
         return text
 
     def peek_start(self) -> str:
-        """Return the start of the text, without leading whitespace and without consuming it."""
+        """Peek at the start of the text, skipping leading whitespace. No text is consumed."""
         chunks = []
         length = 0
         for chunk in iter(self._decode_chunk, ""):
@@ -141,7 +141,9 @@ class _TextStream:
             if length >= _CHUNK_BYTES and chunk.strip():
                 break
             if length > _MAX_LEADING_WHITESPACE:
-                raise InputError("starts with megabytes of whitespace", source=self.source)
+                raise InputError(
+                    "the input starts with megabytes of whitespace", source=self.source
+                )
         self._lookahead = "".join(chunks)
         return self._lookahead.lstrip()
 

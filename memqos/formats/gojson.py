@@ -113,7 +113,7 @@ class TypeErrors:
             self.add(value, "an object", path)
 
     def string(self, value: Value, current: str, path: str) -> str:
-        """Decode a Go string. Null or a wrong type keeps the `current` value."""
+        """Decode a Go string. Return `current` if the value is null or has the wrong type."""
         if isinstance(value, str) and not isinstance(value, Number):
             return value
         if value is not None:
@@ -121,7 +121,10 @@ class TypeErrors:
         return current
 
     def integer(self, value: Value, current: int, path: str, *, signed: bool) -> int:
-        """Decode a Go int64 (signed) or uint64. Null or a wrong type keeps the `current` value."""
+        """Decode a Go int64 or uint64.
+
+        Return `current` if the value is null or has the wrong type.
+        """
         if isinstance(value, Number):
             number = _integer(value, signed=signed)
             if number is not None:

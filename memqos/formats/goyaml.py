@@ -97,7 +97,10 @@ class YAMLDocument:
             raise InputError(f"the document has more than {_MAX_EVENTS} elements") from None
 
     def locate(self, path: str) -> int:
-        """Return the line of a JSON path, falling back to its nearest ancestor in the source."""
+        """Return the line number of a JSON path.
+
+        If the path is not in the YAML text, return the line number of its nearest ancestor.
+        """
         value = self.data
         line = self.line
         for key in _split_path(path):
@@ -214,7 +217,7 @@ def _merge(mapping: dict[Any, Any], value: object, line: int) -> None:
     sources = value if isinstance(value, list) else [value]
     for source in reversed(sources):
         if not isinstance(source, dict):
-            raise InputError("'<<' needs a mapping", line=line)
+            raise InputError("the YAML merge key '<<' needs a mapping as its value", line=line)
         mapping.update(source)
 
 

@@ -358,10 +358,10 @@ def reservation_bytes(amounts: Mapping[str, str]) -> int:
 
 
 def smaller_reservations(config: KubeletConfig, capacity_bytes: int) -> dict[str, dict[str, str]]:
-    """Return new values for the fields that reserve more than one eighth of the node's memory.
+    """Return lower values for memory reservations that are too large for the node.
 
     ``systemReserved``, ``kubeReserved`` and ``evictionHard`` are checked separately. A memory
-    amount that is too large is lowered to one eighth of `capacity_bytes`.
+    amount above one eighth of `capacity_bytes` is lowered to one eighth.
     """
     limit = capacity_bytes // 8
     size = str(bytes_quantity(limit))

@@ -29,8 +29,13 @@ from memqos.kubelet.flags import (
 from memqos.kubelet.merge import API_VERSION, KIND, ConfigFragment, merge_fragments, reserialize
 
 
-EKS_NOTE: Final = "EKS sets kubeReserved by instance type; assuming none unless it is specified"
-_NO_THRESHOLD_NOTE: Final = "assuming no eviction threshold for memory, the default of {}"
+EKS_NOTE: Final = (
+    "EKS sets kubeReserved by instance type; if the input does not set kubeReserved, memqos "
+    "assumes that it is empty"
+)
+_NO_THRESHOLD_NOTE: Final = (
+    "assuming no eviction threshold for memory, because {} sets none by default"
+)
 _BOTTLEROCKET_NOTE: Final = (
     "on Bottlerocket, set reservedMemory in the table memory-manager-reserved-memory.NODE, "
     "and add enabled = true to that table"
@@ -86,7 +91,10 @@ class Field:
     def documents(self) -> list[Field]:
         """Parse a string that holds YAML or JSON documents."""
         if self.is_embedded:
-            raise InputError("nested embedded documents are not supported", path=self.path)
+            raise InputError(
+                "a document that is embedded in a string cannot contain another embedded document",
+                path=self.path,
+            )
         data = fields.string(self.value, self.path).encode("utf-8", "replace")
         try:
             documents = parse_documents(data, "")
@@ -196,7 +204,10 @@ def _config(field: Field, **attributes: Any) -> ConfigFragment:
 
 
 def _loose_config(field: Field) -> ConfigFragment:
-    """Build a `ConfigFragment` from fields whose values may use flag syntax."""
+    """Build a `ConfigFragment` from KubeletConfiguration fields.
+
+    A value may be written as it would be in a kubelet flag, such as ``memory.available<5%``.
+    """
     return _config(evolve(field, value=typed_fields(fields.mapping(field.value, field.path))))
 
 
@@ -480,7 +491,7 @@ def _talos_machine_config(document: Field) -> ConfigFragment | None:
     if not is_complete and kubelet.value is None:
         return None
     reserved = "512Mi" if document.get("machine", "type").value == "controlplane" else "384Mi"
-    note = f"Talos' default systemReserved of {reserved} is assumed if none is set"
+    note = f"if systemReserved is not set, memqos assumes the Talos default of {reserved}"
     config = _config(
         kubelet.get("extraConfig"),
         flags=_flags(kubelet.get("extraArgs")).flags,

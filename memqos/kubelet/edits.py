@@ -21,7 +21,9 @@ _RANCHER_LOG_LINE = r"(?<!\S)(k3s|rke2)\[[0-9]+\]: |\"kubelet exited: "
 def locate_edits(
     fields: Mapping[str, object], config: ConfigFragment | None, source: str
 ) -> list[Edit]:
-    """Return the edits that set `fields`, each in the file or flag where it takes effect.
+    """Return the edits that set KubeletConfiguration fields.
+
+    Each edit targets the file or flag from which kubelet takes the field's value.
 
     Args:
         fields: The KubeletConfiguration fields to set.
@@ -67,7 +69,10 @@ def _targets(name: str, value: object, config: ConfigFragment) -> list[str]:
 
 
 def redirect_to_flags(advice: Advice, flag_fields: Collection[str]) -> Advice:
-    """Rewrite `advice` to change `flag_fields` in kubelet's flags instead of its config file."""
+    """Rewrite advice so that it changes kubelet's flags instead of the configuration file.
+
+    Only the fields named in `flag_fields` are moved to flags.
+    """
     steps = []
     for step in advice.steps:
         if step.edit is None or step.edit.target != KUBELET_CONFIGURATION:

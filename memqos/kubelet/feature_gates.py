@@ -39,9 +39,10 @@ def resolve_gates(
 ) -> FeatureGates:
     """Apply ``featureGates`` to the defaults of a kubelet version.
 
-    A version that is not in `KNOWN_GATES` uses the gates of the nearest known version. An unknown
-    gate is then accepted if the requested version could have it.
-    With `kep_6232`, the kubelet is assumed to have `DRIFT_TOLERANCE_GATE`.
+    If `KNOWN_GATES` does not list the version, the gates of the nearest listed version are used.
+    In that case, an unrecognized gate is accepted if it might exist in the requested version.
+
+    If `kep_6232` is true, assume that kubelet has the MemoryManagerDriftTolerance gate.
     """
     return _resolve_gates(tuple(configured.items()), minor_version, kep_6232=kep_6232)
 
@@ -87,7 +88,7 @@ def _gate_error(name: str, minor_version: int, *, value: bool) -> str | None:
 
 
 def _may_exist(name: str, minor_version: int) -> bool:
-    """Return whether this kubelet version could have a gate that `KNOWN_GATES` omits for it."""
+    """Return whether an unrecognized feature gate might still exist in this kubelet version."""
     if name == DRIFT_TOLERANCE_GATE:
         return may_have_kep_6232(minor_version)
     if minor_version > _NEWEST:

@@ -86,7 +86,11 @@ def _gates(text: str) -> dict[str, bool]:
 
 
 def _reservations(text: str) -> list[dict[str, Any]]:
-    """Parse ``0:memory=1Gi,hugepages-1Gi=2Gi``, with ``;`` between nodes."""
+    """Parse the value of kubelet's ``--reserved-memory`` flag.
+
+    An entry looks like ``0:memory=1Gi,hugepages-1Gi=2Gi``. Semicolons separate the entries of
+    different NUMA nodes.
+    """
     reservations = []
     for part in text.split(";") if text else ():
         node, colon, limits = part.partition(":")
@@ -154,7 +158,9 @@ def split_words(text: str) -> list[str]:
 
 
 def split_command(text: str) -> list[str]:
-    """Split one shell command into words. Further lines may only hold comments or more flags.
+    """Split one shell command into words.
+
+    The lines after the command may contain only comments or additional flags.
 
     Raises:
         InputError: There are several commands, or `split_words` would fail.

@@ -1,7 +1,8 @@
 """Load a kubelet configuration from any supported format.
 
-The input is parsed as YAML or JSON first, and `distributions` extracts the settings from its
-documents. Input without such documents goes to `text_formats`. Anything else is an error.
+The input is first parsed as YAML or JSON, and the `distributions` module extracts the kubelet
+settings. If that finds no settings, the `text_formats` module tries formats such as command lines
+and systemd units. Input that neither module recognizes is an error.
 """
 
 from __future__ import annotations

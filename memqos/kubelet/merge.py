@@ -153,7 +153,7 @@ def apply_overlay(base: ConfigFragment, overlay: ConfigFragment) -> ConfigFragme
 
 
 def merge_fragments(fragments: Sequence[ConfigFragment]) -> ConfigFragment:
-    """Merge the fragments of one file in order.
+    """Merge the kubelet configurations found in one file, in order.
 
     Raises:
         InputError: There are too many fragments.
@@ -183,7 +183,7 @@ def _canonical_amounts(fields: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _serialized(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the fields as they are when kubelet starts to apply drop-ins.
+    """Return the base configuration onto which kubelet merges its drop-in files.
 
     The default eviction thresholds are filled in. Empty lists are dropped, so they revert to their
     defaults.

@@ -1,8 +1,10 @@
 """Identify kubelet among the processes of a node.
 
-A pod chooses the name and the arguments of its processes. It may also run as root and share the
-host's PID namespace, but without privileges it cannot leave its cgroup. The mount namespace is
-not checked, because Talos and RKE run kubelet in a container.
+A pod can imitate kubelet, because it chooses the names and arguments of its processes. It may also
+run as root in the host's PID namespace. However, an unprivileged pod cannot leave its cgroup, so
+the cgroup is checked too.
+
+The mount namespace is not checked, because Talos and RKE run kubelet in a container.
 """
 
 from __future__ import annotations
@@ -66,9 +68,10 @@ class KubeletProcesses(NamedTuple):
 
 
 def identify_kubelet(processes: Sequence[Process]) -> KubeletProcesses:
-    """Select the processes that run kubelet: as root, in the host's PID namespace, outside pods.
+    """Find the kubelet processes among the given processes.
 
-    A process whose owner, namespace or cgroup is unknown is a candidate, but is not verified.
+    A real kubelet runs as root, in the host's PID namespace, and outside any pod cgroup. If one of
+    these properties is unknown, the process is returned as an unverified candidate.
     """
     system = [process for process in processes if not is_untrusted(process)]
     candidates = tuple(filter(_runs_kubelet, system))

@@ -55,7 +55,11 @@ def reservation_error(resource: str, amount: str, minor_version: int) -> str | N
 
 
 def repair_reservation(amounts: Mapping[str, str], minor_version: int) -> dict[str, str]:
-    """Correct misspellings, round hugepages down to whole pages and drop invalid entries."""
+    """Return a corrected ``systemReserved`` or ``kubeReserved``.
+
+    Misspellings are corrected, hugepage amounts are rounded down to whole pages, and invalid
+    entries are dropped.
+    """
     repaired = {}
     for name, text in amounts.items():
         if reservation_error(name, text, minor_version) is None:

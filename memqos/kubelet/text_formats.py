@@ -40,7 +40,9 @@ _NO_KUBELET_FLAGS: Final = "no kubelet flags in the input"
 
 
 def parse_text(text: str) -> ConfigFragment | None:
-    """Parse one of the text formats, or return None if the text is in none of them.
+    """Parse kubelet settings from text such as a command line, a systemd unit or TOML.
+
+    Return None if the format is not recognized.
 
     Raises:
         InputError: The text is a script, or does not match the format of its first line.
@@ -131,7 +133,7 @@ def _parse_unit(text: str) -> ConfigFragment:
     if unit is None:
         raise InputError(_NO_KUBELET_FLAGS)
     if unit.invalid_lines:
-        message = "not systemd unit syntax; render templates first"
+        message = "invalid systemd unit syntax; if the file is a template, render it first"
         raise InputError(message, line=unit.invalid_lines[0])
     files = tuple(path for path in unit.environment_files if "%" not in path)
     if not unit.arguments:
@@ -175,7 +177,10 @@ def _parse_variables(variables: Mapping[str, str]) -> ConfigFragment:
                 if flag in FLAGS:
                     memory_variables.add(name)
     if len(memory_variables) > 1:
-        notes.append(f"assuming that kubelet's unit uses {', '.join(sorted(memory_variables))}")
+        notes.append(
+            "assuming that kubelet's systemd unit uses the flags in "
+            f"{', '.join(sorted(memory_variables))}"
+        )
     config = _parse_kubelet_flags(flags)
     return evolve(config, notes=(*config.notes, *notes))
 
@@ -205,7 +210,10 @@ def _parse_flag_log(text: str) -> ConfigFragment:
     """
     flags = {name: [value.strip("[]")] for name, value in re.findall(_LOGGED_FLAG, text)}
     if config_paths(flags):
-        raise InputError("kubelet logs flag defaults, not the values from its --config file")
+        raise InputError(
+            "cannot read the configuration from this log, because kubelet logs flag defaults "
+            "instead of the values in its --config file"
+        )
     return _parse_kubelet_flags(flags)
 
 

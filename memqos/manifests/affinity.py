@@ -26,7 +26,7 @@ class NodeRequirement:
     values: tuple[str, ...]
 
     def matches(self, value: str | None) -> bool:
-        """Return whether a label value meets the condition. None means that it is not set."""
+        """Return whether a label's value meets the condition. Pass None for a missing label."""
         if self.operator in ("Gt", "Lt"):
             operands = (value or "", *self.values)
             if len(self.values) != 1 or not all(map(_INTEGER.fullmatch, operands)):

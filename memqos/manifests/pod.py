@@ -176,7 +176,10 @@ class Pod:
 
 
 def to_bytes(nanos: int | None) -> int:
-    """Round an amount up to bytes, capped at 2^63-1. None becomes 0."""
+    """Convert an amount from units of 10^-9 bytes to whole bytes, rounding up.
+
+    The result is capped at 2^63-1. None becomes 0.
+    """
     return min(-(-nanos // NANO), MAX_INT64) if nanos else 0
 
 
@@ -235,9 +238,10 @@ def limits_declared(
 
 
 def largest_phase(containers: Iterable[Container], *, requests: bool) -> int:
-    """Return the largest sum of memory requests or limits over containers that run together.
+    """Return the peak total of the containers' memory requests or limits.
 
-    Each init container runs with the sidecars before it. App containers run with all sidecars.
+    Only containers that run at the same time are added together. Each init container runs with the
+    sidecars declared before it. App containers run with all sidecars.
     """
     running = sidecars = peak = 0
     for container in containers:

@@ -34,7 +34,8 @@ from memqos.quantity import is_hugepages
 
 
 NULL_AMOUNT_HINT = (
-    "a null quantity is read as 0, but client-side apply drops it; set a value or remove the key"
+    "memqos reads a null quantity as 0, but client-side kubectl apply treats it as unset; "
+    "set a value or remove the key"
 )
 #: The API server rounds every amount up to a thousandth, which is this many 10^-9 units.
 _MILLI = 10**6
@@ -139,7 +140,11 @@ def _apply_status(pod: Pod, status: Mapping[str, object], path: str) -> Pod:
 def _apply_resize(
     pod: Pod, status: Mapping[str, object], dra: Mapping[str, DRAMemory], path: str
 ) -> Pod:
-    """Use the resources in the status while a resize is unfinished, as kubelet does."""
+    """Return the pod with the requests and limits that kubelet uses.
+
+    During an unfinished in-place resize, these come from the pod's status instead of its spec.
+    Otherwise, the pod is returned unchanged.
+    """
     states = _resize_states(status, path)
     if not states:
         return pod
@@ -360,7 +365,7 @@ def _parse_pod_requirements(value: object, path: str) -> Requirements:
         for name in amounts:
             if name == "ephemeral-storage" or "/" in name:
                 raise InputError(
-                    "not supported at the pod level; set it on a container",
+                    "this resource is not supported at the pod level; set it on a container",
                     path=fields.member(f"{path}.{field}", name),
                 )
     return resources

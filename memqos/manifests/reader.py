@@ -182,12 +182,12 @@ class ManifestReader:
                 yield evolve(workload, pod=pod, replicas=replicas)
 
     def running(self) -> tuple[Pod, ...]:
-        """Return the pods that exist in a cluster, which are those with a UID."""
+        """Return the pods that have a UID, which shows that they were created in a cluster."""
         pods = (workload.pod for workload in self._workloads.values())
         return tuple(default_requests(pod) for pod in pods if _is_stored(pod))
 
     def require_running(self, source: str) -> tuple[Pod, ...]:
-        """Return the pods that exist in a cluster, like `running`.
+        """Return the pods that have a UID, which shows that they were created in a cluster.
 
         Raise InputError if the input has objects, but none of them is a pod with a UID.
         """
@@ -225,13 +225,16 @@ class ManifestReader:
             yield f"skipped {counted(count, 'object')}: {reason}"
         if has_totals and self._node.name is None and len(self.pod_nodes) > 1:
             yield (
-                f"the pods run on {len(self.pod_nodes)} nodes but are planned as if they shared "
-                "one; select one node"
+                f"the pods run on {len(self.pod_nodes)} nodes, but the plan treats them as "
+                "if they were all on the same node; select one node"
             )
         yield from self._admission_notes()
 
     def skipped_checks(self) -> Iterator[SkippedCheck]:
-        """Yield a skipped check for each type of input whose pods `workloads` may omit."""
+        """Yield a `SkippedCheck` for each reason why `workloads` may have missed some pods.
+
+        Examples are objects of an unknown kind and kustomizations that were not applied.
+        """
         if self._duplicates:
             yield SkippedCheck("duplicate-objects", MissingInput.RENDERED_MANIFESTS)
         if self.kustomizations:
@@ -403,17 +406,22 @@ class ManifestReader:
         ]
         if paths:
             yield (
-                f"{_format_names(paths)}: the API server rejects overhead without a RuntimeClass; "
-                "assuming a static pod, or a webhook that sets runtimeClassName"
+                f"{_format_names(paths)}: the API server rejects overhead without a "
+                "RuntimeClass; assuming that the pod is static or that a webhook sets "
+                "runtimeClassName"
             )
         if paths := [pod.path for pod in pods if pod.status_qos and pod.node is None]:
             yield (
-                f"{_format_names(paths)}: using status.qosClass, which the API server ignores in "
-                "a new pod; remove the status so that memqos computes the QoS class"
+                f"{_format_names(paths)}: using status.qosClass, although the API server "
+                "ignores this field when it creates a pod. To have memqos compute the QoS "
+                "class, remove the status"
             )
         if self._missing_runtime_classes:
             names = _format_names(self._missing_runtime_classes)
-            yield f"assuming no overhead for RuntimeClass {names}; add it to the manifests"
+            yield (
+                f"assuming no overhead for RuntimeClass {names}; add the RuntimeClass object to "
+                "the manifests"
+            )
 
 
 def _is_stored(pod: Pod) -> bool:

@@ -204,7 +204,10 @@ def _lines(spec: Any, path: str, document: Document) -> dict[str, int]:
 
 
 def _origin(annotation: str | None) -> str | None:
-    """Return the file in kustomize's origin annotation, unless it is in a remote repository."""
+    """Return the source file named in kustomize's origin annotation.
+
+    Return None if there is no annotation, or if the file is in a remote repository.
+    """
     if not annotation:
         return None
     origin = dict(re.findall(r"^(\w+): (.+)$", annotation, re.MULTILINE))

@@ -182,11 +182,11 @@ def _decide(allocation: Allocation, requests: Mapping[str, int], policy: str) ->
         message = f"The request needs {preferred_width} NUMA nodes, but {policy} allows only one."
         return Admission(message=message, rejection=rejection)
     if not free_enough:
-        message = "Too little memory is free, because other containers hold it."
+        message = "Too little memory is free, because the rest is assigned to other containers."
     elif len(free_enough[0]) > max_width:
         message = (
-            f"The free memory is spread over {len(free_enough[0])} NUMA nodes, but {policy} "
-            f"allows only {max_width} for this request."
+            f"The free memory is spread over {len(free_enough[0])} NUMA nodes, but the {policy} "
+            f"policy allows only {max_width} for this request."
         )
     else:
         message = (
@@ -224,9 +224,10 @@ def _affinity(nodes: Iterable[NUMAUsage]) -> _Affinity:
 
 
 def _respects_groups(nodes: tuple[NUMAUsage, ...]) -> bool:
-    """Return whether a set of NUMA nodes is compatible with the existing NUMA groups.
+    """Return whether a container can be pinned to exactly this set of NUMA nodes.
 
-    Each node must be unused, or already belong to a group with exactly these nodes.
+    A NUMA group is the set of NUMA nodes that an existing assignment spans. Each node must be
+    unused, or belong to a group that equals `nodes`.
     """
     affinity = _affinity(nodes)
     return all(affinity == set(node.group) for node in nodes if node.group)

@@ -29,7 +29,10 @@ _MAX_SAMPLES = 16
 
 
 class Assignment(NamedTuple):
-    """The memory blocks of one container, or of an entire pod if `container` is empty."""
+    """The memory blocks assigned to one container or pod.
+
+    An empty `container` means that the blocks belong to the entire pod.
+    """
 
     pod: str
     container: str
@@ -184,9 +187,10 @@ def apply_assignments(
 
 
 class _Usage(NamedTuple):
-    """The assignments on one NUMA node.
+    """The memory assigned on one NUMA node.
 
-    This holds the assigned bytes of each resource and the NUMA affinity of each memory block.
+    This records the assigned bytes of each resource. It also records the NUMA affinity of each
+    memory block.
     """
 
     sizes: Counter[str]

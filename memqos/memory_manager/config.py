@@ -158,13 +158,13 @@ def assume_settings(
 
 
 def config_warnings(config: KubeletConfig) -> list[str]:
-    """Return warnings about settings that are valid now but can fail after a reboot."""
+    """Warn about valid settings that can prevent kubelet from starting after a reboot."""
     warnings = []
     threshold = config.memory_available or ""
     if config.has_relative_threshold and config.memory_manager_policy == "Static":
         warnings.append(
             f"evictionHard memory.available of {threshold} changes with MemTotal at each "
-            "boot, but reservedMemory must match it exactly; use an absolute threshold"
+            "boot, so a fixed reservedMemory can become invalid; use an absolute threshold"
         )
     return warnings
 

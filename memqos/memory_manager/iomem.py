@@ -106,7 +106,7 @@ class KernelImage:
 
     @property
     def warning(self) -> str | None:
-        """Why the size is unknown or implausible, or None."""
+        """A warning that explains an unknown or implausible kernel image size, if any."""
         if self.is_incomplete and self.segments:
             return f"this copy of /proc/iomem is truncated within the kernel image; {_HOW_TO_COPY}"
         if self.is_incomplete:
@@ -116,8 +116,8 @@ class KernelImage:
             )
         if self.status is ImageStatus.ABSENT:
             return (
-                "no entry for the kernel image, so the copy is truncated (unless the machine "
-                f"is IBM POWER); {_HOW_TO_COPY}"
+                "this copy of /proc/iomem has no entry for the kernel image, so it is probably "
+                f"truncated (IBM POWER machines never have the entry); {_HOW_TO_COPY}"
             )
         if self.status is ImageStatus.HIDDEN:
             return (
@@ -127,7 +127,7 @@ class KernelImage:
         if self.size_bytes is not None and self.size_bytes > _IMPLAUSIBLE_BYTES:
             return (
                 f"a span of {self.size_bytes} bytes is not a plausible kernel image, but "
-                "kubelet would use it"
+                "kubelet would still calculate the drift tolerance from that size"
             )
         return None
 

@@ -505,7 +505,10 @@ def _advice(
     image: KernelImage | None,
     node: str,
 ) -> Remedy:
-    """Choose a remedy. `drift_bytes` is the largest drift of any NUMA node, if known."""
+    """Recommend a fix for the startup failure that kubelet logged.
+
+    `drift_bytes` is the largest change in the memory of any NUMA node, or None if it is unknown.
+    """
     if isinstance(cause, ConfigRejection):
         for pattern, problem in _CAUSES.items():
             if re.match(pattern, cause.message):
@@ -523,16 +526,19 @@ def _advice(
     moved = format_change(drift_bytes)
     if tolerance is None:
         text = (
-            f"a moved kernel image may explain the change of {moved}. "
-            "The re-baseline confirms this with /proc/iomem before it writes"
+            f"a moved kernel image may explain the memory change of {moved}. "
+            "The re-baseline first checks this explanation against /proc/iomem"
         )
     elif abs(drift_bytes) <= tolerance - KernelImage.GRACE_BYTES + BOOT_NOISE_BYTES:
         text = (
-            f"a moved kernel image may explain the change of {moved}, "
-            "but a log does not show every NUMA node"
+            f"a moved kernel image may explain the memory change of {moved}. "
+            "The log cannot confirm this, because it does not show every NUMA node"
         )
     else:
-        text = f"the change of {moved} exceeds the kernel image size, and the cause is unknown"
+        text = (
+            f"the memory of a NUMA node changed by {moved}, which exceeds the kernel image size; "
+            "the cause is unknown"
+        )
     return Remedy(action=Action.REBASELINE, explanation=f"{text}. Apply the fix on {node}")
 
 
@@ -555,14 +561,15 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
             action=Action.INVESTIGATE,
             explanation=(
                 f"systemReserved, kubeReserved and evictionHard reserve {reserved}, but {node}"
-                f" has {capacity}; run memqos validate-checkpoint there for values that fit"
+                f" has {capacity}; run memqos validate-checkpoint on that node to get "
+                "reservations that fit"
             ),
         )
     if policies := re.search(r'policy "(\w+)" differs from .* policy "(\w+)"', cause.message):
         return Remedy(
             action=Action.INVESTIGATE,
             explanation=f"memoryManagerPolicy was changed from {policies[2]} to {policies[1]}; "
-            f"set it back to keep the pinned memory, or {check_node}",
+            f"restore the old policy to keep the pinned memory, or {check_node}",
         )
     if "no such file or directory" in cause.message:
         text = (
@@ -593,7 +600,8 @@ def _config_advice(cause: ConfigRejection, node: str) -> Remedy:
         )
     return Remedy(
         action=Action.CONFIGURE,
-        explanation=f"reservedMemory must add up to {required}: systemReserved, kubeReserved and "
-        "the hard eviction threshold, 100Mi by default. It can be split across NUMA nodes",
+        explanation=f"reservedMemory must add up to {required}, the sum of systemReserved, "
+        "kubeReserved and the hard eviction threshold. The threshold is 100Mi by default. "
+        "The total can be split across NUMA nodes",
         fields={"reservedMemory": [{"numaNode": 0, "limits": {MEMORY: required}}]},
     )

@@ -66,7 +66,10 @@ def startup_lines(text: str) -> Iterator[tuple[int, str]]:
 
 
 def _is_value_line(body: str, *, in_value: bool, in_journal: bool) -> bool:
-    """Detect a line of a multi-line value, which klog prints indented after ``key=<``."""
+    """Return whether a log line continues a multi-line value.
+
+    klog starts such a value with ``key=<`` and indents the lines that follow.
+    """
     if in_journal:  # also if grep has dropped the first line
         return body.startswith(("\t", "  ", " >", "#011"))
     return in_value and any(indent in body for indent in ("\t", " " * 8, "#011", " > "))
@@ -78,7 +81,7 @@ def is_json_line(line: str) -> bool:
 
 
 def _split_json(line: str) -> tuple[str, dict[str, Any]] | None:
-    """Split a JSON record from the prefix that a tool printed before it."""
+    """Split a log line into its JSON record and any text that precedes the record."""
     start = 0 if line.startswith("{") else line.find(' {"') + 1
     prefix = line[:start]
     if line[start : start + 1] != "{" or _MESSAGE_START.search(prefix):

@@ -170,7 +170,7 @@ def parse_machine_info(document: object) -> Machine:
             MissingInput.NUMA_TOPOLOGY,
             (
                 "expected cAdvisor's MachineInfo (GET /api/v1.3/machine). kubelet does not "
-                "serve it; use memqos snapshot instead"
+                "serve that endpoint; use memqos snapshot instead"
             ),
             path="$.topology",
         )
@@ -238,7 +238,10 @@ def _unsigned(members: Mapping[str, object], name: str, path: str) -> int:
 
 
 def default_state(machine: Machine, reserved: SystemReserved) -> MachineState:
-    """Build the machine state without assignments. As in kubelet, sizes wrap at 2^64."""
+    """Build kubelet's initial machine state, in which no memory is assigned to containers.
+
+    Sizes overflow as unsigned 64-bit integers, as they do in kubelet.
+    """
     return {node.id: _default_node(node, reserved.get(node.id, {})) for node in machine.nodes}
 
 

@@ -117,7 +117,7 @@ def check_cgroup_version(
 
 
 def check_reserved_cgroups(config: KubeletConfig | None) -> StartupFailure | SkippedCheck | None:
-    """Check that the cgroup driver can enforce the reservations."""
+    """Check that kubeReserved and systemReserved can be enforced with the cgroup driver."""
     if config is None or config.cgroup_driver == "cgroupfs":
         return None
     error = next(systemd_driver_errors(config), None)
@@ -160,9 +160,10 @@ def check_cpu_state(
 def _check_without_config(
     state: CPUState, online: frozenset[int] | None
 ) -> StartupFailure | SkippedCheck | None:
-    """Check that every recorded CPU is still online.
+    """Check that every CPU in ``cpu_manager_state`` is still online.
 
-    Additional online CPUs are not an error, because strict-cpu-reservation could exclude them.
+    An online CPU that is missing from the file is not an error. kubelet omits reserved CPUs from
+    the file if strict-cpu-reservation is enabled.
     """
     recorded = state.shared | state.assigned
     if state.policy == "static" and online is not None and not recorded <= online:
@@ -217,7 +218,11 @@ def _compare_reserved_cpus(
 def _compare_cpu_count(
     state: CPUState, config: KubeletConfig, online: frozenset[int]
 ) -> StartupFailure | SkippedCheck | None:
-    """Check only the number of reserved CPUs, because their IDs depend on the core topology."""
+    """Check ``cpu_manager_state`` against the number of reserved CPUs.
+
+    The IDs of the reserved CPUs are not checked, because kubelet chooses them based on the CPU
+    topology.
+    """
     recorded = state.shared | state.assigned
     try:
         count = _reserved_cpu_count(config)
@@ -227,13 +232,14 @@ def _compare_cpu_count(
         if not recorded <= online or len(online - recorded) != count:
             return _stale(
                 f"records CPUs {format_cpu_list(recorded)}, but CPUs {format_cpu_list(online)} "
-                f"are online and strict-cpu-reservation excludes {count}"
+                f"are online and strict-cpu-reservation excludes {count} of them"
             )
     elif recorded != online:
         return _changed_cpus(recorded, online)
     elif count > len(state.shared):
         return _stale(
-            f"shares only CPUs {format_cpu_list(state.shared)}, but {count} are reserved"
+            f"lists only CPUs {format_cpu_list(state.shared)} as shared, "
+            f"but the shared set must include all {count} reserved CPUs"
         )
     if state.shared == online:
         return None

@@ -37,7 +37,7 @@ class NodeDrift:
 
     @property
     def current_bytes(self) -> int | None:
-        """The current total, or None if only the drift is known."""
+        """The NUMA node's current memory in bytes, or None if only its drift is known."""
         return None if self.recorded_bytes is None else self.recorded_bytes + self.drift_bytes
 
 
@@ -83,7 +83,10 @@ class ValidationResult:
 
     @property
     def starts(self) -> bool:
-        """Whether all checks that ran pass. kubelet can still fail for another reason."""
+        """Whether kubelet passes every startup check that memqos ran.
+
+        kubelet can still fail for a reason that memqos did not check.
+        """
         return self.memory_checks_pass and not self.other_failures
 
     @property
@@ -98,7 +101,10 @@ class ValidationResult:
 
     @property
     def largest_drift_bytes(self) -> int:
-        """The signed drift of the NUMA node that changed most, or 0."""
+        """The largest change in the memory of any NUMA node, in bytes.
+
+        The value is negative for a loss, and 0 if there is no drift.
+        """
         return max((drift.drift_bytes for drift in self.drifts), key=abs, default=0)
 
     @property
@@ -135,7 +141,10 @@ class ValidationResult:
 
     @property
     def difference(self) -> Difference | None:
-        """The first difference between the machine states, if that is the cause."""
+        """The first mismatch between the recorded and the expected machine state.
+
+        None unless such a mismatch caused validation to fail.
+        """
         return self.cause if isinstance(self.cause, Difference) else None
 
     @property
@@ -152,7 +161,7 @@ class ValidationResult:
                 if table is not None and table.allocatable > table.total:
                     warnings.append(
                         f"{resource} on NUMA node {node_id}: the reservation exceeds the "
-                        f"total, and kubelet's arithmetic wraps to {table.allocatable} "
+                        f"total. kubelet's subtraction underflows and yields {table.allocatable} "
                         "bytes allocatable"
                     )
         return warnings
@@ -226,7 +235,7 @@ def _describe_difference(difference: Difference, tolerance: int) -> str:
     recorded = difference.recorded
     expected = difference.expected
     if difference.reason is Reason.KUBELET_WOULD_PANIC:
-        return f"it crashes on {location} (nil dereference) at every restart"
+        return f"it crashes at every restart while checking {location} (nil dereference)"
     if difference.reason is Reason.NODE_SET_DIFFERS:
         if isinstance(recorded, int):  # logs contain only the counts
             return (
@@ -250,7 +259,7 @@ def _describe_difference(difference: Difference, tolerance: int) -> str:
     if difference.reason is Reason.CELLS_DIFFER:
         return (
             f"the NUMA group of {location} is recorded as {_format_list(recorded)}, "
-            f"but the assignments imply {_format_list(expected)}"
+            f"but the recorded memory assignments imply the group {_format_list(expected)}"
         )
     if difference.reason is Reason.DRIFT_EXCEEDS_TOLERANCE:
         text = _describe_values(difference, location)

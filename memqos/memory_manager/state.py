@@ -81,13 +81,19 @@ class CheckpointContent:
 
 
 def memory_map(node: NUMANodeState | None) -> Mapping[str, MemoryTable | None]:
-    """Return a NUMA node's tables by resource, treating a nil node or map as empty."""
+    """Return a NUMA node's memory tables, keyed by resource name.
+
+    The result is empty if the node or its memory map is None.
+    """
     if node is None or node.memory_map is None:
         return {}
     return node.memory_map
 
 
 def memory_totals(state: MachineState) -> dict[int, int]:
-    """Return the total bytes of regular memory by NUMA node, skipping nil entries."""
+    """Return each NUMA node's total size for the ``memory`` resource, in bytes.
+
+    NUMA nodes without a table for that resource are omitted.
+    """
     tables = {node_id: memory_map(node).get(MEMORY) for node_id, node in state.items()}
     return {node_id: table.total for node_id, table in tables.items() if table is not None}

@@ -159,16 +159,17 @@ class ValidationInput:
 
     @property
     def drift_assumption(self) -> DriftAssumption | None:
-        """Why the rules of KEP-6232 apply, or None if they do not."""
+        """The reason for assuming that kubelet tolerates memory drift (KEP-6232), if any."""
         if self.drift_tolerance is not None:
             return DriftAssumption.WHAT_IF
         return self.configured_assumption
 
     @property
     def configured_assumption(self) -> DriftAssumption | None:
-        """Why the rules of KEP-6232 apply to the kubelet configuration, or None if they do not.
+        """The reason for assuming KEP-6232 support, based on the kubelet configuration.
 
-        Unlike `drift_assumption`, this ignores a tolerance simulated with `drift_tolerance`.
+        None if support is not assumed. Unlike `drift_assumption`, this ignores a tolerance
+        simulated with `drift_tolerance`.
         """
         options = self.config.memory_manager_policy_options if self.config else {}
         return configured_assumption(self.gates, options, self._minor_version)
@@ -206,7 +207,7 @@ class ValidationInput:
             yield f"kubelet 1.{self.minor_version} ignores memoryManagerPolicyOptions"
         if DRIFT_TOLERANCE_GATE in self.gates and self.drift_tolerance is not None:
             yield (
-                f"kubelet 1.{self.minor_version} does not start with the gate "
+                f"kubelet 1.{self.minor_version} does not start with the feature gate "
                 f"{DRIFT_TOLERANCE_GATE}; remove it"
             )
 
@@ -264,10 +265,10 @@ class ValidationInput:
         return self.content.machine_state or {}
 
     def with_new_checkpoint(self) -> ValidationInput:
-        """Return a copy with the checkpoint that kubelet would write on its first start.
+        """Return a copy of these inputs with the checkpoint of a first kubelet start.
 
-        The checkpoint has no assignments and uses format v1, which every version reads. It is None
-        if kubelet rejects the configuration.
+        The checkpoint has no assignments and uses format v1, which every version reads. If kubelet
+        rejects the configuration, the copy has no checkpoint.
         """
         fresh = evolve(self, checkpoint=None)
         state = evaluate(fresh).state_after
@@ -488,7 +489,10 @@ def _validate_state(
     default: MachineState,
     tolerance: Tolerance,
 ) -> ValidationResult:
-    """Compare the machine states, and detect whether the verdict depends on the pod order."""
+    """Compare the checkpoint's machine state with the state expected on this machine.
+
+    Also detect whether the verdict depends on the order in which kubelet processes the pods.
+    """
     pod_entries = content.pod_entries if settings.pod_level_gate else None
     sorted_order = assignments(content.entries or {}, pod_entries)
     per_node = not kubelet_has(settings.minor_version, Feature.NUMA_GROUP_SUMS)
@@ -609,7 +613,10 @@ def _require_complete_config(inputs: ValidationInput) -> None:
     has_wrong_sum = isinstance(reserved, ConfigRejection) and reserved.reason in sum_errors
     if policy == "Static" and has_wrong_sum:
         names = " and ".join(config.unspecified_fields)
-        raise MissingInputError(needs, f"{prefix} {names}, and reservedMemory does not add up")
+        raise MissingInputError(
+            needs,
+            f"{prefix} {names}, and reservedMemory does not add up to the known reservations",
+        )
 
 
 def require_matching_machine(inputs: ValidationInput) -> None:

@@ -58,7 +58,7 @@ def enable_cgroup_v2(node: str | None) -> Advice:
     advice = while_drained("Switch the node to cgroup v2.", node, reboot)
     effect = (
         "Memory QoS then applies to pods and enforced reservations (reserved-protected). "
-        "Preview the values for cgroup v2 first."
+        "Before you switch, preview the values that kubelet would set with cgroup v2."
     )
     return evolve(advice, side_effects=(*advice.side_effects, effect))
 

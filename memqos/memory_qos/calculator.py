@@ -141,7 +141,10 @@ def container_memory(
     high = None
     if factor is not None and _is_throttled(request, limit, pod_limit_bytes, minor_version):
         if not limit and node_allocatable_bytes is None:
-            raise InputError("node_allocatable_bytes is required to throttle without a limit")
+            raise InputError(
+                "node_allocatable_bytes is required to calculate memory.high for a container "
+                "that has no limit"
+            )
         total_limit = limit + dra_limit_bytes if limit else 0
         high = memory_high(total_request, total_limit, node_allocatable_bytes, factor, page_size)
     protection = _protection(total_request, policy, qos, minor_version)
@@ -311,7 +314,10 @@ def _node_cgroups(
 def _qos_protection(
     config: MemoryQOSConfig, guaranteed: int, burstable: int
 ) -> Mapping[str, Mapping[str, int | None]]:
-    """Return memory.min and memory.low by role, given the total requests of each QoS class."""
+    """Calculate memory.min and memory.low for kubepods and the QoS class cgroups.
+
+    The values are based on the total memory request of each QoS class.
+    """
     if not config.enabled and not config.is_beta:
         return {}
     total = guaranteed + burstable

@@ -101,7 +101,10 @@ class NodeProtection:
 
     @property
     def share(self) -> float | None:
-        """The protected fraction of allocatable memory, or None if that is unknown or zero."""
+        """The fraction of node allocatable memory that is protected.
+
+        None if allocatable memory is unknown or zero.
+        """
         if not self.allocatable_bytes:
             return None
         return (self.min_bytes + self.low_bytes) / self.allocatable_bytes
@@ -471,7 +474,7 @@ def _assumptions(results: Sequence[NodeStatus], proposal: Proposal | None) -> tu
     is_ambiguous = any(node.settings and node.settings.factor_is_old_default for node in results)
     if is_ambiguous and proposal.minor_version and "memoryThrottlingFactor" not in proposal.patch:
         assumptions.append(
-            "A factor of 0.9 is assumed to be the old default. kubelet 1.37 has no default, so "
-            "add the factor to the proposal to keep it."
+            "A memoryThrottlingFactor of 0.9 is assumed to be the old default. kubelet "
+            "1.37 has no default. To keep throttling, set the factor in the proposal."
         )
     return tuple(assumptions)

@@ -56,7 +56,10 @@ class PlannedCgroup:
 
     @property
     def child_qos(self) -> QOSClass | None:
-        """The QoS class of the pods directly below this cgroup, or None if it cannot have any."""
+        """The QoS class of the pods directly below this cgroup.
+
+        None if kubelet never places pods directly below this cgroup.
+        """
         return _CLASS_OF_ROLE.get(self.role)
 
 
@@ -164,9 +167,10 @@ class Plan:
 
     @property
     def has_values(self) -> bool:
-        """Whether the plan has cgroup values.
+        """Whether the plan contains calculated cgroup values.
 
-        A rejected configuration has none, unless its only error is about ``failSwapOn``.
+        Values are calculated if kubelet accepts the configuration, or if the only startup error is
+        about ``failSwapOn``.
         """
         errors = {finding.code for finding in self.findings if finding.prevents_startup}
         return errors <= {FindingCode.SWAP_REFUSED}

@@ -124,7 +124,8 @@ def effective_protection(
         raise InputError("there is no such cgroup", source=reclaim_root)
     if all(cgroup.usage is None for cgroup in cgroups):
         raise InputError(
-            "no child cgroup has memory.current; pass the node's tree, not a container's own"
+            "no child cgroup has memory.current; pass the node's cgroup tree, not the one "
+            "visible inside a container"
         )
     return protect(
         cgroups,
@@ -206,9 +207,10 @@ class _Pages(NamedTuple):
 def _in_pages(
     cgroups: Mapping[str, CgroupMemory], order: Sequence[str], page_size: int
 ) -> Mapping[str, _Pages]:
-    """Convert sizes to pages, raising each cgroup's usage to at least that of its children.
+    """Convert each cgroup's usage and protection from bytes to pages.
 
-    Children are read after their parent, so their usage may have grown in between.
+    If a parent's usage is below the total of its children, use that total instead. This can happen
+    because children are read after their parent, and their usage may grow in between.
     """
     pages = {}
     child_usage: Counter[str] = Counter()

@@ -69,7 +69,10 @@ def _gets_share(config: MemoryQOSConfig, pod: Pod, qos: QOSClass) -> bool:
 
 
 def _swappable_pod_request(config: MemoryQOSConfig, pod: Pod) -> int:
-    """Return the pod's request without overhead, in bytes, or 0 if it equals the limit."""
+    """Return the memory request, in bytes, from which a pod's swap limit is calculated.
+
+    Pod overhead is excluded. Return 0 if the pod's request equals its memory limit.
+    """
     overhead = pod.overhead.memory or 0
     request = to_bytes(pod_request(pod, dra=config.dra_memory) - overhead)
     if not limits_declared(pod, minor_version=config.minor_version):

@@ -1,4 +1,4 @@
-"""Find the OOM candidates in a cgroup tree, and apply preferences and guards.
+"""Find the cgroups that the OOM handler could kill, and apply preferences and guards.
 
 A preference marks a pod to be killed first, last or never. A guard is an optional safety
 restriction on kills (see `Guards`). Both are features of memqos that Talos does not have.
@@ -213,14 +213,15 @@ def unknown_uid_warnings(guards: Guards, paths: Iterable[str]) -> Iterator[str]:
         suffix = f" and {len(absent) - 3} more" if absent[3:] else ""
         yield (
             f"no pod has the UID {', '.join(absent[:3])}{suffix}, so the setting has no effect; "
-            "for a static pod, use its annotation kubernetes.io/config.hash"
+            "for a static pod, use the value of its kubernetes.io/config.hash annotation as the "
+            "UID"
         )
 
 
 def _unclassified_memory_warnings(
     layout: Layout, tree: Tree, scored: Iterable[ScoredCandidate]
 ) -> Iterator[str]:
-    """Warn if a cgroup outside all classes uses more memory than any candidate."""
+    """Warn if a cgroup that has no OOM class uses more memory than every kill candidate."""
     known = {path.partition("/")[0] for path in layout.protected}
     sizes = {
         path: _file_size(tree, path, "memory.current") or 0
@@ -266,8 +267,8 @@ def select_victim_in_tree(
     require_type(tree, Mapping, "tree")
     if "path" in config.ranking.names and not has_real_paths:
         raise InputError(
-            "the ranking reads the path variable, which contains pod UIDs, but the talosctl "
-            "table shows only pod names; "
+            "the ranking reads the path variable, but the talosctl table lacks the real cgroup "
+            "paths (it shows pod names instead of UIDs); "
             "pass a snapshot or the output of 'grep -r . "
             "/sys/fs/cgroup' instead"
         )

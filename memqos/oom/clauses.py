@@ -1,4 +1,4 @@
-"""Analyze the syntax of an OOM expression: its clauses, map keys and path tests."""
+"""Find the clauses, map lookups and cgroup path comparisons in an OOM expression."""
 
 from __future__ import annotations
 

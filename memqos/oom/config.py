@@ -65,7 +65,10 @@ class ConfigProblem:
 
     @property
     def position(self) -> str:
-        """The field, followed by the line and column for a problem in an expression."""
+        """The name of the field that has the problem.
+
+        If the problem is in an expression, the line and column are appended.
+        """
         return self.field if self.line is None else f"{self.field}:{self.line}:{self.column}"
 
     def __str__(self) -> str:

@@ -56,7 +56,7 @@ def _expand_documents(source: str | bytes | Iterable[object]) -> list[object]:
         nodes[node, identifier] = _documents(spec) if isinstance(spec, str) else [spec]
     oom_patches = list(filter(_is_oom_config, patches))
     if any(patch != oom_patches[0] for patch in oom_patches):
-        raise InputError("the patches contain different OOMConfigs; pass only one of them")
+        raise InputError("the patches contain different OOMConfigs; pass only one patch")
     patches = [patch for patch in patches if not _is_oom_config(patch)]
     patches += [patch for patch in oom_patches[:1] if patch not in top_level]
     # Prefer the active configuration to the one saved for the next boot.
@@ -68,7 +68,9 @@ def _expand_documents(source: str | bytes | Iterable[object]) -> list[object]:
     policies = [list(filter(_is_oom_config, embedded)) for embedded in active.values()]
     if any(policy != policies[0] for policy in policies):
         names = ", ".join(node or "unknown" for node in active)
-        raise InputError(f"nodes {names} have different OOMConfigs; pass only one of them")
+        raise InputError(
+            f"nodes {names} have different OOMConfigs; pass only one node's configuration"
+        )
     return top_level + patches + next(iter(active.values()), [])
 
 
@@ -99,7 +101,7 @@ def _documents(source: str | bytes | Iterable[object]) -> list[object]:
 
 
 def _resource(document: object) -> tuple[str, str, object] | None:
-    """Return node, ID and spec of a MachineConfig resource; None for anything else."""
+    """Return the node, ID and spec of a MachineConfig resource, or None for other documents."""
     if not isinstance(document, dict) or not isinstance(document.get("metadata"), dict):
         return None
     metadata = document["metadata"]
@@ -109,7 +111,10 @@ def _resource(document: object) -> tuple[str, str, object] | None:
 
 
 def _embedded(value: object, *, in_patch: bool = False) -> Iterator[object]:
-    """Recursively yield embedded patches and references to OOM patch files."""
+    """Search a document recursively, and yield the Talos patches embedded in it.
+
+    References to OOM patch files are yielded too.
+    """
     if isinstance(value, str):
         if in_patch and _OOM_FILE_NAME.fullmatch(value):
             yield value

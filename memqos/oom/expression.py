@@ -121,7 +121,7 @@ def _environment(names: Mapping[str, Variable], *, swap: bool, legacy_cel: bool)
         },
         functions={signature: function.run for signature, function in functions.items()},
         missing={
-            **dict.fromkeys(other_names, f"it is available only in {other_field}"),
+            **dict.fromkeys(other_names, f"this variable is available only in {other_field}"),
             **dict.fromkeys(swap_names, Notice.NO_SWAP_VARIABLES.value),
         },
         legacy_cel=legacy_cel,

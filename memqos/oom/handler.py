@@ -84,9 +84,10 @@ class Cycle:
     state: HandlerState = HandlerState()
 
     def acted(self, now_ns: int) -> Cycle:
-        """Return a copy of this cycle in which ``time_since_trigger`` counts from `now_ns`.
+        """Return a copy of this cycle with the time of the last trigger set to `now_ns`.
 
-        Talos counts from the moment the kill finishes, not from the moment the trigger fires.
+        Talos measures ``time_since_trigger`` from the end of the kill, not from the moment the
+        trigger fires.
         """
         return evolve(self, state=evolve(self.state, last_trigger_ns=now_ns))
 

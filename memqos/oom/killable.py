@@ -1,4 +1,4 @@
-"""Determine from their manifests which pods the OOM handler can kill."""
+"""Use pod manifests to determine which pods the OOM handler can kill."""
 
 from __future__ import annotations
 

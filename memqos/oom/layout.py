@@ -28,7 +28,7 @@ class OOMClass(IntEnum):
 
     @property
     def label(self) -> str:
-        """The name as expressions spell it, such as ``Besteffort``."""
+        """The class name that is used in OOM expressions, such as ``Besteffort``."""
         return self.name.capitalize()
 
 
@@ -213,7 +213,10 @@ def _find_kubepods(paths: Collection[str], name: str) -> str | None:
         problem = f"both {matches[0]} and {matches[1]} exist"
         if depth == 0:
             raise InputError(f"{problem}, so {Notice.AMBIGUOUS_LAYOUT}")
-        raise InputError(f"{problem}; run memqos in one of the nodes")
+        raise InputError(
+            f"{problem}, so this host appears to run several Kubernetes nodes; run memqos in "
+            "one of the nodes"
+        )
     return matches[0] if matches else None
 
 
@@ -314,7 +317,7 @@ def children(directories: Collection[str]) -> Mapping[str, list[str]]:
 
 
 def _bytewise_key(name: str) -> tuple[bytes, str]:
-    """Return a bytewise sort key that also works for names with lone surrogates."""
+    """Return a key that sorts names by their bytes, even if a name is not valid UTF-8."""
     try:
         return name.encode("utf-8", "surrogateescape"), name
     except UnicodeEncodeError:
@@ -345,7 +348,7 @@ def expand_selectors(
 def _selects_parent(
     selector: CgroupSelector, child_names: Mapping[str, list[str]], tree: Tree | None
 ) -> bool:
-    """Return whether a selector selects its own cgroup instead of the children."""
+    """Return whether a selector applies to the cgroup it names, not to that cgroup's children."""
     if not selector.select_children:
         return True
     if selector.split_on is None or (tree is not None and not tree.get(selector.path)):

@@ -89,7 +89,7 @@ _FIXES = {
     LintCode.INTERVAL_EXTREME: "Set sampleInterval to 500ms.",
     LintCode.PATCH_RESETS: "Repeat the expression in the patch.",
     LintCode.DERIVATIVE_ALWAYS_ZERO: "Use a pressure derivative such as d_qos_memory_full_total.",
-    LintCode.PATH_HAS_NO_NAMES: "Use class or memory_max instead.",
+    LintCode.PATH_HAS_NO_NAMES: "Select pods by the class or memory_max variable instead.",
     LintCode.KILLS_AT_RANDOM: 'To disable the handler, also set triggerExpression to "false".',
 }
 
@@ -111,7 +111,11 @@ class LintWarning:
     fix: str
 
     def matches(self, fail_on: Collection[str]) -> bool:
-        """Return whether `fail_on` contains this warning's code, ``warning`` or ``info``."""
+        """Return whether `fail_on` selects this warning.
+
+        A warning is selected by its own code. The severities ``warning`` and ``info`` select every
+        warning.
+        """
         return not {"warning", "info", self.code}.isdisjoint(fail_on)
 
 
@@ -138,8 +142,8 @@ def lint_config(config: OOMConfig) -> Iterator[LintWarning]:
         yield _warning(
             field,
             LintCode.PATCH_RESETS,
-            f"a patch omits {field}, so Talos resets it to the default, which can turn a "
-            "disabled handler back on",
+            f"a patch omits {field}, so Talos uses the default expression; this can turn a "
+            "disabled OOM handler back on",
         )
     yield from lint_variables(config)
     for warning in chain(_lint_trigger(config), _lint_ranking(config)):
@@ -303,7 +307,10 @@ def _lint_branch(branch: Sequence[CompiledExpression]) -> Iterator[LintWarning]:
 
 
 def _cooldown(branch: Sequence[CompiledExpression]) -> int | None:
-    """Return a branch's minimum time between triggers in nanoseconds, or None if unknown."""
+    """Return how long a trigger branch must wait before it can fire again.
+
+    The result is in nanoseconds. It is None if the wait cannot be determined.
+    """
     clauses = [clause for clause in branch if clause.names == {_TIME}]
     if not clauses:
         return None if any(_TIME in clause.names for clause in branch) else 0
@@ -337,7 +344,8 @@ def _test_candidates() -> Iterator[Candidate]:
 
 _KILLS_AT_RANDOM = _ranking_warning(
     LintCode.KILLS_AT_RANDOM,
-    "no cgroup scores above 0, so this Talos version kills a random one, possibly kubelet or etcd",
+    "no cgroup scores above 0, so this Talos version kills a random cgroup, possibly kubelet or "
+    "etcd",
 )
 
 
@@ -364,7 +372,7 @@ def _lint_ranking(config: OOMConfig) -> Iterator[LintWarning]:
     if not any(scored.is_positive or scored.error for scored in scores):
         message = "no cgroup scores above 0, so nothing is ever killed"
         if "path" in ranking.names:
-            message = "typical cgroup paths score 0, so the handler may never kill anything"
+            message = "cgroups with typical paths score 0, so the handler may never kill anything"
         if always_kills:
             yield _KILLS_AT_RANDOM
         else:

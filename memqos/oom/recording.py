@@ -120,7 +120,10 @@ class Step:
 
     @property
     def spared(self) -> Candidate | None:
-        """The largest pod that the ranking exempts; None if the trigger did not fire."""
+        """The largest pod that the ranking expression exempts from being killed.
+
+        The value is None if there is no such pod, or if the trigger did not fire.
+        """
         scored = self.selection.scored if self.selection else ()
         exempt = [
             item.candidate
@@ -430,7 +433,7 @@ def _interval_warnings(step: Step, intervals: Sequence[float]) -> Iterator[str]:
         yield (
             f"samples are {median:.3g}s apart but the configured interval is {configured:.3g}s, "
             f"so d_* rates are {median / configured:.3g} times their real value; "
-            "replay with the interval of the recording"
+            "set the sample interval to match the recording"
         )
 
 
@@ -458,7 +461,7 @@ def _repeated_fires(fires: Sequence[Step]) -> Iterator[str]:
         yield (
             f"the trigger fired at {previous.seconds:.1f}s "
             f"and again at {step.seconds:.1f}s{free}; "
-            "refilling caches after a kill also causes pressure, so killing "
+            "the pressure may come from caches that refill after the earlier kill, so killing "
             f"{path.rpartition('/')[2]} may be unnecessary"
         )
     if repeats:

@@ -84,7 +84,9 @@ class TalosRules:
 
 
 def talos_rules(text: str) -> TalosRules:
-    """Return the rules of a version such as ``v1.13.2``. ``1.13`` means its latest patch.
+    """Return the OOM handler behavior of a Talos version, such as ``v1.13.2``.
+
+    A version without a patch number, such as ``1.13``, means the latest patch release.
 
     Raises:
         InputError: The text is not a version, or the version has no OOM handler.

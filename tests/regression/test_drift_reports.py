@@ -38,7 +38,7 @@ def test_percentage_threshold_is_replaced_by_an_absolute_value() -> None:
 
 
 @pytest.mark.parametrize(
-    ("gate", "detail"), [("true", "replace the entries of their containers"), ("false", "ignored")]
+    ("gate", "detail"), [("true", "instead of the per-container ones"), ("false", "ignored")]
 )
 def test_pod_counted_twice_is_reported_as_an_assignment_mismatch(gate: str, detail: str) -> None:
     """See kubernetes/kubernetes#140906."""

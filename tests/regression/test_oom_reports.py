@@ -181,7 +181,9 @@ def test_directory_that_is_not_cgroup_v2_exits_3(
 def test_cgroup_tree_passed_as_root_names_the_correct_option(command: str, tmp_path: Path) -> None:
     (tmp_path / "kubepods.slice").mkdir()
     result = memqos(command, "--root", tmp_path)
-    message = "is a cgroup tree, not a node's root. Pass the directory with --cgroup-root."
+    message = (
+        "is a cgroup tree, not a node's root. Pass the root cgroup directory with --cgroup-root."
+    )
     assert (result.code, result.err) == (3, f"memqos: {tmp_path}: {message}\n")
 
 

@@ -11,7 +11,7 @@ LONG = "9" * 5000
 
 def test_parse_int_honors_the_base_and_rejects_long_text() -> None:
     assert (parse_int("-12"), parse_int("ff", 16), parse_int(b"7")) == (-12, 255, 7)
-    with pytest.raises(InputError, match="a number of 5000 characters"):
+    with pytest.raises(InputError, match=r"too long \(5000 characters\)"):
         parse_int(LONG)
 
 

@@ -93,9 +93,10 @@ def command(
     """Find wrong, stale or ineffective memory settings in a node's cgroups.
 
     Checks for values left over from disabled features, ineffective or overcommitted protection,
-    conflicting values and memory pressure. With -f, also compares each value with the one that
-    kubelet should have set. Never changes a cgroup. Exits 1 if a finding matches --fail-on. With
-    --rollback, also exits 1 if a stale value is still active.
+    conflicting values and memory pressure. If you pass the running pods with -f, also compares
+    each cgroup value with the one that kubelet should have set. Never changes a cgroup. Exits 1 if
+    a finding matches --fail-on. With --rollback, also exits 1 if a value left over from Memory QoS
+    is still in effect.
 
     SNAPSHOT is the same as --root. The default is the local node.
 
@@ -165,5 +166,8 @@ def command(
     if is_screen and is_copy and any(finding.advice.commands for finding in audit.findings):
         note("run the commands on the node that these files came from")
     if audit.all_skipped:
-        raise InputError("nothing was checked; run memqos on the node, or pass its root as --root")
+        raise InputError(
+            "nothing was checked; run memqos on the node, or point --root at the node's "
+            "root directory"
+        )
     click.get_current_context().exit(BY_VERDICT[audit.passes(fail_on)])

@@ -113,7 +113,7 @@ def _check(file: str, policy: Policy, fail_on: tuple[str, ...], output: str) -> 
 def _field_locations(file: str, source: bytes, patches: Sequence[str]) -> dict[str, str]:
     """Return the ``file:line`` where each OOMConfig field is set, keyed by field name.
 
-    If a patch sets a field again, the location in the last such patch is returned.
+    If patches override a field, its location is in the last patch that sets it.
     """
     inputs = [(file, source)]
     for patch in patches:

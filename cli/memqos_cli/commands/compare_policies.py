@@ -36,9 +36,9 @@ _USAGE_ASSUMED = "assuming each container uses its limit or request; pass --root
     "--root",
     type=click.Path(readable=False),
     metavar="DIR|TAR",
-    help="Read memory usage, capacity and kubelet configuration from a node's root or "
-    "snapshot. By default, usage is assumed to equal the limit (or the request, if there "
-    "is no limit).",
+    help="Read memory usage, capacity and kubelet configuration from a node's root "
+    "directory or a snapshot. Without this option, each container is assumed to use "
+    "its memory limit (or its request, if it has no limit).",
 )
 @kubelet_config_option
 @node_options
@@ -55,8 +55,8 @@ def command(
 
     For each QoS class, shows the memory in use, the part that the kernel never reclaims, and the
     part that it reclaims last. Memory that cannot be reclaimed can cause OOM kills in other pods.
-    Hard and Soft require kubelet 1.38 and the NodeMemoryReservationPolicy feature gate. Exits 1 if
-    kubelet would not start.
+    The Hard and Soft policies require kubelet 1.38 and the NodeMemoryReservationPolicy feature
+    gate. Exits 1 if kubelet would not start.
 
     \b
     Examples:

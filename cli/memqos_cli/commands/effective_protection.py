@@ -69,8 +69,8 @@ def command(
     """Show the effective memory.min and memory.low, and the ancestors that limit them.
 
     A cgroup never gets more protection than its ancestors have. memqos uses the kernel's formula.
-    --pod, --container and --pid show one subtree and its ancestors. For a check that can exit 1
-    when protection is ineffective, use audit-cgroups.
+    --pod, --container and --pid show one subtree and its ancestors. This command only shows
+    values. To make a script fail on ineffective protection, use audit-cgroups.
 
     SNAPSHOT is the same as --root. The default is the local node.
 

@@ -40,7 +40,10 @@ def command(code: str | None, list_all: bool) -> None:
 
 
 def _look_up(code: str) -> list[CodeText]:
-    """Return the entries for a code. Without an exact match, ignore case and separators."""
+    """Look up the explanations of a code.
+
+    If no code matches exactly, try again, ignoring case and separators.
+    """
     entries = code_texts()
     if exact := [entry for entry in entries if entry.code == code]:
         return exact

@@ -27,7 +27,8 @@ from memqos_cli.output.terminal import write
     *("-f", "--filename", "filenames"),
     multiple=True,
     metavar="FILE|DIR|-",
-    help="A PodList, used for pod names and to explain Talos kills. Repeatable.",
+    help="A PodList, used to show pod names and to explain kills by the Talos OOM handler. "
+    "Repeatable.",
 )
 @output_option("wide")
 @verbosity_options

@@ -64,8 +64,8 @@ from memqos_cli.output.terminal import note, write
 @click.option(
     "--rebaselined/--not-rebaselined",
     default=None,
-    help="Whether the checkpoint is re-baselined before each start of kubelet.  [default: whether "
-    "memqos-rebaseline.service is enabled]",
+    help="Assume that rebaseline-checkpoint runs before each start of kubelet.  [default: "
+    "on if memqos-rebaseline.service is enabled]",
 )
 @valid_drift_tolerance_option
 @kubelet_config_option
@@ -84,8 +84,9 @@ def command(
 
     The kernel can be loaded on a different NUMA node at each boot (KASLR). For each possible
     placement, the forecast shows whether kubelet accepts its Memory Manager checkpoint and which
-    pinned pods no longer fit. SNAPSHOT is a snapshot or a directory of snapshots; the default is
-    --root. This command ignores defaults from .memqos.yaml and the environment.
+    pods no longer fit on the NUMA nodes that they are pinned to. SNAPSHOT is a snapshot or a
+    directory of snapshots; the default is --root. This command ignores defaults from .memqos.yaml
+    and the environment.
 
     Exits 1 if kubelet may fail to start. Otherwise, exits 3 if a snapshot cannot be read.
 

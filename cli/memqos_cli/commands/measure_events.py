@@ -164,7 +164,7 @@ def _read_live(host: Host, cgroup_root: str | None, interval: float) -> Iterator
 def _select_subtrees(
     host: Host, tree: CgroupTree, paths: tuple[str, ...], selector: CgroupSelector
 ) -> tuple[str, ...]:
-    """Return the paths of the selected subtrees, omitting those nested in another one."""
+    """Return the selected cgroup paths, except those below another selected cgroup."""
     known = [cgroup.path for cgroup in tree.cgroups]
     if not paths:
         return selector.subtrees(host, selector.names(known)) or ("/",)

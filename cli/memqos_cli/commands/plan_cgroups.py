@@ -92,8 +92,8 @@ _NO_PODS = (
 @click.option(
     "--replicas/--per-workload",
     default=False,
-    help="Place all replicas on one node, instead of planning one pod per workload.  "
-    "[default: per workload]",
+    help="Assume that all replicas run on one node, instead of planning one pod per "
+    "workload.  [default: per workload]",
 )
 @file_option(
     "--diff",
@@ -113,7 +113,8 @@ _NO_PODS = (
     type=click.Path(),
     default=".",
     metavar="DIR",
-    help="The Helm chart or kustomization directory. Findings then point to its files.",
+    help="The Helm chart or kustomization directory that produced the manifests. Findings "
+    "then point to the source files in that directory.",
 )
 @validate_option
 @click.option(
@@ -146,9 +147,9 @@ def command(
     """Preview the memory cgroup values that kubelet will set for manifests.
 
     PATH is a file, a directory, or - for standard input. Omit it to check only the kubelet
-    configuration. LimitRange, RuntimeClass and Node objects in the manifests are applied. With
-    --diff or --diff-version, also shows which values change and when each change takes effect.
-    Exits 1 if kubelet would not start, or if a finding matches --fail-on.
+    configuration. LimitRange, RuntimeClass and Node objects in the manifests are taken into
+    account. With --diff or --diff-version, also shows which values change and when each change
+    takes effect. Exits 1 if kubelet would not start, or if a finding matches --fail-on.
 
     \b
     Examples:
@@ -237,10 +238,10 @@ def command(
 
 
 def _error_files(plan: Plan, paths: tuple[str, ...]) -> dict[str, dict[str, str]]:
-    """If kubelet rejects the current configuration, return its files, keyed by finding code.
+    """Return the --kubelet-config files that findings should point to, keyed by finding code.
 
-    This makes those findings point to the --kubelet-config files instead of the --diff file. Each
-    value maps a file name to the file's text.
+    The result is empty unless kubelet rejects the current configuration. In that case, the
+    findings must not point to the --diff file. Each value maps a file name to the file's text.
     """
     if plan.has_values or not (texts := read_config_texts(paths)):
         return {}

@@ -53,7 +53,7 @@ from memqos_cli.output.terminal import note, write
     "--write",
     "do_write",
     is_flag=True,
-    help="Replace the file. Without this option, only show the changes.",
+    help="Replace the checkpoint file. Without this option, only show the changes.",
 )
 @click.option(
     "--backup-dir",
@@ -165,7 +165,7 @@ def _publish(
     *,
     written: bool,
 ) -> None:
-    """Write metrics for the checkpoint that is now on disk. A failure is only a warning."""
+    """Write metrics for the checkpoint that is now on disk. If that fails, print a warning."""
     checkpoint = update.checkpoint if written else validation.checkpoint
     # --drift-tolerance bounds the re-baseline, but kubelet does not run with it.
     current = evolve(validation, checkpoint=checkpoint, drift_tolerance=None)
@@ -202,7 +202,7 @@ def _report(
 
 
 def _clean_up(path: str, backup_dir: str | None) -> None:
-    """Remove temporary files of an interrupted run. A failure is only a warning."""
+    """Remove temporary files left by an interrupted run. If that fails, print a warning."""
     try:
         remove_leftovers(path, backup_dir=backup_dir)
     except HostIOError as error:

@@ -68,7 +68,11 @@ from memqos_cli.output.terminal import note, write
     default=None,
     help="Calculate each QoS class's pressure from its child cgroups.  [default: detected]",
 )
-@click.option("--follow-kills", is_flag=True, help="Remove each killed cgroup from later samples.")
+@click.option(
+    "--follow-kills",
+    is_flag=True,
+    help="After a simulated kill, remove the victim's cgroup from later samples.",
+)
 @timed_guard_options
 @size_option(
     "--max-size", help_text="Maximum size of the decompressed recording.", default="512Mi"
@@ -80,7 +84,11 @@ from memqos_cli.output.terminal import note, write
     show_default=True,
     help="Maximum number of samples in the recording.",
 )
-@click.option("--metrics", is_flag=True, help="Include all trigger variables in JSON and YAML.")
+@click.option(
+    "--metrics",
+    is_flag=True,
+    help="Include the values of all trigger variables in JSON and YAML output.",
+)
 @click.option(
     "--plot",
     type=PlotFile(),
@@ -178,6 +186,7 @@ def _replay_actions(
         write(document.render("OOMActions", fields, output))
     if uses_defaults and any(cycles[0].outcome is not CycleOutcome.FIRE for cycles in results):
         note(
-            f"the node does not use the default trigger of Talos {DEFAULT_TALOS}; "
-            "pass --config or --talos-version"
+            f"the default trigger of Talos {DEFAULT_TALOS} would not fire for some "
+            "logged actions; to use the node's trigger, pass --config or "
+            "--talos-version"
         )

@@ -109,7 +109,8 @@ def command(
     results from standard input. Add a "name" field to a result to identify its node. -o wide adds
     exact bytes and a histogram. -o csv prints one row per NUMA node.
 
-    Exits 1 if kubelet would fail on any node. Otherwise, exits 3 if any verdict is unknown.
+    Exits 1 if kubelet would fail on any node. Otherwise, exits 3 if the result for any node is
+    unknown.
 
     \b
     Examples:
@@ -163,7 +164,7 @@ def command(
 def _tee(
     outcomes: Iterator[NodeResult | NodeFailure], output: str, nodes: list[NodeResult]
 ) -> Iterator[NodeResult | NodeFailure]:
-    """Yield each node's outcome unchanged, and also send it to the selected output.
+    """Yield each node's validation outcome, while printing or collecting it for the output.
 
     For CSV, print the rows immediately. For JSON and YAML, append each `NodeResult` to `nodes`.
     """
@@ -176,7 +177,7 @@ def _tee(
 
 
 def _track_types(inputs: Iterator[Input], types: set[type]) -> Iterator[Input]:
-    """Pass each input through, adding its type to `types`."""
+    """Yield each input unchanged, and record its Python type in `types`."""
     for item in inputs:
         types.add(type(item))
         yield item

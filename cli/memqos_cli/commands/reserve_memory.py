@@ -47,8 +47,8 @@ def _parse_pod_size(_ctx: Any, _param: Any, value: str | None) -> dict[str, int]
     type=click.IntRange(0),
     multiple=True,
     metavar="N",
-    help="Reserve on this NUMA node. Repeatable. "
-    " [default: split evenly across NUMA nodes with CPUs]",
+    help="Reserve memory on this NUMA node. Repeatable.  [default: split evenly across NUMA "
+    "nodes with CPUs]",
 )
 @click.option(
     "--pod-size",
@@ -79,9 +79,9 @@ def command(
     The SAFE FOR PODS column shows how much memory remains for pods on a NUMA node, even if a
     reboot loads the kernel there. kubelet does not enforce that limit.
 
-    --pod-size uses the current checkpoint and topology policy, and lists the assignments that
-    block the pod. If you specify a new reservation, the check assumes that the node has no pods.
-    CPUs and devices are not modeled.
+    --pod-size checks whether a pod would be admitted, given the current checkpoint and topology
+    policy. The output lists the existing memory assignments that block the pod. If you specify a
+    new reservation, the check assumes that the node has no pods. CPUs and devices are not modeled.
 
     SNAPSHOT is the same as --root. The default is the local node.
 

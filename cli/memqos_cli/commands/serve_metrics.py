@@ -36,7 +36,8 @@ _MAX_COLLECTION_NS: Final = 120 * 10**9
     "--node",
     "node_name",
     metavar="NAME",
-    help="Read the kubelet version from this Node, using the pod's service account.",
+    help="Read the kubelet version from the Node object with this name. Uses the service "
+    "account of the pod that runs memqos.",
 )
 @checkpoint_options
 def command(

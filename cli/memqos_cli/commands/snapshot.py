@@ -37,7 +37,8 @@ from memqos_cli.output.terminal import note, note_replaced, printable, write, wr
 )
 @file_option(
     "--iomem",
-    help="Use this copy of /proc/iomem. Unprivileged containers cannot see its addresses.",
+    help="Read this file instead of /proc/iomem. In an unprivileged container, /proc/iomem "
+    "shows every address as zero.",
 )
 @click.option(
     "--allow-incomplete",
@@ -51,8 +52,8 @@ def command(
 ) -> None:
     """Save a node's files for offline analysis with --root.
 
-    A name that ends in .tar, .tar.gz, .tgz, .tar.bz2 or .tar.xz creates an archive, and "-"
-    writes one to standard output. Any other name creates a directory.
+    A name that ends in .tar, .tar.gz, .tgz, .tar.bz2 or .tar.xz creates an archive. The name "-"
+    writes an archive to standard output. Any other name creates a directory.
 
     Snapshots contain pod names and the kubelet settings that memqos uses, but no command lines,
     environment variables or logs. If a required file is missing, exits 3 and saves nothing.

@@ -43,8 +43,8 @@ def command(output: str, textfile: str | None, **options: Any) -> None:
     CHECKPOINT defaults to memory_manager_state in kubelet's --root-dir. You can also pass a
     kubelet log or a snapshot.
 
-    The command also checks cpu_manager_state and the Topology Manager's NUMA node limit.
-    On a machine that is not a node, --kubelet-config checks the configuration alone.
+    The command also checks cpu_manager_state and the Topology Manager's NUMA node limit. On a
+    machine that is not a Kubernetes node, pass --kubelet-config to check only the configuration.
     -o wide adds exact bytes and lists the containers that hold memory.
 
     Exits 0 if the checks pass, and 1 if one fails.

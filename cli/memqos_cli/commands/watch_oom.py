@@ -61,7 +61,10 @@ def watch(
     reloads: Iterable[Callable[[], None]],
     cycles: int | None,
 ) -> None:
-    """Run one cycle per interval, until a signal raises SystemExit or `cycles` have run."""
+    """Run one cycle of the OOM handler per interval.
+
+    Stop after `cycles` cycles, or when a signal raises SystemExit.
+    """
     tick = outputs.start_ns
     run_cycle = partial(_run_cycle, watcher, clock, outputs)
     uses_watchdog = has_watchdog()
@@ -157,7 +160,9 @@ def _require_file(name: str | None) -> None:
 @layout_options
 @policy_options("config", "swap")
 @click.option("--kill", is_flag=True, help="Kill the victim. Without this option, only report it.")
-@click.option("--once", is_flag=True, help="Run two cycles, print a verdict and exit.")
+@click.option(
+    "--once", is_flag=True, help="Take two samples, print whether the trigger fired, and exit."
+)
 @destination_options
 @hook_options
 @timed_guard_options
@@ -165,8 +170,9 @@ def _require_file(name: str | None) -> None:
 @click.option(
     "--protect-self/--no-protect-self",
     default=None,
-    help="Lock memqos in memory. The systemd unit in examples/systemd also sets the OOM score and "
-    "memory.min.  [default: enabled if --kill is set]",
+    help="Lock memqos in memory so that it is not paged out. For more protection, the unit "
+    "in examples/systemd sets an OOM score and memory.min for memqos.  [default: "
+    "enabled if --kill is set]",
 )
 @verbosity_options
 def command(
@@ -184,9 +190,10 @@ def command(
 ) -> None:
     """Run an OOM policy on a live node, as a dry run by default.
 
-    Each cycle reads memory metrics and evaluates the trigger. If it fires, memqos selects a
-    victim, and kills it if --kill is set. SIGHUP reloads the configuration and preferences, and
-    SIGTERM stops the watcher. With --layout auto, the watcher can start before kubelet.
+    Each cycle reads memory metrics and evaluates the trigger. If the trigger fires, memqos selects
+    a victim. The victim is killed only if --kill is set. SIGHUP reloads the configuration and
+    preferences, and SIGTERM stops the watcher. With --layout auto, the watcher can start before
+    kubelet.
 
     With --once, exits 0 if the trigger did not fire, 1 if it fired, and 3 if it could not be
     evaluated.
@@ -249,7 +256,7 @@ def command(
 
 
 def _prepare_preview(outputs: WatchOutputs, host: Host, *, once: bool) -> None:
-    """Set up a dry run on a terminal to show pod names.
+    """Make the output show pod names. Call this only for a dry run on a terminal.
 
     Only dry runs show the names, because reading them could delay a kill.
     """

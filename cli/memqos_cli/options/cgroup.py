@@ -1,4 +1,4 @@
-"""Options that select and name cgroups in the cgroup tree of a node."""
+"""Options that select a node's cgroups and label them with pod and container names."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PAGE_SIZE_ASSUMED = "a page size of 4Ki is assumed; override it with --page-size
 
 @frozen(kw_only=True)
 class CgroupSelector:
-    """The selection options, together with the sources of pod and container names.
+    """The user's choice of cgroups, and the data needed to look up pod and container names.
 
     Attributes:
         options: The values from the command line.
@@ -67,7 +67,7 @@ class SelectorOptions:
     pid: int | None
 
     def load(self, host: Host, cgroup_root: str | None) -> CgroupSelector:
-        """Read the pods, or fall back to the names in kubelet's log directories.
+        """Read the pods passed with -f. Without -f, get names from kubelet's log directories.
 
         Raises:
             click.UsageError: The options conflict.
@@ -111,7 +111,8 @@ recursiveprot_option = click.option(
     "--memory-recursiveprot/--no-memory-recursiveprot",
     "recursive",
     default=None,
-    help="Override this cgroup2 mount option.  [default: detected]",
+    help="Assume that cgroup2 is mounted with, or without, memory_recursiveprot.  [default: "
+    "detected]",
 )
 
 

@@ -109,8 +109,8 @@ def _check_tolerance(_ctx: Any, _param: Any, value: str | None) -> str | None:
 
 _DRIFT_TOLERANCE: dict[str, Any] = {
     "metavar": "auto|off|QUANTITY",
-    "help": "Simulate a kubelet with KEP-6232 and this memory-drift-tolerance. "
-    "For a re-baseline, this is the largest drift to accept.",
+    "help": "Simulate a kubelet that has memory-drift-tolerance (KEP-6232) set to this value. "
+    "For rebaseline-checkpoint, this is the largest drift to accept.",
 }
 #: Accepts any value, so that the command can report how kubelet rejects an invalid one.
 drift_tolerance_option = click.option("--drift-tolerance", **_DRIFT_TOLERANCE)
@@ -129,7 +129,7 @@ root_option = click.option(
 
 
 def snapshot_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Accept the node as --root or as a SNAPSHOT argument, and pass it as ``host``."""
+    """Add --root and an equivalent SNAPSHOT argument. The command receives either as ``host``."""
 
     @click.argument("snapshot", type=_HostType(), required=False, metavar="[SNAPSHOT]")
     @root_option
@@ -265,13 +265,13 @@ def fail_on_option(codes: Iterable[str]) -> Callable[[Command], Command]:
         default=["error"],
         show_default=True,
         metavar="CODE|SEVERITY",
-        help="Also exit 1 for findings with this code, or at or above this severity "
-        "(info, warning). Errors always exit 1. Repeatable.",
+        help="A finding code or a minimum severity (info, warning). Exit 1 if any finding "
+        "matches. Findings of severity error always cause exit code 1. Repeatable.",
     )
 
 
 def require_distinct_files(*named: tuple[str, str | None]) -> None:
-    """Reject empty paths, and options that would overwrite each other's file.
+    """Check that no path is empty and that no two options name the same file.
 
     Args:
         named: Pairs of an option name and its path, which is None if the option is unset.
@@ -303,7 +303,7 @@ def require_one_stdin(*names: str | None) -> None:
 
 
 def require_rereadable(*names: str | None) -> None:
-    """Reject standard input and pipes for inputs that are read more than once.
+    """Check that each input can be read more than once, unlike standard input or a pipe.
 
     Raises:
         click.UsageError: An input is ``-`` or a pipe, such as ``<(command)``.

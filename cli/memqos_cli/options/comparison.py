@@ -107,7 +107,9 @@ comparison_options = option_group(
             multiple=True,
             metavar="NAME=PROMQL",
             callback=_parse_queries,
-            help="With --diff, show this query's mean during each measurement. Repeatable.",
+            help="Compare the mean value of this PromQL query between the earlier "
+            "measurement and the current one. Requires --diff and --prometheus. "
+            "Repeatable.",
         ),
         "bearer_token_file": file_option(
             "--bearer-token-file", help="A file with the token for Prometheus."

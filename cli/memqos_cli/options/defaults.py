@@ -50,7 +50,7 @@ class CLIDefaults:
 def apply_settings(
     context: click.Context, name: str, command: click.Command, arguments: Sequence[str]
 ) -> None:
-    """Apply and report option defaults from the environment and the settings file."""
+    """Apply option defaults from the environment and .memqos.yaml, and print their source."""
     file_options = read_settings().options
     # The plugin reads the real node, which settings meant for CI must not override.
     is_plugin = context.find_object(HiddenPods) is not None
@@ -99,7 +99,7 @@ def read_settings() -> CLIDefaults:
     if not documents:
         return CLIDefaults()
     if len(documents) > 1:
-        raise InputError("has several documents; expected one", source=SETTINGS_FILE)
+        raise InputError("file has several documents; expected one", source=SETTINGS_FILE)
     try:
         body = dict(fields.mapping(documents[0].data, "$"))
         ignore = body.pop("ignore", None)
@@ -115,7 +115,7 @@ def _parse_value(name: str, value: object) -> object:
     path = fields.member("$", name)
     if name not in PRESETS:
         valid_names = ("ignore", *PRESETS)
-        hint = did_you_mean(name, valid_names) or f"the settings are {', '.join(valid_names)}"
+        hint = did_you_mean(name, valid_names) or f"valid settings are {', '.join(valid_names)}"
         raise InputError(f"{name!r} is not a setting; {hint}", path=path)
     if isinstance(value, float):  # YAML parses 1.30 as 1.3
         raise InputError("expected a string, got a number; quote the value", path=path)

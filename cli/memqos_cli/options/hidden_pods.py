@@ -9,7 +9,7 @@ import click
 
 
 class HiddenPods(NamedTuple):
-    """The pods to omit from the output, by ``Pod/namespace/name`` and by UID."""
+    """The pods to omit from the output, identified by ``Pod/namespace/name`` and by UID."""
 
     names: frozenset[str] = frozenset()
     uids: frozenset[str] = frozenset()

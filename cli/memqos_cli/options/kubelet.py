@@ -39,7 +39,7 @@ def _flag(help_text: str, *, metavar: str, repeatable: bool = False) -> dict[str
             message = error.message.removeprefix(f"--{name}: ")
             raise click.BadParameter(message) from None
         if fields.get("evictionHard", {}).get("memory.available") == "0":
-            note("--eviction-hard: treating 0 as no threshold; kubelet itself requires 0%")
+            note("--eviction-hard: treating 0 as no threshold; for kubelet, write 0% instead")
             fields["evictionHard"]["memory.available"] = "0%"
         return fields
 
@@ -58,7 +58,8 @@ _RESERVATIONS = (
     click.option(
         "--eviction-hard",
         **_flag(
-            "Same as the kubelet flag; '=' is treated as '<'.  [default: memory.available<100Mi]",
+            "Same as the kubelet flag. You can write '=' in place of '<'.  [default: "
+            "memory.available<100Mi]",
             metavar="memory.available<QUANTITY|PERCENT",
             repeatable=True,
         ),
@@ -81,7 +82,7 @@ checkpoint_options = combine(
     click.option(
         "--first-start",
         is_flag=True,
-        help="Treat a missing CHECKPOINT as kubelet's first start.",
+        help="If CHECKPOINT is missing, assume that kubelet is starting for the first time.",
     ),
     kubelet_config_option,
     click.option(

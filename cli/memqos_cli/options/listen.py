@@ -28,5 +28,5 @@ listen_option = partial(
     "--listen",
     metavar="[ADDR]:PORT",
     callback=_address,
-    help="Serve Prometheus metrics. ADDR defaults to 127.0.0.1; write IPv6 in brackets.",
+    help="Serve Prometheus metrics. ADDR defaults to 127.0.0.1; put an IPv6 address in brackets.",
 )

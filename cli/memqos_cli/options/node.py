@@ -80,7 +80,7 @@ def _parse_name(_context: Any, _parameter: Any, value: str | None) -> str | None
         return None
     name = value.removeprefix("node/")
     if name == "-" or "/" in name or name.endswith((".yaml", ".yml", ".json")):
-        raise click.BadParameter(f"{value!r} is not a node name; pass a file with --node-file")
+        raise click.BadParameter(f"{value!r} is not a node name; to read a file, use --node-file")
     return name
 
 

@@ -100,7 +100,8 @@ _GUARDS = {
     ),
     "preferences": file_option(
         "--preferences",
-        help="Pods to kill first, last or never, as lines of 'UID prefer|avoid|never'.",
+        help="A file that lists pods to kill first, last or never. Each line has the form "
+        "'UID prefer|avoid|never'.",
     ),
 }
 _AVAILABLE = size_option(
@@ -125,7 +126,9 @@ xattrs_option = click.option(
 def _parse_cgroup_paths(_ctx: Any, _param: Any, values: tuple[str, ...]) -> tuple[str, ...]:
     paths = tuple(value.removeprefix("/sys/fs/cgroup").strip("/") for value in values)
     if "" in paths:
-        raise click.BadParameter("the root cgroup contains every QoS class; pass a child cgroup")
+        raise click.BadParameter(
+            "the root cgroup is not allowed because it contains all pods; pass a child cgroup"
+        )
     return paths
 
 
@@ -217,7 +220,10 @@ class Policy:
             raise error.locate(source=self.config) from None
 
     def require(self) -> OOMConfig:
-        """Read the configuration and print its notes. Exit if it is invalid or unsupported."""
+        """Read the OOM configuration and print any notes about it.
+
+        Exit if the configuration is invalid or unsupported.
+        """
         try:
             config = self.read()
         except (ConfigError, UnsupportedExpressionError) as error:
@@ -260,8 +266,8 @@ _OPTIONS: dict[str, Callable[[Any], Any]] = {
         "--config-patch",
         "patches",
         multiple=True,
-        help="An OOMConfig patch, as a file or as text. If a patch omits an expression, Talos "
-        "resets it to the default.  Repeatable.",
+        help="An OOMConfig patch, as a file or as text. Talos resets any expression that a "
+        "patch omits to its default. Repeatable.",
     ),
     "talos": click.option(
         "--talos-version",
@@ -281,7 +287,8 @@ _OPTIONS: dict[str, Callable[[Any], Any]] = {
     "interval_ns": duration_option(
         "--interval",
         "interval_ns",
-        help_text="Override sampleInterval, which is also used to compute derivatives.",
+        help_text="Override sampleInterval, which is also used to calculate the rates of change "
+        "in trigger expressions.",
     ),
     "swap": click.option(
         "--swap-variables",

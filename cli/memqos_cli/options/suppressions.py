@@ -29,7 +29,8 @@ suppression_options = combine(
         "--baseline",
         type=click.Path(readable=False),
         metavar="FILE",
-        help="Ignore the findings listed in this file, saved earlier with -o json.",
+        help="Ignore the findings listed in this file, which is the -o json output of an "
+        "earlier run.",
     ),
     click.option(
         "--no-ignores",

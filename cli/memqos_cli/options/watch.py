@@ -73,11 +73,13 @@ destination_options = option_group(
         "record": click.option("--record", metavar="FILE", help="Record samples for replay-oom."),
         "record_size": size_option(
             "--record-size",
-            help_text="Size at which the recording is renamed to FILE.1.",
+            help_text="Rotate the --record file to FILE.1 when it reaches this size.",
             default="64Mi",
         ),
         "actions": click.option(
-            "--actions", metavar="FILE", help="Keep the last 50 actions, as JSON Lines."
+            "--actions",
+            metavar="FILE",
+            help="Keep the OOM handler's last 50 actions in this file, as JSON Lines.",
         ),
         "listen": listen_option(),
         "textfile": click.option(

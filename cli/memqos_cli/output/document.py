@@ -38,7 +38,10 @@ def render(kind: str, fields: Mapping[str, Any], output: str) -> str:
 
 
 def pick(record: object, names: str) -> dict[str, Any]:
-    """Return the attributes listed in the space-separated `names`, with camelCase keys."""
+    """Return a dictionary of selected attributes, keyed by their names in camelCase.
+
+    `names` lists the attribute names, separated by spaces.
+    """
     return {field: getattr(record, name) for name, field in _fields(names)}
 
 

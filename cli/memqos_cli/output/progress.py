@@ -86,7 +86,10 @@ _bar = _Bar()
 
 @contextmanager
 def progress_bar() -> Iterator[None]:
-    """Show a bar if the block takes longer than `DELAY_SECONDS`, and erase it afterward."""
+    """Show a progress bar if the ``with`` block runs longer than `DELAY_SECONDS`.
+
+    The bar is erased when the block ends.
+    """
     if sys.stderr.isatty() and os.environ.get("TERM") != "dumb":
         signal.signal(signal.SIGALRM, _bar.draw)
         signal.signal(signal.SIGVTALRM, _bar.draw)
@@ -121,7 +124,7 @@ def progress(
     waits: bool = True,
     immediately: bool = False,
 ) -> Iterator[_Item]:
-    """Yield the items, and count them on the bar.
+    """Yield the items, and advance the progress bar for each one.
 
     Args:
         items: The items to count.
@@ -151,7 +154,7 @@ def erase_progress() -> None:
 
 
 def make_room_for_output() -> None:
-    """Keep the bar from mixing with the next write to standard output."""
+    """Hide the progress bar if it could garble the next text written to standard output."""
     if not _bar.is_enabled:
         return
     if sys.stdout.isatty():

@@ -35,7 +35,7 @@ def counter(name: str, documentation: str, samples: Samples) -> Metric:
 
 
 def render(metrics: Iterable[Metric]) -> str:
-    """Return the text exposition of the metrics that have samples."""
+    """Format metrics in the Prometheus text format. Metrics without samples are omitted."""
     from prometheus_client import generate_latest
 
     collector = _StaticCollector([metric for metric in metrics if metric.samples])

@@ -31,7 +31,7 @@ HINTS: Final = {
     MissingInput.CAPTURE_TIME: "Pass two snapshots of the node, taken at different times.",
     MissingInput.CEL_ENGINE: "Needs cel-python. Use the memqos wheel, binary or container image.",
     MissingInput.CGROUP_DRIVER: "Needs cgroupDriver in the kubelet configuration.",
-    MissingInput.CGROUP_ROOT: "Pass the directory with --cgroup-root.",
+    MissingInput.CGROUP_ROOT: "Pass the root cgroup directory with --cgroup-root.",
     MissingInput.CGROUP_VERSION: "Needs the node's /proc/mounts.",
     MissingInput.CHECKPOINT: "Pass the node's memory_manager_state file.",
     MissingInput.COMPLETE_KUBELET_CONFIG: "Pass kubelet's configuration file with "
@@ -44,19 +44,19 @@ HINTS: Final = {
     MissingInput.HIGHER_SAMPLE_LIMIT: "Increase --max-samples.",
     MissingInput.HIGHER_SIZE_LIMIT: "Increase --max-size.",
     MissingInput.IOMEM: "Run as root, or pass the node's /proc/iomem with --iomem.",
-    MissingInput.KERNEL_REPORT: "Pass the unfiltered kernel log. The kernel skips reports when "
-    "kills are frequent. It omits the task table if vm.oom_dump_tasks is 0.",
+    MissingInput.KERNEL_REPORT: "Pass the unfiltered kernel log. The kernel skips OOM reports "
+    "when kills are frequent. The kernel also omits the task table if vm.oom_dump_tasks is 0.",
     MissingInput.KUBELET_CONFIG: "Pass --kubelet-config.",
     MissingInput.KUBELET_VERSION: "Pass --kubelet-version.",
     MissingInput.NODE_CAPACITY: "Pass --capacity or --node-file.",
-    MissingInput.NODE_LABEL: "Pass the labels with --node-label.",
+    MissingInput.NODE_LABEL: "Pass the node's labels with --node-label.",
     MissingInput.NODE_NAME: "Select a node with --node.",
     MissingInput.GENERATED_PODS: "If these objects create pods, pass the pods with -f.",
-    MissingInput.RENDERED_MANIFESTS: "Render and check each environment separately.",
+    MissingInput.RENDERED_MANIFESTS: "Render and check each environment's manifests separately.",
     MissingInput.NUMA_TOPOLOGY: "Run on the node, or pass a snapshot with --root.",
     MissingInput.PODS: "Pass the pods with -f.",
     MissingInput.PRESSURE: "Needs memory.pressure; boot the kernel with psi=1.",
-    MissingInput.REMOTE_IOMEM: "Pass a copy of that file with --iomem.",
+    MissingInput.REMOTE_IOMEM: "Pass a copy of /proc/iomem with --iomem.",
     MissingInput.QUERIES: "Latency was not measured. Pass --prometheus and --query.",
     MissingInput.POD_PLACEMENT: "Pass --replicas to place all pods on one node.",
     MissingInput.POD_CGROUPS: "Needs the node's kubepods cgroup, which is not in this tree.",
@@ -158,7 +158,10 @@ def error_text(error: MemqosError) -> str:
 
 
 def append_hint(message: str, needs: MissingInput | None) -> str:
-    """Append a hint on how to supply the missing input `needs`, unless `needs` is None."""
+    """Append a hint that explains how to supply a missing input.
+
+    `needs` identifies the input. If `needs` is None, no hint is added.
+    """
     return message if needs is None else f"{message}. {HINTS[needs]}"
 
 

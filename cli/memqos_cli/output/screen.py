@@ -37,12 +37,18 @@ def sentence(text: str) -> str:
 
 
 def paragraph(text: str, indent: int = 0, hanging: int = 0) -> str:
-    """Wrap and indent text. Lines after the first are indented by `hanging` more spaces."""
+    """Wrap and indent text.
+
+    `hanging` is the number of extra spaces before every line except the first.
+    """
     return fill(text, indent, indent + hanging) + "\n"
 
 
 def verdict_line(passed: bool | None, text: str) -> str:
-    """Format ``OK: text``, ``FAIL: text`` or, if `passed` is None, ``UNKNOWN: text``."""
+    """Format a verdict line, such as ``OK: text``.
+
+    The prefix is OK if `passed` is True, FAIL if it is False, and UNKNOWN if it is None.
+    """
     verdict = {True: "OK", False: "FAIL", None: "UNKNOWN"}[passed]
     line = paragraph(f"{verdict}: {text}", hanging=2)
     return line.replace(verdict, color(verdict, _COLORS[verdict], bold=True), 1)
@@ -95,7 +101,7 @@ def _color_tag(text: str, tag: str, severity: str) -> str:
 
 
 def summary_line(scope: str, severities: Iterable[str], *, hidden: int = 0) -> str:
-    """Format ``3 workloads, 0 errors, 2 warnings, 2 info (2 hidden; show with -v)``.
+    """Format a summary line, such as ``3 workloads, 0 errors, 2 warnings``.
 
     Args:
         scope: What was checked, such as ``3 workloads``. May be empty.

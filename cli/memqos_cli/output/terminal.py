@@ -118,7 +118,9 @@ def _is_terminal(stream: TextIO) -> bool:
 
 
 def error_lines(text: str) -> str:
-    """Format a message for standard error: wrapped on a terminal, and one line in a pipe or log.
+    """Format a message for standard error.
+
+    On a terminal, the message is wrapped. In a pipe or log, it stays on one line.
 
     Paths and quoted commands are never split, so that they can be copied.
     """

@@ -1,4 +1,4 @@
-"""Separate the plugin's options from those of the command that it runs.
+"""Separate the kubectl plugin's own options from the options of the memqos command.
 
 This needs a custom parser, because click would read the last letter of ``-ojson`` as ``-n``.
 """
@@ -75,7 +75,7 @@ class PluginArguments:
 
     @property
     def pod_running_timeout(self) -> float:
-        """How long to wait for the pod that reads the node's files to start, in seconds."""
+        """The startup timeout, in seconds, of the temporary pod that reads the node's files."""
         try:
             return parse_duration(self.value("--pod-running-timeout") or "2m") / 1e9
         except InputError as error:

@@ -157,7 +157,7 @@ def _image(command: str, arguments: PluginArguments) -> str | None:
 
 
 def _get_node(kubectl: Kubectl, arguments: PluginArguments) -> Any:
-    """Return the Node named by --node. By default, return the one the selected pods run on."""
+    """Return the Node named by --node. Without --node, return the Node of the selected pods."""
     if name := arguments.value("--node"):
         return kubectl.get(f"node/{name}")
     pods = _require_pods(_selected_pods(kubectl, arguments, ""))

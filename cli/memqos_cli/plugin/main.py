@@ -114,7 +114,8 @@ def _run_status(arguments: PluginArguments, options: list[str]) -> int:
     for name in NODE_OPTIONS:
         if name != "--node" and arguments.value(name):
             message = (
-                f"status does not take {name}; it covers all pods of the nodes selected by -l"
+                f"status does not take {name}; use -l to select nodes (all their pods "
+                "are included)"
             )
             raise click.UsageError(message)
     kubectl = Kubectl(arguments.forward(CONNECTION_OPTIONS))
@@ -132,6 +133,8 @@ def _check_syntax(name: str, options: list[str]) -> None:
             context.fail("SNAPSHOT is not supported through kubectl; select a node with --node")
         for param in params:
             if conflicts := {"--root", "--cgroup-root", "--node-file"}.intersection(param.opts):
-                context.fail(f"the node is read from the cluster; remove {conflicts.pop()}")
+                context.fail(
+                    f"the plugin reads the node's data from the cluster; remove {conflicts.pop()}"
+                )
             if isinstance(param.type, click.Choice):
                 param.type_cast_value(context, values[str(param.name)])

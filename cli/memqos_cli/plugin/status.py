@@ -43,8 +43,9 @@ _CONCURRENCY: Final = 16
 @click.option("--field-selector", default="", help="Select nodes by field, such as metadata.name.")
 @file_option(
     "--diff",
-    help="Preview this kubelet configuration, merged into each node's own. Unlike in "
-    "plan-cgroups, omitted fields keep their values; null removes a field.",
+    help="Preview the effect of merging this file into each node's kubelet configuration. "
+    "Omitted fields keep their current values (plan-cgroups resets them). Set a field "
+    "to null to remove it.",
 )
 @click.option("--diff-version", type=KubeletVersion(), help="Preview this kubelet version.")
 @fail_on_option(PLAN_CODES)

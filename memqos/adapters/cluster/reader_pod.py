@@ -43,7 +43,7 @@ class ReaderPod:
     uid: str
 
     def wait_until_running(self, timeout: float) -> None:
-        """Wait for the container to start. Fail early if kubelet reports that it cannot."""
+        """Wait for the container to start. Fail early if kubelet reports a startup failure."""
         deadline = time.monotonic() + timeout
         while True:
             status = self.kubectl.get("pod", self.name)["status"]
@@ -153,7 +153,7 @@ def record_node_name(snapshot: bytes, node: str) -> bytes:
 
 
 def _require_permissions(kubectl: Kubectl) -> None:
-    """Check for the permissions to use and delete a reader pod before creating one."""
+    """Raise HostIOError unless the user can create, get, attach to and delete pods."""
     missing = []
     for verb, subresource in _PERMISSIONS:
         result = kubectl.run("auth", "can-i", verb, "pods", f"--subresource={subresource}")

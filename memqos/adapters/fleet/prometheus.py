@@ -126,7 +126,7 @@ class Prometheus:
 
     def _post(self, endpoint: str, form: bytes) -> Any:
         if not _URL.fullmatch(self.url):
-            text = "invalid Prometheus URL; expected one such as http://HOST:9090"
+            text = "invalid Prometheus URL; expected a URL such as http://HOST:9090"
             if "@" in self.url:  # a malformed URL can have a password anywhere
                 raise HostIOError(
                     "Prometheus URL", "credentials are not supported in the URL; use a token file"

@@ -155,8 +155,8 @@ def _documents(file: BinaryIO, source: str) -> Iterator[Input]:
                 yield NodeFailure(
                     f"{source}:{start}",
                     (
-                        f"{source}: line {start}: larger than {MAX_INPUT_BYTES} bytes; skipped"
-                        " the rest of the file"
+                        f"{source}: line {start}: the JSON document is larger than "
+                        f"{MAX_INPUT_BYTES} bytes; skipped the rest of the file"
                     ),
                 )
                 return
@@ -234,7 +234,7 @@ def _read_document(item: ResultDocument, name: str) -> NodeOutcome:
 
 
 class HasBootIDs(Protocol):
-    """The protocol for results that identify their node by its boot IDs."""
+    """A result for one node. Its boot IDs identify the node that it came from."""
 
     @property
     def boot_ids(self) -> Sequence[str]:

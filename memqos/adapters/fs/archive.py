@@ -291,7 +291,7 @@ class Archive(Host):
         return None
 
     def _entry_at(self, path: str) -> _Entry:
-        """Return the entry at a path. If that entry is a link, return the link itself."""
+        """Return the archive entry at a path, without following a link in the last component."""
         directory, name = os.path.split(path)
         try:
             current = "/".join(filter(None, (self._follow(directory), name)))

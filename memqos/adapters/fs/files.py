@@ -39,7 +39,7 @@ def read_input(name: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
 
 
 def is_plain(head: bytes) -> bool:
-    """Return whether a file is plain text rather than gzip or UTF-16, from its first two bytes."""
+    """Return whether the first bytes of a file indicate plain text, not gzip or UTF-16."""
     return not head.startswith((GZIP_MAGIC, *_UTF16))
 
 
@@ -157,7 +157,7 @@ def _open(path: str, *, pipes: bool = False) -> int:
         os.close(descriptor)
         if stat.S_ISDIR(mode):
             raise HostIOError(path, "is a directory")
-        raise HostIOError(path, "is not a regular file; '-' reads standard input")
+        raise HostIOError(path, "is not a regular file; to read standard input, pass '-'")
     return descriptor
 
 
@@ -191,8 +191,9 @@ def write_atomically(path: str, data: bytes, *, mode: int = 0o644, sync: bool = 
 def atomic_writer(path: str, *, mode: int = 0o644, sync: bool = True) -> Iterator[BinaryIO]:
     """Yield a temporary file that replaces `path` if the block succeeds.
 
-    Other users may be able to write to the directory, so a symbolic link is never followed and the
-    old file's owner and mode are not inherited.
+    A symbolic link at `path` is never followed. The new file does not inherit the old file's owner
+    or mode. These precautions are needed because other users may be able to write to the
+    directory.
 
     Args:
         path: The file to create or replace.
@@ -255,7 +256,7 @@ def open_state_file(path: str, flags: int) -> int:
 
 @contextmanager
 def _open_parent(path: str) -> Iterator[tuple[int, str]]:
-    """Open a file's directory, and yield its descriptor and the file's name.
+    """Open the parent directory of `path`. Yield the directory's descriptor and the file name.
 
     The descriptor stays valid if the directory is renamed.
     """

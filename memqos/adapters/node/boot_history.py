@@ -71,8 +71,8 @@ def read_boot(host: Host) -> Boot:
 def read_boots(host: Root = "/") -> BootRecord:
     """Read a node's boot record, oldest boot first.
 
-    On a running node, the current boot is included even if it is not recorded yet. The record is
-    optional, so an unreadable one gives no boots and a warning.
+    On a running node, the current boot is included even if it is not recorded yet. If the record
+    is unreadable, the result has a warning and an empty list of boots.
 
     Args:
         host: The node's root directory or snapshot; this machine by default.

@@ -38,9 +38,9 @@ def read_capture_time(host: Host, cgroup_root: str | None = None) -> float | Non
 def encode_capture_time(host: Host) -> bytes:
     """Return the content of a new snapshot's `CAPTURE_TIME` file.
 
-    The content is the time from `read_capture_time`. If that time is unknown and `host` is a
-    directory, the current time is used. If it is unknown and `host` is an archive, the content is
-    empty.
+    The file records when the cgroup counters were read; see `read_capture_time`. If that time is
+    unknown, the result depends on `host`. For a directory, the current time is used. For an
+    archive, the result is empty.
     """
     seconds = read_capture_time(host)
     if seconds is None and not host.is_archive:

@@ -185,7 +185,10 @@ def _read_files(
     location: str,
     unreadable: Callable[[str, HostIOError], None],
 ) -> Mapping[str, str]:
-    """Read a cgroup's files through its directory descriptor, which is faster than by path."""
+    """Read the named files of one cgroup, and return their text, keyed by file name.
+
+    The files are opened relative to `dir_fd`, which is faster than using full paths.
+    """
     contents = {}
     for name in names:
         try:
@@ -260,7 +263,8 @@ def read_cgroups(
     if host.is_rounded:
         raise HostIOError(
             host.root,
-            "talosctl rounds sizes; pass the output of 'grep -r . /sys/fs/cgroup' instead",
+            "talosctl rounds sizes, but exact values are needed; "
+            "pass the output of 'grep -r . /sys/fs/cgroup' instead",
         )
     root = None if root is None else os.fspath(root)
     mount = read_mount(host, root=root)
@@ -297,7 +301,7 @@ def _reject_bare_tree(host: Host) -> None:
     if any(host.exists(name) for name in ("cgroup.controllers", "kubepods.slice", "kubepods")):
         message = "is a cgroup tree, not a node's root"
         if host.is_archive:
-            message += "; unpack it first"
+            message += "; unpack the archive first"
         raise MissingFileError(MissingInput.CGROUP_ROOT, host.root, message)
 
 

@@ -63,7 +63,10 @@ from memqos.memory_manager.validate import require_matching_machine
 from memqos.results import MissingInput, MissingInputError
 
 
-_LOCAL_MACHINE = "the checkpoint is compared with this machine, but may come from a different node"
+_LOCAL_MACHINE = (
+    "the checkpoint is compared with this machine's memory, "
+    "but the file may come from a different node"
+)
 _NO_IOMEM = "the kernel image size is unknown without the node's /proc/iomem"
 #: The input that resolves a warning in `NodeInputs.warnings`.
 WARNING_NEEDS = {
@@ -135,7 +138,9 @@ def read_node_inputs(
     iomem: str | None = None,
     flags: Mapping[str, Any] | None = None,
 ) -> NodeInputs:
-    """Read all validation inputs from a host, or from files that override the host's.
+    """Read the inputs of checkpoint validation from a node.
+
+    A file that is passed as an argument is read instead of the node's corresponding file.
 
     Any file name can be ``-`` for standard input.
 
@@ -342,7 +347,10 @@ def _is_log(data: bytes) -> bool:
 def _check_checkpoint(
     data: bytes | None, path: str, *, is_explicit: bool, missing_ok: bool, is_live: bool
 ) -> tuple[bytes | None, tuple[str, ...]]:
-    """Return the checkpoint and any warnings. Reject a missing or unrelated file."""
+    """Extract the checkpoint from a file's content, and return it with any warnings.
+
+    Raise InputError if the user passed an unrelated file, or if a required file is missing.
+    """
     if data is None:
         # A .old file means that the user followed the advice to reset the checkpoint.
         if is_explicit and not missing_ok and not os.path.lexists(f"{path}.old"):

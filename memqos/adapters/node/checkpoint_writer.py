@@ -62,10 +62,12 @@ def replace_checkpoint(
 ) -> str | None:
     """Replace a checkpoint, unless a running kubelet could overwrite it.
 
-    Preserves the owner, mode, access control list, SELinux context, and the ``user.*`` and
-    ``trusted.*`` attributes. The backup is named after a hash of its content. The checkpoint's
-    directory keeps the newest `MAX_BACKUPS`. Other directories are never pruned, because several
-    nodes may share them.
+    The new file keeps the owner, mode, access control list, SELinux context, and the ``user.*``
+    and ``trusted.*`` attributes of the old file.
+
+    The backup's name includes a hash of its content. In the checkpoint's directory, only the
+    newest `MAX_BACKUPS` backups are kept. Old backups in other directories are never deleted,
+    because several nodes may share those directories.
 
     Args:
         path: The checkpoint.
@@ -80,7 +82,7 @@ def replace_checkpoint(
         The path of the backup.
 
     Raises:
-        KubeletRunningError: kubelet is running, or that cannot be ruled out.
+        KubeletRunningError: kubelet is running, or memqos cannot verify that it is stopped.
         StateFileError: The file is a symbolic link, has changed, or is locked by another run.
         HostIOError: A system call failed. The file is unchanged unless the message says that it
             was replaced.

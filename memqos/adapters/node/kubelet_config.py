@@ -158,9 +158,12 @@ def find_node_config(host: Host) -> tuple[str, ConfigFragment] | None:
 
 
 def apply_node_flags(config: KubeletConfig, host: Host, names: Iterable[str]) -> KubeletConfig:
-    """Override the named fields of a user's configuration file with the node's kubelet flags.
+    """Apply the node's kubelet flags to a configuration that the user supplied.
 
-    A configuration that has flags of its own is returned unchanged.
+    The flags override the fields in `names`. They also override the CPU reservations and the
+    Topology Manager feature gates.
+
+    If `config` already includes kubelet flags, it is returned unchanged.
     """
     if config.flag_fields:
         return config
@@ -177,15 +180,18 @@ def apply_node_flags(config: KubeletConfig, host: Host, names: Iterable[str]) ->
         return config
     if merged == config:  # flag_fields is not compared
         return merged
-    note = f"using {', '.join(fields)} from the node's kubelet flags, which override the file"
+    note = (
+        f"using {', '.join(fields)} from the node's kubelet flags, "
+        "which override the configuration file"
+    )
     return evolve(merged, notes=(*merged.notes, note))
 
 
 def _supporting_fields(config: KubeletConfig, flags: Mapping[str, Any]) -> dict[str, object]:
-    """Return the configuration fields that the policies in `flags` may depend on.
+    """Return the CPU reservations and Topology Manager feature gates that `flags` sets.
 
-    These are the CPU reservations and Topology Manager feature gates that `flags` sets, merged
-    with the existing entries in `config`.
+    The CPU Manager and Topology Manager policies can depend on these settings. The result is keyed
+    by configuration field. Each field also keeps its other entries from `config`.
     """
     fields: dict[str, object] = {}
     for name, current, prefix in (
@@ -215,7 +221,8 @@ def _read_known_paths(host: Host) -> tuple[str, ConfigFragment] | None:
             source = host.display(file)
             if file != KUBELET_CONFIGS[0][0]:
                 config = evolve(
-                    config, notes=(f"kubelet's configuration is {source}", *config.notes)
+                    config,
+                    notes=(f"kubelet's configuration was read from {source}", *config.notes),
                 )
             return source, evolve(config, is_partial=False)  # the node has no other source
     return None
@@ -368,7 +375,9 @@ def find_edit_target(names: Sequence[str]) -> tuple[str, ConfigFragment]:
 
 
 def locate_setting(keys: Iterable[str], names: Sequence[str], host: Host) -> str | None:
-    """Return the ``file:line`` of the first of `keys` that the configuration sets.
+    """Return the ``file:line`` of a setting in kubelet's configuration.
+
+    The `keys` are tried in order, and the first key that is set is used.
 
     Args:
         keys: KubeletConfiguration fields or feature gates, most relevant first.
@@ -395,7 +404,7 @@ def locate_setting(keys: Iterable[str], names: Sequence[str], host: Host) -> str
 
 
 def _read_texts(names: Sequence[str], host: Host) -> tuple[dict[str, str], Mapping[str, Any]]:
-    """Return the text of each configuration file, and the fields that a node's flags override."""
+    """Return the text of each configuration file, and the fields set by kubelet's flags."""
     if names:
         return read_config_texts(names), {}
     source, config = find_node_config(host) or ("", ConfigFragment())
@@ -406,7 +415,9 @@ def _read_texts(names: Sequence[str], host: Host) -> tuple[dict[str, str], Mappi
 
 
 def find_last_flag(field: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
-    """Return the file and line that last set the kubelet flag equivalent to `field`.
+    """Find the kubelet flag that corresponds to the configuration field `field`.
+
+    Return the file and line of the flag's last occurrence, or None if the flag is not found.
 
     `texts` holds the text of each file, keyed by file name.
     """
@@ -418,7 +429,10 @@ def find_last_flag(field: str, texts: Mapping[str, str]) -> tuple[str, int] | No
 
 
 def find_last_key(key: str, texts: Mapping[str, str]) -> tuple[str, int] | None:
-    """Return the last file and line that set a field, given the text of each file."""
+    """Return the file and line where `key` is last set, or None if it is never set.
+
+    `texts` holds the text of each configuration file, keyed by file name.
+    """
     return _find_last(rf"""\b{re.escape(key)}["']?[:= ]""", texts)
 
 

@@ -202,7 +202,7 @@ def read_recorded_root_dir(host: Host) -> str | None:
 
 
 def _read_start_flags(host: Host) -> Flags:
-    """Return the flags that kubelet is started with, according to units and known files."""
+    """Read kubelet's flags from systemd units or from the distribution's configuration files."""
     _, arguments = read_rancher_unit_arguments(host)
     if arguments:
         return list_flags(arguments)
@@ -228,7 +228,8 @@ def _resolve_root_dir(host: Host, process_flags: Flags) -> str:
     directory = directory.replace("${SNAP_COMMON}", "/var/snap/microk8s/common")
     if not directory.startswith("/") or "$" in directory:
         raise InputError(
-            "kubelet's --root-dir is not a literal absolute path; pass the checkpoint's path"
+            "kubelet's --root-dir is a relative path or contains a variable; "
+            "pass the checkpoint's path"
         )
     return posixpath.normpath(directory)
 

@@ -72,7 +72,7 @@ def read_checkpoint(
         return read_file(path, limit=limit)
     except HostIOError as error:
         if path is None and error.errno == errno.EISDIR and host.exists(_NOT_COLLECTED):
-            message = "was not collected; run collect.sh as root, with kubelet's --root-dir"
+            message = "was not collected; run collect.sh as root, and pass it kubelet's --root-dir"
             raise HostIOError(error.path, message) from None
         if error.errno != errno.ENOENT or path == "":
             raise
@@ -80,7 +80,8 @@ def read_checkpoint(
         has_directory = host.exists(directory) if path is None else os.path.isdir(directory or ".")
         if location != CHECKPOINT and not has_directory:
             message = (
-                "kubelet's --root-dir does not exist; mount it, or pass the checkpoint's path"
+                "kubelet's --root-dir does not exist; mount that directory, "
+                "or pass the checkpoint's path"
             )
             raise HostIOError(host.display(directory), message) from None
         if directory_required and not has_directory:
@@ -95,7 +96,7 @@ def _suggest_location(host: Host) -> str:
     """Suggest where to find the checkpoint if the default directory does not exist."""
     directory, name = os.path.split(CHECKPOINT)
     if other := next(filter(host.exists, _OTHER_ROOT_DIRS), None):
-        return f"the checkpoint here is {host.display(f'{other}/{name}')}; pass that file"
+        return f"this node's checkpoint is at {host.display(f'{other}/{name}')}; pass that file"
     with suppress(HostIOError):  # the root may be one level too high
         for inner in host.list(""):
             if host.exists(f"{inner}/{directory}"):
@@ -134,7 +135,8 @@ def read_image_file(name: str) -> KernelImage:
 def read_machine(host: Host) -> tuple[Machine, tuple[str, ...]]:
     """Read the NUMA nodes as cAdvisor does; return the machine and any warnings.
 
-    A node that disappears is omitted. A node with an unreadable meminfo has 0 bytes.
+    A NUMA node that disappears during the read is omitted. If a NUMA node's meminfo file is
+    unreadable, its memory is counted as 0 bytes.
 
     Raises:
         HostIOError: There are no NUMA nodes, or permission is denied.

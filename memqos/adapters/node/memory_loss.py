@@ -1,4 +1,4 @@
-"""Compare a node's memory with its boot record and its checkpoint backups."""
+"""Detect gradual memory loss by comparing a node's memory size with earlier boots."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Save the files that memqos reads from a node, so that commands can run elsewhere.
 
 A snapshot contains the files that the other commands would read on the node. To keep secrets out,
-it omits unused kubelet configuration fields, mounts other than cgroup mounts, and the contents of
-pod logs.
+it includes only the kubelet configuration fields that memqos uses. Its mount table lists only
+cgroup mounts. The contents of pod logs are never saved.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ class Snapshot:
 
 
 class _Recorder(Host):
-    """A `Host` wrapper that saves every file that is read to a snapshot."""
+    """A `Host` wrapper that copies each file into a snapshot as the file is read."""
 
     def __init__(self, host: Host, snapshot: Snapshot) -> None:
         super().__init__(host.root)
@@ -123,7 +123,7 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
     Args:
         host: The node.
         cgroups: Whether to include the cgroup tree, its mounts and the pod names.
-        iomem: The content of ``/proc/iomem``, if the host hides it.
+        iomem: Content to save instead of the node's own ``/proc/iomem``.
     """
     snapshot = Snapshot()
     recorder = _Recorder(host, snapshot)
@@ -134,7 +134,7 @@ def take_snapshot(host: Host, *, cgroups: bool = True, iomem: bytes | None = Non
         # A partial topology would look like a different machine.
         snapshot.files, snapshot.directories = {}, set()
     except InputError as error:
-        snapshot.missing.append(f"{error}; the file is saved unchanged")
+        snapshot.missing.append(f"{error}; the snapshot includes the malformed file anyway")
     _add_iomem(recorder, snapshot, iomem)
     _add_checkpoint(host, snapshot)
     _add_kubelet(host, snapshot)
@@ -171,7 +171,10 @@ def _add_iomem(recorder: _Recorder, snapshot: Snapshot, iomem: bytes | None) -> 
 
 
 def _add_checkpoint(host: Host, snapshot: Snapshot) -> None:
-    """Add the checkpoint at the default path, and record the node's ``--root-dir``."""
+    """Add the node's checkpoint to the snapshot, always under /var/lib/kubelet.
+
+    If kubelet uses a different ``--root-dir``, record that path in the snapshot too.
+    """
     root_dir = None
     try:
         root_dir = find_root_dir(host)

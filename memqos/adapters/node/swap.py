@@ -13,9 +13,9 @@ SWAPS = "proc/swaps"
 def has_swap(host: Host) -> bool | None:
     """Return whether the node has active swap, based on ``/proc/swaps`` as in kubelet.
 
-    If that file is missing, return False if ``/proc/meminfo`` shows no swap, and None otherwise. A
-    snapshot without ``/proc/swaps`` also lacks kubelet's flags, so memqos could not tell whether
-    kubelet allows swap.
+    If that file is missing, fall back to ``/proc/meminfo``. Return False if SwapTotal is 0.
+    Otherwise, return None for unknown. The fallback never returns True, because a snapshot without
+    ``/proc/swaps`` also lacks the kubelet flags that could allow swap.
     """
     if host.exists(SWAPS):
         return len(host.find_text(SWAPS).strip().splitlines()) > 1

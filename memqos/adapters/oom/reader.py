@@ -64,7 +64,7 @@ def read_preferences(name: str | None) -> dict[str, Preference]:
 
 
 def read_attributes(mount: str, path: str) -> tuple[str, ...]:
-    """Return the names of the OOM preference attributes that are set to "1" on a cgroup.
+    """Return the names of a cgroup's OOM preference xattrs whose value is "1".
 
     As in systemd-oomd, ``user.*`` attributes are ignored unless root owns the directory. Without
     this rule, a delegated cgroup could exempt itself from kills. ``user.*`` attributes need Linux
@@ -125,7 +125,8 @@ def read_layout(
         mount: The cgroup2 mount point.
         selectors: The cgroups to read.
         names: The files to read in each cgroup.
-        inodes: If provided, receives each cgroup's inode before its files are read.
+        inodes: An optional dictionary to fill with each cgroup's inode number, keyed by path.
+            The inode is recorded before the cgroup's files are read.
         root: Whether to include the root cgroup.
     """
     parents = {selector.path for selector in selectors if selector.select_children}
@@ -207,7 +208,7 @@ class RecordingLimits:
     """Size limits that protect against decompression bombs.
 
     Attributes:
-        size: The maximum uncompressed size, in bytes. One line may use 1/64 of it.
+        size: The maximum uncompressed size, in bytes. A line is limited to 1/64 of this size.
         samples: The maximum number of samples.
     """
 

@@ -24,11 +24,10 @@ _CHUNK_BYTES = 64 * 1024
 class Recorder:
     """A writer that appends samples to a JSON Lines file.
 
-    If the file exists, an incomplete last line is removed and new samples are appended. The file
-    is rotated to ``FILE.1`` when it reaches `limit` bytes.
+    If the file exists, an incomplete last line is removed and new samples are appended.
 
-    The first sample in each file includes the time when the trigger last fired. So does the first
-    sample after a gap in the recording. A replay has no other way to know that time.
+    A replay needs to know when the OOM trigger last fired. That time is saved in the first sample
+    of each file, and in the first sample after any gap in the recording.
 
     The file is rotated to ``FILE.1`` when it reaches `limit` bytes.
 

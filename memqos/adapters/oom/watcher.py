@@ -58,7 +58,7 @@ class Observation(NamedTuple):
         cycle: The policy's decision.
         action: The action taken, or None if the trigger did not fire.
         acted_ns: When the action finished and the cooldown began, or None.
-        restarts: Whether there was no previous sample, so that all rates are 0.
+        restarts: True if there is no previous sample. All rates of change are then 0.
         last_trigger_ns: When the trigger previously fired, or None.
     """
 
@@ -90,7 +90,7 @@ class Watcher:
         guards: Rules that exempt cgroups or inhibit kills. They may be replaced between cycles.
         xattrs: Whether to read kill preferences from extended attributes.
         kill: Whether to kill victims. False is a dry run.
-        record: Whether to read everything that a replay needs, or only the trigger's inputs.
+        record: If true, read all that a replay needs. If false, read only the trigger's inputs.
         paths: The local path of each file in `PATHS`.
         clock: Returns the monotonic time, in nanoseconds.
         wall_clock: Returns the time in seconds since the epoch.
@@ -121,7 +121,7 @@ class Watcher:
         self.layout = self.detect(list_layout_cgroups(self.mount))
 
     def startup_warnings(self) -> Iterator[str]:
-        """Yield a warning for each condition that makes a setting ineffective.
+        """Yield warnings about OOM handler settings that will not work on this node.
 
         This covers the trigger expression and the rules in `guards`.
         """
@@ -142,7 +142,8 @@ class Watcher:
     def replace_config(self, config: OOMConfig) -> None:
         """Apply a new policy from the next cycle on.
 
-        Rates restart at 0, because the new trigger may use metrics that have no previous sample.
+        All rates of change are 0 in the next cycle, because the new trigger expression may use
+        metrics that have no previous sample.
         """
         self.config = config
         self._last = initial_cycle(self._last.state.last_trigger_ns)
@@ -182,7 +183,10 @@ class Watcher:
         )
 
     def act(self, observation: Observation) -> Observation:
-        """Kill the victim, unless this is a dry run; return the observation with its action."""
+        """Kill the selected victim, unless this is a dry run.
+
+        Return `observation`, updated with a record of the action that was taken.
+        """
         if observation.cycle.selection is None:
             return observation
         action = self._act(observation.cycle, observation.cycle.selection)

@@ -60,7 +60,9 @@ def manager_errors(
     hugepages: Mapping[str, int] | None = None,
     kep_6232: bool = False,
 ) -> Iterator[ConfigError]:
-    """Yield the errors of kubelet's resource managers that do not depend on the NUMA topology.
+    """Yield the startup errors of kubelet's resource managers.
+
+    Checks that need the node's NUMA topology are skipped.
 
     Args:
         config: A configuration that `validate_config` accepts.

@@ -58,7 +58,7 @@ def reject(code: str, message: str, **fields: object) -> ConfigError:
 
 
 def describe_changes(fields: Mapping[str, object]) -> tuple[str, ...]:
-    """Describe how setting KubeletConfiguration `fields` affects pods, one sentence each."""
+    """Return one sentence for each side effect of setting these KubeletConfiguration fields."""
     effects = [_EFFECT_OF_FIELD[name] for name in fields if name in _EFFECT_OF_FIELD]
     for name, effect in _EFFECT_OF_NO_POLICY.items():
         if fields.get(name) in ("None", "none"):

@@ -25,7 +25,11 @@ _DISABLED = ("0%", "100%")
 
 
 def eviction_errors(config: KubeletConfig) -> Iterator[ConfigError]:
-    """Yield at most one error per eviction field, and one for missing grace periods."""
+    """Yield the errors in the eviction settings.
+
+    Each field produces at most one error. One more error is yielded if any soft eviction threshold
+    has no grace period.
+    """
     periods = config.eviction_soft_grace_period
     errors = [
         *_field_errors(
@@ -54,7 +58,10 @@ def eviction_errors(config: KubeletConfig) -> Iterator[ConfigError]:
 def _field_errors(
     field: str, values: Mapping[str, str], check: Callable[[str], None], fallback: str
 ) -> Iterator[ConfigError]:
-    """Validate one eviction field. The fix uses `fallback` for an invalid memory value."""
+    """Validate one eviction field, such as ``evictionHard``.
+
+    If an invalid memory value cannot be corrected, the suggested fix uses `fallback` instead.
+    """
     problems = []
     repaired = {}
     for name, text in values.items():

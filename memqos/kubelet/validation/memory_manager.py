@@ -18,8 +18,8 @@ from memqos.quantity import Quantity, bytes_quantity, is_hugepages, parse_quanti
 
 _MEMORY = "memory"
 _INVALIDATES_CHECKPOINT = (
-    "If a node's Memory Manager checkpoint has different settings, "
-    "drain the node and reset the checkpoint."
+    "If a node's Memory Manager checkpoint was written with different settings, drain the "
+    "node and reset the checkpoint."
 )
 
 
@@ -35,7 +35,7 @@ def static_policy_error(
     reservation: Mapping[str, Quantity] | None,
     numa_nodes: Collection[int] | None = None,
 ) -> ManagerError | None:
-    """Return the Static policy's first error in ``reservedMemory``, or None.
+    """Validate ``reservedMemory`` as the Static policy does. Return the first error, or None.
 
     Args:
         reserved_memory: The configured entries.
@@ -135,14 +135,17 @@ def memory_manager_errors(
         "reserved-memory-invalid",
         f"reservedMemory: {error.message}",
         {**fields, "reservedMemory": _matching_entries(config.reserved_memory, reservation)},
-        "Reserve whole numbers that add up to the sum of systemReserved, kubeReserved and "
-        "evictionHard.",
+        "Use whole numbers in reservedMemory. Their total must equal the sum of "
+        "systemReserved, kubeReserved and evictionHard.",
         (_INVALIDATES_CHECKPOINT,),
     )
 
 
 def reserved_memory_errors(config: KubeletConfig) -> Iterator[ConfigError]:
-    """Validate the entries of ``reservedMemory``, which kubelet does under every policy."""
+    """Validate each entry of ``reservedMemory``.
+
+    kubelet runs these checks regardless of the Memory Manager policy.
+    """
     problems = []
     valid: dict[int, dict[str, str]] = {}
     for item in config.reserved_memory:

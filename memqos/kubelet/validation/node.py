@@ -54,9 +54,10 @@ def capacity_errors(
 
 
 def active_swap_error(config: KubeletConfig) -> ConfigError | None:
-    """Return why kubelet does not start on a node with swap, or None.
+    """Return the error that stops kubelet from starting on a node with swap, or None.
 
-    A partial configuration is never rejected, because its unknown part may set ``failSwapOn``.
+    Return None if only part of the configuration is known, because ``failSwapOn`` may be set
+    elsewhere.
     """
     if not config.fail_swap_on or config.is_partial:
         return None
@@ -87,7 +88,11 @@ def cgroup_v1_errors(config: KubeletConfig) -> Iterator[ConfigError]:
 
 
 def systemd_driver_errors(config: KubeletConfig) -> Iterator[ConfigError]:
-    """Check that each enforced reservation names a cgroup that the systemd driver can find."""
+    """Check that the systemd cgroup driver can find the cgroups for reserved resources.
+
+    ``systemReservedCgroup`` and ``kubeReservedCgroup`` are checked only if their reservation is
+    enforced.
+    """
     units = {
         "system-reserved": config.system_reserved_cgroup.rstrip("/").rpartition("/")[2],
         "kube-reserved": config.kube_reserved_cgroup.rstrip("/").rpartition("/")[2],

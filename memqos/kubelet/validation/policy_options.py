@@ -52,7 +52,7 @@ def policy_option_errors(config: KubeletConfig, *, gate: bool) -> Iterator[Confi
 
 
 def repair_options(config: KubeletConfig) -> dict[str, str]:
-    """Return the valid options that are closest to the configured ones."""
+    """Return a valid ``memoryManagerPolicyOptions`` that stays close to the configured value."""
     options = config.memory_manager_policy_options
     name = nearest(DRIFT_TOLERANCE, options)  # the name may be misspelled
     # Never enable the gate: it would stop every released kubelet.

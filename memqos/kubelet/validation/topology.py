@@ -33,7 +33,10 @@ _WEIGHT = r"\+?0*([0-9]{1,2}|100)|-0+"
 def topology_errors(
     config: KubeletConfig, gates: Collection[str], minor_version: int
 ) -> Iterator[ConfigError]:
-    """Validate the policy, the scope and all policy options except the NUMA node limit."""
+    """Validate the Topology Manager's policy, scope and policy options.
+
+    The option ``max-allowable-numa-nodes`` is validated separately.
+    """
     for field, value, choices in (
         ("topologyManagerPolicy", config.topology_manager_policy, _POLICIES),
         ("topologyManagerScope", config.topology_manager_scope, _SCOPES),

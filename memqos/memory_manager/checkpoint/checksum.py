@@ -29,7 +29,7 @@ def fnv1a_32(data: bytes, value: int = 2166136261) -> int:
 
 
 class Checksums(NamedTuple):
-    """The checksum without pod entries (v1) and with them (v2)."""
+    """A checkpoint's checksums in formats v1 and v2. Only v2 covers ``podEntries``."""
 
     v1: int
     v2: int
@@ -50,7 +50,10 @@ def data_checksum(data: str) -> int:
 
 
 class Dump(NamedTuple):
-    """The text that kubelet hashes, split into a common prefix and the v1 and v2 endings."""
+    """The text that kubelet hashes to calculate a checkpoint's checksum.
+
+    Formats v1 and v2 share the start of the text, but each has its own ending.
+    """
 
     common: str
     v1_end: str

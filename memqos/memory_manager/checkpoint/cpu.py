@@ -62,7 +62,10 @@ def parse_cpu_state(checkpoint: bytes, minor_version: int) -> CPUState:
 
 
 def legacy_checksum(document: Mapping[str, object], *, has_pods: bool, suffix: str = "") -> int:
-    """Calculate the checksum of a v2 file, or of a v3 file if `has_pods` is set."""
+    """Calculate the checksum of a CPU Manager checkpoint.
+
+    Use format v3 if `has_pods` is true. Otherwise, use format v2.
+    """
     entries = {pod: _dump_map(cpus) for pod, cpus in _entries(document, "entries").items()}
     dump = (
         f"(*state.{_STRUCT_NAME}{suffix}){{PolicyName:(string){_string(document, 'policyName')} "

@@ -205,9 +205,10 @@ T = TypeVar("T")
 def _elements(
     errors: TypeErrors, value: Value, current: tuple[T, ...] | None, empty: T, path: str
 ) -> Iterable[tuple[Value, T]] | None:
-    """Pair each array item with the existing element that it overwrites.
+    """Pair each item of a JSON array with the value already decoded at the same index.
 
-    Go decodes a repeated array field on top of the earlier elements.
+    If a JSON object has the same array field twice, Go decodes the second array into the elements
+    of the first.
     """
     if value is None:
         return None

@@ -147,4 +147,4 @@ def describe_other_file(data: bytes) -> str | None:
     names = [name for name, _ in document] if isinstance(document, Object) else []
     if known.intersection(map(fold, names)):
         return None
-    return f"file contains a JSON object with {', '.join(names[:4]) or 'no fields'}"
+    return f"file contains an unrelated JSON object with {', '.join(names[:4]) or 'no fields'}"

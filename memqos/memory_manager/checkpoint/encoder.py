@@ -37,7 +37,11 @@ def encode_v2(content: CheckpointContent) -> str:
 
 
 def encode_v3(content: CheckpointContent) -> str:
-    """Write format v3: the v1 compatibility copy, then ``data`` and ``dataChecksum``."""
+    """Encode a checkpoint in format v3.
+
+    The v1 fields come first, so that older kubelets can read the file. The ``data`` and
+    ``dataChecksum`` fields follow.
+    """
     fields = _v1_fields(content)
     data = f"{{{fields}{_pod_entries(content.pod_entries)}}}"
     return (

@@ -32,7 +32,10 @@ class Format(StrEnum):
 
 
 class ChecksumStatus(StrEnum):
-    """The result of checksum verification. Since 1.36, kubelet accepts `ZERO` and `ABSENT`."""
+    """The result of verifying a checkpoint's checksum.
+
+    kubelet 1.36 and later also accept a checksum that is zero or missing.
+    """
 
     VALID = "valid"
     INVALID = "invalid"
@@ -200,7 +203,7 @@ def _load_v1(
             checksum_status=ChecksumStatus.INVALID,
             policy_name=content.policy_name,
             hint=(
-                "a 1.36 kubelet wrote this checksum with an incompatible type name, "
+                "a 1.36 kubelet calculated this checksum from a different Go type name, "
                 "so other versions reject it"
             )
             if has_v1_name()

@@ -35,14 +35,16 @@ class DriftReport:
         refused: The number of nodes on which kubelet refuses to start.
         failures: The number of unreadable inputs.
         first_failures: The first 20 unreadable inputs, sorted by name.
-        order_dependent: The number of nodes whose verdict depends on the pod order.
+        order_dependent: The number of nodes whose verdict depends on the order in which kubelet
+            processes pods.
         assumed: The number of nodes with an assumed configuration.
         skipped: The number of nodes on which each check was skipped.
         drift_assumptions: The number of verdicts that assume KEP-6232, by reason.
         newest_kubelet: The highest kubelet minor version, or 0.
         histogram: The number of drifted NUMA nodes by bucket. Bucket n starts at an absolute drift
             of n times `BUCKET_BYTES`. The last bucket starts at `OVERFLOW_BYTES`.
-        histogram_over_tolerance: The same, for NUMA nodes that exceed their automatic tolerance.
+        histogram_over_tolerance: Like `histogram`, but only for NUMA nodes whose drift exceeds the
+            automatic tolerance.
         unchanged: The number of NUMA nodes without drift.
         grace_used_bytes: The largest amount by which a NUMA node's memory change exceeded the
             kernel image size, or None without data. Only changes within the automatic tolerance
@@ -236,9 +238,9 @@ class _Smallest(Generic[Item]):
 def _attention_key(result: NodeResult) -> tuple[int, Fraction, str, str]:
     """Return the sort key that lists the most urgent nodes first.
 
-    The order is failing, unknown, order-dependent, and then all others. Within each group, the
-    node with the highest ratio of drift to automatic tolerance comes first. An unknown tolerance
-    counts as 64Mi.
+    Failing nodes come first, followed by nodes without a verdict. Next are nodes whose verdict
+    depends on the order of their pods, and then all others. Within each group, the node with the
+    highest ratio of drift to automatic tolerance comes first. An unknown tolerance counts as 64Mi.
     """
     tolerance_used = Fraction(
         result.worst_bytes, result.auto_tolerance_bytes or KernelImage.GRACE_BYTES

@@ -48,18 +48,18 @@ class NodeResult:
         drifts: The drift of each NUMA node.
         tolerance_bytes: The effective tolerance, if known.
         auto_tolerance_bytes: The automatic tolerance, if known.
-        order_dependent: Whether a different pod order changes the verdict.
+        order_dependent: Whether the verdict depends on the order in which kubelet processes pods.
         assumed: Whether the kubelet configuration was assumed.
         failed_checks: The failed checks outside the Memory Manager. Metrics do not name them.
-        skipped: The checks that lacked an input.
-        drift_assumption: Why the verdict follows KEP-6232, if it does.
+        skipped: The checks that were skipped because an input was missing.
+        drift_assumption: Why kubelet is assumed to have the drift tolerance of KEP-6232, or None.
         kubelet_version: The minor version, such as 37 for 1.37, if known.
         kernel_release: The output of ``uname -r``, if known.
         reboots: The number of recorded reboots.
         largest_move_bytes: The largest change in a NUMA node's memory across one recorded reboot,
             if any.
-        boot_ids: The boot IDs that identify the node, oldest first. A snapshot without a boot
-            history uses its name. Empty for documents and metrics.
+        boot_ids: The boot IDs that identify the node, oldest first. If a snapshot has no boot
+            history, this holds the snapshot's name instead. Empty for documents and metrics.
     """
 
     name: str
@@ -209,7 +209,7 @@ def node_result(
 def what_if(
     inputs: ValidationInput, *, kernel_release: str | None = None, boots: Sequence[Boot] = ()
 ) -> Mapping[str, NodeResult]:
-    """Run `node_result` with the tolerances ``configured``, ``off`` and ``auto``.
+    """Validate a node once for each drift tolerance: ``configured``, ``off`` and ``auto``.
 
     Args:
         inputs: The node to validate.
@@ -238,12 +238,13 @@ def what_if(
 def select_latest(last_boots: Mapping[int, str], earlier_boots: Iterable[str]) -> set[int]:
     """Select the latest snapshot of each node.
 
-    A snapshot is outdated if another one shows that its node has rebooted since. Of several
-    snapshots from the same boot, the last one is selected.
+    Each snapshot holds its node's boot history, which ends with the boot in which it was taken. A
+    snapshot is outdated if that boot appears as an earlier boot in another snapshot's history. If
+    several snapshots come from the same boot, the last one in the input is selected.
 
     Args:
         last_boots: The last boot ID of each snapshot, by its position in the input.
-        earlier_boots: The other boot IDs of all snapshots.
+        earlier_boots: The boot IDs from all the histories, except the last ID of each history.
 
     Returns:
         The positions of the snapshots to keep.
@@ -344,11 +345,13 @@ def _skipped_check(fields: Mapping[str, object]) -> SkippedCheck:
 def _minor_version(version: object) -> int | None:
     """Parse ``1.37`` into 37.
 
-    Return None if `version` is None, as it can be in a result that comes from a kubelet log.
+    Return None if `version` is None. A result that comes from a kubelet log can lack a version.
     """
     match = re.fullmatch(r"1\.(\d{1,3})", str(version))
     if version is not None and match is None:
-        raise InputError(f"{version!r} is not 1.NN", path="$.kubeletVersion")
+        raise InputError(
+            f"{version!r} is not a kubelet minor version such as 1.37", path="$.kubeletVersion"
+        )
     return parse_int(match[1]) if match else None
 
 
@@ -392,7 +395,7 @@ class NodeQuery:
     drift_tolerance: str | None = None
 
     def expressions(self) -> Mapping[str, str]:
-        """Return the PromQL expressions to evaluate, by name."""
+        """Return the PromQL expressions to evaluate, keyed by a short name."""
         selector = f"{{{self.matchers}}}"
         by = f"({', '.join(self.node_labels)})"
         option = self.drift_tolerance or "configured"
@@ -417,7 +420,7 @@ class NodeQuery:
         }
 
     def name(self, labels: Mapping[str, str]) -> str:
-        """Return the node name for a series' labels."""
+        """Build a node name by joining the values of the `node_labels` with slashes."""
         return "/".join(labels.get(label, "") for label in self.node_labels)
 
 
@@ -442,7 +445,8 @@ def parse_metrics(
             )
         elif not metrics["decision"]:
             yield _failure(
-                name, "has no memqos_checkpoint_decision metric; upgrade memqos on the node"
+                name,
+                "the node has no memqos_checkpoint_decision metric; upgrade memqos on the node",
             )
         elif len(metrics["decision"]) > 1:
             yield _failure(
@@ -455,7 +459,7 @@ def parse_metrics(
                 yield _result(query.drift_tolerance, name, metrics)
             except (KeyError, OverflowError, ValueError) as error:
                 yield _failure(
-                    name, f"its metrics are from a different version of memqos: {error}"
+                    name, f"the node's metrics are from a different version of memqos: {error}"
                 )
 
 

@@ -48,7 +48,8 @@ _SKIPPED_FORECAST = SkippedCheck("reboot-forecast", MissingInput.NUMA_TOPOLOGY)
 class RebootOutcome(StrEnum):
     """Whether kubelet starts after a reboot, ordered from best to worst.
 
-    `UNCERTAIN` means that the outcome depends on small variations that cannot be predicted.
+    `UNCERTAIN` means that the outcome depends on small variations in memory size that cannot be
+    predicted.
     """
 
     STARTS = "starts"
@@ -100,8 +101,9 @@ def _forecast_placement(
 ) -> Placement:
     """Forecast a boot that loads the kernel on `numa_node`.
 
-    The exact memory sizes are unpredictable, so the checkpoint is validated for several: the
-    lowest, middle and highest sizes, and those closest to the checkpoint.
+    Each NUMA node's memory can be predicted only as a range. The checkpoint is validated at the
+    bottom, middle and top of these ranges. It is also validated at the sizes within the ranges
+    that are closest to the sizes it records.
     """
     recorded = memory_totals(inputs.stored_state)
     middle = {node.numa_node: (node.lowest_bytes + node.highest_bytes) // 2 for node in memory}
@@ -201,8 +203,8 @@ def _fix_threshold(inputs: ValidationInput, config: KubeletConfig) -> Remedy:
     """Recommend replacing a percentage eviction threshold with an absolute one."""
     text = (
         f"evictionHard memory.available of {config.memory_available} changes with MemTotal"
-        " at each boot, but reservedMemory must match it exactly; use an absolute "
-        "threshold"
+        " at each boot. The reservedMemory total must include the exact amount of this "
+        "threshold, so use an absolute threshold"
     )
     return Remedy(action=Action.CONFIGURE, explanation=text, fields=repair_config(inputs))
 
@@ -227,8 +229,8 @@ def _advise(
     if unsatisfiable:
         text = (
             "too little memory is left for pinned pods. Drain the node before the reboot,"
-            " or reduce their requests; memqos reserve-memory shows the capacity of each "
-            "NUMA node"
+            " or reduce the pods' requests. Run memqos reserve-memory to see the capacity of "
+            "each NUMA node"
         )
         return Remedy(action=Action.RESET, explanation=text, type=AdviceType.WORKAROUND)
     return advise(inputs, decision)
@@ -238,10 +240,10 @@ class ImageSource(StrEnum):
     """How the kernel's memory footprint was estimated.
 
     Attributes:
-        MEASURED: An earlier boot that loaded the same kernel on a different NUMA node.
-        IOMEM: The address ranges in ``/proc/iomem``.
-        SPECIFIED: The size of a new kernel. At least 75% of it is assumed to stay in memory;
-            measured kernels kept 79% to 85%.
+        MEASURED: By comparison with a boot that loaded the same kernel on a different NUMA node.
+        IOMEM: From the address ranges in ``/proc/iomem``.
+        SPECIFIED: From the image size that the caller gave for a new kernel. At least 75% of the
+            image is assumed to stay in memory; measured kernels kept 79% to 85%.
     """
 
     MEASURED = "measured"
@@ -271,7 +273,8 @@ class Forecast:
     """The predicted effect of the next reboot on kubelet startup.
 
     Attributes:
-        outcome: The worst outcome of any placement.
+        outcome: The worst outcome among the `placements`, or the current outcome if there are
+            none.
         decision: The validation result without a reboot.
         image_node: The NUMA node that holds the kernel now. None if it is unknown or irrelevant,
             or if the kernel spans several nodes.
@@ -449,8 +452,9 @@ def forecast_reboot(
 def forecasts_pass(forecasts: Iterable[Forecast | None]) -> bool | None:
     """Return whether the forecast of every node passes.
 
-    True does not prove that a reboot is safe. A configuration-only forecast also passes, although
-    its reboot check was skipped. Use `Forecast.is_config_only` to detect that case.
+    True does not prove that a reboot is safe. If a node's NUMA topology is unknown, only its
+    configuration is checked, and its forecast can still pass. Use `Forecast.is_config_only` to
+    detect that case.
 
     Args:
         forecasts: The forecast for each node, or None for a node that could not be read.
@@ -472,7 +476,7 @@ def forecasts_pass(forecasts: Iterable[Forecast | None]) -> bool | None:
 
 
 def _is_decided(inputs: ValidationInput, current: ValidationResult) -> bool:
-    """Return whether the outcome is known without simulating the kernel's placements."""
+    """Return whether the outcome is known without simulating the kernel on each NUMA node."""
     if current.excess or current.other_failures or current.expected is None:
         return True
     if current.starts or (inputs.kernel_image and inputs.kernel_image.size_bytes):
@@ -485,7 +489,8 @@ def measure_image(boots: Sequence[Boot]) -> Span | None:
     """Measure the current kernel's memory footprint from the boot history.
 
     Returns:
-        None unless an earlier boot loaded the same kernel on a different NUMA node.
+        The footprint, or None if it cannot be measured. Measuring it requires an earlier boot that
+        loaded the same kernel on a different NUMA node.
     """
     if not boots:
         return None
@@ -609,7 +614,7 @@ def prepare_reboot(
 
 
 def _without_redundancy(remedies: Sequence[Remedy]) -> Iterator[Remedy]:
-    """Remove re-baseline steps that another remedy already includes."""
+    """Drop one-time re-baselines if another remedy resets the Memory Manager checkpoint."""
     resets = any(item.action is Action.RESET and item.state_file is None for item in remedies)
     for remedy in remedies:
         if remedy.action is not Action.REBASELINE or remedy.at_every_boot:

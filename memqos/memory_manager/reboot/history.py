@@ -35,7 +35,7 @@ class Boot:
         boot_id: The contents of ``/proc/sys/kernel/random/boot_id``.
         booted: The boot time in Unix seconds, if known.
         kernel: The output of ``uname -r``.
-        image_bytes: The span of the kernel image, if known.
+        image_bytes: The size of the kernel image, including gaps between segments, if known.
         image_parts_bytes: The sum of the image's segments, if known.
         image_node: The kernel's NUMA node. None if it is unknown or the kernel spans several.
         image_moves: False if the kernel was booted with ``nokaslr``.
@@ -93,8 +93,8 @@ def encode_boots(boots: Iterable[Boot]) -> str:
 def add_boot(boots: Iterable[Boot], boot: Boot) -> tuple[Boot, ...]:
     """Append a boot, replacing any entry with the same ID, and keep the last `MAX_BOOTS`.
 
-    Kernel image fields that `boot` lacks are copied from the replaced entry, because a later run
-    may have fewer privileges.
+    If `boot` lacks a kernel image field, the value from the replaced entry is kept. This prevents
+    an unprivileged run of memqos from erasing values that an earlier run read as root.
     """
     others = []
     for other in boots:
@@ -172,11 +172,12 @@ def _boot(document: object) -> Boot:
     memory = fields.mapping(document.get("memoryBytes"), "$.memoryBytes")
     if not memory:
         raise InputError(
-            "no NUMA nodes; expected the memory of each in bytes", path="$.memoryBytes"
+            "no NUMA nodes are listed; expected a map of NUMA node IDs to memory sizes in bytes",
+            path="$.memoryBytes",
         )
     for node in memory:
         if not re.fullmatch("[0-9]{1,9}", node):
-            raise InputError(f"{node!r} is not a NUMA node", path="$.memoryBytes")
+            raise InputError(f"{node!r} is not a NUMA node ID", path="$.memoryBytes")
     return Boot(
         boot_id=fields.string(document.get("bootID"), "$.bootID"),
         booted=size("booted"),

@@ -58,8 +58,9 @@ def memory_loss_warnings(
 def cumulative_loss(totals: Sequence[int], image: KernelImage | None) -> int:
     """Return the total bytes lost over several boots, or 0 if that is within the tolerance.
 
-    A re-baseline compares only with the previous boot, so it accepts any series of small losses.
-    A loss in a single step is not reported here, because checkpoint validation reports it.
+    Re-baselining a checkpoint compares the memory only with that of the previous boot, so a series
+    of small losses goes unnoticed. If nearly all of the loss occurred in one reboot, return 0,
+    because checkpoint validation already reports such a loss.
 
     Args:
         totals: The memory of all NUMA nodes together, in bytes, at each boot; oldest first, and

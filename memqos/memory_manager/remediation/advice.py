@@ -105,7 +105,8 @@ class Remedy:
         type: Whether the action is a fix or a workaround.
         side_effects: Other consequences, one sentence each.
         needs_drain: For `RESET`, whether the node must be drained because it may have pinned pods.
-        state_file: For `RESET`, the file's name if it is not the Memory Manager's.
+        state_file: For `RESET`, the name of the file to reset. None means
+            ``memory_manager_state``.
         tolerance: For `REBASELINE`, the tolerance to use if the automatic one is too small.
         at_every_boot: For `REBASELINE`, whether to re-baseline before each start of kubelet
             instead of once.
@@ -200,8 +201,8 @@ def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remed
         remedy = _reset(
             inputs,
             (
-                "the pinned pods use overlapping NUMA groups, and kubelet applies them in "
-                "random order, so startup can fail intermittently"
+                "the pinned pods use overlapping NUMA groups, and kubelet restores the pods' "
+                "assignments in random order, so startup can fail intermittently"
             ),
         )
         return evolve(remedy, type=AdviceType.WORKAROUND)
@@ -226,13 +227,13 @@ def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remed
         return _reset(
             inputs,
             "kubelet accepts a checkpoint only with the policy that wrote it; to keep this "
-            f"one, set memoryManagerPolicy to {policy}",
+            f"checkpoint, set memoryManagerPolicy to {policy}",
         )
     return _resolve_difference(inputs, decision)
 
 
 def _resolve_difference(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
-    """Choose a remedy for a state mismatch, keeping the assignments if possible."""
+    """Choose a remedy for a checkpoint that differs from the machine, preferably not a reset."""
     cause = explain_drift(decision.drifts, inputs.kernel_image)
     # Avoid a needless copy, which would parse the checkpoint again.
     configured = inputs if inputs.drift_tolerance is None else evolve(inputs, drift_tolerance=None)
@@ -290,7 +291,7 @@ def _configure(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
     if decision.reason is Reason.RESERVED_MEMORY_MISMATCH and inputs.config and is_sum_known:
         explanation = explain_reservation(inputs.config, inputs.machine)
         if any(item.has_fraction for item in inputs.config.reserved_memory):
-            explanation = f"kubelet rejects amounts such as 1.5Gi in this field. {explanation}"
+            explanation = f"kubelet rejects amounts such as 1.5Gi in reservedMemory. {explanation}"
     elif decision.reason is Reason.UNKNOWN_POLICY and policy:
         explanation += f' (did you mean "{policy}"?)'
     if "featureGates" in fields:
@@ -321,15 +322,15 @@ def _unreadable(inputs: ValidationInput) -> Remedy:
     hint = inputs.loaded.hint if isinstance(inputs.loaded, LoadFailure) else None
     if re.search(rb'"nodes"\s*:\s*\[', data):
         hint = (
-            "kubelet 1.21 or 1.22 wrote this file, and later versions renamed its nodes field"
-            " to cells"
+            "kubelet 1.21 or 1.22 wrote this file, and later versions renamed the field "
+            '"nodes" to "cells"'
         )
     explanation = hint or "the checkpoint is damaged"
     return _reset(
         inputs,
         (
             f"{explanation}. If the file is a copy, compare it with the original on the "
-            "node first. Restore an earlier version if you have one"
+            "node first. Restore an earlier version of the file if you have one"
         ),
     )
 
@@ -342,7 +343,7 @@ def _resolve_change(inputs: ValidationInput, decision: ValidationResult) -> Reme
     if cause.reason is Reason.SYSTEM_RESERVED_DIFFERS:
         explanation = "reservedMemory has changed since the checkpoint was written"
         if fields := repair_config(inputs):
-            explanation += "; restore the recorded values"
+            explanation += "; restore the values that the checkpoint records"
             return Remedy(action=Action.CONFIGURE, explanation=explanation, fields=fields)
         return _reset(inputs, explanation)
     if cause.reason in _ASSIGNMENTS and not any(drift.drift_bytes for drift in decision.drifts):
@@ -370,9 +371,9 @@ def explain_large_drift(drift_bytes: int, image: KernelImage | None) -> str | No
     if abs(drift_bytes) <= limit_bytes:
         return None
     text = (
-        f"the change of {format_change(drift_bytes)} is too large for a moved kernel image "
-        f"({format_bytes(limit_bytes)}). Check whether memory was added, was removed, "
-        "or has failed"
+        f"the NUMA node's memory change of {format_change(drift_bytes)} is too large for a moved "
+        f"kernel image (at most {format_bytes(limit_bytes)}). Check whether memory was added, "
+        "was removed, or has failed"
     )
     if auto_bytes is None and drift_bytes < 0:
         text += ". Also check /proc/iomem for memory that a boot parameter reserves"
@@ -389,21 +390,25 @@ def _lost_assignment(cause: object) -> str:
         return f"{holder} holds {shortfall} more of {cause.resource} than its NUMA nodes have left"
     if cause.resource is None:
         return f"{holder} holds memory on NUMA node {cause.node}, which this machine does not have"
-    return f"{holder} holds {cause.resource} on NUMA node {cause.node}, which has none"
+    return (
+        f"{holder} holds {cause.resource} on NUMA node {cause.node}, "
+        f"but that NUMA node has no {cause.resource}"
+    )
 
 
 def _assignments_differ(inputs: ValidationInput) -> Remedy:
     """Choose a remedy for assignments that do not add up to the recorded machine state.
 
     Recommend toggling the PodLevelResourceManagers feature gate if that makes the memory checks
-    pass. Otherwise, fall back to `_reset`.
+    pass. Otherwise, recommend resetting the checkpoint, as `_reset` does.
     """
     enabled = inputs.settings.pod_level_gate
     explanation = "the assignments of the pods do not add up to the recorded machine state"
     if inputs.content.pod_entries:
         explanation += (
-            f"; {POD_LEVEL_GATE} is {'enabled' if enabled else 'off'}, so the podEntries "
-            f"{'replace the entries of their containers' if enabled else 'are ignored'}"
+            f". {POD_LEVEL_GATE} is {'enabled' if enabled else 'off'}, so the checkpoint's "
+            "pod-level assignments (podEntries) are "
+            f"{'counted instead of the per-container ones' if enabled else 'ignored'}"
         )
     gates = {**inputs.gates, POD_LEVEL_GATE: not enabled}
     toggled = evolve(inputs, feature_gates=gates)
@@ -439,14 +444,14 @@ def _describe_difference(cause: Difference, too_large: str | None) -> str:
         return too_large
     if cause.field is not None:
         return (
-            f"the recorded {cause.field} of {cause.resource} on NUMA node {cause.node} is "
-            "inconsistent with the other values"
+            f"the recorded {cause.field} value for {cause.resource} on NUMA node {cause.node} is "
+            "inconsistent with the other values in the checkpoint"
         )
-    return "the pinned pods no longer match this machine"
+    return "the memory assignments of the pinned pods no longer match this machine"
 
 
 def _try_tolerances(inputs: ValidationInput) -> tuple[WhatIf, ...]:
-    """Evaluate ``off``, ``auto`` and the smallest tolerance that covers the drift."""
+    """Return the verdicts for the tolerances ``off``, ``auto`` and the exact size of the drift."""
     if inputs.settings.policy_name != "Static":
         return ()
     results = {"off": _with_tolerance(inputs, "off")}

@@ -59,8 +59,8 @@ def describe_side_effects(
         failures.insert(0, "reservation-exceeds-capacity" if decision.excess else decision.reason)
     if failures:
         effects.append(
-            f"kubelet will still fail, with {' and '.join(failures)}. Run this check again for "
-            "the next step."
+            f"kubelet will still fail, with {' and '.join(failures)}. Apply this change, then "
+            "run this check again for the next step."
         )
     return tuple(effects)
 
@@ -116,7 +116,8 @@ def _fields(config: KubeletConfig) -> dict[str, object]:
 def _fix_policy(inputs: ValidationInput, config: KubeletConfig) -> KubeletConfig:
     """Correct the capitalization of ``memoryManagerPolicy``.
 
-    Replace an unknown name with the checkpoint's policy. If that is also unknown, use ``None``.
+    Replace an unknown policy name with the one in the checkpoint. If that name is also unknown,
+    use the policy named ``None``.
     """
     names = {"static": "Static", "none": "None"}
     recorded = names.get(inputs.content.policy_name.lower(), "None")
@@ -177,8 +178,9 @@ def build_reserved_memory(
 ) -> tuple[MemoryReservation, ...]:
     """Build the ``reservedMemory`` entries for regular memory and hugepages.
 
-    `memory` gives the bytes to reserve on each NUMA node. Hugepages keep their recorded or
-    configured distribution if it has the required total.
+    `memory` gives the bytes to reserve on each NUMA node. Hugepages are split across the NUMA
+    nodes as in the checkpoint (`recorded`), or else as in `config`. If neither split adds up to
+    the required total, the NUMA nodes are filled in order.
     """
     configured = configured_reservations(config)
     shares = {MEMORY: memory}
@@ -197,7 +199,7 @@ def build_reserved_memory(
 
 
 def configured_reservations(config: KubeletConfig) -> SystemReserved:
-    """Return ``reservedMemory`` in bytes, by NUMA node and resource."""
+    """Return ``reservedMemory`` in bytes, keyed by NUMA node ID and then by resource name."""
     reserved: dict[int, dict[str, int]] = {}
     for item in config.reserved_memory:
         for resource, quantity in item.limits.items():
@@ -296,14 +298,14 @@ def explain_reservation(config: KubeletConfig, machine: Machine) -> str:
     if config.has_relative_threshold:
         text += (
             f"; {threshold} depends on MemTotal, which changes at each boot regardless of "
-            "any drift tolerance, so use an absolute threshold"
+            "any drift tolerance. Use an absolute threshold"
         )
     reservation = node_reservation(config, machine)
     listed = {resource for item in config.reserved_memory for resource in item.limits}
     for resource in sorted({*listed, *reservation} - {MEMORY}):
         text += (
-            f"; its {resource} must add up to {reservation.get(resource, 0)}, the amount in "
-            "systemReserved and kubeReserved"
+            f"; in reservedMemory, {resource} must add up to {reservation.get(resource, 0)}, "
+            "the amount in systemReserved and kubeReserved"
         )
     return text
 

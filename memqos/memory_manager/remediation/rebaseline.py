@@ -78,7 +78,7 @@ def rebaseline(inputs: ValidationInput) -> RebaselineResult:
 
 
 def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
-    """Run `rebaseline` on hypothetical inputs, assuming that they are complete."""
+    """Build a new checkpoint as `rebaseline` does, but without checking for missing inputs."""
     is_static = inputs.settings.policy_name == "Static"
     if not is_static:  # other policies reject a tolerance
         inputs = evolve(inputs, drift_tolerance=None)
@@ -119,8 +119,8 @@ def try_rebaseline(inputs: ValidationInput) -> RebaselineResult:
     )
     if verification.reason is not Reason.EQUAL or verification.order_dependent:
         return refuse(
-            "pinned pods use overlapping NUMA groups, and kubelet applies them in random order, "
-            "so startup could still fail after a re-baseline"
+            "pinned pods use overlapping NUMA groups, and kubelet restores the pods' assignments "
+            "in random order, so startup could still fail after a re-baseline"
         )
     text = _ENCODERS[original.format](evolve(original.content, machine_state=state)).encode()
     changes = _changes(loaded.content.machine_state or {}, state)
@@ -132,8 +132,8 @@ def _load_original_format(
 ) -> LoadedCheckpoint | None:
     """Load the checkpoint in the format that it was written in.
 
-    kubelet 1.36 and earlier read only the v1 copy inside a v3 file. Return None if that copy
-    disagrees with the v3 data.
+    A v3 checkpoint also holds a copy of its state in the v1 format. kubelet 1.36 and earlier read
+    only that copy. Return None if that copy disagrees with the v3 data.
     """
     if kubelet_has(inputs.minor_version, Feature.CHECKPOINT_V3):
         return checkpoint

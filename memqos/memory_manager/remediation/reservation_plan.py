@@ -24,7 +24,9 @@ from memqos.versions import kubelet_warning
 
 _NO_CONFIG = "no kubelet configuration found; defaults are assumed for unset fields"
 _NOT_STATIC = "memoryManagerPolicy is {}: kubelet uses reservedMemory only with Static"
-_NO_HUGEPAGES = "the machine's hugepages are unknown; if it has any, less memory is left for pods"
+_NO_HUGEPAGES = (
+    "the machine's hugepages are unknown; any hugepages reduce the memory left for pods"
+)
 _STALE = "kubelet will fail at its next start; run memqos validate-checkpoint"
 
 
@@ -65,7 +67,8 @@ def plan_reservation(
     """Calculate a valid ``reservedMemory``, or check whether kubelet would admit a pod.
 
     To test a pod against the node's current state, pass only `requests`. If you also change the
-    reservation, or the current one is invalid, the pod is tested on an empty node.
+    reservation, the pod is tested as if the node ran no other pods. The same applies if the
+    current reservation is invalid.
 
     Source: kubelet's Memory Manager; see `reserve_memory` and `admit_container`.
 

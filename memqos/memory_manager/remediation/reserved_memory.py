@@ -63,7 +63,7 @@ class Reservation:
         explanation: The components of the reserved total.
         refusal: Why the reservation is impossible, or None.
         state: The Memory Manager's state. A new reservation has no assignments.
-        skipped: The checks that lacked an input.
+        skipped: The checks that were skipped because an input was missing.
     """
 
     nodes: tuple[NodeShare, ...]
@@ -104,8 +104,9 @@ def reserve_memory(
     """Distribute the Node Allocatable reservation evenly across the NUMA nodes.
 
     Even shares let all machines of a node group use one configuration. A percentage eviction
-    threshold becomes an absolute one, because the sum must match exactly after every boot.
-    A configured split that is already valid is kept, because changing it requires a drain.
+    threshold becomes an absolute one, because a percentage varies with MemTotal and the
+    ``reservedMemory`` total must be exact at every boot. A configured split that is already valid
+    is kept, because changing it requires a drain.
 
     Source: ``validateReservedMemory`` in kubelet's ``memory_manager.go``.
 
@@ -175,7 +176,8 @@ def reserve_memory(
     elif sum(shares.values()) < required:
         refusal = (
             f"{format_bytes(required)} must be reserved, but the NUMA nodes have "
-            f"{format_bytes(sum(headroom.values()))} excluding the kernel image and hugepages"
+            f"{format_bytes(sum(headroom.values()))} available "
+            "after subtracting the kernel image and hugepages"
         )
     else:
         refusal = excess_reservation(config, machine)
@@ -279,7 +281,8 @@ def _valid_shares(
 ) -> dict[int, int]:
     """Return the bytes of memory that ``reservedMemory`` reserves on each NUMA node.
 
-    Return an empty dict unless the amounts are positive, fit `headroom` and add up to `required`.
+    Each amount must be positive and no larger than that NUMA node's `headroom`. The amounts must
+    also add up to `required`. Otherwise, return an empty dict.
     """
     shares = {
         entry.numa_node: entry.limits[MEMORY].value

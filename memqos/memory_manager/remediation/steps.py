@@ -48,8 +48,8 @@ def plan_steps(remedy: Remedy, node: NodeAccess, command: Command | None = None)
     Args:
         remedy: The result of `advise`.
         node: The paths and privileges to use in commands.
-        command: The caller's own command that re-baselines the checkpoint or repeats the check.
-            Without it, that step has only a description.
+        command: The command to show in the step that re-baselines the checkpoint or repeats the
+            check. If None, that step has only a description.
 
     Returns:
         The steps in order, including any drain and restart, and their side effects.

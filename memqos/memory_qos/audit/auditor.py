@@ -260,7 +260,7 @@ def _match_version(assumed: Audit, audit_with: Callable[[MemoryQOSConfig], Audit
         if not may_throttle_by_default(assumed.config, assumed.findings):
             return assumed
         note = (
-            "the kubelet version is unknown; before 1.37, this configuration throttles by "
+            "the kubelet version is unknown; before 1.37, kubelet sets memory.high by "
             "default, so check the version before you reset memory.high"
         )
         return evolve(assumed, notes=(note, *assumed.notes), skipped=(skipped, *assumed.skipped))
@@ -320,8 +320,8 @@ def _audit(
         notes.append("the kubelet configuration still enables Memory QoS; previewing a rollback")
     elif rollback and not has_config:
         notes.append(
-            "assuming that the MemoryQoS gate is off; the gate determines which stale values "
-            "a pod resize clears"
+            "assuming that the MemoryQoS gate is off; if the gate is on, resizing a pod "
+            "clears different stale values"
         )
     plan = validate_and_calculate(
         _turned_off(config) if is_preview else config, node, node_pods, driver, is_running=True
@@ -370,7 +370,7 @@ def _audit(
 
 
 def _needs_version(plan: Plan) -> bool:
-    """Return whether the startup errors could be due to assuming the wrong kubelet version."""
+    """Return whether kubelet's predicted startup errors could come from a wrong version guess."""
     codes = {finding.code for finding in plan.findings}
     return plan.config.version_assumed and codes == {FindingCode.GATE_INVALID}
 
@@ -486,7 +486,10 @@ def _pod_notes(
         )
     kubelets = sum(identity.role == KUBEPODS for identity in identities.values())
     if kubelets > 1:
-        yield f"skipped the protection totals, because the tree has {kubelets} kubepods cgroups"
+        yield (
+            f"did not check the node's total protected memory, because the tree has {kubelets} "
+            "kubepods cgroups"
+        )
     running = {identity.uid for identity in identities.values() if identity.container_id}
     without_ids = [
         pod

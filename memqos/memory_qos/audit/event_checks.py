@@ -67,7 +67,7 @@ class _Cgroup:
             cgroup = cgroup.parent
 
     def nearest_with(self, *events: str) -> _Cgroup | None:
-        """Return this cgroup or its nearest ancestor in which one of the events occurred."""
+        """Return the first cgroup that had any of the given events, searching from here upward."""
         return next((item for item in self.lineage() if any(map(item.count, events))), None)
 
     @property
@@ -209,7 +209,11 @@ def _final_avg10(delta: EventDelta) -> float:
 
 
 def _stall_level(delta: EventDelta) -> float:
-    """Return the stall percentage of the window or of its last 10 seconds, whichever is higher."""
+    """Return the percentage of time in which all of a cgroup's tasks waited for memory.
+
+    Use the higher of two averages: one for the whole measurement window, and one for its last 10
+    seconds.
+    """
     recent = _final_avg10(delta)
     if delta.stall_seconds is not None:
         # The average decays slowly, so it can still reflect a stall from before the window.
@@ -291,7 +295,10 @@ def _check_oom(cgroup: _Cgroup) -> Iterator[Finding]:
     elif failures:
         result = "nothing was killed. Processes with oom_score_adj -1000 hang until you kill them"
         if cgroup.subtree_kills:
-            result = f"the OOM killer killed {counted(cgroup.subtree_kills, 'process')} below it"
+            result = (
+                f"the OOM killer killed {counted(cgroup.subtree_kills, 'process')} in its "
+                "descendants"
+            )
         message = (
             f"{counted(failures, 'allocation')} failed at the cgroup's memory.max, and {result}."
         )
@@ -355,7 +362,8 @@ def _check_low(cgroup: _Cgroup) -> Iterator[Finding]:
         ("cat", f"{directory}/memory.low"), needs_root=True, output_file=f"{directory}/memory.min"
     )
     advice = workaround(
-        "Use memory.min. TieredReservation sets it for Guaranteed pods. To set it now, run:",
+        "Protect the memory with memory.min instead. The TieredReservation policy does "
+        "this for Guaranteed pods. To set memory.min now, run:",
         Step(command=copy),
         side_effects=[
             cgroup.expiry_note,
@@ -399,7 +407,10 @@ def _stop_throttling(cgroup: _Cgroup) -> Advice:
 
 
 def _raise_limit(cgroup: _Cgroup) -> Advice:
-    """Advise raising a cgroup's limit by 25%, and also the pod's limit if that would be lower."""
+    """Advise raising a cgroup's memory limit by 25%.
+
+    If the new limit would exceed the pod's limit, the advice raises the pod's limit too.
+    """
     if cgroup.role in (KUBEPODS, BURSTABLE, BESTEFFORT):
         # kubelet derives these limits from the node's reservations.
         return fix("Move pods to other nodes, or raise their requests to match their usage.")

@@ -172,7 +172,10 @@ def audited_node(
 
 
 def _usages(cgroups: tuple[AuditedCgroup, ...]) -> Mapping[str, int]:
-    """Return each cgroup's usage. If it is unknown, assume that all protected memory is used."""
+    """Return the memory usage of each cgroup.
+
+    A cgroup whose usage is unknown is assumed to use all of its protected memory.
+    """
     usages = {}
     child_usage: Counter[str] = Counter()
     for cgroup in reversed(cgroups):
@@ -307,8 +310,9 @@ def _files_by_kind(plan: Plan) -> Mapping[str, Mapping[str, str]]:
 def _expect_disabled(
     item: CgroupFiles, role: str, files_by_kind: Mapping[str, Mapping[str, str]], plan: Plan
 ) -> AuditedCgroup:
-    """Expect kernel defaults in the protection and throttling files that kubelet does not use.
+    """Set the expected value of unused Memory QoS files to the kernel's default.
 
+    A protection or throttling file is unused if kubelet does not use it under this configuration.
     All other files are left unchecked.
     """
     cgroup = _parse_cgroup(item, role, None, plan)
@@ -353,7 +357,10 @@ def _skip_files(
 def expect_nothing(
     tree: CgroupTree, identities: Mapping[str, Identity], plan: Plan
 ) -> list[AuditedCgroup]:
-    """Return a tree's cgroups without expected values, for an unknown configuration."""
+    """Return a tree's cgroups without expected values.
+
+    This is used when the kubelet configuration is unknown.
+    """
     return [
         _parse_cgroup(item, identities[item.path].role, None, plan)
         for item in tree.cgroups

@@ -86,19 +86,22 @@ def _protect_parent(path: str, file: str, node: AuditedNode) -> Advice:
             "rollback, or kubelet has failed to protect the parent."
         )
     if role == KUBEPODS and file == "memory.low" and not node.plan.config.is_beta:
-        cause = "kubelet 1.37 and later protect it (kubernetes/kubernetes#140267)."
+        cause = "kubelet 1.37 and later protect kubepods (kubernetes/kubernetes#140267)."
     elif role in (KUBEPODS, BURSTABLE):
-        cause = "kubelet should update it every minute, so check the kubelet log."
+        cause = "kubelet should update that cgroup every minute, so check the kubelet log."
     elif role.startswith("pod:"):
-        cause = "kubelet updates it when the pod is recreated."
+        cause = "kubelet updates that cgroup when the pod is recreated."
     else:
-        cause = "kubelet does not manage it."
+        cause = "kubelet does not manage that cgroup."
     steps = (write_file(target, size) for target, size in _required_writes(path, file, node))
     return workaround(f"Protect the parent cgroup. {cause}", *steps)
 
 
 def _required_writes(path: str, file: str, node: AuditedNode) -> Iterator[tuple[str, int]]:
-    """Yield the (file, bytes) writes that raise the protection of a cgroup and its ancestors."""
+    """Yield the writes needed to raise the protection of a cgroup and its ancestors.
+
+    Each write consists of a file path and a size in bytes.
+    """
     needed = node.claims[path, file]
     yield node.file(path, file), needed
     while (cgroup := node.by_path.get(path)) and cgroup.parent in node.by_path:

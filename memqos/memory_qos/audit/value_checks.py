@@ -128,8 +128,8 @@ def _format_difference(file: str, *values: str) -> tuple[str, ...]:
 
 def _replace_docker(node: AuditedNode) -> Advice:
     return while_drained(
-        "Change the runtime. cri-dockerd drops kubelet's cgroup v2 values, even for new "
-        "containers (Mirantis/cri-dockerd#343).",
+        "Switch to another container runtime. cri-dockerd ignores the cgroup v2 values "
+        "that kubelet sends, even for new containers (Mirantis/cri-dockerd#343).",
         node.plan.node.name,
         Step("Switch kubelet to containerd."),
     )
@@ -142,12 +142,13 @@ def _correct_value(cgroup: AuditedCgroup, file: str, expected: str, node: Audite
     if cgroup.kind == "container":
         lasting_fix = "Restart the container to apply the value."
         if runtime == "cri-o":
-            lasting_fix += " CRI-O before March 2026 does not apply it on a resize."
+            lasting_fix += " CRI-O before March 2026 does not apply the value on a resize."
     elif cgroup.kind == "pod":
         lasting_fix = "Recreate the pod to apply the value."
     else:
         lasting_fix = (
-            "If the value changes again, check the kubelet log and other cgroup managers."
+            "If the value changes again, check the kubelet log, and look for another "
+            "program that writes to this cgroup."
         )
     return workaround(
         f"Write the value directly. {lasting_fix}",
@@ -197,7 +198,9 @@ def _stale_value(cgroup: AuditedCgroup, file: str, actual: str, node: AuditedNod
     event = update_event(
         cgroup.kind, file, is_written=is_written, minor_version=node.plan.config.minor_version
     )
-    alternative = f"Otherwise it is cleared {describe_event(event, node.runtime(cgroup))}."
+    alternative = (
+        f"Without a reset, the value is cleared {describe_event(event, node.runtime(cgroup))}."
+    )
     if event is When.NEVER:
         alternative = "kubelet does not clear it."
     return finding(

@@ -44,7 +44,12 @@ def other_versions(
 
 
 def matches_better(findings: Sequence[Finding], assumed: Sequence[Finding]) -> bool:
-    """Return whether `findings` has fewer value errors than `assumed`, and no new mismatches."""
+    """Return whether another kubelet version explains the cgroup values better.
+
+    `findings` are the results for the other version, and `assumed` are the results for the assumed
+    version. The other version must resolve at least one error about a wrong value, and must not
+    add a mismatch.
+    """
     if any(item.prevents_startup for item in findings):
         return False
     remaining = _mismatches(findings)

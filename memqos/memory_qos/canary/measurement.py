@@ -158,12 +158,13 @@ def _current_containers(
 def _pod_samples(
     workload: str, pod: EventDelta, containers: Mapping[str, EventDelta], local_events: bool
 ) -> Iterator[ContainerSample]:
-    """Yield a sample for each container, and one for events counted only at the pod level.
+    """Yield a sample of memory events and usage for each container in a pod.
 
-    An event can appear only in the pod's counters for two reasons. The counters of an OOM-killed
-    container vanish with its cgroup. Also, a pod with one container usually reaches the pod's
-    limit before the container's. If the pod has one container, these events are added to that
-    container's sample instead.
+    Some events appear only in the pod's counters. If the pod has one container, they are added to
+    that container's sample. Otherwise, they get a separate pod-level sample.
+
+    Such events have two causes. The counters of an OOM-killed container vanish with its cgroup.
+    Also, a pod with one container usually reaches the pod's limit before the container's.
     """
     remainder = {}
     for event, count in (pod.events or {}).items():

@@ -36,7 +36,10 @@ _FIRST_KERNEL = (5, 9)  # memory.high can livelock on older kernels (commit b3ff
 
 
 def kernel_livelock(node: NodeFacts, severity: Severity) -> Finding | None:
-    """Return kubelet's warning about an old kernel, or None for a newer or unknown one."""
+    """Return a warning that memory.high can livelock processes on a kernel before 5.9.
+
+    Return None if the kernel is 5.9 or later, or if its version is unknown.
+    """
     if node.kernel_version is None or node.kernel_version >= _FIRST_KERNEL:
         return None
     advice = no_action("Upgrade the kernel before any container is throttled.")
@@ -129,7 +132,7 @@ def node_findings(
             FindingCode.FACTOR_ONE,
             Severity.INFO,
             "memoryThrottlingFactor 1.0 does not disable throttling. kubelet still sets "
-            "memory.high, to the limit rounded down to a page.",
+            "memory.high to the memory limit, rounded down to a page.",
             disable_throttling("Disable throttling, if that was the intent.", plan.config),
         )
     if plan.config.protects:

@@ -154,7 +154,10 @@ def validate_and_calculate(
     *,
     is_running: bool = False,
 ) -> Plan:
-    """Calculate the cgroup values, or return a plan that lists only kubelet's startup errors."""
+    """Validate the kubelet configuration, and return a plan with the cgroup values.
+
+    If validation fails, the plan contains only kubelet's startup errors.
+    """
     # A rejected value, such as an infinite factor, must not reach the formulas for pods.
     empty = plan_files(config, node, (), driver)
     if reasons := tuple(startup_errors(empty, is_running=is_running)):

@@ -81,7 +81,7 @@ def _check_schedulable(plan: Plan, pod: Pod) -> Iterator[Finding]:
         cause=(pod.path, "requests.memory"),
         severity=Severity.WARNING,
         message=f"The pod requests {format_bytes(request)}, but only {format_bytes(schedulable)} "
-        "is schedulable after reservations, the eviction threshold and hugepages.",
+        "is schedulable after subtracting reservations, the eviction threshold and hugepages.",
         pod=pod.path,
         advice=advice,
     )
@@ -140,8 +140,8 @@ def _check_pod_cgroup(plan: Plan, pod: Pod, cgroup: PlannedCgroup) -> Iterator[F
         yield Finding(
             code=FindingCode.BESTEFFORT_OVERHEAD,
             severity=Severity.INFO,
-            message="The pod gets a memory.low for its overhead. It has no effect because the "
-            "parent besteffort cgroup is not protected.",
+            message="The pod gets a memory.low for its overhead. This memory.low has no effect "
+            "because the parent besteffort cgroup is not protected.",
             pod=pod.path,
             advice=no_action("BestEffort pods are not meant to be protected."),
         )

@@ -24,7 +24,11 @@ def memory_field(container: str | None, section: str = "requests") -> str:
 
 
 def edit_memory(pod: Pod, explanation: str, sizes: Mapping[str, int]) -> Advice:
-    """Build a fix that sets each `memory_field` to a size in bytes, rounded down to MiB."""
+    """Build a fix that sets memory requests or limits in a pod's manifest.
+
+    Fields are identified by their paths from `memory_field`. Sizes are given in bytes, and are
+    rounded down to whole MiB.
+    """
     fields = {
         path: str(bytes_quantity(size // _MIB * _MIB or size)) for path, size in sizes.items()
     }
@@ -47,10 +51,11 @@ def scale_requests(pod: Pod, explanation: str, factor: float) -> Advice:
 
 
 def _scale(requests: Mapping[str, int], factor: float) -> dict[str, int]:
-    """Multiply the requests by `factor`, and return the new sizes by field path.
+    """Scale the memory requests down, and return the new sizes in bytes, keyed by field path.
 
-    Small requests are not reduced below 1Mi. The larger requests are reduced further to
-    compensate. If no request is large enough for that, the 1Mi minimum does not apply.
+    If the largest request is big enough to make up the difference, no request is reduced below
+    1Mi, and the larger requests are reduced further instead. Otherwise, every request is
+    multiplied by `factor`, even if the result is below 1Mi.
     """
     small = {path: size for path, size in requests.items() if size * factor < _MIB}
     reduced_factor = factor - len(small) * _MIB / max(requests.values(), default=1)
@@ -64,7 +69,7 @@ def _scale(requests: Mapping[str, int], factor: float) -> dict[str, int]:
 
 
 def apply_edit(pod: Pod, edit: Edit) -> Pod:
-    """Return a copy of a pod with an edit from `edit_memory` applied, as if it were recreated."""
+    """Return the pod as it would be if it were recreated with an edit from `edit_memory`."""
 
     def edited(resources: Resources, container: str | None, section: str) -> Resources:
         quantity = edit.fields.get(memory_field(container, section))

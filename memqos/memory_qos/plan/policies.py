@@ -192,7 +192,10 @@ def compare_policies(
 
 
 def _measured_usage(pods: Iterable[Pod], usage: Mapping[str, int]) -> Mapping[str, int]:
-    """Return the usage of pods and containers by role. A missing cgroup counts as 0."""
+    """Return the measured memory usage of pods and containers, keyed by `PlannedCgroup.role`.
+
+    A cgroup that was not measured has a usage of 0.
+    """
     by_role = {}
     for pod in pods:
         by_role[f"pod:{pod.path}"] = usage.get(pod.uid or "", 0)

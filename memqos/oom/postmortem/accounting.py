@@ -17,7 +17,10 @@ _REQUIRED_COUNTERS = {"active_anon", "active_file", "slab_unreclaimable", "shmem
 
 
 class MemoryKind(StrEnum):
-    """Disjoint kinds of memory. `CACHE` is clean page cache, and `DIRTY` includes writeback."""
+    """The categories of memory usage. The categories do not overlap.
+
+    `CACHE` is clean page cache. `DIRTY` includes pages that are being written to disk.
+    """
 
     ANON = "anonymous"
     CACHE = "page-cache"

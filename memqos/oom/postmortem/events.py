@@ -29,7 +29,7 @@ class Killer(StrEnum):
 
 
 class KillOutcome(StrEnum):
-    """How an event ended; `UNKNOWN` if the log ends before a victim is named."""
+    """The outcome of an OOM event. It is `UNKNOWN` if the log ends before naming a victim."""
 
     KILLED = "killed"
     NO_VICTIM = "no-victim"

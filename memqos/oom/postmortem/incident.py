@@ -12,7 +12,7 @@ from memqos.results import Advice, SkippedCheck
 
 
 class DiagnosisCode(StrEnum):
-    """Why an OOM event happened. ``memqos explain CODE`` describes each."""
+    """The possible causes of an OOM event. ``memqos explain CODE`` describes each cause."""
 
     PROCESS_MEMORY = "process-memory"
     BYSTANDER = "bystander"

@@ -178,12 +178,15 @@ class KernelLogParser:
         return self._current
 
     def _open_report(self) -> _Report:
-        """Return the report that is being parsed, or start one if the last is complete."""
+        """Return the OOM report that is being parsed. Start one if none is in progress."""
         has_victim = self._current.stage in (_Stage.VICTIM_CHOSEN, _Stage.FINISHED)
         return self._start() if has_victim else self._current
 
     def _advance(self, stage: _Stage, outcome: KillOutcome = KillOutcome.KILLED) -> _Report:
-        """Move the current report to `stage`, and set its outcome and time if they are unset."""
+        """Record that parsing of the current OOM report has reached `stage`.
+
+        Also set the event's outcome and timestamp if they are not yet known.
+        """
         report = self._start() if self._current.stage is _Stage.UNRELATED else self._open_report()
         report.stage = stage
         if report.event.outcome is KillOutcome.UNKNOWN:

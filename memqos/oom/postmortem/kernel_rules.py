@@ -36,7 +36,7 @@ _KERNEL_MEMORY = {
 
 
 def diagnose_kernel_kill(incident: Incident) -> tuple[Diagnosis, ...]:
-    """Apply the rules, and return at least one diagnosis, starting with the main cause."""
+    """Return one or more diagnoses for a kernel OOM kill, with the main cause first."""
     if incident.cause is KillCause.SYSRQ:
         evidence = "No allocation failed: order=-1 in the report indicates a manual trigger."
         return (Diagnosis(code=DiagnosisCode.SYSRQ, evidence=evidence, advice=remedies.SYSRQ),)
@@ -76,8 +76,8 @@ def _nothing_killable(incident: Incident) -> Diagnosis | None:
         return None
     return Diagnosis(
         code=DiagnosisCode.NOTHING_KILLABLE,
-        evidence="The kernel found no killable process: each had oom_score_adj -1000 or was "
-        "already exiting. Allocations stall or fail until memory is freed.",
+        evidence="The kernel found no killable process. Every process either had oom_score_adj "
+        "-1000 or was already exiting. Allocations stall or fail until memory is freed.",
         advice=remedies.NOTHING_KILLABLE,
     )
 
@@ -107,7 +107,7 @@ def _numa_exhausted(incident: Incident) -> Diagnosis | None:
 def _hugepages(incident: Incident) -> Diagnosis | None:
     size = incident.memory.size_of(MemoryKind.HUGEPAGES)
     idle = format_bytes(incident.event.free_hugepages_bytes)
-    detail = f"{idle} of the pool was idle, but ordinary allocations cannot use it."
+    detail = f"{idle} of the hugepage pool was idle, but ordinary allocations cannot use it."
     return _by_share(
         incident, DiagnosisCode.HUGEPAGES, size, "Hugepages", remedies.HUGEPAGES, detail
     )
@@ -138,7 +138,7 @@ def _tmpfs(incident: Incident) -> Diagnosis | None:
 def _dirty_pages(incident: Incident) -> Diagnosis | None:
     size = incident.memory.size_of(MemoryKind.DIRTY)
     holder = "Dirty and writeback pages"
-    detail = "The kernel cannot reclaim them until they are written to disk."
+    detail = "The kernel cannot reclaim dirty pages until they are written to disk."
     return _by_share(
         incident, DiagnosisCode.DIRTY_PAGES, size, holder, remedies.DIRTY_PAGES, detail
     )
@@ -209,13 +209,14 @@ def _victim_filled_node(incident: Incident) -> Diagnosis | None:
     return Diagnosis(
         code=DiagnosisCode.PROCESS_MEMORY,
         certain=False,
-        evidence=f"{_describe(own)} used {format_bytes(size)}. Other consumers were not logged.",
+        evidence=f"{_describe(own)} used {format_bytes(size)}. The log does not show what else "
+        "used memory.",
         advice=advice,
     )
 
 
 def _largest_without_victim(incident: Incident) -> Diagnosis | None:
-    """Detect one process that exhausted the node's memory, in a report that has no victim."""
+    """If the OOM report names no victim, check whether the largest process used up the memory."""
     if incident.event.victim or not incident.is_shared or not incident.memory.consumers:
         return None
     largest = incident.memory.consumers[0]
@@ -329,7 +330,7 @@ def missing_statistics(incident: Incident) -> tuple[SkippedCheck, ...]:
 
 
 def explain_victim_choice(incident: Incident) -> str | None:
-    """Explain why the kernel killed a small process instead of the largest one, if it did.
+    """If the kernel killed a small process instead of the largest one, explain why.
 
     The kernel kills the process with the highest score. The score is approximately
     ``RSS + total memory * oom_score_adj / 1000`` (oom_badness in mm/oom_kill.c).

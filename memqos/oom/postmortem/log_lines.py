@@ -108,7 +108,10 @@ def seconds_between(earlier: str, later: str) -> float | None:
 
 
 def _split_timestamp(when: str) -> tuple[str, float] | None:
-    """Split a timestamp into a date and seconds. An uptime has an empty date."""
+    """Split a log timestamp into a date and a number of seconds.
+
+    If the timestamp is a time since boot, the date is an empty string.
+    """
     if re.fullmatch(r"[0-9]+\.[0-9]+", when):
         return "", float(when)
     match = _TIME_OF_DAY.search(when)

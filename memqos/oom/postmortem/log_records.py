@@ -94,7 +94,10 @@ def _parse_csv(text: str) -> list[dict[str, str]]:
 
 
 def extract_messages(document: object) -> Iterator[LogLine]:
-    """Yield the messages in a document. A record inherits the node and time of its parents."""
+    """Yield the log messages in a structured document.
+
+    A nested record inherits the node name and timestamp of the records that contain it.
+    """
     pending = [(document, "", "")]
     while pending:
         value, node, when = pending.pop()

@@ -131,7 +131,7 @@ def _require_conclusive(text: str, lines: Sequence[LogLine]) -> None:
         )
     if _RUNTIME_ERROR.search(text):
         raise InputError(
-            "the program reached its own limit, such as Java's -Xmx, and was not OOM-killed; "
+            "the program was not OOM-killed; it reached its own limit (such as Java's -Xmx), so "
             "raise that limit"
         )
     problem = "is not a log and shows no OOM kill" if text.strip() else "is empty"

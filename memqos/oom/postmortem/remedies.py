@@ -25,7 +25,9 @@ KERNEL_MEMORY = fix(
     "memory only delays the next kill.",
     run("", "slabtop", "--once", "--sort=c", needs_root=True),
 )
-PAGE_TABLES = fix("Run fewer processes that map the same large region, or back it with hugepages.")
+PAGE_TABLES = fix(
+    "Run fewer processes that map the same large memory region, or use hugepages for that region."
+)
 SOCKETS = fix(
     "Find the sockets with large queues, then reduce the connections or their buffer sizes.",
     run("", "ss", "--memory", "--processes", "--tcp", "--udp", needs_root=True),
@@ -34,7 +36,7 @@ HUGEPAGES = fix(
     "Shrink the hugepage pool to what the pods request.",
     Step("Drain the node."),
     Step("Lower vm.nr_hugepages, or hugepages= on the kernel command line."),
-    Step("Reboot, or restart kubelet, so that it reports the new capacity."),
+    Step("Reboot the node or restart kubelet to update the node's reported capacity."),
     Step("Uncordon the node."),
     side_effects=["With the Static memory manager policy, kubelet rejects its old checkpoint."],
 )
@@ -45,13 +47,15 @@ POD_TMPFS = fix(
     side_effects=["The files are lost, and writes beyond sizeLimit fail."],
 )
 HOST_TMPFS = fix(
-    "Delete the files, then cap the mount with size= or the emptyDir with sizeLimit.",
+    "Delete the files in tmpfs. Then limit its size with the size= mount option, or with "
+    "sizeLimit for an emptyDir.",
     run("Find the full tmpfs:", "df", "-h", "-t", "tmpfs", needs_root=True),
     run("Check System V shared memory:", "ipcs", "-m", needs_root=True),
 )
 DIRTY_PAGES = fix(
-    "Make the writer sync regularly or use direct I/O, or lower vm.dirty_bytes. On cgroup v1, "
-    "migrate to cgroup v2, which throttles writers per cgroup.",
+    "Make the process that writes the files sync regularly or use direct I/O. Alternatively, "
+    "lower vm.dirty_bytes. On cgroup v1, migrate to cgroup v2, which throttles "
+    "writers per cgroup.",
     side_effects=["Writes slow down, and vm.dirty_bytes affects the whole node."],
 )
 UNACCOUNTED = fix(
@@ -63,8 +67,8 @@ NUMA = fix(
     run("", "numastat", "-m"),
 )
 JVM_HEAP = fix(
-    "Keep the heap near 75% of the memory limit, with -Xmx or -XX:MaxRAMPercentage. Update a JDK "
-    "that does not detect the limit.",
+    "Keep the heap near 75% of the memory limit, with -Xmx or -XX:MaxRAMPercentage. If the JDK "
+    "does not detect the limit, update the JDK.",
     run("Check in the container:", "java", "-XshowSettings:system", "-version"),
 )
 GROUP_KILL = Advice(
@@ -76,12 +80,12 @@ GROUP_KILL = Advice(
     ),
 )
 TALOS_SERVICE = fix(
-    "Upgrade Talos; newer releases raised these limits. If the kills continue, reduce the load on "
-    "the service and report the log to the Talos project."
+    "Upgrade Talos; newer releases have higher memory limits for Talos services. If the kills "
+    "continue, reduce the load on the service and report the log to the Talos project."
 )
 NOTHING_KILLABLE = fix(
-    "Stop the protected process or give it more memory. Keep oom_score_adj above -1000 for "
-    "processes that can grow."
+    "Stop the process that has oom_score_adj -1000, or give it more memory. Keep oom_score_adj "
+    "above -1000 for processes that can grow."
 )
 SYSRQ = fix(
     "Find the program that writes 'f' to /proc/sysrq-trigger, such as a watchdog or a test."
@@ -99,7 +103,7 @@ _COLLECT_LOG = run("", "journalctl", "-k", "--no-pager", needs_root=True)
 
 
 def limit_other_process(name: str) -> Advice:
-    """Advise limiting the process that used the memory, which was not the victim."""
+    """Return advice to limit a process that used up the memory but was not the victim."""
     return fix(
         f"Reduce or limit the memory of {name}. Use MemoryMax= for a systemd unit, "
         "or resources.limits.memory for a pod."
@@ -107,7 +111,7 @@ def limit_other_process(name: str) -> Advice:
 
 
 def resize(incident: Incident) -> Advice:
-    """Advise matching the victim's limit or request to its usage."""
+    """Return advice to adjust the victim's memory limit or request to fit its usage."""
     subject = incident.subject
     if incident.is_shared and incident.pod:
         return fix(
@@ -140,7 +144,7 @@ def collect_log(incident: Incident) -> Advice:
 
 
 def _limit_setting(cgroup: str) -> str:
-    """Name the setting that controls the limit of a cgroup outside pods."""
+    """Return the name of the setting that controls the memory limit of a non-pod cgroup."""
     name = cgroup.removesuffix("/container").rpartition("/")[2]
     if cgroup.startswith("/lxc"):
         return "lxc.cgroup2.memory.max"

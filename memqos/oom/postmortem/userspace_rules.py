@@ -109,7 +109,7 @@ def _talos(incident: Incident) -> Diagnosis:
             code=DiagnosisCode.UNDETERMINED,
             certain=False,
             evidence="The log does not show whether a pod was killed.",
-            advice=fix("Collect the handler's own records.", replay),
+            advice=fix("Collect the Talos OOM handler's action records.", replay),
         )
     if incident.manifest is None:
         return _talos_by_class(incident, replay, MissingInput.PODS)

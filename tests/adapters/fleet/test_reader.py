@@ -149,7 +149,9 @@ def test_oversized_document_is_a_node_failure(
     (failure,) = list_inputs(path)
 
     assert isinstance(failure, NodeFailure)
-    assert failure.message.startswith(f"{path}: line 1: larger than 100 bytes")
+    assert failure.message.startswith(
+        f"{path}: line 1: the JSON document is larger than 100 bytes"
+    )
 
 
 def test_dash_reads_documents_from_stdin(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -383,7 +383,7 @@ def test_rollback_table_has_one_row_per_stale_value(tmp_path: Path) -> None:
         "pod5f0c9a1e…0002 memory.low 128Mi no new pod",
         "pod5f0c9a1e…0002 020102010201 memory.low 128Mi no restart",
         "pod5f0c9a1e…0001 010101010101 memory.min 256Mi no* restart",
-        "* Still applies when the pod reaches its own limit.",
+        "* This memory.min still applies when the pod reaches its own memory limit.",
         "warning[min-equals-max] pod5f0c9a1e…0001",
     }
     assert lines[-1] == "Found 12 stale values (5 active) in 25 cgroups."

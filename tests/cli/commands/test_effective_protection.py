@@ -74,7 +74,7 @@ def test_ineffective_settings_name_the_limiting_ancestor(tmp_path: Path) -> None
     assert rows["pod5f0c9a1e…0002"][3] == "0*"
     assert "* memory.min has no effect in 2 cgroups: limited by /kubepods.slice" in lines
     assert "  /kubepods.slice/kubepods-burstable.slice" in lines
-    assert lines[-1] == "Parent cgroups limit 4 settings: 4 ineffective, 0 reduced."
+    assert lines[-1] == "Parent cgroups limit 4 protection settings: 4 ineffective, 0 reduced."
     assert "mount options are unknown" in result.err
 
 

@@ -88,7 +88,7 @@ def test_null_amount_is_zero_and_reported(owner: str) -> None:
         (spec(init={"limits": {"hugepages-1Gi": "1Gi"}}), {}, "must also set cpu or memory"),
         (spec(resources={"limits": {"hugepages-1Gi": "2Mi"}}), {}, "multiple of the page size"),
         (spec({"limits": {"cpu": 1, "hugepages-x": 1}}), {}, "multiple of the page size"),
-        (spec(resources={"requests": {"hugepages-2Mi": "2Mi"}}), {}, "equals its request"),
+        (spec(resources={"requests": {"hugepages-2Mi": "2Mi"}}), {}, "equal the request"),
         (spec(resources={"requests": {"ephemeral-storage": 1}}), {}, "pod level"),
         (spec(resources={"limits": {"example.com/gpu": 1}}), {}, "pod level"),
         (spec(init={"limits": {"cpu": 3}}), {"type": "Pod", "max": {"cpu": 2}}, "max"),

@@ -120,7 +120,10 @@ def _checkpoint_fields(validation: ValidationInput | None) -> dict[str, Any]:
 def validation_text(
     inputs: NodeInputs, result: ValidationResult, remedy: Remedy, *, wide: bool = False
 ) -> str:
-    """Format a result. `wide` adds exact bytes, assignments, free memory and file details."""
+    """Format the result of a checkpoint validation as text.
+
+    `wide` adds exact byte counts, memory assignments, free memory and file details.
+    """
     allocation = _allocation(inputs) if wide else None
     tolerance_bytes = result.tolerance.bytes if result.tolerance else None
     return sections(

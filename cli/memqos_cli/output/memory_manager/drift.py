@@ -168,7 +168,7 @@ def _version(result: NodeResult) -> str | None:
 
 
 def _utf8(text: str) -> str:
-    """Replace the bytes of a file name that are not valid UTF-8."""
+    """Return a file name with a question mark in place of each invalid UTF-8 byte."""
     return text.encode("utf-8", "replace").decode()
 
 
@@ -221,7 +221,10 @@ def report_text(report: DriftReport, *, wide: bool) -> str:
 
 
 def largest_drift(result: NodeResult) -> NodeDrift | None:
-    """Return the drift with the largest magnitude, or None if no state was compared."""
+    """Return the memory drift with the largest absolute value.
+
+    Return None if the node's memory was not compared with a checkpoint.
+    """
     return max(result.drifts, key=lambda drift: abs(drift.drift_bytes), default=None)
 
 
@@ -316,7 +319,9 @@ def _statistics(report: DriftReport) -> str:
         )
     if report.largest_move_bytes is not None:
         change = format_bytes(report.largest_move_bytes)
-        facts.append(("Reboots", f"{report.reboots:,} recorded; the largest change was {change}"))
+        facts.append(
+            ("Reboots", f"{report.reboots:,} recorded; NUMA node memory changed by up to {change}")
+        )
     return "".join(labeled(label, text, width=16) for label, text in facts)
 
 
@@ -337,7 +342,7 @@ def _summary(report: DriftReport) -> str:
         for item, count in report.skipped.items()
     ]
     if report.refused:
-        lines.append("To see the fix for a node, run memqos validate-checkpoint on it.")
+        lines.append("To see how to fix a node, run memqos validate-checkpoint on that node.")
     counts = ", ".join(
         f"{report.verdicts.get(verdict, 0):,} {verdict}"
         for verdict in Verdict

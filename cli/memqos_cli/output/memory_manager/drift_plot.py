@@ -112,7 +112,10 @@ def _scale(report: DriftReport) -> tuple[int, int]:
 
 
 def _margin(limit: int) -> float:
-    """Return the gap, in MiB, between the histogram and the "no drift" and overflow bars."""
+    """Return the width, in MiB, of the gap on each side of the histogram.
+
+    The gaps set apart two special bars: one for no drift and one for drift beyond the axis limit.
+    """
     return limit / 25
 
 

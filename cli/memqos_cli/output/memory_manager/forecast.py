@@ -171,7 +171,10 @@ def _always_fails(forecast: Forecast) -> bool:
 
 
 def forecast_error(report: NodeForecast) -> str:
-    """Format a node's error, with a hint if an option of forecast-reboot resolves it."""
+    """Format the error that prevented a node's forecast.
+
+    If the kubelet configuration is missing or incomplete, suggest --kubelet-config.
+    """
     if report.needs in (MissingInput.KUBELET_CONFIG, MissingInput.COMPLETE_KUBELET_CONFIG):
         return append_hint(str(report.error), MissingInput.KUBELET_CONFIG)
     return str(report.error)
@@ -271,7 +274,10 @@ def _node_summary(report: NodeForecast, forecast: Forecast) -> str:
 
 
 def _unsatisfiable_text(forecast: Forecast, pods: Mapping[str, str]) -> str:
-    """List each pod that would no longer fit, with its largest shortfall."""
+    """List the pods whose assigned memory might no longer fit after a reboot.
+
+    Each line shows how much memory is missing for the worst placement of the kernel image.
+    """
     worst: dict[tuple[str, str], tuple[int, int, str]] = {}
     for placement in forecast.placements:
         for item in placement.unsatisfiable:

@@ -7,9 +7,9 @@ from memqos_cli.output.screen import paragraph, sentence
 
 
 def verdict_message(message: str, assumption: DriftAssumption | None) -> str:
-    """Suggest --kubelet-version after the message if the verdict had to assume a version."""
+    """If the kubelet version was assumed, append a hint about --kubelet-version to the message."""
     if assumption is DriftAssumption.UNKNOWN_VERSION:
-        return f"{message}. Pass --kubelet-version to check your release"
+        return f"{message}. Pass --kubelet-version to check your kubelet release"
     return message
 
 

@@ -51,7 +51,7 @@ def validation_metrics(
         ),
         gauge(
             "memqos_checkpoint_decision",
-            "Checkpoint verdict and reason for each drift tolerance, configured or simulated.",
+            "Checkpoint verdict and reason under each configured or simulated drift tolerance.",
             tuple((_decision_labels(option, result), 1) for option, result in results.items()),
         ),
         gauge(
@@ -88,7 +88,7 @@ def _verdict_gauges(decision: ValidationResult) -> list[Metric]:
         ),
         gauge(
             "kubelet_memory_manager_drift_bytes",
-            "Absolute drift of a NUMA node's memory at the last successful start.",
+            "Absolute drift of a NUMA node's memory at kubelet's last successful start.",
             tuple(
                 ({"numa_node": str(node)}, size) for node, size in decision.drift_metric.items()
             ),

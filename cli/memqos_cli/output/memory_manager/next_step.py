@@ -1,4 +1,4 @@
-"""Render a remedy with the commands, paths and configuration file of the current node."""
+"""Render the steps that fix a failed check, using the current node's paths and commands."""
 
 from __future__ import annotations
 
@@ -33,10 +33,16 @@ _NOT_FORWARDED = ("output", "textfile", "drift_tolerance", "backup_dir")
 
 
 class CheckpointCommand(GroupedCommand):
-    """A command that saves its raw arguments, so that a suggested command can repeat them."""
+    """A CLI command that saves its unparsed arguments.
+
+    memqos reuses the arguments when it suggests which command to run next.
+    """
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Save the arguments, then parse them. A snapshot passed as CHECKPOINT acts as --root."""
+        """Save the arguments, then parse them.
+
+        If the CHECKPOINT argument is a snapshot, treat it as if it had been passed with --root.
+        """
         ctx.meta["arguments"] = tuple(args)
         remaining = super().parse_args(ctx, args)
         path = None if ctx.resilient_parsing else ctx.params["checkpoint"]
@@ -51,7 +57,7 @@ def _is_snapshot(path: str) -> bool:
 
 @frozen(kw_only=True)
 class _InputAccess(NodeAccess):
-    """Node details, plus the arguments that point a suggested command at the same input files.
+    """The details needed to suggest a memqos command that reads the same node's files.
 
     Attributes:
         program: The argument list that runs memqos.
@@ -120,7 +126,7 @@ def remedy_fields(remedy: Remedy, node: NodeAccess) -> dict[str, Any]:
 
 
 def _one_line(remedy: Remedy, advice: Advice) -> str | None:
-    """Join the commands of all steps into one command line, including the drain.
+    """Join all of a remedy's commands, including any node drain, into one shell command line.
 
     Return None if there is no command, or if a step edits the configuration.
     """
@@ -149,7 +155,7 @@ def remedy_text(
 
 
 def config_text(fields: Mapping[str, object], node: NodeAccess) -> str:
-    """Format configuration fields to copy, with a heading that names their file."""
+    """Format configuration fields for the user to copy, under the name of the file to edit."""
     text = ""
     for edit in _locate_edits(fields, node, None, ""):
         text += paragraph(f"Set in {edit.target}:")
@@ -175,8 +181,8 @@ def _locate_edits(
 
     Args:
         fields: The fields to set.
-        node: Names the fields that must be changed with flags.
-        host: The node, or None for the one that the command's options select.
+        node: Node details, including which fields must be changed with kubelet flags.
+        host: The node to read from. If None, the command-line options select the node.
         log: kubelet's log, if that was the input.
     """
     source, config = _find_config(node, host, log)
@@ -206,7 +212,7 @@ def _find_config(
 
 
 def _program(*, as_root: bool) -> list[str]:
-    """Return the argument list that runs this memqos, which may not be on PATH.
+    """Return the command that starts the current memqos program, even if it is not on PATH.
 
     Args:
         as_root: Whether memqos will run under sudo, which searches only system directories.
@@ -224,7 +230,7 @@ def _program(*, as_root: bool) -> list[str]:
 
 
 def _forwarded_arguments() -> list[str]:
-    """Return the arguments of this command that a suggested command must repeat."""
+    """Return the current command-line arguments to reuse in a suggested follow-up command."""
     context = click.get_current_context()
     values, _, _ = context.command.make_parser(context).parse_args(list(context.meta["arguments"]))
     arguments = []

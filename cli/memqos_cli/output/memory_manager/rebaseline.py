@@ -55,7 +55,10 @@ def rebaseline_text(
     *,
     wide: bool,
 ) -> str:
-    """Format the changes, or the reason that there are none. `wide` lists every changed field."""
+    """Format the changes that a re-baseline makes to the checkpoint.
+
+    If there are no changes, explain why. `wide` lists every changed field.
+    """
     result = update.decision
     tolerance_bytes = result.tolerance.bytes if result.tolerance else None
     has_findings = result.order_dependent or not result.starts

@@ -39,7 +39,9 @@ def plan_text(plan: ReservationPlan, node: NodeAccess, *, wide: bool) -> str:
     if plan.admission and plan.allocation:
         verdict = admission_text(plan.admission, plan.allocation)
         if reservation.fields:
-            verdict += "This assumes an empty node with the following reservation.\n"
+            verdict += (
+                "This result assumes that the node has no pods and uses the reservation below.\n"
+            )
     proposal = _reservation_text(reservation, wide=wide) if reservation.fields else ""
     steps = ""
     if rollout := plan.rollout:
@@ -64,7 +66,7 @@ def _reservation_fields(reservation: Reservation) -> dict[str, Any]:
 
 
 def _reservation_verdict(reservation: Reservation) -> str:
-    """Format the verdict line, followed by the reason if no reservation is possible."""
+    """Format the verdict line. If no memory reservation is possible, also explain why."""
     if reservation.refusal is not None:
         reason = paragraph(reservation.refusal, indent=2)
         return verdict_line(False, "kubelet would reject this reservation.") + reason
@@ -74,7 +76,7 @@ def _reservation_verdict(reservation: Reservation) -> str:
 
 
 def _reservation_text(reservation: Reservation, *, wide: bool) -> str:
-    """Format the memory of each NUMA node, and how the total was calculated."""
+    """Format each NUMA node's memory, and explain how the total reservation was calculated."""
     explanation = paragraph(sentence(reservation.explanation)) if reservation.explanation else ""
     if reservation.refusal is not None:
         return explanation

@@ -23,7 +23,10 @@ def tolerance_fields(image: KernelImage) -> dict[str, object]:
 
 
 def tolerance_text(image: KernelImage, source: str, *, wide: bool) -> str:
-    """Format the tolerance and the segments of the kernel image, or why they are unknown."""
+    """Format the automatic drift tolerance, and list the segments of the kernel image.
+
+    If the tolerance cannot be calculated, explain why instead.
+    """
     if image.size_bytes is None or image.tolerance_bytes is None:
         return _failure_text(image, source)
     size = str if wide else format_bytes

@@ -82,7 +82,7 @@ def audit_text(audit: Audit, tree: CgroupTree, view: FindingsView) -> str:
 
 
 def rollback_text(audit: Audit, tree: CgroupTree, view: FindingsView) -> str:
-    """Format the values left over from a previous configuration, and what clears each one.
+    """Format the cgroup values left over from a previous configuration, and how to clear them.
 
     A value is shown as active if it still throttles or protects a cgroup.
     """
@@ -164,7 +164,10 @@ def _container_table(audit: Audit, view: FindingsView) -> str:
 def _without_sandboxes(
     containers: Sequence[AuditedContainer], view: FindingsView
 ) -> Sequence[AuditedContainer]:
-    """Omit pause containers, which have neither a known name nor memory settings."""
+    """Filter out pause containers.
+
+    A container is treated as a pause container if it has no known name and no memory settings.
+    """
     named = {path for path, name in view.names.items() if name.container and not name.is_id}
     named_pods = set(map(parent_of, named))
     return [
@@ -220,7 +223,7 @@ def _stale_table(stale: Sequence[Finding], view: FindingsView) -> str:
             active = "yes"
         elif is_container and finding.file == "memory.min":
             active = "no*"
-            footnote = "* Still applies when the pod reaches its own limit."
+            footnote = "* This memory.min still applies when the pod reaches its own memory limit."
         rows.append(
             (
                 path if view.wide else row_name(path, view.names),

@@ -120,7 +120,7 @@ def _lines(findings: list[Finding], sources: SourceMap) -> str:
 
 
 def _message(finding: Finding) -> str:
-    """Format the subject, the problem and the fix."""
+    """Format a finding as text that states what is affected, what is wrong and how to fix it."""
     advice = advice_text(finding.advice, indent=0).rstrip("\n")
     return f"{finding.subject or 'node'}: {finding.message}\n{advice}"
 

@@ -115,7 +115,10 @@ def _state_cells(state: NodeStatus | NodeChange, *, wide: bool) -> list[str]:
 
 
 def _findings_cell(status: NodeStatus) -> str:
-    """Format a node's FINDINGS cell, such as ``2 errors``. Only the top severity is counted."""
+    """Format a node's FINDINGS cell, such as ``2 errors``.
+
+    The cell counts only the findings with the highest severity found on that node.
+    """
     if status.reason:
         return status.health
     counts = Counter(finding.severity for finding in status.findings)
@@ -160,7 +163,7 @@ def _proposal_table(status: ClusterStatus, *, wide: bool) -> str:
 
 
 def _unchecked_nodes(status: ClusterStatus) -> Iterator[str]:
-    """Explain UNKNOWN and SKIPPED nodes, grouping those that have the same reason."""
+    """Explain why nodes are UNKNOWN or SKIPPED. Nodes with the same reason are grouped."""
     groups = defaultdict(list)
     for node in status.nodes:
         if node.reason:

@@ -75,7 +75,7 @@ def window_fields(window: Window | None) -> dict[str, str | None]:
 
 
 def comparison_summary(comparison: MeasurementComparison) -> str:
-    """Return a sentence that counts the containers by how they changed."""
+    """Return a sentence that states how many containers had each kind of change."""
     counts = Counter(item.change for item in comparison.containers)
     summary = ", ".join(f"{counts[change]} {change}" for change in Change if counts[change])
     return f"Compared {counted(len(comparison.containers), 'container')}: {summary or 'none'}."

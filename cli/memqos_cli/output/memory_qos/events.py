@@ -1,4 +1,4 @@
-"""Render the memory events between two readings of a cgroup tree."""
+"""Render the memory events that occurred between two readings of a cgroup tree."""
 
 from __future__ import annotations
 
@@ -39,7 +39,9 @@ _SAMPLE_FIELDS = (
     "workload container request_bytes limit_bytes throttles limit_hits oom_kills stall_percent "
     "usage_bytes partial"
 )
-_COMPARISON_HINTS = HINTS | {MissingInput.PODS: "Pass -f for both measurements."}
+_COMPARISON_HINTS = HINTS | {
+    MissingInput.PODS: "Pass the pods with -f when you take each of the two measurements."
+}
 
 
 @frozen(kw_only=True)

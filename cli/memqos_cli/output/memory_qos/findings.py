@@ -90,7 +90,10 @@ class FindingsView:
         return sections(*blocks)
 
     def summary(self, scope: str) -> str:
-        """Format the last line: `scope`, such as ``3 pods``, and the count of each severity."""
+        """Format the summary line, which shows the number of findings of each severity.
+
+        The line starts with `scope`, which describes what was checked, such as ``3 pods``.
+        """
         hidden = len(self.findings) - len(self._visible())
         return summary_line(scope, (finding.severity for finding in self.findings), hidden=hidden)
 

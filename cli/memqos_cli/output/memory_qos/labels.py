@@ -94,7 +94,10 @@ def _shorten(name: str) -> str:
 
 
 def size_cell(size: int | None, *, exact: bool = False) -> str:
-    """Format a size as a Kubernetes quantity, or in bytes if `exact`. None becomes a dash."""
+    """Format a size as a Kubernetes quantity, or as a byte count if `exact` is set.
+
+    A size of None is shown as a dash.
+    """
     if size is None:
         return "-"
     if size >= _UNLIMITED:

@@ -10,7 +10,7 @@ from memqos_cli.output.prometheus import counter, gauge, render
 
 
 def audit_metrics(audit: Audit, tree: CgroupTree) -> str:
-    """Return the finding counts of an audit and the event counters of its tree."""
+    """Return Prometheus metrics that count an audit's findings and the cgroups' memory events."""
     counts = Counter(
         labels
         for finding in audit.findings
@@ -35,7 +35,7 @@ def audit_metrics(audit: Audit, tree: CgroupTree) -> str:
         ),
         counter(
             "memqos_pod_memory_events_total",
-            "memory.events counters of all pods. The high event counts throttling.",
+            "memory.events counters of all pods. The event named high means throttling.",
             [({"event": event}, count) for event, count in pod_events(tree).items()],
         ),
         counter(

@@ -127,7 +127,10 @@ def _location(sources: SourceMap, finding: Finding) -> str | None:
 
 
 def _workload_names(plan: Plan) -> dict[str, str]:
-    """Map ``Kind/namespace/name`` to ``namespace/name``, unless that is ambiguous."""
+    """Map each workload's ``Kind/namespace/name`` to the shorter ``namespace/name``.
+
+    Workloads that would get the same short name keep their full names.
+    """
     names = {cgroup.pod: cgroup.pod.partition("/")[2] for cgroup in plan.cgroups if cgroup.pod}
     counts = Counter(names.values())
     return {pod: name if counts[name] == 1 else pod for pod, name in names.items()}
@@ -167,7 +170,7 @@ def _unknown_high_note(plan: Plan) -> str:
 
 
 def _is_sum(pod: PlannedCgroup, containers: Sequence[PlannedCgroup]) -> bool:
-    """Return whether each value of a pod is the sum of its containers' values."""
+    """Return whether each cgroup memory setting of a pod equals the total for its containers."""
     if len(containers) == 1 and pod.files.items() <= containers[0].files.items():
         return True
     for file, value in pod.files.items():

@@ -44,7 +44,10 @@ def comparison_fields(comparison: PolicyComparison) -> dict[str, Any]:
 def comparison_text(
     comparison: PolicyComparison, capacity_bytes: int | None, *, measured: bool, wide: bool
 ) -> str:
-    """Format the memory that each policy protects. `measured` is false if usage is assumed."""
+    """Format how much memory each reservation policy protects.
+
+    `measured` is True if the memory usage was measured, and False if it was assumed.
+    """
     skipped = skipped_text(comparison.skipped)
     if comparison.startup_errors:
         findings = FindingsView(comparison.startup_errors)

@@ -29,7 +29,7 @@ def protection_summary(cgroups: Sequence[EffectiveProtection]) -> str:
         return "No protection is limited by a parent cgroup."
     ineffective = sum(shortfall.effective == 0 for shortfall in limited)
     return (
-        f"Parent cgroups limit {counted(len(limited), 'setting')}: "
+        f"Parent cgroups limit {counted(len(limited), 'protection setting')}: "
         f"{ineffective:,} ineffective, {len(limited) - ineffective:,} reduced."
     )
 

@@ -49,7 +49,10 @@ def valid_config_text(
     talos: str,
     passed: bool,
 ) -> str:
-    """Format a valid configuration's warnings. `locations` maps fields to ``file:line``."""
+    """Format the warnings about a valid OOMConfig.
+
+    `locations` maps each configuration field to its ``file:line``.
+    """
     qualifier = "" if passed else ", but a warning matches --fail-on"
     findings = [
         finding_block(

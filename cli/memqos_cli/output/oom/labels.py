@@ -17,7 +17,7 @@ _HINTS = {
     Notice.AMBIGUOUS_LAYOUT: "choose one with --layout",
     Notice.NO_RUNTIME_CGROUP: "pass --runtime-cgroup",
     Notice.NO_SYSTEM_CGROUP: "pass --system-cgroup",
-    Notice.NO_SWAP_VARIABLES: "pass --swap-variables to use them with memqos",
+    Notice.NO_SWAP_VARIABLES: "pass --swap-variables to enable the swap variables in memqos",
     Notice.PRESSURE_TOO_LOW: "show the values with --metrics -o json",
     Notice.REPEATED_VICTIM: "pass --follow-kills to see the next victim",
 }
@@ -42,7 +42,7 @@ def fix_text(fix: str) -> str:
 
 
 def class_label(oom_class: OOMClass) -> str:
-    """Return a class name, using the Kubernetes spelling of BestEffort."""
+    """Return the display name of an OOM class. BestEffort is spelled as in Kubernetes."""
     return "BestEffort" if oom_class is OOMClass.BESTEFFORT else oom_class.label
 
 
@@ -63,7 +63,7 @@ def cgroup_label(path: str, pod_names: Mapping[str, str], *, full_uid: bool = Fa
 
 
 def size_label(size: int | None, *, exact: bool = False) -> str:
-    """Format a size as a quantity or in bytes, and None as a dash."""
+    """Format a size as a Kubernetes quantity or a byte count. None is shown as a dash."""
     if size is None:
         return "-"
     return str(size) if exact else format_bytes(size)

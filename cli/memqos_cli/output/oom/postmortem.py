@@ -127,7 +127,10 @@ def _short_time(when: str) -> str:
 
 
 def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
-    """Describe each cause once, with the evidence for its most affected workloads."""
+    """Describe each cause of OOM events once.
+
+    Under each cause, show the evidence for the workloads that were affected most.
+    """
     causes: dict[tuple[DiagnosisCode, Advice], dict[tuple[str, str], list[KillExplanation]]] = {}
     for group in groups:
         example = group.example
@@ -146,11 +149,11 @@ def _storm_texts(groups: Sequence[KillGroup], log: str) -> Iterator[str]:
     node_ooms = [group.example for group in groups if group.example.cause is KillCause.NODE]
     if node_ooms and len(causes) < _LISTED_NAMES:  # More causes already fill the screen.
         yield _paragraph(node_ooms[0].message, 0) + _memory_text(node_ooms[0], is_wide=False)
-    yield "Use -o wide for each event, its memory breakdown and the full advice.\n"
+    yield "Use -o wide to see every event with its memory breakdown and full advice.\n"
 
 
 def _generic_advice(item: KillExplanation, diagnosis: Diagnosis) -> Advice:
-    """Remove the container's name from advice, so that several workloads can share it."""
+    """Remove the container's name from advice, so that the text applies to several workloads."""
     text = diagnosis.advice.explanation.replace(
         f"of container {item.container}", "of the container"
     )

@@ -34,7 +34,7 @@ from memqos_cli.output.terminal import table, utc
 
 
 class Replay(NamedTuple):
-    """The steps to display, and the summary of all steps."""
+    """The replay steps selected for display, and a summary of the entire replay."""
 
     steps: list[Step]
     summary: ReplaySummary
@@ -86,7 +86,7 @@ def _result_fields(replay: Replay, *, metrics: bool) -> dict[str, Any]:
 
 
 def _sources(summary: ReplaySummary) -> dict[str, Sequence[str]]:
-    """Return the cgroups that were read, by class name."""
+    """Return the paths of the cgroups that the replay read, keyed by OOM class name."""
     return {oom_class.label: paths for oom_class, paths in summary.sources.items()}
 
 
@@ -221,7 +221,10 @@ def _clause_lines(cycle: Step | Cycle) -> str:
 
 
 def action_fields(action: ActionRecord, verdicts: Sequence[Cycle]) -> dict[str, Any]:
-    """Convert a logged action, with each configuration's trigger result, to JSON."""
+    """Convert an entry of the OOM action log to JSON.
+
+    The result includes whether each configuration's trigger would have fired.
+    """
     return {
         "id": str(action.id),
         "node": action.node,
@@ -247,7 +250,10 @@ def actions_text(
     results: Sequence[Sequence[Cycle]],
     pod_names: Mapping[str, str],
 ) -> str:
-    """Format logged actions with the clauses and variables of each configuration's trigger."""
+    """Format the entries of the OOM action log.
+
+    For each entry, show the clauses and variables of each configuration's trigger expression.
+    """
     fired = sum(cycles[0].outcome is CycleOutcome.FIRE for cycles in results)
     failures = sum(any(cycle.error for cycle in cycles) for cycles in results)
     verdict = f"the trigger would fire for {fired} of {counted(len(actions), 'logged action')}."

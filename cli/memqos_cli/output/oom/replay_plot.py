@@ -81,7 +81,7 @@ def _names(replays: Sequence[list[Step]]) -> tuple[str, ...]:
 
 
 def _use_wall_clock(steps: list[Step]) -> list[Step]:
-    """Return the steps with `seconds` based on wall-clock time, if every step recorded it.
+    """If every step has a wall-clock time, use those times to recalculate `seconds`.
 
     Wall-clock time is preferred because a restart resets the recorded monotonic time.
     """
@@ -122,7 +122,10 @@ def _pressures(steps: Sequence[Step]) -> dict[str, list[_Line]]:
 def _draw_panels(
     figure: Figure, replays: Sequence[list[Step]], caption: list[str], title: str
 ) -> None:
-    """Draw the pressure and memory panels, followed by a clause panel for each replay."""
+    """Draw the panels for memory pressure and available memory.
+
+    Below them, draw one panel per replay that shows when each clause of the trigger was true.
+    """
     steps = replays[0]
     measured = [[step for step in replay if step.values] for replay in replays]
     panels = {
@@ -177,7 +180,7 @@ def _draw_panels(
     unit = "seconds"
     if steps[0].time is not None:
         zero = steps[0].time - steps[0].seconds
-        unit = f"seconds and UTC time, starting on {utc(steps[0].time, '%Y-%m-%d')}"
+        unit = f"elapsed seconds and UTC time, starting on {utc(steps[0].time, '%Y-%m-%d')}"
         rows[-1].xaxis.set_major_formatter(lambda x, _: f"{x:g}\n{utc(zero + x, '%H:%M:%S')}")
     rows[-1].set_xlabel("\n".join([unit, "", *caption]), loc="left", fontsize=9)
 
@@ -185,7 +188,10 @@ def _draw_panels(
 def _draw_triggers(
     rows: Sequence[Axes], clause_axes: Axes, steps: list[Step], number: int, name: str
 ) -> None:
-    """Draw a vertical line each time the trigger fired. The labels refer to the caption."""
+    """Draw a vertical line at each time that the OOM trigger fired.
+
+    The numbers on the lines match the numbered entries in the plot's caption.
+    """
     fires = [step for step in steps if step.fired]
     for step in fires:
         for axes in rows:

@@ -17,7 +17,7 @@ def names_text(names: Mapping[str, Any]) -> str:
     ]
     return sections(
         _variable_table("TRIGGER VARIABLE", names["triggerVariables"]),
-        paragraph("qos_* variables are indexed by class. The others cover the whole node."),
+        paragraph("qos_* variables are indexed by QoS class. Other variables are node-wide."),
         _variable_table("RANKING VARIABLE", names["rankingVariables"]),
         _constant_table("CLASS", names["classes"]),
         _constant_table("UNIT", names["units"]),

@@ -79,7 +79,10 @@ def _candidate(item: ScoredCandidate, *, swap: bool, preferred: bool) -> dict[st
 def selection_text(
     selection: Selection, pod_names: Mapping[str, str], *, strict: bool, talos: str, is_wide: bool
 ) -> str:
-    """Format the victim, the candidates and the reason. `pod_names` is keyed by UID."""
+    """Format the OOM victim and the candidates, and explain why the victim was chosen.
+
+    `pod_names` maps pod UIDs to pod names.
+    """
     errors = dict.fromkeys(item.error for item in selection.scored if item.error)
     notes = [*(f"the ranking expression failed: {error}" for error in errors), *selection.warnings]
     eligible = sum(item.eligible for item in selection.scored)

@@ -32,7 +32,8 @@ def _zeros(names: Iterable[str]) -> Counter[str]:
 class Counters:
     """Counts of cycles and actions since the watcher started.
 
-    Every outcome starts at 0, because Prometheus' increase() misses a series that starts at 1.
+    The counter for every outcome is initialized to 0. Otherwise, Prometheus' increase() would
+    miss the first occurrence of that outcome.
     """
 
     cycles: Counter[str] = field(factory=lambda: _zeros(CycleOutcome), init=False)
@@ -41,7 +42,7 @@ class Counters:
     _missed_ticks: int = field(default=0, init=False)
 
     def add(self, cycle: Cycle, action: ActionRecord | None) -> None:
-        """Count a cycle and its action."""
+        """Update the counters with the outcome of one watcher cycle and of any action it took."""
         self.cycles[cycle.outcome] += 1
         if action is not None:
             self._actions[action.outcome] += 1

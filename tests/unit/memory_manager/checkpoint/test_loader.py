@@ -137,7 +137,7 @@ def test_checksum_with_the_v1_type_name_is_rejected_with_a_hint() -> None:
     )
 
     hint = rejected(text % 366612212).hint or ""
-    assert hint.startswith("a 1.36 kubelet wrote this checksum")
+    assert hint.startswith("a 1.36 kubelet calculated this checksum")
     assert hint.endswith("other versions reject it")
     assert rejected(text % 366612213).hint is None
 
