@@ -83,7 +83,7 @@ def _read_named_file(name: str, reader: ManifestReader, *, allow_empty: bool) ->
             yield
     if is_empty and not allow_empty:
         raise InputError(
-            "empty; expected Kubernetes objects, such as the output of 'helm template'",
+            "empty; expected Kubernetes objects, such as the rendered output of 'helm template'",
             source=name,
         )
 

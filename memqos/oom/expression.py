@@ -165,7 +165,7 @@ def compile_trigger(
     Args:
         text: An expression of type bool.
         swap: Declare the swap variables, which Talos lacks.
-        legacy_cel: Follow cel-go before 0.30.
+        legacy_cel: Match the behavior of cel-go versions older than 0.30.
     """
     environment = _environment(TRIGGER_NAMES, swap=swap, legacy_cel=legacy_cel)
     return compile_expression(text, environment, BOOL)

@@ -74,7 +74,7 @@ _FIXES = {
     LintCode.NO_GROWTH_TERM: "Also require rising pressure (a d_* variable above 0), "
     "or wait 10s between triggers.",
     LintCode.ROOT_PRESSURE: "Trigger on the qos_* variables of the System and Podruntime classes.",
-    LintCode.TRUE_ON_ZERO: "Reverse the comparison, or add a condition that pressure is above 0.",
+    LintCode.TRUE_ON_ZERO: "Reverse the comparison, or also require pressure to be above 0.",
     LintCode.NEVER_FIRES: "Check the thresholds, and write class names without quotes.",
     LintCode.TRIGGER_CONSTANT: "Use a pressure variable, unless you want to disable the handler.",
     LintCode.TRIGGER_FAILS: "Guard each division and map lookup with a condition.",

@@ -37,7 +37,7 @@ prometheus_options = combine(
     click.option(
         "--prometheus",
         metavar="URL",
-        help='Read the metrics of "validate-checkpoint --textfile" from this Prometheus, '
+        help='Query this Prometheus for the "validate-checkpoint --textfile" metrics, '
         "instead of SNAPSHOTs.",
     ),
     click.option(

@@ -59,7 +59,7 @@ def _is_printable(text: str) -> bool:
 def _json(document: Mapping[str, Any], *, escape: bool = False) -> str:
     """Format JSON with one line per field, and one line per object in a list.
 
-    Unindented values use json's C encoder, which is several times faster on large plans.
+    List items are encoded without `indent`, so that json uses its faster C encoder.
     """
 
     def compact(value: Any) -> str:

@@ -263,7 +263,7 @@ class Archive(Host):
 
     @cached_property
     def _names(self) -> Mapping[str, Sequence[str]]:
-        """The names in each directory, computed on first use."""
+        """The file and subdirectory names in each directory, computed on first use."""
         children = defaultdict(list)
         for entry in filter(None, self._entries):
             directory, _, name = entry.rpartition("/")

@@ -90,7 +90,7 @@ class Watcher:
         guards: Rules that exempt cgroups or inhibit kills. They may be replaced between cycles.
         xattrs: Whether to read kill preferences from extended attributes.
         kill: Whether to kill victims. False is a dry run.
-        record: If true, read all that a replay needs. If false, read only the trigger's inputs.
+        record: Whether each cycle reads every file that is needed to replay it.
         paths: The local path of each file in `PATHS`.
         clock: Returns the monotonic time, in nanoseconds.
         wall_clock: Returns the time in seconds since the epoch.

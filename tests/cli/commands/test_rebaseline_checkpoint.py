@@ -270,4 +270,4 @@ def test_write_is_reported_on_stderr_when_stdout_fails(root: Path) -> None:
         )
     assert process.returncode == 3
     assert (root / STATE).read_bytes() != before
-    assert f"{root / STATE} is re-baselined" in process.stderr
+    assert f"{root / STATE} was re-baselined" in process.stderr

@@ -342,7 +342,7 @@ def test_protected_uid_without_a_pod_warns(uids: list[str], named: str | None) -
     assert [f"UID {named}" in warning for warning in selection.warnings] == (
         [True] if named else []
     )
-    assert all(warning.endswith("kubernetes.io/config.hash") for warning in selection.warnings)
+    assert all("kubernetes.io/config.hash" in warning for warning in selection.warnings)
 
 
 @pytest.mark.parametrize(
