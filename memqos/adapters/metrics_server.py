@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 import socket
 from collections.abc import Callable
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from io import BytesIO
 from socketserver import TCPServer
 from threading import Thread
 from time import monotonic
@@ -19,6 +21,9 @@ _CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 _MAX_CLIENTS = 16
 # The deadline covers both the request and the response.
 _TIMEOUT_SECONDS = 5
+# http.server alone accepts 6 MiB of headers, and copies them several times.
+_MAX_REQUEST_BYTES = 8 * 1024
+_END_OF_HEADERS = re.compile(rb"\n\r?\n")
 
 
 class _Server(ThreadingHTTPServer):
@@ -66,6 +71,25 @@ class _Server(ThreadingHTTPServer):
         """Suppress tracebacks from failed requests, which would flood the log."""
 
 
+class _BoundedHandler(BaseHTTPRequestHandler):
+    """A handler that reads one request of limited size."""
+
+    def handle(self) -> None:
+        """Read the request line and the headers, and pass them on if they are complete."""
+        request = b""
+        while not _END_OF_HEADERS.search(request):
+            if len(request) == _MAX_REQUEST_BYTES:
+                self.wfile.write(b"HTTP/1.0 431 Request Header Fields Too Large\r\n\r\n")
+                return
+            chunk = self.connection.recv(_MAX_REQUEST_BYTES - len(request))
+            if not chunk:
+                return
+            request += chunk
+        self.rfile.close()
+        self.rfile = BytesIO(request)
+        super().handle()
+
+
 class MetricsServer:
     """An HTTP server that serves ``/metrics`` from a background thread.
 
@@ -83,7 +107,7 @@ class MetricsServer:
     """
 
     def __init__(self, address: str, port: int, render: Callable[[], str]) -> None:
-        class Handler(BaseHTTPRequestHandler):
+        class Handler(_BoundedHandler):
             def do_GET(self) -> None:
                 is_metrics = self.path.partition("?")[0] == "/metrics"
                 body = render().encode() if is_metrics else b"not found: try /metrics\n"

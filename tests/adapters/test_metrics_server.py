@@ -2,21 +2,26 @@
 
 import errno
 import os
+import re
 import select
 import socket
+import subprocess
 import threading
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress
 from itertools import count
+from pathlib import Path
 
 import pytest
 
 from memqos.adapters import metrics_server
 from memqos.adapters.metrics_server import MetricsServer
 from memqos.errors import HostIOError
+from tests.support.cgroups import make_cgroup_host
 from tests.support.network import needs_loopback
+from tests.support.program import PROGRAM
 
 
 pytestmark = needs_loopback
@@ -94,6 +99,42 @@ def test_idle_connections_do_not_block_a_scrape(server: MetricsServer) -> None:
             assert client.recv(1) == b""
         slow[-1].sendall(b"GET /metrics HTTP/1.0\r\n\r\n")
         assert slow[-1].recv(12) == b"HTTP/1.0 200"
+
+
+@pytest.mark.parametrize(("size", "status"), [(8192, b"200"), (8193, b"431")])
+def test_request_is_limited_to_8_kib(server: MetricsServer, size: int, status: bytes) -> None:
+    request = b"GET /metrics HTTP/1.1\r\nX: ".ljust(size - 4, b"a") + b"\r\n\r\n"
+    with socket.create_connection(("127.0.0.1", server.port), 60) as client:
+        client.sendall(request[:8192])
+        assert client.recv(12) == b"HTTP/1.0 " + status
+
+
+def peak_kib(pid: int) -> int:
+    """Return the peak resident memory of a process."""
+    return int(re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[0])
+
+
+@pytest.mark.parametrize("command", ["serve-metrics", "watch-oom"])
+def test_large_headers_do_not_grow_the_server(command: str, tmp_path: Path) -> None:
+    headers = b"".join(b"X%d: %s\r\n" % (number, b"a" * 65000) for number in range(98))
+    root = make_cgroup_host(tmp_path / "host")
+    arguments = [str(PROGRAM), command, f"--root={root}", "--listen=127.0.0.1:0"]
+    with ExitStack() as stack:
+        process = stack.enter_context(subprocess.Popen(arguments, stderr=subprocess.PIPE))
+        stack.callback(process.kill)
+        assert process.stderr is not None
+        line = next(line for line in process.stderr if b"127.0.0.1:" in line)
+        port = int(line.rpartition(b":")[2])
+        before = peak_kib(process.pid)
+        address = ("127.0.0.1", port)
+        clients = [stack.enter_context(socket.create_connection(address, 60)) for _ in range(16)]
+        for part in (b"GET /metrics HTTP/1.1\r\n", headers, b"\r\n"):
+            for client in clients:
+                with suppress(ConnectionError):
+                    client.sendall(part)
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics") as response:
+            assert b"memqos_" in response.read()
+        assert peak_kib(process.pid) - before < 8 * 1024
 
 
 def test_trickling_client_is_disconnected_at_the_deadline(

@@ -92,6 +92,15 @@ def test_pod_shares_nothing_with_the_host_but_volumes() -> None:
     assert POD["priorityClassName"] == "system-node-critical"
 
 
+def test_only_the_monitoring_namespace_reaches_the_metrics_ports() -> None:
+    policies = [item["spec"] for item in MANIFESTS if item["kind"] == "NetworkPolicy"]
+    (policy,) = (item for item in policies if "Ingress" in item["policyTypes"])
+    source = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}}
+
+    assert policy["podSelector"] == {}
+    assert policy["ingress"] == [{"from": [source], "ports": [{"port": "metrics"}]}]
+
+
 def test_no_host_mount_is_writable() -> None:
     host = {volume["name"] for volume in POD["volumes"] if "hostPath" in volume}
     writable = {

@@ -1,4 +1,4 @@
-# Deny all traffic except scrapes. Add "from" to allow only the namespace of your Prometheus.
+# Deny all traffic except scrapes. This policy covers both DaemonSets.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -8,7 +8,11 @@ spec:
   podSelector: {}
   policyTypes: [Ingress, Egress]
   ingress:
-    - ports:
+    - from:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: monitoring  # the namespace of your Prometheus
+      ports:
         - port: metrics
 ---
 # Let serve-metrics read its Node. Add "to" with the addresses of your API server.
