@@ -22,7 +22,7 @@ SNAPSHOT = Snapshot(files={"proc/meminfo": b"x"})
 
 def keep_action(path: str) -> None:
     """Write an action log."""
-    ActionLog(path).add(ACTION)
+    ActionLog(path, pytest.fail).add(ACTION)
 
 
 def record(path: str) -> None:

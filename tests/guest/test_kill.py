@@ -92,6 +92,7 @@ def test_kill_rejects_own_cgroup(results: dict[str, Any]) -> None:
         "other": False,
         "test/vic": False,
     }
+    assert result["unlisted"] == "refused"
     assert not result["holds_us_later"]
 
 

@@ -141,6 +141,16 @@ def test_watcher_kills_with_drop_in(watch: dict[str, Any]) -> None:
     assert int(watch["kill_process"]["capabilities"], 16) == 0
 
 
+def test_watcher_without_capabilities_kills_a_pod_with_a_private_cgroup(
+    watch: dict[str, Any],
+) -> None:
+    assert int(watch["kill_process"]["capabilities"], 16) == 0
+    (action,) = watch["private"]["actions"]
+    assert (action["outcome"], action["error"]) == ("killed", None)
+    assert action["processes"] == []  # the watcher could not list them
+    assert not watch["private"]["populated"]
+
+
 def test_watchdog_restarts_only_a_hung_watcher(watch: dict[str, Any]) -> None:
     assert watch["worked"]["NRestarts"] == "0"
     assert watch["noticed"]

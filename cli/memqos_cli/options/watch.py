@@ -42,12 +42,11 @@ class Destinations:
 
         Raises:
             HostIOError: A file or the listen address cannot be used.
-            InputError: An existing file has unrelated content.
         """
         outputs = WatchOutputs(
             start_ns=start_ns,
             stdout_only=not (kill or self.actions or self.textfile or self.record or self.listen),
-            actions=None if self.actions is None else ActionLog(self.actions),
+            actions=None if self.actions is None else ActionLog(self.actions, announce),
             textfile=self.textfile,
         )
         if self.textfile or self.listen:

@@ -15,11 +15,13 @@ import time
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from glob import escape, glob
+from pathlib import PurePosixPath
 
 from attrs import frozen
 
 from memqos._util import parse_int
 from memqos.adapters.fs.files import host_io_error, read_file
+from memqos.cgroup import MOUNT
 from memqos.errors import HostIOError
 from memqos.oom.action_log import ActionOutcome
 from memqos.oom.candidates import parse_cgroup_size
@@ -79,12 +81,14 @@ class KillReport:
             ``/proc/PID/comm``, and falls back to the PID.
         surviving_pids: The processes that are still running.
         error: The reason for a failure, or None.
+        is_signaled: Whether the kernel accepted the kill. Survivors may then exit later.
     """
 
     outcome: ActionOutcome
     processes: tuple[tuple[int, str], ...] = ()
     surviving_pids: tuple[int, ...] = ()
     error: str | None = None
+    is_signaled: bool = False
 
 
 @contextmanager
@@ -126,6 +130,7 @@ def kill_cgroup(target: KillTarget) -> KillReport:
     """Kill a cgroup through ``cgroup.kill``, and wait up to 5 seconds for its processes to exit.
 
     Command lines are not read: they are in the victim's memory, so reading them can block.
+    Processes that cannot be listed are killed too, but are missing from the report.
     """
     directory = target.directory
     try:
@@ -136,11 +141,11 @@ def kill_cgroup(target: KillTarget) -> KillReport:
             names = {pid: _process_name(pid) for pid in _list_pids(directory)[:_MAX_NAMES]}
             # List again, because a PID may have been reused while the names were read.
             pids = _list_pids(directory)
-            if os.getpid() in pids:
+            if _holds_self(directory, pids):
                 return KillReport(
                     outcome=ActionOutcome.REFUSED, error="memqos runs in this cgroup"
                 )
-            if not pids:
+            if not pids and not _is_populated(events.fileno()):
                 return KillReport(outcome=ActionOutcome.EMPTY, error="the cgroup is empty")
             kill.write(b"1")
             _start_release(pids)
@@ -153,19 +158,21 @@ def kill_cgroup(target: KillTarget) -> KillReport:
     exited = {pid: names.get(pid) or str(pid) for pid in pids if _wait_for_exit(pid, deadline)}
     processes = tuple(exited.items())
     if is_empty:
-        return KillReport(outcome=ActionOutcome.KILLED, processes=processes)
+        return KillReport(outcome=ActionOutcome.KILLED, processes=processes, is_signaled=True)
     return KillReport(
         outcome=ActionOutcome.PARTLY_KILLED if exited else ActionOutcome.FAILED,
         processes=processes,
         surviving_pids=tuple(pid for pid in pids if pid not in exited),
         error="some processes are still running",
+        is_signaled=True,
     )
 
 
 def contains_self(mount: str, relative: str) -> bool:
     """Return whether this process runs in the cgroup or one of its descendants."""
+    directory = os.path.join(mount, relative)
     try:
-        return os.getpid() in _list_pids(os.path.join(mount, relative))
+        return _holds_self(directory, _list_pids(directory))
     except OSError:
         return False  # `kill_cgroup` checks again
 
@@ -180,17 +187,37 @@ def find_kill_obstacle(mount: str) -> str | None:
     return None
 
 
+def _holds_self(directory: str, pids: Collection[int]) -> bool:
+    """Return whether a cgroup is this process's cgroup or one of its ancestors.
+
+    `pids` may be incomplete, so the cgroup is compared with the path in /proc/self/cgroup. That
+    path omits ancestors outside our cgroup namespace, which only `pids` can reveal.
+
+    Raises:
+        OSError: This process's cgroup cannot be read.
+    """
+    status = os.stat(directory)
+    with open("/proc/self/cgroup", "rb") as file:
+        path = os.fsdecode(file.read()).partition("0::/")[2].removesuffix("\n")
+    own = PurePosixPath(MOUNT, path)
+    for ancestor in (own, *own.parents):
+        with suppress(FileNotFoundError, PermissionError):  # not mounted, or in a private cgroup
+            if os.path.samestat(os.stat(ancestor), status):
+                return True
+    return os.getpid() in pids
+
+
 def _list_pids(directory: str) -> list[int]:
     """List the PIDs in a cgroup's subtree. A process outside our PID namespace appears as 0.
 
-    Raises:
-        OSError: The processes cannot be listed.
+    Cgroups that cannot be read are skipped, so that their owner cannot prevent a kill by making
+    them private or nesting them deeply. A threaded cgroup's processes are listed in an ancestor.
     """
     pids: list[int] = []
     pending = [directory]
     while pending:
         path = pending.pop()
-        try:
+        with suppress(OSError, RecursionError):
             if len(os.fsencode(path)) > _MAX_PATH_BYTES:
                 descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
                 try:
@@ -201,19 +228,14 @@ def _list_pids(directory: str) -> list[int]:
             pids += _read_pids(f"{path}/cgroup.procs")
             with os.scandir(path) as entries:
                 pending += [entry.path for entry in entries if entry.is_dir(follow_symlinks=False)]
-        except OSError as error:
-            # The processes of a threaded cgroup (EOPNOTSUPP) are listed in an ancestor.
-            if error.errno not in (*_GONE, errno.EOPNOTSUPP):
-                raise
     return pids
 
 
 def _read_pids(path: str) -> list[int]:
     try:
         words = read_file(path, limit=_MAX_PROCS_BYTES).split()
-    except HostIOError as error:
-        number = error.errno or errno.EINVAL  # no errno: not a regular file, or too large
-        raise OSError(number, os.strerror(number)) from None
+    except HostIOError:
+        return []
     return [parse_int(word) for word in words if word.isdigit()]
 
 
@@ -224,10 +246,14 @@ def _process_name(pid: int) -> str:
         return ""
 
 
+def _is_populated(events: int) -> bool:
+    return b"populated 1" in os.pread(events, 4096, 0)
+
+
 def _wait_until_empty(events: int, deadline: float) -> bool:
     """Wait for a cgroup to become empty; return False on timeout."""
     try:
-        while b"populated 1" in os.pread(events, 4096, 0):
+        while _is_populated(events):
             if not _poll_until(events, select.POLLPRI, deadline):  # until the file changes
                 return False
     except OSError as error:

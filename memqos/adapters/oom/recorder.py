@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import json
 import os
+from collections.abc import Callable
 
 from memqos.adapters.fs.files import (
     host_io_error,
@@ -124,15 +125,20 @@ class ActionLog:
 
     Args:
         path: The file. It is created at the first action.
+        warn: Receives a message if the file is not a valid action log. The file is then renamed
+            to ``FILE.damaged-SUFFIX``, because exiting would leave the node unprotected.
 
     Raises:
         HostIOError: The file is unreadable or owned by another user, or its directory is missing.
-        InputError: The file exists and is not an action log.
     """
 
-    def __init__(self, path: str) -> None:
+    def __init__(self, path: str, warn: Callable[[str], None]) -> None:
         self._path = path
-        self._lines = _read_existing_log(path)
+        try:
+            self._lines = _read_existing_log(path)
+        except InputError as error:
+            self._lines = ()
+            warn(f"{error.locate(source=path)}; {_set_aside(path)}")
 
     def add(self, record: ActionRecord) -> None:
         """Add an action, and rewrite the file.
@@ -152,5 +158,13 @@ def _read_existing_log(path: str) -> tuple[str, ...]:
         if error.errno == errno.ENOENT and os.path.isdir(os.path.dirname(path) or "."):
             return ()
         raise
-    except InputError as error:
-        raise error.locate(source=path) from None
+
+
+def _set_aside(path: str) -> str:
+    """Rename a damaged file, keeping any earlier ones, and describe the result."""
+    target = f"{path}.damaged-{os.urandom(4).hex()}"
+    try:
+        os.rename(path, target)
+    except OSError as error:
+        return f"cannot move the file aside ({error.strerror}), so the next action replaces it"
+    return f"moved the file to {target}"

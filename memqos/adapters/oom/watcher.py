@@ -42,8 +42,9 @@ from memqos.oom.victim import Candidate, ScoredCandidate, Selection, select_vict
 _MEMINFO = "proc/meminfo"
 #: The /proc and /sys files in a recording, keyed by their path relative to the root.
 PATHS: Final = {name: f"/{name}" for name in (_MEMINFO, MGLRU)}
-# How many victims to try in one cycle if they keep disappearing before the kill.
+# How many victims to try in one cycle if they disappear or cannot be killed.
 _MAX_ATTEMPTS = 10
+_NOT_KILLED = (ActionOutcome.GONE, ActionOutcome.REFUSED, ActionOutcome.FAILED)
 
 
 class Observation(NamedTuple):
@@ -185,6 +186,8 @@ class Watcher:
     def act(self, observation: Observation) -> Observation:
         """Kill the selected victim, unless this is a dry run.
 
+        If the kill cannot be sent, try the next candidate. At most one cgroup is killed.
+
         Return `observation`, updated with a record of the action that was taken.
         """
         if observation.cycle.selection is None:
@@ -230,38 +233,32 @@ class Watcher:
             trigger_context=trigger_context(cycle.values, self.config.trigger),
         )
         self._actions += 1
+        failures: dict[str, str] = {}  # the error for each cgroup that could not be killed
         for _ in range(_MAX_ATTEMPTS):
             victim = selection.victim
             if victim is None:
-                return record
-            path = victim.candidate.path.removeprefix(f"{MOUNT}/")
-            if contains_self(self.mount, path):
-                self.guards = evolve(self.guards, own=self.guards.own | {path})
+                break
+            path = victim.candidate.path
+            relative = path.removeprefix(f"{MOUNT}/")
+            if contains_self(self.mount, relative):
+                self.guards = evolve(self.guards, own=self.guards.own | {relative})
             else:
-                record = self._act_on(victim, record)
-                if record.outcome != ActionOutcome.GONE:
-                    return record
-            selection = select_victim(self._candidates(), self.config)
+                report = self._act_on(victim.candidate)
+                record = _with_attempt(record, victim, report, failures)
+                if report.is_signaled or report.outcome not in _NOT_KILLED:
+                    break
+                if report.outcome is not ActionOutcome.GONE:
+                    failures[path] = str(report.error)
+            remaining = (item for item in self._candidates() if item.path not in failures)
+            selection = select_victim(remaining, self.config)
         return record
 
-    def _act_on(self, victim: ScoredCandidate, record: ActionRecord) -> ActionRecord:
-        record = evolve(
-            record,
-            score=victim.score or 0.0,
-            path=victim.candidate.path,
-            oom_class=victim.candidate.oom_class,
-        )
+    def _act_on(self, victim: Candidate) -> KillReport:
         if self.guards.inhibits_kill(self._available_bytes()):
-            return evolve(record, outcome=ActionOutcome.INHIBITED)
+            return KillReport(outcome=ActionOutcome.INHIBITED)
         if not self.kill:
-            return evolve(record, outcome=ActionOutcome.DRY_RUN)
-        report = self._kill(victim.candidate)
-        return evolve(
-            record,
-            outcome=str(report.outcome),
-            processes=tuple(name for _, name in report.processes),
-            error=report.error,
-        )
+            return KillReport(outcome=ActionOutcome.DRY_RUN)
+        return self._kill(victim)
 
     def _kill(self, victim: Candidate) -> KillReport:
         path = victim.path
@@ -291,3 +288,20 @@ class Watcher:
             with suppress(HostIOError):
                 contents[name] = read_file(self.paths[name]).decode("ascii", "replace")
         return contents
+
+
+def _with_attempt(
+    record: ActionRecord, victim: ScoredCandidate, report: KillReport, failures: Mapping[str, str]
+) -> ActionRecord:
+    """Update a record with the latest attempt. Its error also names the earlier failures."""
+    errors = [report.error] if report.error else []
+    errors += [f"skipped {path}: {error}" for path, error in failures.items()]
+    return evolve(
+        record,
+        score=victim.score or 0.0,
+        path=victim.candidate.path,
+        oom_class=victim.candidate.oom_class,
+        outcome=str(report.outcome),
+        processes=tuple(name for _, name in report.processes),
+        error="; ".join(errors) or None,
+    )

@@ -5,9 +5,11 @@ import resource
 from collections.abc import Iterator
 from contextlib import chdir, contextmanager, suppress
 from pathlib import Path
+from unittest.mock import mock_open
 
 import pytest
 
+from memqos.adapters.oom import kill
 from memqos.adapters.oom.kill import (
     CgroupGoneError,
     KillReport,
@@ -121,6 +123,7 @@ def test_missing_kill_file_is_reported_as_gone(pod: Path) -> None:
 
 def test_empty_cgroup_is_not_killed(pod: Path) -> None:
     (pod / "cgroup.procs").write_text("")
+    (pod / "cgroup.events").write_text("populated 0\nfrozen 0\n")
     assert kill_pod(pod).outcome is ActionOutcome.EMPTY
     assert (pod / "cgroup.kill").read_text() == ""
 
@@ -132,6 +135,29 @@ def test_cgroup_that_contains_memqos_is_not_killed(tmp_path: Path, pod: Path) ->
     assert contains_self(str(tmp_path), POD)
     assert kill_pod(pod).outcome is ActionOutcome.REFUSED
     assert (pod / "cgroup.kill").read_text() == ""
+
+
+def test_populated_cgroup_is_killed_even_if_no_process_is_listed(
+    pod: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(kill, "_WAIT_SECONDS", 0)
+    (pod / "cgroup.procs").unlink()
+    (pod / "cgroup.procs").mkdir()
+    assert kill_pod(pod).is_signaled
+    assert (pod / "cgroup.kill").read_text() == "1"
+
+
+@pytest.mark.parametrize(
+    ("own", "expected"),
+    [(POD, True), (f"{POD}/private/inner", True), (f"{POD}y", False), ("kubepods", False)],
+)
+@pytest.mark.usefixtures("pod")
+def test_own_cgroup_is_recognized_without_listing_processes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, own: str, expected: bool
+) -> None:
+    monkeypatch.setattr(kill, "MOUNT", str(tmp_path))
+    monkeypatch.setattr(kill, "open", mock_open(read_data=f"0::/{own}\n".encode()), raising=False)
+    assert contains_self(str(tmp_path), POD) is expected
 
 
 def test_processes_nested_beyond_path_max_are_found(tmp_path: Path, pod: Path) -> None:
@@ -146,7 +172,7 @@ def test_processes_nested_beyond_path_max_are_found(tmp_path: Path, pod: Path) -
     assert kill_pod(pod).error == "memqos runs in this cgroup"
 
 
-def test_cgroup_with_unlistable_processes_is_not_killed(tmp_path: Path, pod: Path) -> None:
+def test_nothing_is_killed_if_the_own_cgroup_cannot_be_read(tmp_path: Path, pod: Path) -> None:
     inode = pod.stat().st_ino
     with free_descriptors(3), open_target(str(tmp_path), POD, (), inode) as target:
         report = kill_cgroup(target)

@@ -84,6 +84,37 @@ def test_removed_victim_is_replaced_in_the_same_cycle(mount: Path) -> None:
     assert action_summary(watcher.act(observation)) == ("killed", SMALL)
 
 
+@pytest.mark.parametrize("is_small_killable", [True, False])
+def test_next_candidate_is_tried_after_a_failed_kill(
+    mount: Path, monkeypatch: pytest.MonkeyPatch, is_small_killable: bool
+) -> None:
+    monkeypatch.setattr(watch, "kill_cgroup", kill.kill_cgroup)
+    monkeypatch.setattr(kill, "_wait_until_empty", lambda *_: True)
+    (mount / LARGE / "cgroup.kill").mkdir()
+    (Path.touch if is_small_killable else Path.mkdir)(mount / SMALL / "cgroup.kill")
+    watcher = make_watcher(mount)
+    attempts: list[str] = []
+    watcher.before = attempts.append
+    for _ in range(2):
+        observation = run(watcher)
+        assert action_summary(observation) == ("killed" if is_small_killable else "failed", SMALL)
+        assert observation.action is not None
+        assert LARGE in str(observation.action.error)
+    assert attempts == [f"{MOUNT}/{LARGE}", f"{MOUNT}/{SMALL}"] * 2
+
+
+def test_victim_that_is_slow_to_exit_is_the_only_one_in_its_cycle(
+    mount: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(watch, "kill_cgroup", kill.kill_cgroup)
+    monkeypatch.setattr(kill, "_WAIT_SECONDS", 0)
+    files = [mount / path / "cgroup.kill" for path in (LARGE, SMALL)]
+    for file in files:
+        file.touch()
+    assert action_summary(run(make_watcher(mount))) == ("failed", LARGE)
+    assert [file.read_text() for file in files] == ["1", ""]
+
+
 def test_victim_that_gains_a_limit_is_spared(mount: Path) -> None:
     def hook(_: str) -> None:
         (mount / LARGE / "memory.max").write_text("1000\n")

@@ -157,6 +157,18 @@ def test_kill_writes_cgroup_kill_and_runs_hooks(mount: Path, tmp_path: Path) -> 
     assert json.loads(actions.read_text().splitlines()[0])["outcome"] == "killed"
 
 
+def test_victim_with_a_private_child_cgroup_is_killed(mount: Path, tmp_path: Path) -> None:
+    (mount / VICTIM / "cgroup.kill").write_text("")
+    (mount / VICTIM / "private").mkdir(mode=0)
+    # Like the unit, run without CAP_DAC_OVERRIDE.
+    prefix = [] if os.getuid() else ["setpriv", "--bounding-set=-all", "--inh-caps=-all"]
+    command: list[str | Path] = [*prefix, PROGRAM, "watch-oom", "--cgroup-root", mount, "--once"]
+    command += ["--config", config_file(tmp_path), "--kill", "--no-protect-self"]
+    process = subprocess.run(command, check=False, capture_output=True, timeout=60)
+    (mount / VICTIM / "private").rmdir()
+    assert (process.returncode, (mount / VICTIM / "cgroup.kill").read_text()) == (1, "1")
+
+
 def test_failing_hooks_do_not_prevent_the_kill(mount: Path, tmp_path: Path) -> None:
     (mount / VICTIM / "cgroup.kill").write_text("")
     result = memqos(
@@ -584,17 +596,31 @@ def test_cycles_continue_during_a_sighup_flood(mount: Path, tmp_path: Path) -> N
             thread.join()
 
 
-@pytest.mark.parametrize("text", ["precious\n", '{"t": 0}\n'])
-def test_action_log_does_not_overwrite_an_unrelated_file(
-    mount: Path, tmp_path: Path, text: str
+def test_damaged_action_log_is_set_aside(mount: Path, tmp_path: Path) -> None:
+    path = tmp_path / "a.jsonl"
+    arguments = ("--cgroup-root", mount, "--config", config_file(tmp_path), "--actions", path)
+    contents = {b'{"id": "0", "ti', b"\0\xff" * 100, b'{"t": 0}\n'}
+    messages = ""
+    for content in contents:
+        path.write_bytes(content)
+        result = memqos("watch-oom", "--once", *arguments)
+        assert result.code == 1
+        assert [json.loads(line)["id"] for line in path.read_text().splitlines()] == ["0", "1"]
+        messages += result.err
+    copies = list(tmp_path.glob("a.jsonl.damaged-*"))
+    assert {copy.read_bytes() for copy in copies} == contents
+    assert all(str(copy) in messages for copy in copies)
+
+
+def test_damaged_action_log_that_cannot_be_moved_does_not_stop_the_watcher(
+    mount: Path, tmp_path: Path
 ) -> None:
-    path = tmp_path / "precious"
-    path.write_text(text)
+    path = tmp_path / ("a" * 255)  # no room for a suffix
+    path.write_text("damaged")
     arguments = ("--cgroup-root", mount, "--config", config_file(tmp_path), "--actions", path)
     result = memqos("watch-oom", "--once", *arguments)
-    assert (result.code, result.out) == (3, "")
-    assert result.err == f"memqos: {path}: line 1: not an action record from a memqos action log\n"
-    assert path.read_text() == text
+    assert result.code == 1
+    assert str(path) in result.err
 
 
 NO_PRESSURE = (

@@ -312,6 +312,8 @@ def ourselves() -> dict[str, Any]:
         path: kill.contains_self(str(MOUNT), path)
         for path in ("test", VICTIM, own, "other", "test/vic")
     }
+    with patch.object(kill, "_list_pids", return_value=[]):
+        answer["unlisted"] = kill_selected(VICTIM, read_inode(VICTIM))["outcome"]
     (MOUNT / "cgroup.procs").write_text(str(os.getpid()))
     answer["holds_us_later"] = kill.contains_self(str(MOUNT), VICTIM)
     clear("test")

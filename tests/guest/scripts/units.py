@@ -19,6 +19,7 @@ from tests.guest.scripts.node import (
     MIB,
     MOUNT,
     THRESHOLD,
+    make,
     number,
     populated,
     run,
@@ -38,6 +39,7 @@ ACTIONS = Path("/var/lib/memqos/actions.jsonl")
 LOG = Path("/job/out/watch.err")
 CONFIG = Path("/run/oom.yaml")
 POD = f"{BESTEFFORT}2d0f4f3f_9d1c.slice"
+PRIVATE_POD = f"{BESTEFFORT}7c1e0b52_44aa.slice"
 POD_MIB = 80
 # The guest has no journal, so the drop-in logs to a file.
 WATCHDOG_SECONDS = 10
@@ -116,6 +118,20 @@ def process(pid: str) -> dict[str, Any]:
     }
 
 
+def kill_private_pod() -> dict[str, Any]:
+    """Let the watcher kill a pod whose only process is in a cgroup that it cannot read."""
+    child = f"{PRIVATE_POD}/main.scope/private"
+    os.chown(make(child), 1000, 1000)
+    (MOUNT / child).chmod(0o700)
+    run(child, "memtool", "anon", str(POD_MIB))
+
+    def pod_actions() -> list[dict[str, Any]]:
+        return [action for action in actions() if action["path"] == str(MOUNT / PRIVATE_POD)]
+
+    wait_for(pod_actions)
+    return {"actions": pod_actions(), "populated": populated(PRIVATE_POD)[PRIVATE_POD]}
+
+
 def watch() -> dict[str, Any]:
     """Take the watcher through start, reload, a kill, a watchdog restart and stop."""
     CONFIG.write_text(THRESHOLD)
@@ -143,6 +159,7 @@ def watch() -> dict[str, Any]:
     answer["after_kill"] = populated(POD)[POD]
     pid = state(WATCH)["MainPID"]
     answer["kill_process"] = process(pid)
+    answer["private"] = kill_private_pod()
     os.kill(int(pid), signal.SIGSTOP)
     answer["noticed"] = wait_for(lambda: state(WATCH)["NRestarts"] == "1")
     wait_for(lambda: state(WATCH)["ActiveState"] == "active")
