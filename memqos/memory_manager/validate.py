@@ -111,6 +111,7 @@ class ValidationInput:
         online_cpus: The IDs of the online CPUs, or None if unknown.
         has_swap: Whether the node has active swap. If None, the swap check is reported as skipped.
         cgroup_version: 1 or 2. If None, the cgroup version check is reported as skipped.
+        may_run_guaranteed_pods: False only if it is known that no Guaranteed pod is running.
         machine_known: False if `machine` is a placeholder for checking a configuration alone.
         missing_inputs: The inputs that were assumed because the snapshot or copied directory lacks
             them. If there are any, `advise` never recommends removing the checkpoint.
@@ -127,6 +128,7 @@ class ValidationInput:
     online_cpus: frozenset[int] | None = None
     has_swap: bool | None = None
     cgroup_version: int | None = None
+    may_run_guaranteed_pods: bool = True
     machine_known: bool = True
     missing_inputs: tuple[MissingInput, ...] = ()
 
@@ -140,7 +142,9 @@ class ValidationInput:
         require_optional(self.has_swap, bool, "has_swap")
         require_optional(self.cgroup_version, int, "cgroup_version")
         require_unsigned(self.minor_version, "minor_version")
-        require_booleans(machine_known=self.machine_known)
+        require_booleans(
+            machine_known=self.machine_known, may_run_guaranteed_pods=self.may_run_guaranteed_pods
+        )
         require_items(self.missing_inputs, MissingInput, "missing_inputs")
         require_type(self.feature_gates, Mapping, "feature_gates")
         for name, enabled in self.feature_gates.items():

@@ -65,6 +65,12 @@ SWAP_FILES = ("memory.swap.current",)
 #: Every cgroup file that memqos reads.
 TREE_FILES = frozenset({*AUDIT_FILES, *EVENT_FILES, *OOM_FILES, *SWAP_FILES})
 
+#: The QoS cgroups below kubepods, for each cgroup driver.
+_QOS_CGROUPS = {
+    "kubepods": {"burstable", "besteffort"},
+    "kubepods.slice": {"kubepods-burstable.slice", "kubepods-besteffort.slice"},
+}
+
 _NO_TREE = "no cgroup tree found: no directory contains memory.current"
 _MAX_FILE_BYTES = 256 * 1024
 _CHUNK_BYTES = 16 * 1024  # fits most files; larger buffers are slower
@@ -394,6 +400,27 @@ def read_mount(host: Host, *, root: str | None = None) -> Mount:
         hybrid = hybrid or host.exists(f"{CGROUP_MOUNT}/unified/cgroup.controllers")
         return Mount(1, hybrid=hybrid, options=options)
     return Mount(None, hybrid=False, options=None)
+
+
+def may_run_guaranteed_pods(host: Host, cgroup_root: str) -> bool:
+    """Return False only if the cgroup tree shows that no Guaranteed pod is running.
+
+    That is the case if kubepods contains only the Burstable and BestEffort cgroups. The tree is
+    not searched for kubepods if `cgroup_root`, kubelet's ``cgroupRoot``, is not the default.
+    """
+    tops = [top for top in _QOS_CGROUPS if host.exists(f"{CGROUP_MOUNT}/{top}")]
+    if not tops or cgroup_root.strip("/"):
+        return True
+    for top in tops:
+        try:
+            names = host.list(f"{CGROUP_MOUNT}/{top}")
+        except HostIOError:
+            return True
+        # Interface files are named like memory.max.
+        children = {name for name in names if "." not in name.removesuffix(".slice")}
+        if not children or not children <= _QOS_CGROUPS[top]:
+            return True
+    return False
 
 
 def read_cgroup_version(host: Host) -> int | None:

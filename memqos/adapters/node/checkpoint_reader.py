@@ -18,7 +18,7 @@ from memqos.adapters.fs.files import (
 )
 from memqos.adapters.fs.host import Host
 from memqos.adapters.fs.roots import Root, open_host
-from memqos.adapters.node.cgroups import read_cgroup_version
+from memqos.adapters.node.cgroups import may_run_guaranteed_pods, read_cgroup_version
 from memqos.adapters.node.cpus import read_cpu_checkpoint, read_online_cpus
 from memqos.adapters.node.kubelet_config import (
     apply_node_flags,
@@ -293,7 +293,7 @@ def _read_cpu_checkpoint(host: Host, root_dir: str, checkpoint: str | None) -> b
 def _add_node_state(
     validation: ValidationInput, host: Host, *, has_user_config: bool
 ) -> ValidationInput:
-    """Add the node's online CPUs, swap state and cgroup version to `validation`.
+    """Add the node's online CPUs, swap state and cgroup facts to `validation`.
 
     kubelet's startup checks outside the Memory Manager need these values. If the user supplied the
     configuration, also apply the node's kubelet flags that affect those checks.
@@ -307,7 +307,12 @@ def _add_node_state(
         online_cpus=read_online_cpus(host, (node.id for node in validation.machine.nodes)),
         has_swap=has_swap(host),
         cgroup_version=read_cgroup_version(host),
+        may_run_guaranteed_pods=_may_run_guaranteed_pods(host, config),
     )
+
+
+def _may_run_guaranteed_pods(host: Host, config: KubeletConfig | None) -> bool:
+    return config is None or may_run_guaranteed_pods(host, config.cgroup_root)
 
 
 def read_node_access(host: Host, configured_dir: str | None = None) -> NodeAccess:
@@ -414,6 +419,7 @@ def read_reservation_input(
         kernel_image=image,
         config=config,
         minor_version=minor_version,
+        may_run_guaranteed_pods=is_remote or _may_run_guaranteed_pods(host, config),
     )
 
 

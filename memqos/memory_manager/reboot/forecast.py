@@ -31,7 +31,13 @@ from memqos.memory_manager.iomem import ImageStatus, KernelImage
 from memqos.memory_manager.machine import Machine, NUMANode, default_state
 from memqos.memory_manager.reasons import ConfigRejection, Reason
 from memqos.memory_manager.reboot.history import Boot
-from memqos.memory_manager.remediation.advice import Action, Remedy, advise, advise_failure
+from memqos.memory_manager.remediation.advice import (
+    Action,
+    Remedy,
+    advise,
+    advise_failure,
+    reset_needs_drain,
+)
 from memqos.memory_manager.remediation.config_fixes import repair_config
 from memqos.memory_manager.remediation.rebaseline import rebaseline
 from memqos.memory_manager.result import ValidationResult
@@ -227,12 +233,19 @@ def _advise(
         )
         return Remedy(action=Action.INVESTIGATE, explanation=text)
     if unsatisfiable:
+        needs_drain = reset_needs_drain(inputs)
+        action = "Drain the node" if needs_drain else "Reset the checkpoint"
         text = (
-            "too little memory is left for pinned pods. Drain the node before the reboot,"
+            f"too little memory is left for pinned pods. {action} before the reboot,"
             " or reduce the pods' requests. Run memqos reserve-memory to see the capacity of "
             "each NUMA node"
         )
-        return Remedy(action=Action.RESET, explanation=text, type=AdviceType.WORKAROUND)
+        return Remedy(
+            action=Action.RESET,
+            explanation=text,
+            type=AdviceType.WORKAROUND,
+            needs_drain=needs_drain,
+        )
     return advise(inputs, decision)
 
 

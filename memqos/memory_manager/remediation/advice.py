@@ -13,7 +13,7 @@ from memqos.kubelet.feature_gates import describe_gate_repair
 from memqos.kubelet.validation.error import UNPINNED
 from memqos.kubelet.validation.policy_options import DRIFT_TOLERANCE
 from memqos.memory_manager.assignments import AssignmentFailure
-from memqos.memory_manager.checkpoint.loader import LoadedCheckpoint, LoadFailure
+from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.config import POD_LEVEL_GATE
 from memqos.memory_manager.drift import Difference
 from memqos.memory_manager.drift_cause import explain_drift, is_crash_kernel_loss
@@ -63,6 +63,8 @@ _ASSIGNMENTS = (
     Reason.GROUP_RESERVED_DIFFERS,
 )
 _UNREADABLE = (Reason.CHECKPOINT_CORRUPT, Reason.CHECKPOINT_INVALID_JSON)
+# Also matches in a state file that is too damaged to parse, and in the escaped data of format v3.
+_STATIC_POLICY = re.compile(rb'policyName\\?"\s*:\s*\\?"static', re.IGNORECASE)
 
 
 class Action(StrEnum):
@@ -72,7 +74,7 @@ class Action(StrEnum):
         NONE: No change is needed.
         REBASELINE: Update the checkpoint to match the current boot.
         CONFIGURE: Change the kubelet configuration.
-        RESET: Drain the node and move the checkpoint aside.
+        RESET: Move a state file aside, after a drain if `Remedy.needs_drain` is set.
         INVESTIGATE: Investigate, because no safe fix is known.
     """
 
@@ -104,7 +106,7 @@ class Remedy:
             tolerance is omitted if it is unknown or unsafely large.
         type: Whether the action is a fix or a workaround.
         side_effects: Other consequences, one sentence each.
-        needs_drain: For `RESET`, whether the node must be drained because it may have pinned pods.
+        needs_drain: For `RESET`, whether the node must be drained first.
         state_file: For `RESET`, the name of the file to reset. None means
             ``memory_manager_state``.
         tolerance: For `REBASELINE`, the tolerance to use if the automatic one is too small.
@@ -185,6 +187,7 @@ def advise_failure(inputs: ValidationInput, failure: StartupFailure) -> Remedy:
             action=action,
             explanation=failure.message,
             side_effects=failure.side_effects,
+            needs_drain=reset_needs_drain(inputs, CPU_CHECKPOINT),
             state_file=CPU_CHECKPOINT,
         )
     return Remedy(
@@ -193,6 +196,32 @@ def advise_failure(inputs: ValidationInput, failure: StartupFailure) -> Remedy:
         fields=failure.fields,
         side_effects=(*failure.side_effects, *describe_side_effects(inputs, failure.fields)),
     )
+
+
+def reset_needs_drain(inputs: ValidationInput, state_file: str | None = None) -> bool:
+    """Return whether the node must be drained before a state file is discarded.
+
+    kubelet admits running pods again when it starts. Under a static policy, it kills the
+    Guaranteed pods that it rejects, and does not pin the memory of those that it admits. A drain
+    is needed if the policy is static before or after the change, or is unknown, unless no
+    Guaranteed pod is running.
+
+    Source: observed with kubelet 1.34.
+
+    Args:
+        inputs: The node.
+        state_file: ``cpu_manager_state``, or None for ``memory_manager_state``.
+    """
+    config = inputs.config
+    if not inputs.may_run_guaranteed_pods:
+        return False
+    if config is None or config.is_partial:
+        return True
+    if state_file == CPU_CHECKPOINT:
+        policy, state = config.cpu_manager_policy, inputs.cpu_checkpoint
+    else:
+        policy, state = config.memory_manager_policy, inputs.checkpoint
+    return policy.lower() != "none" or _STATIC_POLICY.search(state or b"") is not None
 
 
 def _choose_remedy(inputs: ValidationInput, decision: ValidationResult) -> Remedy:
@@ -270,13 +299,11 @@ def _reset(inputs: ValidationInput, explanation: str) -> Remedy:
     if inputs.missing_inputs:
         caution = "Confirm kubelet's configuration and version before you change the node"
         return Remedy(action=Action.INVESTIGATE, explanation=f"{explanation}. {caution}")
-    loaded = inputs.loaded
-    pinned = not isinstance(loaded, LoadedCheckpoint) or loaded.content.block_count
     effects = (UNPINNED,) if loses_pinning(inputs, inputs.settings.policy_name) else ()
     return Remedy(
         action=Action.RESET,
         explanation=explanation,
-        needs_drain=bool(pinned),
+        needs_drain=reset_needs_drain(inputs),
         side_effects=effects,
     )
 

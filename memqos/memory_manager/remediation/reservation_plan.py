@@ -100,7 +100,7 @@ def plan_reservation(
         )
     plan = ReservationPlan(
         reservation=reservation,
-        rollout=reservation.rollout(inputs.config),
+        rollout=reservation.rollout(inputs),
         warnings=tuple(_warnings(inputs, reservation)),
     )
     if not requests or reservation.refusal:

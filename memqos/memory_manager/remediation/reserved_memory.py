@@ -16,7 +16,7 @@ from memqos.memory_manager.checkpoint.loader import LoadFailure
 from memqos.memory_manager.config import excess_reservation, node_reservation
 from memqos.memory_manager.machine import Machine, NUMANode, SystemReserved, default_state
 from memqos.memory_manager.reasons import ConfigRejection, Reason
-from memqos.memory_manager.remediation.advice import Action, Remedy
+from memqos.memory_manager.remediation.advice import Action, Remedy, reset_needs_drain
 from memqos.memory_manager.remediation.config_fixes import (
     build_reserved_memory,
     configured_reservations,
@@ -79,8 +79,9 @@ class Reservation:
         """Return whether any NUMA node's reservation differs from that in `config`."""
         return configured_reservations(config) != configured_reservations(self.config)
 
-    def rollout(self, current: KubeletConfig | None) -> Remedy | None:
+    def rollout(self, inputs: ValidationInput) -> Remedy | None:
         """Return the remedy that resets the checkpoint, or None if no reset is needed."""
+        current = inputs.config
         if current is None or current.memory_manager_policy != "Static" or self.refusal:
             return None
         if not self.fields or not current.reserved_memory or not self.changes(current):
@@ -89,6 +90,7 @@ class Reservation:
             action=Action.RESET,
             explanation="kubelet refuses a checkpoint written with a different reservedMemory",
             fields=self.fields,
+            needs_drain=reset_needs_drain(inputs),
         )
 
 

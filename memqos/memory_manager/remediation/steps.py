@@ -14,6 +14,14 @@ from memqos.results import KUBELET_CONFIGURATION, Advice, AdviceType, Command, E
 
 # While kubelet is down, nothing confirms that a pod is deleted, and a plain drain waits forever.
 _DRAIN_OPTIONS = ("--ignore-daemonsets", "--skip-wait-for-delete-timeout=60")
+_DRAIN_EFFECTS = (
+    "The drain evicts the node's pods. Recreated pods get new assignments.",
+    (
+        "A drain leaves DaemonSet and static pods in place. Remove those that are Guaranteed, "
+        "and restore them after kubelet has started and their containers have stopped. Otherwise, "
+        "kubelet may kill them or leave them unpinned."
+    ),
+)
 _ENABLE_UNIT = Step("For future boots, enable memqos-rebaseline.service (examples/systemd).")
 
 
@@ -68,9 +76,9 @@ def plan_steps(remedy: Remedy, node: NodeAccess, command: Command | None = None)
         summary = "Let kubelet write a new state file."
         steps = list(_reset_steps(remedy, node))
         if remedy.needs_drain:
-            effects += ("All pods are evicted. Recreated pods get new assignments.",)
+            effects += _DRAIN_EFFECTS
         else:
-            summary += " No pod is pinned, so the node needs no drain."
+            summary += " No running pod depends on it, so the node needs no drain."
     elif remedy.at_every_boot:
         summary = "Re-baseline the checkpoint before each start of kubelet."
         steps = [_ENABLE_UNIT]

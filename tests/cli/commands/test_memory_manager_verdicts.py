@@ -13,6 +13,7 @@ from tests.support.program import CommandResult, memqos
 
 
 CASES = Path(__file__).parents[2] / "data/reports/verdicts"
+RUNNING_PODS = CASES.parent / "safety/static-switch-with-running-pods/node"
 KUBELET = "var/lib/kubelet"
 SWAPS_HEADER = "Filename Type Size Used Priority\n"
 
@@ -74,6 +75,70 @@ def test_cpu_state_must_match_policy_and_cpus(
     result = validate(root)
     assert result.code == (1 if problem else 0)
     assert (problem or "checks pass") in result.json["message"]
+
+
+def drains(step: dict[str, Any]) -> bool:
+    assert step["action"] == "reset"
+    return any(item["argv"][:2] == ["kubectl", "drain"] for item in step["steps"] if item["argv"])
+
+
+@pytest.mark.parametrize(
+    ("manager", "state", "policy", "expected"),
+    [
+        ("cpu", '{"policyName":"none","defaultCpuSet":"","checksum":1353318690}', "static", True),
+        ("cpu", '{"policyName":"static","defaultCpuSet":"0-7"}', "none", True),
+        ("cpu", '{"policyName":"static","defaultC', "none", True),
+        ("cpu", "", "static", True),
+        ("cpu", "", "none", False),
+        (
+            "memory",
+            '{"policyName":"None","machineState":{},"checksum":4236770233}',
+            "Static",
+            True,
+        ),
+        ("memory", '{"policyName":"Static","machineS', "None", True),
+        ("memory", '{"policyName":"None","machineState":{},"checksum":1}', "None", False),
+        ("memory", "", "Static", True),
+        ("memory", "", "None", False),
+    ],
+)
+def test_reset_needs_a_drain_if_the_old_or_new_policy_is_static(
+    manager: str, state: str, policy: str, *, expected: bool, tmp_path: Path
+) -> None:
+    root = shutil.copytree(RUNNING_PODS, tmp_path / "node")
+    policies = {"memoryManagerPolicy": "None", f"{manager}ManagerPolicy": policy}
+    configure(root, {"reservedSystemCPUs": "0", **policies})
+    write_files(root, {f"{KUBELET}/{manager}_manager_state": state})
+
+    assert drains(validate(root).json["next"]) is expected
+
+
+@pytest.mark.parametrize(
+    ("cgroups", "cgroup_root", "expected"),
+    [
+        (["kubepods/burstable/pod1", "kubepods/besteffort"], "/", False),
+        (["kubepods.slice/kubepods-burstable.slice"], "/", False),
+        (["kubepods/burstable", "kubepods/pod1"], "/", True),
+        (["kubepods/burstable", "kubepods/system/pod1"], "/", True),
+        (["kubepods/burstable", "kubepods.slice/kubepods-pod1.slice"], "/", True),
+        (["kubepods/burstable", "custom/kubepods/pod1"], "/custom", True),
+        (["kubepods"], "/", True),
+        ([], "/", True),
+    ],
+)
+def test_drain_is_omitted_only_if_the_cgroups_show_no_guaranteed_pod(
+    cgroups: list[str], cgroup_root: str, *, expected: bool, tmp_path: Path
+) -> None:
+    root = shutil.copytree(RUNNING_PODS, tmp_path / "node")
+    shutil.rmtree(root / "sys/fs/cgroup/kubepods.slice")
+    write_files(root, {f"sys/fs/cgroup/{path}/memory.current": "0" for path in cgroups})
+    configure(root, {"cgroupRoot": cgroup_root})
+    reserved = memqos(
+        "reserve-memory", "--root", root, "--system-reserved", "memory=3Gi", "-o", "json"
+    )
+
+    assert drains(validate(root).json["next"]) is expected
+    assert drains(reserved.json["next"]) is expected
 
 
 def test_cpu_state_advice_drains_first_and_fixes_the_node(tmp_path: Path) -> None:
