@@ -18,7 +18,7 @@ from typing import BinaryIO, NamedTuple, Protocol, Union
 from memqos.adapters.fs.files import MAX_INPUT_BYTES, host_io_error
 from memqos.adapters.fs.host import MAX_LINKS, Host
 from memqos.cgroup import MOUNT, parse_listing
-from memqos.errors import HostIOError
+from memqos.errors import HostIOError, InputError
 from memqos.formats.compression import GZIP_MAGIC
 
 
@@ -26,6 +26,8 @@ _MAX_BYTES = 512 * 1024 * 1024  # after decompression
 _MAX_MEMORY_BYTES = 128 * 1024 * 1024  # for the names and contents that are kept
 _ENTRY_OVERHEAD = 120  # bytes, in addition to the name and content
 _MAX_ENTRIES = 100_000  # twice the count on a node with 1,000 pods
+_MAX_DEPTH = 100  # directories; a container's cgroup is about 7 deep
+_MAX_LINK_TEXT = 1024  # characters in all the link targets that one path leads through
 # Limits for one member's headers. An extended header has one line per field. A long number in
 # one takes quadratic time in Python before 3.11.10 and 3.12.6.
 _MAX_HEADER = 64 * 1024
@@ -81,6 +83,8 @@ class ArchiveLimits:
             raise TooLargeError(f"more than {_MAX_MEMORY_BYTES >> 20} MiB of files and names")
         if self._entries > _MAX_ENTRIES:
             raise TooLargeError(f"more than {_MAX_ENTRIES} files and directories")
+        if name.count("/") > _MAX_DEPTH:
+            raise TooLargeError(f"directories nested more than {_MAX_DEPTH} levels deep")
 
     @staticmethod
     def check_offset(offset: int) -> None:
@@ -167,6 +171,7 @@ class Archive(Host):
         super().__init__(root)
         self._entries: dict[str, _Entry] = {"": None}
         self._limits = ArchiveLimits()
+        self._paths_read: dict[str, set[str]] = defaultdict(set)  # by the entry they lead to
         problem = "neither a directory nor a tar archive"
         try:
             with ExitStack() as stack:
@@ -245,21 +250,42 @@ class Archive(Host):
 
     def read(self, path: str, *, limit: int = MAX_INPUT_BYTES) -> bytes:
         """Read a file of the archive."""
-        entry = self._find(path)
+        name, entry = self._find(path)
         if isinstance(entry, _Unreadable):
             raise HostIOError(self.display(path), entry.message)
         if not isinstance(entry, bytes):
             raise HostIOError(self.display(path), "is a directory", errno.EISDIR)
         if len(entry) > limit:
             raise HostIOError(self.display(path), f"larger than {limit} bytes")
+        self._count_copy(path, name, [entry])
         return entry
 
     def list(self, path: str) -> list[str]:
         """List the names in a directory of the archive."""
-        if self._find(path) is not None:
+        name, entry = self._find(path)
+        if entry is not None:
             raise self._error(path, errno.ENOTDIR)
-        name = self._follow(path)
-        return sorted(self._names.get(name, ()))
+        children = self._names.get(name, ())
+        self._count_copy(path, name, children)
+        return sorted(children)
+
+    def _count_copy(self, path: str, name: str, contents: Sequence[str | bytes]) -> None:
+        """Count the contents of entry `name` toward the limits again if a new path leads to it.
+
+        Links are counted on use, because links to directories can form any number of paths.
+
+        Raises:
+            InputError: A limit is exceeded. Callers would take a HostIOError for one bad file.
+        """
+        paths = self._paths_read[name]
+        if paths and path not in paths:
+            try:
+                for content in contents:
+                    self._limits.add_entry(path, content)
+            except TooLargeError as error:
+                message = f"too large for a snapshot: its links expand to {error}"
+                raise InputError(f"{message}; take a new snapshot", source=self.root) from None
+        paths.add(path)
 
     @cached_property
     def _names(self) -> Mapping[str, Sequence[str]]:
@@ -302,17 +328,17 @@ class Archive(Host):
     def _error(self, path: str, number: int) -> HostIOError:
         return HostIOError(self.display(path), os.strerror(number), number)
 
-    def _find(self, path: str) -> _Entry:
+    def _find(self, path: str) -> tuple[str, _Entry]:
         name = self._follow(path)
         if name not in self._entries:
             raise self._error(path, errno.ENOENT)
-        return self._entries[name]
+        return name, self._entries[name]
 
     def _follow(self, path: str) -> str:
         """Resolve all links in a path, and return the target's name. The target may not exist."""
         resolved = ""
         pending = _components(path)[::-1]
-        links = 0
+        links = link_text = 0
         while pending:
             component = pending.pop()
             if component == "..":
@@ -322,7 +348,8 @@ class Archive(Host):
             entry = self._entries.get(current)
             if isinstance(entry, _Link):
                 links += 1
-                if links > MAX_LINKS:
+                link_text += len(entry.target)
+                if links > MAX_LINKS or link_text > _MAX_LINK_TEXT:
                     raise HostIOError(self.display(path), "too many levels of symbolic links")
                 if entry.target.startswith("/"):
                     resolved = ""
@@ -341,6 +368,7 @@ class Listing(Archive):
         Host.__init__(self, root)
         self._entries = {"": None}
         self._limits = ArchiveLimits()
+        self._paths_read = defaultdict(set)
         try:
             for name, content in parse_listing(text).items():
                 self._add(_normalize(f"{MOUNT}/{name}"), content.encode())

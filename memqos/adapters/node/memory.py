@@ -30,6 +30,7 @@ IOMEM = "proc/iomem"
 _NOT_COLLECTED = "memqos/not-collected"
 _NODES = "sys/devices/system/node"
 _NODE = re.compile(r"node(0|[1-9][0-9]{0,8})")
+_MAX_NODES = 1024  # the highest MAX_NUMNODES of Linux
 
 #: A thousand pinned containers need a tenth of this.
 CHECKPOINT_LIMIT = 4 * 1024 * 1024
@@ -140,7 +141,7 @@ def read_machine(host: Host) -> tuple[Machine, tuple[str, ...]]:
 
     Raises:
         HostIOError: There are no NUMA nodes, or permission is denied.
-        InputError: A kernel file is malformed.
+        InputError: A kernel file is malformed, or there are too many NUMA nodes.
     """
     try:
         names = host.list(_NODES)
@@ -150,13 +151,16 @@ def read_machine(host: Host) -> tuple[Machine, tuple[str, ...]]:
         raise MissingFileError(
             MissingInput.MATCHING_MACHINE, host.display(_NODES), "no such directory", error.errno
         ) from None
+    matches = list(filter(None, map(_NODE.fullmatch, names)))
+    if len(matches) > _MAX_NODES:
+        raise InputError(
+            f"more than the {_MAX_NODES} NUMA nodes that Linux supports; take a new snapshot",
+            source=host.display(_NODES),
+        )
     nodes = []
     warnings: list[str] = []
-    for name in names:
-        match = _NODE.fullmatch(name)
-        if match is None:
-            continue
-        node = _read_node(host, parse_int(match[1]), f"{_NODES}/{name}", warnings)
+    for match in matches:
+        node = _read_node(host, parse_int(match[1]), f"{_NODES}/{match[0]}", warnings)
         if node is not None:
             nodes.append(node)
     if not nodes:

@@ -23,7 +23,7 @@ from memqos.adapters.fs.roots import open_host
 from memqos.adapters.node.cgroups import TREE_FILES, read_cgroups
 from memqos.adapters.node.memory import KUBELET_CONFIG, read_checkpoint, read_image, read_machine
 from memqos.adapters.node.snapshot import Snapshot, save_snapshot, take_snapshot
-from memqos.errors import HostIOError
+from memqos.errors import HostIOError, InputError
 
 
 EXAMPLES = Path(__file__).parents[3] / "examples" / "nodes"
@@ -81,6 +81,65 @@ def test_archive_links_stay_inside(tmp_path: Path) -> None:
     assert host.read("var/root") == b"archive"
     with pytest.raises(HostIOError, match="too many levels"):
         host.read("var/loop")
+
+
+def test_hard_links_count_toward_the_memory_limit(tmp_path: Path) -> None:
+    """The archive has about 15 kB, and its links expand to 450 MB."""
+    with tarfile.open(tmp_path / "x.tar.gz", "w:gz") as tar:
+        for name, data in (
+            ("big", b"0" * 15_000_000),
+            ("sys/fs/cgroup/cgroup.controllers", b"memory"),
+        ):
+            entry = tarfile.TarInfo(name)
+            entry.size = len(data)
+            tar.addfile(entry, io.BytesIO(data))
+        for number in range(30):
+            entry = tarfile.TarInfo(f"sys/fs/cgroup/kubepods/c{number}/memory.max")
+            entry.type, entry.linkname = tarfile.LNKTYPE, "big"
+            tar.addfile(entry)
+    tracemalloc.start()
+    try:
+        with pytest.raises(InputError, match="too large for a snapshot"):
+            read_cgroups(tmp_path / "x.tar.gz")
+        assert tracemalloc.get_traced_memory()[1] < 200 << 20
+    finally:
+        tracemalloc.stop()
+
+
+@pytest.mark.parametrize(("method", "path"), [(Archive.read, "{}/a"), (Archive.list, "{}")])
+def test_directory_link_counts_once_toward_the_limits(
+    tmp_path: Path,
+    method: Callable[[Archive, str], object],
+    path: str,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(archive, "_MAX_ENTRIES", 5)
+    host = make_tar(tmp_path / "x.tar", ("real/a", b""), ("one", "real"), ("two", "real"))
+    for directory in ("real", "one", "real", "one"):
+        method(host, path.format(directory))
+    with pytest.raises(InputError, match="too large for a snapshot"):
+        method(host, path.format("two"))
+
+
+def test_deep_nesting_is_rejected(tmp_path: Path) -> None:
+    make_tar(tmp_path / "x.tar", ("a/" * 100 + "x", b""))
+    with pytest.raises(HostIOError, match="levels deep"):
+        make_tar(tmp_path / "x.tar", ("a/" * 101 + "x", b""))
+
+
+def test_chain_of_long_links_is_rejected(tmp_path: Path) -> None:
+    detour = "d/../" * 150
+    host = make_tar(tmp_path / "x.tar", ("a", f"{detour}b"), ("b", f"{detour}d/c"), ("d/c", b"1"))
+    assert host.read("b") == b"1"
+    with pytest.raises(HostIOError, match="too many levels"):
+        host.read("a")
+
+
+def test_more_numa_nodes_than_linux_supports_are_rejected(tmp_path: Path) -> None:
+    files = [(f"sys/devices/system/node/node{n}/meminfo", b"MemTotal: 4 kB") for n in range(1025)]
+    assert len(read_machine(make_tar(tmp_path / "x.tar", *files[:-1]))[0].nodes) == 1024
+    with pytest.raises(InputError, match="NUMA nodes"):
+        read_machine(make_tar(tmp_path / "x.tar", *files))
 
 
 def test_unreadable_archive_member_raises(tmp_path: Path) -> None:
