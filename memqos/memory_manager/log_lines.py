@@ -46,7 +46,10 @@ def startup_lines(text: str) -> Iterator[tuple[int, str]]:
     """
     in_value = False
     follows_other_message = False
+    prefix: re.Match[str] | None = None
     for number, raw_line in enumerate(re.split("\r?\n", strip_colors(text)), start=1):
+        if prefix and raw_line.startswith(" " * prefix.end()):
+            continue  # journalctl indents the further lines of a message
         pretty = _PRETTY_MESSAGE.fullmatch(raw_line)
         line = _unwrap(str((pretty and _parse_json(pretty[1])) or raw_line)).rstrip("\n")
         prefix = _JOURNAL_PREFIX.match(line) if ": " in line else None

@@ -72,10 +72,13 @@ _PROGRAM = re.compile(
 # The only multi-line messages in an OOM report. rsyslog and /dev/kmsg escape their newlines.
 _STATISTICS = re.compile(r"\s*(?:Memory cgroup stats for |Mem-Info:|anon |cache |active_anon:)")
 _NEWLINE = re.compile(r"\n|#012|\\x0a")
+_COUNTERS = re.compile(r"(?:\w+[ :][0-9]+\b ?)+")
 _LOST_NEWLINE = re.compile(
     rf"(?<=\S) +(?=\[ *[0-9]+\.[0-9]{{6}}\] |{_SYSLOG_TIME} {_HOST} kernel: )"
 )
 _MIN_WRAP_COLUMN = 79
+# journalctl and dmesg indent the further lines of a message by the width of its prefix.
+_MIN_PREFIX_WIDTH = len("[    0.000000] ")
 _TIME_OF_DAY = re.compile(r"([0-9]{2}):([0-9]{2}):([0-9]{2})")
 
 
@@ -91,8 +94,12 @@ def parse_text_log(text: str, first_line: int = 1) -> Iterator[LogLine]:
 def split_message(message: LogLine) -> Iterator[LogLine]:
     """Split multi-line kernel statistics into lines. Truncate other messages to one line."""
     if message.may_be_kernel and _STATISTICS.match(message.text):
-        for text in _NEWLINE.split(message.text):
-            yield evolve(message, text=text)
+        first, *others = _NEWLINE.split(message.text)
+        yield evolve(message, text=first)
+        # A process can be named "anon ", so that a message about it starts like statistics.
+        for text in others:
+            if _COUNTERS.fullmatch(text.strip()):
+                yield evolve(message, text=text)
     elif "\n" in message.text:
         yield evolve(message, text=message.text.partition("\n")[0])
     else:
@@ -131,8 +138,10 @@ def _join_continuations(raw_lines: Iterable[tuple[int, str]]) -> Iterator[LogLin
         indent = len(raw) - len(raw.lstrip())
         is_indented = indent > message_indent + 1 or raw.startswith("\t", message_indent)
         lacks_prefix = message.has_prefix and not line.has_prefix
-        # In a userspace message, an indented line may imitate a prefix: a probe's output can.
-        if is_indented and (lacks_prefix or not message.may_be_kernel):
+        # An indented line may imitate a prefix: a probe's output or an executable's name can.
+        # A kernel message with less indentation than a prefix was only pasted unevenly.
+        is_past_prefix = indent >= message_indent + _MIN_PREFIX_WIDTH
+        if is_past_prefix or (is_indented and (lacks_prefix or not message.may_be_kernel)):
             continuations.append(f"\n{raw.strip()}")
         elif lacks_prefix and previous_width >= _MIN_WRAP_COLUMN:
             continuations.append(raw.rstrip("\r"))

@@ -15,6 +15,7 @@ from attrs import astuple
 from memqos.errors import InputError
 from memqos.memory_manager import Action, explain_log, parse_iomem
 from memqos.memory_manager.kubelet_log import is_kubelet_log
+from memqos.memory_manager.log_lines import startup_lines
 
 
 DATA = Path(__file__).parents[2] / "data/reports/drift"
@@ -449,3 +450,13 @@ def test_cpu_manager_error_is_quoted_and_names_its_state_file() -> None:
     result = explain_log(HEAD + line, None)
     assert '"0-7" differ' in result.decision.message
     assert "cpu_manager_state" in result.advice.explanation
+
+
+@pytest.mark.parametrize("forged_prefix", ["", "Dec 25 10:00:05 node-a kubelet[9]: "])
+def test_indented_journal_line_is_not_a_kubelet_message(forged_prefix: str) -> None:
+    """A pod can put line breaks in a kernel message through the name of an executable."""
+    prefix = "Dec 25 10:00:05 node-a kernel: "
+    segfault = f"{prefix}a[42]: segfault at 0 ip 1 sp 2 error 6 in a\n"
+    message = f"{forged_prefix}{HEAD}{TOTAL}"
+    assert [number for number, _ in startup_lines(segfault + message)] == [2]
+    assert list(startup_lines(segfault + " " * len(prefix) + message)) == []

@@ -169,6 +169,21 @@ def test_probe_output_cannot_forge_an_event(forged: str) -> None:
         assert explain_oom(log).events == (), log
 
 
+@pytest.mark.parametrize("prefix", ["Dec 25 10:00:05 node-a kernel: ", "[    5.000000] "])
+@pytest.mark.parametrize("process", ["a", "anon ", "Mem-Info:"])
+@pytest.mark.parametrize("imitates_prefix", [False, True])
+def test_executable_name_cannot_forge_a_kill(
+    prefix: str, process: str, imitates_prefix: bool
+) -> None:
+    """print_vma_addr in mm/memory.c does not escape the line breaks in a file name."""
+    segfault = f"{prefix}{process}[42]: segfault at 0 ip 1 sp 2 error 6 in a\n"
+    forged = f"{' ' * len(prefix)}{prefix if imitates_prefix else ''}{killed_line()}\n"
+    other = f"{prefix}eth0: renamed from tmp1\n"
+    assert explain_oom(segfault + forged + other).events == ()
+    assert explain_oom(forged + other).events == ()  # grep has dropped the first line
+    assert len(explain_oom(segfault + forged + prefix + killed_line()).events) == 1
+
+
 @pytest.mark.parametrize(
     "line",
     [
