@@ -222,7 +222,8 @@ def command(
     if output in CI_FORMATS:
         from memqos_cli.output.memory_qos import ci  # noqa: PLC0415 - slow to import
 
-        write(ci.render(plan, sources, output, (start_time, now()), fail_on))
+        report = ci.render(plan, sources, output, (start_time, now()), fail_on)
+        write(report, is_annotations=output == "github")
         notes += [*plan_report.context_lines(plan), *_source_notes(sources)]
     else:
         write(plan_report.render(plan, sources if has_locations else None, output, fail_on))

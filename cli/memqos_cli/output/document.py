@@ -7,7 +7,9 @@ import re
 from collections.abc import Mapping
 from functools import lru_cache
 from math import isfinite, isnan
-from typing import Any
+from typing import Any, cast
+
+from memqos_cli.output.terminal import escape_workflow_commands
 
 
 _API_VERSION = "memqos/v1"
@@ -30,11 +32,19 @@ def render(kind: str, fields: Mapping[str, Any], output: str) -> str:
     document = _plain(document)
     import yaml  # noqa: PLC0415  # slow to import
 
-    dumper = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
+    dumper: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
     text = yaml.dump(document, Dumper=dumper, sort_keys=False, allow_unicode=True)
-    if _is_printable(text):
+    if escape_workflow_commands(text) != text:
+        dumper = cast("Any", type("QuotingDumper", (dumper,), {}))
+        dumper.add_representer(str, _double_quoted)
+    elif _is_printable(text):
         return text
     return str(yaml.dump(document, Dumper=dumper, sort_keys=False, allow_unicode=False))
+
+
+def _double_quoted(dumper: Any, text: str) -> Any:
+    """Represent a string in the only YAML style in which escaping it preserves its value."""
+    return dumper.represent_scalar("tag:yaml.org,2002:str", text, style='"')
 
 
 def pick(record: object, names: str) -> dict[str, Any]:

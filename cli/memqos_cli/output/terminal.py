@@ -25,6 +25,7 @@ VERBOSE = "memqos.verbose"
 WIDTH = 80
 _MAX_TEXT_LENGTH = 2000
 _UNBREAKABLE = r"(?<!\w)'[^']+'(?!\w)|\(see [\w -]+\)|memqos \w+-[\w-]+"
+_LEADING_COLONS = re.compile(r"(?<![^\r\n])([^\S\r\n]*)::")
 
 
 def is_verbose() -> bool:
@@ -45,12 +46,23 @@ def printable(text: str) -> str:
 
 
 def escape(text: str) -> str:
-    """Replace unprintable characters with Python escape sequences."""
+    """Replace unprintable characters and workflow commands with Python escape sequences."""
+    text = escape_workflow_commands(text)
     if text.isprintable():
         return text
     return "".join(
         char if char.isprintable() else char.encode("unicode_escape").decode() for char in text
     )
+
+
+def escape_workflow_commands(text: str) -> str:
+    """Escape text that a GitHub Actions runner would execute if it appeared in a step's output.
+
+    The runner looks for ``::`` at the start of a line and for ``##[`` anywhere (ActionCommand in
+    actions/runner). The escape sequences leave the value of a JSON string unchanged.
+    """
+    text = text.replace("##[", r"##\u005b")
+    return _LEADING_COLONS.sub(r"\1\\u003a:", text) if "::" in text else text
 
 
 def note(text: str, *, always: bool = False) -> None:
@@ -76,6 +88,7 @@ def write_nonblocking(stream: TextIO, line: str) -> None:
         BlockingIOError: The pipe is full, and the line was dropped.
         OSError: The write failed.
     """
+    line = escape_workflow_commands(line)
     stream.flush()
     try:
         descriptor = stream.fileno()
@@ -93,8 +106,13 @@ def write_nonblocking(stream: TextIO, line: str) -> None:
     os.write(descriptor, data)
 
 
-def write(text: str) -> None:
-    """Write text to standard output as UTF-8, regardless of the locale."""
+def write(text: str, *, is_annotations: bool = False) -> None:
+    """Write text to standard output as UTF-8, regardless of the locale.
+
+    Workflow commands are escaped, unless the text consists of memqos's own GitHub annotations.
+    """
+    if not is_annotations:
+        text = escape_workflow_commands(text)
     write_bytes(text.encode("utf-8", "replace"))
 
 
@@ -125,11 +143,11 @@ def error_lines(text: str) -> str:
     Paths and quoted commands are never split, so that they can be copied.
     """
     text = printable(text)
-    if not _is_terminal(sys.stderr):
-        return f"{text}\n"
-    # NUL can stand in for a space, because `printable` has escaped any real one.
-    text = re.sub(_UNBREAKABLE, lambda match: match[0].replace(" ", "\0"), text)
-    return _fill(text, _columns(sys.stderr), 0, 2).replace("\0", " ") + "\n"
+    if _is_terminal(sys.stderr):
+        # NUL can stand in for a space, because `printable` has escaped any real one.
+        text = re.sub(_UNBREAKABLE, lambda match: match[0].replace(" ", "\0"), text)
+        text = _fill(text, _columns(sys.stderr), 0, 2).replace("\0", " ")
+    return escape_workflow_commands(text) + "\n"
 
 
 def _columns(stream: TextIO) -> int:
