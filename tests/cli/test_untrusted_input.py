@@ -128,6 +128,22 @@ def test_error_does_not_echo_url_credentials(command: tuple[str, ...], url: str)
     assert "CANARY" not in result.out + result.err
 
 
+@pytest.mark.parametrize(
+    "url",
+    [
+        "localhost:9090?token=CANARY",
+        "http:/localhost/?token=CANARY",
+        "http://localhost/?a=b c&token=CANARY",
+        "http://localhost/a b?token=CANARY",
+        "http://localhost/#token=CANARY",
+    ],
+)
+def test_error_does_not_echo_the_query_of_a_prometheus_url(url: str) -> None:
+    result = memqos("report-drift", "--prometheus", url)
+    assert result.code == 3
+    assert "CANARY" not in result.out + result.err
+
+
 #: Text that resembles other input formats.
 DECOYS = [
     "requests << limits",

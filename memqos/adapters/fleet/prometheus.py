@@ -131,7 +131,8 @@ class Prometheus:
                 raise HostIOError(
                     "Prometheus URL", "credentials are not supported in the URL; use a token file"
                 )
-            raise HostIOError(self.url, text)
+            # A query string can hold a token, and `redact_urls` finds only well-formed URLs.
+            raise HostIOError(re.sub(r"(?s)([?#]).*", r"\1***", self.url), text)
         request = Request(f"{self.url.rstrip('/')}/api/v1/{endpoint}", data=form)  # noqa: S310  # see above
         if self.token_file is not None:
             token = read_input(self.token_file).decode("utf-8", "replace").strip()
