@@ -93,12 +93,12 @@ class SignalClock:
 
 @contextmanager
 def exit_on_signals() -> Iterator[None]:
-    """Turn SIGTERM and SIGHUP into SystemExit within the block, so that cleanup code runs."""
+    """Turn SIGTERM, SIGHUP and SIGQUIT into SystemExit in the block, so that cleanup code runs."""
 
     def raise_exit(number: int, _frame: FrameType | None) -> None:
         raise SystemExit(128 + number)
 
-    numbers = (signal.SIGHUP, signal.SIGTERM)
+    numbers = (signal.SIGHUP, signal.SIGQUIT, signal.SIGTERM)
     # Keep ignored signals ignored, such as SIGHUP under nohup(1).
     handled = [number for number in numbers if signal.getsignal(number) is signal.SIG_DFL]
     for number in handled:

@@ -1,6 +1,7 @@
 """Tests for the kubectl plugin that need no cluster. tests/cluster covers the rest."""
 
 import json
+import signal
 from collections.abc import Callable
 from contextlib import nullcontext
 from pathlib import Path
@@ -10,6 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from memqos.adapters.cluster.api import APIClient
+from memqos.adapters.cluster.reader_pod import ReaderPod
 from memqos.errors import HostIOError
 from memqos.manifests import parse_node
 from memqos.memory_qos import Proposal, cluster_status
@@ -106,6 +108,48 @@ def test_help_needs_no_cluster(plugin: Plugin, arguments: str, text: str) -> Non
 
     assert result.code == 0
     assert text in result.out
+
+
+def fake_kubectl(monkeypatch: pytest.MonkeyPatch, system: str) -> Mock:
+    """Replace kubectl with a mock that knows one node, which runs the given operating system."""
+    mock = Mock()
+    mock.get.return_value = {
+        "kind": "Node",
+        "metadata": {"name": "node-1"},
+        "status": {"nodeInfo": {"operatingSystem": system}},
+    }
+    mock.run.return_value.stdout = b"yes"
+    mock.read.return_value = b'{"metadata": {"uid": "1"}}'
+    monkeypatch.setattr("memqos_cli.plugin.inputs.Kubectl", lambda _options: mock)
+    return mock
+
+
+def test_no_reader_pod_is_created_on_windows(
+    plugin: Plugin, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    mock = fake_kubectl(monkeypatch, "windows")
+
+    result = plugin("validate-checkpoint --node node-1 --image memqos")
+
+    assert (result.code, mock.read.call_args_list) == (3, [])
+    assert "Windows" in result.err
+
+
+def test_reader_pod_is_deleted_on_sigquit(plugin: Plugin, monkeypatch: pytest.MonkeyPatch) -> None:
+    def send_sigquit(*_arguments: object) -> None:
+        assert callable(signal.getsignal(signal.SIGQUIT))  # or the signal would end pytest
+        signal.raise_signal(signal.SIGQUIT)
+
+    mock = fake_kubectl(monkeypatch, "linux")
+    monkeypatch.setattr(ReaderPod, "wait_until_running", send_sigquit)
+    previous = signal.signal(signal.SIGQUIT, signal.SIG_DFL)  # a background job ignores it
+    try:
+        result = plugin("validate-checkpoint --node node-1 --image memqos")
+    finally:
+        signal.signal(signal.SIGQUIT, previous)
+
+    assert result.code == 128 + signal.SIGQUIT
+    assert [call.args[0] for call in mock.read.call_args_list] == ["create", "delete"]
 
 
 FACTOR = {"memoryThrottlingFactor": 0.9}

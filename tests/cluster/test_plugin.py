@@ -322,9 +322,10 @@ def test_error_names_its_cause(
     assert message in result.err
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT])
 def test_reader_pod_is_deleted_on_a_signal(cluster: ControlPlane, number: int) -> None:
-    signal.signal(signal.SIGHUP, signal.SIG_DFL)  # in case the tests run under nohup
+    for ignored in (signal.SIGHUP, signal.SIGQUIT):  # under nohup, or in a background job
+        signal.signal(ignored, signal.SIG_DFL)
     with running(cluster, READ_NODE) as process:
         wait_for("the reader pod", lambda: live_readers(cluster))
         os.killpg(process.pid, number)

@@ -125,6 +125,8 @@ def fetch_inputs(
     if inputs.version and facts.kubelet_version:
         options += [inputs.version, facts.kubelet_version]
     if image and inputs.snapshot:
+        if facts.system == "windows":
+            raise HostIOError(f"node {name}", "runs Windows; select a Linux node with --node")
         _require_live_kubelet(node)
         snapshot, pods, hidden = _read_node(kubectl, command, arguments, name, image)
         # On standard input, so that results show the node's paths instead of a temporary file.

@@ -169,7 +169,7 @@ def _require_permissions(kubectl: Kubectl) -> None:
 
 def _run_to_completion(kubectl: Kubectl, arguments: Sequence[str], stdin: bytes = b"") -> bytes:
     """Run kubectl with Ctrl-C deferred, so that pod creation or deletion is not interrupted."""
-    signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+    signals = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
     previous = signal.pthread_sigmask(signal.SIG_BLOCK, signals)
     try:
         return kubectl.read(*arguments, input=stdin, start_new_session=True, timeout=40)
