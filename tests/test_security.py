@@ -24,6 +24,15 @@ def test_every_guarantee_names_an_existing_test() -> None:
         assert re.search(rf"^ *def {name}\(", source, re.MULTILINE), (path, name)
 
 
+@pytest.mark.parametrize(
+    "unit", sorted((ROOT / "examples/systemd").glob("*.service")), ids=lambda unit: unit.name
+)
+def test_unit_has_the_documented_capabilities(unit: Path) -> None:
+    (row,) = [line for line in TEXT.splitlines() if line.startswith(f"| `{unit.name}` |")]
+    (granted,) = re.findall(r"^CapabilityBoundingSet=(.*)", unit.read_text(), re.MULTILINE)
+    assert set(granted.split()) == set(re.findall(r"CAP_\w+", row))
+
+
 @pytest.mark.tools
 @pytest.mark.parametrize(("unit", "exposure"), UNITS)
 def test_unit_exposure_is_at_most_the_documented_score(

@@ -1,6 +1,7 @@
 """Tests for detecting kubelet's version."""
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -39,3 +40,19 @@ def test_recorded_version_is_read_and_saved_again(tmp_path: Path) -> None:
 
     assert read_kubelet_version(Host(str(tmp_path))) == (36, "from the snapshot")
     assert take_snapshot(Host(str(tmp_path))).files[VERSION_RECORD] == b"Kubernetes v1.36.0\n"
+
+
+def test_only_fixed_paths_of_the_live_node_are_executed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run = Mock(side_effect=FileNotFoundError)
+    monkeypatch.setattr("subprocess.run", run)
+    (tmp_path / "usr/bin").mkdir(parents=True)
+    (tmp_path / "usr/bin/kubelet").touch(0o755)
+
+    read_kubelet_version(Host(str(tmp_path)))
+    run.assert_not_called()
+
+    read_kubelet_version(Host("/"))
+    directories = {str(Path(call.args[0][0]).parent) for call in run.call_args_list}
+    assert directories == {"/usr/bin", "/usr/local/bin", "/opt/bin"}

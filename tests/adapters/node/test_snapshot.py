@@ -121,6 +121,25 @@ def test_directory_link_counts_once_toward_the_limits(
         method(host, path.format("two"))
 
 
+def test_archive_is_not_extracted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    host = make_tar(tmp_path / "x.tar", ("a", b"1"), (f"{tmp_path}/b", b"2"))
+    assert host.read("a") == b"1"
+    assert list(tmp_path.iterdir()) == [tmp_path / "x.tar"]
+
+
+@pytest.mark.parametrize("name", ["node", "node.tar"])
+def test_snapshot_is_private(tmp_path: Path, name: str) -> None:
+    previous = os.umask(0)
+    try:
+        save_snapshot(Snapshot(files={"proc/iomem": b"x"}), str(tmp_path / name))
+    finally:
+        os.umask(previous)
+    files = [path for path in tmp_path.rglob("*") if path.is_file()]
+    assert {path.stat().st_mode & 0o777 for path in files} == {0o600}
+
+
 def test_deep_nesting_is_rejected(tmp_path: Path) -> None:
     make_tar(tmp_path / "x.tar", ("a/" * 100 + "x", b""))
     with pytest.raises(HostIOError, match="levels deep"):
