@@ -83,12 +83,13 @@ def replace_checkpoint(
 
     Raises:
         KubeletRunningError: kubelet is running, or memqos cannot verify that it is stopped.
-        StateFileError: The file is a symbolic link, has changed, or is locked by another run.
+        StateFileError: The file is a symbolic link, has changed, or its directory is locked.
         HostIOError: A system call failed. The file is unchanged unless the message says that it
             was replaced.
     """
+    host = host or Host()
     if not force:
-        _require_stopped_kubelet(host or Host(), path)
+        _require_stopped_kubelet(host, path)
     directory, name = parent_directory(path), os.path.basename(path)
     temporary = _temporary_name(name)
     backup = None
@@ -106,6 +107,8 @@ def replace_checkpoint(
             with _wrap_errors(path):
                 _write(temporary, dir_fd, new, metadata)
                 try:
+                    if not force:  # systemd may have restarted kubelet during the writes
+                        _require_stopped_kubelet(host, path)
                     _check_unchanged(path, name, dir_fd, expected)
                 except BaseException:
                     _remove(temporary, dir_fd)
@@ -204,7 +207,7 @@ def remove_leftovers(path: str, *, backup_dir: str | None) -> None:
     leftovers = [location for location in locations if os.path.lexists(os.path.join(*location))]
     if not leftovers:
         return
-    with suppress(StateFileError), _locked(directory, path):  # another run holds the lock
+    with suppress(StateFileError), _locked(directory, path):  # another run may hold the lock
         for parent, temporary in leftovers:
             with _wrap_errors(os.path.join(parent, temporary)), _open_directory(parent) as dir_fd:
                 _remove(temporary, dir_fd)
@@ -287,7 +290,8 @@ def _locked(directory: str, path: str) -> Iterator[int]:
             if error.errno != errno.EWOULDBLOCK:
                 raise
             raise StateFileError(
-                path, "another memqos process is re-baselining this file; try again later"
+                path,
+                "another process has locked its directory; try again, or find it with lslocks",
             ) from None
         yield descriptor
 

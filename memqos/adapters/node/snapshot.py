@@ -325,9 +325,7 @@ def _locked(target: str) -> Iterator[tuple[str, bool]]:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise HostIOError(
-                target, "another memqos process is writing to this directory"
-            ) from None
+            raise HostIOError(target, "another process has locked this directory") from None
         except OSError:
             has_lock = False
         yield f"/proc/self/fd/{descriptor}", has_lock

@@ -228,7 +228,7 @@ def test_concurrent_run_is_rejected(checkpoint: Path) -> None:
     holder = os.open(checkpoint.parent, os.O_RDONLY)
     fcntl.flock(holder, fcntl.LOCK_EX)
     try:
-        with pytest.raises(StateFileError, match="another memqos"):
+        with pytest.raises(StateFileError, match="another process has locked"):
             replace(checkpoint)
     finally:
         os.close(holder)
@@ -432,6 +432,31 @@ def test_write_on_a_live_node_is_guarded_by_default(
 
     with pytest.raises(KubeletRunningError, match=message):
         replace(path)
+
+
+def test_kubelet_that_starts_during_the_write_blocks_the_rename(
+    checkpoint: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    root = tmp_path / "host"
+    add_process(root, 1, "systemd")
+    (checkpoint.parent / "pods").mkdir()
+
+    def start_kubelet(_descriptor: int) -> None:
+        if not (root / "proc/2").exists():
+            add_process(root, 2, "kubelet")
+
+    monkeypatch.setattr(os, "fsync", start_kubelet)
+    with pytest.raises(KubeletRunningError, match="a kubelet is running"):
+        replace_checkpoint(
+            str(checkpoint),
+            expected=OLD,
+            new=NEW,
+            backup_dir=str(checkpoint.parent),
+            host=Host(root),
+        )
+
+    assert checkpoint.read_bytes() == OLD
+    assert sorted(path.name for path in checkpoint.parent.iterdir()) == [NAME, "pods"]
 
 
 def test_unreadable_process_blocks_the_write(fs: FakeFilesystem) -> None:

@@ -525,9 +525,7 @@ def test_save_keeps_unrelated_files_and_those_of_a_concurrent_run(tmp_path: Path
     descriptor = os.open(tmp_path, os.O_RDONLY)
     fcntl.flock(descriptor, fcntl.LOCK_EX)
     try:
-        with pytest.raises(
-            HostIOError, match="another memqos process is writing to this directory"
-        ):
+        with pytest.raises(HostIOError, match="another process has locked this directory"):
             save_snapshot(snapshot, str(tmp_path))
     finally:
         os.close(descriptor)
